@@ -15,11 +15,11 @@ use crate::kv::KeyRange;
 pub const ROOT: &str = "root";
 
 /// Counts changes of users and roles, from 1.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct AuthRevision(pub u64);
 
 /// On whose behalf a request is made. Every protocol maps its own way of saying so on this.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Identity {
     /// The node itself, or the program that holds it: may do everything.
     Node,

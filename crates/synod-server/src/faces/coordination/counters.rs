@@ -1,14 +1,35 @@
 //! Counters.
 
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use synod_client::Embedded;
 use synod_client::counter::Counter;
+use synod_node::Identity;
 
 use super::refused::Refused;
 use super::{Asked, Door, say};
+
+/// Those that were added to lately, each on behalf of somebody: what many clients add at a time is written
+/// together, and each new one costs a lease.
+#[derive(Clone, Default)]
+pub(super) struct Counters(Arc<Mutex<HashMap<(Identity, String), Counter<Embedded>>>>);
+
+impl Counters {
+    fn of<B>(&self, asked: &Asked<B>) -> Counter<Embedded> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if known.len() >= MOST_KNOWN {
+            known.clear();
+        }
+        let which = (asked.who.clone(), asked.name().to_owned());
+        known.entry(which).or_insert_with(|| counter(asked)).clone()
+    }
+}
 
 /// What to do with one.
 #[derive(Deserialize)]
@@ -37,12 +58,12 @@ pub(super) async fn value(State(door): State<Door>, request: Request) -> Respons
 pub(super) async fn change(State(door): State<Door>, request: Request) -> Response {
     let changed = async {
         let asked: Asked<Change> = door.read(request).await?;
-        make(&counter(&asked), asked.body).await
+        make(&door.counters.of(&asked), asked.body).await
     };
     say(changed.await)
 }
 
-async fn make(counter: &Counter<synod_client::Embedded>, change: Change) -> Result<Value, Refused> {
+async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, Refused> {
     let Change { add, at_least, at_most, once, replace, with } = change;
     let changed = match (add, replace, with) {
         (Some(delta), None, None) => match once {
@@ -66,9 +87,11 @@ async fn make(counter: &Counter<synod_client::Embedded>, change: Change) -> Resu
     }
 }
 
-fn counter<B>(asked: &Asked<B>) -> Counter<synod_client::Embedded> {
+fn counter<B>(asked: &Asked<B>) -> Counter<Embedded> {
     Counter::new(&asked.kv, asked.name().to_owned())
 }
+
+const MOST_KNOWN: usize = 1_024;
 
 fn wrong(what: &str) -> Refused {
     Refused::new(StatusCode::BAD_REQUEST, what)

@@ -11,6 +11,7 @@ mod tasks;
 
 use axum::Router;
 use axum::body::to_bytes;
+use axum::extract::rejection::PathRejection;
 use axum::extract::{FromRequestParts, Path, Request};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -25,11 +26,13 @@ use synod_state::auth::AuthRefusal;
 
 use super::json::is_from_another_site;
 use super::{Context, Face, JSON, respond};
+use counters::Counters;
 use ids::Sources;
 use refused::Refused;
 
 pub(super) fn face(context: &Context<'_>) -> Option<Face> {
-    let door = Door { node: context.node.clone(), ids: Sources::new(context.node.clone()) };
+    let (node, ids) = (context.node.clone(), Sources::new(context.node.clone()));
+    let door = Door { node, ids, counters: Counters::default() };
     let routes = Router::new()
         .route("/synod/v1/ids", post(ids::next))
         .route("/synod/v1/counters/{*name}", get(counters::value).post(counters::change))
@@ -46,10 +49,12 @@ pub(super) fn face(context: &Context<'_>) -> Option<Face> {
 struct Door {
     node: NodeHandle,
     ids: Sources,
+    counters: Counters,
 }
 
 /// What somebody asks: for what, and in whose name.
 struct Asked<B> {
+    who: Identity,
     kv: Embedded,
     /// From the path.
     names: Vec<String>,
@@ -70,10 +75,16 @@ impl Door {
             return Err(RequestError::from(AuthRefusal::UserEmpty).into());
         }
         let Sender(who) = sender(request.extensions());
-        let kv = Embedded::new(self.node.on_behalf_of(who.map_err(RequestError::from)?));
+        let who = who.map_err(RequestError::from)?;
+        let kv = Embedded::new(self.node.on_behalf_of(who.clone()));
         let (mut parts, body) = request.into_parts();
         let names = Path::<Vec<(String, String)>>::from_request_parts(&mut parts, &()).await;
-        let names = names.map_or_else(|_| Vec::new(), |Path(names)| names);
+        let names = match names {
+            Ok(Path(names)) => names,
+            // Not every route has them.
+            Err(PathRejection::MissingPathParams(_)) => Vec::new(),
+            Err(error) => return Err(Refused::new(error.status(), error.body_text())),
+        };
         let names = names.into_iter().map(|(_, name)| name).collect();
         let body = to_bytes(body, LARGEST_REQUEST_BYTES).await;
         let mut body =
@@ -84,7 +95,7 @@ impl Door {
         let body = serde_json::from_slice(&body);
         let body =
             body.map_err(|error| Refused::new(StatusCode::BAD_REQUEST, error.to_string()))?;
-        Ok(Asked { kv, names, body })
+        Ok(Asked { who, kv, names, body })
     }
 }
 
