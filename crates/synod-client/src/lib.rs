@@ -17,6 +17,7 @@ pub mod ids;
 pub mod kv;
 mod line;
 pub mod lock;
+pub mod mirror;
 mod once;
 mod queue;
 pub mod remote;

@@ -1,6 +1,6 @@
 //! `Watcher`: an open watch, whoever serves it. Dropping it ends the watch.
 
-use synod_request::{RequestError, WatchDelivery, WatchKind};
+use synod_request::{RequestError, WatchDelivery, WatchKind, WatchRequest};
 
 use crate::embedded::WatchStream;
 use crate::error::ClientError;
@@ -27,6 +27,16 @@ impl Watcher {
 
     pub(crate) fn remote(watch: RemoteWatch) -> Self {
         Watcher { source: Source::Remote(Box::new(watch)) }
+    }
+
+    /// Asks for a batch without events, which says how far the watch has come. The wish may get lost.
+    pub(crate) async fn ask_progress(&mut self) {
+        match &mut self.source {
+            Source::Embedded(stream) => {
+                stream.send(WatchRequest::Progress { stream: stream.id() }).await;
+            }
+            Source::Remote(watch) => watch.ask_progress(),
+        }
     }
 
     /// The next batch. An error is the watch's end. Cancel-safe: a batch is given or not taken.

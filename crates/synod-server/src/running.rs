@@ -8,10 +8,11 @@ use std::time::Duration;
 use synod_base::ClusterId;
 use synod_base::disk::RealDisk;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
-use synod_client::NodeHandle;
+use synod_client::{Embedded, NodeHandle};
 use synod_node::{
     LogRetention, Member, NodeConfig, PieceSize, Request, Start, boot, member::host_and_port,
 };
+use synod_registry::View;
 use synod_state::kv::{KeyRange, RangeRequest};
 use synod_storage::engine::{Engine, FjallEngine, FjallOptions};
 use synod_storage::wal::WalLimits;
@@ -142,9 +143,11 @@ impl Running {
         let gate = Arc::new(Gate::new(known, options.auth_token_ttl, jwt));
         let passwords = Passwords::new(handle.clone(), gate.clone(), options.bcrypt_cost);
         let passwords = Arc::new(passwords);
+        let services = View::start(&Embedded::new(handle.clone()), synod_registry::keys::all());
         let context = faces::Context {
             options: &options,
             node: &handle,
+            services: &services,
             metrics: &metrics,
             passwords: &passwords,
             folder: &folder,

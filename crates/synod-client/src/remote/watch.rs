@@ -3,6 +3,7 @@
 
 use synod_base::Revision;
 use synod_proto::etcdserverpb::watch_client::WatchClient;
+use synod_proto::etcdserverpb::watch_request::RequestUnion;
 use synod_proto::etcdserverpb::{WatchRequest, WatchResponse};
 use synod_request::{RequestError, WatchSpec};
 use tokio::sync::mpsc;
@@ -36,7 +37,7 @@ struct OpenStream {
     endpoint: usize,
     answers: Streaming<WatchResponse>,
     /// The server ends the stream when the client's half closes.
-    _requests: mpsc::Sender<WatchRequest>,
+    requests: mpsc::Sender<WatchRequest>,
 }
 
 /// A task of its own: whoever waits for the next batch may give up and ask again as often as it likes, and
@@ -57,6 +58,14 @@ impl RemoteWatch {
         let (start_revision, stream) = open_in(&remote, &spec, round).await?;
         spec.start_revision = start_revision;
         Ok(RemoteWatch { remote, spec, stream: Stream::Open(Box::new(stream)) })
+    }
+
+    pub fn ask_progress(&self) {
+        if let Stream::Open(stream) = &self.stream {
+            let request_union = Some(RequestUnion::ProgressRequest(Default::default()));
+            // Without room one is on its way.
+            drop(stream.requests.try_send(WatchRequest { request_union }));
+        }
     }
 
     /// The next batch. Cancel-safe: what was not given stays on the stream.
@@ -171,7 +180,7 @@ async fn try_open_at(
         let mut client = WatchClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
         let mut answers = client.watch(request).await?.into_inner();
         let created = answers.message().await?;
-        Ok((created, OpenStream { endpoint: index, answers, _requests: requests }))
+        Ok((created, OpenStream { endpoint: index, answers, requests }))
     };
     let (created, stream) = remote.send_once(index, Repeat::Harmless, call).await?;
     let created = created.ok_or(ClientError::UnexpectedAnswer { request: "watch" })?;

@@ -7,7 +7,8 @@
 mod gate;
 mod jwt;
 mod keys;
-mod pages;
+pub(crate) mod logins;
+pub(crate) mod pages;
 mod passwords;
 mod tokens;
 

@@ -21,6 +21,7 @@ use axum::response::{IntoResponse, Response};
 use synod_api::etcd::service::is_grpc;
 use synod_client::NodeHandle;
 use synod_client::tls::Tls;
+use synod_registry::View;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::Status;
@@ -32,7 +33,7 @@ use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 
 /// Those of a node. `None` is one that its options turn off.
-const OF_A_NODE: [fn(&Context<'_>) -> Option<Face>; 8] = [
+const OF_A_NODE: &[fn(&Context<'_>) -> Option<Face>] = &[
     etcd::face,
     json::face,
     coordination::face,
@@ -49,6 +50,8 @@ pub(crate) struct Context<'a> {
     pub options: &'a ServerOptions,
     /// The node behind it.
     pub node: &'a NodeHandle,
+    /// The registry as this node has it: one copy for all faces.
+    pub services: &'a View,
     /// Where it registers its own.
     pub metrics: &'a Arc<Metrics>,
     /// Knows users' passwords.

@@ -1,4 +1,5 @@
 use axum::http::Request;
+use synod_client::Embedded;
 use tower::ServiceExt;
 
 use super::*;
@@ -18,6 +19,7 @@ async fn asked(options: &ServerOptions, paths: [&str; 3]) -> ([StatusCode; 3], u
         tls: None,
         options,
         node: &node,
+        services: &View::start(&Embedded::new(node.clone()), synod_registry::keys::all()),
         metrics: &metrics,
         passwords: &passwords,
         folder: &folder,

@@ -7,14 +7,14 @@ use anyhow::{Context, Result};
 use toml::Table;
 
 /// Every floor, lowest first. Crates of one floor do not know each other.
-const FLOORS: [&[&str]; 11] = [
+const FLOORS: &[&[&str]] = &[
     &["synod-base", "synod-proto"],
     &["synod-request"],
     &["synod-storage", "synod-consensus"],
     &["synod-state"],
     &["synod-node", "synod-backup"],
     &["synod-client"],
-    &["synod-jobs", "synod-tasks"],
+    &["synod-jobs", "synod-tasks", "synod-registry"],
     &["synod-api"],
     &["synod-server", "synod-sim"],
     &["synod"],

@@ -1,0 +1,112 @@
+//! What somebody says of an instance when it is registered.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::check::Check;
+use crate::error::{RegistryError, demand};
+
+/// One process that offers a service.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Instance {
+    /// What it offers.
+    pub service: String,
+    /// Unique in its service: registering it again replaces it.
+    pub id: String,
+    /// An IP address or a name.
+    pub host: String,
+    /// 0 if it has none.
+    pub port: u16,
+    /// Callers may prefer their own.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub zone: String,
+    /// Its share of the calls beside others, from 1.
+    pub weight: u16,
+    /// Calls that one caller may have open there; 0: any number.
+    pub capacity: u32,
+    /// Words to choose instances by.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tags: Vec<String>,
+    /// Whatever else callers are to know.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub metadata: BTreeMap<String, String>,
+    /// It gets calls while none of them is critical.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub checks: Vec<Check>,
+    /// What only the protocol knows by which it was registered, and gives back.
+    #[serde(skip_serializing_if = "serde_json::Value::is_null")]
+    pub foreign: serde_json::Value,
+}
+
+impl Instance {
+    /// One of this service at `host:port`, named after both.
+    pub fn new(service: &str, address: &str) -> Result<Instance, RegistryError> {
+        let parts = address.trim().rsplit_once(':');
+        let Some((host, Ok(port))) = parts.map(|(host, port)| (host, port.parse())) else {
+            let reason = format!("`{address}` is not an address; write host:port");
+            return Err(RegistryError::Invalid { reason });
+        };
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        let (service, id) = (service.to_owned(), format!("{service}-{host}-{port}"));
+        let instance = Instance { service, id, host, port, ..Instance::default() };
+        instance.validate().map(|()| instance)
+    }
+
+    /// `host:port`.
+    #[must_use]
+    pub fn address(&self) -> String {
+        let Instance { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    /// Refuses one that cannot be registered.
+    pub fn validate(&self) -> Result<(), RegistryError> {
+        validate_name("a service", &self.service)?;
+        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte);
+        demand((1..=255).contains(&self.host.len()) && self.host.bytes().all(fits), || {
+            format!("{:?} is no host: write an IP address or a name, without a scheme", self.host)
+        })?;
+        validate_name("an instance", &self.id)?;
+        demand(self.weight > 0, || "a weight is 1 at least; drain what is to get nothing".into())?;
+        demand(self.checks.len() <= MOST_CHECKS, || {
+            format!("an instance has {MOST_CHECKS} checks at most")
+        })?;
+        let mut ids = BTreeSet::new();
+        for check in &self.checks {
+            validate_name("a check", &check.id)?;
+            demand(ids.insert(&check.id), || format!("two checks are called `{}`", check.id))?;
+            check.validate()?;
+        }
+        let bytes = serde_json::to_vec(self).map_or(0, |text| text.len());
+        demand(bytes <= MOST_BYTES, || format!("the instance has {bytes} bytes; at most 64 KiB"))
+    }
+}
+
+impl Default for Instance {
+    fn default() -> Self {
+        Instance {
+            service: String::new(),
+            id: String::new(),
+            host: String::new(),
+            port: 0,
+            zone: String::new(),
+            weight: 1,
+            capacity: 0,
+            tags: Vec::new(),
+            metadata: BTreeMap::new(),
+            checks: Vec::new(),
+            foreign: serde_json::Value::Null,
+        }
+    }
+}
+
+pub(crate) fn validate_name(of: &str, name: &str) -> Result<(), RegistryError> {
+    demand((1..=512).contains(&name.len()) && !name.contains(char::is_control), || {
+        format!("the name of {of} has 1 to 512 bytes, and no control characters")
+    })
+}
+
+const MOST_CHECKS: usize = 32;
+const MOST_BYTES: usize = 64 * 1024;

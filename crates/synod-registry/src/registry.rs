@@ -1,0 +1,197 @@
+//! Changing the registry. Every change reads a record and writes it if it is still the same; what changes
+//! nothing is not written. So each may be repeated when its answer was lost.
+
+use synod_base::{LeaseId, Revision};
+use synod_client::Kv;
+use synod_request::kv::Change;
+
+use crate::catalog::View;
+use crate::check::{Check, Probe, Status, Verdict, shortened};
+use crate::error::RegistryError;
+use crate::instance::{Instance, validate_name};
+use crate::keys;
+use crate::listed::Listed;
+
+/// The services of a store.
+#[derive(Clone, Debug)]
+pub struct Registry<K> {
+    pub(crate) kv: K,
+}
+
+impl<K: Kv> Registry<K> {
+    /// Of this store.
+    pub fn new(kv: &K) -> Self {
+        Registry { kv: kv.clone() }
+    }
+
+    /// Follows all services.
+    pub async fn view(&self) -> Result<View, RegistryError> {
+        Ok(View::open(&self.kv, keys::all()).await?)
+    }
+
+    /// Follows one.
+    pub async fn view_of(&self, service: &str) -> Result<View, RegistryError> {
+        validate_name("a service", service)?;
+        Ok(View::open(&self.kv, keys::of_service(service)).await?)
+    }
+
+    /// Registers an instance that stays until it is deregistered. If it is there, a drain goes on, and what
+    /// its checks have found holds as far as they are the same.
+    pub async fn register(&self, instance: &Instance) -> Result<(), RegistryError> {
+        self.register_under(instance, LeaseId::NONE, None).await
+    }
+
+    /// Under another lease than before it is another process: nothing of the former one holds.
+    pub(crate) async fn register_under(
+        &self,
+        instance: &Instance,
+        lease: LeaseId,
+        draining: Option<&str>,
+    ) -> Result<(), RegistryError> {
+        instance.validate()?;
+        let Instance { service, id, .. } = instance;
+        for _ in 0..MOST_TRIES {
+            let (seen, before) = self.read(service, id).await?;
+            let before = match before.filter(|before| before.lease == lease) {
+                Some(before) if before.instance == *instance => return Ok(()),
+                Some(before) => before,
+                None => Listed { lease, draining: draining.map(shortened), ..Listed::default() },
+            };
+            let is_same = |check: &&Check| {
+                let same = |old: &Check| old.id == check.id && old.probe == check.probe;
+                before.instance.checks.iter().any(same)
+            };
+            let (kept, new): (Vec<_>, Vec<_>) = instance.checks.iter().partition(is_same);
+            let mut now = Listed { instance: instance.clone(), ..before };
+            now.verdicts.retain(|id, _| kept.iter().any(|check| check.id == *id));
+            let mut change = written(seen, &now);
+            for check in new {
+                let Probe::Ttl { seconds } = check.probe else { continue };
+                let pulse = keys::pulse(service, id, &check.id);
+                change = match check.initial {
+                    Status::Critical => change.delete(pulse),
+                    _ => change.put_leased(pulse, "", self.grant(seconds).await?),
+                };
+            }
+            if self.make(change).await? {
+                return Ok(());
+            }
+        }
+        Err(RegistryError::Contended { id: id.clone() })
+    }
+
+    /// Removes an instance at once; false if it was not there.
+    pub async fn deregister(&self, service: &str, id: &str) -> Result<bool, RegistryError> {
+        let key = keys::instance(service, id);
+        let is_absent = Change::new().if_created_at(key.clone(), Revision(0));
+        let removal = Change::new().delete(key).delete_prefix(keys::pulse(service, id, ""));
+        let mut request = is_absent.into_txn();
+        request.failure = removal.into_txn().success;
+        Ok(!self.kv.txn(request).await?.1.succeeded)
+    }
+
+    /// From now on the instance is to get no new calls.
+    pub async fn drain(&self, service: &str, id: &str, reason: &str) -> Result<(), RegistryError> {
+        self.update(service, id, |listed| listed.draining = Some(shortened(reason))).await
+    }
+
+    /// Ends a drain.
+    pub async fn resume(&self, service: &str, id: &str) -> Result<(), RegistryError> {
+        self.update(service, id, |listed| listed.draining = None).await
+    }
+
+    /// Says how a check is that nobody probes. The same verdict again only renews a lease: it is not logged.
+    pub async fn report(
+        &self,
+        service: &str,
+        id: &str,
+        check: &str,
+        verdict: &Verdict,
+    ) -> Result<(), RegistryError> {
+        let verdict = Verdict::new(verdict.status, &verdict.output);
+        let pulse = keys::pulse(service, id, check);
+        for _ in 0..MOST_TRIES {
+            let mut listed = self.registered(service, id).await?;
+            let found = listed.instance.checks.iter().find(|one| one.id == check);
+            let new_lease = match found.map(|check| &check.probe) {
+                Some(Probe::Told) => None,
+                Some(Probe::Ttl { .. }) if self.renew(&pulse).await? => None,
+                Some(Probe::Ttl { seconds }) => Some(self.grant(*seconds).await?),
+                _ => return Err(RegistryError::UnknownCheck { id: check.to_owned() }),
+            };
+            let before = listed.verdicts.insert(check.to_owned(), verdict.clone());
+            let change = || written(listed.modified, &listed);
+            let change = match new_lease {
+                Some(lease) => change().put_leased(pulse.clone(), "", lease),
+                None if before.as_ref() == Some(&verdict) => return Ok(()),
+                None => change(),
+            };
+            if self.make(change).await? {
+                return Ok(());
+            }
+        }
+        Err(RegistryError::Contended { id: id.to_owned() })
+    }
+
+    /// False if the pulse has stopped.
+    async fn renew(&self, pulse: &bytes::Bytes) -> Result<bool, RegistryError> {
+        let Some(found) = self.kv.get(pulse.clone()).await?.1 else { return Ok(false) };
+        Ok(self.kv.lease_keep_alive(found.lease).await?.1 > 0)
+    }
+
+    pub(crate) async fn update(
+        &self,
+        service: &str,
+        id: &str,
+        change: impl Fn(&mut Listed),
+    ) -> Result<(), RegistryError> {
+        for _ in 0..MOST_TRIES {
+            let before = self.registered(service, id).await?;
+            let mut now = before.clone();
+            change(&mut now);
+            if now == before || self.make(written(before.modified, &now)).await? {
+                return Ok(());
+            }
+        }
+        Err(RegistryError::Contended { id: id.to_owned() })
+    }
+
+    /// Its record, which knows nothing of pulses.
+    pub(crate) async fn registered(
+        &self,
+        service: &str,
+        id: &str,
+    ) -> Result<Listed, RegistryError> {
+        let (_, listed) = self.read(service, id).await?;
+        listed.ok_or_else(|| RegistryError::UnknownInstance { id: id.to_owned() })
+    }
+
+    /// When its key was written, and what it says: something else may stand there.
+    async fn read(
+        &self,
+        service: &str,
+        id: &str,
+    ) -> Result<(Revision, Option<Listed>), RegistryError> {
+        let (_, found) = self.kv.get(keys::instance(service, id)).await?;
+        Ok(found.map(|found| (found.mod_revision, Listed::read(&found))).unwrap_or_default())
+    }
+
+    pub(crate) async fn grant(&self, seconds: i64) -> Result<LeaseId, RegistryError> {
+        Ok(self.kv.lease_grant(LeaseId::NONE, seconds).await?.1.id)
+    }
+
+    /// False if somebody was faster.
+    pub(crate) async fn make(&self, change: Change) -> Result<bool, RegistryError> {
+        Ok(self.kv.txn(change.into_txn()).await?.1.succeeded)
+    }
+}
+
+/// Writes a record that was last written at this revision.
+fn written(seen: Revision, listed: &Listed) -> Change {
+    let key = keys::instance(&listed.instance.service, &listed.instance.id);
+    let record = serde_json::to_vec(listed).expect("records have names for keys");
+    Change::new().if_unchanged(key.clone(), seen).put_leased(key, record, listed.lease)
+}
+
+/// One of those who change a record at a time wins each round.
+const MOST_TRIES: u32 = 100;

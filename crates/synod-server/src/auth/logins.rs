@@ -1,0 +1,75 @@
+//! Users who send name and password with every request, as browsers do (HTTP's `Basic`). A password that was
+//! right is remembered for a while: to compare it takes longer than many requests.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::http::header::AUTHORIZATION;
+use axum::http::{Extensions, HeaderMap};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ring::digest;
+use synod_api::etcd::service::Sender;
+use synod_node::{Identity, RequestError};
+
+use super::Passwords;
+
+/// Finds out who asks. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Logins {
+    passwords: Arc<Passwords>,
+    known: Arc<Mutex<Known>>,
+}
+
+/// Whose name and password were right, by their hash, and when.
+type Known = HashMap<[u8; 32], (Identity, Instant)>;
+
+impl Logins {
+    pub(crate) fn new(passwords: Arc<Passwords>) -> Self {
+        Logins { passwords, known: Arc::default() }
+    }
+
+    /// Who sends a request: by token or certificate, else by this name and password, else nobody.
+    pub(crate) async fn who(
+        &self,
+        extensions: &Extensions,
+        written: Option<(String, String)>,
+    ) -> Result<Identity, RequestError> {
+        // The gate notes a sender wherever users are asked for.
+        let Some(Sender(who)) = extensions.get().cloned() else { return Ok(Identity::Nobody) };
+        match (who, written) {
+            (Ok(Identity::Nobody), Some((name, password))) => self.log_in(name, password).await,
+            (who, _) => Ok(who?),
+        }
+    }
+
+    async fn log_in(&self, name: String, password: String) -> Result<Identity, RequestError> {
+        let written = format!("{}:{name}{password}", name.len());
+        let hash = digest::digest(&digest::SHA256, written.as_bytes());
+        let hash: [u8; 32] = hash.as_ref().try_into().unwrap_or_default();
+        let now = Instant::now();
+        {
+            let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+            known.retain(|_, (_, since)| now.duration_since(*since) < REMEMBERED);
+            if let Some((who, _)) = known.get(&hash) {
+                return Ok(who.clone());
+            }
+        }
+        let who = self.passwords.check(name, password).await?;
+        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        known.insert(hash, (who.clone(), now));
+        Ok(who)
+    }
+}
+
+/// Name and password, as browsers send them.
+pub(crate) fn basic(headers: &HeaderMap) -> Option<(String, String)> {
+    let value = headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Basic ")?;
+    let text = String::from_utf8(STANDARD.decode(value).ok()?).ok()?;
+    let (name, password) = text.split_once(':')?;
+    Some((name.to_owned(), password.to_owned()))
+}
+
+/// Then the password is compared again.
+const REMEMBERED: Duration = Duration::from_secs(300);
