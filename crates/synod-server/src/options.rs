@@ -98,6 +98,8 @@ pub struct ServerOptions {
     pub bcrypt_cost: u32,
     /// Whether and how it takes part in MapReduce jobs.
     pub jobs: JobsOptions,
+    /// Whether checks of services may run programs, with the rights of this process.
+    pub check_commands: bool,
     /// Heartbeats, elections, request timeouts.
     pub timing: synod_node::Timing,
     /// How the node treats its clients.
@@ -132,6 +134,7 @@ impl ServerOptions {
             auth_token_ttl: Duration::from_secs(300),
             bcrypt_cost: 10,
             jobs: JobsOptions::default(),
+            check_commands: false,
             timing: synod_node::Timing::default(),
             rules: synod_node::Rules::default(),
         }

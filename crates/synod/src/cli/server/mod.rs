@@ -107,6 +107,9 @@ pub struct Flags {
     /// fetched while maps run; 0 fetches nothing before it is needed [default: 10]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     job_ahead_percent: Option<u8>,
+    /// Let checks of services run programs with its rights: whoever may register a service can then do that
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    check_commands: Option<bool>,
     /// Listen beyond loopback although nothing is encrypted and nobody is asked who they are
     #[arg(long)]
     insecure: bool,
@@ -247,6 +250,7 @@ impl Settings {
             job_memory: flags.job_memory.map(JobMemory).or(self.job_memory),
             job_commands: flags.job_commands.or(self.job_commands),
             job_ahead_percent: flags.job_ahead_percent.or(self.job_ahead_percent),
+            check_commands: flags.check_commands.or(self.check_commands),
             insecure: Some(flags.insecure || self.insecure.unwrap_or(false)),
             // What it says of certificates is taken apart.
             ..self
@@ -294,6 +298,7 @@ impl Settings {
             options.jobs.ahead_percent = percent;
         }
         options.insecure = self.insecure.unwrap_or(false);
+        options.check_commands = self.check_commands.unwrap_or(false);
         Ok(options)
     }
 }

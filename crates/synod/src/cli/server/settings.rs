@@ -32,6 +32,7 @@ pub struct Settings {
     pub job_memory: Option<JobMemory>,
     pub job_commands: Option<bool>,
     pub job_ahead_percent: Option<u8>,
+    pub check_commands: Option<bool>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
     pub client_ca: Option<PathBuf>,
