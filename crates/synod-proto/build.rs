@@ -40,5 +40,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
     }
     tonic_prost_build::configure().bytes(".").emit_rerun_if_changed(false).compile_fds(schema)?;
+    // Not part of `SCHEMA`: it has no JSON, and its names are not Envoy's.
+    let xds = protox::compile(["xds.proto"], ["proto"])?;
+    tonic_prost_build::configure().emit_rerun_if_changed(false).compile_fds(xds)?;
     Ok(())
 }

@@ -5,3 +5,4 @@
 //! `etcd::service` is async, and no more than glue. Sockets, TLS and HTTP belong to `synod-server`.
 
 pub mod etcd;
+pub mod xds;

@@ -10,6 +10,7 @@ pub mod address;
 pub mod checksum;
 pub mod codec;
 pub mod disk;
+pub mod grpc_timeout;
 pub mod ids;
 pub mod limits;
 pub mod log_entry;

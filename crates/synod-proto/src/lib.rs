@@ -1,4 +1,4 @@
-//! The etcd v3 schema (and gRPC's health check), as Rust types, clients and servers.
+//! The etcd v3 schema (and gRPC's health check and xDS), as Rust types, clients and servers.
 //!
 //! Generated from `proto/`, which was written for Synod: names, field numbers and types are etcd's
 //! interface, the comments are ours. The packages are etcd's, so full method names are, too.
@@ -34,6 +34,11 @@ pub mod v3lockpb {
 /// The service Election.
 pub mod v3electionpb {
     tonic::include_proto!("v3electionpb");
+}
+
+/// Where gRPC's clients learn of services.
+pub mod xds {
+    tonic::include_proto!("envoy.service.discovery.v3");
 }
 
 /// gRPC's own services.

@@ -29,6 +29,8 @@ pub struct Catalog {
     ids: BTreeSet<(String, String)>,
     /// The same of those that are being drained.
     draining: BTreeSet<(String, String)>,
+    /// The same of those that are probed, or may be removed for a check.
+    checked: BTreeSet<(String, String)>,
     /// Each name in lower case, and as it is.
     spellings: BTreeSet<(String, String)>,
 }
@@ -103,6 +105,12 @@ impl Catalog {
         self.draining.iter().filter_map(|(id, service)| self.instance(service, id))
     }
 
+    /// Whether somebody has to [check](crate::Registry::check).
+    #[must_use]
+    pub fn needs_checker(&self) -> bool {
+        !self.checked.is_empty()
+    }
+
     fn change(&mut self, event: &Event, revision: Revision) {
         let Some((name, id, check)) = keys::names_in(&event.kv.key) else { return };
         let before = self.instance(&name, &id);
@@ -133,6 +141,9 @@ impl Catalog {
         let which = (id.clone(), name.clone());
         let is_draining = now.as_ref().is_some_and(|now| now.draining.is_some());
         keep_if(&mut self.draining, which.clone(), is_draining);
+        let mut checks = now.iter().flat_map(|now| &now.instance.checks);
+        let is_checked = checks.any(|one| !one.probe.is_reported() || one.deregister_after_ms > 0);
+        keep_if(&mut self.checked, which.clone(), is_checked);
         keep_if(&mut self.ids, which, now.is_some());
         let service = Arc::make_mut(self.services.entry(name.clone()).or_default());
         service.index = revision;

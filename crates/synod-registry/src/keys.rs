@@ -51,4 +51,5 @@ fn escaped(name: &str) -> String {
     name.replace('%', "%25").replace('/', "%2F")
 }
 
+pub(crate) const CHECKER: &[u8] = b"synod/checker";
 const SERVICES: &str = "synod/services/";

@@ -30,6 +30,7 @@ pub use backup::{
     SnapshotStatus, restore, save_snapshot, snapshot_status,
 };
 pub use error::{FolderError, JoinError, OptionsError, ServerError};
+pub use faces::services::Probes;
 pub use jobs::{
     Cancelling, JobsOptions, SubmitError, WorkerOptions, WorkerReady, cancel_job, follow_job,
     local_stores, local_stores_with, read_job, read_jobs, retry_job, retry_job_with, run_worker,

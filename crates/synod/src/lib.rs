@@ -11,6 +11,7 @@ pub use synod_base::{LeaseId, NodeId, Revision, Term};
 pub use synod_client as client;
 pub use synod_jobs as jobs;
 pub use synod_registry as registry;
+pub use synod_rpc as rpc;
 pub use synod_server as server;
 pub use synod_state::kv;
 pub use synod_tasks as tasks;

@@ -46,7 +46,7 @@ use round::Round;
 
 pub use access::{Access, Credentials};
 pub use admin::EndpointStatus;
-pub use secured::{Connection, connect};
+pub use secured::{Connection, connect, connect_for_http2};
 pub(crate) use watch::RemoteWatch;
 
 /// Largest answer this client takes, in bytes; a range has no other bound on the wire.

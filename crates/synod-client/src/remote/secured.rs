@@ -84,14 +84,28 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Connection for S {}
 
 /// Connects for plain HTTP/1.1 to an endpoint, as a [`Remote`](super::Remote) with this access would.
 pub async fn connect(endpoint: &str, access: &Access) -> io::Result<Box<dyn Connection>> {
+    connect_for(endpoint, access, &[]).await
+}
+
+/// The same for HTTP/2, which a server of TLS wants to be told.
+pub async fn connect_for_http2(endpoint: &str, access: &Access) -> io::Result<Box<dyn Connection>> {
+    connect_for(endpoint, access, &[b"h2"]).await
+}
+
+async fn connect_for(
+    endpoint: &str,
+    access: &Access,
+    protocols: &[&[u8]],
+) -> io::Result<Box<dyn Connection>> {
     let address = address::check(endpoint).map_err(io::Error::other)?;
     if !access.is_tls(endpoint).map_err(io::Error::other)? {
         let stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
         return Ok(Box::new(stream));
     }
     let name = server_name(address).map_err(io::Error::other)?;
     let tls = access.tls_or_system().map_err(io::Error::other)?;
-    Ok(Box::new(secure(address, name, &tls, &[]).await?))
+    Ok(Box::new(secure(address, name, &tls, protocols).await?))
 }
 
 fn explained(error: io::Error) -> io::Error {

@@ -107,22 +107,8 @@ async fn in_time(patience: Duration, answer: impl Future<Output = Answer>) -> An
     }
 }
 
-/// The `grpc-timeout` header: up to eight digits and a unit. What does not parse is no timeout.
 fn grpc_timeout(value: &HeaderValue) -> Option<Duration> {
-    let (digits, unit) = value.to_str().ok()?.split_at_checked(value.len().checked_sub(1)?)?;
-    if digits.len() > 8 || !digits.bytes().all(|b| b.is_ascii_digit()) {
-        return None;
-    }
-    let amount: u64 = digits.parse().ok()?;
-    match unit {
-        "H" => Some(Duration::from_secs(amount * 3600)),
-        "M" => Some(Duration::from_secs(amount * 60)),
-        "S" => Some(Duration::from_secs(amount)),
-        "m" => Some(Duration::from_millis(amount)),
-        "u" => Some(Duration::from_micros(amount)),
-        "n" => Some(Duration::from_nanos(amount)),
-        _ => None,
-    }
+    synod_base::grpc_timeout::read(value.as_bytes())
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod etcd;
 mod health;
 mod json;
 mod reflection;
+pub(crate) mod services;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -42,6 +43,7 @@ const OF_A_NODE: &[fn(&Context<'_>) -> Option<Face>] = &[
     compaction::face,
     jobs::pages,
     jobs::worker,
+    services::face,
 ];
 
 /// What a face is made from.

@@ -62,6 +62,11 @@ impl AccessFlags {
         TlsOptions { identity, authorities, ..TlsOptions::default() }
     }
 
+    /// The authorities, the own certificate and its key, for another program to read.
+    pub fn files(&self) -> [Option<&Path>; 3] {
+        [&self.cacert, &self.cert, &self.key].map(Option::as_deref)
+    }
+
     /// Whether it does not matter which certificate a node shows.
     pub fn trusts_anybody(&self) -> bool {
         self.insecure_skip_tls_verify

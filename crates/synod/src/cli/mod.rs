@@ -31,6 +31,7 @@ mod run;
 mod run_flags;
 mod running_job;
 mod server;
+mod services;
 mod signals;
 mod snapshot;
 mod status;
@@ -44,6 +45,7 @@ mod up;
 mod watch;
 mod work;
 mod worker;
+mod xds;
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -96,6 +98,8 @@ enum Command {
     Id(id::Id),
     Tasks(tasks::Tasks),
     Work(work::Work),
+    Services(services::Services),
+    Xds(xds::Xds),
     Elect(elect::Elect),
     Member(member::MemberCommand),
     Snapshot(snapshot::Snapshot),
@@ -142,6 +146,8 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Id(command) => command.run(),
         Command::Tasks(command) => command.run(),
         Command::Work(command) => command.run(),
+        Command::Services(command) => command.run(),
+        Command::Xds(command) => command.run(),
         Command::Elect(command) => command.run(),
         Command::Member(command) => command.run(),
         Command::Snapshot(command) => command.run(),

@@ -11,6 +11,7 @@ mod kills;
 mod kv;
 pub mod mapreduce;
 mod process;
+mod services;
 mod statistics;
 mod table;
 mod targets;
@@ -34,6 +35,7 @@ pub use workplace::{build_synod, target};
     cargo xtask bench kv --only synod --json FILE    Synod alone, figures to a file\n  \
     cargo xtask bench pressure --keys 1000000 --value-bytes 64 --seconds 10\n  \
     cargo xtask bench coordination                   counters, locks, ids and tasks\n  \
+    cargo xtask bench services                       10,000 instances, and who waits for them\n  \
     cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
     cargo xtask bench kills --kill-at phases         the coordinator's node, in each phase\n  \
     cargo xtask bench apart                          a network between workers, as root\n  \
@@ -74,6 +76,8 @@ enum What {
     Kills,
     /// Counters, locks, ids and tasks, beside the recipes of etcd's Go client.
     Coordination,
+    /// The registry at rest, and how soon a change is seen.
+    Services,
     /// A sort by workers with a network between them; needs the right to make network namespaces.
     Apart,
 }
@@ -102,6 +106,9 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
     if wanted(What::Coordination) {
         let measured = coordination::run(&arguments.coordination, &synod, &work)?;
         figures.insert("coordination".into(), measured);
+    }
+    if wanted(What::Services) {
+        figures.insert("services".into(), services::run(&synod, &work)?);
     }
     if wanted(What::Mapreduce) {
         figures.insert("mapreduce".into(), mapreduce::run(&arguments.mapreduce, &synod, &work)?);

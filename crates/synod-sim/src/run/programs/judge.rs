@@ -35,7 +35,10 @@ impl Run {
             broken.push(Violation::new("message-once", format!("{message:?} was never sent")));
         }
         broken.extend(notes.tasks.judge());
+        let events: Vec<_> = self.applied.events.values().flatten().collect();
+        broken.extend(notes.services.judge(&events));
         let counts = BTreeMap::from([
+            ("drains", notes.services.drained.len() as u64),
             ("tasks_done", notes.tasks.done.len() as u64),
             ("tasks_failed", notes.tasks.failures),
             ("programs_died", self.programs.deaths),

@@ -1,4 +1,4 @@
-//! Programs that coordinate: counters, locks, semaphores, channels, ids and tasks, as users write
+//! Programs that coordinate: counters, locks, semaphores, channels, ids, tasks and services, as users write
 //! them, while the nodes, the network, disks and clocks do what the faults have them do. Some programs die.
 //!
 //! Their code is the real one. It runs on a tokio runtime whose clock stands still unless true time moves on;
@@ -6,6 +6,7 @@
 //! is judged in `judge.rs`.
 
 mod judge;
+mod services;
 mod tasks;
 mod wire;
 mod work;
@@ -94,6 +95,7 @@ impl Run {
             ProgramAlarm::Tick => {
                 self.programs.notes().stop = self.world.now + CLEARING >= self.stop_at;
                 if self.world.now >= self.stop_at {
+                    self.programs.notes().is_over = true;
                     let running = &mut self.programs.running;
                     running.iter_mut().for_each(|program| program.connection.is_alive = false);
                 }

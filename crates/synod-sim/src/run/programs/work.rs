@@ -15,7 +15,7 @@ use synod_client::{ClientError, Embedded, Happened, Kv, OwnershipError, Session,
 use synod_state::kv::PutRequest;
 use tokio::time::sleep;
 
-use super::tasks;
+use super::{services, tasks};
 use crate::history::{TrueTime, Violation};
 
 /// What a program does.
@@ -37,6 +37,10 @@ pub(super) enum Work {
     Submit,
     /// Does them.
     DoTasks,
+    /// Is instances of a service.
+    Serve,
+    /// Calls them, and probes them.
+    Route,
 }
 
 /// What all programs of a run have seen.
@@ -44,6 +48,8 @@ pub(super) enum Work {
 pub(super) struct Notes {
     pub(super) now: TrueTime,
     pub(super) stop: bool,
+    /// No node hears them any more.
+    pub(super) is_over: bool,
     pub(super) violations: Vec<Violation>,
     pub(super) counted: Tally,
     pub(super) guarded: Tally,
@@ -58,6 +64,7 @@ pub(super) struct Notes {
     pub(super) received: BTreeSet<Bytes>,
     pub(super) ids: BTreeSet<i64>,
     pub(super) tasks: tasks::Noted,
+    pub(super) services: services::Noted,
 }
 
 /// Additions of 1 and what was told of them.
@@ -75,7 +82,7 @@ pub(super) type Shared = Arc<Mutex<Notes>>;
 
 impl Work {
     /// Each as often as it is done at a time.
-    pub(super) const ALL: [Work; 22] = [
+    pub(super) const ALL: [Work; 26] = [
         Work::Count,
         Work::Count,
         Work::Count,
@@ -98,6 +105,10 @@ impl Work {
         Work::DoTasks,
         Work::DoTasks,
         Work::DoTasks,
+        Work::Serve,
+        Work::Serve,
+        Work::Route,
+        Work::Route,
     ];
 
     /// A message that a receiver had taken dies with it, and nobody meets a dead one.
@@ -115,6 +126,8 @@ impl Work {
             Work::Ids => give_ids(&kv, &notes, &mut random).await,
             Work::Meet => meet(&kv, &notes, &mut random, number).await,
             Work::Submit => tasks::submit(&kv, &notes, &mut random, number).await,
+            Work::Serve => services::serve(&kv, &notes, &mut random, number).await,
+            Work::Route => services::route(&kv, &notes, &mut random, number).await,
             Work::DoTasks => tasks::work(&kv, &notes, random).await,
         }
     }

@@ -65,6 +65,18 @@ impl Cluster {
         transport: Transport,
         work: &Workplace,
     ) -> Result<Self> {
+        Cluster::start_with(system, program, count, transport, work, &[])
+    }
+
+    /// The same, with more arguments for the first node.
+    pub fn start_with(
+        system: System,
+        program: &Path,
+        count: usize,
+        transport: Transport,
+        work: &Workplace,
+        of_first: &[String],
+    ) -> Result<Self> {
         let folder = work.fresh(system.name())?;
         let addresses = free_addresses(2 * count)?;
         let (clients, peers) = addresses.split_at(count);
@@ -82,6 +94,7 @@ impl Cluster {
                 arguments.extend(Certificate::make(&folder)?.flags(flags));
                 arguments.push("--peer-auto-tls".to_owned());
             }
+            arguments.extend_from_slice(if number == 0 { of_first } else { &[] });
             let log = folder.join(format!("{}.log", name(number)));
             starts.push(Start { program: program.to_owned(), arguments, log });
         }

@@ -1,0 +1,128 @@
+//! A service as the four resources of xDS, all of its name. Only its endpoints ever change.
+//!
+//! A name that nobody has registered is a service without endpoints: calls fail at once instead of after the
+//! client's 15 s, and succeed as soon as an instance comes.
+
+use core::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use synod_proto::xds as pb;
+use synod_registry::{Instance, Service};
+
+/// A kind of resource, in the order in which clients are told of changes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Kind {
+    /// How to balance.
+    Cluster,
+    /// Over which addresses.
+    Endpoints,
+    /// What a client asks for first.
+    Listener,
+    /// Which calls go to which cluster.
+    Routes,
+}
+
+impl Kind {
+    /// Its name on the wire.
+    #[must_use]
+    pub fn type_url(self) -> &'static str {
+        match self {
+            Kind::Cluster => "type.googleapis.com/envoy.config.cluster.v3.Cluster",
+            Kind::Endpoints => "type.googleapis.com/envoy.config.endpoint.v3.ClusterLoadAssignment",
+            Kind::Listener => "type.googleapis.com/envoy.config.listener.v3.Listener",
+            Kind::Routes => "type.googleapis.com/envoy.config.route.v3.RouteConfiguration",
+        }
+    }
+
+    pub(super) fn of(type_url: &str) -> Option<Kind> {
+        let all = [Kind::Cluster, Kind::Endpoints, Kind::Listener, Kind::Routes];
+        all.into_iter().find(|kind| kind.type_url() == type_url)
+    }
+
+    /// Whether what is missing in an answer counts as deleted.
+    pub(super) fn is_told_whole(self) -> bool {
+        matches!(self, Kind::Cluster | Kind::Listener)
+    }
+
+    /// Of a service, for a client in this zone.
+    pub(super) fn resource(self, name: &str, service: &Service, zone: &str) -> pb::Any {
+        let (type_url, name) = (self.type_url(), name.to_owned());
+        match self {
+            Kind::Cluster => packed(type_url, &cluster(name)),
+            Kind::Endpoints => packed(type_url, &endpoints(name, service, zone)),
+            Kind::Listener => packed(type_url, &listener(name)),
+            Kind::Routes => packed(type_url, &routes(name)),
+        }
+    }
+}
+
+/// Clients reject all endpoints for one that is a name.
+pub(super) fn socket_of(instance: &Instance) -> Option<(IpAddr, u16)> {
+    Some((instance.host.parse().ok()?, instance.port)).filter(|_| instance.port != 0)
+}
+
+fn listener(name: String) -> pb::Listener {
+    use pb::http_connection_manager::{Filter, Rds};
+    let rds = Some(Rds { config_source: same_stream(), route_config_name: name.clone() });
+    let router = Filter { name: "router".into(), typed_config: Some(packed(ROUTER, &())) };
+    let manager = packed(MANAGER, &pb::HttpConnectionManager { rds, http_filters: vec![router] });
+    pb::Listener { name, api_listener: Some(pb::listener::Api { api_listener: Some(manager) }) }
+}
+
+fn routes(name: String) -> pb::RouteConfiguration {
+    let route = pb::Route {
+        r#match: Some(pb::route::Match { prefix: Some(String::new()) }),
+        route: Some(pb::route::Action { cluster: name.clone() }),
+    };
+    let host =
+        pb::VirtualHost { name: name.clone(), domains: vec!["*".into()], routes: vec![route] };
+    pb::RouteConfiguration { name, virtual_hosts: vec![host] }
+}
+
+fn cluster(name: String) -> pb::Cluster {
+    let eds_cluster_config = Some(pb::cluster::Eds { eds_config: same_stream() });
+    pb::Cluster { name, r#type: BY_EDS, eds_cluster_config }
+}
+
+/// Round robin heeds the weights of localities alone, so the instances of a zone that have the same weight are
+/// one. Other zones are used when the client's own has none that it can reach.
+fn endpoints(cluster_name: String, service: &Service, own: &str) -> pb::ClusterLoadAssignment {
+    let mut localities: BTreeMap<(&str, u16), Vec<pb::LbEndpoint>> = BTreeMap::new();
+    let mut seen = BTreeSet::new();
+    for instance in service.taking_calls().map(|listed| &listed.instance) {
+        let Some((ip, port)) = socket_of(instance).filter(|at| seen.insert(*at)) else { continue };
+        let socket = pb::SocketAddress { address: ip.to_string(), port_value: port.into() };
+        let address = Some(pb::Address { socket_address: Some(socket) });
+        let endpoint = pb::LbEndpoint { endpoint: Some(pb::Endpoint { address }) };
+        localities.entry((&instance.zone, instance.weight)).or_default().push(endpoint);
+    }
+    let has_own = !own.is_empty() && localities.keys().any(|(zone, _)| *zone == own);
+    let endpoints = localities.into_iter().map(|((zone, weight), lb_endpoints)| {
+        let value = u32::from(weight).saturating_mul(lb_endpoints.len() as u32);
+        pb::LocalityLbEndpoints {
+            locality: Some(pb::Locality {
+                zone: zone.into(),
+                sub_zone: format!("weight-{weight}"),
+            }),
+            lb_endpoints,
+            load_balancing_weight: Some(pb::Weight { value }),
+            priority: u32::from(has_own && zone != own),
+        }
+    });
+    pb::ClusterLoadAssignment { cluster_name, endpoints: endpoints.collect() }
+}
+
+fn same_stream() -> Option<pb::ConfigSource> {
+    Some(pb::ConfigSource { ads: Some(Default::default()), resource_api_version: V3 })
+}
+
+fn packed(type_url: &str, message: &impl Message) -> pb::Any {
+    pb::Any { type_url: type_url.to_owned(), value: message.encode_to_vec() }
+}
+
+const BY_EDS: i32 = 3;
+const V3: i32 = 2;
+const ROUTER: &str = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router";
+const MANAGER: &str = "type.googleapis.com/\
+    envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";

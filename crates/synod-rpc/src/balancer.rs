@@ -1,0 +1,146 @@
+//! Which instance gets a call. Instances are known by their place in a list; a new list is a new balancer.
+
+use fastrand::Rng;
+use synod_registry::Instance;
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// The instances of the caller's zone, then the others.
+#[derive(Debug, Default)]
+pub(crate) struct Balancer([Tier; 2]);
+
+#[derive(Debug, Default)]
+struct Tier {
+    members: Vec<Member>,
+    /// Points and places, ascending.
+    ring: Vec<(u64, usize)>,
+}
+
+#[derive(Debug)]
+struct Member {
+    place: usize,
+    weight: u64,
+    /// The weights of this and of all before it.
+    sum: u64,
+}
+
+impl Balancer {
+    pub(crate) fn new(instances: &[&Instance], zone: Option<&str>, has_ring: bool) -> Self {
+        let total: u64 = instances.iter().map(|one| u64::from(one.weight)).sum();
+        // In steps, so that an instance more or less mostly leaves the points of the others alone.
+        let thinning = (total * POINTS).div_ceil(MOST_POINTS).next_power_of_two();
+        let mut tiers: [Tier; 2] = Default::default();
+        for (place, instance) in instances.iter().enumerate() {
+            let tier = &mut tiers[usize::from(zone != Some(&instance.zone))];
+            let weight = u64::from(instance.weight);
+            let sum = tier.members.last().map_or(0, |last| last.sum) + weight;
+            tier.members.push(Member { place, weight, sum });
+            let points = if has_ring { (weight * POINTS).div_ceil(thinning) } else { 0 };
+            // By its id: its address may be another one after a restart.
+            let point = |seed| (xxh3_64_with_seed(instance.id.as_bytes(), seed), place);
+            tier.ring.extend((0..points).map(point));
+        }
+        tiers.iter_mut().for_each(|tier| tier.ring.sort_unstable());
+        Balancer(tiers)
+    }
+
+    /// `load` says how many calls are open at a place; `None` if it is not to be chosen.
+    pub(crate) fn choose(
+        &self,
+        key: Option<&[u8]>,
+        random: &mut Rng,
+        load: impl Fn(usize) -> Option<u32>,
+    ) -> Option<usize> {
+        self.0.iter().find_map(|tier| {
+            // For a key, too: a ring on which nobody can be chosen is a long way round.
+            let first = tier.draw(random, &load)?;
+            if let Some(key) = key.map(xxh3_64) {
+                let from = tier.ring.partition_point(|(point, _)| *point < key);
+                return round(&tier.ring, from).map(|(_, at)| *at).find(|at| load(*at).is_some());
+            }
+            let ((a, at_a), (b, at_b)) = (first, tier.draw(random, &load).unwrap_or(first));
+            Some(if at_b * a.weight < at_a * b.weight { b.place } else { a.place })
+        })
+    }
+}
+
+impl Tier {
+    /// One by weight, and its load.
+    fn draw(
+        &self,
+        random: &mut Rng,
+        load: impl Fn(usize) -> Option<u32>,
+    ) -> Option<(&Member, u64)> {
+        let lot = random.u64(..self.members.last()?.sum);
+        let from = self.members.partition_point(|member| member.sum <= lot);
+        round(&self.members, from).find_map(|member| Some((member, load(member.place)?.into())))
+    }
+}
+
+fn round<T>(all: &[T], from: usize) -> impl Iterator<Item = &T> {
+    all[from..].iter().chain(&all[..from])
+}
+
+/// On the ring, for each unit of weight.
+const POINTS: u64 = 256;
+const MOST_POINTS: u64 = 1 << 17;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Where 4,000 calls go among the first of four instances; the third is heavy and in another zone.
+    fn choices(
+        count: usize,
+        zone: Option<&str>,
+        by_key: bool,
+        loads: [Option<u32>; 4],
+    ) -> Vec<usize> {
+        let all = [("a", "x", 1), ("b", "x", 1), ("c", "y", 2), ("d", "x", 1)].map(
+            |(id, zone, weight)| Instance {
+                id: id.into(),
+                zone: zone.into(),
+                weight,
+                ..Instance::default()
+            },
+        );
+        let balancer = Balancer::new(&all.each_ref()[..count], zone, by_key);
+        let mut random = Rng::with_seed(1);
+        let choose = |call: u32| {
+            balancer.choose(by_key.then_some(&call.to_le_bytes()), &mut random, |at| loads[at])
+        };
+        (0..4_000).filter_map(choose).collect()
+    }
+
+    /// In quarters of all.
+    fn shares(choices: &[usize]) -> [usize; 3] {
+        [0, 1, 2].map(|place| (choices.iter().filter(|at| **at == place).count() + 200) / 1_000)
+    }
+
+    const IDLE: [Option<u32>; 4] = [Some(0); 4];
+
+    #[test]
+    fn calls_go_by_weight_and_to_the_own_zone_while_it_has_room() {
+        for by_key in [false, true] {
+            assert_eq!(shares(&choices(3, None, by_key, IDLE)), [1, 1, 2]);
+            assert_eq!(shares(&choices(3, Some("x"), by_key, IDLE)), [2, 2, 0]);
+            assert_eq!(
+                shares(&choices(3, Some("x"), by_key, [None, None, Some(9), None])),
+                [0, 0, 4]
+            );
+            assert!(choices(3, None, by_key, [None; 4]).is_empty());
+            assert!(choices(0, None, by_key, IDLE).is_empty());
+        }
+    }
+
+    #[test]
+    fn a_busy_instance_gets_a_call_only_if_it_is_drawn_twice() {
+        assert_eq!(shares(&choices(2, None, false, [Some(5), Some(1), None, None])), [1, 3, 0]);
+    }
+
+    #[test]
+    fn keys_move_only_to_an_instance_that_comes() {
+        let (before, after) = (choices(3, None, true, IDLE), choices(4, None, true, IDLE));
+        let moved: Vec<_> = before.iter().zip(after).filter(|(from, to)| *from != to).collect();
+        assert!((600..1_000).contains(&moved.len()) && moved.iter().all(|(_, to)| *to == 3));
+    }
+}

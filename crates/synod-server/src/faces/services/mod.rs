@@ -1,0 +1,79 @@
+//! What a node does for the registry: it tells gRPC's clients where services are (`xds.rs`), says when it has
+//! told everybody of a drain (`routes.rs`), and takes its turn at probing (`probes.rs`).
+//!
+//! Until a service is registered it writes nothing: who uses the node as an etcd finds no keys of ours.
+
+mod probes;
+mod routes;
+mod xds;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_client::Embedded;
+use synod_registry::{Registry, View};
+use tokio::sync::oneshot;
+
+use super::{Context, Face};
+pub use probes::Probes;
+use routes::NodeRoutes;
+
+pub(super) fn face(context: &Context<'_>) -> Option<Face> {
+    let registry = Registry::new(&Embedded::new(context.node.clone()));
+    let (view, mut stop) = (context.services.clone(), context.stop.clone());
+    let routes = Arc::new(NodeRoutes::new(view.clone()));
+    let face = Face::new(xds::routes(context, routes.clone()));
+    let name = format!("node {}", context.options.name);
+    let probes = Probes::new(context.options.check_commands);
+    Some(face.with_task(async move {
+        tokio::select! {
+            () = route(&registry, &view, &name, &routes) => {}
+            () = check(&registry, &view, probes) => {}
+            _ = stop.wait_for(|stop| *stop) => {}
+        }
+    }))
+}
+
+async fn route(registry: &Registry<Embedded>, view: &View, name: &str, routes: &NodeRoutes) {
+    view.wait_for(|all| (!all.services().is_empty()).then_some(())).await;
+    loop {
+        match registry.router(None, name).await {
+            // Its note outlasts the node by a lease: in that time its clients find another one.
+            Ok(router) => router.run(view, routes, std::future::pending()).await,
+            Err(_) => tokio::time::sleep(PAUSE).await,
+        }
+    }
+}
+
+/// On a thread of its own: thousands of connections, handshakes and look-ups of names must not hold up the
+/// node.
+async fn check(registry: &Registry<Embedded>, view: &View, probes: Probes) {
+    view.wait_for(|all| all.needs_checker().then_some(())).await;
+    loop {
+        let (registry, view, probes) = (registry.clone(), view.clone(), probes.clone());
+        let (mut tell, ended) = oneshot::channel();
+        let body = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            let runtime = match runtime {
+                Ok(runtime) => runtime,
+                Err(error) => return drop(tell.send(error.to_string())),
+            };
+            runtime.block_on(async {
+                tokio::select! {
+                    error = registry.check(&view, probes) => drop(tell.send(error.to_string())),
+                    () = tell.closed() => {}
+                }
+            });
+            runtime.shutdown_background();
+        };
+        let why = match std::thread::Builder::new().name("synod-checks".into()).spawn(body) {
+            Ok(_) => ended.await.unwrap_or_else(|_| "it has panicked".to_owned()),
+            Err(error) => error.to_string(),
+        };
+        tracing::warn!("this node checks no services for a while: {why}");
+        tokio::time::sleep(REST).await;
+    }
+}
+
+const PAUSE: Duration = Duration::from_millis(200);
+const REST: Duration = Duration::from_secs(10);

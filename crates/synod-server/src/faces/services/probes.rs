@@ -1,0 +1,167 @@
+//! Probes in the real world. Each has a connection of its own, as a new caller would.
+//!
+//! No redirect is followed and no body is kept: who may register a check cannot read through the node.
+
+use std::error::Error;
+use std::process::Stdio;
+use std::sync::{Arc, OnceLock};
+
+use axum::body::Body;
+use axum::http::header::HOST;
+use axum::http::{Request, StatusCode, Uri, request};
+use futures_util::FutureExt;
+use hyper::client::conn::{http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use rustix::process::{Pid, Signal, kill_process_group};
+use synod_client::Access;
+use synod_client::remote::{connect, connect_for_http2};
+use synod_client::tls::{Tls, Trust};
+use synod_proto::grpc::health::v1::HealthCheckRequest;
+use synod_proto::grpc::health::v1::health_check_response::ServingStatus;
+use synod_proto::grpc::health::v1::health_client::HealthClient;
+use synod_registry::{Probe, Prober, Status, Verdict};
+use tokio::io::AsyncReadExt;
+use tokio::net::TcpStream;
+use tokio::process::{Child, Command};
+
+/// Probes over HTTP, TCP and gRPC, and by programs.
+#[derive(Clone, Debug)]
+pub struct Probes {
+    runs_commands: bool,
+    /// The machine's authorities are read once.
+    system: Arc<OnceLock<Result<Tls, String>>>,
+}
+
+/// Whatever the error is, the check is critical and shows its text.
+type Found = Result<Verdict, Box<dyn Error + Send + Sync>>;
+
+impl Probes {
+    /// If it runs commands, whoever may register an instance runs programs with this process's rights.
+    #[must_use]
+    pub fn new(runs_commands: bool) -> Self {
+        Probes { runs_commands, system: Arc::default() }
+    }
+
+    async fn look(&self, probe: &Probe) -> Found {
+        match probe {
+            Probe::Http { url, method, headers, body, skip_verify } => {
+                let mut request = Request::builder().method(method.as_str());
+                for (name, values) in headers {
+                    request = values.iter().fold(request, |request, one| request.header(name, one));
+                }
+                let access = self.access(url.starts_with("https:"), *skip_verify)?;
+                http(&url.parse()?, request, body, &access).await
+            }
+            Probe::Tcp { address } => {
+                TcpStream::connect(address).await?;
+                Ok(Verdict::new(Status::Passing, "connected"))
+            }
+            Probe::Grpc { address, service, tls, skip_verify } => {
+                grpc(address, service, &self.access(*tls, *skip_verify)?).await
+            }
+            Probe::Exec { command } if self.runs_commands => exec(command).await,
+            Probe::Exec { .. } => Err("programs are run only with --check-commands".into()),
+            Probe::Ttl { .. } | Probe::Told => Err("this check is reported, not probed".into()),
+        }
+    }
+
+    fn access(&self, is_tls: bool, skip_verify: bool) -> Result<Access, String> {
+        let tls = |trust| Tls::new(&trust, None).map_err(|error| error.to_string());
+        let tls = match (is_tls, skip_verify) {
+            (false, _) => None,
+            (true, true) => Some(tls(Trust::Anybody)?),
+            (true, false) => Some(self.system.get_or_init(|| tls(Trust::System)).clone()?),
+        };
+        Ok(Access { tls, credentials: None })
+    }
+}
+
+impl Prober for Probes {
+    async fn probe(&self, probe: &Probe) -> Verdict {
+        let found = self.look(probe).await;
+        found.unwrap_or_else(|error| Verdict::new(Status::Critical, &error.to_string()))
+    }
+}
+
+async fn http(url: &Uri, request: request::Builder, body: &str, access: &Access) -> Found {
+    let host = url.host().ok_or("the URL has no host")?;
+    let port = url.port_u16().unwrap_or(if access.tls.is_some() { 443 } else { 80 });
+    let address = format!("{host}:{port}");
+    let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
+    let request = request.uri(format!("{}{query}", url.path()));
+    let mut request = request.body(Body::from(body.to_owned()))?;
+    let host = if url.port().is_some() { &address } else { host };
+    request.headers_mut().entry(HOST).or_insert(host.parse()?);
+    let stream = TokioIo::new(connect(&address, access).await?);
+    let (mut sender, connection) = http1::handshake(stream).boxed().await?;
+    let code = over(connection.boxed(), sender.send_request(request)).await?.status();
+    let status = match code {
+        StatusCode::TOO_MANY_REQUESTS => Status::Warning,
+        _ if code.is_success() => Status::Passing,
+        _ => Status::Critical,
+    };
+    Ok(Verdict::new(status, &format!("HTTP {code}")))
+}
+
+async fn grpc(address: &str, service: &str, access: &Access) -> Found {
+    let stream = TokioIo::new(connect_for_http2(address, access).await?);
+    let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).boxed().await?;
+    let send = move |request: Request<tonic::body::Body>| sender.send_request(request);
+    let scheme = if access.tls.is_some() { "https" } else { "http" };
+    let origin = format!("{scheme}://{address}").parse()?;
+    let mut health = HealthClient::with_origin(tower::service_fn(send), origin);
+    let answer =
+        over(connection.boxed(), health.check(HealthCheckRequest { service: service.into() }))
+            .await;
+    let answer = answer.map_err(|error| format!("{:?}: {}", error.code(), error.message()))?;
+    let said = answer.into_inner().status();
+    let status = if said == ServingStatus::Serving { Status::Passing } else { Status::Critical };
+    Ok(Verdict::new(status, said.as_str_name()))
+}
+
+/// Drives a connection until the answer is there.
+async fn over<T>(connection: impl Future, answer: impl Future<Output = T>) -> T {
+    let mut answer = std::pin::pin!(answer);
+    tokio::select! {
+        answer = &mut answer => return answer,
+        _ = connection => {}
+    }
+    answer.await
+}
+
+async fn exec(words: &[String]) -> Found {
+    let (program, arguments) = words.split_first().ok_or("no program is named")?;
+    let (writer, mut said) = tokio::net::unix::pipe::pipe()?;
+    let writer = writer.into_blocking_fd()?;
+    let started = Command::new(program)
+        .args(arguments)
+        .process_group(0)
+        .stdin(Stdio::null())
+        .stderr(writer.try_clone()?)
+        .stdout(writer)
+        .spawn();
+    let mut running = Running(started.map_err(|error| format!("cannot run `{program}`: {error}"))?);
+    let mut output = Vec::new();
+    (&mut said).take(MOST_OUTPUT_BYTES).read_to_end(&mut output).await?;
+    tokio::io::copy(&mut said, &mut tokio::io::sink()).await?;
+    let status = match running.0.wait().await?.code() {
+        Some(0) => Status::Passing,
+        Some(1) => Status::Warning,
+        _ => Status::Critical,
+    };
+    Ok(Verdict::new(status, String::from_utf8_lossy(&output).trim_end()))
+}
+
+/// Killed with its children when its time is over.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It has an id until it was waited for, and so long that is nobody else's.
+        if let Some(group) = self.0.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            let _may_have_ended = kill_process_group(group, Signal::KILL);
+        }
+    }
+}
+
+const MOST_OUTPUT_BYTES: u64 = 4 * 1024;

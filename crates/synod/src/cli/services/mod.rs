@@ -1,0 +1,169 @@
+//! `synod services`: the registry, for people and scripts.
+
+mod list;
+mod register;
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use synod::client::Remote;
+use synod::registry::{Registry, RegistryError, Status, Verdict, View};
+use synod::server::Probes;
+
+use super::connect::{Cluster, block_on};
+use super::failure::Failure;
+use super::{Outcome, output, parse};
+
+/// Register services, find them, and take instances out of use
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  synod services register web 127.0.0.1:8080 --id web-1 --http /health
+  synod services list
+  synod services watch web --json
+  synod services drain web-1 --wait && systemctl restart web && synod services resume web-1")]
+pub struct Services {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// Register an instance, or replace the one of its id
+    Register(Box<register::Register>),
+    /// Show instances and how they are
+    List(list::Chosen),
+    /// The same, and then each change
+    Watch(list::Chosen),
+    /// Send no new calls to an instance
+    Drain {
+        /// Return when nobody routes there any more; fail if that takes longer than this
+        #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
+        #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "5m")]
+        wait: Option<Duration>,
+        /// Why, for whoever looks
+        #[arg(long, default_value = "")]
+        reason: String,
+        #[command(flatten)]
+        which: Which,
+    },
+    /// End a drain
+    Resume(Which),
+    /// Remove an instance at once
+    Deregister(Which),
+    /// Say how an instance is that was registered with --ttl
+    Report {
+        /// How
+        #[arg(long, value_parser = ["passing", "warning", "critical"], default_value = "passing")]
+        status: String,
+        /// Why, for whoever looks
+        #[arg(long, default_value = "")]
+        output: String,
+        /// Of which check
+        #[arg(long, default_value = "ttl")]
+        check: String,
+        #[command(flatten)]
+        which: Which,
+    },
+    /// Probe the instances of a registry in an etcd, until Ctrl-C; Synod's nodes do that themselves
+    Check {
+        /// Run the programs of --exec checks, with this process's rights
+        #[arg(long)]
+        check_commands: bool,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+}
+
+/// One instance.
+#[derive(Args, Debug)]
+struct Which {
+    /// The instance
+    id: String,
+    /// Its service; without it all are searched, which takes the right to read all
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl Services {
+    pub fn run(self) -> Outcome {
+        block_on(Box::pin(self.action.run()))
+    }
+}
+
+impl Action {
+    async fn run(self) -> Outcome {
+        match self {
+            Action::Register(register) => register.run().await?,
+            Action::List(chosen) => chosen.list().await?,
+            Action::Watch(chosen) => chosen.watch().await?,
+            Action::Drain { wait, reason, which } => {
+                let (registry, service) = which.find().await?;
+                registry.drain(&service, &which.id, &reason).await?;
+                if let Some(patience) = wait {
+                    registry.drained(&service, &which.id, patience).await?;
+                }
+            }
+            Action::Resume(which) => {
+                let (registry, service) = which.find().await?;
+                registry.resume(&service, &which.id).await?;
+            }
+            Action::Deregister(which) => {
+                let (registry, service) = which.find().await?;
+                if !registry.deregister(&service, &which.id).await? {
+                    return Err(RegistryError::UnknownInstance { id: which.id }.into());
+                }
+            }
+            Action::Report { status, output, check, which } => {
+                let (registry, service) = which.find().await?;
+                let well = [Status::Passing, Status::Warning];
+                let status = well.into_iter().find(|one| one.word() == status);
+                let verdict = Verdict::new(status.unwrap_or(Status::Critical), &output);
+                registry.report(&service, &which.id, &check, &verdict).await?;
+            }
+            Action::Check { check_commands, cluster } => {
+                let registry = Registry::new(&cluster.connect()?);
+                let view = registry.view().await?;
+                return Err(registry.check(&view, Probes::new(check_commands)).await.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Which {
+    /// The registry, and the instance's service.
+    async fn find(&self) -> Result<(Registry<Remote>, String), Failure> {
+        let registry = Registry::new(&self.cluster.connect()?);
+        let service = match &self.service {
+            Some(service) => service.clone(),
+            None => service_of(&registry.view().await?, &self.id)?,
+        };
+        Ok((registry, service))
+    }
+}
+
+fn service_of(view: &View, id: &str) -> Result<String, Failure> {
+    let mut services: Vec<String> =
+        view.read(|all| all.find(id).map(|listed| listed.instance.service.clone()).collect());
+    if services.len() > 1 {
+        let services = services.join(" and of ");
+        return Err(Failure::WrongUse(format!(
+            "`{id}` is of {services}; say which with --service"
+        )));
+    }
+    Ok(services.pop().ok_or_else(|| RegistryError::UnknownInstance { id: id.to_owned() })?)
+}
+
+impl From<RegistryError> for Failure {
+    fn from(error: RegistryError) -> Self {
+        let text = output::plain(&error.to_string());
+        match error {
+            RegistryError::Client(error) => error.into(),
+            RegistryError::Invalid { .. } => Failure::WrongUse(text),
+            RegistryError::StillInUse { .. } => Failure::Failed(text + "; the drain goes on"),
+            _ => Failure::Failed(text + "; see `synod services list`"),
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! Messages, client and server of `greeting.proto`. Nothing in them knows Synod.
+
+tonic::include_proto!("greeting");
