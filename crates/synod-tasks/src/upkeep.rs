@@ -64,7 +64,7 @@ pub(crate) async fn move_due<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(),
 }
 
 /// Lets go the tasks for which all others that they wait for have succeeded.
-async fn release_waiting<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(), TaskError> {
+pub(crate) async fn release_waiting<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(), TaskError> {
     let waiting = read(kv, keys.range(Place::Wait), 0).await?;
     let tasks: Vec<Task> = waiting.iter().map(decode).collect::<Result<_, _>>()?;
     let done = done_of(kv, keys, tasks.iter().flat_map(|task| &task.after)).await?;

@@ -2,14 +2,14 @@
 //! lost, what it does is dropped at once, because others may begin it anew. A store that has no answer for a
 //! while ends nothing.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use synod_base::LeaseId;
 use synod_client::{Advice, ClientError, Kv, Session, WatchSpec, Watcher};
 use synod_request::kv::PutRequest;
-use tokio::task::{Id, JoinSet};
+use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::claim::{Claimed, Held, claim, of_worker};
@@ -67,7 +67,11 @@ impl<K: Kv> Queue<K> {
                 tasks: JoinSet::new(),
                 known: HashMap::new(),
                 is_unsure: false,
+                was_unsure: false,
                 skip: 0,
+                retries: BTreeSet::new(),
+                may_release: false,
+                release_at: Instant::now(),
             };
             tokio::select! {
                 biased;
@@ -88,12 +92,21 @@ struct Shift<'a, K: Kv> {
     queue: &'a Queue<K>,
     me: LeaseId,
     slots: usize,
-    tasks: JoinSet<()>,
+    /// Each says whether it has succeeded.
+    tasks: JoinSet<bool>,
     known: HashMap<Id, Held>,
     /// The answer to a claim was lost.
     is_unsure: bool,
+    /// Such a claim may take effect at any later time, and nobody else gives back what a live worker has.
+    was_unsure: bool,
     /// Tasks that are left to others who claim at the same time.
     skip: usize,
+    /// When tasks that have failed here are due again, if that is soon.
+    retries: BTreeSet<Instant>,
+    /// A task has succeeded here that others may wait for.
+    may_release: bool,
+    /// Those are looked at no earlier: there may be very many.
+    release_at: Instant,
 }
 
 impl<K: Kv> Shift<'_, K> {
@@ -113,8 +126,11 @@ impl<K: Kv> Shift<'_, K> {
         while !*is_stopped || !self.tasks.is_empty() {
             let is_due = Instant::now() >= next_look;
             let mut looks_again = false;
+            self.retries.retain(|at| *at > Instant::now());
+            let releases = self.may_release && Instant::now() >= self.release_at;
+            self.may_release &= !releases;
             if !*is_stopped {
-                match self.look(&mut ready, is_due).await {
+                match self.look(&mut ready, is_due, releases).await {
                     Ok((begun, again)) => {
                         looks_again = again;
                         begun.into_iter().for_each(|held| self.begin(handle, held));
@@ -130,6 +146,9 @@ impl<K: Kv> Shift<'_, K> {
             if looks_again {
                 continue;
             }
+            let release = self.may_release.then_some(self.release_at);
+            let times = self.retries.first().copied().into_iter().chain(release);
+            let wake_at = times.fold(next_look, Instant::min);
             let has_room = self.tasks.len() < self.slots;
             let woken = async {
                 match &mut ready {
@@ -140,10 +159,7 @@ impl<K: Kv> Shift<'_, K> {
             let woken: Result<(), ClientError> = tokio::select! {
                 biased;
                 Some(ended) = self.tasks.join_next_with_id() => {
-                    let id = ended.as_ref().map_or_else(|error| error.id(), |(id, ())| *id);
-                    if let (Some(held), Err(_)) = (self.known.remove(&id), ended) {
-                        self.begin(&|_| std::future::ready(Err("it panicked".to_owned())), held);
-                    }
+                    self.on_ended(ended);
                     Ok(())
                 }
                 () = &mut stop, if !*is_stopped => {
@@ -151,7 +167,7 @@ impl<K: Kv> Shift<'_, K> {
                     Ok(())
                 }
                 woken = woken => woken,
-                () = sleep_until(next_look) => Ok(()),
+                () = sleep_until(wake_at) => Ok(()),
             };
             if woken.is_err() {
                 ready = None;
@@ -161,11 +177,27 @@ impl<K: Kv> Shift<'_, K> {
         Ok(())
     }
 
+    /// What follows from a task's end is not left to the next upkeep: a chain would take a second a link.
+    fn on_ended(&mut self, ended: Result<(Id, bool), JoinError>) {
+        let id = ended.as_ref().map_or_else(|error| error.id(), |(id, _)| *id);
+        let Some(held) = self.known.remove(&id) else { return };
+        match ended {
+            Ok((_, true)) => self.may_release |= held.task.is_named,
+            Ok((_, false)) => {
+                let pause = held.task.next_try(0).map(Duration::from_millis);
+                let soon = pause.filter(|pause| *pause < UPKEEP);
+                self.retries.extend(soon.map(|pause| Instant::now() + pause));
+            }
+            Err(_) => self.begin(&|_| std::future::ready(Err("it panicked".to_owned())), held),
+        }
+    }
+
     /// Claims tasks if there is room; whether there may be more at once.
     async fn look(
         &mut self,
         ready: &mut Option<Watcher>,
         is_due: bool,
+        releases: bool,
     ) -> Result<(Vec<Held>, bool), TaskError> {
         let Queue { kv, keys, .. } = self.queue;
         let now = self.queue.now();
@@ -179,8 +211,12 @@ impl<K: Kv> Shift<'_, K> {
         }
         if is_due && upkeep::is_due(kv, keys, self.me, now).await? {
             upkeep::keep(kv, keys, now).await?;
+        } else if releases {
+            let began = Instant::now();
+            upkeep::release_waiting(kv, keys, now).await?;
+            self.release_at = began + began.elapsed() * RELEASE_SHARE;
         }
-        if self.is_unsure {
+        if self.is_unsure || self.was_unsure && is_due {
             let mine = of_worker(kv, keys, self.me).await?;
             self.is_unsure = false;
             let is_new = |held: &Held| !self.known.values().any(|known| known == held);
@@ -208,7 +244,7 @@ impl<K: Kv> Shift<'_, K> {
                 Ok((Vec::new(), true))
             }
             Claimed::Perhaps => {
-                self.is_unsure = true;
+                (self.is_unsure, self.was_unsure) = (true, true);
                 sleep(PAUSE).await;
                 Ok((Vec::new(), true))
             }
@@ -233,7 +269,7 @@ impl<K: Kv> Shift<'_, K> {
                 match told {
                     // As long as the lease lives nobody else will say it.
                     Err(TaskError::Client(error)) if passes(&error) => sleep(PAUSE).await,
-                    _ => return,
+                    _ => return outcome.is_ok(),
                 }
             }
         });
@@ -250,4 +286,6 @@ fn passes(error: &ClientError) -> bool {
 /// Behind an error of the store.
 const PAUSE: Duration = Duration::from_millis(200);
 const UPKEEP: Duration = Duration::from_secs(1);
+/// Of a worker's time one part in so many may go to tasks that wait for others.
+const RELEASE_SHARE: u32 = 10;
 const MOST_SKIPPED: usize = 128;

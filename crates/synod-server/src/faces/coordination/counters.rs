@@ -18,7 +18,9 @@ use super::{Asked, Door, say};
 /// Those that were added to lately, each on behalf of somebody: what many clients add at a time is written
 /// together, and each new one costs a lease.
 #[derive(Clone, Default)]
-pub(super) struct Counters(Arc<Mutex<HashMap<(Identity, String), Counter<Embedded>>>>);
+pub(super) struct Counters(Arc<Mutex<Known>>);
+
+type Known = HashMap<(Identity, String), Counter<Embedded>>;
 
 impl Counters {
     fn of<B>(&self, asked: &Asked<B>) -> Counter<Embedded> {
