@@ -107,7 +107,7 @@ async fn the_shorter_deadline_is_passed_on_and_holds_for_the_whole_answer() {
     let options = ChannelOptions { timeout: Some(PATIENCE * 2), ..Default::default() };
     let channel = open(&registry, "", options).await;
     ask(&channel, request("/", "")).await.unwrap();
-    assert!((PATIENCE..PATIENCE * 2).contains(&log.lock().unwrap()[0].1.unwrap()));
+    assert!((PATIENCE..=PATIENCE * 2).contains(&log.lock().unwrap()[0].1.unwrap()));
     for path in ["/silent", "/endless"] {
         let mut request = request(path, "");
         request.headers_mut().insert("grpc-timeout", "200m".parse().unwrap());

@@ -49,7 +49,7 @@ fn a_killed_instance_costs_only_its_open_calls_that_are_not_idempotent() {
     // Until its lease ends it is still listed, and tried.
     crate::support::wait_for("the end of its lease", PATIENCE, || {
         let listed = http::get(&cluster.endpoints(), "/v1/catalog/service/greeting")?.1;
-        (!listed.contains(&instances[0].1)).then_some(())
+        (listed.contains(&id) && !listed.contains(&instances[0].1)).then_some(())
     });
     assert!(load.interrupt().success());
     let said = load.stdout();
