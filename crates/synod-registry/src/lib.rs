@@ -4,6 +4,7 @@
 //! `keys.rs` where that stands. `registry.rs` writes it; `catalog.rs` is all of it in memory, from which every
 //! question is answered.
 
+mod amend;
 mod catalog;
 mod check;
 mod error;

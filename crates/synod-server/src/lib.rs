@@ -35,9 +35,9 @@ pub use jobs::{
     local_stores, local_stores_with, read_job, read_jobs, retry_job, retry_job_with, run_worker,
     stores_of_job, submit, submit_job, submit_job_with, submit_with, wait_for_job,
 };
-pub use listeners::Listeners;
+pub use listeners::{DiscoveryAddresses, Listeners};
 pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, JwtOptions, KeepHistory, ServerOptions};
-pub use server::{ReadyInfo, Server, run};
+pub use server::{ReadyInfo, Server, run, run_and_tell};
 pub use synod_api::etcd::API_VERSION;
 pub use synod_node::{Rules, Timing};
 pub use tls::{AllowedNames, IdentityFiles, TlsError, TlsOptions, TlsRules, TlsVersion};

@@ -5,16 +5,29 @@ use std::net::{SocketAddr, TcpListener};
 
 use synod_base::address;
 
-use crate::error::ServerError;
+use crate::error::{OptionsError, ServerError};
+use crate::faces::dns::DnsPort;
 use crate::options::{ServerOptions, listen_addresses};
 use crate::tls::TlsOptions;
 
-/// Bound sockets for clients, for peers, and for those who read metrics alone.
+/// Bound sockets for clients, for peers, for those who read metrics alone, and for Consul's API and DNS.
 #[derive(Debug)]
 pub struct Listeners {
     client: Vec<Bound>,
     peer: Vec<Bound>,
     metrics: Vec<Bound>,
+    consul: Vec<Bound>,
+    dns: Vec<DnsPort>,
+}
+
+/// Where a server listens for those who look for services, beside its client port.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DiscoveryAddresses {
+    /// Consul's HTTP API.
+    pub consul: Vec<SocketAddr>,
+    /// DNS, over UDP and TCP.
+    pub dns: Vec<SocketAddr>,
 }
 
 /// A socket, and how to speak there.
@@ -35,6 +48,10 @@ impl Listeners {
             client: bind_all(&options.listen_client, client, wanted(Protection::Tls))?,
             peer: bind_all(&options.listen_peer, peer, wanted(Protection::Certificates))?,
             metrics: bind_all(&options.listen_metrics, client, Protection::None)?,
+            consul: bind_free(options, &options.listen_consul, |url| {
+                bind_all(&[url], client, wanted(Protection::Tls))
+            })?,
+            dns: bind_free(options, &options.listen_dns, |url| bind_dns(&url, options.open_dns))?,
         };
         if !options.client_tls.demands_certificates() {
             listeners.warn_of_strangers();
@@ -47,7 +64,7 @@ impl Listeners {
         let is_open = |bound: &&Bound| {
             bound.is_tls && !bound.socket.local_addr().is_ok_and(|a| a.ip().is_loopback())
         };
-        if let Some(url) = self.client.iter().find(is_open).map(Bound::url) {
+        if let Some(url) = self.client.iter().chain(&self.consul).find(is_open).map(Bound::url) {
             tracing::warn!(
                 "whoever reaches {url} may read and write everything, as long as there are no users with \
                  passwords: name the authority of the certificates that clients must have"
@@ -77,9 +94,26 @@ impl Listeners {
         urls(&self.peer)
     }
 
+    /// Where Consul's API and DNS are.
+    #[must_use]
+    pub fn discovery_addresses(&self) -> DiscoveryAddresses {
+        let dns = self.dns.iter().map(|port| port.address).collect();
+        DiscoveryAddresses { consul: addresses(&self.consul), dns }
+    }
+
+    /// Those for Consul's API alone, for the runtime this is called in.
+    pub(crate) fn consul_to_tokio(&mut self) -> io::Result<Vec<TokioBound>> {
+        self.consul.drain(..).map(Bound::into_tokio).collect()
+    }
+
+    /// Those for DNS.
+    pub(crate) fn take_dns(&mut self) -> Vec<DnsPort> {
+        std::mem::take(&mut self.dns)
+    }
+
     /// Whether only this machine can reach them.
     pub(crate) fn are_loopback(&self) -> bool {
-        are_loopback(&self.client) && are_loopback(&self.peer)
+        are_loopback(&self.client) && are_loopback(&self.peer) && are_loopback(&self.consul)
     }
 
     /// Second handles on the peers' sockets, for the runtime this is called in.
@@ -164,16 +198,50 @@ pub(crate) fn bind_all(
             Protection::Certificates => is_tls && tls.demands_certificates(),
         };
         for address in listen_addresses(&url, may_be_open)? {
-            let socket = bind(address).map_err(|source| match source.kind() {
-                io::ErrorKind::AddrInUse => {
-                    ServerError::AddressInUse { address: address.to_string() }
-                }
-                _ => ServerError::Listen { address: address.to_string(), source },
-            })?;
+            let socket = bind(address).map_err(|source| not_bound(address, source))?;
             sockets.push(Bound { socket, is_tls });
         }
     }
     Ok(sockets)
+}
+
+/// Binds each of these, but for those that are taken if the options allow that.
+fn bind_free<S>(
+    options: &ServerOptions,
+    urls: &[String],
+    bind: impl Fn(String) -> Result<Vec<S>, ServerError>,
+) -> Result<Vec<S>, ServerError> {
+    let mut sockets = Vec::new();
+    for url in address::urls(urls) {
+        match bind(url) {
+            Err(ServerError::AddressInUse { .. }) if options.skip_taken_ports => {}
+            bound => sockets.extend(bound?),
+        }
+    }
+    Ok(sockets)
+}
+
+fn bind_dns(url: &str, may_be_open: bool) -> Result<Vec<DnsPort>, ServerError> {
+    let bad = |why: &str| OptionsError::BadAddress { address: url.to_owned(), why: why.to_owned() };
+    if address::scheme(url) != Ok(None) {
+        return Err(bad("write host:port for DNS").into());
+    }
+    let addresses = listen_addresses(url, may_be_open).map_err(|error| match error {
+        OptionsError::InsecureAddress { .. } => bad(DNS_IS_OPEN),
+        error => error,
+    })?;
+    let bind = |address| DnsPort::bind(address).map_err(|source| not_bound(address, source));
+    addresses.into_iter().map(bind).collect()
+}
+
+const DNS_IS_OPEN: &str = "other machines can reach it, and DNS tells whoever asks where services are; \
+    listen on 127.0.0.1, or allow that with --open-dns";
+
+fn not_bound(address: SocketAddr, source: io::Error) -> ServerError {
+    match source.kind() {
+        io::ErrorKind::AddrInUse => ServerError::AddressInUse { address: address.to_string() },
+        _ => ServerError::Listen { address: address.to_string(), source },
+    }
 }
 
 fn bind(address: SocketAddr) -> io::Result<TcpListener> {

@@ -60,6 +60,14 @@ pub struct ServerOptions {
     /// Where metrics and health can be read besides, without anything else; such an address may be open to
     /// other machines. `https://` has the certificate of the clients' port.
     pub listen_metrics: Vec<String>,
+    /// Where Consul's HTTP API is besides, without anything else; by the rules of `listen_client`.
+    pub listen_consul: Vec<String>,
+    /// Where services are found by DNS, over UDP and TCP: `host:port`.
+    pub listen_dns: Vec<String>,
+    /// DNS may listen beyond loopback, although it cannot ask anybody who they are.
+    pub open_dns: bool,
+    /// Addresses of `listen_consul` and `listen_dns` that are taken are left out, and are no error.
+    pub skip_taken_ports: bool,
     /// URLs that clients are told; empty: where it listens.
     pub advertise_client: Vec<String>,
     /// URLs that peers are told; empty: this name's entry in `initial_cluster`, else where it listens.
@@ -116,6 +124,10 @@ impl ServerOptions {
             listen_client: vec!["127.0.0.1:0".into()],
             listen_peer: vec!["127.0.0.1:0".into()],
             listen_metrics: Vec::new(),
+            listen_consul: Vec::new(),
+            listen_dns: Vec::new(),
+            open_dns: false,
+            skip_taken_ports: false,
             advertise_client: Vec::new(),
             advertise_peer: Vec::new(),
             initial_cluster: Vec::new(),
@@ -147,6 +159,8 @@ impl ServerOptions {
             &mut self.listen_client,
             &mut self.listen_peer,
             &mut self.listen_metrics,
+            &mut self.listen_consul,
+            &mut self.listen_dns,
             &mut self.advertise_client,
             &mut self.advertise_peer,
         ] {
@@ -182,7 +196,7 @@ impl ServerOptions {
         }
         let heard = self.listen_client.iter().chain(&self.listen_peer).chain(&self.listen_metrics);
         let told = self.initial_cluster.iter().map(|(_, url)| url).chain(&self.advertise_peer);
-        for url in heard.chain(told) {
+        for url in heard.chain(told).chain(&self.listen_consul).chain(&self.listen_dns) {
             check_url(url)?;
         }
         self.check_tls()?;
@@ -195,6 +209,7 @@ impl ServerOptions {
         for (tls, urls) in [
             (&self.client_tls, &self.listen_client),
             (&self.client_tls, &self.listen_metrics),
+            (&self.client_tls, &self.listen_consul),
             (&self.peer_tls, &self.listen_peer),
         ] {
             tls.check().map_err(refused)?;

@@ -117,6 +117,8 @@ impl Running {
 
         let is_loopback = listeners.are_loopback();
         let metrics_sockets = listeners.metrics_to_tokio().map_err(ServerError::Runtime)?;
+        let consul_sockets = listeners.consul_to_tokio().map_err(ServerError::Runtime)?;
+        let dns_ports = listeners.take_dns();
         let (client_sockets, peer_sockets) =
             listeners.into_tokio().map_err(ServerError::Runtime)?;
         let (peer_event, peer_events) = mpsc::channel(PEER_EVENTS_WAITING);
@@ -189,7 +191,17 @@ impl Running {
         for Bound { socket, is_tls } in metrics_sockets {
             faces.spawn(readers.clone().run(socket, greeter_of(&client_tls, is_tls)));
         }
-        let clients = ClientPort::new(routes, port, end);
+        for dns_port in dns_ports {
+            faces.spawn(faces::dns::serve(&context, dns_port).map_err(ServerError::Runtime)?);
+        }
+        let consul = faces::consul::face(&context, node_loop.has_leader());
+        faces.spawn(consul.task);
+        let only_consul = PortOptions { name: "Consul's port", needs_leader: None, ..port.clone() };
+        let agent = ClientPort::new(consul.routes.clone(), only_consul, end.clone());
+        for Bound { socket, is_tls } in consul_sockets {
+            faces.spawn(agent.clone().run(socket, greeter_of(&client_tls, is_tls)));
+        }
+        let clients = ClientPort::new(routes.merge(consul.routes), port, end);
         for Bound { socket, is_tls } in peer_sockets {
             tokio::spawn(peers.clone().run(socket, greeter_of(&peer_tls, is_tls)));
         }
@@ -335,7 +347,8 @@ fn client_tls(
     options: &ServerOptions,
     folder: &DataFolder,
 ) -> Result<Option<PortTls>, ServerError> {
-    let addresses = [&options.listen_client[..], &options.advertise_client].concat();
+    let addresses =
+        [&options.listen_client[..], &options.advertise_client, &options.listen_consul].concat();
     let (tls, rules) = (&options.client_tls, &options.tls_rules);
     let patience = options.first_request_timeout;
     Ok(PortTls::open(Port::Client, tls, rules, folder.path(), &addresses, patience)?)

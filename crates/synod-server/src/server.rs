@@ -18,7 +18,7 @@ use crate::auth::passwords_at_once;
 use crate::backup::MAX_SNAPSHOTS;
 use crate::data_folder::DataFolder;
 use crate::error::ServerError;
-use crate::listeners::Listeners;
+use crate::listeners::{DiscoveryAddresses, Listeners};
 use crate::options::ServerOptions;
 use crate::running::Running;
 
@@ -40,15 +40,24 @@ pub struct ReadyInfo {
 /// Runs a server in this thread until SIGINT or SIGTERM, or until it fails. `ready` is called once it
 /// serves: when it has answered a linearizable read, which takes a majority of its cluster.
 pub fn run(options: ServerOptions, ready: impl FnOnce(ReadyInfo)) -> Result<(), ServerError> {
+    run_and_tell(options, |info, _| ready(info))
+}
+
+/// As [`run`], and `ready` is also told where Consul's API and DNS are.
+pub fn run_and_tell(
+    options: ServerOptions,
+    ready: impl FnOnce(ReadyInfo, DiscoveryAddresses),
+) -> Result<(), ServerError> {
     let (stop, stopped) = watch::channel(false);
     let options = options.checked()?;
     let folder = DataFolder::open(&options.data)?;
     let listeners = Listeners::bind(&options)?;
+    let discovery = listeners.discovery_addresses();
     let runtime = make_runtime()?;
     let ended = runtime.block_on(async {
         stop_on_signals(stop).map_err(ServerError::Runtime)?;
         match Running::boot(options, folder, listeners, stopped, exit_stuck).await? {
-            Some(running) => running.serve(ready).await,
+            Some(running) => running.serve(|info| ready(info, discovery)).await,
             None => Ok(()),
         }
     });

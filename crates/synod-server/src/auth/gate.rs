@@ -195,9 +195,13 @@ impl std::fmt::Debug for Gate {
 }
 
 /// As etcd's clients send it: in the metadata `token`, or over HTTP as `Authorization`, bare or as a
-/// bearer's.
+/// bearer's. Consul's clients have a header of their own, which with a colon holds name and password.
 fn token(headers: &HeaderMap) -> Option<&str> {
-    let value = headers.get("token").or_else(|| headers.get(AUTHORIZATION))?.to_str().ok()?;
+    let Some(value) = headers.get("token").or_else(|| headers.get(AUTHORIZATION)) else {
+        let token = headers.get("x-consul-token")?.to_str().ok();
+        return token.filter(|token| !token.is_empty() && !token.contains(':'));
+    };
+    let value = value.to_str().ok()?;
     // That is a password: pages take it (`pages.rs`).
     if value.starts_with("Basic ") {
         return None;

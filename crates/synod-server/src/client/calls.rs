@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::future::Future;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,9 +13,9 @@ use axum::Router;
 use axum::response::Response;
 use axum::routing::future::RouteFuture;
 use futures_util::future::Either;
-use hyper::Request;
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
+use hyper::{Method, Request};
 use synod_api::etcd::common_name::CommonName;
 use synod_api::etcd::service::is_grpc;
 use synod_state::auth::AuthRevision;
@@ -24,6 +25,10 @@ use tower::Service as _;
 use super::needs_leader::NeedsLeader;
 use crate::auth::{Early, Gate};
 
+/// Where a request comes from. Noted in PUTs alone: it costs an allocation, and no others need it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller(pub IpAddr);
+
 /// Answers the requests of one connection.
 #[derive(Clone)]
 pub(super) struct Calls {
@@ -32,6 +37,7 @@ pub(super) struct Calls {
     needs_leader: Option<NeedsLeader>,
     /// Who the client is by its certificate; every request tells its route.
     common_name: Option<CommonName>,
+    caller: Caller,
     spoken: Arc<AtomicBool>,
 }
 
@@ -45,9 +51,10 @@ impl Calls {
         gate: Option<Arc<Gate>>,
         needs_leader: Option<NeedsLeader>,
         common_name: Option<CommonName>,
+        caller: Caller,
         spoken: Arc<AtomicBool>,
     ) -> Self {
-        Calls { routes, gate, needs_leader, common_name, spoken }
+        Calls { routes, gate, needs_leader, common_name, caller, spoken }
     }
 }
 
@@ -69,6 +76,9 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
         self.spoken.store(true, Ordering::Relaxed);
         if let Some(name) = &self.common_name {
             request.extensions_mut().insert(name.clone());
+        }
+        if request.method() == Method::PUT {
+            request.extensions_mut().insert(self.caller);
         }
         let headers = request.headers();
         let (patience, leader) = if is_grpc(headers) {

@@ -30,6 +30,7 @@ use crate::log_limit::LogLimit;
 use crate::metrics::ClientBytes;
 use crate::tls::{Greeter, Stream};
 use authority::Mended;
+pub(crate) use calls::Caller;
 use calls::Calls;
 use metered::Metered;
 pub(crate) use needs_leader::NeedsLeader;
@@ -108,17 +109,18 @@ impl ClientPort {
 
 impl Shared {
     async fn greet_and_serve(&self, stream: TcpStream, greeter: Option<Greeter>) {
-        if stream.set_nodelay(true).is_err() {
+        let Ok(from) = stream.set_nodelay(true).and_then(|()| stream.peer_addr()) else {
             // It is gone already.
             return;
-        }
-        let Some(greeter) = greeter else { return self.serve(Stream::Plain(stream), None).await };
-        let from = stream.peer_addr();
+        };
+        let caller = Caller(from.ip().to_canonical());
+        let Some(greeter) = greeter else {
+            return self.serve(Stream::Plain(stream), None, caller).await;
+        };
         // Boxed, so that connections without TLS do not carry its room.
         match Box::pin(greeter.greet(stream)).await {
-            Ok(client) => self.serve(client.stream, client.common_name).await,
+            Ok(client) => self.serve(client.stream, client.common_name, caller).await,
             Err(error) if error.is_worth_a_word() => {
-                let from = from.map(|address| address.to_string()).unwrap_or_default();
                 self.complain(&format!("{from} is not served: {error}"));
             }
             Err(_) => {}
@@ -132,12 +134,12 @@ impl Shared {
         }
     }
 
-    async fn serve(&self, stream: Stream, common_name: Option<CommonName>) {
+    async fn serve(&self, stream: Stream, common_name: Option<CommonName>, caller: Caller) {
         let spoken = Arc::new(AtomicBool::new(false));
         let needs_leader = self.options.needs_leader.clone();
         let gate = self.options.gate.clone();
         let routes = self.routes.clone();
-        let calls = Calls::new(routes, gate, needs_leader, common_name, spoken.clone());
+        let calls = Calls::new(routes, gate, needs_leader, common_name, caller, spoken.clone());
         let stream = Mended::new(stream, spoken.clone());
         let stream = Metered::new(stream, self.options.bytes.clone());
         let connection = self.http.serve_connection(TokioIo::new(stream), calls);

@@ -4,7 +4,10 @@
 //! The server gives it the node, limits, and word when to end. A face that is off is not made.
 
 mod compaction;
+pub(crate) mod consul;
 mod coordination;
+mod directory;
+pub(crate) mod dns;
 mod etcd;
 mod health;
 mod json;

@@ -4,6 +4,7 @@ mod settings;
 mod tls;
 
 use std::io::{IsTerminal, Write};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -41,6 +42,9 @@ pub struct ServerCommand {
     /// Stop when standard input ends: the parent process is gone
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
+    /// Go on without Consul's port or DNS where their addresses are taken
+    #[arg(long, hide = true)]
+    skip_taken_ports: bool,
 }
 
 /// The settings, as flags; absent ones are left to the file and the defaults.
@@ -58,6 +62,15 @@ pub struct Flags {
     /// Where the other nodes connect [default: 127.0.0.1:2380]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_peer: Option<Vec<String>>,
+    /// A port for Consul's HTTP API alone, 127.0.0.1:8500 for example; the client port always has it
+    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
+    listen_consul: Option<Vec<String>>,
+    /// Where services are found by DNS, over UDP and TCP, 127.0.0.1:8600 for example [default: nowhere]
+    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
+    listen_dns: Option<Vec<String>>,
+    /// Let DNS listen beyond loopback: it tells whoever reaches it where services are
+    #[arg(long)]
+    open_dns: bool,
     /// What clients are told to connect to [default: where it listens]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     advertise_client: Option<Vec<String>>,
@@ -136,6 +149,7 @@ impl ServerCommand {
         let tls = self.flags.tls.clone().or(settings.tls());
         let mut options = settings.overridden(self.flags).into_options()?;
         tls.apply(&mut options)?;
+        options.skip_taken_ports = self.skip_taken_ports;
         if self.stop_with_stdin {
             stop_when_stdin_ends()?;
         }
@@ -156,9 +170,12 @@ pub fn serve_and_tell(
 ) -> Outcome {
     refuse_the_world(&options)?;
     start_log();
-    synod::server::run(options, |ready| {
+    let (consul, dns) = (options.listen_consul.clone(), options.listen_dns.clone());
+    synod::server::run_and_tell(options, |ready, opened| {
         tell();
         print_ready(&ready);
+        print_port(&ready, "Consul's API", &consul, &opened.consul);
+        print_port(&ready, "DNS", &dns, &opened.dns);
     })?;
     Ok(())
 }
@@ -183,9 +200,21 @@ fn print_ready(ready: &ReadyInfo) {
     drop(out.flush());
 }
 
+/// A line of its own for what was wanted beside the client port.
+fn print_port(ready: &ReadyInfo, what: &str, wanted: &[String], opened: &[SocketAddr]) {
+    let opened: Vec<String> = opened.iter().map(ToString::to_string).collect();
+    let place = match (wanted, &opened[..]) {
+        ([], _) => return,
+        (wanted, []) => format!("not at {}, which is taken", wanted.join(",")),
+        (_, opened) => format!("at {}", opened.join(",")),
+    };
+    drop(writeln!(std::io::stdout(), "synod {}: {what} {place}", ready.name));
+}
+
 /// What other machines can reach speaks TLS, unless the operator insists.
 fn refuse_the_world(options: &ServerOptions) -> Outcome {
-    let [clients, peers] = [&options.listen_client, &options.listen_peer].map(|a| address::urls(a));
+    let clients = [&options.listen_client[..], &options.listen_consul].concat();
+    let [clients, peers] = [&clients, &options.listen_peer].map(|a| address::urls(a));
     let mut clients = clients.iter().filter(|address| !options.client_tls.is_for(address));
     // Who is let in there is a member, who may read and write everything.
     let is_closed =
@@ -235,6 +264,9 @@ impl Settings {
             data: flags.data.or(self.data),
             listen_client: flags.listen_client.or(self.listen_client),
             listen_peer: flags.listen_peer.or(self.listen_peer),
+            listen_consul: flags.listen_consul.or(self.listen_consul),
+            listen_dns: flags.listen_dns.or(self.listen_dns),
+            open_dns: Some(flags.open_dns || self.open_dns.unwrap_or(false)),
             advertise_client: flags.advertise_client.or(self.advertise_client),
             advertise_peer: flags.advertise_peer.or(self.advertise_peer),
             initial_cluster: flags.initial_cluster.or(self.initial_cluster),
@@ -263,6 +295,9 @@ impl Settings {
         let mut options = ServerOptions::new(data, name);
         options.listen_client = self.listen_client.unwrap_or_else(|| vec![DEFAULT_CLIENT.into()]);
         options.listen_peer = self.listen_peer.unwrap_or_else(|| vec![DEFAULT_PEER.into()]);
+        options.listen_consul = self.listen_consul.unwrap_or_default();
+        options.listen_dns = self.listen_dns.unwrap_or_default();
+        options.open_dns = self.open_dns.unwrap_or(false);
         options.advertise_client = self.advertise_client.unwrap_or_default();
         options.advertise_peer = self.advertise_peer.unwrap_or_default();
         if let Some(cluster) = self.initial_cluster {

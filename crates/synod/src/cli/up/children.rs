@@ -25,8 +25,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The nodes' processes. Dropping them kills those that still run.
 pub struct Children {
     nodes: Vec<NodeProcess>,
-    /// Numbers of nodes that have said that they are ready.
-    ready: mpsc::UnboundedReceiver<usize>,
+    /// What they print: that they are ready, and which further ports they have.
+    lines: mpsc::UnboundedReceiver<String>,
 }
 
 struct NodeProcess {
@@ -43,22 +43,20 @@ struct NodeProcess {
 impl Children {
     /// Starts one process for each node, each with these arguments, too.
     pub fn start(plan: &[NodePlan], more: &[OsString]) -> Result<Self, Failure> {
-        // At most one message per node is ever sent.
-        let (sender, ready) = mpsc::unbounded_channel();
-        let mut children = Children { nodes: Vec::new(), ready };
+        // A node prints three lines at most.
+        let (sender, lines) = mpsc::unbounded_channel();
+        let mut children = Children { nodes: Vec::new(), lines };
         let cluster: Vec<String> =
             plan.iter().map(|node| format!("{}={}", node.name, node.peer_url)).collect();
-        for (number, node) in plan.iter().enumerate() {
+        for node in plan {
             let mut process = NodeProcess::start(node, &cluster.join(","), more)?;
             let stdout = process.child.stdout.take();
             children.nodes.push(process);
             let sender = sender.clone();
             threads::start(move || {
                 for line in stdout.map(BufReader::new).into_iter().flat_map(BufRead::lines) {
-                    if line.is_ok_and(|line| line.contains(" ready")) {
-                        // The other side may be stopping already.
-                        let _ = sender.send(number);
-                    }
+                    // The other side may be stopping already.
+                    drop(line.map(|line| sender.send(line)));
                 }
             })?;
         }
@@ -70,19 +68,27 @@ impl Children {
         block_on(async move {
             let mut stop = StopSignals::listen()?;
             let mut child_ended = signals::children()?;
-            let mut waiting = self.nodes.len();
+            let (mut waiting, mut ports) = (self.nodes.len(), Vec::new());
             loop {
                 // Before waiting: one may have ended before the signal was listened to.
                 self.note_ended(waiting > 0)?;
                 tokio::select! {
                     () = stop.next() => break,
                     _ = child_ended.recv() => {}
-                    Some(_) = self.ready.recv() => {
-                        waiting -= 1;
-                        if waiting == 0 {
-                            self.announce()?;
+                    Some(line) = self.lines.recv() => {
+                        if line.contains(" ready") {
+                            waiting -= 1;
+                            if waiting == 0 {
+                                self.announce()?;
+                            }
+                        } else {
+                            ports.push(line);
                         }
                     }
+                }
+                if waiting == 0 {
+                    // Who has waited for the word `ready` may read no further.
+                    ports.drain(..).for_each(|line| drop(writeln!(std::io::stdout(), "{line}")));
                 }
             }
             self.stop(&mut stop).await
@@ -159,7 +165,7 @@ impl NodeProcess {
     fn start(node: &NodePlan, initial_cluster: &str, more: &[OsString]) -> Result<Self, Failure> {
         let program = std::env::current_exe()?;
         let data = node.data.to_string_lossy().into_owned();
-        let arguments = [
+        let mut arguments = vec![
             "server",
             "--name",
             &node.name,
@@ -172,8 +178,14 @@ impl NodeProcess {
             "--initial-cluster",
             initial_cluster,
         ];
+        if let Some(address) = &node.consul {
+            arguments.extend(["--skip-taken-ports", "--listen-consul", address]);
+        }
+        if let Some(address) = &node.dns {
+            arguments.extend(["--listen-dns", address]);
+        }
         let mut child = Command::new(&program)
-            .args(arguments)
+            .args(&arguments)
             .args(more)
             .arg("--stop-with-stdin")
             .stdin(Stdio::piped())

@@ -22,6 +22,9 @@ const MAX_NODES: u16 = 9;
 /// Ports from one node to the next.
 const PORT_STEP: u16 = 10;
 
+/// Where Consul's users expect it.
+const DNS_PORT: u16 = 8600;
+
 /// Start a node here, or a whole cluster on this machine, until Ctrl-C
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
@@ -39,6 +42,12 @@ pub struct Up {
     #[arg(long, value_name = "P", default_value_t = 2379,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(HIGHEST_PORT)))]
     client_port: u16,
+    /// The first node's port for Consul's HTTP API, if it is free; 0 picks one that is
+    #[arg(long, value_name = "PORT", default_value_t = 8500)]
+    consul_port: u16,
+    /// The same for DNS [default: 8600; none with --client-ca, as DNS has no certificates]
+    #[arg(long, value_name = "PORT")]
+    dns_port: Option<u16>,
     #[command(flatten)]
     tls: TlsFlags,
 }
@@ -60,6 +69,9 @@ impl Up {
         let mut options = ServerOptions::new(&self.data, plan.name);
         options.listen_client = vec![plan.client];
         options.listen_peer = vec![plan.peer];
+        options.listen_consul.extend(plan.consul);
+        options.listen_dns.extend(plan.dns);
+        options.skip_taken_ports = true;
         self.tls.clone().apply(&mut options)?;
         Ok(options)
     }
@@ -77,6 +89,8 @@ struct NodePlan {
     peer: String,
     /// As the others know it.
     peer_url: String,
+    consul: Option<String>,
+    dns: Option<String>,
     data: PathBuf,
 }
 
@@ -86,10 +100,14 @@ impl NodePlan {
         let name = layout::node_name(number);
         let peer = format!("127.0.0.1:{}", client_port + 1);
         let scheme = if up.tls.has_peer_tls() { "https" } else { "http" };
+        let of_first = |port| (number == 1).then(|| format!("127.0.0.1:{port}"));
+        let dns_port = up.dns_port.or(up.tls.client_ca.is_none().then_some(DNS_PORT));
         NodePlan {
             client: format!("127.0.0.1:{client_port}"),
             peer_url: format!("{scheme}://{peer}"),
             peer,
+            consul: of_first(up.consul_port),
+            dns: dns_port.and_then(of_first),
             data: up.data.join(&name),
             name,
         }
@@ -103,7 +121,14 @@ mod tests {
     #[test]
     fn nodes_stand_ten_ports_apart() {
         let tls = TlsFlags::default();
-        let up = Up { nodes: 3, data: "d".into(), client_port: 2379, tls };
+        let up = Up {
+            nodes: 3,
+            data: "d".into(),
+            client_port: 2379,
+            consul_port: 8500,
+            dns_port: None,
+            tls,
+        };
         let plan = up.plan();
         let places: Vec<(&str, &str)> =
             plan.iter().map(|node| (node.client.as_str(), node.peer.as_str())).collect();

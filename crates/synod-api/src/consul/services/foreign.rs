@@ -1,0 +1,97 @@
+//! What only Consul knows of an instance or a node; it is kept in `Instance::foreign`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use synod_registry::Instance;
+
+use super::AGENT;
+
+/// All defaults for an instance that came another way.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Foreign {
+    #[serde(skip_serializing_if = "is_default")]
+    pub node: String,
+    /// Of a node.
+    #[serde(skip_serializing_if = "is_default")]
+    pub uuid: String,
+    /// Of a node.
+    #[serde(skip_serializing_if = "is_default")]
+    pub node_addresses: BTreeMap<String, String>,
+    /// It has named no address of its own.
+    #[serde(skip_serializing_if = "is_default")]
+    pub inherits_address: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    pub addresses: BTreeMap<String, TaggedAddress>,
+    /// Where it is not the usual weight.
+    #[serde(skip_serializing_if = "is_default")]
+    pub warning_weight: Option<u16>,
+    #[serde(skip_serializing_if = "is_default")]
+    pub tag_override: bool,
+    /// By check.
+    #[serde(skip_serializing_if = "is_default")]
+    pub labels: BTreeMap<String, Label>,
+}
+
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct TaggedAddress {
+    address: String,
+    port: u16,
+}
+
+/// What people are told of a check.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Label {
+    pub name: String,
+    pub notes: String,
+}
+
+impl Foreign {
+    pub(super) fn of(instance: &Instance) -> Foreign {
+        Option::deserialize(&instance.foreign).ok().flatten().unwrap_or_default()
+    }
+
+    pub(super) fn to_value(&self) -> serde_json::Value {
+        serde_json::to_value(self).expect("it has names for keys")
+    }
+}
+
+/// The node that an instance is on.
+#[must_use]
+pub fn node_of(instance: &Instance) -> &str {
+    instance.foreign["node"].as_str().unwrap_or(AGENT)
+}
+
+/// Whether it was registered without an address of its own.
+#[must_use]
+pub fn inherits_address(instance: &Instance) -> bool {
+    instance.foreign["inherits_address"] == true
+}
+
+/// Consul's ids are unique on a node, the registry's in a service.
+pub(super) fn registry_id(node: &str, id: &str) -> String {
+    if node == AGENT { id.to_owned() } else { format!("{id}@{node}") }
+}
+
+/// The way back.
+pub(super) fn consul_id(instance: &Instance) -> &str {
+    let node = node_of(instance);
+    let before = instance.id.strip_suffix(node).filter(|_| node != AGENT);
+    before.and_then(|id| id.strip_suffix('@')).unwrap_or(&instance.id)
+}
+
+/// The id of a check that came another way is unique in its instance alone.
+pub(super) fn check_id<'a>(instance: &Instance, check: &'a str) -> Cow<'a, str> {
+    match super::is_by_consul(instance) || instance.foreign["labels"].get(check).is_some() {
+        true => check.into(),
+        false => format!("service:{}:{check}", instance.id).into(),
+    }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,0 +1,133 @@
+//! What Consul's operations mean. They are done one after the other on top of the ledger, which stays as it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use synod_base::Revision;
+
+use super::entry::{Entry, Hold};
+use super::ledger::{Ledger, below};
+use super::operation::{Operation, Verb};
+
+/// Stands for the revision that the transaction will have.
+pub(super) const PENDING: Revision = Revision(i64::MAX);
+
+pub(super) struct Draft<'a> {
+    pub ledger: &'a Ledger,
+    /// `None`: deleted.
+    pub written: BTreeMap<Bytes, Option<Entry>>,
+    /// Prefixes below which nothing is left but what is in `written`.
+    pub cleared: BTreeSet<Bytes>,
+}
+
+/// Why an operation fails, and with it all.
+#[derive(Debug)]
+pub(super) enum Objection {
+    /// The key is not as it must be.
+    Unmet(String),
+    /// The session does not hold.
+    InvalidSession(String),
+}
+
+impl<'a> Draft<'a> {
+    pub(super) fn on(ledger: &'a Ledger) -> Self {
+        Draft { ledger, written: BTreeMap::new(), cleared: BTreeSet::new() }
+    }
+
+    /// What it gives back.
+    pub(super) fn apply(&mut self, operation: &Operation) -> Result<Vec<Entry>, Objection> {
+        let Operation { verb, key, session, .. } = operation;
+        let before = self.entry(key);
+        self.admit(operation, before.as_ref())?;
+        let blank = Entry { key: key.clone(), ..Entry::default() };
+        let Hold { index, session: holder } = before.as_ref().unwrap_or(&blank).hold.clone();
+        let hold = match verb {
+            Verb::Set | Verb::Cas => Hold { index, session: holder },
+            Verb::Lock => {
+                let index = index.saturating_add(holder.is_empty().into());
+                Hold { index, session: session.clone() }
+            }
+            Verb::Unlock => Hold { index, session: String::new() },
+            Verb::Get | Verb::GetOrEmpty => return Ok(vec![before.unwrap_or(blank)]),
+            Verb::GetTree => return Ok(self.tree(key)),
+            Verb::CheckIndex | Verb::CheckSession | Verb::CheckNotExists => {
+                return Ok(Vec::from_iter(before.map(Entry::without_value)));
+            }
+            Verb::Delete | Verb::DeleteCas => {
+                if before.is_some() {
+                    self.written.insert(key.clone(), None);
+                }
+                return Ok(Vec::new());
+            }
+            Verb::DeleteTree => {
+                self.written.retain(|written, _| !written.starts_with(key));
+                self.cleared.insert(key.clone());
+                return Ok(Vec::new());
+            }
+        };
+        let mut now = Entry {
+            value: operation.value.clone(),
+            flags: operation.flags,
+            hold,
+            created: self.ledger.values.get(key).map_or(PENDING, |stored| stored.created),
+            modified: before.as_ref().map_or(PENDING, |before| before.modified),
+            ..blank
+        };
+        // As in Consul, to write what is there wakes nobody.
+        if before.as_ref() != Some(&now) {
+            now.modified = PENDING;
+            self.written.insert(key.clone(), Some(now.clone()));
+        }
+        Ok(vec![now.without_value()])
+    }
+
+    fn admit(&self, operation: &Operation, entry: Option<&Entry>) -> Result<(), Objection> {
+        let Operation { verb, key, session, .. } = operation;
+        let is_stale = entry.map_or(0, |entry| entry.modified.0.unsigned_abs()) != operation.index;
+        let holder = entry.map(|entry| &entry.hold.session).filter(|holder| !holder.is_empty());
+        let is_holder = holder == Some(session);
+        let name = String::from_utf8_lossy(key);
+        let (doing, why) = match verb {
+            Verb::Get | Verb::CheckIndex | Verb::CheckSession if entry.is_none() => {
+                return Err(Objection::Unmet(format!("key {name:?} doesn't exist")));
+            }
+            Verb::CheckNotExists if entry.is_some() => {
+                return Err(Objection::Unmet(format!("key {name:?} exists")));
+            }
+            Verb::Lock if self.ledger.session(session).is_none() => {
+                return Err(Objection::InvalidSession(format!("invalid session {session:?}")));
+            }
+            Verb::Cas if is_stale => ("to set", "index is stale"),
+            Verb::DeleteCas if is_stale && entry.is_some() => ("to delete", "index is stale"),
+            Verb::CheckIndex if is_stale => ("index check for", "index is stale"),
+            Verb::Lock if holder.is_some() && !is_holder => ("to lock", "lock is already held"),
+            Verb::Lock if self.ledger.delayed.contains(key) => ("to lock", "due to lock delay"),
+            Verb::Unlock if !is_holder => ("to unlock", "lock isn't held by this session"),
+            Verb::CheckSession if !is_holder || self.ledger.session(session).is_none() => {
+                ("session check for", "lock isn't held by this session")
+            }
+            _ => return Ok(()),
+        };
+        Err(Objection::Unmet(format!("failed {doing} key {name:?}, {why}")))
+    }
+
+    pub(super) fn is_cleared(&self, key: &[u8]) -> bool {
+        self.cleared.iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    fn entry(&self, key: &Bytes) -> Option<Entry> {
+        match self.written.get(key) {
+            Some(written) => written.clone(),
+            None => self.ledger.entry(key).filter(|_| !self.is_cleared(key)),
+        }
+    }
+
+    fn tree(&self, prefix: &Bytes) -> Vec<Entry> {
+        let stays =
+            |old: &Entry| !self.is_cleared(&old.key) && !self.written.contains_key(&old.key);
+        let mut entries: Vec<_> = self.ledger.tree(prefix).filter(stays).collect();
+        entries.extend(below(&self.written, prefix).filter_map(|(_, entry)| entry.clone()));
+        entries.sort_by(|a, b| a.key.cmp(&b.key));
+        entries
+    }
+}

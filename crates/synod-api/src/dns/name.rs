@@ -1,0 +1,121 @@
+//! What a name asks for.
+
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::collections::BTreeSet;
+
+use synod_registry::Catalog;
+
+use super::Question;
+use crate::consul::DATACENTER;
+use crate::consul::services::{AGENT, Part};
+
+/// A name that is answered here, in lower case.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Name {
+    /// `consul`.
+    Zone,
+    /// `service.consul` and its like. They exist, or resolvers would take all below them for absent.
+    Branch,
+    /// `[TAG.]NAME.service.consul`, `_NAME._TAG.service.consul`.
+    Service {
+        /// Which.
+        name: String,
+        /// Empty: any.
+        tag: String,
+    },
+    /// `NODE.node.consul`.
+    Node(String),
+    /// `HEX.addr.consul`.
+    Address(IpAddr),
+    /// Below `arpa`.
+    Reverse(IpAddr),
+    /// Anything else below `consul`.
+    Absent,
+}
+
+impl Name {
+    /// `None` for one of another zone.
+    #[must_use]
+    pub fn of(question: &Question, catalog: &Catalog) -> Option<Name> {
+        let labels: Vec<&str> = question.labels.iter().map(String::as_str).collect();
+        let backwards = |labels: &[&str], between| {
+            labels.iter().rev().copied().collect::<Vec<_>>().join(between)
+        };
+        match &labels[..] {
+            ["consul"] => Some(Name::Zone),
+            [within @ .., DATACENTER, "dc", "consul"]
+            | [within @ .., DATACENTER, "consul"]
+            | [within @ .., "consul"] => Some(Name::within(within, catalog)),
+            [parts @ .., "in-addr", "arpa"] => {
+                backwards(parts, ".").parse().ok().map(Name::Reverse)
+            }
+            [digits @ .., "ip6", "arpa"] if digits.len() == 32 => {
+                from_hex(&backwards(digits, "")).map(Name::Reverse)
+            }
+            _ => None,
+        }
+    }
+
+    /// What its answer is made of: services may differ in their case alone.
+    #[must_use]
+    pub fn parts(&self, catalog: &Catalog) -> BTreeSet<Part> {
+        match self {
+            Name::Service { name, .. } => {
+                let firsts =
+                    catalog.services_like(name).filter_map(|s| s.instances.values().next());
+                let parts: BTreeSet<_> =
+                    firsts.map(|first| Part::Service(first.instance.service.clone())).collect();
+                if parts.is_empty() { [Part::Service(name.clone())].into() } else { parts }
+            }
+            Name::Reverse(_) => [Part::All].into(),
+            _ => [Part::Nodes].into(),
+        }
+    }
+
+    /// Whether it is of a node that was entered in the catalog.
+    #[must_use]
+    pub fn is_of_another_node(&self) -> bool {
+        matches!(self, Name::Node(name) if name != AGENT)
+    }
+
+    fn within(labels: &[&str], catalog: &Catalog) -> Name {
+        let service = |name: &str, tag: &str| Name::Service { name: name.into(), tag: tag.into() };
+        let is_known = |name: &str| catalog.services_like(name).next().is_some();
+        match labels {
+            [] | ["service" | "node" | "addr" | "dc"] => Name::Branch,
+            [tag] | [tag, "service"] if tag.starts_with('_') && !is_known(tag) => Name::Branch,
+            [name, tag] | [name, tag, "service"]
+                if name.starts_with('_') && tag.starts_with('_') =>
+            {
+                service(&name[1..], if *tag == "_tcp" { "" } else { &tag[1..] })
+            }
+            // Services of gRPC have dots in their names.
+            [whole @ .., "service"] if is_known(&whole.join(".")) => service(&whole.join("."), ""),
+            [tag @ .., name, "service"] => service(name, &tag.join(".")),
+            [name @ .., "node"] => Name::Node(name.join(".")),
+            [hex, "addr"] => from_hex(hex).map_or(Name::Absent, Name::Address),
+            _ => Name::Absent,
+        }
+    }
+}
+
+/// The name that stands for an address.
+pub(super) fn of_address(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(address) => format!("{:08x}.addr.{DATACENTER}.consul", address.to_bits()),
+        IpAddr::V6(address) => format!("{:032x}.addr.{DATACENTER}.consul", address.to_bits()),
+    }
+}
+
+pub(super) fn of_node(node: &str) -> String {
+    format!("{node}.node.{DATACENTER}.consul")
+}
+
+fn from_hex(digits: &str) -> Option<IpAddr> {
+    let bits = u128::from_str_radix(digits, 16).ok().filter(|_| !digits.starts_with('+'))?;
+    match digits.len() {
+        8 => Some(Ipv4Addr::from_bits(bits as u32).into()),
+        32 => Some(Ipv6Addr::from_bits(bits).into()),
+        _ => None,
+    }
+}

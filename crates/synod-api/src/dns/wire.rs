@@ -1,0 +1,248 @@
+//! DNS messages (RFC 1035, with EDNS of RFC 6891), as far as a server of one zone needs them.
+
+use core::net::IpAddr;
+
+use bytes::{Buf, BufMut};
+
+/// How a question came, which decides how long its answer may be.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Transport {
+    /// A datagram.
+    Udp,
+    /// A stream.
+    Tcp,
+}
+
+/// How it went.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Code {
+    /// The name is there.
+    NoError = 0,
+    /// The packet makes no sense.
+    FormatError = 1,
+    /// This server does not know now.
+    ServerFailure = 2,
+    /// The name is not there.
+    NoSuchName = 3,
+    /// It is no query.
+    NotImplemented = 4,
+    /// This server does not say.
+    Refused = 5,
+    /// Of EDNS.
+    BadVersion = 16,
+}
+
+/// A query.
+#[derive(Debug, Default)]
+pub struct Question {
+    /// In lower case.
+    pub(super) labels: Vec<String>,
+    pub(super) kind: u16,
+    id: u16,
+    flags: u16,
+    /// It goes back as it came: resolvers mix cases on purpose.
+    section: Vec<u8>,
+    has_edns: bool,
+    most_bytes: usize,
+}
+
+impl Question {
+    /// The error is what to send back, if anything.
+    pub fn read(mut packet: &[u8], transport: Transport) -> Result<Question, Option<Vec<u8>>> {
+        if packet.len() < HEADER_BYTES {
+            return Err(None);
+        }
+        let (id, flags) = (packet.get_u16(), packet.get_u16());
+        if flags & IS_ANSWER != 0 {
+            return Err(None);
+        }
+        let mut question = Question { id, flags, most_bytes: PLAIN_BYTES, ..Question::default() };
+        let code = question.read_sections(packet).unwrap_or(Code::FormatError);
+        if transport == Transport::Tcp {
+            question.most_bytes = u16::MAX.into();
+        }
+        match code {
+            _ if flags & OPCODE != 0 => Err(Some(question.refusal(Code::NotImplemented))),
+            Code::NoError => Ok(question),
+            code => Err(Some(question.refusal(code))),
+        }
+    }
+
+    /// An answer without records.
+    #[must_use]
+    pub fn refusal(&self, code: Code) -> Vec<u8> {
+        Message::to(self).finish(code)
+    }
+
+    fn read_sections(&mut self, mut rest: &[u8]) -> Option<Code> {
+        let [1, answers, authorities, more] = [(); 4].map(|()| u32::from(rest.get_u16())) else {
+            return None;
+        };
+        let start = rest;
+        while let length @ 1.. = usize::from(rest.try_get_u8().ok()?) {
+            let label = rest.split_off(..length)?;
+            // A pointer is too long, too: the first name has nothing to point to.
+            if length > MOST_LABEL_BYTES || start.len() - rest.len() >= MOST_NAME_BYTES {
+                return None;
+            }
+            self.labels.push(String::from_utf8_lossy(label).to_ascii_lowercase());
+        }
+        self.kind = rest.try_get_u16().ok()?;
+        let class = rest.try_get_u16().ok()?;
+        self.section = start[..start.len() - rest.len()].to_vec();
+        for _ in 0..answers + authorities + more {
+            skip_name(&mut rest)?;
+            let mut fixed = rest.split_off(..10)?;
+            let (kind, offered, ttl) = (fixed.get_u16(), fixed.get_u16(), fixed.get_u32());
+            rest.split_off(..usize::from(fixed.get_u16()))?;
+            if kind == OPT {
+                if std::mem::replace(&mut self.has_edns, true) {
+                    return None;
+                }
+                if ttl.to_be_bytes()[1] != 0 {
+                    return Some(Code::BadVersion);
+                }
+                self.most_bytes = usize::from(offered.min(EDNS_BYTES)).max(PLAIN_BYTES);
+            }
+        }
+        let is_served = matches!(class, INTERNET | ANY) && !matches!(self.kind, IXFR | AXFR);
+        Some(if is_served { Code::NoError } else { Code::Refused })
+    }
+}
+
+fn skip_name(rest: &mut &[u8]) -> Option<()> {
+    loop {
+        match rest.try_get_u8().ok()? {
+            0 => return Some(()),
+            0xc0.. => return rest.try_get_u8().ok().map(drop),
+            length => rest.split_off(..usize::from(length))?,
+        };
+    }
+}
+
+/// A record without its owner.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Data {
+    pub kind: u16,
+    pub bytes: Vec<u8>,
+}
+
+impl Data {
+    pub(super) fn address(address: IpAddr) -> Data {
+        match address {
+            IpAddr::V4(address) => Data { kind: A, bytes: address.octets().into() },
+            IpAddr::V6(address) => Data { kind: AAAA, bytes: address.octets().into() },
+        }
+    }
+}
+
+/// `None` for what cannot be a name.
+pub(super) fn encoded(name: &str) -> Option<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(name.len() + 2);
+    for label in name.strip_suffix('.').unwrap_or(name).split('.') {
+        bytes.push((1..=MOST_LABEL_BYTES).contains(&label.len()).then_some(label.len() as u8)?);
+        bytes.put_slice(label.as_bytes());
+    }
+    bytes.push(0);
+    (bytes.len() <= MOST_NAME_BYTES).then_some(bytes)
+}
+
+/// They are filled in this order.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Section {
+    Answer,
+    Authority,
+    Additional,
+}
+
+/// An answer in the making; it never grows beyond what its asker takes.
+pub(super) struct Message<'a> {
+    question: &'a Question,
+    bytes: Vec<u8>,
+    counts: [u16; 3],
+    is_truncated: bool,
+}
+
+impl<'a> Message<'a> {
+    pub(super) fn to(question: &'a Question) -> Self {
+        let bytes = [&[0; HEADER_BYTES][..], &question.section].concat();
+        Message { question, bytes, counts: [0; 3], is_truncated: false }
+    }
+
+    /// False if it does not fit.
+    pub(super) fn add(&mut self, section: Section, owner: &[u8], ttl: u32, data: &Data) -> bool {
+        let kept = if self.question.has_edns { OPT_BYTES } else { 0 };
+        let needed = owner.len() + 10 + data.bytes.len() + kept;
+        if self.bytes.len() + needed > self.question.most_bytes {
+            self.is_truncated |= section == Section::Answer;
+            return false;
+        }
+        self.put(section, owner, INTERNET, ttl, data);
+        true
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.counts == [0; 3] && !self.is_truncated
+    }
+
+    pub(super) fn finish(mut self, code: Code) -> Vec<u8> {
+        let question = self.question;
+        if question.has_edns {
+            let options = Data { kind: OPT, bytes: Vec::new() };
+            self.put(Section::Additional, &[0], EDNS_BYTES, (code as u32 >> 4) << 24, &options);
+        }
+        let mut flags = IS_ANSWER | question.flags & (OPCODE | RECURSION) | code as u16 & 0xf;
+        if matches!(code, Code::NoError | Code::NoSuchName) {
+            flags |= AUTHORITATIVE;
+        }
+        if self.is_truncated {
+            flags |= TRUNCATED;
+        }
+        let mut header = &mut self.bytes[..HEADER_BYTES];
+        let first = [question.id, flags, (!question.section.is_empty()).into()];
+        first.into_iter().chain(self.counts).for_each(|field| header.put_u16(field));
+        self.bytes
+    }
+
+    fn put(&mut self, section: Section, owner: &[u8], class: u16, ttl: u32, data: &Data) {
+        self.counts[section as usize] += 1;
+        self.bytes.put_slice(owner);
+        self.bytes.put_u16(data.kind);
+        self.bytes.put_u16(class);
+        self.bytes.put_u32(ttl);
+        self.bytes.put_u16(data.bytes.len() as u16);
+        self.bytes.put_slice(&data.bytes);
+    }
+}
+
+/// A pointer to the name in the question.
+pub(super) const ASKED: &[u8] = &[0xc0, HEADER_BYTES as u8];
+
+pub(super) const A: u16 = 1;
+pub(super) const NS: u16 = 2;
+pub(super) const CNAME: u16 = 5;
+pub(super) const SOA: u16 = 6;
+pub(super) const PTR: u16 = 12;
+pub(super) const TXT: u16 = 16;
+pub(super) const AAAA: u16 = 28;
+pub(super) const SRV: u16 = 33;
+const OPT: u16 = 41;
+const IXFR: u16 = 251;
+const AXFR: u16 = 252;
+pub(super) const ANY: u16 = 255;
+const INTERNET: u16 = 1;
+
+const IS_ANSWER: u16 = 0x8000;
+const OPCODE: u16 = 0x7800;
+const AUTHORITATIVE: u16 = 0x0400;
+const TRUNCATED: u16 = 0x0200;
+const RECURSION: u16 = 0x0100;
+
+const HEADER_BYTES: usize = 12;
+const OPT_BYTES: usize = 11;
+const MOST_LABEL_BYTES: usize = 63;
+const MOST_NAME_BYTES: usize = 255;
+/// Of a datagram without EDNS.
+const PLAIN_BYTES: usize = 512;
+/// With it: what no network cuts into fragments.
+const EDNS_BYTES: u16 = 1232;

@@ -1,0 +1,89 @@
+//! A request that was read: who asks, and what it brings.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::to_bytes;
+use axum::extract::Request;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use synod_api::consul::services::Agent;
+use synod_api::consul::store::MOST_VALUE_BYTES;
+use synod_api::consul::{Endpoint, Failure, Query};
+use synod_api::etcd::service::Sender;
+use synod_client::NodeHandle;
+use synod_node::Identity;
+use synod_state::auth::{Access, Permission};
+use synod_state::kv::KeyRange;
+use tokio::time::timeout;
+
+use super::Consul;
+use crate::auth::logins::basic;
+use crate::auth::pages::demand;
+use crate::client::Caller;
+use crate::faces::json::is_from_another_site;
+
+pub(super) struct Call {
+    /// On behalf of who asks.
+    pub node: NodeHandle,
+    pub agent: Arc<Agent>,
+    pub caller: Option<Caller>,
+    pub path: String,
+    pub query: Query,
+    pub body: Bytes,
+}
+
+impl Call {
+    /// Refuses who is no user, where users are asked for.
+    pub(super) async fn read(
+        consul: &Consul,
+        endpoint: &Endpoint,
+        request: Request,
+    ) -> Result<Call, Failure> {
+        if is_from_another_site(&request) {
+            return Err(Failure::new(403, "Pages of other sites may not ask here"));
+        }
+        let (mut parts, body) = request.into_parts();
+        let query = Query::parse(parts.uri.query().unwrap_or_default())?;
+        let written = password_as_token(&parts, &query);
+        if let Some(sender) = parts.extensions.get_mut::<Sender>()
+            && written.is_some()
+            && sender.0.is_err()
+        {
+            // The gate has taken it for one of its own tokens.
+            *sender = Sender(Ok(Identity::Nobody));
+        }
+        let written = written.or_else(|| basic(&parts.headers));
+        let who = consul.logins.who(&parts.extensions, written).await?;
+        let node = consul.kv.node().on_behalf_of(who);
+        let agent = consul.directory.agent(&node).await?;
+        let most = match endpoint {
+            // Room for the largest value in base64.
+            Endpoint::Kv(_) | Endpoint::Txn => 2 * MOST_VALUE_BYTES,
+            _ => MOST_DEFINITION_BYTES,
+        };
+        let body = timeout(BODY_TIMEOUT, to_bytes(body, most)).await;
+        let body = body.map_err(|_| Failure::new(408, "The body has not come in time"))?;
+        let body =
+            body.map_err(|_| Failure::new(413, format!("Body exceeds {most} byte limit")))?;
+        let (caller, path) = (parts.extensions.get().copied(), parts.uri.path().to_owned());
+        Ok(Call { node, agent, caller, path, query, body })
+    }
+
+    /// Refuses unless who asks may do this.
+    pub(super) async fn may(&self, access: Access, range: KeyRange) -> Result<(), Failure> {
+        Ok(demand(&self.node, Permission { access, range }).await?)
+    }
+}
+
+/// `NAME:PASSWORD`, in any of the places where Consul's clients send their token.
+fn password_as_token(request: &Parts, query: &Query) -> Option<(String, String)> {
+    let header = |name| std::str::from_utf8(request.headers.get(name)?.as_bytes()).ok();
+    let bearer = header("authorization").and_then(|value| value.strip_prefix("Bearer "));
+    let tokens = [header("x-consul-token"), bearer, query.get("token")];
+    let (name, password) = tokens.into_iter().flatten().find_map(|token| token.split_once(':'))?;
+    Some((name.to_owned(), password.to_owned()))
+}
+
+const MOST_DEFINITION_BYTES: usize = 128 * 1024;
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);

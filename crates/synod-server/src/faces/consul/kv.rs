@@ -1,0 +1,115 @@
+//! Consul's KV. Locks rest on it, so only who says `stale` is answered without a leader.
+//!
+//! A change also touches the records of locks, to which users have no rights. So their rights to the keys are
+//! demanded first, and then the node writes in its own name.
+
+use std::time::Duration;
+
+use axum::http::Method;
+use axum::response::Response;
+use bytes::Bytes;
+use synod_api::consul::store::{Ledger, Operation, Outcome, Plan, Subject};
+use synod_api::consul::{Failure, Freshness, Reply, Topic};
+use synod_client::Kv;
+use synod_state::auth::{Access, Permission};
+use tokio::time::sleep;
+
+use super::call::Call;
+use super::{Consul, Standing};
+
+impl Consul {
+    pub(super) async fn get(&self, call: &Call, key: Bytes) -> Result<Response, Failure> {
+        let subject = Subject::of(&key, &call.query)?;
+        let standing = self.wait_for_ledger(call, &subject).await?;
+        let index = self.for_ledger.index(&subject);
+        let make = async {
+            let query = call.query.clone();
+            let found = self.ledger.read(|ledger| ledger.find(&key, &query))?;
+            self.answers.make(found.bytes(), move || Ok(found.reply(&query))).await
+        };
+        Ok(self.say_read(self.answers.shared(call, index, make).await?, index, standing))
+    }
+
+    pub(super) async fn put_or_delete(
+        &self,
+        call: &Call,
+        method: &Method,
+        key: Bytes,
+    ) -> Result<Reply, Failure> {
+        let operation = match *method {
+            Method::DELETE => Operation::delete(key, &call.query)?,
+            _ => Operation::put(key, &call.query, call.body.clone())?,
+        };
+        self.settle_ledger(Freshness::Consistent).await?;
+        self.transact(call, &[operation]).await?.yes_or_no()
+    }
+
+    pub(super) async fn txn(&self, call: &Call) -> Result<Response, Failure> {
+        let operations = Operation::list(&call.body)?;
+        let is_read = operations.iter().all(|one| one.needs().access == Access::Read);
+        let freshness = if is_read { call.query.freshness()? } else { Freshness::Consistent };
+        let standing = self.settle_ledger(freshness).await?;
+        let index = self.ledger.read(Subject::latest);
+        let outcome = self.transact(call, &operations).await?;
+        let reply = self.answers.make(outcome.bytes(), move || Ok(outcome.reply())).await?;
+        Ok(self.say_read(reply, index, standing))
+    }
+
+    async fn transact(&self, call: &Call, operations: &[Operation]) -> Result<Outcome, Failure> {
+        for round in 0..MOST_ROUNDS {
+            for operation in operations {
+                let Permission { access, range } = operation.needs();
+                call.may(access, range).await?;
+            }
+            let plan = |ledger: &Ledger| Plan::of(ledger, operations);
+            let Plan { change, mut outcome } = self.ledger.read(plan)?;
+            let Some(change) = change else { return Ok(outcome) };
+            let (header, result) = self.kv.txn(change).await?;
+            if result.succeeded {
+                outcome.confirm(header.revision, &result);
+                return Ok(outcome);
+            }
+            sleep(Duration::from_millis(fastrand::u64(..=round))).await;
+            self.settle_ledger(Freshness::Consistent).await?;
+        }
+        Err(Failure::new(429, "Too many change these keys at a time; nothing was done"))
+    }
+
+    /// Returns when a read of this may be answered.
+    pub(super) async fn wait_for_ledger(
+        &self,
+        call: &Call,
+        subject: &Subject,
+    ) -> Result<Standing, Failure> {
+        let freshness = call.query.freshness()?;
+        let standing = self.settle_ledger(freshness).await?;
+        call.may(Access::Read, subject.keys()).await?;
+        let Some(mut wait) = self.for_ledger.unless_new(subject, &call.query)? else {
+            return Ok(standing);
+        };
+        // Who watches its lock must hear of it when this node is cut off: the lock may be lost unseen.
+        let has_changed = tokio::select! {
+            has_changed = wait.changed() => has_changed,
+            () = self.leaderless(), if standing == Standing::Fresh => false,
+        };
+        if !has_changed {
+            self.settle_ledger(freshness).await?;
+        }
+        // Rights may have ended meanwhile.
+        call.may(Access::Read, subject.keys()).await?;
+        Ok(standing)
+    }
+
+    /// Brings this node's copy as far as is asked for.
+    pub(super) async fn settle_ledger(&self, freshness: Freshness) -> Result<Standing, Failure> {
+        self.ledger.loaded().await?;
+        if freshness == Freshness::Stale {
+            return Ok(Standing::Stale);
+        }
+        self.ledger.catch_up(&self.kv).await?;
+        Ok(Standing::Fresh)
+    }
+}
+
+/// One of those who change a key at a time wins each.
+const MOST_ROUNDS: u64 = 100;

@@ -1,0 +1,96 @@
+//! Reading the registry. Without a leader it is answered from the last known state: to find a service that was
+//! there a moment ago is better than to find none.
+
+use std::time::Duration;
+
+use axum::response::{IntoResponse, Response};
+use synod_api::consul::services::{Listing, Part};
+use synod_api::consul::{Failure, Freshness};
+use synod_state::auth::Access;
+use tokio::time::timeout;
+
+use super::call::Call;
+use super::{Consul, Standing};
+
+impl Consul {
+    pub(super) async fn list(&self, call: &Call, listing: Listing) -> Result<Response, Failure> {
+        let freshness = call.query.freshness()?;
+        let standing = self.settle_services(freshness).await?;
+        let part = self.directory.services.read(|catalog| listing.part(catalog, &call.query))?;
+        call.may(Access::Read, part.keys()).await?;
+        if self.wait_for_services(call, &listing, &part).await? {
+            if freshness == Freshness::Consistent {
+                self.settle_services(freshness).await?;
+            }
+            // Rights may have ended meanwhile.
+            call.may(Access::Read, part.keys()).await?;
+        }
+        let (index, hash) = (self.for_services.index(&part), self.hash(call, &listing, &part));
+        let make = async {
+            let (scene, query) = (self.directory.scene(&call.agent, &part), call.query.clone());
+            // A filter may take long even to read.
+            let rows = if query.has("filter") { usize::MAX } else { scene.size() };
+            let bytes = rows.saturating_mul(ROW_BYTES);
+            self.answers.make(bytes, move || listing.answer(&scene, &query)).await
+        };
+        let reply = self.answers.shared(call, index, make).await?;
+        let hash = hash.map(|hash| [("x-consul-contenthash", hash)]);
+        Ok((hash, self.say_read(reply, index, standing)).into_response())
+    }
+
+    /// Brings this node's copy as far as is asked for.
+    pub(super) async fn settle_services(&self, freshness: Freshness) -> Result<Standing, Failure> {
+        let services = &self.directory.services;
+        services.loaded().await?;
+        let caught_up = services.catch_up(&self.kv);
+        Ok(match freshness {
+            Freshness::Stale => Standing::Stale,
+            Freshness::Consistent => caught_up.await.map(|()| Standing::Fresh)?,
+            Freshness::Default => tokio::select! {
+                biased;
+                () = self.leaderless() => Standing::LastKnown,
+                ended = timeout(LEADER_PATIENCE, caught_up) => match ended {
+                    Ok(Ok(())) => Standing::Fresh,
+                    _ => Standing::LastKnown,
+                },
+            },
+        })
+    }
+
+    /// Whether it has waited.
+    async fn wait_for_services(
+        &self,
+        call: &Call,
+        listing: &Listing,
+        part: &Part,
+    ) -> Result<bool, Failure> {
+        let hash = || self.hash(call, listing, part);
+        let is_seen = || call.query.has("hash") && hash().as_deref() == call.query.get("hash");
+        if is_seen() {
+            let mut wait = self.for_services.begin(part, &call.query)?;
+            while wait.changed().await && is_seen() {}
+            return Ok(true);
+        }
+        let Some(mut wait) = self.for_services.unless_new(part, &call.query)? else {
+            return Ok(false);
+        };
+        // The index of a service moves with every node; only its own ones end the wait.
+        let scene = || self.directory.scene(&call.agent, part);
+        let mut before = matches!(part, Part::Service(_)).then(scene);
+        while wait.changed().await && before.is_some_and(|before| scene().is_like(&before)) {
+            // Not to keep old nodes in memory.
+            before = Some(scene());
+        }
+        Ok(true)
+    }
+
+    fn hash(&self, call: &Call, listing: &Listing, part: &Part) -> Option<String> {
+        let Listing::AgentService(_) = listing else { return None };
+        listing.content_hash(&self.directory.scene(&call.agent, part))
+    }
+}
+
+/// A leader that has just died is still believed in for a while.
+const LEADER_PATIENCE: Duration = Duration::from_secs(1);
+/// About what an instance takes in an answer.
+const ROW_BYTES: usize = 1024;

@@ -1,0 +1,155 @@
+//! Consul's HTTP API, and Prometheus' `http_sd`. Their words are in `synod_api::consul`.
+//!
+//! `call.rs` finds out who asks what. `listing.rs` and `editing.rs` read and write the registry, `kv.rs` and
+//! `sessions.rs` the rest. Reads wait in `waiting.rs`, and equal ones share their answer (`answers.rs`).
+
+mod answers;
+mod call;
+mod editing;
+mod kv;
+mod listing;
+mod sessions;
+mod waiting;
+
+use std::sync::{Arc, Mutex};
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::header::{ALLOW, CONTENT_SECURITY_POLICY, X_CONTENT_TYPE_OPTIONS};
+use axum::http::{HeaderValue, Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use axum::routing::any;
+use synod_api::consul::services::{CheckFinder, Part};
+use synod_api::consul::store::{Ledger, Subject, keys};
+use synod_api::consul::{Endpoint, Failure, Reply};
+use synod_base::{NodeId, Revision};
+use synod_client::Embedded;
+use synod_client::mirror::Mirror;
+use tokio::sync::watch;
+
+use super::directory::Directory;
+use super::{Context, Face, respond};
+use crate::auth::logins::Logins;
+use answers::Answers;
+use call::Call;
+use waiting::Waiting;
+
+/// Its routes are for the client port and for Consul's own.
+pub(crate) fn face(context: &Context<'_>, has_leader: watch::Receiver<bool>) -> Face {
+    let kv = Embedded::new(context.node.clone());
+    let ledger = Mirror::start(&kv, keys::all());
+    let consul = Arc::new(Consul {
+        directory: Directory::new(context.services.clone()),
+        for_services: Waiting::new(context.services.clone(), context.stop.clone()),
+        for_ledger: Waiting::new(ledger.clone(), context.stop.clone()),
+        answers: Answers::new(),
+        checks: Mutex::default(),
+        logins: Logins::new(context.passwords.clone()),
+        may_run_programs: context.options.check_commands,
+        kv,
+        ledger,
+        has_leader,
+    });
+    let routes = Router::new().route("/v1/{*rest}", any(serve));
+    let routes = routes.route(Endpoint::PROMETHEUS, any(serve)).with_state(consul.clone());
+    let mut stop = context.stop.clone();
+    Face::new(routes).with_task(async move {
+        tokio::select! {
+            _ = stop.wait_for(|stop| *stop) => {}
+            () = consul.for_services.run() => {}
+            () = consul.for_ledger.run() => {}
+            () = consul.end_lost_sessions() => {}
+        }
+    })
+}
+
+/// What all requests share.
+struct Consul {
+    /// With the node's own rights.
+    kv: Embedded,
+    directory: Directory,
+    ledger: Mirror<Ledger>,
+    for_services: Waiting<Part>,
+    for_ledger: Waiting<Subject>,
+    answers: Answers,
+    checks: Mutex<CheckFinder>,
+    logins: Logins,
+    has_leader: watch::Receiver<bool>,
+    may_run_programs: bool,
+}
+
+async fn serve(State(consul): State<Arc<Consul>>, request: Request) -> Response {
+    let answer = consul.answer(request).await;
+    answer.unwrap_or_else(|Failure { status, reason }| say(Reply::text(status, reason)))
+}
+
+impl Consul {
+    async fn answer(&self, request: Request) -> Result<Response, Failure> {
+        let (endpoint, method) = (Endpoint::of(request.uri().path())?, request.method().clone());
+        let allowed = |reply| Ok(([(ALLOW, endpoint.methods())], say(reply)).into_response());
+        if method == Method::OPTIONS {
+            return allowed(Reply::text(200, ""));
+        }
+        if !endpoint.methods().split(',').any(|one| one == method) {
+            return allowed(Reply::text(405, format!("method {method} not allowed")));
+        }
+        let call = Call::read(self, &endpoint, request).await?;
+        // Writes are boxed, so that reads which wait do not carry their room.
+        match endpoint {
+            Endpoint::About(about) => {
+                let (header, leader) = self.leader().await?;
+                Ok(self.say_read(call.agent.tell(about, leader), header.revision, Standing::Stale))
+            }
+            Endpoint::List(listing) => self.list(&call, listing).await,
+            Endpoint::Edit(edit) => Box::pin(self.edit(&call, edit)).await.map(say),
+            Endpoint::Kv(key) if method == Method::GET => self.get(&call, key).await,
+            Endpoint::Kv(key) => Box::pin(self.put_or_delete(&call, &method, key)).await.map(say),
+            Endpoint::Txn => Box::pin(self.txn(&call)).await,
+            Endpoint::Session(what) => Box::pin(self.session(&call, what)).await,
+        }
+    }
+
+    /// Who this node is, and whom it follows.
+    async fn leader(&self) -> Result<(synod_client::Header, NodeId), Failure> {
+        match self.kv.node().request(synod_node::Request::Status).await? {
+            (header, synod_node::Response::Status(status)) => Ok((header, status.leader)),
+            _ => Err(synod_client::ClientError::UnexpectedAnswer { request: "status" }.into()),
+        }
+    }
+
+    /// Returns when this node has no leader.
+    async fn leaderless(&self) {
+        drop(self.has_leader.clone().wait_for(|has| !has).await);
+    }
+
+    /// With the headers that clients need of every read.
+    fn say_read(&self, reply: Reply, index: Revision, standing: Standing) -> Response {
+        let has_leader = standing != Standing::LastKnown && *self.has_leader.borrow();
+        let is_fresh = has_leader && standing == Standing::Fresh;
+        let headers = [
+            ("x-consul-knownleader", if has_leader { "true" } else { "false" }),
+            ("x-consul-lastcontact", "0"),
+            ("x-consul-effective-consistency", if is_fresh { "leader" } else { "stale" }),
+        ];
+        let index = [("x-consul-index", HeaderValue::from(index.0.max(1)))];
+        (index, headers, say(reply)).into_response()
+    }
+}
+
+/// What a read can be relied on for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Standing {
+    /// It has every write that was acknowledged before it.
+    Fresh,
+    /// No leader was asked.
+    Stale,
+    /// None has answered.
+    LastKnown,
+}
+
+/// Values and reasons hold users' text, which no browser is to take for a page.
+fn say(Reply { status, content_type, body }: Reply) -> Response {
+    let status = StatusCode::from_u16(status).expect("replies have a status of HTTP");
+    let inert = [(X_CONTENT_TYPE_OPTIONS, "nosniff"), (CONTENT_SECURITY_POLICY, "sandbox")];
+    (inert, respond(status, content_type, body)).into_response()
+}

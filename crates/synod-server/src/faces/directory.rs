@@ -1,0 +1,40 @@
+//! What Consul's API and DNS both answer from: the registry, and the cluster as one agent.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use synod_api::consul::services::{Agent, Part, Scene};
+use synod_client::{ClientError, NodeHandle};
+use synod_node::{Request, Response};
+use synod_registry::View;
+
+/// Nothing here takes a leader.
+pub(super) struct Directory {
+    pub services: View,
+    agent: Mutex<Option<Arc<Agent>>>,
+}
+
+impl Directory {
+    pub(super) fn new(services: View) -> Self {
+        Directory { services, agent: Mutex::default() }
+    }
+
+    /// The very same one until the members change. Where users are asked for, it is refused to who is none.
+    pub(super) async fn agent(&self, asker: &NodeHandle) -> Result<Arc<Agent>, ClientError> {
+        let reply = asker.request(Request::MemberList { linearizable: false }).await?;
+        let (header, Response::Members { members, .. }) = reply else {
+            return Err(ClientError::UnexpectedAnswer { request: "member list" });
+        };
+        let mut known = locked(&self.agent);
+        known.take_if(|agent| !agent.is_of(&members));
+        Ok(known.get_or_insert_with(|| Arc::new(Agent::new(header, members))).clone())
+    }
+
+    pub(super) fn scene(&self, agent: &Agent, part: &Part) -> Scene {
+        self.services.read(|catalog| Scene::of(catalog, agent, part))
+    }
+}
+
+/// For what is only remembered, and is whole after a panic, too.
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
