@@ -87,11 +87,12 @@ impl Scene {
         Scene { services, nodes, own_node }
     }
 
-    /// Whether nothing has changed but nodes that none of its instances is on.
+    /// Whether surely nothing has changed but nodes that none of its instances is on.
     #[must_use]
     pub fn is_like(&self, earlier: &Scene) -> bool {
         let index = |service: &Arc<Service>| service.index;
         self.services.iter().map(index).eq(earlier.services.iter().map(index))
+            && self.services.iter().all(|service| service.instances.len() <= MOST_COMPARED)
             && self.instances().all(|listed| self.home(listed) == earlier.home(listed))
     }
 
@@ -138,3 +139,6 @@ impl Scene {
         other.flatten().unwrap_or(listed.instance.weight)
     }
 }
+
+/// Each who waits compares for itself; for larger services that would cost more than the answer they share.
+const MOST_COMPARED: usize = 128;

@@ -8,7 +8,8 @@ use synod_api::consul::services::{
 };
 use synod_api::consul::{Edit, Failure, Freshness, Reply, decode};
 use synod_client::Embedded;
-use synod_registry::{Catalog, Instance, Listed, Registry, Status, Verdict};
+use synod_registry::{Catalog, Instance, Listed, Registry, Status, Verdict, keys};
+use synod_state::auth::Access;
 
 use super::Consul;
 use super::call::Call;
@@ -74,6 +75,7 @@ impl Editor<'_> {
     async fn replace(&self, former: Option<Instance>, instance: &Instance) -> Done {
         instance.validate()?;
         if let Some(former) = former.filter(|former| former.service != instance.service) {
+            self.call.may(Access::ReadWrite, keys::of_service(&instance.service)).await?;
             self.remove(&former).await?;
         }
         Ok(self.registry.register(instance).await?)

@@ -15,12 +15,12 @@ use super::{Consul, Standing};
 impl Consul {
     pub(super) async fn list(&self, call: &Call, listing: Listing) -> Result<Response, Failure> {
         let freshness = call.query.freshness()?;
-        let standing = self.settle_services(freshness).await?;
+        let mut standing = self.settle_services(freshness).await?;
         let part = self.directory.services.read(|catalog| listing.part(catalog, &call.query))?;
         call.may(Access::Read, part.keys()).await?;
         if self.wait_for_services(call, &listing, &part).await? {
-            if freshness == Freshness::Consistent {
-                self.settle_services(freshness).await?;
+            if freshness == Freshness::Consistent || standing == Standing::LastKnown {
+                standing = self.settle_services(freshness).await?;
             }
             // Rights may have ended meanwhile.
             call.may(Access::Read, part.keys()).await?;

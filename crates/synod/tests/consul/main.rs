@@ -1,0 +1,16 @@
+//! Consul's HTTP API, DNS and Prometheus' discovery, against the real binary and with real clients.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+#[path = "../support/mod.rs"]
+mod support;
+
+mod agent;
+mod bad_input;
+mod clients;
+mod cluster;
+mod dns;
+mod keys;
+mod ports;
+mod services;
+mod users;

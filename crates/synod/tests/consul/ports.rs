@@ -1,0 +1,65 @@
+//! Which ports are opened, and how.
+
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::agent::{Agent, has, start_with};
+use crate::support::certificates::Authority;
+use crate::support::port::Ports;
+use crate::support::process::Process;
+use crate::support::{http, refused, synod};
+
+#[test]
+fn up_opens_what_is_free_and_says_what_is_not() {
+    let (folder, ports) = (TempDir::new().unwrap(), Ports::claim(14));
+    let up = |nodes: &str, first: u16, consul: &str, dns: &str| {
+        let mut up = synod(&["up", "--nodes", nodes, "--consul-port", consul, "--dns-port", dns]);
+        up.args(["--data", nodes, "--client-port", &ports.number(first).to_string()]);
+        Process::start("up", up.current_dir(folder.path()), folder.path())
+    };
+    let mut first = up("2", 0, "0", "0");
+    let agent = Agent::of(&mut first);
+    agent.get("catalog/datacenters").is(200, "dc1");
+    agent.get("/metrics").is(404, "");
+    let [consul, dns] = [&agent.http, &agent.dns].map(|at| at.split_once(':').unwrap().1);
+    let mut second = up("1", 12, consul, dns);
+    let said = second.wait_for_output(|said| said.matches("which is taken").count() == 2);
+    assert!(said.starts_with(&format!("synod n1 ready: clients at {}\n", ports.address(12))));
+    assert_eq!(http::get(&ports.address(12), "/v1/catalog/services").unwrap().0, 200);
+    assert!(first.interrupt().success());
+}
+
+#[test]
+fn addresses_beyond_loopback_must_be_asked_for() {
+    let folder = TempDir::new().unwrap();
+    let file = folder.path().join("n1.toml");
+    let refusal = |more: &str| {
+        let own = "listen_client = ['127.0.0.1:0']\nlisten_peer = ['127.0.0.1:0']";
+        let data = folder.path().join("data");
+        std::fs::write(&file, format!("data = {data:?}\n{own}\n{more}")).unwrap();
+        refused(&["server", "--config", file.to_str().unwrap()], 2)
+    };
+    assert!(refusal("listen_consul = ['0.0.0.0:0']").contains("has no TLS"));
+    assert!(refusal("listen_consul = ['https://127.0.0.1:0']").contains("certificate"));
+    assert!(refusal("listen_dns = ['0.0.0.0:0']\ninsecure = true").contains("--open-dns"));
+}
+
+#[test]
+fn consuls_port_demands_the_certificates_that_the_client_port_does() {
+    if !has("curl") {
+        return;
+    }
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("authority", folder.path());
+    let (own, ann) = (authority.sign("server", &["127.0.0.1"]), authority.sign("ann", &[]));
+    let tls = ["--cert", &own.certificate, "--key", &own.key, "--client-ca", &authority.file];
+    let (_cluster, [agent]) = start_with(&tls);
+    let curl = |more: &[&str]| {
+        let mut curl = Command::new("curl");
+        curl.args(["--noproxy", "*", "--cacert", &authority.file]).args(more);
+        curl.arg(format!("https://{}/v1/catalog/datacenters", agent.http)).output().unwrap().stdout
+    };
+    assert_eq!(curl(&["--cert", &ann.certificate, "--key", &ann.key]), b"[\"dc1\"]");
+    assert_eq!(curl(&[]), b"");
+}
