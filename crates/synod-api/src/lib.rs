@@ -7,3 +7,4 @@
 pub mod consul;
 pub mod dns;
 pub mod etcd;
+pub mod xds;
