@@ -11,8 +11,8 @@ use crate::listed::Listed;
 use crate::registry::Registry;
 
 impl<K: Kv> Registry<K> {
-    /// Changes an instance as it is now. Its lease, a drain, and what unchanged checks have found stay. If it is
-    /// not there, `absent` is changed and registered.
+    /// Changes an instance as it is now. Its lease, a drain, and what unchanged checks have found stay.
+    /// If it is not there, `absent` is changed and registered.
     pub async fn amend(
         &self,
         service: &str,

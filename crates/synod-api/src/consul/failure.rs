@@ -1,4 +1,4 @@
-//! Why a request was not done. Clients match the status and the words, so those are Consul's where it has any.
+//! Why a request was not done. Clients match status and words, so those are Consul's where it has any.
 
 use synod_client::{ClientError, Happened, RequestError};
 use synod_registry::RegistryError;

@@ -111,3 +111,21 @@ async fn both_ways_into_the_registry_see_each_other() {
     let listed = listed.unwrap();
     assert_eq!((&*listed.instance.zone, listed.draining.as_deref()), ("west", Some("old")));
 }
+
+#[test]
+fn checks_of_services_and_of_the_node_are_probed_as_they_were_defined() {
+    let (cluster, [agent]) = start();
+    let (own, every) = (cluster.endpoints(), "500ms");
+    let checks = json!([
+        {"http": format!("http://{own}/v1/kv/probed"), "method": "PUT", "body": "yes", "interval": every},
+        {"GRPC": own, "grpc_use_tls": false, "Interval": 500_000_000},
+        {"HTTP": format!("http://{own}/nothing"), "Status": "passing", "Interval": every},
+    ]);
+    agent.register("web", "w", json!({ "Checks": checks }));
+    agent.put("agent/check/register", json!({"Name": "port", "TCP": own, "Interval": every}));
+    eventually("all verdicts", || {
+        let found = column(&agent.read("health/service/web")[0]["Checks"], "/Status");
+        found == json!(["passing", "passing", "passing", "passing", "critical"])
+    });
+    agent.get("kv/probed?raw").is(200, "yes");
+}

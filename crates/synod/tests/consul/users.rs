@@ -48,8 +48,8 @@ fn each_sees_and_changes_what_its_roles_allow() {
         stranger.get("agent/self").is(403, "");
     }
     let reads = "health/service/db health/checks/db health/state/any health/node/synod catalog/services \
-        catalog/service/db catalog/nodes catalog/node/synod agent/services agent/checks agent/service/d \
-        agent/health/service/id/d kv/secret kv/?keys kv/web?recurse session/list /synod/v1/prometheus";
+        catalog/service/db catalog/nodes catalog/node/synod agent/services agent/checks \
+        agent/service/d agent/health/service/id/d kv/secret kv/?keys kv/web?recurse session/list /synod/v1/prometheus";
     for path in reads.split(' ') {
         root.read(path);
         ann.get(path).is(403, "Permission denied");

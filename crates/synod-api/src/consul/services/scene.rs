@@ -1,5 +1,5 @@
-//! The part of the registry that an answer is made of. It is taken in a moment, and can then be worked on in any
-//! thread while the registry goes on.
+//! The part of the registry that an answer is made of. It is taken in a moment, and can then be worked on
+//! in any thread while the registry goes on.
 
 use std::sync::Arc;
 

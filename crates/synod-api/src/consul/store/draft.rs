@@ -1,4 +1,4 @@
-//! What Consul's operations mean. They are done one after the other on top of the ledger, which stays as it is.
+//! What Consul's operations mean. They are done in order on top of the ledger, which stays as it is.
 
 use std::collections::{BTreeMap, BTreeSet};
 

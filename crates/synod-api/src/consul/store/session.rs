@@ -1,4 +1,4 @@
-//! Sessions, which hold keys. One ends in two steps: its sign of life goes, and from then on it can lock nothing;
+//! Sessions, which hold keys. One ends in two steps: its sign of life goes, after which it can lock nothing;
 //! then its keys are let go, and its record goes last. So any node can finish what another has begun.
 
 use std::time::Duration;

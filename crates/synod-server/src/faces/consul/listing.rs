@@ -1,5 +1,5 @@
-//! Reading the registry. Without a leader it is answered from the last known state: to find a service that was
-//! there a moment ago is better than to find none.
+//! Reading the registry. Without a leader it is answered from the last known state: to find a service
+//! that was there a moment ago is better than to find none.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Sessions: making, renewing and ending them. The leader's node ends those whose time, check or node is gone.
+//! Sessions: making, renewing and ending them. The leader ends those whose time, check or node is gone.
 
 use std::sync::Arc;
 use std::time::Duration;
