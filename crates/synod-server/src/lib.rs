@@ -14,6 +14,7 @@ mod der;
 mod engine_watch;
 mod error;
 mod faces;
+mod html;
 mod jobs;
 mod listeners;
 mod log_limit;

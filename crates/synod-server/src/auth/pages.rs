@@ -68,8 +68,11 @@ pub(crate) fn refusal(error: &RequestError) -> Response {
     };
     let mut refused = (status, Body::from(format!("{error}\n"))).into_response();
     if status == StatusCode::UNAUTHORIZED {
-        let ask = HeaderValue::from_static("Basic realm=\"synod\", charset=\"UTF-8\"");
+        let ask = HeaderValue::from_static(CHALLENGE);
         refused.headers_mut().insert(WWW_AUTHENTICATE, ask);
     }
     refused
 }
+
+/// Makes a browser ask for name and password: once for all pages.
+pub(crate) const CHALLENGE: &str = "Basic realm=\"synod\", charset=\"UTF-8\"";

@@ -24,6 +24,10 @@ use tower::Service as _;
 use super::needs_leader::NeedsLeader;
 use crate::auth::{Early, Gate};
 
+/// Noted in a request that came within TLS and is no call of gRPC.
+#[derive(Clone, Copy)]
+pub(crate) struct WithinTls;
+
 /// Answers the requests of one connection.
 #[derive(Clone)]
 pub(super) struct Calls {
@@ -32,6 +36,7 @@ pub(super) struct Calls {
     needs_leader: Option<NeedsLeader>,
     /// Who the client is by its certificate; every request tells its route.
     common_name: Option<CommonName>,
+    is_tls: bool,
     spoken: Arc<AtomicBool>,
 }
 
@@ -45,9 +50,10 @@ impl Calls {
         gate: Option<Arc<Gate>>,
         needs_leader: Option<NeedsLeader>,
         common_name: Option<CommonName>,
+        is_tls: bool,
         spoken: Arc<AtomicBool>,
     ) -> Self {
-        Calls { routes, gate, needs_leader, common_name, spoken }
+        Calls { routes, gate, needs_leader, common_name, is_tls, spoken }
     }
 }
 
@@ -75,6 +81,9 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
             let leader = self.needs_leader.as_ref().filter(|_| NeedsLeader::is_asked(headers));
             (headers.get("grpc-timeout").and_then(grpc_timeout), leader.cloned())
         } else {
+            if self.is_tls {
+                request.extensions_mut().insert(WithinTls);
+            }
             (None, None)
         };
         // The routes are always ready; a clone of them is a pointer.

@@ -31,6 +31,7 @@ use crate::metrics::ClientBytes;
 use crate::tls::{Greeter, Stream};
 use authority::Mended;
 use calls::Calls;
+pub(crate) use calls::WithinTls;
 use metered::Metered;
 pub(crate) use needs_leader::NeedsLeader;
 
@@ -137,7 +138,8 @@ impl Shared {
         let needs_leader = self.options.needs_leader.clone();
         let gate = self.options.gate.clone();
         let routes = self.routes.clone();
-        let calls = Calls::new(routes, gate, needs_leader, common_name, spoken.clone());
+        let is_tls = matches!(stream, Stream::Tls(_));
+        let calls = Calls::new(routes, gate, needs_leader, common_name, is_tls, spoken.clone());
         let stream = Mended::new(stream, spoken.clone());
         let stream = Metered::new(stream, self.options.bytes.clone());
         let connection = self.http.serve_connection(TokioIo::new(stream), calls);

@@ -4,6 +4,7 @@
 //! The server gives it the node, limits, and word when to end. A face that is off is not made.
 
 mod compaction;
+mod console;
 mod coordination;
 mod etcd;
 mod health;
@@ -40,6 +41,7 @@ const OF_A_NODE: &[fn(&Context<'_>) -> Option<Face>] = &[
     reflection::face,
     health::face,
     compaction::face,
+    console::face,
     jobs::pages,
     jobs::worker,
 ];

@@ -22,6 +22,7 @@ use super::{JobMetrics, JobService, NodeFacts, page};
 use crate::auth::Guard;
 use crate::client::{ClientPort, PortOptions};
 use crate::faces::{Context, Face};
+use crate::html::{Html, Section};
 use crate::metrics::ClientBytes;
 
 /// The status page.
@@ -29,7 +30,8 @@ pub(crate) fn pages(context: &Context<'_>) -> Option<Face> {
     let node = context.node.clone();
     let needs = Permission { access: Access::Read, range: KeyRange::prefix(PREFIX) };
     let guard = Guard::new(node.clone(), context.passwords.clone(), needs);
-    let pages = page::routes(Embedded::new(node), context.options.name.clone());
+    let pages =
+        page::routes(Embedded::new(node), context.options.name.clone(), Section::Jobs.menu());
     Some(Face::new(guard.before(pages)))
 }
 
@@ -71,7 +73,8 @@ pub(super) fn port_of_worker<K: Kv>(
     facts: &NodeFacts,
     stop: watch::Receiver<bool>,
 ) -> ClientPort {
-    let routes = page::routes(kv, facts.name.clone())
+    // It has no console that a menu could lead to.
+    let routes = page::routes(kv, facts.name.clone(), Html::default())
         .merge(JobFiles::new(facts.folder.clone()).routes())
         .route("/health", any(health))
         .fallback(async || nothing_here());

@@ -8,6 +8,7 @@ use synod_base::readable::{about, duration, size};
 use synod_jobs::cluster::shown::JobRow;
 
 use super::status_view::{List, One};
+use crate::html::{Html, escape};
 
 /// What makes the pages live.
 pub(super) const SCRIPT: &str = concat!(
@@ -19,15 +20,13 @@ pub(super) const SCRIPT: &str = concat!(
     include_str!("script/tables.js"),
     include_str!("script/asking.js"),
 );
-/// What they look like.
-pub(super) const STYLE: &str = include_str!("style.css");
 
 /// Running and failed attempts and slow tasks that are told without a script.
 const ROWS: usize = 10;
 
 /// The list of jobs.
-pub(super) fn list(list: &List<'_>) -> Bytes {
-    let mut page = Page::begin("Jobs", list.node, None);
+pub(super) fn list(list: &List<'_>, menu: &Html) -> Bytes {
+    let mut page = Page::begin("Jobs", list.node, None, menu);
     let (workers, slots) = (list.workers.len(), list.slots);
     page.element("h1", "Jobs");
     if list.jobs.is_empty() {
@@ -53,9 +52,9 @@ pub(super) fn list(list: &List<'_>) -> Bytes {
 }
 
 /// One job.
-pub(super) fn job(one: &One<'_>) -> Bytes {
+pub(super) fn job(one: &One<'_>, menu: &Html) -> Bytes {
     let row = &one.job.row;
-    let mut page = Page::begin(&row.name, one.node, Some(&row.id.to_string()));
+    let mut page = Page::begin(&row.name, one.node, Some(&row.id.to_string()), menu);
     page.raw("<p><a href=\"/jobs\">All jobs</a></p>");
     page.element("h1", &row.name);
     page.raw("<p>");
@@ -147,7 +146,7 @@ struct Page {
 }
 
 impl Page {
-    fn begin(title: &str, node: &str, job: Option<&str>) -> Page {
+    fn begin(title: &str, node: &str, job: Option<&str>, menu: &Html) -> Page {
         let mut page = Page { html: String::with_capacity(4 << 10) };
         page.raw("<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">");
         page.raw("<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">");
@@ -165,7 +164,9 @@ impl Page {
             "><header class=\"top\"><a class=\"brand\" href=\"/jobs\">Synod</a> <span id=\"node\">",
         );
         page.text(node);
-        page.raw("</span> <span id=\"link\" role=\"status\"></span></header><main id=\"main\">");
+        page.raw("</span> <span id=\"link\" role=\"status\"></span></header>");
+        page.html.push_str(menu.as_str());
+        page.raw("<main id=\"main\">");
         page
     }
 
@@ -181,18 +182,7 @@ impl Page {
 
     /// A text of anybody's.
     fn text(&mut self, text: &str) {
-        for c in text.chars() {
-            match c {
-                '&' => self.html.push_str("&amp;"),
-                '<' => self.html.push_str("&lt;"),
-                '>' => self.html.push_str("&gt;"),
-                '"' => self.html.push_str("&quot;"),
-                '\'' => self.html.push_str("&#39;"),
-                // What no browser shows; a text of a job may hold it.
-                c if c.is_control() && c != '\n' && c != '\t' => self.html.push('\u{fffd}'),
-                c => self.html.push(c),
-            }
-        }
+        escape(text, &mut self.html);
     }
 
     fn element(&mut self, name: &'static str, text: &str) {
@@ -287,7 +277,7 @@ mod tests {
     #[test]
     fn a_text_of_a_job_never_becomes_markup() {
         let evil = "<script>alert('1')</script>&\"\u{1b}[2J";
-        let mut page = Page::begin(evil, evil, Some(evil));
+        let mut page = Page::begin(evil, evil, Some(evil), &Html::default());
         page.element("td", evil);
         let html = String::from_utf8(page.end().to_vec()).unwrap();
         assert!(!html.contains("<script>") && !html.contains("alert('1')"), "{html}");

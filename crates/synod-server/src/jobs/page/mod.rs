@@ -33,6 +33,8 @@ use synod_client::Kv;
 use synod_jobs::cluster::JobId;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::html::Html;
+
 /// Requests that may wait for the view; more are told to come back.
 const MAX_WAITING: usize = 32;
 /// How long they wait.
@@ -65,9 +67,10 @@ struct Question {
     answer: oneshot::Sender<Option<Bytes>>,
 }
 
-/// The pages of the jobs whose records are in this store, on the node of this name.
-pub(super) fn routes<K: Kv>(kv: K, node: String) -> Router {
-    let start = move |questions| status_view::start(kv.clone(), node.clone(), questions);
+/// The pages of the jobs whose records are in this store, on the node of this name, below this menu.
+pub(super) fn routes<K: Kv>(kv: K, node: String, menu: Html) -> Router {
+    let start =
+        move |questions| status_view::start(kv.clone(), node.clone(), menu.clone(), questions);
     let page = JobsPage {
         shared: Arc::new(Shared { start: Box::new(start), status_view: Mutex::new(None) }),
     };
@@ -77,7 +80,7 @@ pub(super) fn routes<K: Kv>(kv: K, node: String) -> Router {
         .route("/api/v1/jobs", get(list_json))
         .route("/api/v1/jobs/{job}", get(job_json))
         .route("/app.js", get(async || respond(StatusCode::OK, SCRIPT, html::SCRIPT)))
-        .route("/style.css", get(async || respond(StatusCode::OK, STYLE, html::STYLE)))
+        .route("/style.css", get(async || respond(StatusCode::OK, STYLE, crate::html::STYLE)))
         .fallback(async || nothing_here());
     let all = Router::new().route("/jobs", get(list_page)).nest("/jobs/", below);
     all.layer(from_fn(only_get)).with_state(page)
@@ -211,7 +214,7 @@ mod tests {
     async fn only_well_formed_names_reach_the_records() {
         // There is no node behind it: who asks for records hears that they cannot be read.
         let (node, _) = NodeHandle::new(1);
-        let pages = routes(Embedded::new(node), "n1".into());
+        let pages = routes(Embedded::new(node), "n1".into(), Html::default());
         for (path, status) in [
             ("/jobs", StatusCode::SERVICE_UNAVAILABLE),
             ("/jobs/", StatusCode::SERVICE_UNAVAILABLE),

@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{Question, Wanted, html};
+use crate::html::Html;
 use crate::jobs::query::read_jobs_as;
 use crate::jobs::threads::unix_ms;
 
@@ -41,11 +42,12 @@ const REPORT_PATIENCE: Duration = Duration::from_secs(5);
 pub(super) fn start<K: Kv>(
     kv: K,
     node: String,
+    menu: Html,
     questions: mpsc::Receiver<Question>,
 ) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let now = Instant::now();
-    let status_view = StatusView { kv, node, begun: now, asked: now, paces: BTreeMap::new() };
+    let status_view = StatusView { kv, node, menu, begun: now, asked: now, paces: BTreeMap::new() };
     let thread = std::thread::Builder::new().name("synod-jobs-page".into());
     thread.spawn(move || runtime.block_on(status_view.run(questions))).map(drop)
 }
@@ -53,6 +55,7 @@ pub(super) fn start<K: Kv>(
 struct StatusView<K> {
     kv: K,
     node: String,
+    menu: Html,
     begun: Instant,
     /// When somebody wanted to know something last.
     asked: Instant,
@@ -171,9 +174,9 @@ impl<K: Kv> StatusView<K> {
             return;
         }
         let body = match &wanted {
-            Wanted::ListPage => Some(html::list(&self.list(view))),
+            Wanted::ListPage => Some(html::list(&self.list(view), &self.menu)),
             Wanted::ListJson => Some(json(&self.list(view))),
-            Wanted::JobPage(id) => self.one(view, id).await.map(|one| html::job(&one)),
+            Wanted::JobPage(id) => self.one(view, id).await.map(|one| html::job(&one, &self.menu)),
             Wanted::JobJson(id) => self.one(view, id).await.map(|one| json(&one)),
         };
         // Who has asked may have gone.

@@ -1,0 +1,111 @@
+//! Named values as links and forms carry them: reading them, and making links.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
+use synod_base::Revision;
+
+use super::refused::Refused;
+use super::spelling;
+use super::widgets::ROWS;
+use crate::html::Section;
+
+/// What a request says in its query and its form.
+pub(super) struct Fields(BTreeMap<String, String>);
+
+impl Fields {
+    pub(super) fn read(query: &str, form: &[u8]) -> Result<Fields, Refused> {
+        let pairs = [query.as_bytes(), form].into_iter().flat_map(|all| all.split(|c| *c == b'&'));
+        let mut fields = BTreeMap::new();
+        for pair in pairs.filter(|pair| !pair.is_empty()) {
+            let mut halves = pair.splitn(2, |c| *c == b'=');
+            let mut next = || decoded(halves.next().unwrap_or_default());
+            fields.insert(next()?, next()?);
+            if fields.len() > MOST_FIELDS {
+                return Err(Refused::wrong(format!("A form has {MOST_FIELDS} fields at most.")));
+            }
+        }
+        Ok(Fields(fields))
+    }
+
+    /// Empty if it is left out.
+    pub(super) fn text(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// One that must be there, though it may be empty.
+    pub(super) fn given(&self, name: &str) -> Result<&str, Refused> {
+        let missing = || Refused::wrong(format!("The field “{name}” is missing."));
+        self.0.get(name).map(String::as_str).ok_or_else(missing)
+    }
+
+    /// A key, or the beginning of some.
+    pub(super) fn key(&self, name: &str) -> Result<Bytes, Refused> {
+        spelling::read(self.text(name))
+    }
+
+    pub(super) fn revision(&self, name: &str) -> Result<Revision, Refused> {
+        let wrong = |_| Refused::wrong(format!("The field “{name}” takes a number."));
+        self.given(name)?.parse().map(Revision).map_err(wrong)
+    }
+
+    /// With which row of a list the page begins.
+    pub(super) fn position(&self) -> Result<usize, Refused> {
+        let from = self.0.get("from").map_or(Ok(0), |from| from.parse());
+        from.map_err(|_| Refused::wrong("The field “from” takes a number."))
+    }
+
+    /// The rows of the page that is asked for, and where the next one begins.
+    pub(super) fn page_of<'a, T>(&self, all: &'a [T]) -> Result<(&'a [T], Option<usize>), Refused> {
+        let from = self.position()?.min(all.len());
+        let end = all.len().min(from + ROWS);
+        Ok((&all[from..end], (end < all.len()).then_some(end)))
+    }
+}
+
+fn decoded(written: &[u8]) -> Result<String, Refused> {
+    let written: Vec<u8> = written.iter().map(|c| if *c == b'+' { b' ' } else { *c }).collect();
+    String::from_utf8(percent_decode(&written).collect())
+        .map_err(|_| Refused::wrong("A field is not UTF-8."))
+}
+
+/// An address on this node. Users' text gets into its query only, so it leads nowhere else.
+#[derive(Clone, Debug)]
+pub(super) struct Link(String);
+
+impl Link {
+    pub(super) fn to(path: &'static str) -> Link {
+        Link(path.to_owned())
+    }
+
+    /// With one more field, unless that is empty.
+    pub(super) fn with(self, name: &'static str, value: impl fmt::Display) -> Link {
+        let value = value.to_string();
+        if value.is_empty() {
+            return self;
+        }
+        let joint = if self.0.contains('?') { '&' } else { '?' };
+        Link(format!("{self}{joint}{name}={}", utf8_percent_encode(&value, ENCODED)))
+    }
+
+    pub(super) fn with_key(self, name: &'static str, key: &[u8]) -> Link {
+        self.with(name, spelling::spell(key))
+    }
+}
+
+impl From<Section> for Link {
+    fn from(section: Section) -> Link {
+        Link::to(section.name_and_path().1)
+    }
+}
+
+impl fmt::Display for Link {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
+const MOST_FIELDS: usize = 32;

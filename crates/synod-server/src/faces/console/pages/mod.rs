@@ -1,0 +1,12 @@
+//! The pages, each with its actions and with what it tells the overview.
+
+pub(super) mod instance;
+pub(super) mod jobs;
+pub(super) mod key;
+pub(super) mod keys;
+pub(super) mod locks;
+pub(super) mod nodes;
+pub(super) mod overview;
+pub(super) mod services;
+mod summary;
+pub(super) mod tasks;

@@ -1,0 +1,80 @@
+//! Every page and action. A GET of an action's path asks, or shows what it is about; a POST does it.
+
+use futures_util::future::LocalBoxFuture;
+
+use super::fields::Link;
+use super::frame::Page;
+use super::pages::{instance, jobs, key, keys, locks, nodes, overview, services, tasks};
+use super::refused::Refused;
+use super::visit::Visit;
+use crate::html::Section;
+
+/// One path.
+pub(super) struct Route {
+    pub section: Section,
+    pub path: &'static str,
+    pub show: Handler<Page>,
+    pub action: Option<Action>,
+}
+
+/// What a POST does.
+pub(super) struct Action {
+    /// Answers with where to go afterwards.
+    pub run: Handler<Link>,
+    /// What is said there.
+    pub done: &'static str,
+}
+
+type Handler<T> = fn(&Visit) -> LocalBoxFuture<'_, Result<T, Refused>>;
+
+/// Boxes the functions, so that they fit one table.
+macro_rules! route {
+    ($section:ident, $path:expr, $show:path) => {
+        Route {
+            section: Section::$section,
+            path: $path,
+            show: |visit| Box::pin($show(visit)),
+            action: None,
+        }
+    };
+    ($section:ident, $path:expr, $show:path, $run:path, $done:literal) => {
+        Route {
+            action: Some(Action { run: |visit| Box::pin($run(visit)), done: $done }),
+            ..route!($section, $path, $show)
+        }
+    };
+}
+
+pub(super) const ROUTES: &[Route] = &[
+    route!(Overview, "/", overview::show),
+    route!(Nodes, "/console/nodes", nodes::list),
+    route!(Nodes, nodes::LEAD, nodes::ask_lead, nodes::lead, "Leadership has moved."),
+    route!(Nodes, nodes::PROMOTE, nodes::ask_promote, nodes::promote, "The member votes now."),
+    route!(Nodes, nodes::REMOVE, nodes::ask_remove, nodes::remove, "The member is removed."),
+    route!(Keys, "/console/keys", keys::list),
+    route!(Keys, key::VIEW, key::show),
+    route!(Keys, key::DOWNLOAD, key::download),
+    route!(Keys, key::PUT, key::ask_new, key::put, "The value is saved."),
+    route!(Keys, key::DELETE, key::ask_delete, key::delete, "The key is deleted."),
+    route!(Services, "/console/services", services::list),
+    route!(Services, services::VIEW, services::show),
+    route!(Services, instance::VIEW, instance::show),
+    route!(Services, instance::DRAIN, instance::ask_drain, instance::drain, "The drain has begun."),
+    route!(Services, instance::RESUME, instance::show, instance::resume, "The drain is ended."),
+    route!(
+        Services,
+        instance::DEREGISTER,
+        instance::ask_deregister,
+        instance::deregister,
+        "The instance is deregistered."
+    ),
+    route!(Locks, "/console/locks", locks::list),
+    route!(Locks, locks::VIEW, locks::show),
+    route!(Locks, locks::BREAK, locks::ask_break, locks::break_it, "The lock is broken."),
+    route!(Tasks, "/console/tasks", tasks::list),
+    route!(Tasks, tasks::VIEW, tasks::show),
+    route!(Tasks, tasks::RETRY, tasks::show, tasks::retry, "The task is in the queue again."),
+    route!(Tasks, tasks::CANCEL, tasks::ask_cancel, tasks::cancel, "The task is cancelled."),
+    route!(Jobs, "/console/jobs", jobs::list),
+    route!(Jobs, jobs::CANCEL, jobs::ask_cancel, jobs::cancel, "The job is told to stop."),
+];

@@ -1,0 +1,199 @@
+//! The store as one page reads it: what this node has at one revision, and no more than a bounded part.
+//!
+//! An ordinary range counts all its keys whatever its limit, a million for a page of fifty. Here they are
+//! taken as parts of a large answer are, each a short step of the node's loop. The node does not judge those
+//! steps, so each read demands its right first. It is a [`Kv`], so that queues, jobs and the registry are read
+//! by their own code; all but plain ranges goes to the node as it is.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
+use bytes::Bytes;
+use synod_base::{LeaseId, Revision};
+use synod_client::{
+    Answer, ClientError, Consistency, Deleted, Embedded, Header, Kv, LeaseGranted, LeaseTimeToLive,
+    NodeHandle, WatchSpec, Watcher,
+};
+use synod_node::{Request, Response};
+use synod_state::auth::{Access, Permission};
+use synod_state::kv::{
+    DeleteRangeRequest, Hold, KeyRange, KeyValue, PutRequest, RangeRequest, RangeRest, RangeResult,
+    TxnRequest, TxnResult,
+};
+
+use super::spelling::{MOST_KEY_BYTES, linkable};
+use crate::auth::pages::demand;
+
+/// What one page reads. Its clones share the bounds.
+#[derive(Clone)]
+pub(super) struct Store {
+    node: NodeHandle,
+    kv: Embedded,
+    hold: Arc<Hold>,
+    spent: Arc<Spent>,
+}
+
+#[derive(Default)]
+struct Spent {
+    steps: AtomicUsize,
+    bytes: AtomicUsize,
+    was_cut: AtomicBool,
+}
+
+/// What is directly below a prefix.
+pub(super) enum Child {
+    /// Without its value.
+    Key(KeyValue),
+    /// All keys that begin so, up to the next slash.
+    Folder(Bytes),
+    /// All that begin so, and are too long for a link.
+    Long(Bytes),
+}
+
+impl Store {
+    pub(super) fn new(node: NodeHandle, revision: Revision) -> Store {
+        let (kv, hold) = (Embedded::new(node.clone()), Arc::new(Hold { revision }));
+        Store { node, kv, hold, spent: Arc::default() }
+    }
+
+    /// Whether some read got less than it asked for.
+    pub(super) fn was_cut(&self) -> bool {
+        self.spent.was_cut.load(Relaxed)
+    }
+
+    /// The first keys of these ranges that are not before `from`, without values.
+    pub(super) async fn names(
+        &self,
+        parts: &[KeyRange],
+        from: &Bytes,
+        most: usize,
+    ) -> Result<Vec<KeyValue>, ClientError> {
+        let mut found = Vec::new();
+        for part in parts {
+            let rest = KeyRange { key: from.max(&part.key).clone(), ..part.clone() };
+            if found.len() < most && part.contains(&rest.key) {
+                found.extend(self.first(rest, most - found.len(), true).await?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// The first children of a prefix within these parts of it, and where the next one begins.
+    pub(super) async fn children(
+        &self,
+        prefix: &[u8],
+        parts: &[KeyRange],
+        mut from: Bytes,
+        most: usize,
+    ) -> Result<(Vec<Child>, Option<Bytes>), ClientError> {
+        let mut children = Vec::new();
+        while let Some(found) = self.names(parts, &from, 1).await?.pop() {
+            let name = found.key.slice_ref(linkable(&found.key));
+            if children.len() == most {
+                return Ok((children, Some(name)));
+            }
+            let child = match name[prefix.len()..].iter().position(|c| *c == b'/') {
+                Some(slash) => Child::Folder(name.slice(..=prefix.len() + slash)),
+                None if found.key.len() > MOST_KEY_BYTES => Child::Long(name),
+                None => Child::Key(found),
+            };
+            from = match &child {
+                Child::Key(found) => [&found.key[..], &[0]].concat().into(),
+                Child::Folder(all) | Child::Long(all) => KeyRange::prefix(all.clone()).range_end,
+            };
+            children.push(child);
+            // No key is behind those that begin with 0xff alone.
+            if from[..] == [0] {
+                break;
+            }
+        }
+        Ok((children, None))
+    }
+
+    async fn first(
+        &self,
+        range: KeyRange,
+        most: usize,
+        keys_only: bool,
+    ) -> Result<Vec<KeyValue>, ClientError> {
+        demand(&self.node, Permission { access: Access::Read, range: range.clone() }).await?;
+        let Spent { steps, bytes, was_cut } = &*self.spent;
+        let mut next =
+            Some(RangeRest { range, keys: most as u64, keys_only, hold: self.hold.clone() });
+        let mut found = Vec::new();
+        while let Some(rest) = next {
+            if steps.fetch_add(1, Relaxed) >= MOST_STEPS || bytes.load(Relaxed) >= MOST_BYTES {
+                was_cut.store(true, Relaxed);
+                break;
+            }
+            let (_, answer) = self.node.request(Request::RangePart(rest)).await?;
+            let Response::RangePart(part) = answer else { unreachable!("a part was asked for") };
+            bytes.fetch_add(part.kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum(), Relaxed);
+            found.extend(part.kvs);
+            next = part.rest;
+        }
+        Ok(found)
+    }
+}
+
+impl Kv for Store {
+    /// `count` is that of the keys that were read, and `more` says that there may be more.
+    async fn range(&self, request: RangeRequest, _: Consistency) -> Answer<RangeResult> {
+        let RangeRequest { range, limit, revision, keys_only, count_only, .. } = request.clone();
+        let plain =
+            RangeRequest { range, limit, revision, keys_only, count_only, ..Default::default() };
+        if request != plain || ![Revision(0), self.hold.revision].contains(&revision) {
+            return self.kv.range(request, Consistency::Serializable).await;
+        }
+        let wanted = usize::try_from(limit).ok().filter(|limit| (1..=MOST_KEYS).contains(limit));
+        let most = wanted.unwrap_or(MOST_KEYS);
+        let mut kvs = self.first(plain.range, most, keys_only || count_only).await?;
+        let (count, more) = (kvs.len() as i64, kvs.len() == most);
+        self.spent.was_cut.fetch_or(more && wanted.is_none(), Relaxed);
+        if count_only {
+            kvs.clear();
+        }
+        let header = Header { revision: self.hold.revision, ..Header::default() };
+        Ok((header, RangeResult { kvs, more, count }))
+    }
+
+    async fn put(&self, request: PutRequest) -> Answer<Option<KeyValue>> {
+        self.kv.put(request).await
+    }
+
+    async fn delete(&self, request: DeleteRangeRequest) -> Answer<Deleted> {
+        self.kv.delete(request).await
+    }
+
+    async fn txn(&self, request: TxnRequest) -> Answer<TxnResult> {
+        self.kv.txn(request).await
+    }
+
+    async fn lease_grant(&self, id: LeaseId, ttl_seconds: i64) -> Answer<LeaseGranted> {
+        self.kv.lease_grant(id, ttl_seconds).await
+    }
+
+    async fn lease_revoke(&self, id: LeaseId) -> Answer<()> {
+        self.kv.lease_revoke(id).await
+    }
+
+    async fn lease_keep_alive(&self, id: LeaseId) -> Answer<i64> {
+        self.kv.lease_keep_alive(id).await
+    }
+
+    async fn lease_time_to_live(&self, id: LeaseId, keys: bool) -> Answer<LeaseTimeToLive> {
+        self.kv.lease_time_to_live(id, keys).await
+    }
+
+    async fn watch(&self, spec: WatchSpec) -> Result<Watcher, ClientError> {
+        self.kv.watch(spec).await
+    }
+}
+
+/// Of one range.
+const MOST_KEYS: usize = 20_000;
+/// Of one page; a step gives some hundred keys at most.
+const MOST_STEPS: usize = 4_000;
+/// Keys and values that one page reads.
+const MOST_BYTES: usize = 32 << 20;

@@ -1,0 +1,101 @@
+//! One request of somebody who was let in: what it says, and the node as that one may see it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use synod_base::NodeId;
+use synod_client::{Embedded, NodeHandle};
+use synod_node::{Header, Identity, Member, NodeStatus, Request, RequestError, Response};
+use synod_state::auth::{Access, AuthQuestion, Permission};
+use synod_state::kv::KeyRange;
+use tokio::time::timeout;
+
+use super::fields::Fields;
+use super::refused::Refused;
+use super::rights::Rights;
+use super::serving::Console;
+use super::store::Store;
+use crate::auth::pages::demand;
+
+/// What a page is made from.
+pub(super) struct Visit {
+    pub console: Arc<Console>,
+    pub fields: Fields,
+    /// On behalf of the visitor, as `kv` and `store` are.
+    pub node: NodeHandle,
+    /// For actions.
+    pub kv: Embedded,
+    /// For pages.
+    pub store: Store,
+    pub rights: Rights,
+    pub header: Header,
+    pub status: NodeStatus,
+    pub members: Vec<Member>,
+    /// A leader has confirmed that this node has all that was acknowledged before.
+    pub is_current: bool,
+    who: Identity,
+}
+
+impl Visit {
+    pub(super) async fn begin(
+        console: Arc<Console>,
+        who: Identity,
+        fields: Fields,
+    ) -> Result<Visit, Refused> {
+        let node = console.node.on_behalf_of(who.clone());
+        let barrier = || node.request(Request::MemberList { linearizable: true });
+        let is_current = status(&node).await?.leader != NodeId::NONE
+            && matches!(timeout(LEADER_PATIENCE, barrier()).await, Ok(Ok(_)));
+        let members = node.request(Request::MemberList { linearizable: false }).await;
+        let members = members.map_err(|error| match error {
+            RequestError::NoLeader => Refused::new(StatusCode::SERVICE_UNAVAILABLE, RESTARTED),
+            error => error.into(),
+        })?;
+        let (header, Response::Members { members, .. }) = members else {
+            unreachable!("members are what was asked for")
+        };
+        Ok(Visit {
+            kv: Embedded::new(node.clone()),
+            store: Store::new(node.clone(), header.revision),
+            rights: Rights::of(&node, &who, is_current).await?,
+            status: status(&node).await?,
+            console,
+            fields,
+            node,
+            header,
+            members,
+            is_current,
+            who,
+        })
+    }
+
+    pub(super) fn user(&self) -> Option<&str> {
+        match &self.who {
+            Identity::User { name, .. } => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Whether to offer an action on these keys. The node judges it again when it is done.
+    pub(super) async fn may_change(&self, range: KeyRange) -> bool {
+        demand(&self.node, Permission { access: Access::ReadWrite, range }).await.is_ok()
+    }
+
+    /// The same for an action on members.
+    pub(super) async fn is_root(&self) -> bool {
+        self.node.request(Request::AskAuth(AuthQuestion::IsRoot)).await.is_ok()
+    }
+}
+
+async fn status(node: &NodeHandle) -> Result<NodeStatus, RequestError> {
+    match node.request(Request::Status).await? {
+        (_, Response::Status(status)) => Ok(status),
+        _ => unreachable!("the status is what was asked for"),
+    }
+}
+
+const RESTARTED: &str = "This node has no leader, and has not caught up since it started: it can \
+    show nothing yet. Start the members that are down; `synod doctor` tells more.";
+/// Then the page is made of what this node has.
+const LEADER_PATIENCE: Duration = Duration::from_secs(3);

@@ -1,0 +1,169 @@
+//! The pieces that pages are put together from. All are plain elements, which a keyboard reaches.
+
+use std::fmt::Display;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use synod_base::readable::{about, count};
+
+use super::fields::Link;
+use super::frame::Page;
+use crate::html::{Html, ToHtml, html};
+
+/// Of a list on one page.
+pub(super) const ROWS: usize = 50;
+
+/// How something is; the worst comes last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Tone {
+    Plain,
+    Good,
+    Warn,
+    Bad,
+}
+
+impl Tone {
+    pub(super) fn class(self) -> &'static str {
+        match self {
+            Tone::Plain => "plain",
+            Tone::Good => "good",
+            Tone::Warn => "warn",
+            Tone::Bad => "bad",
+        }
+    }
+
+    pub(super) fn chip(self, word: impl Display) -> Html {
+        html!("<span class='chip {}'>{}</span> ", self.class(), word)
+    }
+}
+
+pub(super) fn text(text: impl Display) -> Html {
+    html!("{}", text)
+}
+
+pub(super) fn code(text: impl Display) -> Html {
+    html!("<code>{}</code>", text)
+}
+
+/// A smaller line below something.
+pub(super) fn aside(text: impl ToHtml) -> Html {
+    html!("<div class='quiet small'>{}</div>", text)
+}
+
+pub(super) fn link(to: Link, label: impl ToHtml) -> Html {
+    html!("<a href='{}'>{}</a>", to, label)
+}
+
+/// Leads to a page that asks before it acts.
+pub(super) fn offer(to: Link, label: &str) -> Html {
+    html!("<a class='button' href='{}'>{}</a>", to, label)
+}
+
+/// Acts at once.
+pub(super) fn button(action: Link, label: &str) -> Html {
+    html!("<form method='post' action='{}'><button>{}</button></form>", action, label)
+}
+
+/// Buttons side by side.
+pub(super) fn actions(all: impl IntoIterator<Item = Html>) -> Html {
+    let all = Html::from_iter(all);
+    html!("<div class='actions'>{}</div>", all).only_if(!all.is_empty())
+}
+
+pub(super) fn card(title: &str, body: Html) -> Html {
+    let title = html!("<h2>{}</h2>", title).only_if(!title.is_empty());
+    html!("<section class='card'>{}{}</section>", title, body)
+}
+
+/// On a narrow screen each row is a block, and its cells carry their headings.
+pub(super) fn table<const N: usize>(
+    headings: [&str; N],
+    rows: impl IntoIterator<Item = [Html; N]>,
+    if_empty: impl ToHtml,
+) -> Html {
+    let cell = |(heading, cell): (&&str, Html)| {
+        let cell = html!("<div>{}</div>", cell).only_if(!cell.is_empty());
+        html!("<td data-label='{}'>{}</td>", heading, cell)
+    };
+    let row = |row| html!("<tr>{}</tr>", headings.iter().zip(row).map(cell).collect::<Html>());
+    let rows: Html = rows.into_iter().map(row).collect();
+    if rows.is_empty() {
+        return html!("<p class='empty'>{}</p>", if_empty);
+    }
+    let head: Html = headings.iter().map(|name| html!("<th scope='col'>{}</th>", name)).collect();
+    html!("<table><thead><tr>{}</tr></thead><tbody>{}</tbody></table>", head, rows)
+}
+
+/// Those without a value are left out.
+pub(super) fn facts<'a>(all: impl IntoIterator<Item = (&'a str, Html)>) -> Html {
+    let all = all.into_iter().filter(|(_, value)| !value.is_empty());
+    let all: Html = all.map(|(name, value)| html!("<dt>{}</dt><dd>{}</dd>", name, value)).collect();
+    html!("<dl class='facts'>{}</dl>", all)
+}
+
+pub(super) fn input(label: &str, name: &'static str, value: &str) -> Html {
+    html!(
+        "<label>{}<input name='{}' value='{}' autocapitalize='off' spellcheck='false'></label>",
+        label,
+        name,
+        value
+    )
+}
+
+pub(super) fn hidden(name: &'static str, value: &str) -> Html {
+    html!("<input type='hidden' name='{}' value='{}'>", name, value)
+}
+
+/// A choice among values, each with its label.
+pub(super) fn select(label: &str, name: &'static str, all: &[(&str, &str)], chosen: &str) -> Html {
+    let options = all.iter().map(|(value, label)| {
+        let selected = html!(" selected").only_if(*value == chosen);
+        html!("<option value='{}'{}>{}</option>", value, selected, label)
+    });
+    html!("<label>{}<select name='{}'>{}</select></label>", label, name, options.collect::<Html>())
+}
+
+/// Narrows a list.
+pub(super) fn search(page: Link, inputs: Html) -> Html {
+    html!("<form class='search' action='{}'>{}<button>Show</button></form>", page, inputs)
+}
+
+/// Leads on, if a list goes on.
+pub(super) fn next_page(list: Link, from: Option<impl Display>) -> Html {
+    actions(from.map(|from| offer(list.with("from", from), "Next page")))
+}
+
+/// Says what an action will do, and asks.
+pub(super) fn confirmation(verb: &str, what: Html, action: Link, back: Link) -> Page {
+    let buttons = actions([html!("<button class='danger'>{}</button>", verb), offer(back, "Back")]);
+    let form = html!(
+        "<form class='card ask' method='post' action='{}'>{}{}</form>",
+        action,
+        what,
+        buttons
+    );
+    Page::new(format!("{verb}?"), form)
+}
+
+/// The beginning of a text that may be of any length.
+pub(super) fn cut(text: &str, most_chars: usize) -> String {
+    match text.char_indices().nth(most_chars) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// `1 queue`, `2,000 queues`.
+pub(super) fn several(number: usize, noun: &str) -> String {
+    format!("{} {noun}{}", count(number as u64), if number == 1 { "" } else { "s" })
+}
+
+/// A moment in milliseconds since 1970, as seen from now.
+pub(super) fn when(moment_ms: u64) -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let moment = Duration::from_millis(moment_ms);
+    let apart = match now.abs_diff(moment).as_secs() / 86_400 {
+        days @ 2.. => format!("{} days", count(days)),
+        _ => about(now.abs_diff(moment)),
+    };
+    if moment > now { format!("in {apart}") } else { format!("{apart} ago") }
+}

@@ -1,0 +1,43 @@
+//! The parts of the console, and the menu that leads to them.
+
+use super::{Html, html};
+
+/// A part of the console.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Section {
+    Overview,
+    Nodes,
+    Keys,
+    Services,
+    Locks,
+    Tasks,
+    Jobs,
+    Alerts,
+}
+
+impl Section {
+    /// What it is called, and where it begins.
+    pub(crate) fn name_and_path(self) -> (&'static str, &'static str) {
+        match self {
+            Section::Overview => ("Overview", "/"),
+            Section::Nodes => ("Nodes", "/console/nodes"),
+            Section::Keys => ("Keys", "/console/keys"),
+            Section::Services => ("Services", "/console/services"),
+            Section::Locks => ("Locks", "/console/locks"),
+            Section::Tasks => ("Tasks", "/console/tasks"),
+            Section::Jobs => ("Jobs", "/console/jobs"),
+            Section::Alerts => ("Alerts", "/console/alerts"),
+        }
+    }
+
+    /// The menu of a page that is in this part.
+    pub(crate) fn menu(self) -> Html {
+        use Section::{Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Tasks};
+        let links = [Overview, Nodes, Keys, Services, Locks, Tasks, Jobs, Alerts].map(|section| {
+            let (name, path) = section.name_and_path();
+            let current = html!(" aria-current='page'").only_if(section == self);
+            html!("<a href='{}'{}>{}</a>", path, current, name)
+        });
+        html!("<nav class='menu' aria-label='Console'>{}</nav>", Html::from_iter(links))
+    }
+}
