@@ -123,7 +123,7 @@ impl Running {
         let peer_url = identity.peer_urls.first().cloned().unwrap_or_default();
         let local = Local { cluster: identity.cluster, node: identity.node };
         let peers = Listener::new(local, peer_event.clone());
-        let mut transport = Transport::new(local, peer_url, dialer, peer_event);
+        let mut transport = Transport::new(local, peer_url, dialer.clone(), peer_event);
         for member in origin.known.iter().filter(|m| m.id != identity.node) {
             transport.learn(member.id, member.peer_urls.first().map_or("", String::as_str));
         }
@@ -148,6 +148,7 @@ impl Running {
             options: &options,
             node: &handle,
             services: &services,
+            alerts: &faces::alerts::Lookout::new(&handle, local, dialer, peers.notes()),
             metrics: &metrics,
             passwords: &passwords,
             folder: &folder,

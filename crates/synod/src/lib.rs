@@ -7,6 +7,7 @@
 //! Its own MapReduce jobs go by name into a value of [`jobs::Jobs`], which runs them in the process, and
 //! which [`server::run_worker`] and [`server::submit_with`] are given to run them on a cluster.
 
+pub use synod_alerts as alerts;
 pub use synod_base::{LeaseId, NodeId, Revision, Term};
 pub use synod_client as client;
 pub use synod_jobs as jobs;

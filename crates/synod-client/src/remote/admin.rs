@@ -39,7 +39,16 @@ pub struct EndpointStatus {
 impl Remote {
     /// The members (linearizable).
     pub async fn member_list(&self) -> Answer<Vec<Member>> {
-        let message = pb::MemberListRequest { linearizable: true };
+        self.list_members(true).await
+    }
+
+    /// The members as the asked node knows them, with or without a leader.
+    pub async fn known_members(&self) -> Answer<Vec<Member>> {
+        self.list_members(false).await
+    }
+
+    async fn list_members(&self, linearizable: bool) -> Answer<Vec<Member>> {
+        let message = pb::MemberListRequest { linearizable };
         let call = |channel| async move { ClusterClient::new(channel).member_list(message).await };
         let answer = self.send(Repeat::Harmless, call).await?.into_inner();
         Ok((wire::header(answer.header), members(answer.members)))

@@ -6,6 +6,7 @@
 //! identity.toml.new  the same, while it is written
 //! engine/            the store's own files
 //! wal/               the write-ahead log, through `Disk`
+//! alerts.0, alerts.1 rules and alerts as last known, once there are any; see `faces/alerts/kept.rs`
 //! jobs/              map outputs of running jobs; removed when a node that takes jobs starts
 //! ```
 //!

@@ -3,6 +3,7 @@
 //! A face brings routes for the client port, or listeners of its own, its metrics, and what runs beside them.
 //! The server gives it the node, limits, and word when to end. A face that is off is not made.
 
+pub(crate) mod alerts;
 mod compaction;
 mod coordination;
 mod etcd;
@@ -40,6 +41,7 @@ const OF_A_NODE: &[fn(&Context<'_>) -> Option<Face>] = &[
     reflection::face,
     health::face,
     compaction::face,
+    alerts::face,
     jobs::pages,
     jobs::worker,
 ];
@@ -52,6 +54,8 @@ pub(crate) struct Context<'a> {
     pub node: &'a NodeHandle,
     /// The registry as this node has it: one copy for all faces.
     pub services: &'a View,
+    /// The alerts as this node knows them.
+    pub alerts: &'a alerts::Lookout,
     /// Where it registers its own.
     pub metrics: &'a Arc<Metrics>,
     /// Knows users' passwords.

@@ -4,6 +4,7 @@ use tower::ServiceExt;
 
 use super::*;
 use crate::auth::{Gate, Known};
+use crate::peer::{Dialer, Local};
 
 /// What the client port of a node with these options answers to GETs of some paths, how many tasks run beside
 /// it, and how many lines there are in its metrics. There is no node behind it.
@@ -15,11 +16,13 @@ async fn asked(options: &ServerOptions, paths: [&str; 3]) -> ([StatusCode; 3], u
     let (_users, known) = watch::channel(Known::default());
     let gate = Arc::new(Gate::new(known, options.auth_token_ttl, None));
     let passwords = Arc::new(Passwords::new(node.clone(), gate.clone(), 4));
+    let local = Local { cluster: synod_base::ClusterId(1), node: synod_base::NodeId(1) };
     let context = Context {
         tls: None,
         options,
         node: &node,
         services: &View::start(&Embedded::new(node.clone()), synod_registry::keys::all()),
+        alerts: &alerts::Lookout::new(&node, local, Dialer::default(), Arc::default()),
         metrics: &metrics,
         passwords: &passwords,
         folder: &folder,

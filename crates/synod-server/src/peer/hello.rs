@@ -30,6 +30,15 @@ pub(super) enum Hello {
     },
     /// A new member that asks for the cluster's id and members.
     Join,
+    /// A peer that comes for this node's note (`notes.rs`).
+    Notes {
+        /// Its cluster.
+        cluster: ClusterId,
+        /// Who it is.
+        from: NodeId,
+        /// Whom it means to reach.
+        to: NodeId,
+    },
 }
 
 /// What the dialled node answers.
@@ -87,6 +96,9 @@ impl Hello {
             Hello::Peer { cluster, from, to, peer_url } => {
                 out.u8(0).u64(cluster.0).u64(from.0).u64(to.0).str(peer_url);
             }
+            Hello::Notes { cluster, from, to } => {
+                out.u8(2).u64(cluster.0).u64(from.0).u64(to.0);
+            }
             Hello::Join => {
                 out.u8(1);
             }
@@ -115,6 +127,11 @@ impl Hello {
                 peer_url: input.str("peer url")?,
             },
             1 => Hello::Join,
+            2 => Hello::Notes {
+                cluster: ClusterId(input.u64("cluster")?),
+                from: NodeId(input.u64("from")?),
+                to: NodeId(input.u64("to")?),
+            },
             v => return Err(DecodeError::Invalid { what: "hello kind", value: u64::from(v) }),
         };
         input.finish()?;
@@ -124,10 +141,14 @@ impl Hello {
     /// Whether a peer's hello fits the node it reached.
     pub(super) fn check(&self, local: &Local) -> Result<(), HelloRefusal> {
         match self {
-            Hello::Peer { cluster, .. } if *cluster != local.cluster => {
+            Hello::Peer { cluster, .. } | Hello::Notes { cluster, .. }
+                if *cluster != local.cluster =>
+            {
                 Err(HelloRefusal::OtherCluster(local.cluster))
             }
-            Hello::Peer { to, from, .. } if *to != local.node || *from == local.node => {
+            Hello::Peer { to, from, .. } | Hello::Notes { to, from, .. }
+                if *to != local.node || *from == local.node =>
+            {
                 Err(HelloRefusal::OtherNode(local.node))
             }
             _ => Ok(()),

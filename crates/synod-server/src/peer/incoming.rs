@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::PeerEvent;
 use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES};
+use super::notes::Notes;
 use crate::accept::{Refused, accept};
 use crate::log_limit::LogLimit;
 use crate::tls::{Greeter, Stream};
@@ -47,8 +48,16 @@ struct Shared {
     /// not leave it here for ever.
     newest: Mutex<BTreeMap<NodeId, Arc<Connection>>>,
     slots: Arc<Semaphore>,
+    notes: Arc<Notes>,
     complaints: Mutex<LogLimit>,
     hello_timeout: Duration,
+}
+
+/// What follows a hello.
+enum Greeted {
+    Done,
+    ForNotes,
+    Peer(Arc<Connection>),
 }
 
 impl Listener {
@@ -68,11 +77,17 @@ impl Listener {
                 local,
                 events,
                 newest: Mutex::default(),
+                notes: Arc::default(),
                 slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
                 complaints: Mutex::new(LogLimit::new()),
                 hello_timeout,
             }),
         }
+    }
+
+    /// What peers read and leave here, past the node.
+    pub(crate) fn notes(&self) -> Arc<Notes> {
+        self.shared.notes.clone()
     }
 
     /// Accepts for ever; the runtime ends it with itself. If somebody greets the peers they speak TLS.
@@ -116,8 +131,9 @@ impl Shared {
         let connection = match greeted {
             Err(_) => return Err("no greeting in time".into()),
             Ok(Err(why)) => return Err(why),
-            Ok(Ok(None)) => return Ok(()),
-            Ok(Ok(Some(connection))) => connection,
+            Ok(Ok(Greeted::Done)) => return Ok(()),
+            Ok(Ok(Greeted::ForNotes)) => return self.notes.serve(reader).await,
+            Ok(Ok(Greeted::Peer(connection))) => connection,
         };
         if let Some(older) = self.newest().insert(connection.from, connection.clone()) {
             older.close();
@@ -136,13 +152,10 @@ impl Shared {
         }
     }
 
-    /// Answers the hello. `None` if that was all there was to do.
-    async fn greet(
-        &self,
-        reader: &mut FrameReader<Stream>,
-    ) -> Result<Option<Arc<Connection>>, String> {
+    /// Answers the hello.
+    async fn greet(&self, reader: &mut FrameReader<Stream>) -> Result<Greeted, String> {
         let Some(body) = reader.next().await.map_err(|e| e.to_string())? else {
-            return Ok(None);
+            return Ok(Greeted::Done);
         };
         let hello = Hello::decode(body).and_then(|hello| {
             hello.check(&self.local)?;
@@ -159,12 +172,16 @@ impl Shared {
                 self.tell(PeerEvent::Join(sender)).await?;
                 let members = members.await.map_err(|_| "the node stopped".to_owned())?;
                 answer(reader, &HelloAnswer::Members(members)).await?;
-                Ok(None)
+                Ok(Greeted::Done)
+            }
+            Ok(Hello::Notes { .. }) => {
+                answer(reader, &HelloAnswer::Welcome).await?;
+                Ok(Greeted::ForNotes)
             }
             Ok(Hello::Peer { from, peer_url, .. }) => {
                 answer(reader, &HelloAnswer::Welcome).await?;
                 self.tell(PeerEvent::Greeted { from, peer_url }).await?;
-                Ok(Some(Arc::new(Connection { from, closed: Notify::new() })))
+                Ok(Greeted::Peer(Arc::new(Connection { from, closed: Notify::new() })))
             }
         }
     }
@@ -242,7 +259,7 @@ async fn answer(reader: &mut FrameReader<Stream>, answer: &HelloAnswer) -> Resul
 /// A dialler says who it is within this time, or is gone.
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Accepted connections at once. A cluster has a handful of members with one connection each.
+/// Accepted connections at once. A cluster has a handful of members with a few connections each.
 const MAX_CONNECTIONS: usize = 128;
 
 /// Frames of one connection that wait for the node's loop, in bytes; then TCP slows the sender down.

@@ -19,6 +19,7 @@ mod hello;
 mod incoming;
 mod join;
 mod link;
+mod notes;
 mod starting;
 mod transport;
 mod wire;
@@ -27,6 +28,7 @@ pub(crate) use dialer::Dialer;
 pub(crate) use hello::{JoinAnswer, Local};
 pub(crate) use incoming::{Connection, HELLO_TIMEOUT, Listener};
 pub(crate) use join::{check_founder, join_cluster};
+pub(crate) use notes::{Caller, Notes};
 pub(crate) use starting::refuse_all;
 pub(crate) use transport::Transport;
 

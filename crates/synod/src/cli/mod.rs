@@ -3,12 +3,14 @@
 //! Every command has an example in its help. An error is one line on stderr that says what to do.
 
 mod access;
+mod alerts;
 mod background;
 mod child;
 mod compact;
 mod connect;
 mod counter;
 mod dates;
+mod doctor;
 mod elect;
 mod etcd;
 mod failure;
@@ -101,6 +103,8 @@ enum Command {
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
     Status(status::Status),
+    Alerts(alerts::AlertsCommand),
+    Doctor(doctor::Doctor),
 }
 
 /// Does what the arguments say.
@@ -147,6 +151,8 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),
         Command::Status(command) => command.run(),
+        Command::Alerts(command) => command.run(),
+        Command::Doctor(command) => command.run(),
     };
     outcome.map_or_else(Failure::report, |()| ExitCode::SUCCESS)
 }

@@ -15,7 +15,7 @@ const FLOORS: &[&[&str]] = &[
     &["synod-node", "synod-backup"],
     &["synod-client"],
     &["synod-jobs", "synod-tasks", "synod-registry"],
-    &["synod-api"],
+    &["synod-api", "synod-alerts"],
     &["synod-server", "synod-sim"],
     &["synod"],
     &["xtask"],

@@ -1,0 +1,176 @@
+//! A rule as people write it: a condition, and for how long it must hold.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{AlertError, invalid};
+use crate::page::Selector;
+use crate::quantity::{bytes, number, seconds};
+
+/// When to tell somebody: `"instance critical for 1m".parse()`.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct Rule {
+    /// As written, with one blank between words.
+    pub(crate) text: String,
+    pub(crate) condition: Condition,
+    pub(crate) hold: Duration,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Condition {
+    NoLeader,
+    MemberDown,
+    InstanceCritical { service: Option<String> },
+    OfNode(NodeCondition),
+}
+
+/// What each node finds out about itself.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum NodeCondition {
+    DiskFull,
+    DiskUnderPercent(f64),
+    DiskUnderBytes(f64),
+    Over(Measure, f64),
+    Under(Measure, f64),
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Measure {
+    Value(Selector),
+    Rate(Selector),
+    /// Without a histogram: of reads and writes of keys.
+    Percentile(f64, Option<Selector>),
+}
+
+impl Rule {
+    /// A name made of its words, for who gives none: `disk-under-10-percent`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let text = self.text.replace('%', " percent");
+        let words = text.split(|c| !fits_name(c)).filter(|word| !word.is_empty());
+        let mut name = words.collect::<Vec<_>>().join("-");
+        if name.len() > MOST_NAME_BYTES || !text.is_ascii() {
+            // What is left out may be all that tells it from another.
+            let hash = format!("-{:08x}", xxhash_rust::xxh3::xxh3_64(text.as_bytes()) as u32);
+            name.truncate(MOST_NAME_BYTES - hash.len());
+            name.push_str(&hash);
+        }
+        name
+    }
+}
+
+impl FromStr for Rule {
+    type Err = AlertError;
+
+    fn from_str(text: &str) -> Result<Rule, AlertError> {
+        let words: Vec<&str> = text.split_whitespace().collect();
+        let text = words.join(" ");
+        if text.len() > MOST_BYTES || text.contains(char::is_control) {
+            let reason =
+                format!("a rule has {MOST_BYTES} bytes at most, and no control characters");
+            return Err(invalid(reason));
+        }
+        let (words, hold) = match &words[..] {
+            [words @ .., "for", time] => (words, hold(time)?),
+            words => (words, Duration::ZERO),
+        };
+        Ok(Rule { condition: condition(words)?, hold, text })
+    }
+}
+
+fn hold(time: &str) -> Result<Duration, AlertError> {
+    let held = seconds(time).filter(|held| *held <= LONGEST_HOLD_SECONDS);
+    held.map(Duration::from_secs_f64)
+        .ok_or_else(|| invalid(format!("`{time}` is not a time up to 30d; write 30s, 5m or 1h")))
+}
+
+fn condition(words: &[&str]) -> Result<Condition, AlertError> {
+    Ok(match words {
+        ["no", "leader"] => Condition::NoLeader,
+        ["member", "down"] => Condition::MemberDown,
+        ["instance", "critical"] => Condition::InstanceCritical { service: None },
+        ["instance", "of", service @ .., "critical"] if !service.is_empty() => {
+            Condition::InstanceCritical { service: Some(service.join(" ")) }
+        }
+        ["disk", "full"] => Condition::OfNode(NodeCondition::DiskFull),
+        ["disk", "under", room] => Condition::OfNode(disk_under(room)?),
+        [first, .., side @ ("over" | "under"), bound] if *first != "disk" => {
+            let measure = measure(&words[..words.len() - 2])?;
+            let (read, wanted) = match measure {
+                Measure::Percentile(_, None) => (seconds(bound), "50ms or 1s"),
+                _ => (number(bound).or(seconds(bound)).or(bytes(bound)), "100, 50ms or 2G"),
+            };
+            let bound =
+                read.ok_or_else(|| invalid(format!("`{bound}` is not a bound; write {wanted}")))?;
+            let side = if *side == "over" { NodeCondition::Over } else { NodeCondition::Under };
+            Condition::OfNode(side(measure, bound))
+        }
+        _ => return Err(invalid(format!("`{}` is not a rule; write {FORMS}", words.join(" ")))),
+    })
+}
+
+fn disk_under(room: &str) -> Result<NodeCondition, AlertError> {
+    let percent = room.strip_suffix('%').and_then(number).filter(|n| *n > 0.0 && *n <= 100.0);
+    let size = bytes(room).filter(|size| *size > 0.0);
+    (percent.map(NodeCondition::DiskUnderPercent).or(size.map(NodeCondition::DiskUnderBytes)))
+        .ok_or_else(|| invalid(format!("`{room}` is not an amount of room; write 10% or 5G")))
+}
+
+fn measure(words: &[&str]) -> Result<Measure, AlertError> {
+    let percent = words.first().and_then(|word| word.strip_prefix('p')).and_then(number);
+    Ok(match (percent, words) {
+        (Some(percent), _) if percent <= 0.0 || percent >= 100.0 => {
+            return Err(invalid("a percentile is between 0 and 100; write p50, p99 or p99.9"));
+        }
+        (Some(percent), [_]) => Measure::Percentile(percent, None),
+        (Some(percent), [_, "of", metric @ ..]) => {
+            Measure::Percentile(percent, Some(metric.join(" ").parse()?))
+        }
+        (_, ["rate", "of", metric @ ..]) => Measure::Rate(metric.join(" ").parse()?),
+        (_, metric) => Measure::Value(metric.join(" ").parse()?),
+    })
+}
+
+impl fmt::Display for Rule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl TryFrom<String> for Rule {
+    type Error = AlertError;
+
+    fn try_from(text: String) -> Result<Rule, AlertError> {
+        text.parse()
+    }
+}
+
+impl From<Rule> for String {
+    fn from(rule: Rule) -> String {
+        rule.text
+    }
+}
+
+pub(crate) fn validate_name(name: &str) -> Result<(), AlertError> {
+    if (1..=MOST_NAME_BYTES).contains(&name.len()) && name.chars().all(fits_name) {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "a rule's name has 1 to {MOST_NAME_BYTES} of a-z, A-Z, 0-9, `-`, `_`, `.`"
+    )))
+}
+
+fn fits_name(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "-_.".contains(c)
+}
+
+const FORMS: &str = "`no leader`, `member down`, `instance critical`, `instance of SERVICE critical`, \
+    `disk full`, `disk under 10%`, `p99 over 50ms`, `METRIC over 5` or `rate of METRIC over 5`, \
+    and behind it `for 1m` if it must last";
+const MOST_BYTES: usize = 640;
+const MOST_NAME_BYTES: usize = 100;
+const LONGEST_HOLD_SECONDS: f64 = 30.0 * 86_400.0;

@@ -1,0 +1,149 @@
+//! What the sender tells the webhook next, and when it tries again.
+//!
+//! One message is under way at a time. Those of one alert keep their order; one that failed goes behind those
+//! of other alerts, so a message that the receiver will never take holds up no other for good.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use synod_base::Instant;
+
+use super::Now;
+use crate::ledger::{Episode, Ledger, Subject, Told};
+use crate::message::Message;
+use crate::settings::Settings;
+use crate::webhook::Webhook;
+
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    under_way: Option<Episode>,
+    /// Where the last one went.
+    webhook: Option<Webhook>,
+    failure: Option<Failure>,
+}
+
+#[derive(Debug)]
+struct Failure {
+    reason: String,
+    at: Instant,
+    pause: Duration,
+}
+
+impl Outbox {
+    pub fn next(
+        &mut self,
+        now: Now,
+        settings: &Settings,
+        ledger: &mut Ledger,
+        writer: u64,
+    ) -> Option<Message> {
+        if self.is_busy() {
+            return None;
+        }
+        if self.webhook.as_ref() != settings.webhook() {
+            (self.webhook, self.failure) = (settings.webhook().cloned(), None);
+        }
+        if self.failure.as_ref().is_some_and(|last| now.instant < last.at + last.pause) {
+            return None;
+        }
+        let subject = &unsent(now, settings, ledger).next()?.subject;
+        let of_it = unsent(now, settings, ledger).filter(|one| one.subject == *subject);
+        let first = of_it.min_by_key(|one| (one.ends_ms.is_none(), one.starts_ms))?.clone();
+        let episode = rewrite(first, Told::Perhaps, ledger, writer);
+        self.under_way = Some(episode.clone());
+        Some(Message(episode))
+    }
+
+    pub fn on_posted(
+        &mut self,
+        now: Now,
+        outcome: Result<(), String>,
+        ledger: &mut Ledger,
+        writer: u64,
+    ) {
+        let Some(posted) = self.under_way.take() else { return };
+        if posted.told != Told::Yes {
+            // Even if another sender is done with it by now: the webhook may have heard this last.
+            let told = if outcome.is_ok() { Told::Yes } else { Told::Perhaps };
+            rewrite(posted, told, ledger, writer);
+        } else if outcome.is_ok() {
+            // Not other versions: their senders may have told that it fires after this.
+            let mut is_first = true;
+            ledger.take(|one| *one == posted && std::mem::take(&mut is_first));
+        }
+        let pause = self.failure.as_ref().map_or(FIRST_PAUSE, |last| last.pause * 2);
+        let (at, pause) = (now.instant, pause.min(LONGEST_PAUSE));
+        self.failure = outcome.err().map(|reason| Failure { reason, at, pause });
+    }
+
+    pub fn is_busy(&self) -> bool {
+        self.under_way.is_some()
+    }
+
+    pub fn error(&self) -> Option<String> {
+        self.failure.as_ref().map(|failure| failure.reason.clone())
+    }
+}
+
+/// Makes one new entry of all versions of an episode, told at least so far.
+fn rewrite(mut episode: Episode, told: Told, ledger: &mut Ledger, writer: u64) -> Episode {
+    episode.told = episode.told.max(told);
+    for version in ledger.take(|one| one.is(&episode)) {
+        episode.ends_ms = episode.ends_ms.or(version.ends_ms);
+    }
+    ledger.add(writer, episode.clone());
+    episode
+}
+
+/// A silence keeps back that something fires, never that it is over once the webhook may know of it.
+pub(super) fn unsent<'a>(
+    now: Now,
+    settings: &Settings,
+    ledger: &'a Ledger,
+) -> impl Iterator<Item = &'a Episode> {
+    ledger.episodes().filter(move |one| is_due(now, settings, one))
+}
+
+fn is_due(now: Now, settings: &Settings, episode: &Episode) -> bool {
+    match (episode.ends_ms, episode.told) {
+        _ if settings.webhook().is_none() => false,
+        (None, Told::Yes) => false,
+        (Some(_), Told::Perhaps | Told::Yes) => true,
+        _ => settings.silenced_until_ms(&episode.subject.name, now.wall_ms).is_none(),
+    }
+}
+
+/// Drops what nobody is to hear, and what two senders have made twice.
+pub(super) fn settle(now: Now, settings: &Settings, ledger: &mut Ledger, writer: u64) {
+    ledger.take(|one| one.ends_ms.is_some() && !is_due(now, settings, one));
+    let mut kept: BTreeMap<Subject, Episode> = BTreeMap::new();
+    for one in ledger.firing() {
+        if kept.get(&one.subject).is_none_or(|other| one.told >= other.told) {
+            kept.insert(one.subject.clone(), one.clone());
+        }
+    }
+    for (subject, kept) in kept {
+        // A late `resolved` of an earlier time would call off what the webhook knows to fire.
+        let is_covered = |one: &Episode| {
+            one.subject == subject && (one.ends_ms.is_none() || kept.told == Told::Yes)
+        };
+        if ledger.episodes().filter(|one| is_covered(one)).count() > 1 {
+            ledger.take(is_covered);
+            ledger.add(writer, kept);
+        }
+    }
+    let missed = ledger.episodes().filter(|one| one.ends_ms.is_some() && one.told != Told::Yes);
+    let mut too_many = missed.count().saturating_sub(MOST_MISSED);
+    for told in [Told::No, Told::Perhaps] {
+        ledger.take(|one| {
+            let goes = too_many > 0 && one.ends_ms.is_some() && one.told == told;
+            too_many -= usize::from(goes);
+            goes
+        });
+    }
+}
+
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// Alerts that came and went while the webhook took nothing. Beyond that the oldest are never told.
+const MOST_MISSED: usize = 200;

@@ -1,0 +1,100 @@
+//! One sentry, second by second: times, silences, pauses, limits.
+
+use std::sync::Arc;
+
+use synod_base::{ClusterId, NodeId, Term};
+use synod_registry::{Check, Instance, Listed, Probe, Service};
+
+use super::{at, settings};
+use crate::{Ledger, Round, Sentry, Settings};
+
+struct Alone {
+    sentry: Sentry,
+    settings: Settings,
+    round: Round,
+    second: u64,
+    answer: Result<(), String>,
+}
+
+impl Alone {
+    fn with(keys: &[(&str, &str)]) -> Alone {
+        let node = NodeId(1);
+        let (leader, members) = (Some((Term(1), node)), [(node, "n1".into())].into());
+        let round = Round { leader, members, is_current: true, ..Round::default() };
+        let sentry = Sentry::new(node, 1, Ledger::default());
+        Alone { sentry, settings: settings(keys), round, second: 0, answer: Ok(()) }
+    }
+
+    fn critical(&mut self, instances: u16) -> &mut Alone {
+        let mut service = Service::default();
+        for port in 0..instances {
+            let mut listed = Listed::default();
+            listed.instance = Instance::new("web", &format!("127.0.0.1:{port}")).unwrap();
+            listed.instance.checks.push(Check::new("up", Probe::Told));
+            service.instances.insert(listed.instance.id.clone(), Arc::new(listed));
+        }
+        self.round.services.insert("web".into(), Arc::new(service));
+        self
+    }
+
+    /// When what is posted within so many seconds.
+    fn run(&mut self, seconds: u64) -> Vec<String> {
+        let mut posted = Vec::new();
+        for second in self.second..self.second + seconds {
+            let now = at(second * 1_000);
+            self.sentry.on_round(now, &self.settings, &self.round);
+            while let Some(message) = self.sentry.next_message(now, &self.settings) {
+                let body = message.body(ClusterId(1), "");
+                posted.push(format!("{second} {}", body["status"].as_str().unwrap()));
+                self.sentry.on_posted(now, self.answer.clone());
+            }
+        }
+        self.second += seconds;
+        posted
+    }
+}
+
+#[test]
+fn a_condition_must_last_without_a_break_and_a_stale_registry_resolves_nothing() {
+    let other = ("rules/other", "instance of db critical");
+    let mut alone = Alone::with(&[("rules/r", "instance critical for 1m"), other]);
+    assert!(alone.critical(1).run(59).is_empty() && alone.critical(0).run(1).is_empty());
+    assert_eq!(alone.critical(1).run(140), ["120 firing"]);
+    alone.round.is_current = false;
+    assert!(alone.critical(0).run(10).is_empty());
+    alone.round.is_current = true;
+    assert_eq!(alone.run(10), ["210 resolved"]);
+}
+
+#[test]
+fn a_silence_keeps_back_firing_until_it_ends_but_never_resolved() {
+    let rule = ("rules/r", "instance critical");
+    let mut alone = Alone::with(&[rule, ("silences/r", "30000")]);
+    assert!(alone.critical(2).run(10).is_empty());
+    assert_eq!(alone.critical(1).run(30), ["30 firing"]);
+    alone.settings = settings(&[rule, ("silences/r", "90000")]);
+    assert_eq!(alone.critical(0).run(100), ["40 resolved"]);
+}
+
+#[test]
+fn pauses_double_up_to_half_a_minute_and_rounds_end_with_the_last_message() {
+    let mut alone = Alone::with(&[("rules/r", "instance critical")]);
+    alone.answer = Err("no".into());
+    let tries = [1, 2, 4, 8, 16, 32, 62, 92].map(|second| format!("{second} firing"));
+    assert_eq!(alone.critical(1).run(100), tries);
+    (alone.answer, alone.settings) = (Ok(()), settings(&[]));
+    assert_eq!(alone.run(100), ["122 firing", "122 resolved"]);
+    assert!(!alone.sentry.wants_round(&alone.settings));
+}
+
+#[test]
+fn neither_a_mass_failure_nor_a_dead_webhook_makes_it_grow_without_end() {
+    let mut alone = Alone::with(&[("rules/r", "instance critical")]);
+    assert_eq!(alone.critical(1_000).run(5).len(), 51);
+    assert_eq!(alone.critical(0).run(5).len(), 51);
+    alone.answer = Err("no".into());
+    for instances in [40, 0].repeat(10) {
+        alone.critical(instances).run(1);
+    }
+    assert_eq!(alone.sentry.board(at(0), &alone.settings).unsent, 200);
+}

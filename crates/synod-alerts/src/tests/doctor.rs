@@ -1,0 +1,42 @@
+//! What the doctor says of troubles that real nodes are hard to bring into.
+
+use synod_request::Member;
+
+use crate::Page;
+use crate::doctor::{Examination, Examined};
+
+/// The problems of a node that leads and has these metrics, at the first look and at the second.
+fn problems(pages: [&str; 2]) -> String {
+    let page = |page| Page(format!("etcd_server_has_leader 1\netcd_server_is_leader 1\n{page}"));
+    let member = Some(Member { name: "n1".into(), ..Member::default() });
+    let nodes = vec![Examined { endpoint: String::new(), member, pages: Ok(pages.map(page)) }];
+    let findings = Examination { nodes, ..Examination::default() }.findings();
+    findings.into_iter().filter(|one| one.is_problem).map(|one| one.what).collect()
+}
+
+#[test]
+fn each_trouble_is_named_from_its_bound_on() {
+    let lag = "etcd_server_proposals_committed_total 9\netcd_server_proposals_applied_total";
+    let quota = "etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes";
+    let history = "synod_revision 200000\nsynod_keys 5\nsynod_compact_revision";
+    for (page, well, ill, words) in [
+        (lag, 9, 8, "n1 lags"),
+        (quota, 80, 81, "near its quota"),
+        (history, 7, 0, "never compacted"),
+        ("synod_disk_size_bytes 100\nsynod_disk_free_bytes", 10, 9, "nearly full"),
+    ] {
+        assert_eq!(problems([&format!("{page} {well}"); 2].map(String::as_str)), "");
+        assert!(problems([&format!("{page} {ill}"); 2].map(String::as_str)).contains(words));
+    }
+}
+
+#[test]
+fn a_log_is_a_problem_while_it_is_slow_and_not_afterwards() {
+    let log = |fast, all| {
+        let line =
+            |(le, n)| format!("etcd_disk_wal_fsync_duration_seconds_bucket{{le=\"{le}\"}} {n}\n");
+        [("0.064", fast), ("0.128", all), ("+Inf", all)].map(line).concat()
+    };
+    assert!(problems([&log(900, 900), &log(901, 909)]).contains("writes its log slowly"));
+    assert_eq!(problems([&log(0, 900), &log(9, 909)]), "");
+}

@@ -1,0 +1,90 @@
+//! Where messages go. Its path and its authorization are secrets: only the origin is ever shown.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use synod_base::address;
+use synod_client::tls::{Trust, authorities};
+
+use crate::error::{AlertError, invalid};
+
+/// A receiver of Alertmanager's webhook messages.
+#[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Webhook {
+    /// `http://` or `https://`.
+    pub url: String,
+    /// Sent as the header `Authorization`.
+    pub authorization: Option<String>,
+    /// Whose certificates to trust, as PEM; else those that the system trusts.
+    pub authorities: Option<String>,
+}
+
+impl Webhook {
+    /// Refuses one that nothing could be sent to.
+    pub fn validate(&self) -> Result<(), AlertError> {
+        let (scheme, host, _) = self.parts();
+        if host.contains('@') {
+            return Err(invalid("give name and password as authorization, not in the URL"));
+        }
+        let fits = |byte: u8| byte.is_ascii_graphic() && !b"\"<>`#\\".contains(&byte);
+        if !matches!(scheme, "http" | "https")
+            || !self.url.bytes().all(fits)
+            || address::check(&self.endpoint()).is_err()
+        {
+            return Err(invalid("that is no URL of a webhook; write http(s)://HOST[:PORT]/PATH"));
+        }
+        let authorization = self.authorization.as_deref().unwrap_or_default();
+        if !authorization.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {
+            return Err(invalid("an authorization is one line of ASCII, like `Bearer TOKEN`"));
+        }
+        let pem_bytes = self.authorities.as_ref().map_or(0, String::len);
+        if self.url.len() + authorization.len() + pem_bytes > MOST_BYTES {
+            return Err(invalid(format!("a webhook has {MOST_BYTES} bytes at most, all in all")));
+        }
+        if scheme == "http" && self.authorities.is_some() {
+            return Err(invalid("authorities are for a URL that begins with https://"));
+        }
+        self.trust().map(drop)
+    }
+
+    /// Scheme, host and port: where to connect, and all that may be shown.
+    #[must_use]
+    pub fn endpoint(&self) -> String {
+        let (scheme, host, _) = self.parts();
+        let port = match scheme {
+            _ if host.contains(':') && !host.ends_with(']') => "",
+            "https" => ":443",
+            _ => ":80",
+        };
+        format!("{scheme}://{host}{port}")
+    }
+
+    /// The header `Host`, and what stands behind `POST`.
+    #[must_use]
+    pub fn host_and_target(&self) -> (&str, String) {
+        let (_, host, target) = self.parts();
+        (host, format!("/{}", target.strip_prefix('/').unwrap_or(target)))
+    }
+
+    /// Whom to take for it.
+    pub fn trust(&self) -> Result<Trust, AlertError> {
+        let Some(pem) = &self.authorities else { return Ok(Trust::System) };
+        let read = authorities(pem.as_bytes()).map(Trust::Authorities);
+        read.map_err(|error| invalid(format!("cannot use the webhook's authorities: {error}")))
+    }
+
+    fn parts(&self) -> (&str, &str, &str) {
+        let (scheme, rest) = self.url.split_once("://").unwrap_or_default();
+        let (host, target) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        (scheme, host, target)
+    }
+}
+
+impl fmt::Debug for Webhook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Webhook at {}", self.endpoint())
+    }
+}
+
+const MOST_BYTES: usize = 32 * 1024;

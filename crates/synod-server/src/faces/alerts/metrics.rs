@@ -1,0 +1,46 @@
+//! The metrics of alerts, and the room on the disk, which rules and the doctor read among the metrics.
+
+use std::path::{Path, PathBuf};
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
+use prometheus_client::registry::Registry;
+
+#[derive(Default)]
+pub(super) struct AlertMetrics {
+    pub firing: Gauge,
+    pub sent: Counter,
+    pub failed: Counter,
+}
+
+impl AlertMetrics {
+    pub fn register(registry: &mut Registry, data: &Path) -> Self {
+        let all = AlertMetrics::default();
+        registry.register("synod_alerts_firing", "Alerts that fire now", all.firing.clone());
+        registry.register("synod_alerts_sent", "Messages that the webhook took", all.sent.clone());
+        registry.register("synod_alerts_failed", "Tries that it did not take", all.failed.clone());
+        registry.register_collector(Box::new(Disk(data.to_owned())));
+        all
+    }
+}
+
+/// The file system of this folder, asked when somebody looks.
+#[derive(Debug)]
+struct Disk(PathBuf);
+
+impl Collector for Disk {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let Ok(stat) = rustix::fs::statvfs(&self.0) else { return Ok(()) };
+        for (name, help, blocks) in [
+            ("synod_disk_free_bytes", "Room on the disk of the data folder.", stat.f_bavail),
+            ("synod_disk_size_bytes", "Size of that disk.", stat.f_blocks),
+        ] {
+            let bytes = i64::try_from(blocks.saturating_mul(stat.f_frsize));
+            let gauge = ConstGauge::new(bytes.unwrap_or(i64::MAX));
+            gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,260 @@
+//! `synod alerts list|rules|webhook|silence`. What is shown comes from `/alerts`, so it needs no leader.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use clap::{Args, Subcommand};
+use hyper::StatusCode;
+use synod::alerts::{Alert, AlertError, Alerts, Board, Rule, State, Webhook};
+use synod::client::Access;
+use synod_base::address;
+
+use super::connect::{Cluster, block_on};
+use super::dates::Date;
+use super::failure::Failure;
+use super::output::{cut, plain, print_table};
+use super::{Outcome, http, parse};
+
+/// Have somebody told when something is wrong; alone: show what fires
+#[derive(Args, Debug)]
+#[command(name = "alerts", mut_args = |flag| flag.global(true), after_help = "Examples:
+  synod alerts rules add no leader
+  synod alerts webhook set https://pager.example.org/hook
+  synod alerts")]
+pub struct AlertsCommand {
+    #[command(subcommand)]
+    command: Option<Action>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// Show what fires, and what soon may
+    #[command(after_help = "Example:\n  synod alerts list --json")]
+    List {
+        /// All that GET /alerts says
+        #[arg(long)]
+        json: bool,
+    },
+    /// When an alert fires
+    #[command(subcommand, after_help = "Example:\n  synod alerts rules add disk under 10%")]
+    Rules(Rules),
+    /// Who is told, in the format of Alertmanager's webhooks
+    #[command(
+        subcommand,
+        after_help = "Example:\n  synod alerts webhook set http://pager:8080/hook"
+    )]
+    Webhook(Hook),
+    /// For a while do not tell that a rule fires
+    #[command(after_help = "Example:\n  synod alerts silence member-down --for 2h")]
+    Silence {
+        /// The rule's name
+        name: String,
+        /// For how long
+        #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = parse::duration)]
+        time: Duration,
+        /// End its silence now
+        #[arg(long, conflicts_with = "time")]
+        end: bool,
+    },
+}
+
+#[derive(Subcommand, Debug)]
+enum Rules {
+    /// Add a rule, or replace the one of that name; prints the name
+    #[command(after_help = "Examples:
+  synod alerts rules add no leader
+  synod alerts rules add member down for 30s
+  synod alerts rules add instance critical for 1m
+  synod alerts rules add instance of billing critical
+  synod alerts rules add disk under 10%              or 5G; or: disk full
+  synod alerts rules add p99 over 50ms for 5m
+  synod alerts rules add process_resident_memory_bytes over 2G --name memory
+  synod alerts rules add 'rate of synod_requests_failed_total{kind=\"put\"} over 5'")]
+    Add {
+        /// The rule, in one argument or in several
+        #[arg(required = true)]
+        rule: Vec<String>,
+        /// Its name; made of its words if left out
+        #[arg(long)]
+        name: Option<String>,
+    },
+    /// Remove a rule; what fires by it is resolved
+    #[command(after_help = "Example:\n  synod alerts rules remove no-leader")]
+    Remove {
+        /// Its name
+        name: String,
+    },
+    /// List the rules
+    #[command(after_help = "Example:\n  synod alerts rules list")]
+    List,
+}
+
+#[derive(Subcommand, Debug)]
+enum Hook {
+    /// Send alerts there from now on
+    #[command(after_help = "Example:\n  synod alerts webhook set https://pager.example.org/hook")]
+    Set {
+        /// http:// or https://; every node must reach it
+        url: String,
+        /// Sent as the header Authorization, like `Bearer TOKEN`
+        #[arg(
+            long,
+            env = "SYNOD_WEBHOOK_AUTHORIZATION",
+            value_name = "VALUE",
+            hide_env_values = true
+        )]
+        authorization: Option<String>,
+        /// Trust these authorities for it (PEM), not those of the nodes' systems
+        #[arg(long, value_name = "FILE")]
+        webhook_ca: Option<PathBuf>,
+    },
+    /// Send alerts nowhere
+    #[command(after_help = "Example:\n  synod alerts webhook remove")]
+    Remove,
+}
+
+impl AlertsCommand {
+    pub fn run(self) -> Outcome {
+        let AlertsCommand { command, cluster } = self;
+        block_on(async move {
+            let (alerts, access) = (Alerts::new(&cluster.connect()?), cluster.access.read()?);
+            let board = async {
+                let board = board(&cluster.endpoints, &access, cluster.timeout).await;
+                let none = || "that server has no alerts: it is an etcd, or an older Synod".into();
+                board.and_then(|board| board.ok_or_else(none)).map_err(Failure::Failed)
+            };
+            let said = match command.unwrap_or(Action::List { json: false }) {
+                Action::List { json: true } => serde_json::json!(board.await?).to_string(),
+                Action::List { json: false } => return Ok(print_alerts(&board.await?)?),
+                Action::Rules(Rules::List) => return Ok(print_rules(&board.await?)?),
+                Action::Rules(Rules::Add { rule, name }) => {
+                    let rule: Rule = rule.join(" ").parse()?;
+                    let name = name.unwrap_or_else(|| rule.name());
+                    alerts.add_rule(&name, &rule).await?;
+                    name
+                }
+                Action::Rules(Rules::Remove { name }) => {
+                    alerts.remove_rule(&name).await?;
+                    format!("removed {name}")
+                }
+                Action::Webhook(Hook::Set { url, authorization, webhook_ca }) => {
+                    let authorities = webhook_ca.map(read_file).transpose()?;
+                    let webhook = Webhook { url, authorization, authorities };
+                    alerts.set_webhook(&webhook).await?;
+                    format!("alerts go to {}", webhook.endpoint())
+                }
+                Action::Webhook(Hook::Remove) => {
+                    alerts.remove_webhook().await?;
+                    "alerts go nowhere".to_owned()
+                }
+                Action::Silence { name, end: true, .. } => {
+                    alerts.end_silence(&name).await?;
+                    format!("{name} is not silent")
+                }
+                Action::Silence { name, time, .. } => {
+                    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                    let until_ms = (now + time).as_millis() as u64;
+                    alerts.silence(&name, until_ms).await?;
+                    format!("{name} is silent until {} UTC", date(until_ms))
+                }
+            };
+            Ok(writeln!(io::stdout(), "{said}")?)
+        })
+    }
+}
+
+/// That of the first endpoint that gives one; `None` if it knows nothing of alerts.
+pub async fn board(
+    endpoints: &[String],
+    access: &Access,
+    patience: Duration,
+) -> Result<Option<Board>, String> {
+    let mut reason = String::new();
+    for endpoint in address::endpoints(endpoints) {
+        let user = access.credentials.as_ref();
+        let asked = http::ask(&endpoint, "/alerts", access, user, MAX_BOARD_BYTES);
+        let answer = tokio::time::timeout(patience, asked).await;
+        match answer.unwrap_or_else(|_| Err("no answer in time".into())) {
+            Ok((StatusCode::OK, body)) => {
+                let read = serde_json::from_slice(&body);
+                return read.map_err(|_| format!("{endpoint} does not answer as a Synod"));
+            }
+            Ok((StatusCode::NOT_FOUND, _)) => return Ok(None),
+            Ok((status, body)) => {
+                reason = plain(&cut(String::from_utf8_lossy(&body).trim(), MAX_REASON_CHARS));
+                if status.is_client_error() {
+                    break;
+                }
+            }
+            Err(why) => reason = format!("cannot reach {endpoint}: {why}; see --endpoints"),
+        }
+    }
+    Err(reason)
+}
+
+fn print_alerts(board: &Board) -> io::Result<()> {
+    let row = |alert: &Alert| {
+        let state = match alert.state {
+            State::Pending => "pending",
+            State::Firing if alert.silenced => "silenced",
+            State::Firing => "firing",
+        };
+        let sent = if alert.sent { "yes" } else { "no" };
+        [&alert.name, state, &date(alert.since_ms), sent, &alert.summary].map(plain).to_vec()
+    };
+    let mut rows = vec![["RULE", "STATE", "SINCE (UTC)", "SENT", "WHAT"].map(plain).to_vec()];
+    rows.extend(board.alerts.iter().map(row));
+    let mut out = io::stdout().lock();
+    match (&board.alerts[..], &board.rules[..]) {
+        ([], []) => writeln!(out, "there are no rules; see `synod alerts rules add --help`")?,
+        ([], _) => writeln!(out, "nothing fires")?,
+        _ => print_table(&mut out, &rows)?,
+    }
+    warn(board);
+    Ok(())
+}
+
+fn print_rules(board: &Board) -> io::Result<()> {
+    let mut rows = vec![["NAME", "RULE", "SILENT UNTIL (UTC)"].map(plain).to_vec()];
+    for rule in &board.rules {
+        let until = rule.silenced_until_ms.map(date).unwrap_or_default();
+        rows.push(vec![plain(&rule.name), plain(&rule.rule), until]);
+    }
+    print_table(&mut io::stdout().lock(), &rows)?;
+    warn(board);
+    Ok(())
+}
+
+/// Of all that keeps an alert from being told.
+fn warn(board: &Board) {
+    let webhook = board.webhook_error.iter().map(|error| format!("the webhook fails: {error}"));
+    let blind = board.without_metric.iter().map(|name| format!("no node has the metric of {name}"));
+    for line in webhook.chain(blind).chain(board.faults.iter().cloned()) {
+        eprintln!("synod: {}", plain(&line));
+    }
+}
+
+fn date(ms: u64) -> String {
+    Date::of(Duration::from_millis(ms)).for_listing()
+}
+
+fn read_file(path: PathBuf) -> Result<String, Failure> {
+    let read = std::fs::read_to_string(&path);
+    read.map_err(|error| Failure::WrongUse(format!("cannot use {}: {error}", path.display())))
+}
+
+impl From<AlertError> for Failure {
+    fn from(error: AlertError) -> Self {
+        match error {
+            AlertError::Client(error) => error.into(),
+            AlertError::Invalid { reason } => Failure::WrongUse(reason),
+            other => Failure::Failed(format!("{other}; see `synod alerts rules list`")),
+        }
+    }
+}
+
+const MAX_BOARD_BYTES: usize = 32 * 1024 * 1024;
+const MAX_REASON_CHARS: usize = 200;

@@ -1,0 +1,81 @@
+//! `synod doctor`: asks the nodes (`nodes.rs`) and the store (`work.rs`), and prints what `synod-alerts` makes
+//! of that. It writes nothing.
+
+mod nodes;
+mod work;
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Args;
+use synod::alerts::doctor::{Examination, Finding};
+
+use super::Outcome;
+use super::connect::{Cluster, block_on};
+use super::failure::Failure;
+use super::output::plain;
+
+/// Say what is wrong with a cluster now, and what to do
+#[derive(Args, Debug)]
+#[command(mut_arg("timeout", |flag| flag.default_value("3s")))]
+#[command(after_help = "It needs no rules and no leader. Exit code 0 if all is well, else 1.
+
+Examples:
+  synod doctor
+  synod doctor --endpoints 10.0.0.1:2379,10.0.0.2:2379 --json")]
+pub struct Doctor {
+    /// One JSON object for each finding
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl Doctor {
+    pub fn run(self) -> Outcome {
+        let examination = block_on(async {
+            let mut examination = nodes::examine(&self.cluster).await?;
+            Box::pin(work::examine(&self.cluster, &mut examination)).await?;
+            Ok(examination)
+        })?;
+        let findings = examination.findings();
+        let printed = self.print(&examination, &findings);
+        // Also if nobody has read to the end.
+        if findings.iter().any(|finding| finding.is_problem) {
+            return Err(Failure::Code(1));
+        }
+        Ok(printed?)
+    }
+
+    fn print(&self, examination: &Examination, findings: &[Finding]) -> io::Result<()> {
+        let mut out = io::stdout().lock();
+        if self.json {
+            return findings.iter().try_for_each(|one| writeln!(out, "{}", serde_json::json!(one)));
+        }
+        for Finding { is_problem, what, advice } in findings {
+            let kind = if *is_problem { "PROBLEM" } else { "note" };
+            writeln!(out, "{kind:<8} {}\n{:<8} {}\n", plain(what), "", plain(advice))?;
+        }
+        let Examination { nodes, services, board, .. } = examination;
+        let (nodes, services, rules) = (nodes.len(), services.len(), board.rules.len());
+        match findings.iter().filter(|finding| finding.is_problem).count() {
+            0 => writeln!(
+                out,
+                "All is well. Nodes: {nodes}, services: {services}, alert rules: {rules}."
+            ),
+            1 => writeln!(out, "1 problem."),
+            problems => writeln!(out, "{problems} problems."),
+        }
+    }
+}
+
+/// The answer, or in words why there is none by then.
+async fn within<T, E: ToString>(
+    patience: Duration,
+    question: impl Future<Output = Result<T, E>>,
+) -> Result<T, String> {
+    match tokio::time::timeout(patience, question).await {
+        Ok(answer) => answer.map_err(|error| error.to_string()),
+        Err(_) => Err("no answer in time".to_owned()),
+    }
+}

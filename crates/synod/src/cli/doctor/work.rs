@@ -1,0 +1,100 @@
+//! Asks the nodes that answer for services, drains, tasks and alerts; without a leader for what they last knew.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use synod::alerts::doctor::Examination;
+use synod::client::{ClientError, Consistency, Kv, Remote};
+use synod::kv::{KeyRange, RangeRequest};
+use synod::registry::{Registry, RegistryError, View, keys};
+
+use super::within;
+use crate::cli::connect::Cluster;
+use crate::cli::{Outcome, alerts};
+
+pub(super) async fn examine(cluster: &Cluster, all: &mut Examination) -> Outcome {
+    let has_leader = all.nodes.iter().any(|node| node.has_leader());
+    let best = all.nodes.iter().filter(|one| one.pages.is_ok() && one.has_leader() == has_leader);
+    let endpoints: Vec<String> = best.map(|node| node.endpoint.clone()).collect();
+    if endpoints.is_empty() {
+        return Ok(());
+    }
+    let (kv, access) = (cluster.connect_to(&endpoints)?, cluster.access.read()?);
+    let registry = Registry::new(&kv);
+    let view = async {
+        if has_leader {
+            return registry.view().await;
+        }
+        let view = View::start(&kv, keys::all());
+        Ok(view.loaded().await.map(|()| view)?)
+    };
+    // Without a leader no router can say anything new, and no drain ends.
+    let routers = async { if has_leader { registry.routers(None).await } else { Ok(Vec::new()) } };
+    let (view, routers, dead_tasks, board) = tokio::join!(
+        within(cluster.timeout, view),
+        within(cluster.timeout, routers),
+        dead_tasks(&kv, cluster.timeout),
+        alerts::board(&endpoints, &access, cluster.timeout),
+    );
+    if let Some(view) = all.seen("services", view) {
+        all.services = view.read(|catalog| catalog.services().clone());
+        if has_leader {
+            let drains = within(DRAIN + cluster.timeout, hanging(&registry, &view)).await;
+            all.drains = all.seen("drains", drains).unwrap_or_default();
+        }
+    }
+    all.routers = all.seen("routers", routers).unwrap_or_default();
+    all.dead_tasks = all.seen("tasks", dead_tasks).unwrap_or_default();
+    all.board = all.seen("alerts", board).flatten().unwrap_or_default();
+    Ok(())
+}
+
+/// The drains that do not end while they are watched, and who holds each up.
+async fn hanging(
+    registry: &Registry<Remote>,
+    view: &View,
+) -> Result<Vec<(String, Vec<String>)>, ClientError> {
+    let mut draining: Vec<_> = view.read(|catalog| catalog.draining().cloned().collect());
+    draining.sort_by_key(|listed| std::cmp::Reverse(listed.modified));
+    let latest = draining.iter().take(MOST_DRAINS).map(|listed| &listed.instance);
+    let mut hanging = Vec::new();
+    for end in join_all(latest.map(|one| registry.drained(&one.service, &one.id, DRAIN))).await {
+        match end {
+            Err(RegistryError::StillInUse { id, routers }) => hanging.push((id, routers)),
+            Err(RegistryError::Client(error)) => return Err(error),
+            // It is over, one way or another.
+            _ => {}
+        }
+    }
+    Ok(hanging)
+}
+
+/// Goes from the first key of one queue to that of the next, and counts the dead of each.
+async fn dead_tasks(kv: &Remote, patience: Duration) -> Result<Vec<(String, u64)>, String> {
+    let first = |range| {
+        let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
+        within(patience, kv.range(request, Consistency::Serializable))
+    };
+    let (mut rest, mut found) = (KeyRange::prefix(TASKS), Vec::new());
+    for _ in 0..=MOST_QUEUES {
+        let Some(next) = first(rest.clone()).await?.1.kvs.pop() else { return Ok(found) };
+        let Some(length) = next.key.iter().skip(TASKS.len()).position(|byte| *byte == b'/') else {
+            rest.key = [&next.key[..], b"\0"].concat().into();
+            continue;
+        };
+        let queue = next.key.slice(..=TASKS.len() + length);
+        let dead = first(KeyRange::prefix([&queue[..], b"dead/"].concat())).await?.1.count;
+        if dead > 0 {
+            let name = String::from_utf8_lossy(&queue[TASKS.len()..][..length]);
+            found.push((name.into_owned(), dead.unsigned_abs()));
+        }
+        rest.key = KeyRange::prefix(queue).range_end;
+    }
+    Err(format!("there are more than {MOST_QUEUES} queues"))
+}
+
+/// A drain that takes longer hangs.
+const DRAIN: Duration = Duration::from_secs(3);
+const MOST_DRAINS: usize = 100;
+const TASKS: &str = "synod/tasks/";
+const MOST_QUEUES: usize = 10_000;
