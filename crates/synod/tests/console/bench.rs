@@ -114,6 +114,9 @@ impl Bench {
         self.put("synod/routers//1", json!({ "name": words, "complaints": [words] }).to_string());
         self.line_up(words, words);
         self.line_up(words, words);
+        self.put("synod/alerts/rules/sick", format!("instance of {words} critical"));
+        self.put(format!("synod/alerts/rules/{words}"), words.to_owned());
+        self.visitor.wait_for("/console/alerts", ">firing<");
         self.dead_letter("mails", "welcome", words);
         for (number, state) in [(1, JobState::Failed(words.into())), (2, JobState::Submitted)] {
             let id: JobId = format!("000000000001-0000000{number}").parse().unwrap();

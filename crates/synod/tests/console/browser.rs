@@ -46,11 +46,11 @@ fn no_page_is_wider_than_a_phone_or_takes_text_for_markup() {
     let Some(mut browser) = Chromium::start() else { return };
     let bench = Bench::new();
     bench.fill(&format!("{EVIL}{}", "W".repeat(120)));
-    // Of each kind of page that with the longest address.
-    let mut paths: Vec<String> = bench.visitor.walk().into_keys().collect();
-    paths.sort_by_key(String::len);
+    // Of each kind of page the fullest.
+    let mut pages = Vec::from_iter(bench.visitor.walk());
+    pages.sort_by_key(|(_, page)| page.bytes.len());
     let kinds: BTreeMap<_, _> =
-        paths.iter().map(|path| (path.split('?').next().unwrap(), path)).collect();
+        pages.iter().map(|(path, _)| (path.split('?').next().unwrap(), path)).collect();
     for (kind, path) in kinds {
         browser.open(&format!("http://{}{path}", bench.visitor.address));
         assert_eq!(browser.value("document.querySelectorAll('script, img').length"), 0, "{path}");

@@ -56,7 +56,7 @@ fn hostile_text_stays_text_on_every_page() {
             }
         }
     }
-    assert!(showing.len() >= 16, "{showing:?}");
+    assert!(showing.len() >= 19, "{showing:?}");
 }
 
 #[test]
@@ -128,12 +128,16 @@ fn nobody_sees_nothing_and_a_user_only_what_the_roles_allow() {
     for (path, page) in &others {
         assert!(nobody.get(path).is(401).lacks("secret").head.contains("www-authenticate: Basic"));
         let seen = ann.get(path);
-        drop(if path.contains("secret") { seen.is(403) } else { seen.lacks("secret") });
+        // The form for a new key only repeats its address.
+        if !path.starts_with("/console/keys/put") {
+            drop(if path.contains("secret") { seen.is(403) } else { seen.lacks("secret") });
+        }
         let is_posted = |to: &String| {
             page.html.contains(&format!("'post' action='{}'", to.replace('&', "&amp;")))
         };
         for action in page.all("action").filter(is_posted) {
-            let fields = [("key", "app/secret"), ("value", "")];
+            let fields =
+                [("key", "app/secret"), ("value", ""), ("rule", "no leader"), ("minutes", "1")];
             nobody.post(&action, &fields).is(401);
             ann.post(&action, &fields).is(403);
         }

@@ -43,8 +43,8 @@ pub(super) fn around(page: Page, section: Section, visit: Option<&Visit>) -> Res
          <meta name='color-scheme' content='light dark'><title>{0} · Synod</title>\
          <link rel='icon' href='data:,'><link rel='stylesheet' href='/console/style.css'></head>\
          <body><a class='skip' href='#main'>Skip to content</a><header class='top'>\
-         <a class='brand' href='/'>Synod</a> <span>{1}</span> <span class='user'>{2}</span></header>\
-         {3}<main id='main'>{4}<h1>{0}</h1>{5}</main></body></html>\n",
+         <a class='brand' href='/'>Synod</a> <span>{1}</span> <span class='user'>{2}</span>\
+         </header>{3}<main id='main'>{4}<h1>{0}</h1>{5}</main></body></html>\n",
         title,
         visit.map_or("", |visit| &visit.console.name),
         visit.and_then(Visit::user).unwrap_or_default(),

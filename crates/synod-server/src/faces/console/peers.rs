@@ -45,6 +45,10 @@ async fn ask(visit: &Visit, member: &Member) -> io::Result<Vitals> {
         });
     }
     let url = member.client_urls.first().ok_or_else(|| io::Error::other("it was never started"))?;
+    if visit.console.client_urls.contains(url) {
+        // `localhost` of another machine, say: this node would answer in its place.
+        return Err(io::Error::other("it advertises this node's client URL"));
+    }
     let metrics = timeout(PATIENCE, metrics(url, &visit.console.access)).await??;
     let gauge = |name: &str| {
         let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok();

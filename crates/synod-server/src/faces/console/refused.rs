@@ -1,6 +1,7 @@
 //! Why a page cannot be shown or an action was not done: whether it happened, and what to do.
 
 use axum::http::StatusCode;
+use synod_alerts::AlertError;
 use synod_client::{Advice, ClientError, Happened, OwnershipError, RequestError};
 use synod_registry::RegistryError;
 use synod_state::auth::AuthRefusal;
@@ -106,6 +107,16 @@ impl From<RegistryError> for Refused {
         match error {
             RegistryError::Client(error) => error.into(),
             error => Refused::conflict(format!("The registry says: {error}.")),
+        }
+    }
+}
+
+impl From<AlertError> for Refused {
+    fn from(error: AlertError) -> Self {
+        match error {
+            AlertError::Client(error) => error.into(),
+            AlertError::UnknownRule { .. } => Refused::absent("There is no such rule."),
+            error => Refused::wrong(error.to_string()),
         }
     }
 }

@@ -4,7 +4,7 @@ use futures_util::future::LocalBoxFuture;
 
 use super::fields::Link;
 use super::frame::Page;
-use super::pages::{instance, jobs, key, keys, locks, nodes, overview, services, tasks};
+use super::pages::{alerts, instance, jobs, key, keys, locks, nodes, overview, services, tasks};
 use super::refused::Refused;
 use super::visit::Visit;
 use crate::html::Section;
@@ -77,4 +77,9 @@ pub(super) const ROUTES: &[Route] = &[
     route!(Tasks, tasks::CANCEL, tasks::ask_cancel, tasks::cancel, "The task is cancelled."),
     route!(Jobs, "/console/jobs", jobs::list),
     route!(Jobs, jobs::CANCEL, jobs::ask_cancel, jobs::cancel, "The job is told to stop."),
+    route!(Alerts, "/console/alerts", alerts::list),
+    route!(Alerts, alerts::ADD, alerts::list, alerts::add, "The rule is saved."),
+    route!(Alerts, alerts::REMOVE, alerts::ask_remove, alerts::remove, "The rule is removed."),
+    route!(Alerts, alerts::SILENCE, alerts::ask_silence, alerts::silence, "The rule is silent."),
+    route!(Alerts, alerts::UNSILENCE, alerts::list, alerts::unsilence, "The silence is ended."),
 ];

@@ -25,6 +25,7 @@ use super::routes::{ROUTES, Route};
 use super::visit::Visit;
 use super::{frame, site};
 use crate::auth::logins::{Logins, basic};
+use crate::faces::alerts::Lookout;
 use crate::faces::{Context, Face, nothing_here, respond, text};
 
 /// What all visits share.
@@ -33,11 +34,13 @@ pub(super) struct Console {
     pub name: String,
     /// Everybody's: a page shows of it what its visitor may read.
     pub services: View,
+    pub alerts: Lookout,
     /// For the client ports of other nodes.
     pub access: Access,
     /// May do everything; pages get one on behalf of their visitor.
     pub node: NodeHandle,
-    client_urls: Vec<String>,
+    /// Those that this node advertises.
+    pub client_urls: Vec<String>,
     logins: Logins,
     turns: Arc<Semaphore>,
     most_form_bytes: usize,
@@ -47,6 +50,7 @@ pub(in crate::faces) fn face(context: &Context<'_>) -> Option<Face> {
     let console = Arc::new(Console {
         name: context.options.name.clone(),
         services: context.services.clone(),
+        alerts: context.alerts.clone(),
         access: Access { tls: context.tls.cloned(), credentials: None },
         node: context.node.clone(),
         client_urls: context.client_urls.to_vec(),
@@ -150,7 +154,7 @@ impl Console {
         let page = match route.action.as_ref().filter(|_| form.is_some()) {
             Some(action) => match (action.run)(&visit).await {
                 Ok(next) => {
-                    tracing::info!(user = visit.user(), query, "console: {}", route.path);
+                    tracing::info!(user = visit.user(), query, %next, "console: {}", route.path);
                     // So that loading the page again does not do it again.
                     let next = next.with("done", route.path).to_string();
                     return Ok(Redirect::to(&next).into_response());

@@ -1,6 +1,6 @@
 //! Keeps other sites out: they must neither act here through an operator's browser, nor read.
 //!
-//! Whoever owns a name can lead it to this node, and a browser then takes the console for a page of theirs. So
+//! Whoever owns a name can lead it to this node, and a browser takes the console for a page of theirs. So
 //! a name counts only within TLS, where a certificate vouches for it, or if the node advertises it.
 
 use axum::http::request::Parts;

@@ -2,7 +2,7 @@
 //!
 //! An ordinary range counts all its keys whatever its limit, a million for a page of fifty. Here they are
 //! taken as parts of a large answer are, each a short step of the node's loop. The node does not judge those
-//! steps, so each read demands its right first. It is a [`Kv`], so that queues, jobs and the registry are read
+//! steps, so each read demands its right first. It is a [`Kv`], so queues, jobs and the registry are read
 //! by their own code; all but plain ranges goes to the node as it is.
 
 use std::sync::Arc;

@@ -157,9 +157,13 @@ pub(super) fn several(number: usize, noun: &str) -> String {
     format!("{} {noun}{}", count(number as u64), if number == 1 { "" } else { "s" })
 }
 
+pub(super) fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
 /// A moment in milliseconds since 1970, as seen from now.
 pub(super) fn when(moment_ms: u64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = since_1970();
     let moment = Duration::from_millis(moment_ms);
     let apart = match now.abs_diff(moment).as_secs() / 86_400 {
         days @ 2.. => format!("{} days", count(days)),

@@ -1,5 +1,6 @@
 //! The pages, each with its actions and with what it tells the overview.
 
+pub(super) mod alerts;
 pub(super) mod instance;
 pub(super) mod jobs;
 pub(super) mod key;

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use axum::http::StatusCode;
 
 use super::summary::{Finding, Summary};
-use super::{jobs, keys, nodes, services, tasks};
+use super::{alerts, jobs, keys, nodes, services, tasks};
 use crate::faces::console::frame::Page;
 use crate::faces::console::refused::Refused;
 use crate::faces::console::visit::Visit;
@@ -16,6 +16,7 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     let parts = [
         (Section::Nodes, Ok(nodes::summary(visit).await)),
         (Section::Services, services::summary(visit).await),
+        (Section::Alerts, alerts::summary(visit).await),
         (Section::Keys, Ok(keys::summary(visit))),
         (Section::Tasks, tasks::summary(visit).await),
         (Section::Jobs, jobs::summary(visit).await),
@@ -67,4 +68,4 @@ fn worst_first(mut findings: Vec<Finding>) -> Html {
 }
 
 const MOST_FINDINGS: usize = 12;
-const MOST_CHARS: usize = 300;
+const MOST_CHARS: usize = 140;
