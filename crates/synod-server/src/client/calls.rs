@@ -29,6 +29,10 @@ use crate::auth::{Early, Gate};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller(pub IpAddr);
 
+/// Noted in a request that came within TLS and is no call of gRPC.
+#[derive(Clone, Copy)]
+pub(crate) struct WithinTls;
+
 /// Answers the requests of one connection.
 #[derive(Clone)]
 pub(super) struct Calls {
@@ -38,6 +42,7 @@ pub(super) struct Calls {
     /// Who the client is by its certificate; every request tells its route.
     common_name: Option<CommonName>,
     caller: Caller,
+    is_tls: bool,
     spoken: Arc<AtomicBool>,
 }
 
@@ -52,9 +57,10 @@ impl Calls {
         needs_leader: Option<NeedsLeader>,
         common_name: Option<CommonName>,
         caller: Caller,
+        is_tls: bool,
         spoken: Arc<AtomicBool>,
     ) -> Self {
-        Calls { routes, gate, needs_leader, common_name, caller, spoken }
+        Calls { routes, gate, needs_leader, common_name, caller, is_tls, spoken }
     }
 }
 
@@ -85,6 +91,9 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
             let leader = self.needs_leader.as_ref().filter(|_| NeedsLeader::is_asked(headers));
             (headers.get("grpc-timeout").and_then(grpc_timeout), leader.cloned())
         } else {
+            if self.is_tls {
+                request.extensions_mut().insert(WithinTls);
+            }
             (None, None)
         };
         // The routes are always ready; a clone of them is a pointer.

@@ -3,7 +3,9 @@
 //! A face brings routes for the client port, or listeners of its own, its metrics, and what runs beside them.
 //! The server gives it the node, limits, and word when to end. A face that is off is not made.
 
+pub(crate) mod alerts;
 mod compaction;
+mod console;
 pub(crate) mod consul;
 mod coordination;
 mod directory;
@@ -44,6 +46,8 @@ const OF_A_NODE: &[fn(&Context<'_>) -> Option<Face>] = &[
     reflection::face,
     health::face,
     compaction::face,
+    console::face,
+    alerts::face,
     jobs::pages,
     jobs::worker,
     services::face,
@@ -57,6 +61,8 @@ pub(crate) struct Context<'a> {
     pub node: &'a NodeHandle,
     /// The registry as this node has it: one copy for all faces.
     pub services: &'a View,
+    /// The alerts as this node knows them.
+    pub alerts: &'a alerts::Lookout,
     /// Where it registers its own.
     pub metrics: &'a Arc<Metrics>,
     /// Knows users' passwords.
