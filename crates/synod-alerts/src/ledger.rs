@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::board::Labels;
 
@@ -19,10 +20,12 @@ pub struct Ledger {
     entries: Vec<(Stamp, Episode)>,
     /// By writer, the count of its last stamp that has come here.
     seen: BTreeMap<u64, u64>,
+    /// The latest messages that said `resolved`, each with the hash of its subject.
+    call_offs: Vec<(Stamp, u64)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-struct Stamp {
+pub(crate) struct Stamp {
     /// Higher than any that the writer had seen.
     count: u64,
     writer: u64,
@@ -44,6 +47,8 @@ pub(crate) struct Episode {
     pub starts_ms: u64,
     pub ends_ms: Option<u64>,
     pub told: Told,
+    /// The call-offs of its subject that were known when the message left that it fires.
+    pub told_after: BTreeSet<Stamp>,
 }
 
 /// Whether the webhook knows that an alert fires.
@@ -72,10 +77,21 @@ impl Ledger {
     }
 
     pub(crate) fn add(&mut self, writer: u64, episode: Episode) {
-        let count = self.seen.values().max().map_or(1, |count| count.saturating_add(1));
-        self.seen.insert(writer, count);
-        self.entries.push((Stamp { count, writer }, episode));
-        self.forget_writers();
+        let stamp = self.stamp(writer);
+        self.entries.push((stamp, episode));
+        self.forget();
+    }
+
+    /// The webhook may hear about now that this is resolved.
+    pub(crate) fn call_off(&mut self, writer: u64, subject: &Subject) {
+        let stamp = self.stamp(writer);
+        self.call_offs.push((stamp, subject.hash()));
+        self.forget();
+    }
+
+    pub(crate) fn call_offs(&self, subject: &Subject) -> BTreeSet<Stamp> {
+        let hash = subject.hash();
+        self.call_offs.iter().filter(|(_, of)| *of == hash).map(|(stamp, _)| *stamp).collect()
     }
 
     pub(crate) fn take(&mut self, mut which: impl FnMut(&Episode) -> bool) -> Vec<Episode> {
@@ -83,6 +99,10 @@ impl Ledger {
     }
 
     pub(crate) fn merge(&mut self, other: &Ledger) {
+        // As nearly always.
+        if self == other {
+            return;
+        }
         let theirs: BTreeSet<Stamp> = other.entries.iter().map(|(stamp, _)| *stamp).collect();
         self.entries.retain(|(stamp, _)| theirs.contains(stamp) || !other.has_seen(*stamp));
         let new = other.entries.iter().filter(|(stamp, _)| !self.has_seen(*stamp));
@@ -93,20 +113,38 @@ impl Ledger {
             let seen = self.seen.entry(*writer).or_default();
             *seen = *count.max(seen);
         }
-        self.forget_writers();
+        self.call_offs.extend(&other.call_offs);
+        self.forget();
+    }
+
+    fn stamp(&mut self, writer: u64) -> Stamp {
+        let count = self.seen.values().max().map_or(1, |count| count.saturating_add(1));
+        self.seen.insert(writer, count);
+        Stamp { count, writer }
     }
 
     fn has_seen(&self, stamp: Stamp) -> bool {
         self.seen.get(&stamp.writer).is_some_and(|count| *count >= stamp.count)
     }
 
-    fn forget_writers(&mut self) {
+    fn forget(&mut self) {
+        self.call_offs.sort_by(|one, other| other.cmp(one));
+        let mut met = BTreeSet::new();
+        let latest = self.call_offs.iter().filter(|(by, of)| met.insert((by.writer, *of)));
+        self.call_offs = latest.take(MOST_CALL_OFFS).copied().collect();
         while self.seen.len() > MOST_WRITERS {
             let is_done = |writer: u64| self.entries.iter().all(|(one, _)| one.writer != writer);
             let done = self.seen.iter().filter(|(writer, _)| is_done(**writer));
             let Some((&oldest, _)) = done.min_by_key(|(_, count)| **count) else { return };
             self.seen.remove(&oldest);
         }
+    }
+}
+
+impl Subject {
+    fn hash(&self) -> u64 {
+        let of = |before, text: &String| xxh3_64_with_seed(text.as_bytes(), before);
+        self.labels.values().fold(of(0, &self.name), of)
     }
 }
 
@@ -117,5 +155,7 @@ impl Episode {
     }
 }
 
+/// They matter until the sides of a partition have met again.
+const MOST_CALL_OFFS: usize = 128;
 /// Each start of a node that comes to send is one. Who was away for more of them may repeat a `resolved`.
 const MOST_WRITERS: usize = 256;

@@ -16,7 +16,7 @@ impl Message {
     /// What is posted by a node that clients reach at this URL.
     #[must_use]
     pub fn body(&self, cluster: ClusterId, url: &str) -> Value {
-        let Episode { subject, rule, summary, starts_ms, ends_ms, told } = &self.0;
+        let Episode { subject, rule, summary, starts_ms, ends_ms, told, .. } = &self.0;
         let mut labels = subject.labels.clone();
         labels.insert("alertname".into(), subject.name.clone());
         labels.insert("cluster".into(), cluster.to_string());

@@ -77,8 +77,11 @@ impl Judge {
                 // The clock of the sender before may have been ahead.
                 let earlier = ledger.episodes().filter(|one| one.subject == subject);
                 let starts_ms = earlier.map(|one| one.starts_ms + 1).fold(now.wall_ms, u64::max);
-                let (ends_ms, told) = (None, Told::No);
-                ledger.add(writer, Episode { subject, rule, summary, starts_ms, ends_ms, told });
+                let (ends_ms, told, told_after) = (None, Told::No, BTreeSet::new());
+                ledger.add(
+                    writer,
+                    Episode { subject, rule, summary, starts_ms, ends_ms, told, told_after },
+                );
             }
         }
     }

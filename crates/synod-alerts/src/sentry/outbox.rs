@@ -48,7 +48,11 @@ impl Outbox {
         }
         let subject = &unsent(now, settings, ledger).next()?.subject;
         let of_it = unsent(now, settings, ledger).filter(|one| one.subject == *subject);
-        let first = of_it.min_by_key(|one| (one.ends_ms.is_none(), one.starts_ms))?.clone();
+        let mut first = of_it.min_by_key(|one| (one.ends_ms.is_none(), one.starts_ms))?.clone();
+        match first.told {
+            Told::Yes => ledger.call_off(writer, &first.subject),
+            _ => first.told_after = ledger.call_offs(&first.subject),
+        }
         let episode = rewrite(first, Told::Perhaps, ledger, writer);
         self.under_way = Some(episode.clone());
         Some(Message(episode))
@@ -66,10 +70,11 @@ impl Outbox {
             // Even if another sender is done with it by now: the webhook may have heard this last.
             let told = if outcome.is_ok() { Told::Yes } else { Told::Perhaps };
             rewrite(posted, told, ledger, writer);
-        } else if outcome.is_ok() {
+        } else {
+            ledger.call_off(writer, &posted.subject);
             // Not other versions: their senders may have told that it fires after this.
-            let mut is_first = true;
-            ledger.take(|one| *one == posted && std::mem::take(&mut is_first));
+            let mut is_done = outcome.is_ok();
+            ledger.take(|one| *one == posted && std::mem::take(&mut is_done));
         }
         let pause = self.failure.as_ref().map_or(FIRST_PAUSE, |last| last.pause * 2);
         let (at, pause) = (now.instant, pause.min(LONGEST_PAUSE));
@@ -127,9 +132,13 @@ pub(super) fn settle(now: Now, settings: &Settings, ledger: &mut Ledger, writer:
         let is_covered = |one: &Episode| {
             one.subject == subject && (one.ends_ms.is_none() || kept.told == Told::Yes)
         };
-        if ledger.episodes().filter(|one| is_covered(one)).count() > 1 {
+        // The other side of a partition has said `resolved`, maybe later: it is told again.
+        let is_in_doubt =
+            kept.told == Told::Yes && !ledger.call_offs(&subject).is_subset(&kept.told_after);
+        if is_in_doubt || ledger.episodes().filter(|one| is_covered(one)).count() > 1 {
             ledger.take(is_covered);
-            ledger.add(writer, kept);
+            let told = if is_in_doubt { Told::Perhaps } else { kept.told };
+            ledger.add(writer, Episode { told, ..kept });
         }
     }
     let missed = ledger.episodes().filter(|one| one.ends_ms.is_some() && one.told != Told::Yes);

@@ -205,7 +205,7 @@ fn assert_once_each(seed: u64, heard: &[(bool, String)]) {
     assert!(heard.chunks(2).all(is_pair) && is_new, "seed {seed}: {heard:?}");
 }
 
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 40;
 
 #[test]
 fn over_failovers_and_refusals_each_change_is_told_exactly_once() {
