@@ -1,7 +1,7 @@
 //! An instance that is registered as long as its process lives.
 //!
-//! Unlike a lock's session it never gives up: a store without a leader ends no lease, and an instance that was
-//! removed while it could not be heard comes back.
+//! Unlike a lock's session it never gives up: a store without a leader ends no lease, and an instance that
+//! was removed while it could not be heard comes back.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

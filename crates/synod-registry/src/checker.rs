@@ -1,5 +1,5 @@
-//! Probing instances. Of all who offer to, the holder of a lock does it; nobody asks for that lock before there
-//! is something to check. Only a change of status is written.
+//! Probing instances. Of all who offer to, the holder of a lock does it; nobody asks for that lock before
+//! there is something to check. Only a change of status is written.
 //!
 //! What a former holder writes late is corrected by the next probe. When a row of results changes a status is
 //! in `streak.rs`, when an instance is removed in `sweep.rs`.
@@ -33,8 +33,8 @@ pub trait Prober: Send + Sync + 'static {
 }
 
 impl<K: Kv> Registry<K> {
-    /// Checks the instances of a view of all services whenever nobody else does. It ends only if the store does
-    /// not allow that.
+    /// Checks the instances of a view of all services whenever nobody else does. It ends only if the store
+    /// does not allow that.
     pub async fn check(&self, view: &View, prober: impl Prober) -> RegistryError {
         let slots = Semaphore::new(MOST_AT_A_TIME);
         let checker =

@@ -1,9 +1,10 @@
-//! Services find each other: a registry over [`Kv`](synod_client::Kv), so on this node, a cluster, or an etcd.
+//! Services find each other: a registry over [`Kv`](synod_client::Kv), so on this node, a cluster, or an
+//! etcd.
 //!
 //! `instance.rs` and `check.rs` are what somebody says of an instance, `listed.rs` what is known of it, and
-//! `keys.rs` where that stands. `registry.rs` writes it; `catalog.rs` is all of it in memory, from which every
-//! question is answered. `announcement.rs` keeps an instance while its process lives, `checker.rs` probes,
-//! and `router.rs` knows when a drain is over.
+//! `keys.rs` where that stands. `registry.rs` writes it; `catalog.rs` is all of it in memory, from which
+//! every question is answered. `announcement.rs` keeps an instance while its process lives, `checker.rs`
+//! probes, and `router.rs` knows when a drain is over.
 
 mod amend;
 mod announcement;

@@ -1,6 +1,6 @@
-//! How a drain knows that it is over. Whoever sends calls to instances, or tells others where to, is a router:
-//! it has a note in the store, under a lease, with the draining instances that it has let go. A drain is over
-//! when all notes say so. A router that was cut off for the time of its lease is not waited for.
+//! How a drain knows that it is over. Whoever sends calls to instances, or tells others where to, is a
+//! router: it has a note in the store, under a lease, with the draining instances that it has let go. A drain
+//! is over when all notes say so. A router that was cut off for the time of its lease is not waited for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Which instances have been critical for so long that they are removed.
 //!
-//! When most of all checked instances fail within a minute of each other, the fault is more likely between them
-//! and the registry. None of those is removed: nobody would register them again.
+//! When most of all checked instances fail within a minute of each other, the fault is more likely between
+//! them and the registry. None of those is removed: nobody would register them again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

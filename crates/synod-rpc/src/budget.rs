@@ -1,4 +1,5 @@
-//! How many calls may be sent again: a fifth of all, and ten a second. So an outage does not multiply its load.
+//! How many calls may be sent again: a fifth of all, and ten a second. So an outage does not multiply its
+//! load.
 
 use std::time::Duration;
 

@@ -117,8 +117,8 @@ impl Endpoint {
     }
 }
 
-/// Notes how connecting has ended, also if the call's deadline ends it: else calls with short deadlines would go
-/// to a dead machine for ever.
+/// Notes how connecting has ended, also if the call's deadline ends it: else calls with short deadlines would
+/// go to a dead machine for ever.
 struct Trying<'a> {
     endpoint: &'a Endpoint,
     shunned_for: Duration,

@@ -85,8 +85,8 @@ fn cluster(name: String) -> pb::Cluster {
     pb::Cluster { name, r#type: BY_EDS, eds_cluster_config }
 }
 
-/// Round robin heeds the weights of localities alone, so the instances of a zone that have the same weight are
-/// one. Other zones are used when the client's own has none that it can reach.
+/// Round robin heeds the weights of localities alone, so the instances of a zone that have the same weight
+/// are one. Other zones are used when the client's own has none that it can reach.
 fn endpoints(cluster_name: String, service: &Service, own: &str) -> pb::ClusterLoadAssignment {
     let mut localities: BTreeMap<(&str, u16), Vec<pb::LbEndpoint>> = BTreeMap::new();
     let mut seen = BTreeSet::new();

@@ -1,7 +1,7 @@
 //! One client's stream: what it wants, what it was told, and what of that it has accepted.
 //!
-//! Of each kind one answer is on its way at most, so a slow client gets the newest state and no queue. What was
-//! rejected is not told again until it has changed.
+//! Of each kind one answer is on its way at most, so a slow client gets the newest state and no queue. What
+//! was rejected is not told again until it has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -22,7 +22,7 @@ const FLOORS: &[&[&str]] = &[
 ];
 
 /// What a program links that only talks to a cluster: it must not compile a node's insides.
-const WITHOUT_A_NODE: [&str; 3] = ["synod-client", "synod-jobs", "synod-tasks"];
+const WITHOUT_A_NODE: [&str; 4] = ["synod-client", "synod-jobs", "synod-tasks", "synod-rpc"];
 
 /// The ground of a node's insides, and what takes longest to compile: fjall and the raft crate.
 const INSIDES: [&str; 2] = ["synod-storage", "synod-consensus"];

@@ -1,6 +1,6 @@
-//! A node as a router. It has let an instance go when its own answers lack it, every client of xDS has accepted
-//! that, and a moment has passed: they accept before they act, and clients of DNS and of Consul's API say
-//! nothing at all.
+//! A node as a router. It has let an instance go when its own answers lack it, every client of xDS has
+//! accepted that, and a moment has passed: they accept before they act, and clients of DNS and of Consul's
+//! API say nothing at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
