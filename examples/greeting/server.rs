@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::extract::RawQuery;
 use axum::routing::get;
+use futures_util::FutureExt;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use greeting_proto::greeter_server::{Greeter, GreeterServer};
 use greeting_proto::{Greeting, Name};
@@ -15,6 +16,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::Outcome;
 
+const TIMEOUT: Duration = Duration::from_secs(5);
+
 pub async fn serve(registry: &Registry<Remote>, address: &str, stop: impl Future) -> Outcome {
     let socket = TcpIncoming::bind(address.parse()?)?.with_nodelay(Some(true));
     let instance = Instance::new("greeting", &socket.local_addr()?.to_string())?;
@@ -22,16 +25,23 @@ pub async fn serve(registry: &Registry<Remote>, address: &str, stop: impl Future
     println!("{} serves at {}", instance.id, instance.address());
 
     // The order is everything: first nobody sends calls any more, then the port closes.
+    let (is_drained, was_drained) = tokio::sync::oneshot::channel::<()>();
     let drained = async {
         stop.await;
         if let Err(error) = announcement.leave(Duration::from_secs(30)).await {
             eprintln!("ending all the same: {error}");
         }
+        drop(is_drained);
     };
     let grpc = Routes::new(GreeterServer::new(Polite { id: instance.id })).into_axum_router();
     let routes = Routes::from(grpc.route("/greeting", get(over_http)));
-    let server = Server::builder().accept_http1(true).timeout(Duration::from_secs(5));
-    Ok(server.serve_with_incoming_shutdown(routes, socket, drained).await?)
+    let server = Server::builder().accept_http1(true).timeout(TIMEOUT);
+    let serving = Box::pin(server.serve_with_incoming_shutdown(routes, socket, drained));
+    let overdue = was_drained.then(|_| tokio::time::sleep(TIMEOUT));
+    tokio::select! {
+        served = serving => Ok(served?),
+        () = overdue => Err("streams were still open".into()),
+    }
 }
 
 async fn over_http(RawQuery(query): RawQuery) -> String {

@@ -60,7 +60,13 @@ impl<K: Kv> Announcement<K> {
     /// serving until this returns.
     pub async fn leave(self, patience: Duration) -> Result<(), RegistryError> {
         self.kept.is_leaving.store(true, Ordering::Relaxed);
-        let drained = self.kept.drain(patience).await;
+        let drained = Box::pin(self.kept.drain(patience)).await;
+        if let Err(RegistryError::NotDraining { .. } | RegistryError::UnknownInstance { .. }) =
+            drained
+        {
+            // It was replaced or removed, which routers follow without saying so.
+            sleep(patience.min(GRACE)).await;
+        }
         self.withdraw().await;
         drained
     }
@@ -131,5 +137,6 @@ impl<K: Kv> Kept<K> {
     }
 }
 
+const GRACE: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(200);
 const LEAST_PATIENCE: Duration = Duration::from_secs(1);

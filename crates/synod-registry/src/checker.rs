@@ -30,6 +30,12 @@ use crate::sweep::Sweep;
 pub trait Prober: Send + Sync + 'static {
     /// Looks once. The future is dropped when the check's time is over.
     fn probe(&self, probe: &Probe) -> impl Future<Output = Verdict> + Send;
+
+    /// If not, [`probe`](Prober::probe) says why, and an instance that takes calls goes on with a warning:
+    /// the fault is not its own.
+    fn is_able(&self, _probe: &Probe) -> bool {
+        true
+    }
 }
 
 impl<K: Kv> Registry<K> {
@@ -106,7 +112,10 @@ impl<K: Kv, P: Prober> Checker<K, P> {
     fn probe_all(self: &Arc<Self>, service: &Service, mut before: Probed) -> Probed {
         let mut instances = BTreeMap::new();
         for (id, listed) in &service.instances {
-            let going = before.instances.remove(id).filter(|(known, _)| is_same(known, listed));
+            let going = before.instances.remove(id).filter(|(known, _)| {
+                // What has lost its verdicts is probed at once.
+                is_same(known, listed) && known.verdicts.len() <= listed.verdicts.len()
+            });
             let tasks = going.map(|(_, tasks)| tasks).unwrap_or_else(|| {
                 let checks = listed.instance.checks.iter().filter(|one| !one.probe.is_reported());
                 checks.map(|check| self.clone().probe(listed.clone(), check.clone())).collect()
@@ -143,7 +152,11 @@ impl<K: Kv, P: Prober> Checker<K, P> {
         let known =
             |all: &Catalog| Some(all.instance(service, id)?.verdicts.get(&check.id)?.status);
         let known = self.view.read(known);
-        let status = streak.after(check, known.unwrap_or(check.initial), found.status);
+        let before = known.unwrap_or(check.initial);
+        let status = match self.prober.is_able(&check.probe) {
+            true => streak.after(check, before, found.status),
+            false => before.max(Status::Warning),
+        };
         if known != Some(status) {
             let note = |now: &mut Listed| {
                 if is_same(now, listed) {

@@ -7,7 +7,7 @@ use synod_request::kv::Change;
 
 use crate::catalog::View;
 use crate::check::{Check, Probe, Status, Verdict, shortened};
-use crate::error::RegistryError;
+use crate::error::{RegistryError, demand};
 use crate::instance::{Instance, validate_name};
 use crate::keys;
 use crate::listed::Listed;
@@ -52,6 +52,10 @@ impl<K: Kv> Registry<K> {
         let Instance { service, id, .. } = instance;
         for _ in 0..MOST_TRIES {
             let (seen, before) = self.read(service, id).await?;
+            let is_announced = before.as_ref().is_some_and(|before| before.lease != LeaseId::NONE);
+            demand(lease != LeaseId::NONE || !is_announced, || {
+                format!("`{id}` is kept by a process under a lease; end that, or take another id")
+            })?;
             let before = match before.filter(|before| before.lease == lease) {
                 Some(before) if before.instance == *instance => return Ok(()),
                 Some(before) => before,
@@ -95,9 +99,16 @@ impl<K: Kv> Registry<K> {
         self.update(service, id, |listed| listed.draining = Some(shortened(reason))).await
     }
 
-    /// Ends a drain.
+    /// Ends a drain. The instance may have been restarted, so what probes had found no longer holds.
     pub async fn resume(&self, service: &str, id: &str) -> Result<(), RegistryError> {
-        self.update(service, id, |listed| listed.draining = None).await
+        let end = |listed: &mut Listed| {
+            if listed.draining.take().is_some() {
+                for check in listed.instance.checks.iter().filter(|one| !one.probe.is_reported()) {
+                    listed.verdicts.remove(&check.id);
+                }
+            }
+        };
+        self.update(service, id, end).await
     }
 
     /// Says how a check is that nobody probes. The same verdict again only renews a lease: it is not logged.

@@ -70,9 +70,15 @@ impl Tier {
         random: &mut Rng,
         load: impl Fn(usize) -> Option<u32>,
     ) -> Option<(&Member, u64)> {
-        let lot = random.u64(..self.members.last()?.sum);
-        let from = self.members.partition_point(|member| member.sum <= lot);
-        round(&self.members, from).find_map(|member| Some((member, load(member.place)?.into())))
+        let total = self.members.last()?.sum;
+        let mut drawn = || {
+            let lot = random.u64(..total);
+            self.members.partition_point(|member| member.sum <= lot)
+        };
+        // Going on from the first lot would give one neighbour the share of all that are passed over.
+        let rest = round(&self.members, drawn());
+        let mut all = (0..DRAWS).map(|_| &self.members[drawn()]).chain(rest);
+        all.find_map(|member| Some((member, load(member.place)?.into())))
     }
 }
 
@@ -80,6 +86,7 @@ fn round<T>(all: &[T], from: usize) -> impl Iterator<Item = &T> {
     all[from..].iter().chain(&all[..from])
 }
 
+const DRAWS: usize = 8;
 /// On the ring, for each unit of weight.
 const POINTS: u64 = 256;
 const MOST_POINTS: u64 = 1 << 17;

@@ -5,6 +5,7 @@
 //! | no connection, or the instance says that it has not begun | at once |
 //! | the connection broke, or the answer is `UNAVAILABLE` | if idempotent, within the budget, after a pause |
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::header::HeaderValue;
@@ -56,11 +57,12 @@ impl Call {
         let (mut tried, mut repeated) = (Vec::new(), 0);
         loop {
             let open = self.channel.choose(&self.head.headers, &tried)?;
+            let is_again = tried.iter().any(|one| Arc::ptr_eq(one, &open.0));
             tried.push(open.0.clone());
             let outcome = self.attempt(open, body, repeated).await;
             let pause = match &outcome {
                 _ if tried.len() == MOST_ATTEMPTS => None,
-                Err(Failure { may_have_begun: false, .. }) => Some(Duration::ZERO),
+                Err(Failure { may_have_begun: false, .. }) => (!is_again).then_some(Duration::ZERO),
                 Ok(answer) if !is_unavailable(answer) => None,
                 _ => {
                     repeated += 1;

@@ -21,6 +21,8 @@ use crate::replay::Replay;
 pub(crate) struct Endpoint {
     pub(crate) address: String,
     open: AtomicU32,
+    /// Calls in a row that were given up.
+    silences: AtomicU32,
     /// Held while it connects: calls that come meanwhile share the outcome.
     connection: tokio::sync::Mutex<Option<SendRequest<Replay>>>,
     trouble: Mutex<Option<Trouble>>,
@@ -29,7 +31,7 @@ pub(crate) struct Endpoint {
 #[derive(Clone, Debug)]
 struct Trouble {
     at: Instant,
-    /// Others are preferred for so long; twice as long with each failure in a row.
+    /// Others are preferred for so long; twice as long if it fails again afterwards.
     shunned_for: Duration,
     reason: String,
 }
@@ -48,8 +50,8 @@ pub(crate) struct Failure {
 
 impl Endpoint {
     pub(crate) fn new(address: String) -> Arc<Self> {
-        let (open, connection, trouble) = Default::default();
-        Arc::new(Endpoint { address, open, connection, trouble })
+        let (open, silences, connection, trouble) = Default::default();
+        Arc::new(Endpoint { address, open, silences, connection, trouble })
     }
 
     pub(crate) fn open_calls(&self) -> u32 {
@@ -74,11 +76,44 @@ impl Endpoint {
     ) -> Result<Response<Incoming>, Failure> {
         let connected = self.connected(options).await;
         let mut sender = connected.map_err(|reason| self.failure(false, &reason))?;
-        sender.try_send_request(request).await.map_err(|mut error| {
-            let was_sent = error.take_message().is_none();
-            let error = error.into_error();
-            self.failure(was_sent && !is_refusal(&error), &explained(&error))
-        })
+        let unanswered = IfGivenUp::new(|| self.on_silence());
+        let answer = sender.try_send_request(request).await;
+        unanswered.forget();
+        let mut error = match answer {
+            Ok(answer) => {
+                self.silences.store(0, Ordering::Relaxed);
+                *lock(&self.trouble) = None;
+                return Ok(answer);
+            }
+            Err(error) => error,
+        };
+        let was_sent = error.take_message().is_none();
+        let error = error.into_error();
+        // A proxy before a dead instance takes connections, and closes them.
+        if !of_http2(&error).is_some_and(|error| error.is_reset() || error.is_go_away()) {
+            self.shun(&explained(&error));
+        }
+        Err(self.failure(was_sent && !is_refusal(&error), &explained(&error)))
+    }
+
+    /// A call was given up before any answer. The other end of the connection may be gone without a word.
+    fn on_silence(&self) {
+        if self.silences.fetch_add(1, Ordering::Relaxed) >= MOST_SILENCES {
+            self.shun("it does not answer");
+            if let Ok(mut connection) = self.connection.try_lock() {
+                *connection = None;
+            }
+        }
+    }
+
+    fn shun(&self, reason: &str) {
+        let mut trouble = lock(&self.trouble);
+        let shunned_for = match &*trouble {
+            None => FIRST_SHUNNED,
+            Some(last) if last.at.elapsed() < last.shunned_for => last.shunned_for,
+            Some(last) => (last.shunned_for * 2).min(LONGEST_SHUNNED),
+        };
+        *trouble = Some(Trouble { at: Instant::now(), shunned_for, reason: reason.to_owned() });
     }
 
     pub(crate) fn failure(&self, may_have_begun: bool, reason: &str) -> Failure {
@@ -91,17 +126,15 @@ impl Endpoint {
         if let Some(sender) = connection.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(sender.clone());
         }
-        let shunned_for = match lock(&self.trouble).clone() {
-            Some(trouble) if trouble.at > asked_at => return Err(trouble.reason),
-            Some(trouble) => (trouble.shunned_for * 2).min(LONGEST_SHUNNED),
-            None => FIRST_SHUNNED,
-        };
-        let mut trying = Trying { endpoint: self, shunned_for, failure: Some(LATE.to_owned()) };
+        if let Some(trouble) = lock(&self.trouble).as_ref().filter(|one| one.at > asked_at) {
+            return Err(trouble.reason.clone());
+        }
+        let late = IfGivenUp::new(|| self.shun(LATE));
         let made = timeout(options.connect_timeout, Box::pin(self.connect(options))).await;
+        late.forget();
         let made = made.unwrap_or_else(|_| Err(LATE.to_owned()));
-        trying.failure = made.as_ref().err().cloned();
         *connection = made.clone().ok();
-        made
+        made.inspect_err(|reason| self.shun(reason))
     }
 
     async fn connect(&self, options: &ChannelOptions) -> Result<SendRequest<Replay>, String> {
@@ -117,19 +150,22 @@ impl Endpoint {
     }
 }
 
-/// Notes how connecting has ended, also if the call's deadline ends it: else calls with short deadlines would
-/// go to a dead machine for ever.
-struct Trying<'a> {
-    endpoint: &'a Endpoint,
-    shunned_for: Duration,
-    failure: Option<String>,
+/// What is done if a deadline ends a wait: else calls with short ones would go to a dead machine for ever.
+struct IfGivenUp<F: Fn()>(Option<F>);
+
+impl<F: Fn()> IfGivenUp<F> {
+    fn new(then: F) -> Self {
+        IfGivenUp(Some(then))
+    }
+
+    fn forget(mut self) {
+        self.0 = None;
+    }
 }
 
-impl Drop for Trying<'_> {
+impl<F: Fn()> Drop for IfGivenUp<F> {
     fn drop(&mut self) {
-        let (at, shunned_for) = (Instant::now(), self.shunned_for);
-        let trouble = self.failure.take().map(|reason| Trouble { at, shunned_for, reason });
-        *lock(&self.endpoint.trouble) = trouble;
+        self.0.iter().for_each(|then| then());
     }
 }
 
@@ -141,17 +177,21 @@ impl Drop for Open {
 
 /// HTTP/2's two promises that a stream was not begun: it is refused, or lies beyond a goodbye.
 fn is_refusal(error: &hyper::Error) -> bool {
-    let error = error.source().and_then(|source| source.downcast_ref::<h2::Error>());
-    error.filter(|error| error.is_remote()).is_some_and(|error| match error.reason() {
+    of_http2(error).filter(|error| error.is_remote()).is_some_and(|error| match error.reason() {
         Some(h2::Reason::NO_ERROR) => error.is_go_away(),
         reason => reason == Some(h2::Reason::REFUSED_STREAM),
     })
+}
+
+fn of_http2(error: &hyper::Error) -> Option<&h2::Error> {
+    error.source()?.downcast_ref()
 }
 
 pub(crate) fn explained(error: &hyper::Error) -> String {
     error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"))
 }
 
+const MOST_SILENCES: u32 = 4;
 const LATE: &str = "no connection in time";
 const FIRST_SHUNNED: Duration = Duration::from_millis(250);
 const LONGEST_SHUNNED: Duration = Duration::from_secs(10);

@@ -92,8 +92,8 @@ struct Shift<'a, K: Kv> {
     queue: &'a Queue<K>,
     me: LeaseId,
     slots: usize,
-    /// Each says whether it has succeeded.
-    tasks: JoinSet<bool>,
+    /// Each says whether it has succeeded; `None` if the store refuses to hear of it.
+    tasks: JoinSet<Option<bool>>,
     known: HashMap<Id, Held>,
     /// The answer to a claim was lost.
     is_unsure: bool,
@@ -178,12 +178,14 @@ impl<K: Kv> Shift<'_, K> {
     }
 
     /// What follows from a task's end is not left to the next upkeep: a chain would take a second a link.
-    fn on_ended(&mut self, ended: Result<(Id, bool), JoinError>) {
+    fn on_ended(&mut self, ended: Result<(Id, Option<bool>), JoinError>) {
         let id = ended.as_ref().map_or_else(|error| error.id(), |(id, _)| *id);
         let Some(held) = self.known.remove(&id) else { return };
         match ended {
-            Ok((_, true)) => self.may_release |= held.task.is_named,
-            Ok((_, false)) => {
+            // It is still claimed, and must not be taken for a claim that came late.
+            Ok((_, None)) => drop(self.known.insert(id, held)),
+            Ok((_, Some(true))) => self.may_release |= held.task.is_named,
+            Ok((_, Some(false))) => {
                 let pause = held.task.next_try(0).map(Duration::from_millis);
                 let soon = pause.filter(|pause| *pause < UPKEEP);
                 self.retries.extend(soon.map(|pause| Instant::now() + pause));
@@ -269,7 +271,7 @@ impl<K: Kv> Shift<'_, K> {
                 match told {
                     // As long as the lease lives nobody else will say it.
                     Err(TaskError::Client(error)) if passes(&error) => sleep(PAUSE).await,
-                    _ => return outcome.is_ok(),
+                    told => return told.ok().map(|()| outcome.is_ok()),
                 }
             }
         });

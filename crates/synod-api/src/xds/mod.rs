@@ -5,7 +5,7 @@
 mod resources;
 mod stream;
 
-pub use resources::Kind;
+pub use resources::{Kind, Resources};
 pub use stream::{Stream, TooManyNames, Update};
 
 #[cfg(test)]

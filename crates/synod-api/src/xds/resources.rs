@@ -7,8 +7,9 @@ use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
+use synod_base::Revision;
 use synod_proto::xds as pb;
-use synod_registry::{Instance, Service};
+use synod_registry::{Catalog, Instance, Service};
 
 /// A kind of resource, in the order in which clients are told of changes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -54,6 +55,23 @@ impl Kind {
             Kind::Listener => packed(type_url, &listener(name)),
             Kind::Routes => packed(type_url, &routes(name)),
         }
+    }
+}
+
+/// Resources as of one index of the catalog, for all streams: a change is encoded once, not for each client.
+#[derive(Debug, Default)]
+pub struct Resources {
+    index: Revision,
+    made: BTreeMap<(Kind, String, String), pb::Any>,
+}
+
+impl Resources {
+    pub(super) fn get(&mut self, catalog: &Catalog, kind: Kind, name: &str, zone: &str) -> pb::Any {
+        if self.index != catalog.index() || self.made.len() >= MOST_KEPT {
+            *self = Resources { index: catalog.index(), made: BTreeMap::new() };
+        }
+        let known = self.made.entry((kind, name.to_owned(), zone.to_owned()));
+        known.or_insert_with(|| kind.resource(name, &catalog.service(name), zone)).clone()
     }
 }
 
@@ -121,6 +139,7 @@ fn packed(type_url: &str, message: &impl Message) -> pb::Any {
     pb::Any { type_url: type_url.to_owned(), value: message.encode_to_vec() }
 }
 
+const MOST_KEPT: usize = 64;
 const BY_EDS: i32 = 3;
 const V3: i32 = 2;
 const ROUTER: &str = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router";

@@ -10,7 +10,7 @@ use synod_proto::xds::{DiscoveryRequest, DiscoveryResponse};
 use synod_registry::{Catalog, Listed, Service};
 use thiserror::Error;
 
-use super::resources::{Kind, socket_of};
+use super::resources::{Kind, Resources, socket_of};
 
 /// The server's side of a stream.
 #[derive(Debug, Default)]
@@ -81,12 +81,12 @@ impl Stream {
     }
 
     /// What the client is to be told now, if anything; it counts as told.
-    pub fn next(&mut self, catalog: &Catalog) -> Option<Update> {
+    pub fn next(&mut self, catalog: &Catalog, resources: &mut Resources) -> Option<Update> {
         let mut idle = self.subscriptions.iter_mut().filter(|(_, one)| one.open.is_none());
         let (kind, services, subscription) =
             idle.find_map(|(kind, one)| Some((*kind, one.news(*kind, catalog)?, one)))?;
         self.answers += 1;
-        let resource = |name: &String| kind.resource(name, &catalog.service(name), &self.zone);
+        let resource = |name: &String| resources.get(catalog, kind, name, &self.zone);
         let response = DiscoveryResponse {
             version_info: catalog.index().to_string(),
             resources: services.iter().map(resource).collect(),
@@ -181,7 +181,11 @@ impl Subscription {
 }
 
 fn offer_the_same(a: &Service, b: &Service) -> bool {
-    a.taking_calls().map(|one| &one.instance).eq(b.taking_calls().map(|one| &one.instance))
+    let mut others = b.taking_calls();
+    let is_next = |one: &Arc<Listed>| {
+        others.next().is_some_and(|other| Arc::ptr_eq(one, other) || one.instance == other.instance)
+    };
+    a.taking_calls().all(is_next) && others.next().is_none()
 }
 
 fn shortened(text: &str) -> String {

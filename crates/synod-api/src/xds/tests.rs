@@ -37,14 +37,15 @@ fn request(kind: Kind, names: &[&str], nonce: &str) -> pb::DiscoveryRequest {
 fn an_instance_is_in_use_until_an_answer_without_it_is_accepted() {
     let (mut catalog, mut stream) = (Catalog::default(), Stream::default());
     put(&mut catalog, "a", at(1), None);
+    let made = &mut Resources::default();
     let a = catalog.instance("web", "a").unwrap().clone();
     assert!(!stream.uses(&a));
     stream.on_request(request(Kind::Endpoints, &["web"], "")).unwrap();
-    let first = stream.next(&catalog).unwrap().response;
+    let first = stream.next(&catalog, made).unwrap().response;
     put(&mut catalog, "a", at(1), Some(""));
-    assert!(stream.next(&catalog).is_none(), "one is on its way");
+    assert!(stream.next(&catalog, made).is_none(), "one is on its way");
     stream.on_request(request(Kind::Endpoints, &["web"], &first.nonce)).unwrap();
-    let second = stream.next(&catalog).unwrap().response;
+    let second = stream.next(&catalog, made).unwrap().response;
     stream.on_request(request(Kind::Endpoints, &["web"], &first.nonce)).unwrap();
     assert!(stream.uses(&a), "an old nonce accepts nothing");
 
@@ -52,11 +53,11 @@ fn an_instance_is_in_use_until_an_answer_without_it_is_accepted() {
     let reply = request(Kind::Endpoints, &["web"], &second.nonce);
     stream.on_request(pb::DiscoveryRequest { error_detail, ..reply }).unwrap();
     put(&mut catalog, "a", at(1), Some("another reason"));
-    assert!(stream.next(&catalog).is_none() && stream.uses(&a));
+    assert!(stream.next(&catalog, made).is_none() && stream.uses(&a));
     assert!(stream.rejections().next().unwrap().ends_with("`web`: too empty"));
 
     put(&mut catalog, "b", at(2), None);
-    let third = stream.next(&catalog).unwrap().response;
+    let third = stream.next(&catalog, made).unwrap().response;
     stream.on_request(request(Kind::Endpoints, &["web"], &third.nonce)).unwrap();
     assert!(!stream.uses(&a) && stream.rejections().next().is_none());
 }
@@ -66,10 +67,11 @@ fn names_are_answered_when_they_come_and_when_they_come_back() {
     let mut catalog = Catalog::default();
     put(&mut catalog, "a", at(1), None);
     let story = |kind| {
+        let made = &mut Resources::default();
         let (mut stream, mut nonce) = (Stream::default(), String::new());
         [&[][..], &[], &["x"], &["x", "y"], &[], &["x"]].map(|names| {
             stream.on_request(request(kind, names, &nonce)).unwrap();
-            let Some(update) = stream.next(&catalog) else { return "-".to_owned() };
+            let Some(update) = stream.next(&catalog, made) else { return "-".to_owned() };
             nonce = update.response.nonce;
             update.services.join(" ")
         })

@@ -131,6 +131,11 @@ impl Gate {
         }
     }
 
+    /// Of users and roles, as this node knows them.
+    pub(crate) fn revision(&self) -> AuthRevision {
+        self.known.borrow().revision
+    }
+
     /// Whether users are asked for and there is nothing yet to sign their tokens with.
     pub(crate) fn lacks_key(&self) -> bool {
         let known = self.known.borrow();

@@ -52,7 +52,9 @@ impl Logins {
         {
             let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
             known.retain(|_, (_, since)| now.duration_since(*since) < REMEMBERED);
-            if let Some((who, _)) = known.get(&hash) {
+            if let Some((who, _)) = known.get(&hash)
+                && self.passwords.is_recent(who)
+            {
                 return Ok(who.clone());
             }
         }

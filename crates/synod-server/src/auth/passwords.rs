@@ -24,6 +24,11 @@ pub(crate) struct Passwords {
 }
 
 impl Passwords {
+    /// Whether no user or role has changed since this one proved who it is.
+    pub(crate) fn is_recent(&self, who: &Identity) -> bool {
+        matches!(who, Identity::User { proved_at, .. } if *proved_at >= self.gate.revision())
+    }
+
     /// For the users of this node.
     pub(crate) fn new(node: NodeHandle, gate: Arc<Gate>, cost: u32) -> Self {
         Passwords { node, gate, cost, at_work: Arc::new(Semaphore::new(at_once())) }

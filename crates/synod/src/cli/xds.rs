@@ -89,6 +89,12 @@ fn bootstrap(cluster: &Cluster, id: &str, zone: &str) -> Result<Value, Failure> 
     if servers.is_empty() {
         return Err(Failure::WrongUse("name a node with --endpoints".into()));
     }
+    if servers.len() > 1 {
+        eprintln!(
+            "synod: note: a running client stays with its node, and hears of no change while that is down; \
+             one name that resolves to all nodes lets it move"
+        );
+    }
     let mut node = json!({ "id": id, "locality": { "zone": zone } });
     if let Some(Credentials { user, password }) = access.credentials {
         node["metadata"] = json!({ "user": user, "password": password });

@@ -155,3 +155,18 @@ async fn keys_stay_with_their_instance_until_it_is_drained() {
         assert_eq!(*from == to, from != "c");
     }
 }
+
+#[tokio::test]
+async fn an_instance_that_takes_connections_and_never_answers_is_passed_over() {
+    let (cluster, log) = (Cluster::start(1), Log::default());
+    let registry = Registry::new(&remote(&cluster));
+    serve(&registry, "well", 0, &log).await;
+    let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let mute = Instance::new("web", &mute.local_addr().unwrap().to_string()).unwrap();
+    registry.register(&Instance { zone: "mute".into(), ..mute }).await.unwrap();
+    let options =
+        ChannelOptions { timeout: Some(Duration::from_millis(200)), ..Default::default() };
+    let channel = open(&registry, "mute", options).await;
+    assert_eq!(ask(&channel, request("/", "")).await, Err(Code::DeadlineExceeded));
+    in_time("another", async { while ask(&channel, request("/", "")).await.is_err() {} }).await;
+}

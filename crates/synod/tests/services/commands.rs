@@ -58,6 +58,7 @@ fn instances_are_watched_drained_and_removed_and_mistakes_are_named() {
     shows(&cluster, "db", ["critical", "--check-commands"]);
     for (line, code, cause) in [
         ("drain one", 2, "--service"),
+        ("register web HERE --id one", 2, "under a lease"),
         ("drain two", 1, "no instance `two`"),
         ("report one --service db", 1, "no check `ttl`"),
         ("register web http://HERE", 2, "without a scheme"),
@@ -71,4 +72,21 @@ fn instances_are_watched_drained_and_removed_and_mistakes_are_named() {
     says("gone");
     with(&cluster, "deregister one", succeed);
     assert_eq!(with(&cluster, "list --json", succeed), "");
+}
+
+#[test]
+fn an_instance_is_probed_anew_when_its_drain_ends() {
+    let (cluster, port) = (Cluster::start(1), crate::support::port::Ports::claim(1));
+    let listener = std::net::TcpListener::bind(port.address(0)).unwrap();
+    with(
+        &cluster,
+        &format!("register web {} --id one --tcp --interval 24h", port.address(0)),
+        succeed,
+    );
+    shows(&cluster, "web", ["passing", "connected"]);
+    with(&cluster, "drain one --wait", succeed);
+    drop(listener);
+    with(&cluster, "resume one", succeed);
+    assert_eq!(with(&cluster, "list --healthy --json", succeed), "");
+    shows(&cluster, "web", ["critical", "refused"]);
 }

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::support::cluster::Cluster;
 use crate::support::port::Ports;
 use crate::support::process::Process;
-use crate::support::{PATIENCE, http, say_loudly, succeed};
+use crate::support::{PATIENCE, http, say_loudly, succeed, wait_for};
 use crate::{go_client, greeting, instance};
 
 #[test]
@@ -44,10 +44,11 @@ fn a_killed_instance_costs_only_its_open_calls_that_are_not_idempotent() {
     // Calls gather there while the next one starts.
     signal(&instances[0].0, Signal::STOP);
     let (_fourth, id) = instance(&cluster, &ports.address(3));
+    wait_for("open calls", PATIENCE, || (unread_bytes(ports.number(0)) > 200).then_some(()));
     instances[0].0.kill();
     load.wait_for_output(|said| said.contains(&id));
     // Until its lease ends it is still listed, and tried.
-    crate::support::wait_for("the end of its lease", PATIENCE, || {
+    wait_for("the end of its lease", PATIENCE, || {
         let listed = http::get(&cluster.endpoints(), "/v1/catalog/service/greeting")?.1;
         (listed.contains(&id) && !listed.contains(&instances[0].1)).then_some(())
     });
@@ -85,6 +86,14 @@ fn roll(what: &str, cluster: &Cluster, load: impl FnOnce() -> Process) {
     let said = load.stdout();
     assert!(said.ends_with(", 0 failed\n"));
     say_loudly(&format!("{what}: {}", said.lines().last().unwrap()));
+}
+
+/// What has come for a port, and was not taken by its process.
+fn unread_bytes(port: u16) -> u32 {
+    let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+    let rows = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let rows = rows.filter(|row| row[1].ends_with(&format!(":{port:04X}")));
+    rows.map(|row| u32::from_str_radix(row[4].split_once(':').unwrap().1, 16).unwrap()).sum()
 }
 
 fn signal(process: &Process, signal: Signal) {

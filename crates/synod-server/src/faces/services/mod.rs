@@ -38,7 +38,7 @@ async fn route(registry: &Registry<Embedded>, view: &View, name: &str, routes: &
     view.wait_for(|all| (!all.services().is_empty()).then_some(())).await;
     loop {
         match registry.router(None, name).await {
-            // Its note outlasts the node by a lease: in that time its clients find another one.
+            // Its note outlasts the node by a lease: the time for its clients to connect again.
             Ok(router) => router.run(view, routes, std::future::pending()).await,
             Err(_) => tokio::time::sleep(PAUSE).await,
         }

@@ -77,6 +77,10 @@ impl Probes {
 }
 
 impl Prober for Probes {
+    fn is_able(&self, probe: &Probe) -> bool {
+        self.runs_commands || !matches!(probe, Probe::Exec { .. })
+    }
+
     async fn probe(&self, probe: &Probe) -> Verdict {
         let found = self.look(probe).await;
         found.unwrap_or_else(|error| Verdict::new(Status::Critical, &error.to_string()))

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use synod_api::xds::Stream;
+use synod_api::xds::{Resources, Stream};
 use synod_base::Revision;
 use synod_registry::{Listed, Routes, View};
 
@@ -20,6 +20,7 @@ pub(super) struct NodeRoutes {
 struct State {
     streams: BTreeMap<u64, Stream>,
     opened: u64,
+    resources: Resources,
     /// By service, id and revision of the record: since when no client has it.
     unused: BTreeMap<(String, String, Revision), Instant>,
     complaints: Vec<String>,
@@ -84,8 +85,9 @@ impl Routes for NodeRoutes {
 }
 
 impl OpenStream {
-    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Stream) -> T) -> T {
-        work(self.routes.state().streams.entry(self.number).or_default())
+    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Stream, &mut Resources) -> T) -> T {
+        let State { streams, resources, .. } = &mut *self.routes.state();
+        work(streams.entry(self.number).or_default(), resources)
     }
 }
 

@@ -91,7 +91,7 @@ impl Client {
             let request = tokio::select! {
                 biased;
                 () = stopped => return Err(Status::unavailable("the node is stopping")),
-                update = view.wait_for(|all| stream.with(|stream| stream.next(all))) => {
+                update = view.wait_for(|all| stream.with(|stream, made| stream.next(all, made))) => {
                     may_read(node, &update.services).await.map_err(refusal)?;
                     return Ok(Some(update.response));
                 }
@@ -105,7 +105,7 @@ impl Client {
             self.server.rejections.inc_by(request.error_detail.is_some().into());
             // Who names a service is waited for by its drains.
             may_read(&self.server.node, &request.resource_names).await.map_err(refusal)?;
-            let taken = self.stream.with(|stream| stream.on_request(request));
+            let taken = self.stream.with(|stream, _| stream.on_request(request));
             taken.map_err(|error| Status::resource_exhausted(error.to_string()))?;
         }
     }
