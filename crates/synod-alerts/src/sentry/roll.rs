@@ -2,7 +2,7 @@
 //!
 //! A node claims the part in one round, and acts only when a later one has shown that nobody else claims it.
 //! It keeps its claim while a message is under way, and the report that gives it up has its ledger. So nodes
-//! that reach each other never have two senders, however leadership wanders. Each side of a partition has one.
+//! that reach each other never have two senders, however leadership wanders. Each side of a split has one.
 
 use std::collections::BTreeMap;
 

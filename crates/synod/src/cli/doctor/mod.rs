@@ -1,5 +1,5 @@
-//! `synod doctor`: asks the nodes (`nodes.rs`) and the store (`work.rs`), and prints what `synod-alerts` makes
-//! of that. It writes nothing.
+//! `synod doctor`: asks the nodes (`nodes.rs`) and the store (`work.rs`), and prints what `synod-alerts`
+//! makes of that. It writes nothing.
 
 mod nodes;
 mod work;

@@ -1,4 +1,4 @@
-//! Asks the nodes that answer for services, drains, tasks and alerts; without a leader for what they last knew.
+//! Asks the nodes for services, drains, tasks and alerts; without a leader for what they last knew.
 
 use std::time::Duration;
 
