@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use ring::digest;
 use synod_api::etcd::service::Sender;
 use synod_node::{Identity, RequestError};
+use tokio::sync::OnceCell;
 
 use super::Passwords;
 
@@ -19,11 +20,12 @@ use super::Passwords;
 #[derive(Clone)]
 pub(crate) struct Logins {
     passwords: Arc<Passwords>,
-    known: Arc<Mutex<Known>>,
+    /// By the hash of name and password.
+    known: Arc<Mutex<HashMap<[u8; 32], Login>>>,
 }
 
-/// Whose name and password were right, by their hash, and when.
-type Known = HashMap<[u8; 32], (Identity, Instant)>;
+/// What came of a comparison, and when. Requests that come together share one.
+type Login = Arc<OnceCell<(Result<Identity, RequestError>, Instant)>>;
 
 impl Logins {
     pub(crate) fn new(passwords: Arc<Passwords>) -> Self {
@@ -48,20 +50,24 @@ impl Logins {
         let written = format!("{}:{name}{password}", name.len());
         let hash = digest::digest(&digest::SHA256, written.as_bytes());
         let hash: [u8; 32] = hash.as_ref().try_into().unwrap_or_default();
-        let now = Instant::now();
-        {
+        let login = {
             let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-            known.retain(|_, (_, since)| now.duration_since(*since) < REMEMBERED);
-            if let Some((who, _)) = known.get(&hash)
-                && self.passwords.is_recent(who)
-            {
-                return Ok(who.clone());
+            if !known.get(&hash).is_some_and(|login| self.holds(login)) {
+                known.retain(|_, login| self.holds(login));
             }
+            known.entry(hash).or_default().clone()
+        };
+        let check = async || (self.passwords.check(name, password).await, Instant::now());
+        login.get_or_init(check).await.0.clone()
+    }
+
+    /// Whether it was right a short while ago, or is being compared.
+    fn holds(&self, login: &Login) -> bool {
+        match login.get() {
+            Some((Ok(who), since)) => since.elapsed() < REMEMBERED && self.passwords.is_recent(who),
+            Some((Err(_), _)) => false,
+            None => Arc::strong_count(login) > 1,
         }
-        let who = self.passwords.check(name, password).await?;
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.insert(hash, (who.clone(), now));
-        Ok(who)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use synod_base::NodeId;
@@ -24,12 +24,21 @@ pub(crate) struct Notes {
     shown: Mutex<Bytes>,
     left: Mutex<VecDeque<Bytes>>,
     arrival: Notify,
+    busy_since: Mutex<Option<Instant>>,
 }
 
 impl Notes {
     /// From now on peers get this.
     pub(crate) fn show(&self, note: Bytes) {
         *self.shown.lock().unwrap_or_else(PoisonError::into_inner) = note;
+    }
+
+    /// Does what may never return, as a write to a disk. If it takes long, peers get no note and take this
+    /// node for down: its old one might keep them from acting.
+    pub(crate) fn while_busy(&self, work: impl FnOnce()) {
+        *self.busy_since.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        work();
+        *self.busy_since.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// Those that were left since the last call.
@@ -53,6 +62,10 @@ impl Notes {
                 Ok(Ok(Some(note))) => self.leave(note),
                 Err(_) | Ok(Ok(None) | Err(FrameReadError::Io(_) | FrameReadError::Torn)) => break,
                 Ok(Err(bad)) => return Err(bad.to_string()),
+            }
+            let busy_since = *self.busy_since.lock().unwrap_or_else(PoisonError::into_inner);
+            if busy_since.is_some_and(|since| since.elapsed() > STUCK) {
+                break;
             }
             let shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner).clone();
             if !matches!(timeout(IDLE, send(&mut reader, &shown)).await, Ok(Ok(()))) {
@@ -99,6 +112,7 @@ async fn send(reader: &mut FrameReader<Stream>, note: &[u8]) -> std::io::Result<
     reader.stream_mut().flush().await
 }
 
+const STUCK: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(10);
 /// Then the oldest goes: a later note says all that an earlier one of that peer did.
 const MOST_LEFT: usize = 8;

@@ -180,7 +180,8 @@ impl Patrol {
     fn keep_and_show(&mut self) {
         self.lookout.notes.show(json(&self.sentry.report()).into());
         let (settings, members) = (self.settings.clone(), self.members.clone());
-        self.keeper.keep(Kept { settings, members, ledger: self.sentry.ledger().clone() });
+        let kept = Kept { settings, members, ledger: self.sentry.ledger().clone() };
+        self.lookout.notes.while_busy(|| self.keeper.keep(kept));
         let board = self.sentry.board(self.now(), &self.settings);
         self.metrics.firing.set(board.firing().count() as i64);
         self.lookout.board.send_replace(board);
