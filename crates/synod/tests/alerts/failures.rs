@@ -9,6 +9,7 @@ use tempfile::TempDir;
 use crate::operator::Operator;
 use crate::receiver::Receiver;
 use crate::support::cluster::{Cluster, Node};
+use crate::support::etcdctl::Etcdctl;
 use crate::support::mount::way_to_mount;
 use crate::support::process::Process;
 
@@ -141,4 +142,26 @@ fn a_disk_without_a_free_byte_is_told_and_that_is_remembered() {
     for name in names {
         receiver.hears(&[name], BOTH);
     }
+}
+
+#[test]
+fn a_sender_whose_disk_hangs_silences_nobody() {
+    let cluster = Cluster::start(3);
+    let Some(etcdctl) = Etcdctl::find(&cluster.endpoints()) else { return };
+    let (at, receiver) = watched(&cluster.nodes, &["instance critical"]);
+    let leader = cluster.wait_for_leader();
+    let (data, other) = (cluster.nodes[leader].data(), &at[(leader + 1) % 3]);
+    // To open one for writing waits for a reader.
+    for name in ["alerts.0", "alerts.1"] {
+        assert!(Command::new("mkfifo").arg(data.join("pipe")).status().unwrap().success());
+        fs::rename(data.join("pipe"), data.join(name)).unwrap();
+    }
+    other.insist("alerts rules add no leader");
+    other.board("the new rule", |board| board.rules.len() == 2);
+    // A leader whose log hangs with it would step down by itself.
+    let status = etcdctl.at(&other.0).json(&["endpoint", "status"]);
+    let id = status[0]["Status"]["header"]["member_id"].as_u64().unwrap();
+    etcdctl.run(&["move-leader", &format!("{id:x}")]);
+    other.instance("web", Status::Critical);
+    receiver.hears(&["web"], &["firing"]);
 }
