@@ -8,11 +8,11 @@ use crate::error::{RegistryError, demand};
 use crate::instance::Instance;
 use crate::keys;
 use crate::listed::Listed;
-use crate::registry::Registry;
+use crate::registry::{Registry, goes_on};
 
 impl<K: Kv> Registry<K> {
-    /// Changes an instance as it is now. Its lease, a drain, and what unchanged checks have found stay.
-    /// If it is not there, `absent` is changed and registered.
+    /// Changes an instance as it is now. Its lease, a drain, and what checks of the same id and kind have
+    /// found stay. If it is not there, `absent` is changed and registered.
     pub async fn amend(
         &self,
         service: &str,
@@ -37,8 +37,7 @@ impl<K: Kv> Registry<K> {
                 return Ok(());
             }
             let former = before.map(|before| before.instance.checks).unwrap_or_default();
-            let is_same =
-                |new: &&Check| former.iter().any(|old| old.id == new.id && old.probe == new.probe);
+            let is_same = |check: &&Check| goes_on(check, &former);
             let (kept, new): (Vec<_>, Vec<_>) = now.instance.checks.iter().partition(is_same);
             now.verdicts.retain(|id, _| kept.iter().any(|check| check.id == *id));
             let mut change = Change::new().if_unchanged(key.clone(), found.mod_revision);
@@ -49,7 +48,7 @@ impl<K: Kv> Registry<K> {
                 let pulse = keys::pulse(service, id, &check.id);
                 change = match check.initial {
                     Status::Critical => change.delete(pulse),
-                    _ => change.put_leased(pulse, "", self.grant(seconds).await?),
+                    _ => change.put_leased(pulse, seconds.to_string(), self.grant(seconds).await?),
                 };
             }
             if self.make(change).await? {

@@ -1,6 +1,8 @@
 //! Changing the registry. Every change reads a record and writes it if it is still the same; what changes
 //! nothing is not written. So each may be repeated when its answer was lost.
 
+use std::mem::discriminant;
+
 use synod_base::{LeaseId, Revision};
 use synod_client::Kv;
 use synod_request::kv::Change;
@@ -36,7 +38,7 @@ impl<K: Kv> Registry<K> {
     }
 
     /// Registers an instance that stays until it is deregistered. If it is there, a drain goes on, and what
-    /// its checks have found holds as far as they are the same.
+    /// its checks have found holds as far as their ids and kinds are the same.
     pub async fn register(&self, instance: &Instance) -> Result<(), RegistryError> {
         self.register_under(instance, LeaseId::NONE, None).await
     }
@@ -61,10 +63,7 @@ impl<K: Kv> Registry<K> {
                 Some(before) => before,
                 None => Listed { lease, draining: draining.map(shortened), ..Listed::default() },
             };
-            let is_same = |check: &&Check| {
-                let same = |old: &Check| old.id == check.id && old.probe == check.probe;
-                before.instance.checks.iter().any(same)
-            };
+            let is_same = |check: &&Check| goes_on(check, &before.instance.checks);
             let (kept, new): (Vec<_>, Vec<_>) = instance.checks.iter().partition(is_same);
             let mut now = Listed { instance: instance.clone(), ..before };
             now.verdicts.retain(|id, _| kept.iter().any(|check| check.id == *id));
@@ -74,7 +73,7 @@ impl<K: Kv> Registry<K> {
                 let pulse = keys::pulse(service, id, &check.id);
                 change = match check.initial {
                     Status::Critical => change.delete(pulse),
-                    _ => change.put_leased(pulse, "", self.grant(seconds).await?),
+                    _ => change.put_leased(pulse, seconds.to_string(), self.grant(seconds).await?),
                 };
             }
             if self.make(change).await? {
@@ -126,14 +125,16 @@ impl<K: Kv> Registry<K> {
             let found = listed.instance.checks.iter().find(|one| one.id == check);
             let new_lease = match found.map(|check| &check.probe) {
                 Some(Probe::Told) => None,
-                Some(Probe::Ttl { .. }) if self.renew(&pulse).await? => None,
-                Some(Probe::Ttl { seconds }) => Some(self.grant(*seconds).await?),
+                Some(Probe::Ttl { seconds }) if self.renew(&pulse, *seconds).await? => None,
+                Some(Probe::Ttl { seconds }) => {
+                    Some((self.grant(*seconds).await?, seconds.to_string()))
+                }
                 _ => return Err(RegistryError::UnknownCheck { id: check.to_owned() }),
             };
             let before = listed.verdicts.insert(check.to_owned(), verdict.clone());
             let change = || written(listed.modified, &listed);
             let change = match new_lease {
-                Some(lease) => change().put_leased(pulse.clone(), "", lease),
+                Some((lease, ttl)) => change().put_leased(pulse.clone(), ttl, lease),
                 None if before.as_ref() == Some(&verdict) => return Ok(()),
                 None => change(),
             };
@@ -144,10 +145,10 @@ impl<K: Kv> Registry<K> {
         Err(RegistryError::Contended { id: id.to_owned() })
     }
 
-    /// False if the pulse has stopped.
-    async fn renew(&self, pulse: &bytes::Bytes) -> Result<bool, RegistryError> {
+    /// False if the pulse has stopped, or was made for another time to live: its value says for which.
+    async fn renew(&self, pulse: &bytes::Bytes, seconds: i64) -> Result<bool, RegistryError> {
         let Some(found) = self.kv.get(pulse.clone()).await?.1 else { return Ok(false) };
-        Ok(self.kv.lease_keep_alive(found.lease).await?.1 > 0)
+        Ok(found.value == seconds.to_string() && self.kv.lease_keep_alive(found.lease).await?.1 > 0)
     }
 
     pub(crate) async fn update(
@@ -195,6 +196,12 @@ impl<K: Kv> Registry<K> {
     pub(crate) async fn make(&self, change: Change) -> Result<bool, RegistryError> {
         Ok(self.kv.txn(change.into_txn()).await?.1.succeeded)
     }
+}
+
+/// Whether it takes over the state of one of these.
+pub(crate) fn goes_on(check: &Check, former: &[Check]) -> bool {
+    let kind = discriminant(&check.probe);
+    former.iter().any(|old| old.id == check.id && discriminant(&old.probe) == kind)
 }
 
 /// Writes a record that was last written at this revision.

@@ -9,4 +9,4 @@ mod zone;
 
 pub use name::Name;
 pub use wire::{Code, Question, Transport};
-pub use zone::answer;
+pub use zone::Answer;

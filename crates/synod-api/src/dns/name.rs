@@ -37,7 +37,10 @@ impl Name {
     /// `None` for one of another zone.
     #[must_use]
     pub fn of(question: &Question, catalog: &Catalog) -> Option<Name> {
-        let labels: Vec<&str> = question.labels.iter().map(String::as_str).collect();
+        Name::of_labels(question.labels.iter().map(String::as_str).collect(), catalog)
+    }
+
+    pub(super) fn of_labels(labels: Vec<&str>, catalog: &Catalog) -> Option<Name> {
         let backwards = |labels: &[&str], between| {
             labels.iter().rev().copied().collect::<Vec<_>>().join(between)
         };

@@ -156,6 +156,7 @@ pub(super) enum Section {
 }
 
 /// An answer in the making; it never grows beyond what its asker takes.
+#[derive(Debug)]
 pub(super) struct Message<'a> {
     question: &'a Question,
     bytes: Vec<u8>,

@@ -4,7 +4,7 @@ use core::net::IpAddr;
 use std::collections::BTreeSet;
 
 use fastrand::Rng;
-use synod_registry::{Listed, Status};
+use synod_registry::{Catalog, Listed, Status};
 
 use super::name::{self, Name};
 use super::wire::{
@@ -13,48 +13,85 @@ use super::wire::{
 };
 use crate::consul::services::{AGENT, Scene, inherits_address};
 
-/// The answer, from the scenes of the name's parts. The seed decides the order of instances.
-#[must_use]
-pub fn answer(question: &Question, name: &Name, scenes: &[Scene], seed: u64) -> Vec<u8> {
-    let message = Message::to(question);
-    let mut records = Records { message, kind: question.kind, given: BTreeSet::new() };
-    let exists = match name {
-        Name::Zone => {
-            records.offer(start_of_authority());
-            records.offer(Data { kind: NS, bytes: own(&name::of_node(AGENT)) });
-            true
-        }
-        Name::Branch => true,
-        Name::Service { tag, .. } => records.of_service(scenes, tag, Rng::with_seed(seed)),
-        Name::Node(name) => {
-            let mut nodes = scenes.iter().flat_map(Scene::nodes);
-            let node = nodes.find(|node| node.instance.id.eq_ignore_ascii_case(name));
-            node.map(|node| records.of_node(node)).is_some()
-        }
-        Name::Address(address) => records.offer(Data::address(*address)),
-        Name::Reverse(address) => {
-            scenes.iter().for_each(|scene| records.of_address(scene, *address));
-            // That zone is somebody else's: what is not known here may well be there.
-            let code = if records.message.is_empty() { Code::Refused } else { Code::NoError };
-            return records.message.finish(code);
-        }
-        Name::Absent => false,
-    };
-    let mut message = records.message;
-    if message.is_empty() {
-        message.add(Section::Authority, &own("consul"), TTL, &start_of_authority());
-    }
-    message.finish(if exists { Code::NoError } else { Code::NoSuchName })
-}
-
-struct Records<'a> {
+/// An answer in the making.
+#[derive(Debug)]
+pub struct Answer<'a> {
     message: Message<'a>,
+    code: Code,
     /// What is asked for.
     kind: u16,
+    /// Whose records are being added.
+    owner: Vec<u8>,
     given: BTreeSet<Data>,
+    /// What the name is a CNAME of, in lower case.
+    alias: Option<String>,
 }
 
-impl Records<'_> {
+impl<'a> Answer<'a> {
+    /// From the scenes of the name's parts. The seed decides the order of instances.
+    #[must_use]
+    pub fn to(question: &'a Question, name: &Name, scenes: &[Scene], seed: u64) -> Self {
+        let mut answer = Answer {
+            message: Message::to(question),
+            code: Code::NoError,
+            kind: question.kind,
+            owner: ASKED.to_vec(),
+            given: BTreeSet::new(),
+            alias: None,
+        };
+        answer.code = answer.of_name(name, scenes, seed);
+        answer
+    }
+
+    /// The name of this zone at which the addresses are, if the one asked for is an alias.
+    #[must_use]
+    pub fn leads_to(&self, catalog: &Catalog) -> Option<Name> {
+        let alias = self.alias.as_ref().filter(|_| matches!(self.kind, A | AAAA))?;
+        Name::of_labels(alias.split_terminator('.').collect(), catalog)
+    }
+
+    /// Adds the records of that name.
+    pub fn follow(&mut self, name: &Name, scenes: &[Scene], seed: u64) {
+        if let Some(owner) = self.alias.as_deref().and_then(encoded) {
+            self.owner = owner;
+            self.of_name(name, scenes, seed);
+        }
+    }
+
+    /// The packet.
+    #[must_use]
+    pub fn finish(mut self) -> Vec<u8> {
+        if self.message.is_empty() && self.code != Code::Refused {
+            self.message.add(Section::Authority, &own("consul"), TTL, &start_of_authority());
+        }
+        self.message.finish(self.code)
+    }
+
+    fn of_name(&mut self, name: &Name, scenes: &[Scene], seed: u64) -> Code {
+        let exists = match name {
+            Name::Zone => {
+                self.offer(start_of_authority());
+                self.offer(Data { kind: NS, bytes: own(&name::of_node(AGENT)) });
+                true
+            }
+            Name::Branch => true,
+            Name::Service { tag, .. } => self.of_service(scenes, tag, Rng::with_seed(seed)),
+            Name::Node(name) => {
+                let mut nodes = scenes.iter().flat_map(Scene::nodes);
+                let node = nodes.find(|node| node.instance.id.eq_ignore_ascii_case(name));
+                node.map(|node| self.of_node(node)).is_some()
+            }
+            Name::Address(address) => self.offer(Data::address(*address)),
+            Name::Reverse(address) => {
+                scenes.iter().for_each(|scene| self.of_address(scene, *address));
+                // That zone is somebody else's: what is not known here may well be there.
+                return if self.message.is_empty() { Code::Refused } else { Code::NoError };
+            }
+            Name::Absent => false,
+        };
+        if exists { Code::NoError } else { Code::NoSuchName }
+    }
+
     /// Answers with it if it is asked for and new. False when the message is full.
     fn offer(&mut self, data: Data) -> bool {
         let is_asked = self.kind == data.kind
@@ -62,10 +99,13 @@ impl Records<'_> {
             || data.kind == CNAME && matches!(self.kind, A | AAAA);
         !is_asked
             || !self.given.insert(data.clone())
-            || self.message.add(Section::Answer, ASKED, TTL, &data)
+            || self.message.add(Section::Answer, &self.owner, TTL, &data)
     }
 
     fn offer_name(&mut self, kind: u16, name: &str) -> bool {
+        if kind == CNAME {
+            self.alias = Some(name.to_ascii_lowercase());
+        }
         encoded(name).is_none_or(|bytes| self.offer(Data { kind, bytes }))
     }
 

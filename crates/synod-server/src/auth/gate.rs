@@ -136,6 +136,11 @@ impl Gate {
         self.known.borrow().revision
     }
 
+    /// Whether users are asked for.
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.known.borrow().enabled
+    }
+
     /// Whether users are asked for and there is nothing yet to sign their tokens with.
     pub(crate) fn lacks_key(&self) -> bool {
         let known = self.known.borrow();

@@ -24,6 +24,11 @@ pub(crate) struct Passwords {
 }
 
 impl Passwords {
+    /// Whether users are switched on.
+    pub(crate) fn are_asked_for(&self) -> bool {
+        self.gate.is_enabled()
+    }
+
     /// Whether no user or role has changed since this one proved who it is.
     pub(crate) fn is_recent(&self, who: &Identity) -> bool {
         matches!(who, Identity::User { proved_at, .. } if *proved_at >= self.gate.revision())

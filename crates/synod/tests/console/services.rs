@@ -57,3 +57,12 @@ fn of_ten_thousand_instances_the_sick_one_is_on_the_first_page() {
     bench.visitor.get("/console/services?find=4999").says(">s4999<").lacks(">web<");
     bench.visitor.get("/console/services/view?service=web&find=i9999").says(">i9999<");
 }
+
+#[test]
+fn a_node_of_consuls_is_not_deregistered_here() {
+    let bench = Bench::new();
+    bench.json("PUT", "/v1/catalog/register", &json!({"Node": "far", "Address": "127.0.0.2"}));
+    let nodes = bench.visitor.get("/console/services").follow("_consul-nodes").lacks("Deregister");
+    nodes.follow("far").says("Drain").lacks("Deregister");
+    bench.visitor.get("/console/services/deregister?service=_consul-nodes&id=far").is(409);
+}

@@ -1,5 +1,6 @@
 //! Locks, tasks and jobs.
 
+use serde_json::json;
 use synod::client::lock;
 use synod::tasks::{NewTask, Queue};
 
@@ -73,4 +74,15 @@ fn a_running_job_is_cancelled_and_its_page_leads_back() {
     assert!(!job.wait(PATIENCE).success());
     bench.visitor.wait_for("/console/jobs", ">cancelled<").lacks(">Cancel<");
     asked.press("Cancel job", &[]).is(409);
+}
+
+#[test]
+fn queues_that_the_overview_has_not_read_are_not_called_well() {
+    let bench = Bench::new();
+    for number in 0..200 {
+        bench.json("POST", &format!("/synod/v1/tasks/q{number}"), &json!({ "payload": "p" }));
+    }
+    bench.visitor.wait_for("/", "All is well");
+    bench.dead_letter("unseen", "one", "spam");
+    bench.visitor.wait_for("/", "All that was read is well").says("the first 200 queues");
 }

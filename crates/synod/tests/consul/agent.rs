@@ -72,7 +72,9 @@ impl Agent {
     pub fn ask(&self, method: &str, path: &str, body: impl ToString) -> Asked {
         let (Agent { http, headers, .. }, body) = (self, body.to_string());
         let root = if path.starts_with('/') { "" } else { "/v1/" };
-        let head = format!("Host: {http}\r\nConnection: close\r\nContent-Length: {}", body.len());
+        let host =
+            if headers.contains("Host:") { String::new() } else { format!("Host: {http}\r\n") };
+        let head = format!("{host}Connection: close\r\nContent-Length: {}", body.len());
         let request = format!("{method} {root}{path} HTTP/1.1\r\n{headers}{head}\r\n\r\n{body}");
         let mut stream = TcpStream::connect(http).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();

@@ -71,3 +71,18 @@ fn checks_that_run_programs_are_taken_where_they_are_switched_on() {
     assert_eq!(agent.read("agent/checks")["service:w"]["Type"], "script");
     agent.ask("PUT", "agent/check/pass/service:w", "").answer().is(500, "TTL");
 }
+
+#[test]
+fn libraries_may_ask_by_any_name_and_browsers_may_not() {
+    let (_cluster, [agent]) = start();
+    agent.put("kv/k", "v");
+    for path in ["kv/?recurse", "/synod/v1/prometheus"] {
+        for sign in
+            ["User-Agent: Mozilla/5.0", "Referer: http://other.test/", "Sec-Fetch-Dest: empty"]
+        {
+            agent.with(&format!("Host: other.test\r\n{sign}")).get(path).is(403, "by this name");
+            agent.with(sign).read(path);
+        }
+        agent.with("Host: consul:8500\r\nUser-Agent: node\r\nSec-Fetch-Mode: cors").read(path);
+    }
+}

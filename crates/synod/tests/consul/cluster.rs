@@ -23,6 +23,10 @@ fn a_node_without_a_quorum_tells_of_services_and_not_of_locks() {
         assert_eq!((now.json(), now.header("x-consul-knownleader")), (before.json(), "false"));
         has_noticed
     });
+    assert_eq!(before.header("x-consul-lastcontact"), "0");
+    eventually("the time alone to grow", || {
+        c.get("kv/k?stale").header("x-consul-lastcontact").parse::<u64>().unwrap() > 100
+    });
     assert!(!has("dig") || c.dig("+short web.service.consul") == "127.0.0.2");
     c.get("kv/k?stale&raw").is(200, "v");
     for refused in [holder, write, strict] {
@@ -71,4 +75,19 @@ fn a_lock_has_one_holder_whichever_nodes_are_asked() {
     cluster.nodes[0].kill();
     cluster.nodes[0].start();
     assert_eq!(Agent::of(cluster.nodes[0].process()).read("kv/?recurse"), all);
+}
+
+#[test]
+fn the_id_of_a_ttl_check_goes_to_one_instance_whichever_nodes_are_asked() {
+    let (_cluster, agents) = start::<3>();
+    let ask = |node: usize, id: &str, check: &str| {
+        let body = json!({"Name": "web", "ID": id, "Check": {"TTL": "10m", "CheckID": check}});
+        agents[node % 3].ask("PUT", "agent/service/register", body)
+    };
+    ask(0, "web-2", "service:web").answer().is(200, "");
+    ask(1, "web", "").answer().is(409, "is taken");
+    let asked: [_; 6] = std::array::from_fn(|n| ask(n, &format!("w{n}"), "beat"));
+    let mut statuses = asked.map(|one| one.answer().status);
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 409, 409, 409, 409, 409]);
 }

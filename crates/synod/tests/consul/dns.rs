@@ -19,6 +19,13 @@ fn dig_finds_services_nodes_and_addresses() {
     agent.register("Web", "b", json!({"Address": "::1", "Port": 81}));
     agent.register("Web", "ill", json!({"Address": "127.0.0.3", "Check": {"TTL": "10m"}}));
     agent.register("my.Greeter", "g", json!({"Address": "host.test", "Port": 5}));
+    for (name, host) in [
+        ("alias", "Far.node.consul"),
+        ("ping", "pong.service.consul"),
+        ("pong", "ping.service.consul"),
+    ] {
+        agent.register(name, name, json!({ "Address": host }));
+    }
     let db = json!({"Service": "db", "Port": 7});
     agent.put("catalog/register", json!({"Node": "far", "Address": "127.0.0.4", "Service": db}));
     agent.put(
@@ -35,6 +42,7 @@ fn dig_finds_services_nodes_and_addresses() {
         ("far.node.dc1.consul", "127.0.0.5"),
         ("far.node.consul TXT", "\"k=v\""),
         ("my.greeter.service.consul", "host.test."),
+        ("ping.service.consul", "pong.service.consul. ping.service.consul."),
         ("consul.service.consul", "127.0.0.1"),
         ("-x 127.0.0.5", "far.node.dc1.consul."),
         ("-x ::1", "Web.service.consul."),
@@ -45,6 +53,7 @@ fn dig_finds_services_nodes_and_addresses() {
         "wEB.service.CONSUL SRV",
         &[";wEB.service.CONSUL.", ".addr.dc1.consul. 0 IN AAAA ::1"],
     );
+    agent.digs("alias.service.consul", &["IN CNAME Far.", "far.node.consul. 0 IN A 127.0.0.5"]);
     for absent in
         ["v2.web.service", "web.service.dc2", "_consul-nodes.service", "x.node", "x.query"]
     {

@@ -86,3 +86,17 @@ fn a_session_ends_with_its_check_or_its_node() {
     }
     assert_eq!(agent.read("session/list"), json!([]));
 }
+
+#[test]
+fn the_trees_of_a_transaction_share_one_limit_and_cleared_ones_cost_nothing() {
+    let (_cluster, [agent]) = start();
+    for part in 0..8 {
+        agent.put("txn", Value::from_iter((0..128).map(|n| step("set", &format!("t/{part}/{n}")))));
+    }
+    let mut steps = vec![step("get-tree", "t/"); 127];
+    agent.ask("PUT", "txn", json!(steps)).answer().is(413, "100000 keys");
+    (steps[0], steps[125]) = (step("delete-tree", "t/"), step("set", "t/new"));
+    let done = agent.put("txn", json!(steps));
+    assert_eq!(column(&done["Results"], "/KV/Key"), json!(["t/new", "t/new"]));
+    assert_eq!(agent.read("kv/?keys"), json!(["t/new"]));
+}

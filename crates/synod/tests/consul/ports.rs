@@ -6,6 +6,7 @@ use tempfile::TempDir;
 
 use crate::agent::{Agent, has, start_with};
 use crate::support::certificates::Authority;
+use crate::support::etcdctl::Etcdctl;
 use crate::support::port::Ports;
 use crate::support::process::Process;
 use crate::support::{http, refused, synod};
@@ -46,7 +47,7 @@ fn addresses_beyond_loopback_must_be_asked_for() {
 }
 
 #[test]
-fn consuls_port_demands_the_certificates_that_the_client_port_does() {
+fn consuls_port_demands_certificates_and_a_password_counts_before_them() {
     if !has("curl") {
         return;
     }
@@ -54,12 +55,30 @@ fn consuls_port_demands_the_certificates_that_the_client_port_does() {
     let authority = Authority::new("authority", folder.path());
     let (own, ann) = (authority.sign("server", &["127.0.0.1"]), authority.sign("ann", &[]));
     let tls = ["--cert", &own.certificate, "--key", &own.key, "--client-ca", &authority.file];
-    let (_cluster, [agent]) = start_with(&tls);
+    let (cluster, [agent]) = start_with(&tls);
     let curl = |more: &[&str]| {
         let mut curl = Command::new("curl");
         curl.args(["--noproxy", "*", "--cacert", &authority.file]).args(more);
-        curl.arg(format!("https://{}/v1/catalog/datacenters", agent.http)).output().unwrap().stdout
+        curl.arg(format!("https://{}/v1/catalog/nodes", agent.http)).output().unwrap().stdout
     };
-    assert_eq!(curl(&["--cert", &ann.certificate, "--key", &ann.key]), b"[\"dc1\"]");
+    let certified = ["--cacert", &authority.file, "--cert", &ann.certificate, "--key", &ann.key];
+    let is_answered = |token: &str| {
+        let header = format!("X-Consul-Token: {token}");
+        curl(&[&certified[..], &["-H", &header]].concat()).starts_with(b"[{")
+    };
+    assert_eq!(["", "bob:b"].map(is_answered), [true, true]);
     assert_eq!(curl(&[]), b"");
+
+    let Some(etcdctl) = Etcdctl::find(&format!("https://{}", cluster.endpoints())) else { return };
+    for line in [
+        "user add root:r",
+        "user add ann:a",
+        "user add bob:b",
+        "user grant-role root root",
+        "user grant-role ann root",
+        "auth enable",
+    ] {
+        etcdctl.run(&Vec::from_iter(certified.into_iter().chain(line.split(' '))));
+    }
+    assert_eq!(["", "root:r", "root:x", "bob:b"].map(is_answered), [true, true, false, false]);
 }

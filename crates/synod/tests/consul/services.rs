@@ -5,6 +5,7 @@ use synod::client::{Remote, RemoteOptions};
 use synod::registry::{Check, Instance, Probe, Registry};
 
 use crate::agent::{column, eventually, start};
+use crate::support::succeed;
 
 #[test]
 fn a_wait_ends_for_its_own_service_and_for_nothing_else() {
@@ -118,6 +119,7 @@ fn checks_of_services_and_of_the_node_are_probed_as_they_were_defined() {
     let (own, every) = (cluster.endpoints(), "500ms");
     let checks = json!([
         {"http": format!("http://{own}/v1/kv/probed"), "method": "PUT", "body": "yes", "interval": every},
+        {"TCP": own.trim_start_matches("127.0.0.1"), "Interval": every},
         {"GRPC": own, "grpc_use_tls": false, "Interval": 500_000_000},
         {"HTTP": format!("http://{own}/nothing"), "Status": "passing", "Interval": every},
     ]);
@@ -125,7 +127,37 @@ fn checks_of_services_and_of_the_node_are_probed_as_they_were_defined() {
     agent.put("agent/check/register", json!({"Name": "port", "TCP": own, "Interval": every}));
     eventually("all verdicts", || {
         let found = column(&agent.read("health/service/web")[0]["Checks"], "/Status");
-        found == json!(["passing", "passing", "passing", "passing", "critical"])
+        found == json!(["passing", "passing", "passing", "passing", "passing", "critical"])
     });
     agent.get("kv/probed?raw").is(200, "yes");
+}
+
+#[test]
+fn a_check_keeps_its_state_with_another_ttl_and_the_next_report_takes_that() {
+    let (_cluster, [agent]) = start();
+    let status = || agent.read("agent/checks")["service:w"]["Status"].clone();
+    agent.register("web", "w", json!({"Check": {"TTL": "10m"}}));
+    agent.put("agent/check/pass/service:w", "");
+    let session = agent.session(json!({"ServiceChecks": [{"ID": "service:w"}]}));
+    agent.register("web", "w", json!({"Check": {"TTL": "20m"}}));
+    agent.put("agent/check/register", json!({"Name": "service:w", "ServiceID": "w", "TTL": "1s"}));
+    assert_eq!(status(), "passing");
+    agent.put(&format!("session/renew/{session}"), "");
+    agent.put("agent/check/pass/service:w", "");
+    eventually("the new time", || status() == "critical");
+}
+
+#[test]
+fn an_instance_is_critical_while_its_node_is_missing() {
+    let (cluster, [agent]) = start();
+    let entry = json!({"Node": "far", "Address": "127.0.0.2", "Service": {"Service": "db"}});
+    agent.put("catalog/register", &entry);
+    let wait = agent.watch("health/service/db?passing");
+    succeed(&["del", "synod/services/_consul-nodes/far", "--endpoints", &cluster.endpoints()]);
+    assert_eq!(wait.answer().json(), json!([]));
+    let row = &agent.read("health/service/db")[0];
+    let said = [&row["Node"]["Node"], &row["Checks"][0]["CheckID"], &row["Checks"][0]["Status"]];
+    assert_eq!(said, ["far", "_node_missing", "critical"]);
+    agent.put("catalog/register", &entry);
+    agent.get("health/service/db?passing").is(200, "far");
 }

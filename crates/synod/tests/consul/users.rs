@@ -89,3 +89,21 @@ fn each_sees_and_changes_what_its_roles_allow() {
     root.put("kv/web/k", "new");
     waits.into_iter().for_each(|wait| wait.answer().is(403, "Permission denied"));
 }
+
+#[test]
+fn a_user_who_is_added_again_with_the_same_password_is_let_in_at_once() {
+    let (cluster, [nobody]) = start();
+    let Some(etcdctl) = Etcdctl::find(&cluster.endpoints()) else { return };
+    let run = |line: &str| etcdctl.run(&line.split(' ').collect::<Vec<_>>());
+    for line in ["user add root:r", "user grant-role root root", "auth enable"] {
+        run(line);
+    }
+    let ann = nobody.with("X-Consul-Token: ann:a");
+    for _ in 0..2 {
+        run("--user root:r user add ann:a");
+        run("--user root:r user grant-role ann root");
+        ann.read("catalog/services");
+        run("--user root:r user delete ann");
+    }
+    ann.get("catalog/services").is(403, "");
+}

@@ -1,5 +1,6 @@
 //! The cluster as Consul's clients see it: one agent, whose servers are the members.
 
+use core::net::IpAddr;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -31,17 +32,17 @@ impl Agent {
             listed.instance = instance;
             servers.instances.insert(listed.instance.id.clone(), Arc::new(listed));
         }
-        let first = servers.instances.values().next();
+        let first = members.iter().filter_map(|one| Some((&one.name, machine(one)?))).min();
         let uuid = uuid(header.cluster.0.into());
         let node = Instance {
             service: NODES.to_owned(),
             id: AGENT.to_owned(),
-            host: first.map_or("127.0.0.1", |first| &first.instance.host).to_owned(),
+            host: first.map_or_else(|| "127.0.0.1".to_owned(), |(_, host)| host),
             foreign: Foreign { node: AGENT.to_owned(), uuid, ..Foreign::default() }.to_value(),
             ..Instance::default()
         };
-        let own = members.iter().find(|member| member.id == header.member).and_then(server);
-        let own_host = own.map_or_else(|| node.host.clone(), |own| own.host);
+        let own = members.iter().find(|member| member.id == header.member).and_then(machine);
+        let own_host = own.unwrap_or_else(|| node.host.clone());
         Agent { members, node, own_host, servers: Arc::new(servers) }
     }
 
@@ -92,12 +93,27 @@ impl Agent {
 
 /// `None` for one that has never run.
 fn server(member: &Member) -> Option<Instance> {
-    let at = |urls: &[String]| Instance::new(SERVERS, host_and_port(urls.first()?)).ok();
     let mut server = Instance { id: member.name.clone(), ..at(&member.client_urls)? };
     if matches!(server.host.as_str(), "0.0.0.0" | "::") {
         server.host = at(&member.peer_urls)?.host;
     }
     Some(server)
+}
+
+/// Where others reach its machine, even if it takes clients on loopback alone.
+fn machine(member: &Member) -> Option<String> {
+    let host = server(member)?.host;
+    let peer = at(&member.peer_urls).filter(|peer| is_local(&host) && !is_local(&peer.host));
+    Some(peer.map_or(host, |peer| peer.host))
+}
+
+fn is_local(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback() || ip.is_unspecified())
+}
+
+fn at(urls: &[String]) -> Option<Instance> {
+    Instance::new(SERVERS, host_and_port(urls.first()?)).ok()
 }
 
 fn member(server: &Instance) -> Value {
@@ -112,3 +128,23 @@ fn member(server: &Instance) -> Value {
 
 /// The Consul whose answers these follow; clients choose features by it.
 const VERSION: &str = "1.15.0";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_takes_clients_on_loopback_is_where_its_peers_reach_it() {
+        for (client, peer, host) in [
+            ("127.0.0.1", "192.0.2.1", "192.0.2.1"),
+            ("localhost", "n1.test", "n1.test"),
+            ("192.0.2.2", "192.0.2.1", "192.0.2.2"),
+            ("127.0.0.1", "localhost", "127.0.0.1"),
+        ] {
+            let [client_urls, peer_urls] = [client, peer].map(|at| vec![format!("http://{at}:1")]);
+            let member = Member { client_urls, peer_urls, ..Member::default() };
+            let agent = Agent::new(Header::default(), vec![member]);
+            assert_eq!([agent.own_host(), &agent.node().host], [host, host]);
+        }
+    }
+}

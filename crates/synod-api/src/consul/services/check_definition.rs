@@ -167,11 +167,17 @@ impl CheckDefinition {
 }
 
 impl DefinedCheck {
-    /// Gives it to an instance, in the place of one with its id.
+    /// Gives it to an instance, in the place of one with its id. A mere `:PORT` is on its host.
     pub fn add_to(&self, instance: &mut Instance) {
         let mut check = self.check.clone();
         if instance.service == NODES {
             check.deregister_after_ms = 0;
+        }
+        if let Probe::Tcp { address } | Probe::Grpc { address, .. } = &mut check.probe
+            && let Some(Ok(port)) = address.strip_prefix(':').map(str::parse)
+        {
+            *address =
+                Instance { host: instance.host.clone(), port, ..Instance::default() }.address();
         }
         let mut foreign = Foreign::of(instance);
         match self.label == Label::default() && is_by_consul(instance) {

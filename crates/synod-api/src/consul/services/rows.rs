@@ -243,8 +243,11 @@ impl<'a> HealthRow<'a> {
             true => CheckRow::all_of(node),
             false => Vec::from_iter(CheckRow::serf_health(node)),
         };
+        // What stands for a missing node has no name.
+        let (service, name) = (ServiceRow::of(listed, node), node_of(&listed.instance));
+        checks.iter_mut().for_each(|check| check.node = name);
         checks.extend(CheckRow::all_of(listed));
-        HealthRow { node: NodeRow::of(node), service: ServiceRow::of(listed, node), checks }
+        HealthRow { node: NodeRow { node: name, ..NodeRow::of(node) }, service, checks }
     }
 }
 
@@ -253,7 +256,7 @@ impl<'a> FlatRow<'a> {
         let (service, node) = (ServiceRow::of(listed, node), NodeRow::of(node));
         FlatRow {
             id: node.id,
-            node: node.node,
+            node: node_of(&listed.instance),
             address: node.address,
             datacenter: DATACENTER,
             tagged_addresses: node.tagged_addresses,

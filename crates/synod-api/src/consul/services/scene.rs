@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use serde_json::json;
 use synod_base::Revision;
-use synod_registry::{Catalog, Listed, Service, Status, keys};
+use synod_registry::{Catalog, Check, Listed, Probe, Service, Status, keys};
 use synod_request::kv::KeyRange;
 
 use super::foreign::Foreign;
@@ -59,6 +60,8 @@ pub struct Scene {
     pub(super) services: Vec<Arc<Service>>,
     nodes: Arc<Service>,
     own_node: Listed,
+    /// Stands for any node that was removed behind the back of its instances.
+    missing_node: Listed,
 }
 
 impl Scene {
@@ -84,7 +87,11 @@ impl Scene {
             None => own_node.instance.clone_from(agent.node()),
         }
         own_node.instance.host.clone_from(&agent.node().host);
-        Scene { services, nodes, own_node }
+        let mut missing_node = Listed::default();
+        missing_node.instance.service = NODES.to_owned();
+        missing_node.instance.foreign = json!({ "node": "" });
+        missing_node.instance.checks.push(Check::new("_node_missing", Probe::Told));
+        Scene { services, nodes, own_node, missing_node }
     }
 
     /// Whether surely nothing has changed but nodes that none of its instances is on.
@@ -118,9 +125,9 @@ impl Scene {
         }
     }
 
-    /// The node of an instance; the agent's, if its own was removed behind its back.
+    /// The node of an instance; a critical one, if its own is missing.
     pub(crate) fn home(&self, listed: &Listed) -> &Listed {
-        self.node(node_of(&listed.instance)).unwrap_or(&self.own_node)
+        self.node(node_of(&listed.instance)).unwrap_or(&self.missing_node)
     }
 
     /// The worst of its checks and its node's. One that came another way has not put itself on a node.

@@ -61,7 +61,9 @@ impl<'a> Draft<'a> {
             }
             Verb::DeleteTree => {
                 self.written.retain(|written, _| !written.starts_with(key));
-                self.cleared.insert(key.clone());
+                if !self.is_cleared(key) {
+                    self.cleared.insert(key.clone());
+                }
                 return Ok(Vec::new());
             }
         };
@@ -125,7 +127,10 @@ impl<'a> Draft<'a> {
     fn tree(&self, prefix: &Bytes) -> Vec<Entry> {
         let stays =
             |old: &Entry| !self.is_cleared(&old.key) && !self.written.contains_key(&old.key);
-        let mut entries: Vec<_> = self.ledger.tree(prefix).filter(stays).collect();
+        let mut entries = Vec::new();
+        if !self.is_cleared(prefix) {
+            entries.extend(self.ledger.tree(prefix).filter(stays));
+        }
         entries.extend(below(&self.written, prefix).filter_map(|(_, entry)| entry.clone()));
         entries.sort_by(|a, b| a.key.cmp(&b.key));
         entries

@@ -41,14 +41,28 @@ impl Plan {
     /// As things stand in this ledger.
     pub fn of(ledger: &Ledger, operations: &[Operation]) -> Result<Plan, Failure> {
         let (mut draft, mut outcome) = (Draft::on(ledger), Outcome::default());
-        let mut success = Vec::new();
+        if let [one @ Operation { verb: Verb::DeleteTree, .. }] = operations {
+            return Ok(Plan { change: Some(removal(KeyRange::prefix, &one.key)), outcome });
+        }
+        let (mut success, mut guarded, mut visited) = (Vec::new(), Vec::new(), 0);
         for (number, operation) in operations.iter().enumerate() {
+            let is_tree = matches!(operation.verb, Verb::GetTree | Verb::DeleteTree);
+            // Below a prefix that was cleared, nothing of the store is seen any more.
+            let walks = is_tree && !draft.is_cleared(&operation.key);
+            if walks {
+                visited += below(&ledger.values, &operation.key).take(MOST_VISITED + 1).count();
+            }
+            if visited > MOST_VISITED {
+                let reason = format!("The trees of a transaction have {MOST_VISITED} keys at most");
+                return Err(Failure::new(413, reason));
+            }
+            guarded.extend((walks || !is_tree).then_some(operation));
             let first = outcome.found.entries.len();
             match draft.apply(operation) {
                 Ok(entries) => entries.into_iter().try_for_each(|one| outcome.found.push(one))?,
                 Err(objection) => outcome.objections.push((number, objection)),
             }
-            if operation.verb == Verb::GetTree {
+            if walks && operation.verb == Verb::GetTree {
                 // No comparison sees that a key has left a range, so the store says which are there.
                 outcome.trees.push(first..outcome.found.entries.len());
                 let (range, keys_only) = (operation.needs().range, true);
@@ -63,12 +77,10 @@ impl Plan {
         // What depends on nothing compares nothing: many may write one key at a time.
         let compare = match operations {
             [Operation { verb: Verb::Set, .. }] if success.len() == 1 => Vec::new(),
-            [one @ Operation { verb: Verb::Delete | Verb::DeleteTree, .. }] => {
-                let range = if one.verb == Verb::Delete { KeyRange::one } else { KeyRange::prefix };
-                success = [VALUES, LOCKS].map(|space| delete(range(key(space, &one.key)))).into();
-                Vec::new()
+            [one @ Operation { verb: Verb::Delete, .. }] => {
+                return Ok(Plan { change: Some(removal(KeyRange::one, &one.key)), outcome });
             }
-            _ => guards(ledger, operations),
+            _ => guards(ledger, &guarded),
         };
         Ok(Plan { change: Some(TxnRequest { compare, success, failure: Vec::new() }), outcome })
     }
@@ -121,7 +133,13 @@ impl Outcome {
     }
 }
 
-fn guards(ledger: &Ledger, operations: &[Operation]) -> Vec<Compare> {
+/// Of whatever is there.
+fn removal(range: fn(Bytes) -> KeyRange, name: &Bytes) -> TxnRequest {
+    let success = [VALUES, LOCKS].map(|space| delete(range(key(space, name)))).into();
+    TxnRequest { compare: Vec::new(), success, failure: Vec::new() }
+}
+
+fn guards(ledger: &Ledger, operations: &[&Operation]) -> Vec<Compare> {
     let mut guards = Vec::new();
     let mut guard = |range, result, revision| {
         let compare = Compare { range, result, target: CompareTarget::Mod(revision) };
@@ -181,3 +199,6 @@ fn write(key: Bytes, value: Option<Bytes>) -> TxnOp {
 fn delete(range: KeyRange) -> TxnOp {
     TxnOp::DeleteRange(DeleteRangeRequest { range, prev_kv: false })
 }
+
+/// Keys in all trees of one plan. The node does nothing else while they are walked.
+const MOST_VISITED: usize = 100_000;

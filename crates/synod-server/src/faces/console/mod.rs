@@ -20,3 +20,4 @@ mod visit;
 mod widgets;
 
 pub(super) use serving::face;
+pub(super) use site::is_rightly_named;

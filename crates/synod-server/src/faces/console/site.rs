@@ -13,21 +13,16 @@ use crate::faces::json::is_address;
 
 /// Refuses what a page of another site may have sent.
 pub(super) fn check(request: &Parts, client_urls: &[String]) -> Result<(), Refused> {
-    let header = |name| request.headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let host = header("host").or(request.uri.authority().map(Authority::as_str));
-    let host = host.unwrap_or_default();
-    let is_tls = request.extensions.get::<WithinTls>().is_some();
-    // No page can set this, and browsers send it only to their own machine or within TLS, be it a proxy's.
-    let site = header("sec-fetch-site");
-    if !is_tls && site.is_none() && !is_own(host, client_urls) {
+    if !is_rightly_named(request, client_urls) {
         let reason = "Without TLS the console does not answer to this name, since another site could pose \
                       as it. Use the node's IP address, or TLS, or a name in --advertise-client.";
         return Err(Refused::new(StatusCode::FORBIDDEN, reason));
     }
+    let is_tls = request.extensions.get::<WithinTls>().is_some();
     let scheme = if is_tls { "https://" } else { "http://" };
-    let is_from_here = match (site, header("origin")) {
+    let is_from_here = match (header(request, "sec-fetch-site"), header(request, "origin")) {
         (Some(site), _) => site == "same-origin",
-        (None, Some(origin)) => origin.strip_prefix(scheme) == Some(host),
+        (None, Some(origin)) => origin.strip_prefix(scheme) == Some(host(request)),
         // No browser posts like that.
         (None, None) => true,
     };
@@ -35,6 +30,22 @@ pub(super) fn check(request: &Parts, client_urls: &[String]) -> Result<(), Refus
         return Err(Refused::new(StatusCode::FORBIDDEN, "Pages of other sites may not act here."));
     }
     Ok(())
+}
+
+/// Whether a browser has asked by a name that no other site can have led here.
+pub(in crate::faces) fn is_rightly_named(request: &Parts, client_urls: &[String]) -> bool {
+    // No page can set this, and browsers send it only to their own machine or within TLS, be it a proxy's.
+    header(request, "sec-fetch-site").is_some()
+        || request.extensions.get::<WithinTls>().is_some()
+        || is_own(host(request), client_urls)
+}
+
+fn host(request: &Parts) -> &str {
+    header(request, "host").or(request.uri.authority().map(Authority::as_str)).unwrap_or_default()
+}
+
+fn header<'a>(request: &'a Parts, name: &str) -> Option<&'a str> {
+    request.headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }
 
 fn is_own(host: &str, client_urls: &[String]) -> bool {

@@ -62,6 +62,11 @@ impl Store {
         self.spent.was_cut.load(Relaxed)
     }
 
+    /// The page has left something unread by a limit of its own.
+    pub(super) fn note_cut(&self) {
+        self.spent.was_cut.store(true, Relaxed);
+    }
+
     /// The first keys of these ranges that are not before `from`, without values.
     pub(super) async fn names(
         &self,

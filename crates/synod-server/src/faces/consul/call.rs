@@ -21,6 +21,7 @@ use super::Consul;
 use crate::auth::logins::basic;
 use crate::auth::pages::demand;
 use crate::client::Caller;
+use crate::faces::console::is_rightly_named;
 use crate::faces::json::is_from_another_site;
 
 pub(super) struct Call {
@@ -44,13 +45,17 @@ impl Call {
             return Err(Failure::new(403, "Pages of other sites may not ask here"));
         }
         let (mut parts, body) = request.into_parts();
+        if is_of_a_browser(&parts) && !is_rightly_named(&parts, &consul.client_urls) {
+            let advice = "use the node's IP address, or TLS, or a name in --advertise-client";
+            return Err(Failure::new(403, format!("Browsers may not ask by this name; {advice}")));
+        }
         let query = Query::parse(parts.uri.query().unwrap_or_default())?;
         let written = password_as_token(&parts, &query);
         if let Some(sender) = parts.extensions.get_mut::<Sender>()
             && written.is_some()
-            && sender.0.is_err()
+            && consul.passwords.are_asked_for()
         {
-            // The gate has taken it for one of its own tokens.
+            // It counts before a certificate, and the gate may have taken it for one of its own tokens.
             *sender = Sender(Ok(Identity::Nobody));
         }
         let written = written.or_else(|| basic(&parts.headers));
@@ -74,6 +79,16 @@ impl Call {
     pub(super) async fn may(&self, access: Access, range: KeyRange) -> Result<(), Failure> {
         Ok(demand(&self.node, Permission { access, range }).await?)
     }
+}
+
+/// Libraries may ask by any name, such as `consul:8500`.
+fn is_of_a_browser(request: &Parts) -> bool {
+    request.headers.iter().any(|(name, value)| match name.as_str() {
+        "user-agent" => value.as_bytes().starts_with(b"Mozilla"),
+        // Node's `fetch` sends this one, too.
+        "sec-fetch-mode" => false,
+        name => name == "referer" || name.starts_with("sec-fetch-"),
+    })
 }
 
 /// `NAME:PASSWORD`, in any of the places where Consul's clients send their token.

@@ -61,14 +61,10 @@ impl Editor<'_> {
         let replaces = self.call.query.flag("replace-existing-checks")?;
         let mut instance =
             definition.instance(AGENT, &host, former.as_ref().filter(|_| !replaces))?;
-        let usual_id = format!("service:{}", instance.id);
-        for check in definition.checks(self.consul.may_run_programs)? {
-            if !check.check.id.starts_with(&usual_id) {
-                self.refuse_twin(&check, &instance)?;
-            }
-            check.add_to(&mut instance);
-        }
-        self.replace(former, &instance).await
+        let checks = definition.checks(self.consul.may_run_programs)?;
+        checks.iter().for_each(|check| check.add_to(&mut instance));
+        let write = Box::pin(self.replace(former, &instance));
+        self.consul.unless_taken(self.call, &checks, &instance, write).await
     }
 
     /// An id that is registered under another name leaves its former service.
@@ -104,18 +100,8 @@ impl Editor<'_> {
     async fn add_check(&self, definition: &CheckDefinition) -> Done {
         let check = definition.alone(self.consul.may_run_programs)?;
         let owner = self.owner(self.call.agent.node(), &check)?;
-        self.refuse_twin(&check, &owner)?;
-        self.amend(&owner, |owner| check.add_to(owner)).await
-    }
-
-    /// Heartbeats name nothing but the check: one instance would keep another alive.
-    fn refuse_twin(&self, DefinedCheck { check, .. }: &DefinedCheck, owner: &Instance) -> Done {
-        let is_taken = || self.check(AGENT, &check.id).is_ok_and(|twin| twin.id != owner.id);
-        if check.probe.is_reported() && is_taken() {
-            let why = "the whole cluster is one agent, so give each instance its own";
-            return Err(Failure::new(409, format!("Check ID {:?} is taken; {why}", check.id)));
-        }
-        Ok(())
+        let write = Box::pin(self.amend(&owner, |owner| check.add_to(owner)));
+        self.consul.unless_taken(self.call, std::slice::from_ref(&check), &owner, write).await
     }
 
     async fn remove_check(&self, place: &CheckPlace) -> Done {

@@ -5,6 +5,7 @@
 
 mod answers;
 mod call;
+mod check_ids;
 mod editing;
 mod kv;
 mod listing;
@@ -12,6 +13,7 @@ mod sessions;
 mod waiting;
 
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -27,8 +29,9 @@ use synod_client::Embedded;
 use synod_client::mirror::Mirror;
 use tokio::sync::watch;
 
-use super::directory::Directory;
+use super::directory::{Directory, locked};
 use super::{Context, Face, respond};
+use crate::auth::Passwords;
 use crate::auth::logins::Logins;
 use answers::Answers;
 use call::Call;
@@ -45,6 +48,9 @@ pub(crate) fn face(context: &Context<'_>, has_leader: watch::Receiver<bool>) -> 
         answers: Answers::new(),
         checks: Mutex::default(),
         logins: Logins::new(context.passwords.clone()),
+        passwords: context.passwords.clone(),
+        client_urls: context.client_urls.to_vec(),
+        leader_lost_at: Mutex::default(),
         may_run_programs: context.options.check_commands,
         kv,
         ledger,
@@ -58,6 +64,7 @@ pub(crate) fn face(context: &Context<'_>, has_leader: watch::Receiver<bool>) -> 
             _ = stop.wait_for(|stop| *stop) => {}
             () = consul.for_services.run() => {}
             () = consul.for_ledger.run() => {}
+            () = consul.note_losses_of_leader() => {}
             () = consul.end_lost_sessions() => {}
         }
     })
@@ -74,7 +81,12 @@ struct Consul {
     answers: Answers,
     checks: Mutex<CheckFinder>,
     logins: Logins,
+    passwords: Arc<Passwords>,
+    /// Those that this node advertises.
+    client_urls: Vec<String>,
     has_leader: watch::Receiver<bool>,
+    /// `None` while there is one.
+    leader_lost_at: Mutex<Option<Instant>>,
     may_run_programs: bool,
 }
 
@@ -122,13 +134,23 @@ impl Consul {
         drop(self.has_leader.clone().wait_for(|has| !has).await);
     }
 
+    /// Returns when the node has ended.
+    async fn note_losses_of_leader(&self) {
+        let mut has_leader = self.has_leader.clone();
+        has_leader.mark_changed();
+        while has_leader.changed().await.is_ok() {
+            *locked(&self.leader_lost_at) = (!*has_leader.borrow_and_update()).then(Instant::now);
+        }
+    }
+
     /// With the headers that clients need of every read.
     fn say_read(&self, reply: Reply, index: Revision, standing: Standing) -> Response {
         let has_leader = standing != Standing::LastKnown && *self.has_leader.borrow();
         let is_fresh = has_leader && standing == Standing::Fresh;
+        let alone_ms = locked(&self.leader_lost_at).map_or(0, |at| at.elapsed().as_millis());
         let headers = [
             ("x-consul-knownleader", if has_leader { "true" } else { "false" }),
-            ("x-consul-lastcontact", "0"),
+            ("x-consul-lastcontact", &alone_ms.to_string()),
             ("x-consul-effective-consistency", if is_fresh { "leader" } else { "stale" }),
         ];
         let index = [("x-consul-index", HeaderValue::from(index.0.max(1)))];

@@ -8,8 +8,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_api::consul::services::Part;
-use synod_api::dns::{Code, Name, Question, Transport, answer};
+use synod_api::consul::services::{Part, Scene};
+use synod_api::dns::{Answer, Code, Name, Question, Transport};
 use synod_client::{ClientError, NodeHandle};
 use synod_node::{Identity, RequestError};
 use synod_state::auth::{Access, AuthRevision, Permission};
@@ -108,15 +108,28 @@ impl Resolver {
         let Some(name) = services.read(|catalog| Name::of(question, catalog)) else {
             return Ok(question.refusal(Code::Refused));
         };
+        let seed = fastrand::u64(..);
+        let mut answer = Answer::to(question, &name, &self.scenes(&name).await?, seed);
+        // One step, so that aliases cannot go round. Without rights to its end an alias stands alone.
+        if let Some(next) = services.read(|catalog| answer.leads_to(catalog))
+            && next != name
+            && let Ok(scenes) = self.scenes(&next).await
+        {
+            answer.follow(&next, &scenes, seed);
+        }
+        Ok(answer.finish())
+    }
+
+    async fn scenes(&self, name: &Name) -> Result<Vec<Scene>, ClientError> {
         let (agent, mut scenes) = (self.directory.agent(&self.node).await?, Vec::new());
-        for part in services.read(|catalog| name.parts(catalog)) {
+        for part in self.directory.services.read(|catalog| name.parts(catalog)) {
             // The agent's name and those of addresses are the targets of any service.
             if part != Part::Nodes || name.is_of_another_node() {
                 demand(&self.node, Permission { access: Access::Read, range: part.keys() }).await?;
             }
             scenes.push(self.directory.scene(&agent, &part));
         }
-        Ok(answer(question, &name, &scenes, fastrand::u64(..)))
+        Ok(scenes)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use synod_api::consul::services::NODES;
 use synod_base::LeaseId;
 use synod_registry::{Listed, Probe, Registry, Status, keys};
 
@@ -44,7 +45,7 @@ pub(super) fn offers(listed: &Listed) -> Html {
         Some(_) => button(to(RESUME), "Resume"),
         None => offer(to(DRAIN), "Drain"),
     };
-    actions([first, offer(to(DEREGISTER), "Deregister")])
+    actions([first, offer(to(DEREGISTER), "Deregister").only_if(listed.instance.service != NODES)])
 }
 
 pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refused> {
@@ -117,12 +118,13 @@ pub(in crate::faces::console) async fn resume(visit: &Visit) -> Result<Link, Ref
 }
 
 pub(in crate::faces::console) async fn ask_deregister(visit: &Visit) -> Result<Page, Refused> {
+    removable(visit)?;
     let what = "will be removed at once. If it still runs it may register again: drain it instead.";
     ask(visit, DEREGISTER, "Deregister instance", what, Html::default()).await
 }
 
 pub(in crate::faces::console) async fn deregister(visit: &Visit) -> Result<Link, Refused> {
-    let (service, id) = named(visit)?;
+    let (service, id) = removable(visit)?;
     match Registry::new(&visit.kv).deregister(service, id).await? {
         true => Ok(services::page_of(service)),
         false => Err(Refused::absent(ABSENT)),
@@ -141,6 +143,14 @@ async fn ask(
     let what =
         html!("<p><b>{}</b> of {} {}</p>{}{}", id, service, what, last.only_if(is_last), inputs);
     Ok(confirmation(verb, what, about(path, service, id), about(VIEW, service, id)))
+}
+
+/// A node of Consul's would leave its instances behind.
+fn removable(visit: &Visit) -> Result<(&str, &str), Refused> {
+    match named(visit)? {
+        (NODES, _) => Err(Refused::conflict("Remove a node with Consul's /v1/catalog/deregister.")),
+        named => Ok(named),
+    }
 }
 
 fn named(visit: &Visit) -> Result<(&str, &str), Refused> {

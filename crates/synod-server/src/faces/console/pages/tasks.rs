@@ -24,6 +24,9 @@ pub(in crate::faces::console) const CANCEL: &str = "/console/tasks/cancel";
 
 pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
     let (all, next) = queues(visit, Bytes::new(), MOST_SUMMED).await?;
+    if next.is_some() {
+        visit.store.note_cut();
+    }
     let with_dead = all.iter().filter(|(_, counts)| counts.dead > 0);
     let findings = with_dead.map(|(name, counts)| Finding {
         tone: Tone::Warn,
