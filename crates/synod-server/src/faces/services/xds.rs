@@ -91,7 +91,7 @@ impl Client {
             let request = tokio::select! {
                 biased;
                 () = stopped => return Err(Status::unavailable("the node is stopping")),
-                update = view.wait_for(|all| stream.with(|stream, made| stream.next(all, made))) => {
+                update = view.wait_for(|all| stream.with(|own, made| own.next(all, made))) => {
                     may_read(node, &update.services).await.map_err(refusal)?;
                     return Ok(Some(update.response));
                 }

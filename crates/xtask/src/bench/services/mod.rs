@@ -37,7 +37,7 @@ pub fn run(synod: &Path, work: &Workplace) -> Result<Value> {
 async fn measure(cluster: &Cluster, dns: SocketAddr) -> Result<Value> {
     let (asked, registry) =
         (cluster.endpoints[0].address, registry_at(cluster.endpoints[1].address)?);
-    let mut table = Table::new(1, &["at rest", "% of a core, each node", "memory, MB"]);
+    let mut table = Table::new(1, &["at rest", "% of a core, each node", "memory"]);
     let mut rest = vec![at_rest("empty", cluster, &mut table).await];
     let service = TcpListener::bind("127.0.0.1:0").await?;
     let probe = Probe::Tcp { address: service.local_addr()?.to_string() };
@@ -58,7 +58,7 @@ async fn measure(cluster: &Cluster, dns: SocketAddr) -> Result<Value> {
     }
     println!("\n{table}");
 
-    let mut table = Table::new(1, &["a change is seen by", "median, ms", "p99, ms"]);
+    let mut table = Table::new(1, &["a change is seen by", "median", "p99"]);
     let mut seen = Vec::new();
     for (name, observer) in Observer::all(asked, dns).await? {
         let times = timeout(PATIENCE, delays(&registry, name, observer)).await.context(name)??;
