@@ -6,7 +6,6 @@
 //! every question is answered. `announcement.rs` keeps an instance while its process lives, `checker.rs`
 //! probes, and `router.rs` knows when a drain is over.
 
-mod amend;
 mod announcement;
 mod catalog;
 mod check;

@@ -63,24 +63,59 @@ impl<K: Kv> Registry<K> {
                 Some(before) => before,
                 None => Listed { lease, draining: draining.map(shortened), ..Listed::default() },
             };
-            let is_same = |check: &&Check| goes_on(check, &before.instance.checks);
-            let (kept, new): (Vec<_>, Vec<_>) = instance.checks.iter().partition(is_same);
-            let mut now = Listed { instance: instance.clone(), ..before };
-            now.verdicts.retain(|id, _| kept.iter().any(|check| check.id == *id));
-            let mut change = written(seen, &now);
-            for check in new {
-                let Probe::Ttl { seconds } = check.probe else { continue };
-                let pulse = keys::pulse(service, id, &check.id);
-                change = match check.initial {
-                    Status::Critical => change.delete(pulse),
-                    _ => change.put_leased(pulse, seconds.to_string(), self.grant(seconds).await?),
-                };
-            }
-            if self.make(change).await? {
+            if self.replace(seen, before, instance).await? {
                 return Ok(());
             }
         }
         Err(RegistryError::Contended { id: id.clone() })
+    }
+
+    /// Changes an instance as it is now. Its lease, a drain, and what checks of the same id and kind have
+    /// found stay. If it is not there, `absent` is changed and registered.
+    pub async fn amend(
+        &self,
+        service: &str,
+        id: &str,
+        absent: Option<&Instance>,
+        amend: impl Fn(&mut Instance),
+    ) -> Result<(), RegistryError> {
+        for _ in 0..MOST_TRIES {
+            let (seen, before) = self.read(service, id).await?;
+            let known = before.as_ref().map(|before| &before.instance);
+            let unknown = || RegistryError::UnknownInstance { id: id.to_owned() };
+            let mut now = known.or(absent).ok_or_else(unknown)?.clone();
+            amend(&mut now);
+            now.validate()?;
+            let is_itself = now.service == service && now.id == id;
+            demand(is_itself, || "an instance keeps its service and its id".into())?;
+            if known == Some(&now) || self.replace(seen, before.unwrap_or_default(), &now).await? {
+                return Ok(());
+            }
+        }
+        Err(RegistryError::Contended { id: id.to_owned() })
+    }
+
+    /// Puts an instance into a record that was last written at this revision; false if somebody was faster.
+    async fn replace(
+        &self,
+        seen: Revision,
+        before: Listed,
+        instance: &Instance,
+    ) -> Result<bool, RegistryError> {
+        let is_same = |check: &&Check| goes_on(check, &before.instance.checks);
+        let (kept, new): (Vec<_>, Vec<_>) = instance.checks.iter().partition(is_same);
+        let mut now = Listed { instance: instance.clone(), ..before };
+        now.verdicts.retain(|id, _| kept.iter().any(|check| check.id == *id));
+        let mut change = written(seen, &now);
+        for check in new {
+            let Probe::Ttl { seconds } = check.probe else { continue };
+            let pulse = keys::pulse(&instance.service, &instance.id, &check.id);
+            change = match check.initial {
+                Status::Critical => change.delete(pulse),
+                _ => change.put_leased(pulse, seconds.to_string(), self.grant(seconds).await?),
+            };
+        }
+        self.make(change).await
     }
 
     /// Removes an instance at once; false if it was not there.
@@ -199,7 +234,7 @@ impl<K: Kv> Registry<K> {
 }
 
 /// Whether it takes over the state of one of these.
-pub(crate) fn goes_on(check: &Check, former: &[Check]) -> bool {
+fn goes_on(check: &Check, former: &[Check]) -> bool {
     let kind = discriminant(&check.probe);
     former.iter().any(|old| old.id == check.id && discriminant(&old.probe) == kind)
 }

@@ -27,6 +27,7 @@ pub struct Xds {
 #[derive(Subcommand, Debug)]
 enum Action {
     /// Write the file that GRPC_XDS_BOOTSTRAP names, with these endpoints, certificates and user
+    #[command(after_help = "Example:\n  synod xds bootstrap --zone a --output xds.json")]
     Bootstrap {
         /// What the client is called when it rejects something
         #[arg(long, default_value = "grpc-client")]
@@ -41,6 +42,7 @@ enum Action {
         cluster: Cluster,
     },
     /// Show what clients reject, or cannot be told; exit code 1 if there is something
+    #[command(after_help = "Example:\n  synod xds status")]
     Status(Cluster),
 }
 

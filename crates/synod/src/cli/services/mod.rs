@@ -31,10 +31,13 @@ enum Action {
     /// Register an instance, or replace the one of its id
     Register(Box<register::Register>),
     /// Show instances and how they are
+    #[command(after_help = "Example:\n  synod services list web --healthy")]
     List(list::Chosen),
     /// The same, and then each change
+    #[command(after_help = "Example:\n  synod services watch web --json")]
     Watch(list::Chosen),
     /// Send no new calls to an instance
+    #[command(after_help = "Example:\n  synod services drain web-1 --wait=30s --reason upgrade")]
     Drain {
         /// Return when nobody routes there any more; fail if that takes longer than this
         #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
@@ -47,10 +50,13 @@ enum Action {
         which: Which,
     },
     /// End a drain
+    #[command(after_help = "Example:\n  synod services resume web-1")]
     Resume(Which),
     /// Remove an instance at once
+    #[command(after_help = "Example:\n  synod services deregister web-1")]
     Deregister(Which),
     /// Say how an instance is that was registered with --ttl
+    #[command(after_help = "Example:\n  synod services report web-1 --status warning")]
     Report {
         /// How
         #[arg(long, value_parser = ["passing", "warning", "critical"], default_value = "passing")]
@@ -65,6 +71,7 @@ enum Action {
         which: Which,
     },
     /// Probe the instances of a registry in an etcd, until Ctrl-C; Synod's nodes do that themselves
+    #[command(after_help = "Example:\n  synod services check --endpoints etcd:2379")]
     Check {
         /// Run the programs of --exec checks, with this process's rights
         #[arg(long)]
