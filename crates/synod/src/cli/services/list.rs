@@ -52,8 +52,8 @@ impl Chosen {
                 now = view.wait_for(changed) => now,
                 () = stop.next() => return Ok(()),
             };
-            let new = now.iter().filter(|(which, listed)| before.get(which) != Some(listed));
-            let gone = before.iter().filter(|(which, _)| !now.contains_key(which));
+            let new = now.iter().filter(|(which, listed)| before.get(*which) != Some(listed));
+            let gone = before.iter().filter(|(which, _)| !now.contains_key(*which));
             let new = new.map(|(_, listed)| (&**listed, state(listed)));
             self.print(None, new.chain(gone.map(|(_, listed)| (&**listed, "gone"))))?;
             before = now;
