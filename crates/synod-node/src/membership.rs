@@ -143,6 +143,30 @@ impl Node {
         }
     }
 
+    /// Leader: a member sends its own removal. If it has just handed leadership over, the other voters may
+    /// not have answered here yet, so they get some time to show that they are alive.
+    pub(crate) fn on_asked_to_go(&mut self, id: ProposalId, node: NodeId) {
+        match self.propose_change(id, ChangeOp::Remove(node)) {
+            Ok(()) => {}
+            Err(RequestError::NotEnoughMembers) if self.replica.doubted_removal.is_none() => {
+                let until = self.host.latest + self.config.timing.election_timeout();
+                self.replica.doubted_removal = Some((id, node, until));
+            }
+            Err(error) => self.refuse_change(id, error),
+        }
+    }
+
+    /// Proposes it once enough voters were heard, or refuses it when their time is over.
+    pub(crate) fn judge_doubted_removal(&mut self) {
+        let Some((id, node, until)) = self.replica.doubted_removal else { return };
+        if self.could_do_without(node) || until <= self.host.latest {
+            self.replica.doubted_removal = None;
+            if let Err(error) = self.propose_change(id, ChangeOp::Remove(node)) {
+                self.refuse_change(id, error);
+            }
+        }
+    }
+
     /// A normal entry stands in the place of the change that this leader proposed: consensus refused
     /// the change, and whoever asked for it must hear so.
     pub(crate) fn forget_refused_change(&mut self, entry: &Entry) {
@@ -151,7 +175,12 @@ impl Node {
             return;
         }
         self.replica.change_in_progress = None;
-        let items = vec![(id, RequestError::ChangeInProgress)];
+        self.refuse_change(id, RequestError::ChangeInProgress);
+    }
+
+    /// To the node whose client waits, which need not be the one that has sent it here.
+    fn refuse_change(&mut self, id: ProposalId, error: RequestError) {
+        let items = vec![(id, error)];
         if id.node == self.config.node {
             self.on_refused(items);
         } else {

@@ -156,6 +156,8 @@ pub(crate) struct Replica {
     pub change_in_progress: Option<(LogIndex, Term, ProposalId)>,
     /// This leader's own removal, for the next leader, and when it is given up.
     pub parked_removal: Option<(ProposalId, ChangeOp, Instant)>,
+    /// The removal of a member that this leader may not know enough for yet, and when it is refused.
+    pub doubted_removal: Option<(ProposalId, NodeId, Instant)>,
     /// Clients that wait until another member leads.
     pub moves: Vec<Move>,
 
@@ -248,6 +250,7 @@ impl Node {
             note: None,
             change_in_progress: None,
             parked_removal: None,
+            doubted_removal: None,
             moves: Vec::new(),
             outgoing: BTreeMap::new(),
             incoming: None,

@@ -14,7 +14,7 @@ use synod_consensus::{ProposeError, Role};
 use synod_state::kv::{Command, TxnOp, TxnRequest};
 
 use crate::frame::Frame;
-use crate::item::{self, Item};
+use crate::item::{self, ChangeOp, Item};
 use crate::node::Node;
 use crate::queue::{ITEM_OVERHEAD_BYTES, Queue, Queued, Source};
 use crate::request::{RequestError, RequestToken};
@@ -225,6 +225,10 @@ impl Node {
                 continue;
             }
             let taken = match item {
+                Item::Change(ChangeOp::Remove(node)) if node == from => {
+                    self.on_asked_to_go(id, node);
+                    continue;
+                }
                 Item::Change(op) => self.propose_change(id, op),
                 Item::Kv(command) | Item::KvBy(_, command)
                     if self.is_full() && !makes_room(&command) =>

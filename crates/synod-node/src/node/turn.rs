@@ -34,6 +34,7 @@ impl Node {
         self.watch_log(now);
         self.expire_leases(now);
         self.pursue_removal();
+        self.judge_doubted_removal();
         self.yield_when_full(now);
         self.propose(now);
         self.start_read_round(now);
@@ -79,6 +80,7 @@ impl Node {
                 view.term == self.replica.view.term && view.leader == self.replica.view.leader;
             if !same_leadership {
                 self.machine.lease_clock.forget_holds();
+                self.replica.doubted_removal = None;
                 for (token, error) in self.replica.proposals.on_leadership_change() {
                     self.reply(token, Err(error));
                 }

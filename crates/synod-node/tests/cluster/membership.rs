@@ -97,6 +97,25 @@ fn a_follower_can_ask_for_the_leaders_removal() {
 }
 
 #[test]
+fn a_leaders_removal_is_answered_though_its_heir_hears_the_third_late_or_never() {
+    for (is_heard, outcome) in [(true, Ok(())), (false, Err(RequestError::NotEnoughMembers))] {
+        let mut world = World::new(3);
+        let old = world.leader().unwrap();
+        world.passes = Some(Box::new(move |from, to, _| from == old || to == old));
+        world.advance(seconds(3));
+        // The one that does not become the heir could not be told.
+        let asked = world.machines.keys().copied().rfind(|id| *id != old).unwrap();
+        let token = world.request(asked, Request::MemberRemove { id: old });
+        world.until("an heir", |world| world.node(old).status().leader == asked);
+        world.advance(seconds(1) / 4);
+        if is_heard {
+            world.passes = None;
+        }
+        assert_eq!(world.wait_for(token).map(drop), outcome);
+    }
+}
+
+#[test]
 fn a_removed_member_stops_and_stops_again_when_it_is_restarted() {
     let mut world = World::new(3);
     let (leader, gone) = (world.leader().unwrap(), world.follower());
