@@ -25,7 +25,7 @@ pub(super) fn findings(nodes: &[Examined]) -> Vec<Finding> {
                 } else if let Some([earlier, _]) = leader {
                     found.extend(lag(&name, page, earlier));
                 }
-                found.extend(disk(&name, page).or_else(|| quota(&name, page)));
+                found.extend(room(&name, page));
                 found.extend(slow_log(&name, pages));
             }
         }
@@ -71,6 +71,13 @@ fn lag(name: &str, page: &Page, leader_earlier: &Page) -> Option<Finding> {
     let advice =
         "After a start that passes. If it stays, look at its disk, its load and its network.";
     (behind > 0.0).then(|| problem(what, advice))
+}
+
+/// Without a quota of its own a node has its disk for one, so a problem of the disk stands for both.
+fn room(name: &str, page: &Page) -> impl Iterator<Item = Finding> {
+    let disk = disk(name, page);
+    let is_told = disk.as_ref().is_some_and(|disk| disk.is_problem);
+    disk.into_iter().chain(quota(name, page).filter(|_| !is_told))
 }
 
 fn disk(name: &str, page: &Page) -> Option<Finding> {

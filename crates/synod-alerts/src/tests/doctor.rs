@@ -40,3 +40,10 @@ fn a_log_is_a_problem_while_it_is_slow_and_not_afterwards() {
     assert!(problems([&log(900, 900), &log(901, 909)]).contains("writes its log slowly"));
     assert_eq!(problems([&log(0, 900), &log(9, 909)]), "");
 }
+
+#[test]
+fn a_note_about_the_disk_does_not_hide_the_quota() {
+    let page = "synod_disk_size_bytes 1e13\nsynod_disk_free_bytes 1e11\n\
+        etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes 101";
+    assert!(problems([page; 2]).contains("over its quota"));
+}
