@@ -17,9 +17,11 @@ pub mod log_entry;
 pub mod position;
 pub mod readable;
 pub mod time;
+pub mod wire;
 
 pub use codec::{DecodeError, Decoder, Encoder};
 pub use ids::{ClusterId, GroupId, LeaseId, NodeId, ProposalId};
 pub use log_entry::{Entry, EntryKind, HardState, LogStart};
 pub use position::{LogIndex, Revision, Term};
 pub use time::Instant;
+pub use wire::Wire;

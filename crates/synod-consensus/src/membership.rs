@@ -4,7 +4,7 @@
 //! The rules are those of joint consensus (Raft dissertation, section 4.3). The types stand in
 //! [`crate::core`]; counting majorities in [`crate::quorum`].
 
-use synod_base::{DecodeError, Decoder, Encoder, NodeId};
+use synod_base::{DecodeError, Decoder, Encoder, NodeId, wire};
 use thiserror::Error;
 
 use crate::core::{MemberChange, Membership, MembershipChange};
@@ -77,6 +77,8 @@ impl Membership {
         !self.voters_outgoing.is_empty()
     }
 }
+
+wire!(struct Membership { voters, voters_outgoing, learners, learners_next, auto_leave });
 
 impl MembershipChange {
     /// A change without a context of the host.

@@ -5,6 +5,7 @@
 //! since no other replica could go on either.
 
 use synod_base::{Entry, EntryKind, Instant, LogStart, ProposalId};
+use synod_state::Machine;
 use synod_state::auth::{AuthCommand, AuthRefusal, Identity};
 use synod_state::kv::Command;
 
@@ -116,7 +117,7 @@ impl Node {
                 return self.stop_on(error);
             }
         }
-        let outcome = match self.machine.kv.apply(command, &mut self.machine.batch) {
+        let outcome = match self.machine.kv.execute(command, &mut self.machine.batch) {
             Ok(outcome) => outcome,
             Err(error) => return self.stop_on(error),
         };

@@ -24,6 +24,7 @@ use synod_storage::wal::{
 use thiserror::Error;
 
 use crate::frame::COORDINATION;
+use crate::groups::Groups;
 use crate::member::Member;
 use crate::meta::{Applied, MetaError, Notes};
 use crate::node::{Node, NodeParts};
@@ -204,6 +205,8 @@ pub fn boot(
     let group = reconcile(&applied, &notes, recovered.groups.get(&COORDINATION), &mut records);
     let start_number = recovered.start_number + 1;
     records.push(LogRecord::NodeStart { start_number });
+    let mut groups = Groups::new(config.clone(), start_number, Arc::clone(&engine));
+    records.extend(groups.recover(recovered.groups)?);
     wal.append(&records)?;
     wal.sync()?;
 
@@ -226,7 +229,7 @@ pub fn boot(
     let auth = Auth::open(&*engine)?;
     let core = Box::new(core);
     let parts = NodeParts { config, start_number, core, engine, kv, auth, applied, log_start };
-    let mut node = Node::new(parts, now);
+    let mut node = Node::new(parts, groups, now);
     node.on_log_bytes(wal.disk_bytes());
     Ok((node, wal))
 }
@@ -310,7 +313,7 @@ fn reconcile(
     group
 }
 
-fn term_at(group: &RecoveredGroup, index: LogIndex) -> Option<Term> {
+pub(crate) fn term_at(group: &RecoveredGroup, index: LogIndex) -> Option<Term> {
     if index == group.start.index {
         return Some(group.start.term);
     }

@@ -12,7 +12,7 @@ use crate::request::{Header, Reply, RequestToken, Response};
 use crate::watch::WatchDelivery;
 
 /// One write to the node's log: one frame, one sync. Batches become durable in order.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct LogBatch {
     /// Given back to `Node::on_log_durable`.
     pub number: u64,
@@ -62,6 +62,12 @@ pub enum StopReason {
     /// A leader knows of more of this replica than its log holds: it lost durable data.
     #[error("this replica has lost entries that it had acknowledged: {0}")]
     LogLost(String),
+}
+
+impl From<EngineError> for StopReason {
+    fn from(error: EngineError) -> Self {
+        StopReason::Storage(error.to_string())
+    }
 }
 
 /// Collected by `Node::turn`; the executor empties it.

@@ -8,8 +8,8 @@ pub use synod_consensus::raft::Heartbeat;
 
 use crate::request::RequestError;
 
-/// The group that holds the coordination state. Frames and log records name a group, so that more
-/// groups can share log and connections later.
+/// The group that holds the coordination state. All others share its log and its connections
+/// (`groups/`).
 pub const COORDINATION: GroupId = GroupId(1);
 
 /// What a follower asks of the leader about leases, whose clock only the leader keeps.

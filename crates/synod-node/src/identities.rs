@@ -54,8 +54,15 @@ impl Node {
         token: RequestToken,
         request: Request,
     ) {
-        self.identities.note(token, who);
-        self.take(now, token, request);
+        match request {
+            Request::Groups { node, call } if who == Identity::Node => {
+                self.on_call(now, token, node, call);
+            }
+            request => {
+                self.identities.note(token, who);
+                self.take(now, token, request);
+            }
+        }
     }
 
     /// What is judged before anything is done for it.
@@ -85,6 +92,7 @@ impl Node {
             | Request::MemberPromote { .. }
             | Request::MoveLeader { .. }
             | Request::ChangeAuth(_)
+            | Request::Groups { .. }
             | Request::AskAuth(_) => Ok(()),
             // Only whoever was allowed the whole has something to ask this with.
             Request::RangePart(_) => Ok(()),

@@ -286,7 +286,8 @@ impl Node {
             ChangeOp::Remove(node) => {
                 self.check_known(*node)?;
                 let voters = &self.machine.applied.membership.voters;
-                if voters.contains(node) && !self.could_do_without(*node) {
+                let is_needed = voters.contains(node) && !self.could_do_without(*node);
+                if is_needed || self.groups.has_replicas_on(*node) {
                     return Err(RequestError::NotEnoughMembers);
                 }
                 Ok(())

@@ -12,8 +12,10 @@
 //! The parts: `node/turn.rs` (the steps of a turn), `requests.rs` (what each request needs),
 //! `proposals.rs` (writes under way), `reads.rs` (read barriers), `apply.rs` (committed entries),
 //! `membership.rs`, `showing.rs` (not before it is remembered), `lease_clock.rs`, `full.rs` (no room),
-//! `ranges.rs`, `transfer.rs` (snapshots), `identities.rs` (who may ask what), `watch/`.
+//! `ranges.rs`, `transfer.rs` (snapshots), `identities.rs` (who may ask what), `watch/`. All that is the
+//! group of coordination; the others are in `groups/`, and join in `node/hosting.rs`.
 
+mod hosting;
 mod turn;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,6 +26,7 @@ use synod_base::{DecodeError, Instant, LogIndex, NodeId, ProposalId, Term};
 use synod_consensus::{Core, Role, StepError};
 use synod_state::auth::Auth;
 use synod_state::kv::Kv;
+use synod_state::rows::Rows;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 use synod_storage::wal::LogRecord;
 use thiserror::Error;
@@ -33,6 +36,7 @@ use crate::duplicates::Duplicates;
 use crate::effects::{Effects, Reading, StopReason};
 use crate::frame::Frame;
 use crate::full::Yielding;
+use crate::groups::{Groups, Marks, OF_ALL_GROUPS};
 use crate::hashes::Hashing;
 use crate::identities::Identities;
 use crate::item::ChangeOp;
@@ -97,6 +101,7 @@ pub struct Node {
     pub(crate) replica: Replica,
     pub(crate) machine: Machine,
     pub(crate) identities: Identities,
+    pub(crate) groups: Groups<Rows>,
 }
 
 /// What a node shares with the world around it: clocks, the log's writes, the disk, and what leaves with the
@@ -142,6 +147,7 @@ pub(crate) struct Replica {
     pub questions: Questions,
     /// Where this replica's log begins.
     pub log_start: LogIndex,
+    pub marks: Marks,
     /// Says so in the log, with the next batch.
     pub forgotten: Option<LogRecord>,
     /// Where the log ended at the start, if the engine was not that far (see `requests.rs`).
@@ -187,6 +193,8 @@ pub(crate) struct Machine {
     /// Engine made durable: the ticket and what was applied when it was asked for.
     pub persisting: Option<(u64, LogIndex)>,
     pub persist_tickets: u64,
+    /// That ticket is for a mark of the log that all groups share.
+    pub is_marking: bool,
 
     pub lease_clock: LeaseClock,
     /// The term in which this node counts leases: it leads and has applied an entry of that term.
@@ -199,7 +207,7 @@ pub(crate) struct Machine {
 impl Node {
     /// A node at the start of its life; a lone voter campaigns at once.
     #[must_use]
-    pub fn new(parts: NodeParts, now: Instant) -> Self {
+    pub(crate) fn new(parts: NodeParts, groups: Groups<Rows>, now: Instant) -> Self {
         let NodeParts { config, start_number, mut core, engine, kv, auth, applied, log_start } =
             parts;
         if applied.membership.voters == [config.node] {
@@ -242,6 +250,7 @@ impl Node {
             barrier: Barrier::new(config.node, start_number),
             questions: Questions::new(start_number),
             log_start,
+            marks: Marks::default(),
             forgotten: None,
             behind_itself: Some(last_index).filter(|last| *last > applied.position.index),
             members_changed: true,
@@ -271,12 +280,13 @@ impl Node {
             persist_now: false,
             persisting: None,
             persist_tickets: 0,
+            is_marking: false,
             lease_clock: LeaseClock::default(),
             leading: None,
             hashes: VecDeque::new(),
             ranges: Ranges::default(),
         };
-        Node { config, host, replica, machine, identities: Identities::default() }
+        Node { config, host, replica, machine, identities: Identities::default(), groups }
     }
 
     /// A frame from a peer, whose identity the connection has established.
@@ -285,6 +295,12 @@ impl Node {
             return Ok(());
         }
         self.host.latest = now;
+        if frame.first() == Some(&OF_ALL_GROUPS) {
+            if let Err(reason) = self.groups.on_frame(now, from, frame)? {
+                self.stop(reason);
+            }
+            return Ok(());
+        }
         self.host.heard.insert(from, now);
         if self.is_moving_in() {
             return Ok(());
@@ -330,11 +346,13 @@ impl Node {
             self.replica.core.on_persisted(core_number);
         }
         self.on_note_durable(number);
+        self.groups.on_log_durable(number);
     }
 
     /// The disk has filled up (writes are refused from now on) or has room again.
     pub fn on_disk_full(&mut self, full: bool) {
         self.host.disk_full = full;
+        self.groups.is_full = full;
     }
 
     /// The log's files have this size now: the executor owns them, the node only tells it on.
@@ -351,6 +369,7 @@ impl Node {
     /// The connection to a peer broke, or frames to it were dropped.
     pub fn on_peer_unreachable(&mut self, peer: NodeId) {
         self.replica.core.report_unreachable(peer);
+        self.groups.on_peer_unreachable(peer);
     }
 
     /// Does everything there is to do now; the executor does what `effects` says and calls again until
@@ -364,6 +383,9 @@ impl Node {
         if self.host.stopped.is_none() && !self.is_moving_in() {
             self.run(now, effects);
             self.show_members_late(now, effects);
+        }
+        if self.groups.is_in_use {
+            self.turn_groups(now, effects);
         }
         if let Some(reason) = self.host.stopped.clone()
             && !self.host.stop_reported
@@ -395,7 +417,7 @@ impl Node {
         let mut next = self.host.next_tick;
         let scrubs = self.machine.kv.needs_scrub() && self.machine.engine_retry.is_none();
         let reads = self.machine.ranges.is_busy() || !self.machine.hashes.is_empty();
-        if self.machine.hub.is_busy() || scrubs || reads {
+        if self.machine.hub.is_busy() || scrubs || reads || self.groups.is_busy() {
             return Instant::ZERO;
         }
         let others = [
@@ -478,6 +500,7 @@ impl Node {
     /// Asserts what must always hold.
     pub fn check(&self) {
         self.replica.core.check();
+        self.groups.check();
         let status = self.replica.core.status();
         assert!(
             self.machine.applied.position.index <= status.commit_index,
@@ -505,7 +528,7 @@ impl Node {
     }
 
     pub(crate) fn stop_on(&mut self, error: EngineError) {
-        self.stop(StopReason::Storage(error.to_string()));
+        self.stop(error.into());
     }
 
     pub(crate) fn step(&mut self, from: NodeId, body: Bytes) -> Result<(), FrameError> {

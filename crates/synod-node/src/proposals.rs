@@ -11,7 +11,8 @@ use bytes::Bytes;
 use synod_base::limits::{MAX_ENTRY_BYTES, MAX_WAITING_PROPOSALS};
 use synod_base::{Instant, LeaseId, NodeId, ProposalId, Term};
 use synod_consensus::{ProposeError, Role};
-use synod_state::kv::{Command, TxnOp, TxnRequest};
+use synod_state::Machine;
+use synod_state::kv::{Command, Kv};
 
 use crate::frame::Frame;
 use crate::item::{self, ChangeOp, Item};
@@ -231,7 +232,7 @@ impl Node {
                 }
                 Item::Change(op) => self.propose_change(id, op),
                 Item::Kv(command) | Item::KvBy(_, command)
-                    if self.is_full() && !makes_room(&command) =>
+                    if self.is_full() && Kv::needs_room(&command) =>
                 {
                     Err(RequestError::DiskFull)
                 }
@@ -312,21 +313,4 @@ pub(crate) fn granted_lease(command: &Command) -> Option<LeaseId> {
         Command::LeaseGrant { id, .. } => Some(*id),
         _ => None,
     }
-}
-
-/// A full disk still takes what makes room, as etcd does.
-pub(crate) fn makes_room(command: &Command) -> bool {
-    match command {
-        Command::DeleteRange(_) | Command::Compact { .. } | Command::LeaseRevoke { .. } => true,
-        Command::Txn(txn) => puts_nothing(txn),
-        Command::Put(_) | Command::LeaseGrant { .. } => false,
-    }
-}
-
-fn puts_nothing(txn: &TxnRequest) -> bool {
-    txn.success.iter().chain(&txn.failure).all(|op| match op {
-        TxnOp::Range(_) | TxnOp::DeleteRange(_) => true,
-        TxnOp::Put(_) => false,
-        TxnOp::Txn(inner) => puts_nothing(inner),
-    })
 }

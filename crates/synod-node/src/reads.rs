@@ -69,6 +69,11 @@ impl<T> Barrier<T> {
             + self.proven.iter().map(|(_, requests)| requests.len()).sum::<usize>()
     }
 
+    /// Whether requests wait for a round, and none is under way.
+    pub fn wants_round(&self) -> bool {
+        self.round.is_none() && !self.queued.is_empty()
+    }
+
     /// Starts a round if one is due: `ask` tries to start it and says whether it could.
     pub fn start_round(&mut self, now: Instant, ask: impl FnOnce(ReadContext) -> bool) {
         if let Some(round) = &mut self.round {

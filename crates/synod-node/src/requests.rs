@@ -7,14 +7,15 @@ use bytes::Bytes;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_base::{Instant, LeaseId, NodeId};
 use synod_consensus::Role;
-use synod_state::auth::{AuthQuestion, Identity};
+use synod_state::Machine;
+use synod_state::auth::{AuthQuestion, AuthRefusal, Identity};
 use synod_state::kv::{
-    Command, RangeRequest, TxnRequest, validate, validate_ops_of, validate_range, validate_txn,
+    Command, Kv, RangeRequest, TxnRequest, validate, validate_ops_of, validate_range, validate_txn,
 };
 
 use crate::frame::{Frame, LeaseAnswer, LeaseAsk};
 use crate::node::Node;
-use crate::proposals::{granted_lease, makes_room};
+use crate::proposals::granted_lease;
 use crate::questions::LeaseQuestion;
 use crate::request::{LeaseTimeToLive, Request, RequestError, RequestToken, Response};
 
@@ -151,6 +152,8 @@ impl Node {
             Request::LeaseTimeToLive { id, keys } => {
                 self.ask_lease(deadline, token, LeaseAsk::Remaining(id), keys)?;
             }
+            // Those of the node itself do not come here.
+            Request::Groups { .. } => return Err(AuthRefusal::PermissionDenied.into()),
             Request::HashKv { revision } => return self.start_hash(deadline, token, revision),
             Request::Status => {
                 let status = Response::Status(self.status());
@@ -186,7 +189,7 @@ impl Node {
         }
         validate(&command)?;
         validate_ops_of(&command, self.config.rules.max_txn_ops)?;
-        if !makes_room(&command) {
+        if Kv::needs_room(&command) {
             self.host.quota_alarm = self.is_over_quota();
             if self.is_full() || self.host.quota_alarm {
                 return Err(RequestError::DiskFull);

@@ -25,12 +25,41 @@ impl Node {
             return;
         }
         self.machine.persisting = None;
-        if let Some(upto) = self.forgettable(applied)
+        let upto = match std::mem::take(&mut self.machine.is_marking) {
+            true => Some(self.forget_marked()),
+            false => self.forgettable(applied),
+        };
+        if let Some(upto) = upto
             && let Some(start) = self.replica.core.compact(upto)
         {
             self.replica.log_start = start.index;
             self.replica.forgotten = Some(LogRecord::Start { group: COORDINATION, start });
         }
+    }
+
+    /// Where other groups share the log, coordination forgets with them (`groups/retention.rs`).
+    pub(crate) fn mark_shared_log(&mut self, effects: &mut Effects) {
+        let is_written = self.machine.batch.is_empty() && self.machine.engine_retry.is_none();
+        if is_written && self.machine.persisting.is_none() && self.groups.mark() {
+            self.machine.is_marking = true;
+            self.replica.marks.set(self.machine.applied.position.index);
+            self.persist_engine(effects);
+        }
+    }
+
+    fn forget_marked(&mut self) -> LogIndex {
+        self.groups.forget_marked();
+        let mut needed = self.needed_after_the_state();
+        let followers = self.replica.core.progress().into_iter();
+        needed.extend(followers.filter(|p| self.is_alive(p.node)).map(|p| p.matched));
+        self.replica.marks.forgettable(needed.into_iter())
+    }
+
+    fn persist_engine(&mut self, effects: &mut Effects) {
+        let machine = &mut self.machine;
+        machine.persist_tickets += 1;
+        machine.persisting = Some((machine.persist_tickets, machine.applied.position.index));
+        effects.persist_engine = Some(machine.persist_tickets);
     }
 
     /// Asks for a durable engine once the log has grown enough to forget a part of it.
@@ -45,9 +74,7 @@ impl Node {
         }
         let applied = self.machine.applied.position.index;
         if self.forgettable(applied).is_some() {
-            self.machine.persist_tickets += 1;
-            self.machine.persisting = Some((self.machine.persist_tickets, applied));
-            effects.persist_engine = Some(self.machine.persist_tickets);
+            self.persist_engine(effects);
         }
     }
 

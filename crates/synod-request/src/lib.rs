@@ -4,9 +4,11 @@
 //! nothing that knows a state: how a request is done is in `synod-state` and `synod-node`.
 
 pub mod auth;
+pub mod groups;
 pub mod kv;
 pub mod member;
 pub mod request;
+pub mod rows;
 pub mod watch;
 
 pub use auth::Identity;

@@ -5,6 +5,7 @@ use synod_base::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
 use thiserror::Error;
 
 use crate::auth::{AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal};
+use crate::groups::{Call, CallResult};
 use crate::kv::{
     Command, CommandResult, LargeRange, RangePart, RangeRequest, RangeRest, RangeResult, Refusal,
     TxnRequest, TxnResult,
@@ -107,6 +108,13 @@ pub enum Request {
     ChangeAuth(AuthCommand),
     /// What there is of users and roles (linearizable).
     AskAuth(AuthQuestion),
+    /// About the groups that hold data. Only the program that holds the node may ask it.
+    Groups {
+        /// Who is to do it.
+        node: NodeId,
+        /// What.
+        call: Call,
+    },
 }
 
 /// Where an answer comes from (etcdserverpb.ResponseHeader).
@@ -166,6 +174,8 @@ pub enum Response {
     Moved,
     /// To `ChangeAuth` and `AskAuth`.
     Auth(AuthAnswer),
+    /// To `Groups`.
+    Groups(CallResult),
 }
 
 /// How long a lease has left.
@@ -262,7 +272,8 @@ pub enum RequestError {
     /// Not a usable peer address. Fix the request.
     #[error("given member URLs are invalid")]
     MemberUrlInvalid,
-    /// The last voter cannot leave, or too few would be left alive. Fix the cluster first.
+    /// The last voter cannot leave, too few would be left alive, or the member still holds partitions. Fix
+    /// the cluster, or drain the member, first.
     #[error("re-configuration failed due to not enough started members")]
     NotEnoughMembers,
     /// The members are not connected for long enough to change them. Retry in some seconds.

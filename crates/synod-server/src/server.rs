@@ -113,7 +113,7 @@ impl Server {
                     // Nobody may be waiting for it.
                     let _told: Result<(), _> = ready.send(());
                 };
-                running.serve(tell).await
+                Box::pin(running.serve(tell)).await
             });
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             ended

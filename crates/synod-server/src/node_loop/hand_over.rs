@@ -15,6 +15,7 @@ use crate::error::ServerError;
 impl NodeLoop {
     /// Goes on as ever until another leads, or it takes too long.
     pub(super) async fn hand_over(&mut self) -> Result<(), ServerError> {
+        self.leave_groups().await?;
         let Some(heir) = self.heir() else { return Ok(()) };
         tracing::info!(%heir, "handing leadership over");
         let (reply, mut moved) = oneshot::channel();
@@ -34,6 +35,25 @@ impl NodeLoop {
         }
     }
 
+    /// The same for the partitions that it leads. Peers hear meanwhile that they are to call no more.
+    async fn leave_groups(&mut self) -> Result<(), ServerError> {
+        let patience = Instant::now() + 4 * HAND_OVER_TIMEOUT;
+        while Instant::now() < patience && self.node.leave_groups() {
+            let next_look = Instant::now() + LOOK_AGAIN_AFTER;
+            while Instant::now() < next_look {
+                self.take_waiting()?;
+                self.settle()?;
+                tokio::select! {
+                    Some(event) = self.peer_events.recv() => self.on_peer(event),
+                    Some(inbound) = self.inbox.recv() => self.on_inbound(inbound),
+                    () = sleep_until(next_look) => {}
+                }
+            }
+            self.settle()?;
+        }
+        Ok(())
+    }
+
     /// Another voter that can be reached, if this node leads.
     fn heir(&self) -> Option<NodeId> {
         let own = self.node.header().member;
@@ -45,6 +65,8 @@ impl NodeLoop {
         voters.find(|id| self.transport.is_connected(*id))
     }
 }
+
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// A transfer takes a round trip or two.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);

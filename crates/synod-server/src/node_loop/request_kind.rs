@@ -26,11 +26,13 @@ pub(crate) enum RequestKind {
     Maintenance,
     /// Users and roles.
     Auth,
+    /// Partitions of tables.
+    Groups,
 }
 
 impl RequestKind {
     /// In the order of their numbers.
-    pub(crate) const ALL: [RequestKind; 10] = [
+    pub(crate) const ALL: [RequestKind; 11] = [
         RequestKind::Put,
         RequestKind::DeleteRange,
         RequestKind::Txn,
@@ -41,6 +43,7 @@ impl RequestKind {
         RequestKind::Member,
         RequestKind::Maintenance,
         RequestKind::Auth,
+        RequestKind::Groups,
     ];
 
     /// Its label.
@@ -56,6 +59,7 @@ impl RequestKind {
             RequestKind::Member => "member",
             RequestKind::Maintenance => "maintenance",
             RequestKind::Auth => "auth",
+            RequestKind::Groups => "groups",
         }
     }
 
@@ -85,6 +89,7 @@ impl RequestKind {
             | Request::DisarmQuota
             | Request::MoveLeader { .. } => RequestKind::Maintenance,
             Request::ChangeAuth(_) | Request::AskAuth(_) => RequestKind::Auth,
+            Request::Groups { .. } => RequestKind::Groups,
         }
     }
 }

@@ -57,6 +57,7 @@ pub fn call(request: &Request) -> Option<Call> {
         | Request::AskAuth(_)
         | Request::Status
         | Request::DisarmQuota
+        | Request::Groups { .. }
         | Request::MemberUpdate { .. } => None,
     }
 }

@@ -14,6 +14,7 @@
 //! Parts: `index.rs`, `window.rs`, `lease.rs`, `record.rs`. What can be asked, and what is refused unseen, is
 //! in `synod-request`.
 
+mod as_machine;
 mod frozen;
 mod hash;
 mod history;

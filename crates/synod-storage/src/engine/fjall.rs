@@ -1,4 +1,4 @@
-//! `FjallEngine`: LSM trees on disk (fjall): one for the history, one for the other spaces.
+//! `FjallEngine`: LSM trees on disk (fjall): one for the history, one for data, one for the other spaces.
 //!
 //! The history has a tree to itself because its keys only ever grow, so merging its tables moves no
 //! data. The others hold little and share a tree, a byte before each key: each further tree costs a
@@ -24,7 +24,7 @@ use bytes::Bytes;
 use fjall::{Database, KeyspaceCreateOptions, PersistMode, Readable, Snapshot};
 
 use super::{Engine, EngineError, EngineRead, Space, Visit, WriteBatch, WriteOp};
-use trees::{Trees, is_history, prefix, stored_key};
+use trees::{Trees, is_alone, stored_key};
 
 /// How much memory and disk the engine may take.
 #[derive(Clone, Copy, Debug)]
@@ -265,12 +265,12 @@ impl EngineRead for FjallSnapshot {
         if to.is_some_and(|to| to <= from) {
             return Ok(());
         }
-        let skip = usize::from(!is_history(space));
+        let skip = usize::from(!is_alone(space));
         let from = stored_key(space, from);
         let to = match to {
             Some(to) => Some(stored_key(space, to).into_owned()),
-            None if is_history(space) => None,
-            None => Some(vec![prefix(space) + 1]),
+            None if is_alone(space) => None,
+            None => Some(vec![space.number() + 1]),
         };
         let to = to.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let range = (Bound::Included(&*from), to);
@@ -308,7 +308,9 @@ impl Open {
         let small_bytes = options.memtable_bytes.min(SMALL_MEMTABLE_BYTES);
         let history = tree("history", options.memtable_bytes)?;
         let others = tree("others", small_bytes)?;
-        let trees = Trees { history, others };
+        // Folders of the first format get it here, empty.
+        let data = tree("data", options.memtable_bytes)?;
+        let trees = Trees { history, data, others };
         match trees.newest_in_tables() {
             // Then one tree may be ahead of the other, and a batch is not whole.
             Some(newest) if in_journals.lacks(newest) => Err(EngineError::Damaged(format!(

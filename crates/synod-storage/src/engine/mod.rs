@@ -3,12 +3,14 @@
 
 mod fjall;
 mod memory;
+mod scope;
 
 #[cfg(test)]
 mod conformance;
 
 pub use self::fjall::{FjallEngine, FjallOptions};
 pub use self::memory::MemoryEngine;
+pub use self::scope::Scope;
 
 use std::ops::ControlFlow;
 
@@ -28,15 +30,29 @@ pub enum Space {
     Local,
     /// A snapshot on its way in: keys of other spaces behind the space's number.
     Staging,
+    /// Much, under keys in any order: the states of all groups beside coordination, each in a [`Scope`].
+    Data,
 }
 
 impl Space {
     /// All spaces.
-    pub const ALL: [Space; 5] =
-        [Space::Meta, Space::History, Space::Lease, Space::Local, Space::Staging];
+    pub const ALL: [Space; 6] =
+        [Space::Meta, Space::History, Space::Lease, Space::Local, Space::Staging, Space::Data];
 
     /// The spaces that replicas agree on, in the order snapshots send them.
     pub const REPLICATED: [Space; 3] = [Space::Meta, Space::History, Space::Lease];
+
+    /// The byte before its keys where spaces lie together: never changed.
+    fn number(self) -> u8 {
+        match self {
+            Space::Meta => 1,
+            Space::History => 2,
+            Space::Lease => 3,
+            Space::Local => 4,
+            Space::Staging => 5,
+            Space::Data => 6,
+        }
+    }
 }
 
 /// One change in a batch.

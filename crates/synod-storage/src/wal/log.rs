@@ -128,7 +128,8 @@ impl Wal {
         result?;
         for record in records {
             self.table.apply(record, self.current.number);
-            self.look_for_free_segments |= matches!(record, LogRecord::Start { .. });
+            self.look_for_free_segments |=
+                matches!(record, LogRecord::Start { .. } | LogRecord::Forget { .. });
         }
         self.newest_is_witness = false;
         Ok(())
@@ -208,6 +209,7 @@ impl Wal {
                     let log = self.table.copy_once(*group, &mut ahead);
                     assert!(*index <= log.last, "only entries of the log are committed");
                 }
+                LogRecord::Forget { group } => drop(ahead.insert(*group, GroupLog::default())),
                 LogRecord::NodeStart { .. } | LogRecord::HardState { .. } => {}
             }
             record::encode(record, keeps_entries, &mut out);

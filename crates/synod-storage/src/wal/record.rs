@@ -47,6 +47,11 @@ pub enum LogRecord {
         /// The new beginning.
         start: LogStart,
     },
+    /// The node has given up its replica of a group: the log knows nothing of it any more, not even its vote.
+    Forget {
+        /// Which.
+        group: GroupId,
+    },
 }
 
 /// A record as it is in the file.
@@ -56,6 +61,7 @@ pub(super) enum StoredRecord {
     Entries(GroupId, Vec<Entry>),
     HardState(GroupId, HardState),
     Committed(GroupId, LogIndex),
+    Forget(GroupId),
     /// With whether entries behind the new start stay. Decided when it was written: a reader may no
     /// longer have the entry whose term decides.
     Start(GroupId, LogStart, bool),
@@ -97,6 +103,9 @@ pub(super) fn encode(record: &LogRecord, keeps_entries: bool, out: &mut Encoder)
         }
         LogRecord::Committed { group, index } => {
             out.u8(TAG_COMMITTED).var(u64::from(group.0)).var(index.0);
+        }
+        LogRecord::Forget { group } => {
+            out.u8(TAG_FORGET).var(u64::from(group.0));
         }
         LogRecord::Start { group, start } => {
             out.u8(TAG_START).var(u64::from(group.0));
@@ -154,6 +163,7 @@ fn decode(input: &mut Decoder) -> Result<StoredRecord, DecodeError> {
             let group = GroupId(input.var_u32("group")?);
             StoredRecord::Start(group, decode_start(input)?, input.bool("keeps entries")?)
         }
+        TAG_FORGET => StoredRecord::Forget(GroupId(input.var_u32("group")?)),
         TAG_CHECKPOINT => StoredRecord::Checkpoint(decode_checkpoint(input)?),
         tag => return Err(DecodeError::Invalid { what: "record tag", value: u64::from(tag) }),
     })
@@ -196,6 +206,7 @@ const TAG_HARD_STATE: u8 = 3;
 const TAG_START: u8 = 4;
 const TAG_CHECKPOINT: u8 = 5;
 const TAG_COMMITTED: u8 = 6;
+const TAG_FORGET: u8 = 7;
 
 #[cfg(test)]
 mod tests {

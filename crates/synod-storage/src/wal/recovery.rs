@@ -211,6 +211,10 @@ impl Replay {
             StoredRecord::NodeStart(number) => self.table.start_number = number,
             StoredRecord::HardState(group, state) => self.table.group(group).hard_state = state,
             StoredRecord::Committed(group, index) => self.table.group(group).note_committed(index),
+            StoredRecord::Forget(group) => {
+                self.table.forget(group);
+                self.entries.remove(&group);
+            }
             StoredRecord::Entries(group, new) => {
                 let log = self.table.group(group);
                 let follows =

@@ -64,11 +64,16 @@ impl GroupTable {
             LogRecord::Entries { group, entries } => self.group(*group).append(entries, segment),
             LogRecord::HardState { group, state } => self.group(*group).hard_state = *state,
             LogRecord::Committed { group, index } => self.group(*group).note_committed(*index),
+            LogRecord::Forget { group } => self.forget(*group),
             LogRecord::Start { group, start } => {
                 let log = self.group(*group);
                 log.set_start(*start, log.keeps_entries(*start));
             }
         }
+    }
+
+    pub(super) fn forget(&mut self, group: GroupId) {
+        self.groups.remove(&group);
     }
 
     pub(super) fn checkpoint(&self) -> Checkpoint {

@@ -1,4 +1,4 @@
-//! The two trees of an engine, and which keys they hold for which space.
+//! The three trees of an engine, and which keys they hold for which space.
 
 use std::borrow::Cow;
 
@@ -10,6 +10,7 @@ use crate::engine::Space;
 #[derive(Clone)]
 pub(super) struct Trees {
     pub(super) history: Keyspace,
+    pub(super) data: Keyspace,
     pub(super) others: Keyspace,
 }
 
@@ -28,38 +29,31 @@ impl Trees {
     }
 
     fn all(&self) -> impl Iterator<Item = &Keyspace> {
-        [&self.history, &self.others].into_iter()
+        [&self.history, &self.data, &self.others].into_iter()
     }
 
     /// The tree of a space.
     pub(super) fn of(&self, space: Space) -> &Keyspace {
-        if is_history(space) { &self.history } else { &self.others }
+        match space {
+            Space::History => &self.history,
+            Space::Data => &self.data,
+            _ => &self.others,
+        }
     }
 }
 
 /// Whether a space has a tree to itself.
-pub(super) fn is_history(space: Space) -> bool {
-    space == Space::History
-}
-
-/// The byte before the keys of a space in the shared tree: never changed.
-pub(super) fn prefix(space: Space) -> u8 {
-    match space {
-        Space::Meta => 1,
-        Space::History => 2,
-        Space::Lease => 3,
-        Space::Local => 4,
-        Space::Staging => 5,
-    }
+pub(super) fn is_alone(space: Space) -> bool {
+    matches!(space, Space::History | Space::Data)
 }
 
 /// A key as it stands in its tree.
 pub(super) fn stored_key(space: Space, key: &[u8]) -> Cow<'_, [u8]> {
-    if is_history(space) {
+    if is_alone(space) {
         return Cow::Borrowed(key);
     }
     let mut stored = Vec::with_capacity(key.len() + 1);
-    stored.push(prefix(space));
+    stored.push(space.number());
     stored.extend_from_slice(key);
     Cow::Owned(stored)
 }

@@ -1,0 +1,57 @@
+//! Where the groups that hold data (`groups/`) join the node: its requests, its turn, its log.
+
+use synod_base::{Instant, NodeId};
+use synod_request::groups::{Call, Outcome, Roster, Survey};
+
+use super::Node;
+use crate::effects::{Effects, LogBatch};
+use crate::request::{RequestError, RequestToken, Response};
+
+impl Node {
+    /// All replicas beside that of coordination.
+    #[must_use]
+    pub fn survey(&self) -> Survey {
+        self.groups.survey()
+    }
+
+    /// The node is about to stop: other nodes are to lead its partitions. To be called between turns for as
+    /// long as it says that there is something to wait for.
+    pub fn leave_groups(&mut self) -> bool {
+        self.groups.is_in_use && self.groups.leave()
+    }
+
+    pub(crate) fn on_call(&mut self, now: Instant, token: RequestToken, node: NodeId, call: Call) {
+        if self.host.stopped.is_some() {
+            self.reply(token, Err(RequestError::Stopped));
+        } else if call == Call::Roster {
+            let (leads, has_groups) = (self.machine.leading.is_some(), self.groups.is_in_use);
+            let roster = Outcome::Roster(Roster { leads, has_groups, members: self.members() });
+            self.reply(token, Ok((self.header(), Response::Groups(Ok(roster)))));
+        } else if let Err(reason) = self.groups.on_call(now, token, node, call) {
+            self.stop(reason);
+        }
+    }
+
+    /// Behind coordination's part of a turn. Their records join its batch, if it has one.
+    pub(super) fn turn_groups(&mut self, now: Instant, effects: &mut Effects) {
+        if self.host.stopped.is_none() {
+            let (mut log, is_shared) = match effects.log.pop() {
+                Some(log) => (log, true),
+                None => (LogBatch { number: self.next_log_number(), ..LogBatch::default() }, false),
+            };
+            let members = self.machine.applied.members.keys().copied();
+            if let Err(reason) = self.groups.turn(now, members, &mut effects.send, &mut log) {
+                self.stop(reason);
+            }
+            self.groups.count_logged(&log.records);
+            if is_shared || !log.records.is_empty() || !log.send_after.is_empty() {
+                effects.log.push(log);
+            }
+            self.mark_shared_log(effects);
+        }
+        let until = if self.host.stopped.is_some() { Instant::from_nanos(u64::MAX) } else { now };
+        let header = self.header();
+        let reply = |(token, result)| (token, Ok((header, Response::Groups(result))));
+        effects.replies.extend(self.groups.finished(until).map(reply));
+    }
+}

@@ -1,0 +1,121 @@
+//! A transaction on rows, a page of a scan, and the limits of both.
+
+use bytes::Bytes;
+use synod_base::wire;
+
+use super::Key;
+
+/// Longest text of a key, in bytes.
+pub const MAX_KEY_BYTES: usize = 256;
+/// Longest value, in bytes.
+pub const MAX_VALUE_BYTES: usize = 1024 * 1024;
+/// Conditions, reads and writes of one transaction together.
+pub const MAX_TXN_STEPS: usize = 1000;
+/// Keys and values that one transaction brings, in bytes; it may read as many.
+pub const MAX_TXN_BYTES: usize = 3 * 1024 * 1024;
+/// Rows of one page.
+pub const MAX_PAGE_ROWS: usize = 1000;
+/// A page ends with the row that brings it to so many bytes.
+pub const PAGE_BYTES: usize = 1024 * 1024;
+
+/// Reads some rows, and then, if all conditions hold, writes some: all at one moment.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Txn {
+    /// What must be so.
+    pub conditions: Vec<(Key, Expect)>,
+    /// Whose values are wanted, as they were before the writes.
+    pub reads: Vec<Key>,
+    /// In order; `None` deletes.
+    pub writes: Vec<(Key, Option<Bytes>)>,
+}
+
+/// What a row must be like.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Expect {
+    /// There is none.
+    Absent,
+    /// There is one.
+    Present,
+    /// It has these very bytes.
+    Value(Bytes),
+}
+
+/// What a transaction has found.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct TxnResult {
+    /// All conditions held, so the writes were made.
+    pub succeeded: bool,
+    /// One for each read.
+    pub values: Vec<Option<Bytes>>,
+}
+
+/// Rows in the order of their keys.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Page {
+    /// Keys and values.
+    pub rows: Vec<(Key, Bytes)>,
+    /// Where the scan goes on; `None` at its end.
+    pub next: Option<Key>,
+}
+
+impl Txn {
+    /// Only if this row is so.
+    #[must_use]
+    pub fn when(mut self, key: impl Into<Key>, expect: Expect) -> Self {
+        self.conditions.push((key.into(), expect));
+        self
+    }
+
+    /// Reads this row, too.
+    #[must_use]
+    pub fn get(mut self, key: impl Into<Key>) -> Self {
+        self.reads.push(key.into());
+        self
+    }
+
+    /// Writes this row, too.
+    #[must_use]
+    pub fn put(mut self, key: impl Into<Key>, value: impl Into<Bytes>) -> Self {
+        self.writes.push((key.into(), Some(value.into())));
+        self
+    }
+
+    /// Deletes this row, too.
+    #[must_use]
+    pub fn delete(mut self, key: impl Into<Key>) -> Self {
+        self.writes.push((key.into(), None));
+        self
+    }
+
+    /// Every key that it names, some perhaps more than once.
+    pub fn keys(&self) -> impl Iterator<Item = &Key> {
+        let conditions = self.conditions.iter().map(|(key, _)| key);
+        conditions.chain(&self.reads).chain(self.writes.iter().map(|(key, _)| key))
+    }
+
+    /// Every value that it brings.
+    pub fn values(&self) -> impl Iterator<Item = &Bytes> {
+        let expected = self.conditions.iter().filter_map(|(_, expect)| match expect {
+            Expect::Value(value) => Some(value),
+            Expect::Absent | Expect::Present => None,
+        });
+        expected.chain(self.writes.iter().filter_map(|(_, value)| value.as_ref()))
+    }
+}
+
+impl Expect {
+    /// Whether a row with this value, or none, is so.
+    #[must_use]
+    pub fn holds(&self, value: Option<&Bytes>) -> bool {
+        match self {
+            Expect::Absent => value.is_none(),
+            Expect::Present => value.is_some(),
+            Expect::Value(expected) => value == Some(expected),
+        }
+    }
+}
+
+wire!(struct Txn { conditions, reads, writes });
+wire!(enum Expect { 0 => Absent, 1 => Present, 2 => Value(value) });
+wire!(struct TxnResult { succeeded, values });
+wire!(struct Page { rows, next });

@@ -1,0 +1,252 @@
+//! [`Rows`]: one partition of a table. Rows are on disk, without history; memory holds only what is under way.
+//!
+//! A partition knows which keys it serves and refuses all others, so a map that is out of date costs a second
+//! try and nothing else. `prepared.rs` has its parts of transactions over several partitions, `handover.rs`
+//! splits and merges, `heat.rs` where requests go.
+
+mod handover;
+mod heat;
+mod prepared;
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{Wire, wire};
+use synod_request::rows::{
+    Answer, Command, Key, MAX_PAGE_ROWS, MAX_TXN_BYTES, PAGE_BYTES, Page, Query, Span, Step,
+    Summary, Txn, TxnId, TxnResult,
+};
+use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
+
+use crate::Machine;
+use handover::Role;
+use heat::Heat;
+use prepared::Prepared;
+
+/// See the module's text.
+pub struct Rows {
+    engine: Arc<dyn Engine>,
+    /// Changed, and not in the engine yet.
+    unwritten: BTreeMap<Key, Option<Bytes>>,
+    head: Head,
+    prepared: Prepared,
+    heat: Heat,
+}
+
+/// What is stored once for a partition.
+#[derive(Debug, Default)]
+struct Head {
+    /// The keys that it serves.
+    span: Option<Span>,
+    rows: u64,
+    bytes: u64,
+    /// Transactions that have begun here.
+    begun: u64,
+    /// The last handover that it had a part in, and what is left of that part.
+    handover: u64,
+    role: Role,
+}
+
+wire!(struct Head { span, rows, bytes, begun, handover, role });
+
+impl Machine for Rows {
+    type Command = Command;
+    type Outcome = Answer;
+    type Query = Query;
+    type Answer = Answer;
+
+    fn load(engine: Arc<dyn Engine>) -> Result<Self, EngineError> {
+        let head = engine.get(Space::Meta, HEAD)?.map(decode).transpose()?.unwrap_or_default();
+        let prepared = Prepared::load(&*engine)?;
+        Ok(Rows { engine, unwritten: BTreeMap::new(), head, prepared, heat: Heat::default() })
+    }
+
+    fn needs_room(command: &Command) -> bool {
+        match command {
+            Command::Txn(part) | Command::Begin { part, .. } | Command::Prepare { part, .. } => {
+                part.writes.iter().any(|(_, value)| value.is_some())
+            }
+            // Nobody serves the span until the last parcel is taken.
+            Command::Handover { step: Step::Take(parcel), .. } => parcel.next.is_some(),
+            _ => false,
+        }
+    }
+
+    fn execute(
+        &mut self,
+        command: &Command,
+        batch: &mut WriteBatch,
+    ) -> Result<Answer, EngineError> {
+        match command {
+            Command::Own(span) => {
+                if self.head.handover == 0 {
+                    self.head.span = Some(span.clone());
+                }
+                Ok(Answer::Done)
+            }
+            Command::Txn(txn) => {
+                let answer = self.judge(txn)?;
+                if matches!(answer, Answer::Txn(TxnResult { succeeded: true, .. })) {
+                    self.write(&txn.writes, batch)?;
+                }
+                Ok(answer)
+            }
+            Command::Begin { primary, others, part } => {
+                self.head.begun += 1;
+                let id = TxnId { primary: *primary, number: self.head.begun };
+                self.prepare(id, others, part, batch)
+            }
+            Command::Prepare { id, part } => self.prepare(*id, &[], part, batch),
+            Command::Decide { id, commit } => self.decide(*id, *commit, batch),
+            Command::Forget(id) => Ok(self.forget(*id, batch)),
+            Command::Handover { number, step } => self.hand_over(*number, step, batch),
+        }
+    }
+
+    fn before_write(&mut self, batch: &mut WriteBatch) {
+        batch.put(Space::Meta, HEAD, self.head.to_bytes());
+    }
+
+    fn on_written(&mut self) {
+        self.unwritten.clear();
+    }
+
+    fn query(&mut self, query: &Query) -> Result<Answer, EngineError> {
+        assert!(self.unwritten.is_empty(), "queries come after the write");
+        match query {
+            Query::Txn(txn) => self.judge(txn),
+            Query::Scan { span, limit } => self.scan(span, *limit as usize),
+            Query::Give { number, from } => self.give(*number, from),
+            Query::HeatMiddle => Ok(self.heat.middle().map_or(Answer::Nothing, Answer::Key)),
+        }
+    }
+
+    fn summary(&self) -> Bytes {
+        let open = self.prepared.ids().take(REPORTED_TXNS).collect();
+        Summary { rows: self.head.rows, bytes: self.head.bytes, open }.to_bytes()
+    }
+}
+
+impl Rows {
+    /// All of a transaction but its writes.
+    fn judge(&mut self, txn: &Txn) -> Result<Answer, EngineError> {
+        if !txn.keys().all(|key| self.serves(key)) {
+            return Ok(Answer::Moved);
+        }
+        if let Some(holder) = txn.keys().find_map(|key| self.prepared.holder_of(key)) {
+            return Ok(Answer::Locked(holder));
+        }
+        if let Some(key) = txn.keys().next() {
+            self.heat.note(key);
+        }
+        let mut result = TxnResult { succeeded: true, values: Vec::new() };
+        for (key, expect) in &txn.conditions {
+            result.succeeded = result.succeeded && expect.holds(self.get(key)?.as_ref());
+        }
+        let mut bytes = 0;
+        for key in &txn.reads {
+            let value = self.get(key)?;
+            bytes += value.as_ref().map_or(0, Bytes::len);
+            if bytes > MAX_TXN_BYTES {
+                return Ok(Answer::TooLarge);
+            }
+            result.values.push(value);
+        }
+        Ok(Answer::Txn(result))
+    }
+
+    fn scan(&self, wanted: &Span, limit: usize) -> Result<Answer, EngineError> {
+        let Some(own) = self.head.span.as_ref().filter(|own| own.contains(&wanted.from)) else {
+            return Ok(Answer::Moved);
+        };
+        let border = own.to.clone().filter(|end| wanted.contains(end));
+        let mut span = Span { from: wanted.from.clone(), to: border.clone().or(wanted.to.clone()) };
+        // A locked row may be committed elsewhere already, so the page ends before it.
+        let lock = self.prepared.first_lock_in(&span);
+        match &lock {
+            Some((key, holder)) if *key == span.from => return Ok(Answer::Locked(*holder)),
+            Some((key, _)) => span.to = Some(key.clone()),
+            None => {}
+        }
+        let mut page = self.page(&span, limit)?;
+        page.next = page.next.or(lock.map(|(key, _)| key)).or(border);
+        Ok(Answer::Page(page))
+    }
+
+    fn serves(&self, key: &Key) -> bool {
+        self.head.span.as_ref().is_some_and(|span| span.contains(key))
+    }
+
+    fn get(&self, key: &Key) -> Result<Option<Bytes>, EngineError> {
+        match self.unwritten.get(key) {
+            Some(value) => Ok(value.clone()),
+            None => self.engine.get(Space::Data, key.stored()),
+        }
+    }
+
+    /// The first rows of a span, written or not.
+    fn page(&self, span: &Span, limit: usize) -> Result<Page, EngineError> {
+        let (mut page, mut bytes) = (Page::default(), 0);
+        let mut add = |key: Key, value: &[u8]| {
+            if page.rows.len() >= limit.min(MAX_PAGE_ROWS) || bytes >= PAGE_BYTES {
+                page.next.get_or_insert(key);
+                return ControlFlow::Break(());
+            }
+            bytes += key.stored().len() + value.len();
+            page.rows.push((key, Bytes::copy_from_slice(value)));
+            ControlFlow::Continue(())
+        };
+        let fresh = self.unwritten.iter().filter(|(key, _)| span.contains(key));
+        let mut fresh = fresh.filter_map(|(key, value)| Some((key, value.as_ref()?))).peekable();
+        let to = span.to.as_ref().map(|to| &to.stored()[..]);
+        self.engine.scan(Space::Data, span.from.stored(), to, &mut |key, value| {
+            let key = Key::from_stored(key);
+            while let Some((key, value)) = fresh.next_if(|(fresh, _)| **fresh <= key) {
+                add(key.clone(), value)?;
+            }
+            match self.unwritten.contains_key(&key) {
+                true => ControlFlow::Continue(()),
+                false => add(key, value),
+            }
+        })?;
+        let _full_or_not = fresh.try_for_each(|(key, value)| add(key.clone(), value));
+        Ok(page)
+    }
+
+    fn write(
+        &mut self,
+        rows: &[(Key, Option<Bytes>)],
+        batch: &mut WriteBatch,
+    ) -> Result<(), EngineError> {
+        for (key, value) in rows {
+            let size = |value: &Bytes| (key.stored().len() + value.len()) as u64;
+            if let Some(old) = self.get(key)? {
+                self.head.rows -= 1;
+                self.head.bytes -= size(&old);
+            }
+            match value {
+                Some(value) => {
+                    self.head.rows += 1;
+                    self.head.bytes += size(value);
+                    batch.put(Space::Data, key.stored().clone(), value.clone());
+                }
+                None => batch.delete(Space::Data, key.stored().clone()),
+            }
+            self.unwritten.insert(key.clone(), value.clone());
+            self.head.role.note_change(key, batch);
+        }
+        Ok(())
+    }
+}
+
+fn decode<T: Wire>(bytes: Bytes) -> Result<T, EngineError> {
+    T::from_bytes(bytes).map_err(|error| EngineError::Damaged(format!("a partition: {error}")))
+}
+
+/// In `Space::Meta`.
+const HEAD: &[u8] = b"h";
+
+/// Open transactions that a summary names.
+const REPORTED_TXNS: usize = 32;

@@ -1,0 +1,146 @@
+//! A partition's parts of transactions over several: two-phase commit with presumed abort.
+//!
+//! A prepared part locks every key that it names. The primary remembers a commit until all other parts have
+//! ended, and an abort not at all. Other parts are prepared only after the primary's, so a transaction that
+//! the primary does not know can be aborted wherever it is found.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use synod_base::{GroupId, Wire, wire};
+use synod_request::rows::{Answer, Key, Span, Txn, TxnId};
+use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
+
+use super::{Rows, decode};
+
+/// All that are open in one partition.
+#[derive(Debug, Default)]
+pub(super) struct Prepared {
+    records: BTreeMap<TxnId, Record>,
+    locks: BTreeMap<Key, TxnId>,
+}
+
+#[derive(Debug)]
+struct Record {
+    id: TxnId,
+    /// Empty but in the primary.
+    others: Vec<GroupId>,
+    /// `None` once it is committed.
+    part: Option<Txn>,
+}
+
+wire!(struct Record { id, others, part });
+
+impl Prepared {
+    pub fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
+        let mut stored = Vec::new();
+        engine.scan(Space::Meta, &[PREFIX], Some(&[PREFIX + 1]), &mut |_, value| {
+            stored.push(Bytes::copy_from_slice(value));
+            ControlFlow::Continue(())
+        })?;
+        let mut prepared = Prepared::default();
+        for bytes in stored {
+            prepared.hold(decode(bytes)?);
+        }
+        Ok(prepared)
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = TxnId> {
+        self.records.keys().copied()
+    }
+
+    pub fn holder_of(&self, key: &Key) -> Option<TxnId> {
+        self.locks.get(key).copied()
+    }
+
+    pub fn first_lock_in(&self, span: &Span) -> Option<(Key, TxnId)> {
+        let (key, holder) = self.locks.range(&span.from..).next()?;
+        span.contains(key).then(|| (key.clone(), *holder))
+    }
+
+    fn hold(&mut self, record: Record) {
+        let keys = record.part.iter().flat_map(Txn::keys);
+        self.locks.extend(keys.map(|key| (key.clone(), record.id)));
+        self.records.insert(record.id, record);
+    }
+
+    fn insert(&mut self, record: Record, batch: &mut WriteBatch) {
+        batch.put(Space::Meta, stored_key(record.id), record.to_bytes());
+        self.hold(record);
+    }
+
+    fn remove(&mut self, id: TxnId, batch: &mut WriteBatch) -> Option<Record> {
+        let record = self.records.remove(&id)?;
+        for key in record.part.iter().flat_map(Txn::keys) {
+            self.locks.remove(key);
+        }
+        batch.delete(Space::Meta, stored_key(id));
+        Some(record)
+    }
+
+    fn committed(&self, id: TxnId) -> Option<&Record> {
+        self.records.get(&id).filter(|record| record.part.is_none())
+    }
+}
+
+impl Rows {
+    pub(super) fn prepare(
+        &mut self,
+        id: TxnId,
+        others: &[GroupId],
+        part: &Txn,
+        batch: &mut WriteBatch,
+    ) -> Result<Answer, EngineError> {
+        if part.keys().any(|key| self.head.role.is_closing(key)) {
+            return Ok(Answer::Moved);
+        }
+        if self.prepared.records.len() >= MAX_OPEN {
+            return Ok(Answer::Again);
+        }
+        Ok(match self.judge(part)? {
+            Answer::Txn(result) => {
+                let record = Record { id, others: others.to_vec(), part: Some(part.clone()) };
+                self.prepared.insert(record, batch);
+                Answer::Prepared { id, result }
+            }
+            refusal => refusal,
+        })
+    }
+
+    pub(super) fn decide(
+        &mut self,
+        id: TxnId,
+        commit: bool,
+        batch: &mut WriteBatch,
+    ) -> Result<Answer, EngineError> {
+        if let Some(record) = self.prepared.committed(id) {
+            return Ok(Answer::Committed(record.others.clone()));
+        }
+        let Some(mut record) = self.prepared.remove(id, batch) else { return Ok(Answer::Nothing) };
+        if commit && let Some(part) = record.part.take() {
+            self.write(&part.writes, batch)?;
+            if !record.others.is_empty() {
+                self.prepared.insert(record, batch);
+            }
+        }
+        Ok(Answer::Done)
+    }
+
+    pub(super) fn forget(&mut self, id: TxnId, batch: &mut WriteBatch) -> Answer {
+        if self.prepared.committed(id).is_some() {
+            self.prepared.remove(id, batch);
+        }
+        Answer::Done
+    }
+}
+
+fn stored_key(id: TxnId) -> Vec<u8> {
+    [&[PREFIX][..], &id.to_bytes()].concat()
+}
+
+/// In `Space::Meta`.
+const PREFIX: u8 = b't';
+
+/// Transactions that may be open in one partition.
+const MAX_OPEN: usize = 1024;

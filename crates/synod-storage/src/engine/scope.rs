@@ -1,0 +1,83 @@
+//! `Scope`: a part of an engine that looks like a whole one. Each replica's machine lives in its own, so it
+//! need not know that there are others, and all of it lies in one span of keys.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::{Engine, EngineError, EngineRead, Space, Visit, WriteBatch, WriteOp};
+
+/// All spaces, behind a prefix in [`Space::Data`] of another engine.
+#[derive(Clone)]
+pub struct Scope<E = Arc<dyn Engine>> {
+    outer: E,
+    prefix: Bytes,
+}
+
+impl Scope {
+    /// No other scope's prefix may begin with this one.
+    #[must_use]
+    pub fn new(outer: Arc<dyn Engine>, prefix: Bytes) -> Self {
+        Scope { outer, prefix }
+    }
+
+    /// Moves a batch for this scope into one for the engine around it.
+    pub fn translate(&self, inner: WriteBatch, outer: &mut WriteBatch) {
+        for op in inner.ops {
+            match op {
+                WriteOp::Put(space, key, value) => {
+                    outer.put(Space::Data, self.key(space.number(), &key), value);
+                }
+                WriteOp::Delete(space, key) => {
+                    outer.delete(Space::Data, self.key(space.number(), &key));
+                }
+            }
+        }
+    }
+}
+
+impl<E> Scope<E> {
+    fn key(&self, space: u8, key: &[u8]) -> Vec<u8> {
+        [&self.prefix[..], &[space], key].concat()
+    }
+}
+
+impl<E: std::ops::Deref<Target: EngineRead>> EngineRead for Scope<E> {
+    fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.outer.get(Space::Data, &self.key(space.number(), key))
+    }
+
+    fn scan(
+        &self,
+        space: Space,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), EngineError> {
+        let (space, skip) = (space.number(), self.prefix.len() + 1);
+        let from = self.key(space, from);
+        let to = to.map_or_else(|| self.key(space + 1, &[]), |to| self.key(space, to));
+        self.outer.scan(Space::Data, &from, Some(&to), &mut |key, value| visit(&key[skip..], value))
+    }
+}
+
+impl Engine for Scope {
+    fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
+        let mut outer = WriteBatch::default();
+        self.translate(batch, &mut outer);
+        self.outer.write(outer)
+    }
+
+    fn persist(&self) -> Result<(), EngineError> {
+        self.outer.persist()
+    }
+
+    fn snapshot(&self) -> Result<Box<dyn EngineRead + Send>, EngineError> {
+        Ok(Box::new(Scope { outer: self.outer.snapshot()?, prefix: self.prefix.clone() }))
+    }
+
+    /// Of the whole engine: its files are shared.
+    fn disk_bytes(&self) -> u64 {
+        self.outer.disk_bytes()
+    }
+}
