@@ -15,4 +15,5 @@ pub use synod_registry as registry;
 pub use synod_rpc as rpc;
 pub use synod_server as server;
 pub use synod_state::kv;
+pub use synod_tables as tables;
 pub use synod_tasks as tasks;

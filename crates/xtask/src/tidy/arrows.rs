@@ -14,7 +14,7 @@ const FLOORS: &[&[&str]] = &[
     &["synod-state"],
     &["synod-node", "synod-backup"],
     &["synod-client"],
-    &["synod-jobs", "synod-tasks", "synod-registry"],
+    &["synod-jobs", "synod-tasks", "synod-registry", "synod-tables"],
     &["synod-api", "synod-rpc", "synod-alerts"],
     &["synod-server", "synod-sim"],
     &["synod"],
@@ -22,7 +22,8 @@ const FLOORS: &[&[&str]] = &[
 ];
 
 /// What a program links that only talks to a cluster: it must not compile a node's insides.
-const WITHOUT_A_NODE: [&str; 4] = ["synod-client", "synod-jobs", "synod-tasks", "synod-rpc"];
+const WITHOUT_A_NODE: [&str; 5] =
+    ["synod-client", "synod-tables", "synod-jobs", "synod-tasks", "synod-rpc"];
 
 /// The ground of a node's insides, and what takes longest to compile: fjall and the raft crate.
 const INSIDES: [&str; 2] = ["synod-storage", "synod-consensus"];

@@ -204,6 +204,9 @@ const EXCUSES: &[(&str, &[&str], &str)] = &[
         &["TODO", "FIXME", "todo!", "unimplemented!", "#[ignore"],
         "the rules name what they look for",
     ),
+    ("crates/synod-tables/src/router/", &["clock"], "pauses between tries, and deadlines"),
+    ("crates/synod-tables/src/keeper/mod.rs", &["clock"], "when to look again"),
+    ("crates/synod-tables/src/client.rs", &["clock"], "as above"),
     ("crates/synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
     ("crates/xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep"], "as above"),
 ];

@@ -1,0 +1,291 @@
+//! The map of the cluster: which tables there are, and where their partitions belong. Every change is worked out
+//! here, on a copy; `router/records.rs` reads it from coordination and writes it back.
+
+use std::collections::BTreeMap;
+
+use synod_base::{GroupId, NodeId, wire};
+use synod_request::Member;
+use synod_request::rows::{Key, Span};
+
+use crate::error::{TableError, demand};
+use crate::placement::{Claim, Host, place};
+use crate::table::{Handover, Partition, Scheme, Settings, Table};
+
+/// Where it lies among the keys of coordination.
+pub const CATALOG_PREFIX: &str = "synod/tables/";
+
+/// Of all tables together.
+pub const MAX_PARTITIONS: usize = 4096;
+
+const MAX_REPLICAS: u32 = 7;
+const MAX_WEIGHT: u32 = 100;
+const MAX_NAME_BYTES: usize = 64;
+const MAX_SITES: usize = 1024;
+/// Groups whose end a member that is down has yet to hear of.
+const MAX_RETIRED: usize = 16 * MAX_PARTITIONS;
+
+/// See the module's text.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Catalog {
+    /// By name.
+    pub tables: Vec<Table>,
+    /// What belongs to no table.
+    pub ledger: Ledger,
+}
+
+/// What belongs to no table.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Ledger {
+    /// Groups and handovers take their numbers from here; none is used twice.
+    pub last_number: u32,
+    /// Those of which the operator has said something.
+    pub sites: Vec<Site>,
+    /// Groups that are over, until every member has heard it. No other data is ever thrown away.
+    pub retired: Vec<GroupId>,
+}
+
+/// What the operator has said of a node, which need not have joined yet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Site {
+    /// The node's.
+    pub name: String,
+    /// Empty if none was named.
+    pub zone: String,
+    /// With 0 it takes no replicas.
+    pub weight: u32,
+    /// This member is to give all away; a later one of its name is not.
+    pub drained: Option<NodeId>,
+}
+
+/// What is to be different of a site.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct SiteChange {
+    /// Its zone.
+    pub zone: Option<String>,
+    /// Its weight.
+    pub weight: Option<u32>,
+    /// Whether it is drained.
+    pub drained: Option<bool>,
+}
+
+impl Catalog {
+    /// The table of this name.
+    pub fn table(&self, name: &str) -> Result<&Table, TableError> {
+        Ok(&self.tables[self.place_of(name)?])
+    }
+
+    /// What holds for a node of this name.
+    #[must_use]
+    pub fn site(&self, name: &str) -> Site {
+        let plain = || Site { name: name.into(), zone: String::new(), weight: 1, drained: None };
+        self.ledger.sites.iter().find(|site| site.name == name).cloned().unwrap_or_else(plain)
+    }
+
+    /// Those members that take replicas: all that have ever started, unless the operator has said otherwise.
+    #[must_use]
+    pub fn hosts(&self, members: &[Member]) -> Vec<Host> {
+        let host = |member: &Member| {
+            let (id, Site { name, zone, weight, drained }) = (member.id, self.site(&member.name));
+            let takes = !name.is_empty() && weight > 0 && drained != Some(id);
+            takes.then_some(Host { id, name, zone, weight })
+        };
+        let mut hosts: Vec<Host> = members.iter().filter_map(host).collect();
+        hosts.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+        hosts
+    }
+
+    /// Of every partition.
+    #[must_use]
+    pub fn claims(&self) -> Vec<Claim> {
+        let all = self.tables.iter().flat_map(|table| {
+            let replicas = table.settings.replicas as usize;
+            let claim =
+                move |p: &Partition| Claim { group: p.group, replicas, nodes: p.nodes.clone() };
+            table.all_partitions().map(claim)
+        });
+        all.collect()
+    }
+
+    /// Says anew where partitions belong. Those that are being founded stay: all founders must be told alike.
+    pub fn rebalance(&mut self, members: &[Member]) {
+        let mut claims = self.claims();
+        place(&self.hosts(members), &mut claims);
+        let mut placed: BTreeMap<_, _> = claims.into_iter().map(|c| (c.group, c.nodes)).collect();
+        let founded = self.tables.iter_mut().filter(|table| table.is_founded);
+        for partition in founded.flat_map(|table| &mut table.partitions) {
+            partition.nodes = placed.remove(&partition.group).expect("it has made a claim");
+        }
+    }
+
+    /// Changes what holds for a node of this name.
+    pub fn change_site(
+        &mut self,
+        name: &str,
+        change: &SiteChange,
+        members: &[Member],
+    ) -> Result<(), TableError> {
+        let mut site = self.site(name);
+        site.zone = change.zone.clone().unwrap_or(site.zone);
+        site.weight = change.weight.unwrap_or(site.weight);
+        if let Some(is_drained) = change.drained {
+            let named: Vec<_> = members.iter().filter(|member| member.name == name).collect();
+            demand(named.len() == 1, || format!("{} members are called {name:?}", named.len()))?;
+            site.drained = is_drained.then_some(named[0].id);
+        }
+        demand((1..=255).contains(&name.len()), || "a node's name has 1 to 255 bytes".into())?;
+        demand(site.weight <= MAX_WEIGHT, || format!("a weight is 0 to {MAX_WEIGHT}"))?;
+        if !site.zone.is_empty() {
+            check_name("zone", &site.zone)?;
+        }
+        self.ledger.sites.retain(|other| other.name != name);
+        if site != self.site(name) {
+            self.ledger.sites.push(site);
+        }
+        let is_few = self.ledger.sites.len() <= MAX_SITES;
+        demand(is_few, || format!("at most {MAX_SITES} nodes have a zone or a weight"))?;
+        demand(!self.hosts(members).is_empty(), || "no node would be left for the data".into())
+    }
+
+    pub(crate) fn create(
+        &mut self,
+        name: &str,
+        settings: Settings,
+        members: &[Member],
+    ) -> Result<(), TableError> {
+        check_name("table", name)?;
+        let Err(place) = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)) else {
+            return Err(TableError::Exists(name.into()));
+        };
+        let count = match settings.scheme {
+            Scheme::Hash(count) | Scheme::Modulo(count) => count,
+            Scheme::Range(when) => {
+                let is_sane = when.bytes > 0 && when.rate > 0;
+                demand(is_sane, || {
+                    "ranges are split above a size and a rate of at least 1".into()
+                })?;
+                1
+            }
+        };
+        demand(count > 0, || "a table has at least one partition".into())?;
+        let is_sane = (1..=MAX_REPLICAS).contains(&settings.replicas);
+        demand(is_sane, || format!("a partition has 1 to {MAX_REPLICAS} replicas"))?;
+        let partitions = self.new_partitions(count as usize, settings, members)?;
+        let name = name.to_owned();
+        let table = Table { name, settings, is_founded: false, partitions, handover: None };
+        self.tables.insert(place, table);
+        Ok(())
+    }
+
+    /// The table that has this group serves.
+    pub(crate) fn founded(&mut self, group: GroupId) {
+        let own = self.tables.iter_mut().filter(|table| table.partitions[0].group == group);
+        own.for_each(|table| table.is_founded = true);
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) -> Result<(), TableError> {
+        let table = self.tables.remove(self.place_of(name)?);
+        self.ledger.retired.extend(table.all_partitions().map(|partition| partition.group));
+        Ok(())
+    }
+
+    /// Begins to make a range that starts at this key.
+    pub(crate) fn split(
+        &mut self,
+        name: &str,
+        at: &Key,
+        is_pinned: bool,
+        members: &[Member],
+    ) -> Result<(), TableError> {
+        let (place, range) = self.range_to_change(name, at)?;
+        let table = &mut self.tables[place];
+        if table.partitions[range].from == *at {
+            table.partitions[range].is_pinned |= is_pinned;
+            return Ok(());
+        }
+        let (giver, settings) = (table.partitions[range].group, table.settings);
+        let span = Span { from: at.clone(), ..table.span(range) };
+        let new = self.new_partitions(1, settings, members)?.remove(0);
+        let taker = Partition { from: at.clone(), is_pinned, ..new };
+        let number = u64::from(self.next_number());
+        self.tables[place].handover = Some(Handover { number, span, giver, taker });
+        Ok(())
+    }
+
+    /// Begins to join the range that starts at this key to the one before.
+    pub(crate) fn merge(&mut self, name: &str, at: &Key) -> Result<(), TableError> {
+        let (place, range) = self.range_to_change(name, at)?;
+        let number = u64::from(self.next_number());
+        let table = &mut self.tables[place];
+        let is_border = table.partitions[range].from == *at;
+        demand(is_border, || format!("no range of {name} begins at {:?}", at.to_string()))?;
+        let (giver, taker) = (table.partitions[range].group, table.partitions[range - 1].clone());
+        table.handover = Some(Handover { number, span: table.span(range), giver, taker });
+        Ok(())
+    }
+
+    pub(crate) fn handed_over(&mut self, number: u64) {
+        let done = self.tables.iter_mut().find_map(|table| table.switch(number));
+        self.ledger.retired.extend(done.filter(|done| !done.is_split()).map(|done| done.giver));
+    }
+
+    fn range_to_change(&self, name: &str, at: &Key) -> Result<(usize, usize), TableError> {
+        let table = self.table(name)?;
+        let is_by_range = matches!(table.settings.scheme, Scheme::Range(_));
+        demand(is_by_range, || {
+            format!("{name} is not divided by range: its partitions are fixed")
+        })?;
+        if !table.is_settled() {
+            return Err(TableError::Unavailable(format!("{name} is being made, split or merged")));
+        }
+        Ok((self.place_of(name)?, table.locate(at)?))
+    }
+
+    fn new_partitions(
+        &mut self,
+        count: usize,
+        settings: Settings,
+        members: &[Member],
+    ) -> Result<Vec<Partition>, TableError> {
+        let (hosts, mut claims) = (self.hosts(members), self.claims());
+        let old = claims.len();
+        demand(old + count <= MAX_PARTITIONS, || {
+            format!("a cluster has at most {MAX_PARTITIONS} partitions, and {old} are there")
+        })?;
+        demand(self.ledger.retired.len() <= MAX_RETIRED, || {
+            "a member has missed the end of too many partitions: start it, or remove it".into()
+        })?;
+        if hosts.is_empty() {
+            return Err(TableError::Unavailable("no node takes replicas".into()));
+        }
+        for _ in 0..count {
+            let (group, replicas) = (GroupId(self.next_number()), settings.replicas as usize);
+            claims.push(Claim { group, replicas, nodes: Vec::new() });
+        }
+        place(&hosts, &mut claims);
+        let new = |Claim { group, nodes, .. }| Partition { group, nodes, ..Partition::default() };
+        Ok(claims.drain(old..).map(new).collect())
+    }
+
+    /// 1 is the group of coordination.
+    fn next_number(&mut self) -> u32 {
+        self.ledger.last_number = self.ledger.last_number.max(1) + 1;
+        self.ledger.last_number
+    }
+
+    fn place_of(&self, name: &str) -> Result<usize, TableError> {
+        let found = self.tables.binary_search_by(|table| table.name.as_str().cmp(name));
+        found.map_err(|_| TableError::NoSuchTable(name.into()))
+    }
+}
+
+pub(crate) fn check_name(of: &str, name: &str) -> Result<(), TableError> {
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    demand(is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()), || {
+        format!("the name of a {of} is 1 to {MAX_NAME_BYTES} of a-z, A-Z, 0-9, - and _")
+    })
+}
+
+wire!(struct Catalog { tables, ledger });
+wire!(struct Ledger { last_number, sites, retired });
+wire!(struct Site { name, zone, weight, drained });
+wire!(struct SiteChange { zone, weight, drained });

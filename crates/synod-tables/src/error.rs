@@ -1,0 +1,79 @@
+//! Why something was not done with a table.
+
+use synod_base::wire;
+use synod_client::ClientError;
+use synod_request::{Happened, RequestError};
+use thiserror::Error;
+
+/// Only after `Unknown` may it have happened.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[non_exhaustive]
+pub enum TableError {
+    /// Fix the request.
+    #[error("{0}")]
+    Invalid(String),
+    /// Create it first.
+    #[error("there is no table {0:?}")]
+    NoSuchTable(String),
+    /// Choose another name.
+    #[error("there is a table {0:?} already")]
+    Exists(String),
+    /// Keep the keys in one partition, or use a table that allows it.
+    #[error("cross-partition transaction refused: the table {0:?} takes none")]
+    CrossPartition(String),
+    /// Say who you are, or ask for the right.
+    #[error("{0}")]
+    Forbidden(String),
+    /// Make room.
+    #[error("there is no room: a disk is full, or the store is over its quota")]
+    NoRoom,
+    /// Try again.
+    #[error("not done, try again: {0}")]
+    Unavailable(String),
+    /// Read before you try again.
+    #[error("it is not known whether it was done: {0}")]
+    Unknown(String),
+}
+
+impl TableError {
+    /// Whether the request happened.
+    #[must_use]
+    pub fn happened(&self) -> Happened {
+        if matches!(self, TableError::Unknown(_)) { Happened::Unknown } else { Happened::No }
+    }
+
+    /// The same, of something that has changed nothing whatever became of it.
+    #[must_use]
+    pub fn harmless(self) -> Self {
+        match self {
+            TableError::Unknown(why) => TableError::Unavailable(why),
+            other => other,
+        }
+    }
+
+    pub(crate) fn unexpected() -> Self {
+        TableError::Unknown("an answer does not fit its request".into())
+    }
+}
+
+impl From<ClientError> for TableError {
+    fn from(error: ClientError) -> Self {
+        let words = error.to_string();
+        match error {
+            ClientError::Request(RequestError::Forbidden(_)) => TableError::Forbidden(words),
+            ClientError::Request(RequestError::DiskFull) => TableError::NoRoom,
+            _ if error.happened() == Happened::Unknown => TableError::Unknown(words),
+            _ => TableError::Unavailable(words),
+        }
+    }
+}
+
+/// Refuses with these words unless it holds.
+pub(crate) fn demand(holds: bool, words: impl FnOnce() -> String) -> Result<(), TableError> {
+    if holds { Ok(()) } else { Err(TableError::Invalid(words())) }
+}
+
+wire!(enum TableError {
+    0 => Invalid(why), 1 => NoSuchTable(name), 2 => Exists(name), 3 => CrossPartition(name),
+    4 => Forbidden(why), 5 => NoRoom, 6 => Unavailable(why), 7 => Unknown(why),
+});

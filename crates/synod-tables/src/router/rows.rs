@@ -1,0 +1,207 @@
+//! Transactions and scans find their partitions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use synod_base::GroupId;
+use synod_request::rows::{
+    Answer, Command, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, PAGE_BYTES,
+    Page, Query, Span, Txn, TxnId, TxnResult,
+};
+use tokio::time::Instant;
+
+use super::Errand;
+use crate::error::{TableError, demand};
+use crate::table::{Scheme, Table};
+
+/// What one partition does of a transaction.
+#[derive(Debug, Default)]
+pub(super) struct Part {
+    pub txn: Txn,
+    /// For each of its reads, which of the whole that is.
+    pub reads: Vec<usize>,
+}
+
+impl Errand<'_> {
+    pub(super) async fn transact(self, txn: Txn) -> Result<TxnResult, TableError> {
+        check(&txn)?;
+        let mut is_fresh = false;
+        loop {
+            let table = self.table().await?;
+            let mut parts = match divide(&table, &txn) {
+                Ok(parts) => parts,
+                Err(error) if is_fresh => return Err(error),
+                // A refusal must not rest on an old copy.
+                Err(_) => {
+                    Box::pin(self.router.refresh(self.name)).await?;
+                    is_fresh = true;
+                    continue;
+                }
+            };
+            let answer = if parts.len() > 1 {
+                Box::pin(self.commit(parts)).await?
+            } else {
+                match parts.pop_first() {
+                    None => return Ok(TxnResult { succeeded: true, values: Vec::new() }),
+                    Some((group, part)) if txn.writes.is_empty() => {
+                        let query = Query::Txn(part.txn);
+                        self.past_locks(group, || self.read(group, &query)).await?
+                    }
+                    Some((group, part)) => {
+                        let command = Command::Txn(part.txn);
+                        self.past_locks(group, || self.write(group, &command)).await?
+                    }
+                }
+            };
+            match answer {
+                Answer::Txn(result) => return Ok(result),
+                other => Box::pin(self.get_over(other)).await?,
+            }
+        }
+    }
+
+    pub(super) async fn scan(self, mut span: Span, limit: u32) -> Result<Page, TableError> {
+        let most = limit as usize;
+        let is_sane = (1..=MAX_PAGE_ROWS).contains(&most);
+        demand(is_sane, || format!("a page has 1 to {MAX_PAGE_ROWS} rows"))?;
+        let mut page = Page::default();
+        loop {
+            let table = self.table().await?;
+            if span.is_empty() {
+                return Ok(page);
+            }
+            let asked = match table.settings.scheme {
+                Scheme::Range(_) => &table.partitions[table.range_of(&span.from)..][..1],
+                Scheme::Hash(_) | Scheme::Modulo(_) => &table.partitions[..],
+            };
+            let groups: Vec<GroupId> = asked.iter().map(|partition| partition.group).collect();
+            match self.scan_all(&groups, span.clone(), most - page.rows.len()).await? {
+                Answer::Page(more) => {
+                    page.rows.extend(more.rows);
+                    page.next = more.next;
+                    let has_enough = trim(&mut page, most) || self.began.elapsed() > SCAN_TIME;
+                    match &page.next {
+                        Some(next) if !has_enough => span.from = next.clone(),
+                        _ => return Ok(page),
+                    }
+                }
+                other => self.get_over(other).await?,
+            }
+        }
+    }
+
+    /// The first rows of these partitions together, up to the first key at which one of them has stopped.
+    async fn scan_all(
+        self,
+        groups: &[GroupId],
+        mut span: Span,
+        most: usize,
+    ) -> Result<Answer, TableError> {
+        let limit = most.min(2 * most / groups.len() + 8) as u32;
+        let mut page = Page::default();
+        for some in groups.chunks(SCANS_AT_ONCE) {
+            let query = &Query::Scan { span: span.clone(), limit };
+            let ask = |group| self.past_locks(group, move || self.read(group, query));
+            let asked: Vec<_> = some.iter().copied().map(ask).collect();
+            for answer in try_join_all(asked).await? {
+                let Answer::Page(more) = answer else { return Ok(answer) };
+                page.rows.extend(more.rows);
+                page.next = page.next.into_iter().chain(more.next).min();
+            }
+            page.rows.retain(|(key, _)| page.next.as_ref().is_none_or(|next| key < next));
+            page.rows.sort_by(|a, b| a.0.cmp(&b.0));
+            trim(&mut page, most);
+            span.to = page.next.clone().or(span.to);
+        }
+        Ok(Answer::Page(page))
+    }
+
+    /// Asks until no transaction is in the way. One that stays there has lost its router, and is ended.
+    pub(super) async fn past_locks<F: Future<Output = Result<Answer, TableError>>>(
+        self,
+        group: GroupId,
+        ask: impl Fn() -> F,
+    ) -> Result<Answer, TableError> {
+        let mut met: Option<(TxnId, Instant)> = None;
+        loop {
+            let holder = match ask().await? {
+                Answer::Locked(holder) => holder,
+                other => return Ok(other),
+            };
+            met.take_if(|(known, _)| *known != holder);
+            if met.get_or_insert((holder, Instant::now())).1.elapsed() > LOCK_PATIENCE {
+                Box::pin(self.settle(group, holder)).await.map_err(TableError::harmless)?;
+            }
+            self.pause("other transactions hold its keys").await?;
+        }
+    }
+
+    /// Does what makes another try worthwhile after this refusal.
+    async fn get_over(self, refusal: Answer) -> Result<(), TableError> {
+        match refusal {
+            Answer::Moved => self.follow_handover().await.map_err(TableError::harmless),
+            Answer::Again => self.pause("other transactions are in the way").await,
+            Answer::TooLarge => Err(TableError::Invalid(format!(
+                "a transaction reads at most {MAX_TXN_BYTES} bytes"
+            ))),
+            _ => Err(TableError::unexpected()),
+        }
+    }
+}
+
+fn check(txn: &Txn) -> Result<(), TableError> {
+    demand(txn.keys().count() <= MAX_TXN_STEPS, || {
+        format!("a transaction has at most {MAX_TXN_STEPS} conditions, reads and writes")
+    })?;
+    demand(txn.values().all(|value| value.len() <= MAX_VALUE_BYTES), || {
+        format!("a value has at most {MAX_VALUE_BYTES} bytes")
+    })?;
+    let bytes: usize =
+        txn.keys().map(|key| key.stored()).chain(txn.values()).map(|b| b.len()).sum();
+    demand(bytes <= MAX_TXN_BYTES, || format!("a transaction has at most {MAX_TXN_BYTES} bytes"))
+}
+
+fn divide(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part>, TableError> {
+    let group_of = |key| table.locate(key).map(|place| table.partitions[place].group);
+    let mut parts: BTreeMap<GroupId, Part> = BTreeMap::new();
+    for condition in &txn.conditions {
+        parts.entry(group_of(&condition.0)?).or_default().txn.conditions.push(condition.clone());
+    }
+    for (number, key) in txn.reads.iter().enumerate() {
+        let part = parts.entry(group_of(key)?).or_default();
+        part.txn.reads.push(key.clone());
+        part.reads.push(number);
+    }
+    for write in &txn.writes {
+        parts.entry(group_of(&write.0)?).or_default().txn.writes.push(write.clone());
+    }
+    if parts.len() > 1 && !table.settings.cross_partition {
+        return Err(TableError::CrossPartition(table.name.clone()));
+    }
+    demand(parts.len() <= MAX_PARTS, || {
+        format!("a transaction spans at most {MAX_PARTS} partitions")
+    })?;
+    Ok(parts)
+}
+
+/// Cuts a page to its limits. Whether it is full.
+fn trim(page: &mut Page, most: usize) -> bool {
+    let mut bytes = 0;
+    let last = page.rows.iter().enumerate().position(|(number, (key, value))| {
+        bytes += key.stored().len() + value.len();
+        number + 1 == most || bytes >= PAGE_BYTES
+    });
+    if let Some((key, _)) = last.and_then(|last| page.rows.drain(last + 1..).next()) {
+        page.next = Some(key);
+    }
+    last.is_some()
+}
+
+/// Parts are prepared one after the other, and all within the patience of those who wait.
+const MAX_PARTS: usize = 64;
+const LOCK_PATIENCE: Duration = Duration::from_secs(1);
+
+const SCANS_AT_ONCE: usize = 16;
+/// After so long a page is given as it is.
+const SCAN_TIME: Duration = Duration::from_secs(1);
