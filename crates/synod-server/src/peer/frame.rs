@@ -8,8 +8,12 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 /// Bytes before a frame's body: its length and its checksum.
 pub(super) const FRAME_HEADER_BYTES: usize = 8;
 
-/// Read at least this much at a time, if it is there.
+/// Room that is made for reading.
 const READ_BYTES: usize = 64 * 1024;
+
+/// A buffer is used until less than this is left of it. A frame that is kept, as entries of the log are,
+/// keeps all of its buffer, so many have to share one.
+const MIN_READ_BYTES: usize = 4 * 1024;
 
 /// Why a connection's bytes are not frames.
 #[derive(Debug, Error)]
@@ -64,7 +68,9 @@ impl<S: AsyncRead + Unpin> FrameReader<S> {
                 return Ok(Some(body));
             }
             // Room for what this read may bring, never for what a header declares.
-            self.buffer.reserve(READ_BYTES);
+            if self.buffer.capacity() - self.buffer.len() < MIN_READ_BYTES {
+                self.buffer.reserve(READ_BYTES);
+            }
             if self.stream.read_buf(&mut self.buffer).await? == 0 {
                 return if self.buffer.is_empty() { Ok(None) } else { Err(FrameReadError::Torn) };
             }
