@@ -11,6 +11,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use synod_base::{LeaseId, Revision};
 
+use super::index_key::IndexKey;
 use super::parts::{listed_bytes, numbers_bytes};
 use super::record::EventId;
 use super::{EventKind, KeyRange, KeyValue};
@@ -18,7 +19,7 @@ use super::{EventKind, KeyRange, KeyValue};
 /// All keys, in bytewise order.
 #[derive(Default, Debug)]
 pub(crate) struct KeyIndex {
-    keys: BTreeMap<Bytes, KeyHistory>,
+    keys: BTreeMap<IndexKey, KeyHistory>,
     live_keys: usize,
     events: usize,
     bytes: u64,
@@ -150,7 +151,7 @@ impl KeyIndex {
     }
 
     /// The keys of a range, in order; also keys that are deleted by now.
-    pub fn range(&self, range: &KeyRange) -> impl Iterator<Item = (&Bytes, &KeyHistory)> {
+    pub fn range(&self, range: &KeyRange) -> impl Iterator<Item = (&IndexKey, &KeyHistory)> {
         let (one, many) = if range.is_single() {
             (self.keys.get_key_value(&range.key[..]), None)
         } else {
@@ -172,7 +173,7 @@ impl KeyIndex {
             was_live
         } else {
             let history = KeyHistory { newest: mark, older: Vec::new(), state };
-            self.keys.insert(Bytes::copy_from_slice(key), history);
+            self.keys.insert(IndexKey::new(key), history);
             false
         };
         self.live_keys += usize::from(is_live);
@@ -180,13 +181,13 @@ impl KeyIndex {
     }
 
     /// The keys that are there, in order.
-    pub fn live_entries(&self) -> impl Iterator<Item = (&Bytes, &Live)> {
+    pub fn live_entries(&self) -> impl Iterator<Item = (&IndexKey, &Live)> {
         self.keys.iter().filter_map(|(key, history)| history.live().map(|live| (key, live)))
     }
 
-    /// The index's own copy of a key, for those who keep keys longer than a request.
-    pub fn own_key(&self, key: &[u8]) -> Option<&Bytes> {
-        self.keys.get_key_value(key).map(|(key, _)| key)
+    /// A copy of a key that holds no log entry, for those who keep keys longer than a request.
+    pub fn own_key(&self, key: &[u8]) -> Option<Bytes> {
+        self.keys.get_key_value(key).map(|(key, _)| key.to_bytes())
     }
 
     /// Compacts the next `max_keys` keys after `cursor`, hands the events that went to `dropped`, and
@@ -222,7 +223,7 @@ impl KeyIndex {
             last = Some(key);
         }
         self.bytes -= freed;
-        let last = last.filter(|_| visited == max_keys).cloned();
+        let last = last.filter(|_| visited == max_keys).map(IndexKey::to_bytes);
         for key in emptied {
             self.keys.remove(&key);
         }

@@ -245,10 +245,8 @@ impl Kv {
     }
 
     fn live_keys_in(&self, range: &KeyRange) -> Vec<Bytes> {
-        let live = |(key, history): (&Bytes, &super::index::KeyHistory)| {
-            history.live().map(|_| key.clone())
-        };
-        self.index.range(range).filter_map(live).collect()
+        let live = self.index.range(range).filter(|(_, history)| history.live().is_some());
+        live.map(|(key, _)| key.to_bytes()).collect()
     }
 
     /// Deletes a key that is there.
@@ -269,7 +267,7 @@ impl Kv {
     fn attach(&mut self, lease: LeaseId, key: &[u8]) {
         if lease != LeaseId::NONE {
             let key = self.index.own_key(key).expect("the put has just recorded the key");
-            let attached = self.leases.attach(lease, key.clone());
+            let attached = self.leases.attach(lease, key);
             assert!(attached, "check_put has found the lease");
         }
     }

@@ -19,6 +19,7 @@ mod hash;
 mod history;
 mod import;
 mod index;
+mod index_key;
 mod lease;
 mod machine;
 mod open;

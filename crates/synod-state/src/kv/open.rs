@@ -139,7 +139,7 @@ fn read_leases(engine: &dyn Engine, index: &KeyIndex) -> Result<Leases, EngineEr
         Ok(ControlFlow::Continue(()))
     })?;
     for (key, live) in index.live_entries() {
-        if live.lease != LeaseId::NONE && !leases.attach(live.lease, key.clone()) {
+        if live.lease != LeaseId::NONE && !leases.attach(live.lease, key.to_bytes()) {
             return Err(damaged(format!("a key hangs on lease {}, which is missing", live.lease)));
         }
     }

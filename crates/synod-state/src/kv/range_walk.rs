@@ -84,7 +84,7 @@ impl Kv {
         for (visited, (key, history)) in self.index.range(&left).enumerate() {
             if visited == piece.visited_keys {
                 let range_end = left.range_end.clone();
-                walk.left = Some(KeyRange { key: key.clone(), range_end });
+                walk.left = Some(KeyRange { key: key.to_bytes(), range_end });
                 return false;
             }
             walk.visited_keys += 1;
@@ -136,7 +136,8 @@ impl Kv {
                 break;
             }
             if is_full || visited == piece.visited_keys {
-                let range = KeyRange { key: key.clone(), range_end: rest.range.range_end.clone() };
+                let range =
+                    KeyRange { key: key.to_bytes(), range_end: rest.range.range_end.clone() };
                 behind =
                     Some(RangeRest { range, keys: rest.keys - selection.keys, ..rest.clone() });
                 break;

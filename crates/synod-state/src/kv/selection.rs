@@ -10,6 +10,7 @@ use synod_base::Revision;
 use synod_storage::engine::EngineError;
 
 use super::index::{KeyHistory, Mark};
+use super::index_key::IndexKey;
 use super::record::EventId;
 use super::{KeyValue, RangeRequest, RangeResult, SortOrder, SortTarget};
 
@@ -40,7 +41,7 @@ impl Selection {
     pub fn visit(
         &mut self,
         request: &RangeRequest,
-        (key, history): (&Bytes, &KeyHistory),
+        (key, history): (&IndexKey, &KeyHistory),
         at: Revision,
         is_measured_only: bool,
     ) {
@@ -95,7 +96,7 @@ impl Selection {
 }
 
 /// One key; from the index alone if it is the newest and its value is not needed.
-fn select(request: &RangeRequest, key: &Bytes, history: &KeyHistory, put: Mark) -> Selected {
+fn select(request: &RangeRequest, key: &IndexKey, history: &KeyHistory, put: Mark) -> Selected {
     match history.live() {
         Some(live)
             if request.keys_only
@@ -103,7 +104,7 @@ fn select(request: &RangeRequest, key: &Bytes, history: &KeyHistory, put: Mark) 
                 && history.newest().id == put.id =>
         {
             Selected::Known(Box::new(KeyValue {
-                key: key.clone(),
+                key: key.to_bytes(),
                 create_revision: live.create_revision,
                 mod_revision: put.id.revision,
                 version: live.version,
