@@ -181,6 +181,7 @@ impl Running {
             name: "client port",
             max_connections: options.max_client_connections,
             first_request_timeout: options.first_request_timeout,
+            bypass: None,
             gate: Some(gate.clone()),
             needs_leader: Some(NeedsLeader::new(node_loop.has_leader(), election_timeout)),
             connections: metrics.connections.clone(),
@@ -202,6 +203,7 @@ impl Running {
         for Bound { socket, is_tls } in consul_sockets {
             faces.spawn(agent.clone().run(socket, greeter_of(&client_tls, is_tls)));
         }
+        let port = PortOptions { bypass: Some(faces::etcd::bypass(&context)), ..port };
         let clients = ClientPort::new(routes.merge(consul.routes), port, end);
         for Bound { socket, is_tls } in peer_sockets {
             tokio::spawn(peers.clone().run(socket, greeter_of(&peer_tls, is_tls)));

@@ -11,17 +11,16 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::response::Response;
-use axum::routing::future::RouteFuture;
-use futures_util::future::Either;
 use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper::{Method, Request};
 use synod_api::etcd::common_name::CommonName;
-use synod_api::etcd::service::is_grpc;
+use synod_api::etcd::service::{ShortCall, is_grpc};
 use synod_state::auth::AuthRevision;
 use tonic::Status;
 use tower::Service as _;
 
+use super::PortOptions;
 use super::needs_leader::NeedsLeader;
 use crate::auth::{Early, Gate};
 
@@ -33,10 +32,17 @@ pub(crate) struct Caller(pub IpAddr);
 #[derive(Clone, Copy)]
 pub(crate) struct WithinTls;
 
+/// Answers the most frequent calls as the routes would, with less work.
+pub(crate) trait Bypass: std::fmt::Debug + Send + Sync {
+    /// Nothing is done before the answer is polled.
+    fn answer(self: Arc<Self>, call: ShortCall, request: Request<Incoming>) -> BoxedAnswer;
+}
+
 /// Answers the requests of one connection.
 #[derive(Clone)]
 pub(super) struct Calls {
     routes: Router,
+    bypass: Option<Arc<dyn Bypass>>,
     gate: Option<Arc<Gate>>,
     needs_leader: Option<NeedsLeader>,
     /// Who the client is by its certificate; every request tells its route.
@@ -47,20 +53,20 @@ pub(super) struct Calls {
 }
 
 pub(super) type Answer = Result<Response, Infallible>;
-type BoxedAnswer = Pin<Box<dyn Future<Output = Answer> + Send>>;
+pub(crate) type BoxedAnswer = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
 impl Calls {
     /// For a new connection; `spoken` turns true with its first request.
     pub(super) fn new(
         routes: Router,
-        gate: Option<Arc<Gate>>,
-        needs_leader: Option<NeedsLeader>,
+        options: &PortOptions,
         common_name: Option<CommonName>,
         caller: Caller,
         is_tls: bool,
         spoken: Arc<AtomicBool>,
     ) -> Self {
-        Calls { routes, gate, needs_leader, common_name, caller, is_tls, spoken }
+        let PortOptions { bypass, gate, needs_leader, .. } = options.clone();
+        Calls { routes, bypass, gate, needs_leader, common_name, caller, is_tls, spoken }
     }
 }
 
@@ -75,8 +81,8 @@ impl Calls {
 impl hyper::service::Service<Request<Incoming>> for Calls {
     type Response = Response;
     type Error = Infallible;
-    /// Most calls say nothing of a deadline or a leader: they cost no box here.
-    type Future = Either<RouteFuture<Infallible>, BoxedAnswer>;
+    /// Boxed: the task of a request is moved several times before it runs, and this keeps it small.
+    type Future = BoxedAnswer;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
         self.spoken.store(true, Ordering::Relaxed);
@@ -97,22 +103,22 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
             (None, None)
         };
         // The routes are always ready; a clone of them is a pointer.
-        let mut routes = self.routes.clone();
-        let answer = match self.admit(&mut request) {
-            None => Either::Left(routes.call(request)),
-            Some((gate, revision)) => Either::Right(Box::pin(async move {
+        let answer: BoxedAnswer = if let Some((gate, revision)) = self.admit(&mut request) {
+            let mut routes = self.routes.clone();
+            Box::pin(async move {
                 gate.reach(revision, &mut request).await;
                 routes.call(request).await
-            })),
+            })
+        } else if let (Some(bypass), Some(call)) = (&self.bypass, ShortCall::of(&request)) {
+            bypass.clone().answer(call, request)
+        } else {
+            Box::pin(self.routes.clone().call(request))
         };
-        match (patience, leader, answer) {
-            (None, None, Either::Left(answer)) => Either::Left(answer),
-            (None, None, answer) => Either::Right(Box::pin(answer)),
-            (Some(patience), None, answer) => Either::Right(Box::pin(in_time(patience, answer))),
-            (None, Some(leader), answer) => Either::Right(Box::pin(leader.answer(answer))),
-            (Some(patience), Some(leader), answer) => {
-                Either::Right(Box::pin(in_time(patience, leader.answer(answer))))
-            }
+        match (patience, leader) {
+            (None, None) => answer,
+            (Some(patience), None) => Box::pin(in_time(patience, answer)),
+            (None, Some(leader)) => Box::pin(leader.answer(answer)),
+            (Some(patience), Some(leader)) => Box::pin(in_time(patience, leader.answer(answer))),
         }
     }
 }

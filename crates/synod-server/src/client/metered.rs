@@ -13,15 +13,17 @@ use crate::metrics::ClientBytes;
 pub(super) struct Metered<S> {
     stream: S,
     bytes: ClientBytes,
+    has_written: bool,
 }
 
 impl<S> Metered<S> {
     /// Adds what passes to `bytes`.
     pub(super) fn new(stream: S, bytes: ClientBytes) -> Self {
-        Metered { stream, bytes }
+        Metered { stream, bytes, has_written: false }
     }
 
-    fn wrote(&self, written: io::Result<usize>) -> Poll<io::Result<usize>> {
+    fn wrote(&mut self, written: io::Result<usize>) -> Poll<io::Result<usize>> {
+        self.has_written = true;
         if let Ok(bytes) = &written {
             self.bytes.sent.inc_by(*bytes as u64);
         }
@@ -61,8 +63,10 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
         self.wrote(written)
     }
 
+    /// No at first, which is when `h2` decides what it gathers in its buffer: then answers of up to 1 KiB
+    /// leave together, else each of 256 bytes or more is a system call. Longer ones still need no copy.
     fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
+        self.has_written && self.stream.is_write_vectored()
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

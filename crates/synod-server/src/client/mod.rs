@@ -31,7 +31,7 @@ use crate::metrics::ClientBytes;
 use crate::tls::{Greeter, Stream};
 use authority::Mended;
 use calls::Calls;
-pub(crate) use calls::{Caller, WithinTls};
+pub(crate) use calls::{BoxedAnswer, Bypass, Caller, WithinTls};
 use metered::Metered;
 pub(crate) use needs_leader::NeedsLeader;
 
@@ -44,6 +44,8 @@ pub(crate) struct PortOptions {
     pub max_connections: usize,
     /// Who connects speaks within this time, or is disconnected.
     pub first_request_timeout: Duration,
+    /// Comes before the routes.
+    pub bypass: Option<Arc<dyn Bypass>>,
     /// Finds out who sends a request; `None`: nobody is asked.
     pub gate: Option<Arc<Gate>>,
     /// For calls that are worth something only where there is a leader; `None`: nothing here is called.
@@ -136,12 +138,9 @@ impl Shared {
 
     async fn serve(&self, stream: Stream, common_name: Option<CommonName>, caller: Caller) {
         let spoken = Arc::new(AtomicBool::new(false));
-        let needs_leader = self.options.needs_leader.clone();
-        let gate = self.options.gate.clone();
         let routes = self.routes.clone();
         let is_tls = matches!(stream, Stream::Tls(_));
-        let calls =
-            Calls::new(routes, gate, needs_leader, common_name, caller, is_tls, spoken.clone());
+        let calls = Calls::new(routes, &self.options, common_name, caller, is_tls, spoken.clone());
         let stream = Mended::new(stream, spoken.clone());
         let stream = Metered::new(stream, self.options.bytes.clone());
         let connection = self.http.serve_connection(TokioIo::new(stream), calls);
@@ -168,6 +167,8 @@ fn http_settings() -> auto::Builder<TokioExecutor> {
     let mut http = auto::Builder::new(TokioExecutor::new());
     http.http1()
         .timer(TokioTimer::new())
+        // Bodies are not copied, whatever a new connection says: see `Metered`.
+        .writev(true)
         .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(MAX_HTTP1_BUFFER_BYTES);
     http.http2()

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
-
-use synod_api::etcd::service::routes_with_users;
+use hyper::body::Incoming;
+use synod_api::etcd::service::{ShortCall, Shortcut, routes_with_users};
 
 use super::{Context, Face};
+use crate::client::{BoxedAnswer, Bypass};
 use crate::metrics::Metrics;
 
 pub(super) fn face(context: &Context<'_>) -> Option<Face> {
@@ -23,6 +25,36 @@ pub(super) fn routes(context: &Context<'_>) -> Router {
     let passwords = context.passwords.clone();
     let routes = routes_with_users(context.node, max_request_bytes, passwords);
     routes.into_axum_router().layer(from_fn_with_state(context.metrics.clone(), count))
+}
+
+/// Put, Range and Txn, without the router.
+pub(crate) fn bypass(context: &Context<'_>) -> Arc<dyn Bypass> {
+    let shortcut = Shortcut::new(context.node, context.options.rules.max_request_bytes);
+    Arc::new(Counted { shortcut, metrics: context.metrics.clone() })
+}
+
+struct Counted {
+    shortcut: Shortcut,
+    metrics: Arc<Metrics>,
+}
+
+impl std::fmt::Debug for Counted {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.shortcut.fmt(f)
+    }
+}
+
+impl Bypass for Counted {
+    fn answer(self: Arc<Self>, call: ShortCall, request: Request<Incoming>) -> BoxedAnswer {
+        Box::pin(async move {
+            let counted = self.metrics.calls.begin(request.uri().path());
+            let answer = self.shortcut.answer(call, request.map(tonic::body::Body::new)).await;
+            Ok(match counted {
+                Some(counted) => counted.follow(answer),
+                None => answer.map(Body::new),
+            })
+        })
+    }
 }
 
 async fn count(State(metrics): State<Arc<Metrics>>, request: Request, next: Next) -> Response {

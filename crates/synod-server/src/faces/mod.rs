@@ -10,7 +10,7 @@ pub(crate) mod consul;
 mod coordination;
 mod directory;
 pub(crate) mod dns;
-mod etcd;
+pub(crate) mod etcd;
 mod health;
 mod json;
 mod reflection;

@@ -82,6 +82,7 @@ pub(super) fn port_of_worker<K: Kv>(
         name: "worker's port",
         max_connections: MAX_CONNECTIONS,
         first_request_timeout: FIRST_REQUEST_TIMEOUT,
+        bypass: None,
         gate: None,
         needs_leader: None,
         // Nobody can ask for them.

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
 use axum::body::{Body, HttpBody};
+use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
@@ -104,10 +105,13 @@ pub(crate) struct CountedCall {
 
 impl CountedCall {
     /// The answer has begun; it ends with its last frame.
-    pub(crate) fn follow(mut self, answer: Response) -> Response {
-        if let Some(status) = Status::from_header_map(answer.headers()) {
-            self.end(status.code());
-            return answer;
+    pub(crate) fn follow<B>(mut self, answer: Response<B>) -> Response
+    where
+        B: HttpBody<Data = Bytes, Error: Into<axum::BoxError>> + Send + Unpin + 'static,
+    {
+        if let Some(code) = code_in(answer.headers()) {
+            self.end(code);
+            return answer.map(Body::new);
         }
         answer.map(|body| Body::new(Followed { body, call: self }))
     }
@@ -127,24 +131,24 @@ impl Drop for CountedCall {
 }
 
 /// The body of an answer, whose trailers say how the call ended.
-struct Followed {
-    body: Body,
+struct Followed<B> {
+    body: B,
     call: CountedCall,
 }
 
-impl HttpBody for Followed {
+impl<B: HttpBody<Data = Bytes> + Unpin> HttpBody for Followed<B> {
     type Data = Bytes;
-    type Error = axum::Error;
+    type Error = B::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
         let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
         match &frame {
             Some(Ok(frame)) => {
-                if let Some(status) = frame.trailers_ref().and_then(Status::from_header_map) {
-                    self.call.end(status.code());
+                if let Some(code) = frame.trailers_ref().and_then(code_in) {
+                    self.call.end(code);
                 }
             }
             Some(Err(_)) | None => self.call.end(Code::Unknown),
@@ -159,6 +163,11 @@ impl HttpBody for Followed {
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
     }
+}
+
+/// How a call ended, if these headers say it.
+fn code_in(headers: &HeaderMap) -> Option<Code> {
+    headers.get(Status::GRPC_STATUS).map(|code| Code::from_bytes(code.as_bytes()))
 }
 
 /// gRPC's codes, from 0 on.

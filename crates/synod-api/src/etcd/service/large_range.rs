@@ -94,14 +94,17 @@ fn begin(answer: &LargeAnswer) -> Result<Bytes, Status> {
     let first = pb::RangeResponse { header: header(&answer.from), ..Default::default() };
     let others = first.encoded_len() + end(answer).encoded_len();
     let length = answer.range.listed_bytes + others as u64;
-    let length = u32::try_from(length).map_err(|_| {
-        Status::resource_exhausted("the answer has more than 4 GiB: ask for less at a time")
-    })?;
+    let length = u32::try_from(length).map_err(|_| too_long())?;
     let mut data = BytesMut::new();
     data.put_u8(0);
     data.put_u32(length);
     data.put(&first.encode_to_vec()[..]);
     Ok(data.freeze())
+}
+
+/// The refusal of an answer whose length gRPC cannot tell.
+pub(super) fn too_long() -> Status {
+    Status::resource_exhausted("the answer has more than 4 GiB: ask for less at a time")
 }
 
 /// The next keys, and those behind them.

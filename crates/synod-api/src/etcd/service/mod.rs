@@ -16,6 +16,7 @@ mod lease;
 mod lock;
 mod maintenance;
 mod message_limit;
+mod shortcut;
 mod watch;
 
 use std::sync::Arc;
@@ -43,6 +44,7 @@ pub use lease::LeaseService;
 pub use lock::LockService;
 pub use maintenance::MaintenanceService;
 pub use message_limit::is_grpc;
+pub use shortcut::{ShortCall, Shortcut};
 pub use watch::WatchService;
 
 use message_limit::MessageLimit;

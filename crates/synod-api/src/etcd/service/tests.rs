@@ -3,6 +3,7 @@
 
 mod node_loop;
 mod ownership;
+mod shortcut;
 mod streams;
 mod unary;
 
