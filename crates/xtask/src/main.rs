@@ -48,6 +48,9 @@ enum Command {
     EtcdSuite(etcd_suite::Arguments),
     /// Formats, and applies the lints' suggestions.
     Fix,
+    /// A gRPC server that stores nothing; what `bench` measures the store against.
+    #[command(hide = true)]
+    NoStore(bench::no_store::Arguments),
     /// Builds the tests of jobs with the bugs of crates/synod-jobs/planted, and demands that they find each
     /// when it is switched on.
     PlantedJobs(PlantedJobs),
@@ -78,6 +81,7 @@ fn main() -> ExitCode {
         Command::Check(arguments) => check::check(&arguments),
         Command::EtcdSuite(arguments) => etcd_suite::etcd_suite(&arguments),
         Command::Fix => check::fix(),
+        Command::NoStore(arguments) => bench::no_store::run(&arguments),
         Command::PlantedJobs(PlantedJobs { only, features }) => {
             planted::planted(planted::Noticing::JobTests { features: &features }, only.as_deref())
         }

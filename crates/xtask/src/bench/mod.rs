@@ -1,6 +1,6 @@
 //! `cargo xtask bench`: Synod beside what its users run today, under the same load on the same disk.
 //!
-//! `kv` puts one generator's load on Synod and on a real etcd, in turns; `mapreduce` runs the built-in jobs
+//! `etcd` puts one generator's load on Synod and on a real etcd, in turns; `mapreduce` runs the built-in jobs
 //! beside programs written by hand, `mawk`, `sort`, DuckDB, polars and PySpark. Both compare pairs that ran
 //! one after the other, because a machine's speed drifts; what is compared and how durable each side is,
 //! docs/BENCHMARKS.md says.
@@ -23,16 +23,17 @@ use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 use serde_json::{Map, Value};
 
+pub use kv::no_store;
 pub use workplace::{build_synod, target};
 
 /// What to compare, and how.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  \
-    cargo xtask bench                                everything, about half an hour\n  \
-    cargo xtask bench kv --nodes 1 --seconds 60      beside one etcd, a minute per load\n  \
-    cargo xtask bench kv --loads put --rounds 1      puts, held for the whole time\n  \
-    cargo xtask bench kv --tls                       with clients and nodes that speak TLS\n  \
-    cargo xtask bench kv --only synod --json FILE    Synod alone, figures to a file\n  \
+    cargo xtask bench                                everything, about an hour\n  \
+    cargo xtask bench etcd --nodes 1 --seconds 60    beside one etcd, a minute per load\n  \
+    cargo xtask bench etcd --loads put --rounds 1    puts, held for the whole time\n  \
+    cargo xtask bench etcd --tls                     with clients and nodes that speak TLS\n  \
+    cargo xtask bench etcd --only synod --json FILE  Synod alone, figures to a file\n  \
     cargo xtask bench pressure --keys 1000000 --value-bytes 64 --seconds 10\n  \
     cargo xtask bench coordination                   counters, locks, ids and tasks\n  \
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
@@ -67,7 +68,8 @@ pub struct Arguments {
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum What {
     /// The key-value store beside etcd.
-    Kv,
+    #[value(alias = "kv")]
+    Etcd,
     /// What small reads and writes take while others lean on the store.
     Pressure,
     /// Jobs beside programs written by hand.
@@ -97,7 +99,7 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
     };
     let mut figures = Map::new();
     let wanted = |part| arguments.what.is_none_or(|what| what == part);
-    if wanted(What::Kv) {
+    if wanted(What::Etcd) {
         figures.insert("kv".into(), kv::run(&arguments.kv, &synod, &work)?);
     }
     if wanted(What::Pressure) {

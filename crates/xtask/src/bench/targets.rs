@@ -33,20 +33,34 @@ pub const IDLE_MEGABYTES: Target = Target::Below(60.0);
 pub struct Demanded {
     pub clients: u32,
     pub value_bytes: u32,
-    /// Each load, without a pause.
-    pub held_seconds: u64,
 }
 
 /// See [`Demanded`].
-pub const DEMANDED: Demanded = Demanded { clients: 64, value_bytes: 256, held_seconds: 60 };
+pub const DEMANDED: Demanded = Demanded { clients: 64, value_bytes: 256 };
 
-/// Synod's operations per second over etcd's.
-pub fn over_etcd(load: Load, nodes: u8) -> Option<Target> {
-    match (load, nodes) {
-        (Load::Put, 1) => Some(Target::AtLeast(1.5)),
-        (Load::Put, 3) => Some(Target::AtLeast(2.0)),
-        (Load::Get, 1 | 3) => Some(Target::AtLeast(3.0)),
-        _ => None,
+/// A figure of Synod over the same of another server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Ratio {
+    /// Operations per second, over etcd's.
+    Rate,
+    /// The 99th percentile of their times, over etcd's.
+    P99,
+    /// Processor time of all nodes per operation, over etcd's.
+    Cpu,
+    /// Operations per second, over those of a server that stores nothing.
+    OfNoStore,
+}
+
+/// What a ratio of the key-value store has to reach.
+pub fn of_store(ratio: Ratio, load: Load, nodes: u8) -> Option<Target> {
+    if !matches!(nodes, 1 | 3) {
+        return None;
+    }
+    match ratio {
+        Ratio::Rate => Some(Target::AtLeast(3.0)),
+        Ratio::P99 => Some(Target::AtMost(0.5)),
+        Ratio::Cpu => (load == Load::Put).then_some(Target::AtMost(0.333)),
+        Ratio::OfNoStore => Some(Target::AtLeast(0.6)),
     }
 }
 
@@ -156,9 +170,9 @@ mod tests {
 
     #[test]
     fn a_figure_is_told_whether_it_is_good_enough() {
-        let puts = over_etcd(Load::Put, 3).unwrap();
-        assert_eq!(puts.verdict(2.0), "target >= 2: met");
-        assert_eq!(puts.verdict(1.99), "target >= 2: NOT MET");
+        let puts = of_store(Ratio::Rate, Load::Put, 3).unwrap();
+        assert_eq!(puts.verdict(3.0), "target >= 3: met");
+        assert_eq!(puts.verdict(2.99), "target >= 3: NOT MET");
         assert_eq!(UP_MILLISECONDS.verdict(200.0), "target <= 200: met");
         assert_eq!(UP_MILLISECONDS.verdict(200.5), "target <= 200: NOT MET");
         assert_eq!(IDLE_MEGABYTES.verdict(60.0), "target < 60: NOT MET");
@@ -179,10 +193,10 @@ mod tests {
 
     #[test]
     fn only_what_was_demanded_has_a_target() {
-        assert_eq!(over_etcd(Load::Put, 1), Some(Target::AtLeast(1.5)));
-        assert_eq!(over_etcd(Load::Get, 3), Some(Target::AtLeast(3.0)));
-        assert_eq!(over_etcd(Load::Put, 5), None);
-        assert_eq!(over_etcd(Load::Sget, 1), None);
+        assert_eq!(of_store(Ratio::P99, Load::Put, 1), Some(Target::AtMost(0.5)));
+        assert_eq!(of_store(Ratio::Rate, Load::Get, 3), Some(Target::AtLeast(3.0)));
+        assert_eq!(of_store(Ratio::Rate, Load::Put, 5), None);
+        assert_eq!(of_store(Ratio::Cpu, Load::Sget, 1), None);
         assert_eq!(over_peer("wordcount", MAWK), Some(Target::AtLeast(5.0)));
         assert_eq!(over_peer("sort", POLARS), None);
         assert_eq!(over_peer("loganalysis", MAWK), None);

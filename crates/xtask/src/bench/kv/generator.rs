@@ -12,6 +12,7 @@ use tokio::task::LocalSet;
 
 use super::grpc::{CallError, Connection, Endpoint, MethodUri};
 use super::requests::{Call, Load, Requests};
+use super::watchers::Watchers;
 use crate::bench::process::own_cpu;
 
 /// How many ask at once, through how many connections.
@@ -25,6 +26,8 @@ pub struct Crowd {
 pub struct Outcome {
     /// Of operations that succeeded, in nanoseconds.
     pub latency: Histogram<u64>,
+    /// How many succeeded, with those before and after the time that counts.
+    pub succeeded: u64,
     pub errors: u64,
     /// The first of them.
     pub first_error: Option<String>,
@@ -65,6 +68,12 @@ pub async fn run(
     for number in 0..crowd.connections.max(endpoints.len()) {
         connections.push(Connection::open(endpoints[number % endpoints.len()]).await?);
     }
+    let mut watchers = None;
+    if load == Load::Watched {
+        let started =
+            tokio::time::timeout(CALL_TIMEOUT, Watchers::start(&connections, requests.keys()));
+        watchers = Some(started.await.context("no answer to a watch")??);
+    }
     let counted = Rc::new(RefCell::new(Counted::new()?));
     let begin = Instant::now() + warm_up;
     let end = begin + held;
@@ -74,6 +83,7 @@ pub async fn run(
         let client = Client {
             put: connection.method(PUT),
             range: connection.method(RANGE),
+            txn: connection.method(TXN),
             connection,
             requests: requests.clone(),
             random: Rng::with_seed(number as u64),
@@ -94,24 +104,30 @@ pub async fn run(
     if tokio::time::timeout(CALL_TIMEOUT, tasks).await.is_err() {
         counted.borrow_mut().error(&"requests without an answer at the end");
     }
-    let counted = counted.replace(Counted::new()?);
+    let mut counted = counted.replace(Counted::new()?);
+    if let Some(watchers) = watchers
+        && let Err(error) = watchers.have_seen(counted.succeeded).await
+    {
+        counted.error(&error);
+    }
     if counted.latency.is_empty() {
         bail!("nothing succeeded: {}", counted.first_error.unwrap_or_default());
     }
-    let Counted { latency, errors, first_error } = counted;
-    Ok(Outcome { latency, errors, first_error, took: held, own_cpu })
+    let Counted { latency, succeeded, errors, first_error } = counted;
+    Ok(Outcome { latency, succeeded, errors, first_error, took: held, own_cpu })
 }
 
 /// What all clients of one load have seen.
 struct Counted {
     latency: Histogram<u64>,
+    succeeded: u64,
     errors: u64,
     first_error: Option<String>,
 }
 
 impl Counted {
     fn new() -> Result<Self> {
-        Ok(Counted { latency: new_histogram()?, errors: 0, first_error: None })
+        Ok(Counted { latency: new_histogram()?, succeeded: 0, errors: 0, first_error: None })
     }
 
     fn error(&mut self, what: &dyn std::fmt::Display) {
@@ -131,6 +147,7 @@ struct Client {
     connection: Connection,
     put: MethodUri,
     range: MethodUri,
+    txn: MethodUri,
     requests: Rc<Requests>,
     random: Rng,
     counted: Rc<RefCell<Counted>>,
@@ -142,6 +159,7 @@ impl Client {
         loop {
             let answer = self.ask(load).await;
             let answered = Instant::now();
+            self.counted.borrow_mut().succeeded += u64::from(answer.is_ok());
             if answered >= end {
                 return;
             }
@@ -169,6 +187,11 @@ impl Client {
             Call::Put(frame) => {
                 let put: PutResponse = self.connection.call(&self.put, frame).await?;
                 put.header.map(drop).ok_or(CallError::NotOneMessage)
+            }
+            Call::Txn(frame) => {
+                let txn: TxnResponse = self.connection.call(&self.txn, frame).await?;
+                // One that writes nothing would be cheap.
+                txn.succeeded.then_some(()).ok_or(CallError::NotOneMessage)
             }
             Call::Get(frame) => {
                 let range: RangeResponse = self.connection.call(&self.range, frame).await?;

@@ -20,6 +20,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 
+use super::gathering::Gathering;
+
 /// Why a call has no answer.
 #[derive(Debug, Error)]
 pub enum CallError {
@@ -96,7 +98,7 @@ impl Connection {
         let mut builder = h2::client::Builder::new();
         builder.initial_connection_window_size(WINDOW_BYTES).initial_window_size(WINDOW_BYTES);
         builder.enable_push(false);
-        let (sender, connection) = builder.handshake(stream).await?;
+        let (sender, connection) = builder.handshake(Gathering(stream)).await?;
         // Its end is what the calls on it say.
         tokio::spawn(async move { drop(connection.await) });
         Ok(Connection { sender, endpoint })
@@ -200,7 +202,8 @@ fn unframe(mut data: Bytes) -> Result<Bytes, CallError> {
     Ok(data.split_off(FRAME_HEADER_BYTES))
 }
 
-const FRAME_HEADER_BYTES: usize = 5;
+/// Before a message: whether it is compressed, and its length.
+pub const FRAME_HEADER_BYTES: usize = 5;
 const STATUS: &str = "grpc-status";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Answers are never held back by a window.

@@ -1,17 +1,20 @@
 //! The key-value store beside a real etcd: the same generator, load, disk and number of nodes, in turns.
 //!
 //! A round is: a cluster of one system on fresh folders, filled with every key, then each load in turn;
-//! then the same with the other system. Who is first alternates. Ratios are of rounds, so that a slow
-//! minute of the machine hits both.
+//! then the same with the others, of which one stores nothing. The order alternates. Ratios are of rounds, so
+//! that a slow minute of the machine hits all.
 
 mod certificate;
 pub mod cluster;
+mod gathering;
 mod generator;
 pub mod grpc;
+pub mod no_store;
 pub mod pressure;
 mod report;
 pub mod requests;
 mod start_up;
+mod watchers;
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -60,7 +63,7 @@ pub struct LoadOptions {
         long,
         value_delimiter = ',',
         value_name = "LOAD,..",
-        default_value = "put,get,sget,mixed"
+        default_value = "put,txn,mixed,watched,get,sget"
     )]
     loads: Vec<Load>,
     /// Only this system.
@@ -85,30 +88,26 @@ impl LoadOptions {
 
     /// Whether the targets are about this load.
     fn is_as_demanded(&self) -> bool {
-        let targets::Demanded { clients, value_bytes, .. } = targets::DEMANDED;
+        let targets::Demanded { clients, value_bytes } = targets::DEMANDED;
         self.clients == clients && self.value_bytes == value_bytes
     }
 
     /// What makes this load another one than the targets are about.
     fn note_on_targets(&self) -> Option<String> {
-        let targets::Demanded { clients, value_bytes, held_seconds } = targets::DEMANDED;
-        if !self.is_as_demanded() {
-            let load = format!("{clients} clients and {value_bytes}-byte values");
-            return Some(format!("ratios are not judged: the targets are for {load}"));
-        }
-        let held = self.seconds / u64::from(self.rounds);
-        (held < held_seconds).then(|| {
-            format!(
-                "the targets are for a load that is held for {held_seconds} s, here it was {held} s: \
-                 --seconds {held_seconds} --rounds 1"
-            )
-        })
+        let targets::Demanded { clients, value_bytes } = targets::DEMANDED;
+        let load = format!("{clients} clients and {value_bytes}-byte values");
+        (!self.is_as_demanded())
+            .then(|| format!("ratios are not judged: the targets are for {load}"))
     }
 }
 
 /// Measures, prints tables, and returns the figures.
 pub fn run(options: &LoadOptions, synod: &Path, work: &Workplace) -> Result<Value> {
-    let systems = systems(options, synod)?;
+    let mut systems = systems(options, synod)?;
+    if options.only.is_none() && options.is_as_demanded() && !options.tls {
+        // First, so that Synod's turn is next to both that it is compared with.
+        systems.insert(0, (System::NoStore, std::env::current_exe()?));
+    }
     let mut start_up = None;
     if options.only != Some(System::Etcd) {
         let spread = start_up::measure(synod, work)?;
@@ -169,7 +168,8 @@ struct Turn<'a> {
 impl Turn<'_> {
     async fn measure(&self, mut cluster: Cluster, report: &mut Report) -> Result<()> {
         cluster.serves(self.requests).await?;
-        if self.round == 0 {
+        let stores = self.system != System::NoStore;
+        if self.round == 0 && stores {
             tokio::time::sleep(IDLE).await;
             report.idle(self.system, cluster.resident_bytes());
         }
@@ -179,7 +179,7 @@ impl Turn<'_> {
             connections: self.options.connections as usize,
         };
         let held = Duration::from_secs(self.options.seconds) / self.options.rounds;
-        for &load in &self.options.loads {
+        for &load in self.options.loads.iter().filter(|&&load| stores || load != Load::Watched) {
             let before = cluster.cpu();
             let times = (WARM_UP, held);
             let run = generator::run(&cluster.endpoints, crowd, self.requests, load, times);

@@ -11,7 +11,7 @@ use super::generator::{Outcome, new_histogram};
 use super::requests::Load;
 use crate::bench::statistics::Spread;
 use crate::bench::table::{Table, megabytes, milliseconds};
-use crate::bench::targets::{self, Target};
+use crate::bench::targets::{self, Ratio, Target};
 
 /// One load on one system in one round.
 pub struct Measured {
@@ -24,6 +24,11 @@ pub struct Measured {
 }
 
 impl Measured {
+    /// Processor time of all nodes per operation, in microseconds.
+    fn cpu_per_operation(&self) -> f64 {
+        self.cpu.iter().sum::<Duration>().as_secs_f64() * 1e6 / self.outcome.succeeded as f64
+    }
+
     /// In one line.
     pub fn line(&self) -> String {
         let rate = self.outcome.rate();
@@ -64,18 +69,20 @@ impl Report {
     pub fn json(&self) -> Value {
         let idle = self.idle.iter().map(|(system, bytes)| (system.name().to_owned(), json!(bytes)));
         let loads = self.loads().into_iter().map(|load| {
-            let systems = [System::Synod, System::Etcd].into_iter().filter_map(|system| {
+            let systems = SYSTEMS.into_iter().filter_map(|system| {
                 let rounds = Rounds::of(self, system, load)?;
                 Some((system.name().to_owned(), rounds.json()))
             });
-            let ratio = self.ratio(load).map(|ratio| {
-                let target = self.target(load).map(|target| target.json(ratio.median));
-                let mut figures = ratio.json();
-                figures["target"] = json!(target);
-                figures
-            });
-            let all: serde_json::Map<_, _> = systems.collect();
-            (load.key().to_owned(), json!({ "systems": all, "ratio": ratio }))
+            let mut all = json!({ "systems": systems.collect::<serde_json::Map<_, _>>() });
+            for (ratio, key, _) in RATIOS {
+                all[key] = json!(self.ratio(ratio, load).map(|spread| {
+                    let target = self.target(ratio, load).map(|target| target.json(spread.median));
+                    let mut figures = spread.json();
+                    figures["target"] = json!(target);
+                    figures
+                }));
+            }
+            (load.key().to_owned(), all)
         });
         json!({
             "idle_resident_bytes": idle.collect::<serde_json::Map<_, _>>(),
@@ -83,8 +90,8 @@ impl Report {
         })
     }
 
-    fn target(&self, load: Load) -> Option<Target> {
-        targets::over_etcd(load, self.nodes).filter(|_| self.judged)
+    fn target(&self, ratio: Ratio, load: Load) -> Option<Target> {
+        targets::of_store(ratio, load, self.nodes).filter(|_| self.judged)
     }
 
     fn loads(&self) -> Vec<Load> {
@@ -101,26 +108,33 @@ impl Report {
         self.all.iter().filter(move |one| one.system == system && one.load == load)
     }
 
-    /// Synod's operations per second over etcd's, round by round.
-    fn ratio(&self, load: Load) -> Option<Spread> {
-        let pairs = self.of(System::Synod, load).zip(self.of(System::Etcd, load));
-        Spread::of(pairs.map(|(synod, etcd)| synod.outcome.rate() / etcd.outcome.rate()))
+    /// Round by round.
+    fn ratio(&self, ratio: Ratio, load: Load) -> Option<Spread> {
+        let other = if ratio == Ratio::OfNoStore { System::NoStore } else { System::Etcd };
+        let figure = |one: &Measured| match ratio {
+            Ratio::Rate | Ratio::OfNoStore => one.outcome.rate(),
+            Ratio::P99 => one.outcome.latency.value_at_quantile(0.99) as f64,
+            Ratio::Cpu => one.cpu_per_operation(),
+        };
+        let pairs = self.of(System::Synod, load).zip(self.of(other, load));
+        Spread::of(pairs.map(|(ours, theirs)| figure(ours) / figure(theirs)))
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table = Table::new(2, &HEADINGS);
+        let mut ratios = Table::new(3, &["load", "Synod's", "median (min..max)"]);
         for load in self.loads() {
-            let systems = [System::Synod, System::Etcd];
-            for rounds in systems.iter().filter_map(|&system| Rounds::of(self, system, load)) {
+            for rounds in SYSTEMS.iter().filter_map(|&system| Rounds::of(self, system, load)) {
                 table.row(rounds.cells());
             }
-            if let Some(ratio) = self.ratio(load) {
-                let verdict = self.target(load).map(|target| target.verdict(ratio.median));
-                let cell = [Some(ratio.to_string()), verdict].into_iter().flatten();
+            for (ratio, _, name) in RATIOS {
+                let Some(spread) = self.ratio(ratio, load) else { continue };
+                let verdict = self.target(ratio, load).map(|target| target.verdict(spread.median));
+                let cell = [Some(spread.to_string()), verdict].into_iter().flatten();
                 let cell = cell.collect::<Vec<_>>().join(", ");
-                table.row(vec![load.name().into(), "ratio".into(), cell]);
+                ratios.row(vec![load.name().into(), name.into(), cell]);
             }
         }
         for (system, bytes) in &self.idle {
@@ -131,9 +145,23 @@ impl fmt::Display for Report {
             }
             writeln!(f)?;
         }
-        write!(f, "{table}")
+        write!(f, "{table}")?;
+        if self.all.iter().any(|one| one.system != self.all[0].system) {
+            write!(f, "\n{ratios}")?;
+        }
+        Ok(())
     }
 }
+
+const SYSTEMS: [System; 3] = [System::Synod, System::Etcd, System::NoStore];
+
+/// With their names in JSON and in the table.
+const RATIOS: [(Ratio, &str, &str); 4] = [
+    (Ratio::Rate, "ratio", "ops/s over etcd's"),
+    (Ratio::P99, "p99_ratio", "p99 over etcd's"),
+    (Ratio::Cpu, "cpu_ratio", "CPU/op over etcd's"),
+    (Ratio::OfNoStore, "no_store_ratio", "ops/s over no-store's"),
+];
 
 const HEADINGS: [&str; 10] = [
     "load",
@@ -143,7 +171,7 @@ const HEADINGS: [&str; 10] = [
     "p99",
     "p99.9",
     "errors",
-    "server CPU",
+    "CPU/op",
     "client CPU",
     "max memory",
 ];
@@ -157,6 +185,8 @@ struct Rounds {
     errors: u64,
     /// Processor seconds of all nodes.
     cpu: Duration,
+    /// In microseconds.
+    cpu_per_operation: Spread,
     own_cpu: Duration,
     took: Duration,
     /// Of the node that had most.
@@ -177,6 +207,7 @@ impl Rounds {
             latency,
             errors: all().map(|one| one.outcome.errors).sum(),
             cpu: all().flat_map(|one| &one.cpu).sum(),
+            cpu_per_operation: Spread::of(all().map(Measured::cpu_per_operation))?,
             own_cpu: all().map(|one| one.outcome.own_cpu).sum(),
             took: all().map(|one| one.outcome.took).sum(),
             max_resident_bytes: all().flat_map(|one| &one.max_resident_bytes).copied().max()?,
@@ -197,7 +228,7 @@ impl Rounds {
             milliseconds(self.at(0.99)),
             milliseconds(self.at(0.999)),
             self.errors.to_string(),
-            format!("{:.1} s", self.cpu.as_secs_f64()),
+            format!("{:.1} us", self.cpu_per_operation.median),
             format!("{share:.0} %"),
             megabytes(self.max_resident_bytes),
         ]
@@ -214,6 +245,7 @@ impl Rounds {
             "operations": self.latency.len(),
             "errors": self.errors,
             "server_cpu_seconds": self.cpu.as_secs_f64(),
+            "server_cpu_microseconds_per_operation": self.cpu_per_operation.json(),
             "generator_cpu_seconds": self.own_cpu.as_secs_f64(),
             "seconds": self.took.as_secs_f64(),
             "max_resident_bytes": self.max_resident_bytes,
@@ -230,8 +262,9 @@ mod tests {
         let mut latency = new_histogram().unwrap();
         latency.record_n(1_000_000, operations).unwrap();
         let (took, own_cpu) = (Duration::from_secs(1), Duration::ZERO);
-        let outcome = Outcome { latency, errors: 0, first_error: None, took, own_cpu };
-        Measured { system, load, outcome, cpu: vec![Duration::ZERO], max_resident_bytes: vec![1] }
+        let outcome =
+            Outcome { latency, succeeded: operations, errors: 0, first_error: None, took, own_cpu };
+        Measured { system, load, outcome, cpu: vec![took], max_resident_bytes: vec![1] }
     }
 
     fn report(judged: bool) -> Report {
@@ -241,6 +274,7 @@ mod tests {
         for (load, ours, theirs) in [(Load::Put, 190, 100), (Load::Get, 300, 100)] {
             report.add(measured(System::Synod, load, ours));
             report.add(measured(System::Etcd, load, theirs));
+            report.add(measured(System::NoStore, load, 400));
         }
         report
     }
@@ -254,8 +288,11 @@ mod tests {
         ] {
             assert!(text.lines().any(|l| l == line), "{text}");
         }
-        assert!(text.contains("1.90 (1.90..1.90), target >= 2: NOT MET"), "{text}");
+        assert!(text.contains("1.90 (1.90..1.90), target >= 3: NOT MET"), "{text}");
         assert!(text.contains("3.00 (3.00..3.00), target >= 3: met"), "{text}");
+        assert!(text.contains("1.00 (1.00..1.00), target <= 0.5: NOT MET"), "{text}");
+        assert!(text.contains("0.53 (0.53..0.53), target <= 0.333: NOT MET"), "{text}");
+        assert!(text.contains("0.75 (0.75..0.75), target >= 0.6: met"), "{text}");
         let figures = report(true).json();
         assert_eq!(figures["loads"]["put"]["ratio"]["target"]["met"], json!(false));
         assert_eq!(figures["loads"]["get"]["ratio"]["target"]["bound"], json!(">= 3"));

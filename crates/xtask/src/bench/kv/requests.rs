@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use clap::ValueEnum;
 use fastrand::Rng;
-use synod_proto::etcdserverpb::{PutRequest, RangeRequest, RequestOp, TxnRequest, request_op};
+use synod_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use synod_proto::etcdserverpb::{
+    Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, request_op,
+};
 
 use super::grpc::frame;
 
@@ -16,8 +19,12 @@ pub enum Load {
     Get,
     /// Serializable gets of keys that exist.
     Sget,
-    /// Four linearizable gets to each put.
+    /// Nine linearizable gets to each put.
     Mixed,
+    /// Transactions that compare a key's version and put it.
+    Txn,
+    /// Puts while 100 watch, each a hundredth of the keys.
+    Watched,
 }
 
 impl Load {
@@ -27,7 +34,9 @@ impl Load {
             Load::Put => "durable put",
             Load::Get => "linearizable get",
             Load::Sget => "serializable get",
-            Load::Mixed => "4 lin. gets : 1 put",
+            Load::Mixed => "90 % get, 10 % put",
+            Load::Txn => "txn",
+            Load::Watched => "put, 100 watchers",
         }
     }
 
@@ -38,6 +47,8 @@ impl Load {
             Load::Get => "get",
             Load::Sget => "sget",
             Load::Mixed => "mixed",
+            Load::Txn => "txn",
+            Load::Watched => "watched",
         }
     }
 }
@@ -46,11 +57,13 @@ impl Load {
 pub enum Call {
     Put(Bytes),
     Get(Bytes),
+    Txn(Bytes),
 }
 
 /// Every request there may be.
 pub struct Requests {
     puts: Vec<Bytes>,
+    txns: Vec<Bytes>,
     gets: Vec<Bytes>,
     serializable_gets: Vec<Bytes>,
     value_bytes: usize,
@@ -60,6 +73,8 @@ impl Requests {
     /// For this many keys with values of this size, which do not compress.
     pub fn new(keys: u32, value_bytes: usize) -> Self {
         let mut random = Rng::with_seed(SEED);
+        let txn = |number| frame(&put_if_there(put(number, value_bytes, &mut random)));
+        let txns = (0..keys).map(txn).collect();
         let put = |number| frame(&put(number, value_bytes, &mut random));
         let get = |serializable| {
             let request = move |number| RangeRequest {
@@ -71,6 +86,7 @@ impl Requests {
         };
         Requests {
             puts: (0..keys).map(put).collect(),
+            txns,
             gets: get(false),
             serializable_gets: get(true),
             value_bytes,
@@ -81,14 +97,20 @@ impl Requests {
     pub fn next(&self, load: Load, random: &mut Rng) -> Call {
         let mut pick = |frames: &[Bytes]| frames[random.usize(..frames.len())].clone();
         match load {
-            Load::Put => Call::Put(pick(&self.puts)),
+            Load::Txn => Call::Txn(pick(&self.txns)),
+            Load::Put | Load::Watched => Call::Put(pick(&self.puts)),
             Load::Get => Call::Get(pick(&self.gets)),
             Load::Sget => Call::Get(pick(&self.serializable_gets)),
             Load::Mixed => {
                 let (put, get) = (pick(&self.puts), pick(&self.gets));
-                if random.u8(..5) == 0 { Call::Put(put) } else { Call::Get(get) }
+                if random.u8(..10) == 0 { Call::Put(put) } else { Call::Get(get) }
             }
         }
+    }
+
+    /// How many keys there are.
+    pub fn keys(&self) -> u32 {
+        u32::try_from(self.puts.len()).unwrap_or(u32::MAX)
     }
 
     /// Size of every value.
@@ -99,7 +121,7 @@ impl Requests {
     /// Transactions that put every key once.
     pub fn fill(&self) -> impl Iterator<Item = Bytes> {
         let mut random = Rng::with_seed(SEED);
-        let count = u32::try_from(self.puts.len()).unwrap_or(u32::MAX);
+        let count = self.keys();
         (0..count).step_by(PUTS_PER_TXN).map(move |first| {
             let end = count.min(first.saturating_add(PUTS_PER_TXN as u32));
             let operation = |number| {
@@ -117,6 +139,19 @@ pub fn put(number: u32, value_bytes: usize, random: &mut Rng) -> PutRequest {
     let mut value = vec![0; value_bytes];
     random.fill(&mut value);
     PutRequest { key: key(number), value: value.into(), ..PutRequest::default() }
+}
+
+/// Its compare holds for every key of a filled store, so each of them writes.
+fn put_if_there(put: PutRequest) -> TxnRequest {
+    let is_there = Compare {
+        key: put.key.clone(),
+        target: CompareTarget::Version.into(),
+        result: CompareResult::Greater.into(),
+        target_union: Some(TargetUnion::Version(0)),
+        ..Compare::default()
+    };
+    let put = RequestOp { request: Some(request_op::Request::RequestPut(put)) };
+    TxnRequest { compare: vec![is_there], success: vec![put], failure: Vec::new() }
 }
 
 /// The name of a key.
