@@ -150,6 +150,7 @@ impl Running {
             options: &options,
             node: &handle,
             services: &services,
+            tables: &synod_tables::Router::new(handle.clone()),
             alerts: &faces::alerts::Lookout::new(&handle, local, dialer, peers.notes()),
             metrics: &metrics,
             passwords: &passwords,

@@ -15,6 +15,7 @@ mod secured;
 mod status;
 #[cfg(test)]
 mod tests;
+mod unary;
 mod watch;
 
 use std::future::Future;
@@ -172,14 +173,31 @@ impl Remote {
     where
         F: Future<Output = Result<T, tonic::Status>> + Send,
     {
+        self.send_and_read(repeat, call, Ok).await
+    }
+
+    /// The same where an answer itself may tell of a failure.
+    async fn send_and_read<A, T, F>(
+        &self,
+        repeat: Repeat,
+        call: impl Fn(Channel) -> F + Send + Sync,
+        read: impl Fn(A) -> Result<T, ClientError> + Send + Sync,
+    ) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<A, tonic::Status>> + Send,
+    {
         let first = self.preferred();
         let mut round = Round::of_request(self.endpoint_count(), first, repeat, Instant::now());
         loop {
             let index = round.endpoint();
-            let error = match self.send_once(index, repeat, &call).await {
-                Ok(answer) => {
+            let error = match self.send_once(index, repeat, &call).await.map(&read) {
+                Ok(Ok(answer)) => {
                     self.prefer(index);
                     return Ok(answer);
+                }
+                Ok(Err(error)) => {
+                    self.avoid(index);
+                    error
                 }
                 Err(error) => error,
             };

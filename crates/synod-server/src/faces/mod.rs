@@ -15,6 +15,7 @@ mod health;
 mod json;
 mod reflection;
 pub(crate) mod services;
+mod tables;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -51,6 +52,7 @@ const OF_A_NODE: &[fn(&Context<'_>) -> Option<Face>] = &[
     jobs::pages,
     jobs::worker,
     services::face,
+    tables::face,
 ];
 
 /// What a face is made from.
@@ -61,6 +63,8 @@ pub(crate) struct Context<'a> {
     pub node: &'a NodeHandle,
     /// The registry as this node has it: one copy for all faces.
     pub services: &'a View,
+    /// The way to tables: one for all faces.
+    pub tables: &'a synod_tables::Router,
     /// The alerts as this node knows them.
     pub alerts: &'a alerts::Lookout,
     /// Where it registers its own.

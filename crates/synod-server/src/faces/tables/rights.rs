@@ -1,0 +1,51 @@
+//! Who may ask what. Roles know only keys, so the key `synod/rows/T` stands for all rows of the table T.
+//!
+//! A node judges by the users and roles that it knows: rows do not wait for the leader of coordination.
+
+use bytes::Bytes;
+use synod_api::etcd::service::Sender;
+use synod_client::NodeHandle;
+use synod_node::{Identity, Request, RequestError};
+use synod_state::auth::{Access, AuthQuestion, AuthRefusal, Permission};
+use synod_state::kv::KeyRange;
+use synod_tables::{Ask, CATALOG_PREFIX};
+
+/// Who asks; `None` where nobody need say it. Strangers are refused before their request is read.
+pub(super) fn asker(sender: Option<Sender>) -> Result<Option<Identity>, RequestError> {
+    match sender.map(|Sender(who)| who).transpose()? {
+        Some(Identity::Nobody) => Err(AuthRefusal::UserEmpty.into()),
+        who => Ok(who),
+    }
+}
+
+/// Refuses unless this one may ask that.
+pub(in crate::faces) async fn check(
+    node: &NodeHandle,
+    who: Option<&Identity>,
+    ask: &Ask,
+) -> Result<(), RequestError> {
+    let Some(who) = who else { return Ok(()) };
+    let demand = |question| node.request_by(who.clone(), Request::AskAuth(question));
+    let question = match ask {
+        Ask::Txn { table, txn } if !txn.writes.is_empty() => {
+            if !txn.conditions.is_empty() || !txn.reads.is_empty() {
+                demand(on_rows(table, Access::Read)).await?;
+            }
+            on_rows(table, Access::Write)
+        }
+        Ask::Txn { table, .. } | Ask::Scan { table, .. } | Ask::Describe { table } => {
+            on_rows(table, Access::Read)
+        }
+        Ask::Overview => {
+            let range = KeyRange::prefix(CATALOG_PREFIX);
+            AuthQuestion::IsPermitted(Permission { access: Access::Read, range })
+        }
+        _ => AuthQuestion::IsRoot,
+    };
+    demand(question).await.map(drop)
+}
+
+fn on_rows(table: &str, access: Access) -> AuthQuestion {
+    let range = KeyRange { key: format!("synod/rows/{table}").into(), range_end: Bytes::new() };
+    AuthQuestion::IsPermitted(Permission { access, range })
+}
