@@ -10,6 +10,7 @@ mod coordination;
 mod kills;
 mod kv;
 pub mod mapreduce;
+mod partitions;
 mod process;
 mod services;
 mod statistics;
@@ -37,6 +38,7 @@ pub use workplace::{build_synod, target};
     cargo xtask bench pressure --keys 1000000 --value-bytes 64 --seconds 10\n  \
     cargo xtask bench coordination                   counters, locks, ids and tasks\n  \
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
+    cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
     cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
     cargo xtask bench kills --kill-at phases         the coordinator's node, in each phase\n  \
     cargo xtask bench apart                          a network between workers, as root\n  \
@@ -48,6 +50,8 @@ pub struct Arguments {
     kv: kv::LoadOptions,
     #[command(flatten)]
     coordination: coordination::CoordinationOptions,
+    #[command(flatten)]
+    partitions: partitions::PartitionOptions,
     #[command(flatten)]
     mapreduce: mapreduce::JobOptions,
     #[command(flatten)]
@@ -80,6 +84,8 @@ enum What {
     Coordination,
     /// The registry at rest, and how soon a change is seen.
     Services,
+    /// Tables over many groups: nodes that come and go, rest, puts, a split and a merge.
+    Partitions,
     /// A sort by workers with a network between them; needs the right to make network namespaces.
     Apart,
 }
@@ -111,6 +117,9 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
     }
     if wanted(What::Services) {
         figures.insert("services".into(), services::run(&synod, &work)?);
+    }
+    if wanted(What::Partitions) {
+        figures.insert("partitions".into(), partitions::run(&arguments.partitions, &synod, &work)?);
     }
     if wanted(What::Mapreduce) {
         figures.insert("mapreduce".into(), mapreduce::run(&arguments.mapreduce, &synod, &work)?);

@@ -40,6 +40,8 @@ impl System {
 /// A running cluster.
 pub struct Cluster {
     system: System,
+    folder: PathBuf,
+    peers: Vec<SocketAddr>,
     starts: Vec<Start>,
     nodes: Vec<Process>,
     /// Where clients connect.
@@ -111,7 +113,30 @@ impl Cluster {
             nodes.iter_mut().try_for_each(|node| node.wait_until_ready().map(drop))?;
         }
         let endpoints = clients.iter().map(|&address| Endpoint { address, transport }).collect();
-        Ok(Cluster { system, starts, nodes, endpoints })
+        Ok(Cluster { system, folder, peers: peers.to_vec(), starts, nodes, endpoints })
+    }
+
+    /// Starts one more Synod without TLS, which has been added as a member. Does not wait for it.
+    pub fn join(&mut self, client: SocketAddr, peer: SocketAddr) -> Result<()> {
+        let (number, program) = (self.nodes.len(), self.starts[0].program.clone());
+        self.peers.push(peer);
+        self.endpoints.push(Endpoint { address: client, transport: Transport::Plain });
+        let clients: Vec<_> = self.endpoints.iter().map(|endpoint| endpoint.address).collect();
+        let mut arguments = synod_arguments(number, &self.folder, &clients, &self.peers);
+        arguments.extend(strings(&["--initial-cluster-state", "existing"]));
+        let log = self.folder.join(format!("{}.log", name(number)));
+        self.nodes.push(Process::start(&program, &arguments, log.clone(), Stdio::null())?);
+        self.starts.push(Start { program, arguments, log });
+        Ok(())
+    }
+
+    /// Kills the node that came last, and forgets it.
+    pub async fn kill_last(&mut self) -> Result<()> {
+        self.peers.pop();
+        self.endpoints.pop();
+        self.starts.pop();
+        let node = self.nodes.pop();
+        Ok(tokio::task::spawn_blocking(|| drop(node)).await?)
     }
 
     /// Kills every node and starts it again on its data; see [`Cluster::serves`].

@@ -1,0 +1,133 @@
+//! Tables over many groups: nodes that come and go, groups at rest, puts, a split and a merge.
+//!
+//! Each part has clusters of its own. All runs on one thread, so nothing may block while clients put.
+
+mod load;
+mod moving;
+mod puts;
+mod reshaping;
+mod resting;
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+use serde_json::{Map, Value};
+use synod_client::{Remote, RemoteOptions};
+use synod_tables::{Overview, Scheme, Tables};
+use tokio::time::sleep;
+
+use super::kv::cluster::{Cluster, System};
+use super::kv::grpc::Transport;
+use super::workplace::Workplace;
+
+/// What is measured of tables.
+#[derive(clap::Args)]
+pub struct PartitionOptions {
+    /// Which parts of `partitions`.
+    #[arg(long, value_delimiter = ',', default_value = "moves,rest,puts,splits")]
+    parts: Vec<Part>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Part {
+    /// From three nodes to five and back, under load.
+    Moves,
+    /// No table, one partition and 1,000, with nothing to do.
+    Rest,
+    /// Over one partition and over 64.
+    Puts,
+    /// A range is split and merged, under load.
+    Splits,
+}
+
+/// Measures, prints each part as it ends, and returns the figures.
+pub fn run(options: &PartitionOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (bench, mut figures) = (Bench { synod, work }, Map::new());
+    for part in &options.parts {
+        let name = format!("{part:?}").to_lowercase();
+        let measured = match part {
+            Part::Moves => runtime.block_on(moving::measure(bench)),
+            Part::Rest => runtime.block_on(resting::measure(bench)),
+            Part::Puts => runtime.block_on(puts::measure(bench)),
+            Part::Splits => runtime.block_on(reshaping::measure(bench)),
+        };
+        figures.insert(name.clone(), measured.context(name)?);
+    }
+    Ok(Value::Object(figures))
+}
+
+#[derive(Clone, Copy)]
+struct Bench<'a> {
+    synod: &'a Path,
+    work: &'a Workplace,
+}
+
+impl Bench<'_> {
+    /// Does something with a new cluster, and a client for each of its nodes.
+    async fn on_cluster<T>(
+        self,
+        nodes: usize,
+        scheme: Option<Scheme>,
+        work: impl AsyncFnOnce(&mut Cluster, &[Remote]) -> Result<T>,
+    ) -> Result<T> {
+        let mut cluster =
+            Cluster::start(System::Synod, self.synod, nodes, Transport::Plain, self.work)?;
+        let done = Box::pin(async {
+            let mut clients = Vec::new();
+            for node in &cluster.endpoints {
+                clients.push(Remote::new(&[node.address.to_string()], RemoteOptions::default())?);
+            }
+            settled(&clients[0], nodes).await?;
+            if let Some(scheme) = scheme {
+                clients[0].create_table(TABLE, scheme).await.context("making the table")?;
+                settled(&clients[0], nodes).await?;
+            }
+            work(&mut cluster, &clients).await
+        });
+        let done = done.await;
+        // The end of a node says more than the errors that follow from it.
+        cluster.check().and(done)
+    }
+}
+
+/// Waits until so many nodes take replicas, and all replicas and leaders are only where they belong.
+async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
+    let look = async || {
+        let seen = client.overview().await?;
+        let there = seen.catalog.hosts(&seen.members).len();
+        ensure!(there == hosts, "{there} nodes take replicas, not {hosts}");
+        let (claims, moves, standings) = (seen.catalog.claims(), seen.moves(), seen.standings());
+        ensure!(claims.is_empty() || seen.surveys.len() == seen.members.len(), "a node is silent");
+        ensure!(moves.is_empty(), "{} have yet to move, first {:?}", moves.len(), moves[0]);
+        let wanted: usize = claims.iter().map(|claim| claim.nodes.len()).sum();
+        let held: usize = seen.surveys.iter().map(|(_, own)| own.replicas.len()).sum();
+        ensure!(held == wanted, "there are {held} replicas, not {wanted}");
+        for claim in &claims {
+            let leader = standings.get(&claim.group).filter(|s| s.report.leads).map(|s| s.node);
+            ensure!(leader == claim.nodes.first().copied(), "{claim:?} is led by {leader:?}");
+        }
+        Ok(seen)
+    };
+    patiently(look).await.context("the partitions do not settle")
+}
+
+/// Tries until it works; the last error if that takes too long.
+async fn patiently<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt().await {
+            Err(_) if began.elapsed() < PATIENCE => sleep(Duration::from_millis(100)).await,
+            outcome => return outcome,
+        }
+    }
+}
+
+fn print_target(target: &str, found: &str, is_met: bool) {
+    println!("{target}: {} ({found})", if is_met { "met" } else { "NOT MET" });
+}
+
+const TABLE: &str = "bench";
+const PATIENCE: Duration = Duration::from_secs(60);
