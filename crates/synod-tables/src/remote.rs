@@ -51,9 +51,14 @@ fn explain(error: ClientError) -> TableError {
             Happened::No => TableError::Unavailable(message),
             Happened::Unknown => TableError::Unknown(message),
         },
+        ClientError::Status { code, message, .. } if OF_THE_SENDER.contains(&code.as_str()) => {
+            TableError::Forbidden(message.trim_start_matches("etcdserver: ").into())
+        }
         other => other.into(),
     }
 }
 
+/// The last is etcd's for a missing name or a wrong password; a wrong request gets an answer, not a status.
+const OF_THE_SENDER: [&str; 3] = ["PermissionDenied", "Unauthenticated", "InvalidArgument"];
 /// gRPC's code for a failure after which another endpoint is worth a try.
 const PASSING: &str = "Unavailable";
