@@ -19,7 +19,7 @@ pub(super) fn asker(sender: Option<Sender>) -> Result<Option<Identity>, RequestE
 }
 
 /// Refuses unless this one may ask that.
-pub(in crate::faces) async fn check(
+pub(super) async fn check(
     node: &NodeHandle,
     who: Option<&Identity>,
     ask: &Ask,

@@ -1,0 +1,54 @@
+//! The router, with clients' requests counted and timed.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
+use prometheus_client::registry::Registry;
+use synod_tables::{Ask, Reply, Router, TableError, Tables};
+
+/// Tables' names are no labels: there may be thousands.
+#[derive(Clone)]
+pub(super) struct Counted {
+    router: Router,
+    kinds: Arc<[(Histogram, Counter); 4]>,
+}
+
+type Labels = [(&'static str, &'static str); 1];
+
+impl Counted {
+    pub(super) fn new(router: Router, registry: &mut Registry) -> Self {
+        let seconds = Family::<Labels, Histogram>::new_with_constructor(|| {
+            Histogram::new(exponential_buckets(0.000_25, 4.0, 8))
+        });
+        let failed = Family::<Labels, Counter>::default();
+        let help = "Time to answer a request about tables";
+        registry.register("synod_table_request_seconds", help, seconds.clone());
+        let help = "Requests about tables that ended with an error";
+        registry.register("synod_table_requests_failed", help, failed.clone());
+        let kinds = ["read", "write", "scan", "catalog"].map(|kind| {
+            let labels = [("kind", kind)];
+            (seconds.get_or_create(&labels).clone(), failed.get_or_create(&labels).clone())
+        });
+        Counted { router, kinds: Arc::new(kinds) }
+    }
+}
+
+impl Tables for Counted {
+    async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
+        let [read, write, scan, catalog] = &*self.kinds;
+        let (seconds, failed) = match ask {
+            Ask::Txn { .. } if ask.only_reads() => read,
+            Ask::Txn { .. } => write,
+            Ask::Scan { .. } => scan,
+            _ => catalog,
+        };
+        let began = Instant::now();
+        let result = self.router.ask(ask).await;
+        seconds.observe(began.elapsed().as_secs_f64());
+        failed.inc_by(result.is_err().into());
+        result
+    }
+}

@@ -1,0 +1,142 @@
+//! Tables as wholes: making and removing them, their partitions, and where a key lies.
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use synod_node::{Request, Response};
+use synod_tables::{Ask, Key, Overview, Scheme, Settings, Splitting, Table, Tables};
+
+use super::spelling::JsonKey;
+use super::{Answer, Asked, Call, Refused, say};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Wanted {
+    scheme: Option<String>,
+    partitions: Option<u32>,
+    replicas: Option<u32>,
+    cross_partition: Option<bool>,
+    split_bytes: Option<u64>,
+    split_rate: Option<u64>,
+    merge_after_seconds: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Border {
+    at: JsonKey,
+}
+
+impl Wanted {
+    fn settings(&self) -> Result<Settings, Refused> {
+        let (usual, splitting) = (Settings::default(), Splitting::default());
+        let of_ranges = self.split_bytes.or(self.split_rate).or(self.merge_after_seconds);
+        let scheme = match (self.scheme.as_deref().unwrap_or("hash"), self.partitions, of_ranges) {
+            ("hash", count, None) => Ok(Scheme::Hash(count.unwrap_or(1))),
+            ("modulo", count, None) => Ok(Scheme::Modulo(count.unwrap_or(1))),
+            ("range", None, _) => Ok(Scheme::Range(Splitting {
+                bytes: self.split_bytes.unwrap_or(splitting.bytes),
+                rate: self.split_rate.unwrap_or(splitting.rate),
+                merge_after_seconds: self
+                    .merge_after_seconds
+                    .unwrap_or(splitting.merge_after_seconds),
+            })),
+            ("range", ..) => Err("a table by range takes no `partitions`: it begins with one"),
+            ("hash" | "modulo", ..) => Err("only a table by range is split and merged"),
+            _ => Err("`scheme` is hash, modulo or range"),
+        };
+        Ok(Settings {
+            scheme: scheme.map_err(Refused::invalid)?,
+            replicas: self.replicas.unwrap_or(usual.replicas),
+            cross_partition: self.cross_partition.unwrap_or(usual.cross_partition),
+        })
+    }
+}
+
+pub(super) async fn list(Asked(call, _): Asked) -> Answer {
+    let overview = call.allowed(&Ask::Overview).await?.overview().await?;
+    let tables: Vec<_> = overview.catalog.tables.iter().map(outline).collect();
+    Ok(say(&json!({ "tables": tables })))
+}
+
+pub(super) async fn create(Asked(call, wanted): Asked<Wanted>) -> Answer {
+    let settings = wanted.settings()?;
+    let tables = call.allowed(&Ask::Create { table: call.table.clone(), settings }).await?;
+    tell(&call, &tables.create_table(&call.table, settings).await?).await
+}
+
+pub(super) async fn describe(Asked(call, _): Asked) -> Answer {
+    tell(&call, &described(&call).await?).await
+}
+
+pub(super) async fn remove(Asked(call, _): Asked) -> Answer {
+    call.ask(Ask::Remove { table: call.table.clone() }).await?;
+    Ok(say(&json!({})))
+}
+
+pub(super) async fn split(Asked(call, Border { at }): Asked<Border>) -> Answer {
+    let tables = call.allowed(&Ask::Split { table: call.table.clone(), at: at.0.clone() }).await?;
+    tell(&call, &tables.split(&call.table, at.0).await?).await
+}
+
+pub(super) async fn merge(Asked(call, Border { at }): Asked<Border>) -> Answer {
+    let tables = call.allowed(&Ask::Merge { table: call.table.clone(), at: at.0.clone() }).await?;
+    tell(&call, &tables.merge(&call.table, at.0).await?).await
+}
+
+pub(super) async fn locate(Asked(call, _): Asked) -> Answer {
+    let table = described(&call).await?;
+    let place = table.locate(&call.key)?;
+    Ok(say(&partition(&table, place, &names(&call).await)))
+}
+
+async fn described(call: &Call) -> Result<Table, Refused> {
+    let tables = call.allowed(&Ask::Describe { table: call.table.clone() }).await?;
+    Ok(tables.describe_table(&call.table).await?)
+}
+
+async fn tell(call: &Call, table: &Table) -> Answer {
+    let (mut told, names) = (outline(table), names(call).await);
+    told["map"] =
+        (0..table.partitions.len()).map(|place| partition(table, place, &names)).collect();
+    Ok(say(&told))
+}
+
+/// What was done must not be reported as failed for want of names: then ids stand for them.
+async fn names(call: &Call) -> Overview {
+    match call.door.node.request(Request::MemberList { linearizable: false }).await {
+        Ok((_, Response::Members { members, .. })) => Overview { members, ..Overview::default() },
+        _ => Overview::default(),
+    }
+}
+
+fn outline(table: &Table) -> Value {
+    let mut told = json!({
+        "name": table.name,
+        "partitions": table.partitions.len(),
+        "replicas": table.settings.replicas,
+        "cross_partition": table.settings.cross_partition,
+        "settled": table.is_settled(),
+    });
+    told["scheme"] = match table.settings.scheme {
+        Scheme::Hash(_) => "hash".into(),
+        Scheme::Modulo(_) => "modulo".into(),
+        Scheme::Range(Splitting { bytes, rate, merge_after_seconds }) => {
+            told["split_bytes"] = bytes.into();
+            told["split_rate"] = rate.into();
+            told["merge_after_seconds"] = merge_after_seconds.into();
+            "range".into()
+        }
+    };
+    told
+}
+
+fn partition(table: &Table, place: usize, names: &Overview) -> Value {
+    let own = &table.partitions[place];
+    let nodes: Vec<_> = own.nodes.iter().map(|node| names.name(*node)).collect();
+    let mut told = json!({ "partition": place, "group": own.group.0, "nodes": nodes });
+    if let Scheme::Range(_) = table.settings.scheme {
+        told["from"] = (place > 0).then(|| own.from.to_string()).into();
+        told["to"] = table.span(place).to.as_ref().map(Key::to_string).into();
+    }
+    told
+}

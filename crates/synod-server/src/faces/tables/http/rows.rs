@@ -1,0 +1,114 @@
+//! Rows: one at a time, in order, and in transactions.
+
+use axum::http::{StatusCode, Uri};
+use percent_encoding::percent_decode_str;
+use serde::Deserialize;
+use serde_json::json;
+use synod_tables::{Ask, Expect, Key, Reply, Span, Txn, TxnResult};
+
+use super::spelling::{self, JsonKey, JsonValue};
+use super::{Answer, Asked, Call, Refused, say};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Put {
+    value: JsonValue,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Transaction {
+    when: Vec<Condition>,
+    get: Vec<JsonKey>,
+    write: Vec<Write>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Condition {
+    key: JsonKey,
+    exists: Option<bool>,
+    value: Option<JsonValue>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Write {
+    put: Option<JsonKey>,
+    value: Option<JsonValue>,
+    delete: Option<JsonKey>,
+}
+
+pub(super) async fn get(Asked(call, _): Asked) -> Answer {
+    match run(&call, Txn::default().get(call.key.clone())).await?.values.pop().flatten() {
+        Some(value) => Ok(say(&spelling::row(&call.key, &value))),
+        None => Err(Refused::new(StatusCode::NOT_FOUND, "no_such_row", "there is no such row")),
+    }
+}
+
+pub(super) async fn put(Asked(call, put): Asked<Put>) -> Answer {
+    run(&call, Txn::default().put(call.key.clone(), put.value.0)).await?;
+    Ok(say(&json!({})))
+}
+
+pub(super) async fn delete(Asked(call, _): Asked) -> Answer {
+    run(&call, Txn::default().delete(call.key.clone())).await?;
+    Ok(say(&json!({})))
+}
+
+pub(super) async fn transact(Asked(call, asked): Asked<Transaction>) -> Answer {
+    let mut txn = asked.get.into_iter().fold(Txn::default(), |txn, key| txn.get(key.0));
+    for Condition { key, exists, value } in asked.when {
+        let expect = match (exists, value) {
+            (Some(true), None) => Expect::Present,
+            (Some(false), None) => Expect::Absent,
+            (None, Some(value)) => Expect::Value(value.0),
+            _ => return Err(Refused::invalid("a condition has either `exists` or `value`")),
+        };
+        txn = txn.when(key.0, expect);
+    }
+    for Write { put, value, delete } in asked.write {
+        txn = match (put, value, delete) {
+            (Some(key), Some(value), None) => txn.put(key.0, value.0),
+            (None, None, Some(key)) => txn.delete(key.0),
+            _ => return Err(Refused::invalid("a write has either `put` and `value`, or `delete`")),
+        };
+    }
+    let TxnResult { succeeded, values } = run(&call, txn).await?;
+    let values: Vec<_> = values.iter().map(|value| value.as_deref().map(spelling::value)).collect();
+    Ok(say(&json!({ "succeeded": succeeded, "values": values })))
+}
+
+pub(super) async fn scan(uri: Uri, Asked(call, _): Asked) -> Answer {
+    let (mut span, mut limit) = (Span::default(), DEFAULT_ROWS);
+    for pair in uri.query().unwrap_or_default().replace('+', " ").split('&') {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        let value = percent_decode_str(value).decode_utf8().map_err(Refused::invalid)?;
+        match (name, &*value) {
+            ("" | "from" | "to", "") => {}
+            ("from", key) => span.from = key.into(),
+            ("to", key) => span.to = Some(key.into()),
+            ("limit", rows) => {
+                limit =
+                    rows.parse().map_err(|_| Refused::invalid("`limit` is a number of rows"))?;
+            }
+            _ => return Err(Refused::invalid("a scan takes `from`, `to` and `limit`")),
+        }
+    }
+    let table = call.table.clone();
+    let Reply::Page(page) = call.ask(Ask::Scan { table, span, limit }).await? else {
+        unreachable!("a page is what was asked for")
+    };
+    let rows: Vec<_> = page.rows.iter().map(|(key, value)| spelling::row(key, value)).collect();
+    Ok(say(&json!({ "rows": rows, "next": page.next.as_ref().map(Key::to_string) })))
+}
+
+async fn run(call: &Call, txn: Txn) -> Result<TxnResult, Refused> {
+    match call.ask(Ask::Txn { table: call.table.clone(), txn }).await? {
+        Reply::Txn(result) => Ok(result),
+        _ => unreachable!("a transaction is what was asked for"),
+    }
+}
+
+/// Of a page, unless the request says.
+const DEFAULT_ROWS: u32 = 100;
