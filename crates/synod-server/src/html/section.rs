@@ -8,6 +8,7 @@ pub(crate) enum Section {
     Overview,
     Nodes,
     Keys,
+    Tables,
     Services,
     Locks,
     Tasks,
@@ -22,6 +23,7 @@ impl Section {
             Section::Overview => ("Overview", "/"),
             Section::Nodes => ("Nodes", "/console/nodes"),
             Section::Keys => ("Keys", "/console/keys"),
+            Section::Tables => ("Tables", "/console/tables"),
             Section::Services => ("Services", "/console/services"),
             Section::Locks => ("Locks", "/console/locks"),
             Section::Tasks => ("Tasks", "/console/tasks"),
@@ -32,8 +34,9 @@ impl Section {
 
     /// The menu of a page that is in this part.
     pub(crate) fn menu(self) -> Html {
-        use Section::{Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Tasks};
-        let links = [Overview, Nodes, Keys, Services, Locks, Tasks, Jobs, Alerts].map(|section| {
+        use Section::{Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Tables, Tasks};
+        let all = [Overview, Nodes, Keys, Tables, Services, Locks, Tasks, Jobs, Alerts];
+        let links = all.map(|section| {
             let (name, path) = section.name_and_path();
             let current = html!(" aria-current='page'").only_if(section == self);
             html!("<a href='{}'{}>{}</a>", path, current, name)

@@ -117,6 +117,8 @@ impl Bench {
         self.put("synod/alerts/rules/sick", format!("instance of {words} critical"));
         self.put(format!("synod/alerts/rules/{words}"), words.to_owned());
         self.visitor.wait_for("/console/alerts", ">firing<");
+        self.json("PUT", "/synod/v1/tables/users", &json!({ "scheme": "range" }));
+        self.json("POST", "/synod/v1/tables/users/split", &json!({ "at": words }));
         self.dead_letter("mails", "welcome", words);
         for (number, state) in [(1, JobState::Failed(words.into())), (2, JobState::Submitted)] {
             let id: JobId = format!("000000000001-0000000{number}").parse().unwrap();

@@ -5,6 +5,7 @@ use synod_alerts::AlertError;
 use synod_client::{Advice, ClientError, Happened, OwnershipError, RequestError};
 use synod_registry::RegistryError;
 use synod_state::auth::AuthRefusal;
+use synod_tables::TableError;
 use synod_tasks::TaskError;
 
 use super::frame::Page;
@@ -117,6 +118,15 @@ impl From<AlertError> for Refused {
             AlertError::Client(error) => error.into(),
             AlertError::UnknownRule { .. } => Refused::absent("There is no such rule."),
             error => Refused::wrong(error.to_string()),
+        }
+    }
+}
+
+impl From<TableError> for Refused {
+    fn from(error: TableError) -> Self {
+        match error {
+            TableError::NoSuchTable(_) => Refused::absent("There is no such table."),
+            _ => Refused::new(StatusCode::SERVICE_UNAVAILABLE, format!("The node says: {error}.")),
         }
     }
 }

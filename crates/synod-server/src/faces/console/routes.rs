@@ -4,7 +4,9 @@ use futures_util::future::LocalBoxFuture;
 
 use super::fields::Link;
 use super::frame::Page;
-use super::pages::{alerts, instance, jobs, key, keys, locks, nodes, overview, services, tasks};
+use super::pages::{
+    alerts, instance, jobs, key, keys, locks, nodes, overview, services, tables, tasks,
+};
 use super::refused::Refused;
 use super::visit::Visit;
 use crate::html::Section;
@@ -56,6 +58,8 @@ pub(super) const ROUTES: &[Route] = &[
     route!(Keys, key::DOWNLOAD, key::download),
     route!(Keys, key::PUT, key::ask_new, key::put, "The value is saved."),
     route!(Keys, key::DELETE, key::ask_delete, key::delete, "The key is deleted."),
+    route!(Tables, "/console/tables", tables::list),
+    route!(Tables, tables::VIEW, tables::show),
     route!(Services, "/console/services", services::list),
     route!(Services, services::VIEW, services::show),
     route!(Services, instance::VIEW, instance::show),

@@ -35,6 +35,8 @@ pub(super) struct Console {
     /// Everybody's: a page shows of it what its visitor may read.
     pub services: View,
     pub alerts: Lookout,
+    /// May do everything: a page asks first what its visitor may.
+    pub tables: synod_tables::Router,
     /// For the client ports of other nodes.
     pub access: Access,
     /// May do everything; pages get one on behalf of their visitor.
@@ -51,6 +53,7 @@ pub(in crate::faces) fn face(context: &Context<'_>) -> Option<Face> {
         name: context.options.name.clone(),
         services: context.services.clone(),
         alerts: context.alerts.clone(),
+        tables: context.tables.clone(),
         access: Access { tls: context.tls.cloned(), credentials: None },
         node: context.node.clone(),
         client_urls: context.client_urls.to_vec(),

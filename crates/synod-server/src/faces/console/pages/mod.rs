@@ -10,4 +10,5 @@ pub(super) mod nodes;
 pub(super) mod overview;
 pub(super) mod services;
 mod summary;
+pub(super) mod tables;
 pub(super) mod tasks;

@@ -6,6 +6,7 @@ use synod_base::readable::{count, size};
 use synod_node::{Member, Request, RequestError};
 
 use super::summary::{Finding, Summary};
+use super::tables;
 use crate::faces::console::fields::Link;
 use crate::faces::console::frame::Page;
 use crate::faces::console::peers::{Vitals, ask_all};
@@ -129,8 +130,14 @@ pub(in crate::faces::console) async fn ask_remove(visit: &Visit) -> Result<Page,
 }
 
 pub(in crate::faces::console) async fn remove(visit: &Visit) -> Result<Link, Refused> {
-    visit.node.request(Request::MemberRemove { id: chosen(visit)?.id }).await?;
-    Ok(Section::Nodes.into())
+    let member = chosen(visit)?;
+    match visit.node.request(Request::MemberRemove { id: member.id }).await {
+        Ok(_) => Ok(Section::Nodes.into()),
+        Err(error @ RequestError::NotEnoughMembers) => {
+            Err(tables::in_the_way(visit, member).await.unwrap_or_else(|| error.into()))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn ask(visit: &Visit, path: &'static str, verb: &str, what: &str) -> Result<Page, Refused> {
