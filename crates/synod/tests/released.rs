@@ -6,9 +6,10 @@
 #[path = "released/names.rs"]
 mod names;
 mod support;
+#[path = "released/unpack.rs"]
+mod unpack;
 
-use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -16,6 +17,7 @@ use serde_json::{Map, Value};
 use support::process::Process;
 use support::{http, synod};
 use tempfile::TempDir;
+use unpack::unpack;
 
 /// The files of each released version.
 fn versions() -> Vec<PathBuf> {
@@ -31,35 +33,6 @@ fn lines(version: &Path, list: &str) -> Vec<String> {
     let text = fs::read_to_string(version.join(list)).unwrap();
     assert!(!text.is_empty(), "{list}");
     text.lines().map(str::to_owned).collect()
-}
-
-/// Unpacks a data folder. Most of it are zeros, which are left out as holes.
-fn unpack(archive: &Path, into: &Path) {
-    let unpacked = zstd::Decoder::new(File::open(archive).unwrap()).unwrap();
-    let mut piece = vec![0; 64 << 10];
-    for entry in tar::Archive::new(unpacked).entries().unwrap() {
-        let mut entry = entry.unwrap();
-        let path = into.join(entry.path().unwrap());
-        if entry.header().entry_type().is_dir() {
-            fs::create_dir_all(path).unwrap();
-            continue;
-        }
-        let mut file = File::create(path).unwrap();
-        let mut length = 0;
-        loop {
-            let read = entry.read(&mut piece).unwrap();
-            if read == 0 {
-                break;
-            }
-            length += read as u64;
-            if piece[..read].iter().all(|&byte| byte == 0) {
-                file.seek(SeekFrom::Current(i64::try_from(read).unwrap())).unwrap();
-            } else {
-                file.write_all(&piece[..read]).unwrap();
-            }
-        }
-        file.set_len(length).unwrap();
-    }
 }
 
 /// A node over a released folder, at the address for peers that the folder remembers.
