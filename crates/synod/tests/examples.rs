@@ -47,3 +47,15 @@ fn mails_are_sent_although_the_server_was_down() {
     assert_eq!(printed.matches(": sent (attempt ").count(), 3, "{printed}");
     assert!(printed.contains("is down") && printed.contains("dead letters: 0"), "{printed}");
 }
+
+#[test]
+fn users_are_found_in_their_ranges_and_no_email_is_given_twice() {
+    let expected = [
+        "8: the email of ann is taken",
+        "bob may log in: true",
+        "7: ann@example.org in range 0",
+        "1200: bob@example.org in range 1",
+        "2500: cleo@example.org in range 2",
+    ];
+    assert_eq!(run("users_table").lines().collect::<Vec<_>>(), expected);
+}

@@ -7,6 +7,7 @@ use synod::client::{Advice, ClientError, OwnershipError, RequestError};
 use synod::jobs::JobError;
 use synod::kv::Refusal;
 use synod::server::{RestoreFailure, SaveError, ServerError, SnapshotError};
+use synod::tables::TableError;
 
 /// Why a command did not do what it was asked.
 #[derive(Debug)]
@@ -106,6 +107,18 @@ fn fix_of(error: &RequestError) -> &'static str {
         RequestError::Unsteady => "; wait some seconds, see `synod status`",
         RequestError::NotEnoughMembers => "; start the others first, see `synod status`",
         _ => "",
+    }
+}
+
+impl From<TableError> for Failure {
+    fn from(error: TableError) -> Self {
+        let hint = match error {
+            TableError::NoSuchTable(_) => "; see `synod table list`",
+            TableError::CrossPartition(_) => "; keep the keys in one partition, see `synod locate`",
+            TableError::Unknown(_) => "; read before you try again",
+            _ => "",
+        };
+        Failure::Failed(format!("{error}{hint}"))
     }
 }
 

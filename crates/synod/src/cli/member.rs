@@ -1,4 +1,4 @@
-//! `synod member list|add|remove|promote`.
+//! `synod member list|add|promote`. Those that move partitions are in `partitions/members.rs`.
 
 use std::io::Write;
 
@@ -8,7 +8,7 @@ use synod::client::Member;
 use synod_base::address;
 
 use super::connect::{Cluster, block_on};
-use super::{Outcome, output, parse};
+use super::{Outcome, output, parse, partitions};
 
 /// Who belongs to the cluster
 #[derive(Args, Debug)]
@@ -45,15 +45,9 @@ enum Change {
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Remove a member; its data folder is of no use afterwards
-    #[command(after_help = "Example:\n  synod member remove 8e9e05c52164694d")]
-    Remove {
-        /// Its id
-        #[arg(value_parser = parse::member_id)]
-        id: NodeId,
-        #[command(flatten)]
-        cluster: Cluster,
-    },
+    Remove(partitions::Remove),
+    Place(partitions::Place),
+    Drain(partitions::Drain),
     /// Make a learner a voter
     #[command(after_help = "Example:\n  synod member promote 8e9e05c52164694d")]
     Promote {
@@ -81,7 +75,9 @@ impl MemberCommand {
                     print_how_to_start(&member, &name, &members)?;
                     return Ok(());
                 }
-                Change::Remove { id, cluster } => cluster.connect()?.member_remove(id).await?.1,
+                Change::Remove(command) => command.run().await?,
+                Change::Place(command) => return command.run().await,
+                Change::Drain(command) => return command.run().await,
                 Change::Promote { id, cluster } => cluster.connect()?.member_promote(id).await?.1,
             };
             print_members(&members)?;

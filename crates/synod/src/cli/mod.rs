@@ -25,6 +25,7 @@ mod member;
 mod open_files;
 mod output;
 mod parse;
+mod partitions;
 mod pipeline;
 mod progress;
 mod put;
@@ -40,6 +41,7 @@ mod status;
 mod store_flags;
 mod streaming;
 mod summary;
+mod table;
 mod tasks;
 mod threads;
 mod txn;
@@ -103,6 +105,10 @@ enum Command {
     Services(services::Services),
     Xds(xds::Xds),
     Elect(elect::Elect),
+    Table(table::TableCommand),
+    Locate(partitions::Locate),
+    Rebalance(partitions::Rebalance),
+    Ring(partitions::RingCommand),
     Member(member::MemberCommand),
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
@@ -153,6 +159,10 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Services(command) => command.run(),
         Command::Xds(command) => command.run(),
         Command::Elect(command) => command.run(),
+        Command::Table(command) => command.run(),
+        Command::Locate(command) => command.run(),
+        Command::Rebalance(command) => command.run(),
+        Command::Ring(command) => command.run(),
         Command::Member(command) => command.run(),
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),

@@ -45,7 +45,8 @@ pub fn event_name(kind: EventKind) -> &'static str {
     }
 }
 
-fn insert_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
+/// Text under this name; other bytes in base64, under the name with `_base64`.
+pub fn insert_bytes(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
     match std::str::from_utf8(bytes) {
         Ok(text) => object.insert(name.into(), json!(text)),
         Err(_) => object.insert(format!("{name}_base64"), json!(base64(bytes))),

@@ -33,6 +33,23 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     Ok(sum)
 }
 
+/// `64MiB`, `500kB`, `1G`; a bare number is bytes, and a bare letter a power of 1024.
+pub fn size(text: &str) -> Result<u64, String> {
+    let bad = || format!("`{text}` is not a size; write 4096, 512KiB, 64MiB or 1GB");
+    let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
+    let each: u64 = match text[end..].trim().to_ascii_lowercase().as_str() {
+        "" | "b" => 1,
+        "kb" => 1_000,
+        "mb" => 1_000_000,
+        "gb" => 1_000_000_000,
+        "k" | "kib" => 1 << 10,
+        "m" | "mib" => 1 << 20,
+        "g" | "gib" => 1 << 30,
+        _ => return Err(bad()),
+    };
+    text[..end].parse().ok().and_then(|number| each.checked_mul(number)).ok_or_else(bad)
+}
+
 /// `n1=host:port,n2=host:port`; a name may come twice, with two addresses. An empty entry does not count.
 pub fn initial_cluster(text: &str) -> Result<Vec<(String, String)>, String> {
     address::entries(text).filter(|part| !part.is_empty()).map(initial_member).collect()

@@ -9,6 +9,7 @@ use synod::server::{HashCheck, save_snapshot, snapshot_status};
 use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::output::size;
+use super::partitions::has_tables;
 
 /// Save a snapshot of a running cluster, or look into one
 #[derive(Args, Debug)]
@@ -49,9 +50,13 @@ impl Snapshot {
     pub fn run(self) -> Outcome {
         match self.command {
             Command::Save { file, cluster } => block_on(async move {
-                let snapshot = cluster.connect()?.snapshot().await?;
+                let remote = cluster.connect()?;
+                let snapshot = remote.snapshot().await?;
                 let bytes = save_snapshot(snapshot, &file).await?;
                 writeln!(std::io::stdout(), "saved {} to {}", size(bytes), file.display())?;
+                if has_tables(&remote).await {
+                    eprintln!("synod: the rows of tables are not in it; see `synod table export`");
+                }
                 Ok(())
             }),
             Command::Status { file, skip_hash_check } => {

@@ -1,7 +1,8 @@
 //! `synod doctor`: asks the nodes (`nodes.rs`) and the store (`work.rs`), and prints what `synod-alerts`
-//! makes of that. It writes nothing.
+//! makes of that, and what is wrong with partitions (`tables.rs`). It writes nothing.
 
 mod nodes;
+mod tables;
 mod work;
 
 use std::io::{self, Write};
@@ -33,12 +34,15 @@ pub struct Doctor {
 
 impl Doctor {
     pub fn run(self) -> Outcome {
-        let examination = block_on(async {
+        let (examination, of_tables) = block_on(async {
             let mut examination = nodes::examine(&self.cluster).await?;
             Box::pin(work::examine(&self.cluster, &mut examination)).await?;
-            Ok(examination)
+            let of_tables = Box::pin(tables::examine(&self.cluster, &mut examination)).await?;
+            Ok((examination, of_tables))
         })?;
-        let findings = examination.findings();
+        let mut findings = examination.findings();
+        findings.extend(of_tables);
+        findings.sort_by_key(|finding| !finding.is_problem);
         let printed = self.print(&examination, &findings);
         // Also if nobody has read to the end.
         if findings.iter().any(|finding| finding.is_problem) {

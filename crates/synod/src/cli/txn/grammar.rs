@@ -155,7 +155,7 @@ impl Words {
 }
 
 /// The first word of a text and what follows it; `None` at the end.
-fn word(text: &str) -> Result<Option<(String, &str)>, String> {
+pub fn word(text: &str) -> Result<Option<(String, &str)>, String> {
     let text = text.trim_start();
     let Some(quoted) = text.strip_prefix('"') else {
         if text.is_empty() {

@@ -3,6 +3,8 @@
 
 mod grammar;
 
+pub use grammar::word;
+
 use std::io::{Read, Write};
 
 use clap::Args;

@@ -1,0 +1,103 @@
+//! `synod locate`: from a key to its partition, and from that to its nodes, with the reason for each step.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use synod::tables::placement::{Host, bound, ring_of, shares};
+use synod::tables::ring::position_of;
+use synod::tables::{Key, Overview, Partition, Scheme, Table, Tables, hash_of};
+
+use super::{cell, heading, keys_of, names, voters};
+use crate::cli::Outcome;
+use crate::cli::connect::{Cluster, block_on};
+use crate::cli::output::print_table;
+
+/// Say which partition and which nodes have a key, and why
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  synod locate 42 --table users
+  synod locate 42                   where it would lie in each table")]
+pub struct Locate {
+    /// An id or a text; there need not be such a row
+    key: String,
+    /// In this table
+    #[arg(long)]
+    table: Option<String>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl Locate {
+    pub fn run(self) -> Outcome {
+        let overview = block_on(async { Ok(self.cluster.connect()?.overview().await?) })?;
+        let (key, mut out) = (Key::from(self.key), io::stdout().lock());
+        if let Some(name) = &self.table {
+            let table = overview.catalog.table(name)?;
+            return Ok(explain(&mut out, &overview, table, &key, table.locate(&key)?)?);
+        }
+        let all: Vec<_> = overview.members.iter().map(|member| member.id).collect();
+        let all = names(&overview, &all);
+        writeln!(out, "A plain key (`synod put`) lives in coordination, on every member: {all}")?;
+        for table in &overview.catalog.tables {
+            writeln!(out)?;
+            match table.locate(&key) {
+                Ok(place) => explain(&mut out, &overview, table, &key, place)?,
+                Err(why) => writeln!(out, "table      {}\npartition  none: {why}", table.name)?,
+            }
+        }
+        Ok(())
+    }
+}
+
+fn explain(
+    out: &mut impl Write,
+    overview: &Overview,
+    table: &Table,
+    key: &Key,
+    place: usize,
+) -> io::Result<()> {
+    let why = match table.settings.scheme {
+        Scheme::Hash(count) => format!("by hash: {} % {count} = {place}", hash_of(key)),
+        Scheme::Modulo(count) => format!("by modulo: {key} % {count} = {place}"),
+        Scheme::Range(_) => format!("by range: {}", keys_of(table, place)),
+    };
+    let (partition, standings) = (&table.partitions[place], overview.standings());
+    let standing = standings.get(&partition.group);
+    let leader = standing.filter(|one| one.report.leads).map(|one| one.node);
+    let (has, due) =
+        (names(overview, voters(partition, standing)), names(overview, &partition.nodes));
+    let moving = if has == due { String::new() } else { format!(", moving to {due}") };
+    writeln!(out, "table      {}\npartition  {place}, {why}", table.name)?;
+    writeln!(out, "nodes      {has}{moving}\nleader     {}", names(overview, leader.as_slice()))?;
+    let position = position_of(partition.group);
+    writeln!(out, "ring       the partition lies at {position:016x}, and meets in this order:")?;
+    print_table(out, &walk(overview, partition))
+}
+
+/// What is placed stays, so the reasons are those that hold now, not the history.
+fn walk(overview: &Overview, partition: &Partition) -> Vec<Vec<String>> {
+    let (hosts, claims) = (overview.catalog.hosts(&overview.members), overview.catalog.claims());
+    let shares = shares(&hosts, &claims);
+    let order: Vec<usize> = ring_of(&hosts).walk(position_of(partition.group)).collect();
+    let is_chosen = |host: &&Host| partition.nodes.contains(&host.id);
+    let in_zone = |zone: &str| hosts.iter().filter(is_chosen).filter(|h| h.zone == zone).count();
+    let mut lines = heading("NODE ZONE REPLICAS BOUND CHOSEN");
+    for (rank, number) in order.iter().enumerate() {
+        let (host, bound) = (&hosts[*number], bound(shares[*number]));
+        let load = claims.iter().filter(|claim| claim.nodes.contains(&host.id)).count();
+        let later: Vec<_> =
+            order[rank + 1..].iter().map(|h| &hosts[*h]).filter(is_chosen).collect();
+        let spreads = |h: &&Host| h.zone != host.zone && in_zone(&h.zone) <= in_zone(&host.zone);
+        let why = match is_chosen(&host) {
+            true if rank < partition.nodes.len() => "yes: among the first on the ring",
+            true => "yes: in place of one before it",
+            false if later.is_empty() => "no: enough come before it",
+            false if later.iter().all(spreads) => "no: its zone has a replica already",
+            false if load >= bound => "no: it is at its bound",
+            false => "no: loads were levelled, and what is placed stays",
+        };
+        let (load, bound) = (load.to_string(), bound.to_string());
+        lines.push(vec![cell(&host.name), cell(&host.zone), load, bound, why.into()]);
+    }
+    lines
+}

@@ -1,0 +1,172 @@
+//! `synod member place|drain|remove`: no member goes while rows depend on it.
+
+use std::io::{self, Write};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use synod::NodeId;
+use synod::client::{ClientError, Member, Remote, RequestError};
+use synod::tables::{Overview, SiteChange, TableError, Tables};
+
+use super::wait::Wait;
+use super::{cell, has_tables, listed, member_called, those, voters};
+use crate::cli::connect::Cluster;
+use crate::cli::failure::Failure;
+use crate::cli::{Outcome, parse};
+
+/// Give a node a zone or a weight, also before it joins; without either, show them
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  synod member place n4 --zone west --weight 2")]
+pub struct Place {
+    /// Its name
+    name: String,
+    /// The replicas of a partition are spread over zones; "" for none
+    #[arg(long)]
+    zone: Option<String>,
+    /// Its share of replicas beside the others', 0 to 100; at first 1
+    #[arg(long, value_name = "N")]
+    weight: Option<u32>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+/// Move all partitions off a member, and wait for that
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  synod member drain n4\n  synod member drain n4 --undo")]
+pub struct Drain {
+    /// Its name
+    name: String,
+    /// Let it take partitions again, and wait until it has its share
+    #[arg(long)]
+    undo: bool,
+    #[command(flatten)]
+    wait: Wait,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+/// Remove a member; its data folder is of no use afterwards
+#[derive(Args, Debug)]
+#[command(after_help = "If it runs and holds partitions of tables, it is drained first.
+
+Example:
+  synod member remove 8e9e05c52164694d")]
+pub struct Remove {
+    /// Its id
+    #[arg(value_parser = parse::member_id)]
+    id: NodeId,
+    /// Remove one that is down even if partitions lose their majority, and so their rows
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    wait: Wait,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl Place {
+    pub async fn run(self) -> Outcome {
+        let remote = self.cluster.connect()?;
+        let change = SiteChange { zone: self.zone, weight: self.weight, drained: None };
+        if change != SiteChange::default() {
+            remote.change_site(&self.name, change).await?;
+        }
+        let overview = remote.overview().await?;
+        let site = overview.catalog.site(&self.name);
+        let state = match member_called(&overview, &self.name) {
+            Ok(id) if site.drained == Some(id) => ", drained",
+            Ok(_) => "",
+            Err(_) => "; no member has this name yet",
+        };
+        let (name, zone) = (cell(&site.name), cell(&site.zone));
+        Ok(writeln!(io::stdout(), "{name}: zone {zone}, weight {}{state}", site.weight)?)
+    }
+}
+
+impl Drain {
+    pub async fn run(self) -> Outcome {
+        let remote = self.cluster.connect()?;
+        let id = member_called(&remote.overview().await?, &self.name)?;
+        remote.change_site(&self.name, drained(!self.undo)).await?;
+        let left = |overview: &Overview| match self.undo {
+            true => overview.moves().iter().filter(|one| one.to.contains(&id)).count(),
+            false => held_by(overview, id),
+        };
+        self.wait.until_none(&remote, left).await?;
+        let state = if self.undo { "takes partitions again" } else { "is drained" };
+        Ok(writeln!(io::stdout(), "{} {state}", cell(&self.name))?)
+    }
+}
+
+impl Remove {
+    /// The members that are left.
+    pub async fn run(self) -> Result<Vec<Member>, Failure> {
+        let remote = self.cluster.connect()?;
+        let had_rows = has_tables(&remote).await && self.set_free(&remote).await?;
+        let began = Instant::now();
+        loop {
+            match remote.member_remove(self.id).await {
+                Err(ClientError::Request(RequestError::NotEnoughMembers))
+                    if had_rows && began.elapsed() < NEWS_TRAVEL =>
+                {
+                    tokio::time::sleep(PAUSE).await;
+                }
+                answer => return Ok(answer?.1),
+            }
+        }
+    }
+
+    /// Sees to it that no partition needs the member. Whether it is one that may have had some.
+    async fn set_free(&self, remote: &Remote) -> Result<bool, Failure> {
+        let overview = match remote.overview().await {
+            // An etcd that was restored from a snapshot of Synod has the keys of tables, too.
+            Err(TableError::Invalid(_)) => return Ok(false),
+            answer => answer?,
+        };
+        let member = overview.members.iter().find(|m| m.id == self.id && !m.name.is_empty());
+        let Some(Member { name, .. }) = member else { return Ok(false) };
+        let shown = cell(name);
+        if overview.survey(self.id).is_none() {
+            let lost = stranded(&overview, self.id);
+            if !lost.is_empty() && !self.force {
+                return Err(Failure::Failed(format!(
+                    "{shown} is down, and {} would be left without a live majority; start it \
+                     again, or give those rows up with --force",
+                    listed(&lost)
+                )));
+            }
+        } else if overview.held_by(self.id) > 0 {
+            remote.change_site(name, drained(true)).await?;
+            eprintln!(
+                "draining {shown} first; if it is to stay: synod member drain {shown} --undo"
+            );
+            self.wait.until_none(remote, |overview| held_by(overview, self.id)).await?;
+        }
+        Ok(true)
+    }
+}
+
+fn drained(is_drained: bool) -> SiteChange {
+    SiteChange { drained: Some(is_drained), ..SiteChange::default() }
+}
+
+/// A node that is down may have any partition that no other tells of, whatever the catalog says by now.
+fn held_by(overview: &Overview, node: NodeId) -> usize {
+    let unseen = those(overview, |partition, standing| {
+        standing.is_none() && overview.survey(node).is_none() && !partition.nodes.contains(&node)
+    });
+    overview.held_by(node) + unseen.len()
+}
+
+/// The partitions that cannot replace this dead node: a change of voters needs a majority of the old ones.
+fn stranded(overview: &Overview, node: NodeId) -> Vec<String> {
+    those(overview, |partition, standing| {
+        let voters = voters(partition, standing);
+        let live = voters.iter().filter(|voter| overview.survey(**voter).is_some()).count();
+        standing.is_none() || (voters.contains(&node) && 2 * live <= voters.len())
+    })
+}
+
+/// The leader hears a little later that a member has nothing left, or is down.
+const NEWS_TRAVEL: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_millis(100);

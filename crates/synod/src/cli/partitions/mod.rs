@@ -1,0 +1,106 @@
+//! The commands that show where partitions lie and make them move, and the words that they share.
+
+mod locate;
+mod members;
+mod rebalance;
+mod ring;
+mod wait;
+
+pub use locate::Locate;
+pub use members::{Drain, Place, Remove};
+pub use rebalance::Rebalance;
+pub use ring::RingCommand;
+
+use synod::NodeId;
+use synod::client::{Consistency, Kv, Remote};
+use synod::kv::{KeyRange, RangeRequest};
+use synod::tables::{CATALOG_PREFIX, Overview, Partition, Scheme, Standing, Table};
+
+use super::failure::Failure;
+use super::output::{count, plain};
+
+/// Whether the asked node tells of a table. It needs no leader for that, and may be an etcd.
+pub async fn has_tables(remote: &Remote) -> bool {
+    let range = KeyRange::prefix(CATALOG_PREFIX);
+    let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
+    // One key is the ledger, which outlives the tables.
+    remote.range(request, Consistency::Serializable).await.is_ok_and(|(_, found)| found.count > 1)
+}
+
+/// Who has a partition; if no replica says so, who should.
+pub fn voters<'a>(partition: &'a Partition, standing: Option<&Standing<'a>>) -> &'a [NodeId] {
+    standing.map_or(&partition.nodes, |standing| &standing.report.voters)
+}
+
+/// The partitions of which this holds, each as `users/3`.
+pub fn those(
+    overview: &Overview,
+    holds: impl Fn(&Partition, Option<&Standing<'_>>) -> bool,
+) -> Vec<String> {
+    let (standings, mut found) = (overview.standings(), Vec::new());
+    for table in &overview.catalog.tables {
+        for (place, partition) in table.partitions.iter().enumerate() {
+            if holds(partition, standings.get(&partition.group)) {
+                found.push(format!("{}/{place}", table.name));
+            }
+        }
+    }
+    found
+}
+
+/// How many partitions, and the first of them.
+pub fn listed(partitions: &[String]) -> String {
+    let first = partitions[..partitions.len().min(MOST_NAMED)].join(", ");
+    let more = if partitions.len() > MOST_NAMED { ", …" } else { "" };
+    format!("{} ({first}{more})", counted(partitions.len(), "partition"))
+}
+
+/// Which keys the partition at this place has.
+pub fn keys_of(table: &Table, place: usize) -> String {
+    match table.settings.scheme {
+        Scheme::Hash(count) => format!("hash % {count} = {place}"),
+        Scheme::Modulo(count) => format!("id % {count} = {place}"),
+        Scheme::Range(_) => {
+            let span = table.span(place);
+            plain(&match (place, span.to) {
+                (0, None) => "all keys".to_owned(),
+                (0, Some(to)) => format!("key < {to}"),
+                (_, None) => format!("{} <= key", span.from),
+                (_, Some(to)) => format!("{} <= key < {to}", span.from),
+            })
+        }
+    }
+}
+
+/// `n1,n2`, or `-` for none.
+pub fn names(overview: &Overview, nodes: &[NodeId]) -> String {
+    let mut names: Vec<String> = nodes.iter().map(|node| overview.name(*node)).collect();
+    names.sort();
+    cell(&names.join(","))
+}
+
+/// `1 row`, `2 rows`.
+pub fn counted(number: usize, noun: &str) -> String {
+    format!("{} {noun}{}", count(number as u64), if number == 1 { "" } else { "s" })
+}
+
+/// The lines of a table that has only its heading yet.
+pub fn heading(columns: &str) -> Vec<Vec<String>> {
+    vec![columns.split(' ').map(str::to_owned).collect()]
+}
+
+fn cell(text: &str) -> String {
+    if text.is_empty() { "-".into() } else { plain(text) }
+}
+
+fn percent(part: f64, whole: f64) -> String {
+    format!("{:.1}%", 100.0 * part / whole)
+}
+
+fn member_called(overview: &Overview, name: &str) -> Result<NodeId, Failure> {
+    let found = overview.members.iter().find(|member| member.name == name);
+    let none = || Failure::Failed(format!("no member is called {name:?}; see `synod member list`"));
+    found.map(|member| member.id).ok_or_else(none)
+}
+
+const MOST_NAMED: usize = 5;

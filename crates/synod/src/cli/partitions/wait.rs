@@ -1,0 +1,68 @@
+//! Watches partitions move. The cluster moves them, whether or not anybody waits.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use synod::client::Remote;
+use synod::tables::{Overview, TableError, Tables};
+
+use super::{counted, names};
+use crate::cli::failure::Failure;
+use crate::cli::parse;
+
+#[derive(Args, Debug)]
+pub struct Wait {
+    /// Stop waiting when no partition has moved for so long
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse::duration)]
+    patience: Duration,
+}
+
+impl Wait {
+    /// Looks until no partition is `left`, and gives that look. Progress goes to stderr.
+    pub async fn until_none(
+        &self,
+        remote: &Remote,
+        left: impl Fn(&Overview) -> usize,
+    ) -> Result<Overview, Failure> {
+        let (mut least, mut progress, mut said) = (usize::MAX, Instant::now(), String::new());
+        loop {
+            let state = match remote.overview().await {
+                Ok(overview) => {
+                    let left = left(&overview);
+                    if left == 0 {
+                        return Ok(overview);
+                    }
+                    if left < least {
+                        (least, progress) = (left, Instant::now());
+                    }
+                    format!("{} to go{}", counted(left, "partition"), obstacles(&overview))
+                }
+                Err(TableError::Unavailable(why)) => why,
+                Err(error) => return Err(error.into()),
+            };
+            if progress.elapsed() >= self.patience {
+                let advice = "the cluster keeps trying, see `synod doctor`";
+                return Err(Failure::Failed(format!("stopped waiting: {state}; {advice}")));
+            }
+            if state != said {
+                eprintln!("{state}");
+                said = state;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+fn obstacles(overview: &Overview) -> String {
+    let mut text = String::new();
+    for (what, state) in [("no answer from", None), ("no room on", Some(true))] {
+        let mut nodes: Vec<_> = overview.members.iter().map(|member| member.id).collect();
+        nodes.retain(|node| overview.survey(*node).map(|own| own.is_full) == state);
+        if !nodes.is_empty() {
+            text += &format!("; {what} {}", names(overview, &nodes));
+        }
+    }
+    text
+}
+
+const LOOK_EVERY: Duration = Duration::from_millis(500);

@@ -1,0 +1,166 @@
+//! `synod table`: its commands, and those among them that are one request. Where partitions lie is the
+//! matter of `../partitions`.
+
+mod create;
+mod import;
+mod read;
+mod show;
+mod txn;
+
+use std::io::{Read, Write};
+use std::time::{Duration, Instant};
+
+use clap::{Args, Subcommand};
+use synod::tables::{MAX_VALUE_BYTES, TableError, Tables};
+
+use super::Outcome;
+use super::connect::{Cluster, block_on};
+use super::failure::Failure;
+
+/// Rows under keys, spread over the nodes
+#[derive(Args, Debug)]
+#[command(
+    after_help = "A key is an id, such as 42, or a text. Ids sort by number, before all texts.
+
+Examples:
+  synod table create users --by range
+  synod table put users 42 ann@example.org
+  synod table scan users --from 1 --to 100"
+)]
+pub struct TableCommand {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    Create(create::Create),
+    List(show::List),
+    Show(show::Show),
+    /// Remove a table with all its rows
+    #[command(after_help = "Example:\n  synod table remove users")]
+    Remove(Named),
+    /// Write a row
+    #[command(after_help = "Examples:
+  synod table put users 42 ann@example.org
+  synod table put photos 42 - < ann.jpg     the value comes from standard input")]
+    Put {
+        #[command(flatten)]
+        row: Row,
+        /// Its value; `-` reads standard input
+        #[arg(allow_negative_numbers = true, help_heading = None::<&str>)]
+        value: String,
+    },
+    Get(read::Get),
+    /// Delete a row; prints how many went
+    #[command(after_help = "Example:\n  synod table del users 42")]
+    Del(Row),
+    Scan(read::Scan),
+    Txn(txn::Transact),
+    /// Let a range begin at a key, until it is merged by hand
+    #[command(after_help = "Example:\n  synod table split users 1000")]
+    Split(Row),
+    /// Join the range that begins at a key to the one before
+    #[command(after_help = "Example:\n  synod table merge users 1000")]
+    Merge(Row),
+    /// Print all rows, a JSON object each
+    #[command(after_help = "Rows that are written meanwhile may be in it or not.
+
+Example:
+  synod table export users > users.jsonl")]
+    Export(Named),
+    Import(import::Import),
+}
+
+#[derive(Args, Debug)]
+struct Named {
+    /// The table
+    table: String,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+#[derive(Args, Debug)]
+struct Row {
+    /// The table
+    table: String,
+    /// An id or a text
+    key: String,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl TableCommand {
+    pub fn run(self) -> Outcome {
+        block_on(Box::pin(self.command.run()))
+    }
+}
+
+impl Command {
+    async fn run(self) -> Outcome {
+        let line = match self {
+            Command::Create(command) => return command.run().await,
+            Command::List(command) => return command.run().await,
+            Command::Show(command) => return command.run().await,
+            Command::Get(command) => return command.run().await,
+            Command::Scan(command) => return command.run().await,
+            Command::Txn(command) => return command.run().await,
+            Command::Import(command) => return command.run().await,
+            Command::Export(named) => return read::Scan::export(named).run().await,
+            Command::Remove(Named { table, cluster }) => {
+                cluster.connect()?.remove_table(&table).await?;
+                format!("table {table} removed")
+            }
+            Command::Put { row: Row { table, key, cluster }, value } => {
+                let value = match value.as_str() {
+                    "-" => standard_input("a value", MAX_VALUE_BYTES)?,
+                    _ => value.into_bytes(),
+                };
+                cluster.connect()?.put_row(&table, key, value).await?;
+                "OK".to_owned()
+            }
+            Command::Del(Row { table, key, cluster }) => {
+                let result = cluster.connect()?.transact(&table, txn::deletion(&key)).await?;
+                u8::from(result.succeeded).to_string()
+            }
+            Command::Split(Row { table, key, cluster }) => {
+                let remote = cluster.connect()?;
+                show::headline(&patiently(|| remote.split(&table, key.as_str())).await?)
+            }
+            Command::Merge(Row { table, key, cluster }) => {
+                let remote = cluster.connect()?;
+                show::headline(&patiently(|| remote.merge(&table, key.as_str())).await?)
+            }
+        };
+        Ok(writeln!(std::io::stdout(), "{line}")?)
+    }
+}
+
+/// Asks again, for a while, as long as nothing has happened and another try may help.
+async fn patiently<T, F>(ask: impl Fn() -> F) -> Result<T, TableError>
+where
+    F: Future<Output = Result<T, TableError>>,
+{
+    let began = Instant::now();
+    loop {
+        match ask().await {
+            Err(TableError::Unavailable(_)) if began.elapsed() < PATIENCE => {
+                tokio::time::sleep(PAUSE).await;
+            }
+            answer => return answer,
+        }
+    }
+}
+
+fn standard_input(what: &str, most: usize) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    std::io::stdin().lock().take(most as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > most {
+        return Err(Failure::Failed(format!("{what} has at most {most} bytes")));
+    }
+    Ok(bytes)
+}
+
+/// Enough for an election.
+const PATIENCE: Duration = Duration::from_secs(20);
+const PAUSE: Duration = Duration::from_millis(100);

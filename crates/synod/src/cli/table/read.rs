@@ -1,0 +1,113 @@
+//! `synod table get`, `scan` and `export`. Rows are printed as `synod get` prints keys, a page at a time.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use serde_json::Map;
+use synod::tables::{Key, MAX_PAGE_ROWS, Span, Tables};
+
+use super::{Named, Row, patiently};
+use crate::cli::{Outcome, output};
+
+/// Read a row: a line with the key, a line with its value; nothing if there is none
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  synod table get users 42 --values-only")]
+pub struct Get {
+    #[command(flatten)]
+    form: Form,
+    #[command(flatten)]
+    row: Row,
+}
+
+/// Read rows in the order of their keys
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  synod table scan users --from 1000 --to 2000 --json")]
+pub struct Scan {
+    /// The first key that is meant
+    #[arg(long, value_name = "KEY")]
+    from: Option<String>,
+    /// The first key that is not
+    #[arg(long, value_name = "KEY")]
+    to: Option<String>,
+    /// At most this many rows
+    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
+    limit: usize,
+    #[command(flatten)]
+    form: Form,
+    #[command(flatten)]
+    named: Named,
+}
+
+#[derive(Args, Debug, Default)]
+pub struct Form {
+    /// Leave the values out
+    #[arg(long)]
+    keys_only: bool,
+    /// Leave the keys out
+    #[arg(long, conflicts_with_all = ["keys_only", "json"])]
+    values_only: bool,
+    /// A JSON object per row
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl Get {
+    pub async fn run(self) -> Outcome {
+        let Row { table, key, cluster } = self.row;
+        if let Some(value) = cluster.connect()?.get_row(&table, key.as_str()).await? {
+            self.form.print(&mut io::stdout().lock(), &key.into(), &value)?;
+        }
+        Ok(())
+    }
+}
+
+impl Scan {
+    pub(super) fn export(named: Named) -> Scan {
+        Scan { from: None, to: None, limit: 0, form: Form { json: true, ..Form::default() }, named }
+    }
+
+    pub async fn run(self) -> Outcome {
+        let (remote, table) = (self.named.cluster.connect()?, &self.named.table);
+        // A wrong address is told at once; patience is for a cluster that has answered.
+        let mut has_answered = false;
+        let border = |text: Option<String>| text.filter(|text| !text.is_empty()).map(Key::from);
+        let mut span = Span { from: border(self.from).unwrap_or_default(), to: border(self.to) };
+        let mut left = if self.limit == 0 { usize::MAX } else { self.limit };
+        let mut out = io::BufWriter::new(io::stdout());
+        while left > 0 {
+            let ask = || remote.scan(table, span.clone(), left.min(MAX_PAGE_ROWS) as u32);
+            let page = if has_answered { patiently(ask).await? } else { ask().await? };
+            has_answered = true;
+            for (key, value) in &page.rows {
+                self.form.print(&mut out, key, value)?;
+            }
+            out.flush()?;
+            left = left.saturating_sub(page.rows.len());
+            let Some(next) = page.next else { return Ok(()) };
+            span.from = next;
+        }
+        eprintln!("synod: there may be more; go on with --from {:?}", span.from.to_string());
+        Ok(())
+    }
+}
+
+impl Form {
+    pub fn print(&self, out: &mut impl Write, key: &Key, value: &[u8]) -> io::Result<()> {
+        if self.json {
+            // An id is a string, too: many readers of JSON round large numbers.
+            let mut object = Map::from_iter([("key".to_owned(), key.to_string().into())]);
+            if !self.keys_only {
+                output::insert_bytes(&mut object, "value", value);
+            }
+            return output::print_json(out, &object);
+        }
+        if !self.values_only {
+            writeln!(out, "{key}")?;
+        }
+        if !self.keys_only {
+            out.write_all(value)?;
+            writeln!(out)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,136 @@
+//! `synod table list` and `show`. A figure that no replica has told is `?`, never 0.
+
+use std::io::Write;
+
+use clap::Args;
+use serde_json::json;
+use synod::tables::{Scheme, Settings, Standing, Summary, Table, Tables};
+
+use super::Named;
+use crate::cli::Outcome;
+use crate::cli::connect::Cluster;
+use crate::cli::output::{count, print_table, size};
+use crate::cli::partitions::{counted, heading, keys_of, names, voters};
+
+/// List the tables
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  synod table list")]
+pub struct List {
+    /// A JSON object per table
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+/// Show a table's settings and partitions
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  synod table show users")]
+pub struct Show {
+    /// A JSON object per partition
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    named: Named,
+}
+
+impl List {
+    pub async fn run(self) -> Outcome {
+        let overview = self.cluster.connect()?.overview().await?;
+        let (standings, mut out) = (overview.standings(), std::io::stdout().lock());
+        let mut lines = heading("TABLE BY PARTITIONS REPLICAS ROWS SIZE");
+        for Table { name, settings, partitions, .. } in &overview.catalog.tables {
+            let sum = |of: fn(Summary) -> u64| -> Option<u64> {
+                partitions.iter().map(|one| Some(of(standings.get(&one.group)?.summary()))).sum()
+            };
+            let (rows, bytes) = (sum(|one| one.rows), sum(|one| one.bytes));
+            if self.json {
+                let object = json!({
+                    "name": name, "by": by(settings), "partitions": partitions.len(),
+                    "replicas": settings.replicas, "rows": rows, "bytes": bytes,
+                });
+                writeln!(out, "{object}")?;
+            }
+            lines.push(vec![
+                name.clone(),
+                by(settings).into(),
+                partitions.len().to_string(),
+                settings.replicas.to_string(),
+                rows.map_or("?".into(), count),
+                bytes.map_or("?".into(), size),
+            ]);
+        }
+        if !self.json {
+            print_table(&mut out, &lines)?;
+        }
+        Ok(())
+    }
+}
+
+impl Show {
+    pub async fn run(self) -> Outcome {
+        let overview = self.named.cluster.connect()?.overview().await?;
+        let table = overview.catalog.table(&self.named.table)?;
+        let (standings, mut out) = (overview.standings(), std::io::stdout().lock());
+        let mut lines = heading("PARTITION KEYS LEADER NODES ROWS SIZE");
+        for (place, partition) in table.partitions.iter().enumerate() {
+            let standing = standings.get(&partition.group);
+            let leader = standing.filter(|one| one.report.leads).map(|one| one.node);
+            let (rows, bytes) = standing.map(Standing::summary).map(|s| (s.rows, s.bytes)).unzip();
+            let nodes = voters(partition, standing);
+            if self.json {
+                let nodes: Vec<_> = nodes.iter().map(|node| overview.name(*node)).collect();
+                let from = partition.from.is_well_formed().then(|| partition.from.to_string());
+                let object = json!({
+                    "partition": place, "from": from, "nodes": nodes, "rows": rows, "bytes": bytes,
+                    "leader": leader.map(|node| overview.name(node)),
+                });
+                writeln!(out, "{object}")?;
+            }
+            lines.push(vec![
+                place.to_string(),
+                keys_of(table, place) + if partition.is_pinned { " (by hand)" } else { "" },
+                names(&overview, leader.as_slice()),
+                names(&overview, nodes),
+                rows.map_or("?".into(), count),
+                bytes.map_or("?".into(), size),
+            ]);
+        }
+        if !self.json {
+            print_settings(&mut out, table)?;
+            print_table(&mut out, &lines)?;
+        }
+        Ok(())
+    }
+}
+
+/// `table users: 3 partitions by range`.
+pub fn headline(table: &Table) -> String {
+    let state = match &table.handover {
+        _ if !table.is_founded => ", being made",
+        Some(handover) if handover.is_split() => ", one being split",
+        Some(_) => ", two being merged",
+        None => "",
+    };
+    let partitions = counted(table.partitions.len(), "partition");
+    format!("table {}: {partitions} by {}{state}", table.name, by(&table.settings))
+}
+
+fn print_settings(out: &mut impl Write, table: &Table) -> std::io::Result<()> {
+    let Settings { scheme, replicas, cross_partition } = table.settings;
+    writeln!(out, "{}; up to {} each", headline(table), counted(replicas as usize, "replica"))?;
+    if let Scheme::Range(when) = scheme {
+        let (size, rate, after) = (size(when.bytes), count(when.rate), when.merge_after_seconds);
+        writeln!(out, "split above {size} or {rate} requests a second; merged after {after} s")?;
+    }
+    let are = if cross_partition { "atomic" } else { "refused" };
+    writeln!(out, "transactions over several partitions are {are}\n")
+}
+
+fn by(settings: &Settings) -> &'static str {
+    match settings.scheme {
+        Scheme::Hash(_) => "hash",
+        Scheme::Modulo(_) => "modulo",
+        Scheme::Range(_) => "range",
+    }
+}
