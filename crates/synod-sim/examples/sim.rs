@@ -1,5 +1,6 @@
 //! Runs seeds without xtask: `cargo run --release -p synod-sim --example sim -- SEEDS FIRST
-//! [jobs|programs] [until-failure]`. Planted bugs are looked for with it: it needs fewer crates than xtask.
+//! [jobs|programs|tables] [until-failure]`. Planted bugs are looked for with it:
+//! it needs fewer crates than xtask.
 
 use synod_sim::cli::{SimArgs, run_seeds};
 use synod_sim::run::Kind;
@@ -10,6 +11,7 @@ fn main() {
     let kind = match (has("jobs"), has("programs")) {
         (true, _) => Kind::Jobs,
         (_, true) => Kind::Programs,
+        _ if has("tables") => Kind::Tables,
         _ => Kind::Keys,
     };
     let mut numbers = std::env::args().skip(1).filter_map(|arg| arg.parse().ok());

@@ -149,6 +149,7 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Keys => "",
             Kind::Jobs => " --jobs",
             Kind::Programs => " --programs",
+            Kind::Tables => " --tables",
         };
         let seed = report.seed;
         println!("sim: replay with: cargo xtask sim{users} --seeds 1 --first {seed} --verbose");

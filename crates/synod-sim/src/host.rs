@@ -3,15 +3,15 @@
 //! The host does what the real executor does, in the same order, but every step that takes time (a
 //! sync, making the engine durable) ends at a later moment, and a crash may come in between.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 use synod_base::disk::{Crash, VirtualDisk};
 use synod_base::{ClusterId, Instant, NodeId, Revision};
 use synod_node::{
-    BootError, Effects, LogBatch, LogRetention, Member, Node, NodeConfig, PieceSize, Rules, Start,
-    Timing, boot,
+    BootError, Effects, LogBatch, LogRetention, Member, Node, NodeConfig, PieceSize, RequestToken,
+    Rules, Start, Timing, boot,
 };
 use synod_storage::engine::MemoryEngine;
 use synod_storage::wal::{Wal, WalError, WalLimits};
@@ -71,6 +71,8 @@ pub struct Process {
     pub node: Node,
     /// Its client port.
     pub front: Front,
+    /// Those that did not come through it, and wait.
+    pub own_requests: BTreeSet<RequestToken>,
     /// Its log.
     pub wal: Wal,
     /// Appended, not yet synced; in order.
@@ -164,7 +166,8 @@ impl Host {
         self.seen = node.kv().revision();
         let (syncing, refused) = (VecDeque::new(), VecDeque::new());
         let front = Front::default();
-        self.process = Some(Process { node, front, wal, syncing, refused });
+        let own_requests = BTreeSet::new();
+        self.process = Some(Process { node, front, own_requests, wal, syncing, refused });
         self.wake_at = None;
         self.sync_ends = now;
         Ok(())

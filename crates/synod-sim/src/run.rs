@@ -9,6 +9,7 @@ mod lease_holders;
 mod operator;
 mod programs;
 mod report;
+mod tables;
 mod watchers;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ use kv_clients::KvClient;
 use lease_holders::LeaseHolder;
 use operator::Operator;
 use programs::{ProgramAlarm, Programs};
+use tables::Tables;
 use watchers::Watcher;
 
 /// How long after healing everything must work again and be equal.
@@ -83,6 +85,7 @@ enum Alarm {
     OperatorGivesUp(RequestToken),
     Jobs(JobAlarm),
     Programs(ProgramAlarm),
+    Tables,
     Scrap(NodeId),
     Fault,
     Cure(Cure),
@@ -100,6 +103,7 @@ struct Run {
     operator: Operator,
     jobs: Jobs,
     programs: Programs,
+    tables: Tables,
     kind: Kind,
     /// Each host's log is compacted above so many bytes.
     retention: usize,
@@ -122,6 +126,8 @@ pub enum Kind {
     Jobs,
     /// Programs that coordinate: counters, locks, channels, ids.
     Programs,
+    /// Clients and operators of tables.
+    Tables,
 }
 
 /// Runs one seed from beginning to end.
@@ -141,7 +147,10 @@ impl Run {
     fn new(kind: Kind, seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let mut world = World::new(&mut rng, Weather::CALM);
-        let count = [3, 3, 3, 3, 3, 5, 1][rng.usize(..7)];
+        // Partitions need nodes to move to.
+        let counts =
+            if kind == Kind::Tables { [3, 3, 4, 4, 5, 5, 1] } else { [3, 3, 3, 3, 3, 5, 1] };
+        let count = counts[rng.usize(..7)];
         let retention = [2_000, 20_000, 1 << 30][rng.usize(..3)];
         for member in members(count) {
             let clock = some_clock(&mut rng);
@@ -155,6 +164,7 @@ impl Run {
             Kind::Keys => 0,
             Kind::Jobs => LEFT,
             Kind::Programs => programs::CLEARING,
+            Kind::Tables => tables::SETTLING,
         };
         Run {
             seed,
@@ -166,6 +176,7 @@ impl Run {
             operator: Operator::default(),
             jobs: Jobs::default(),
             programs: Programs::default(),
+            tables: Tables::default(),
             kind,
             retention,
             operations: Vec::new(),
@@ -194,6 +205,7 @@ impl Run {
             }
             Kind::Jobs => self.add_jobs(),
             Kind::Programs => self.add_programs(),
+            Kind::Tables => self.tables_tick(),
         }
         let at = self.plan.next_at(0);
         self.alarm_at(at, Alarm::Fault);
@@ -201,6 +213,8 @@ impl Run {
 
     fn until(&mut self, end: TrueTime) {
         loop {
+            // A run may find that it can stop early.
+            let end = end.min(self.stop_at + REST);
             let more = self.world.step(end);
             for news in self.world.take_news() {
                 self.hear(news);
@@ -236,6 +250,7 @@ impl Run {
                 }
             }
             News::Answer(host, token, answer) => self.on_answer(host, token, answer),
+            News::Reply(host, token, reply) => self.on_table_reply(host, token, *reply),
             News::Watch { host, stream, message, bytes } => {
                 if !self.on_program_watch(host, stream, &message, bytes)
                     && !self.on_job_watch(host, stream, &message, bytes)
@@ -264,6 +279,7 @@ impl Run {
             Alarm::OperatorGivesUp(token) => self.operator_gives_up(token),
             Alarm::Jobs(alarm) => self.on_job_alarm(alarm),
             Alarm::Programs(alarm) => self.on_program_alarm(alarm),
+            Alarm::Tables => self.tables_tick(),
             Alarm::Scrap(host) => {
                 self.world.scrap(host);
                 self.connections_break(host);
@@ -325,6 +341,7 @@ impl Run {
         self.operator_loses(host);
         self.job_workers_lose(host);
         self.programs_lose(host);
+        self.tables_lose(host);
     }
 
     /// Starts a host. One without room on its disk says so and is started again later.

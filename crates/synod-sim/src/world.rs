@@ -13,7 +13,9 @@ use bytes::Bytes;
 use fastrand::Rng;
 use synod_base::disk::Crash;
 use synod_base::{NodeId, checksum};
-use synod_node::{BootError, Reading, RequestToken, StopReason, StreamId, WatchRequest};
+use synod_node::{
+    BootError, Reading, Reply, Request, RequestToken, StopReason, StreamId, WatchRequest,
+};
 use synod_state::kv::Event;
 
 use crate::etcd::{Call, WireAnswer, server};
@@ -38,6 +40,8 @@ enum Happening {
 pub enum News {
     /// An answer to a client's call.
     Answer(NodeId, RequestToken, WireAnswer),
+    /// An answer to a request from within a process.
+    Reply(NodeId, RequestToken, Box<Reply>),
     /// A message to a watch stream.
     Watch {
         /// From this host.
@@ -200,6 +204,14 @@ impl World {
             });
         self.news.extend(refused.map(|words| News::Answer(id, token, Err(words))));
         reached
+    }
+
+    /// A program in a host's process asks its node; false when there is none.
+    pub fn ask(&mut self, id: NodeId, token: RequestToken, request: Request) -> bool {
+        self.with_process(id, |process, now| {
+            process.own_requests.insert(token);
+            process.node.on_request(now, token, request);
+        })
     }
 
     /// A watch stream's message reaches a host; false when nobody is there.

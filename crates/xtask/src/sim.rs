@@ -12,6 +12,7 @@ use crate::planted::{Noticing, planted};
     cargo xtask sim --seeds 200                    200 clusters\n  \
     cargo xtask sim --jobs --seeds 200             200 clusters on which jobs run\n  \
     cargo xtask sim --programs --seeds 200         200 clusters for programs that coordinate\n  \
+    cargo xtask sim --tables --seeds 200           200 clusters whose partitions move and split\n  \
     cargo xtask sim --seeds 1 --first 42 --verbose the one of seed 42, again\n  \
     cargo xtask sim --planted                      every bug of crates/synod-sim/planted\n  \
     cargo xtask sim --planted --only vote          those that have this in their name")]
@@ -28,6 +29,9 @@ pub struct Arguments {
     /// Programs use them that coordinate, by locks, counters, semaphores, channels and ids.
     #[arg(long, conflicts_with = "jobs")]
     programs: bool,
+    /// Tables are on them, whose partitions move, split and merge under transactions.
+    #[arg(long, conflicts_with_all = ["jobs", "programs", "planted"])]
+    tables: bool,
     /// A line per seed.
     #[arg(long)]
     verbose: bool,
@@ -49,6 +53,7 @@ pub fn sim(arguments: &Arguments) -> Result<()> {
     let kind = match (jobs, programs) {
         (true, _) => Kind::Jobs,
         (_, true) => Kind::Programs,
+        _ if arguments.tables => Kind::Tables,
         _ => Kind::Keys,
     };
     if first.checked_add(seeds).is_none() {

@@ -43,6 +43,7 @@ impl Run {
             Kind::Keys => BTreeMap::new(),
             Kind::Jobs => self.judge_jobs(),
             Kind::Programs => self.judge_programs(),
+            Kind::Tables => self.judge_tables(),
         };
         let mut violations = std::mem::take(&mut self.world.violations);
         let watches: Vec<WatchLog> =
@@ -82,7 +83,7 @@ impl Run {
         ];
         match self.kind {
             Kind::Keys => counters.extend(keys),
-            Kind::Jobs | Kind::Programs => counters.extend(users),
+            Kind::Jobs | Kind::Programs | Kind::Tables => counters.extend(users),
         }
         counters.extend([
             ("frames_lost", network.lost),
@@ -143,6 +144,9 @@ impl Run {
         let mut broken = Vec::new();
         for (id, host) in &self.world.hosts {
             let Some(process) = &host.process else { continue };
+            let own =
+                process.own_requests.iter().map(|own| format!("{id} has not answered {own:?}"));
+            broken.extend(own.map(|what| Violation::new("one-answer", what)));
             let is_late = |token| !self.operator_waits_for(*id, token);
             for (token, call) in process.front.unanswered().filter(|(token, _)| is_late(*token)) {
                 let what = format!("{id} has not answered {token:?} ({:?})", call.method);

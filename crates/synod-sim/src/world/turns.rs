@@ -140,6 +140,9 @@ impl World {
         let Some(host) = self.hosts.get_mut(&id) else { return };
         let local = host.clock.at(now);
         let Some(process) = &mut host.process else { return };
+        if process.own_requests.remove(&token) {
+            return self.news.push(News::Reply(id, token, Box::new(reply)));
+        }
         match process.front.answer(token, reply) {
             Some(Answered::Call(answer)) => self.news.push(News::Answer(id, token, answer)),
             Some(Answered::Part(next)) => process.node.on_request(local, token, next),

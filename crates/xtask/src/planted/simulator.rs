@@ -4,7 +4,7 @@
 //! ```text
 //! promise: lost-write, stale-read      one of these must be among what it breaks
 //! seeds: 50                            within so many seeds
-//! users: jobs                          of clusters for jobs, or programs; of clients of keys without it
+//! users: jobs                          or programs, or tables; of clients of keys without it
 //! ```
 
 use std::collections::BTreeSet;
@@ -19,7 +19,8 @@ use super::patch::Patch;
 
 /// With no bug switched on so many seeds of each kind run as they do in the product. Jobs take longer, and
 /// use all that keys do.
-const CONTROL: [(Kind, u64); 3] = [(Kind::Keys, 20), (Kind::Jobs, 5), (Kind::Programs, 5)];
+const CONTROL: [(Kind, u64); 4] =
+    [(Kind::Keys, 20), (Kind::Jobs, 5), (Kind::Programs, 5), (Kind::Tables, 5)];
 
 /// What a patch says it breaks.
 #[derive(Debug, PartialEq)]
@@ -69,6 +70,7 @@ fn simulate(copy: &Path, bug: Option<&str>, kind: Kind, seeds: u64) -> Result<Si
         Kind::Keys => "keys",
         Kind::Jobs => "jobs",
         Kind::Programs => "programs",
+        Kind::Tables => "tables",
     };
     let output = cargo(copy, bug)
         .args(["run", "--quiet", "--release", "--package", "synod-sim", "--example", "sim", "--"])
@@ -139,6 +141,7 @@ fn parse(patch: &Patch) -> Result<Expectation> {
     let kind = match patch.value("users") {
         Ok("jobs") => Kind::Jobs,
         Ok("programs") => Kind::Programs,
+        Ok("tables") => Kind::Tables,
         Ok(other) => bail!("'users: {other}' is nobody"),
         Err(_) => Kind::Keys,
     };

@@ -1,0 +1,139 @@
+//! The checker of tables. Rows are accounts; each write names itself and counts the row's version up.
+//!
+//! - `stale-row`: a read gives less than was acknowledged, or read, before it began.
+//! - `row-forked`: two writes have made the same version of a row.
+//! - `refused-write`: a write is read of which its client was told that it did not happen.
+//! - `atomic`: all accounts, read in one transaction, do not add up to 0.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use bytes::Bytes;
+use synod_base::{Wire, wire};
+
+use crate::history::Violation;
+
+/// A table, and an account in it.
+pub(super) type Place = (&'static str, u64);
+
+/// A row's value; one that is not there is the default.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Account {
+    pub version: u64,
+    pub writer: u64,
+    /// Wraps around.
+    pub balance: u64,
+}
+
+wire!(struct Account { version, writer, balance });
+
+impl Account {
+    pub fn of(value: Option<&Bytes>) -> Self {
+        let read = |value: &Bytes| Account::from_bytes(value.clone()).expect("it is an account");
+        value.map(read).unwrap_or_default()
+    }
+}
+
+/// What all clients of a run have seen.
+#[derive(Debug)]
+pub(super) struct Book {
+    pub is_healed: bool,
+    /// Clients are to stop.
+    pub is_closed: bool,
+    /// What the inspector has found at its last look.
+    pub flaws: Option<Vec<String>>,
+    pub counts: BTreeMap<&'static str, u64>,
+    /// The highest version that anybody has been told of.
+    pub newest: BTreeMap<Place, u64>,
+    pub refused: BTreeSet<u64>,
+    writers: BTreeMap<(Place, u64), u64>,
+    numbers: u64,
+    violations: Vec<Violation>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Shared(Arc<Mutex<Book>>);
+
+impl Shared {
+    pub fn open(&self) -> MutexGuard<'_, Book> {
+        self.0.lock().expect("who notes something does not panic")
+    }
+}
+
+impl Default for Book {
+    fn default() -> Self {
+        let counted = ["transfers", "audits", "scans", "scribbles", "splits", "merges", "moves"];
+        Book {
+            is_healed: false,
+            is_closed: false,
+            flaws: None,
+            counts: counted.into_iter().map(|name| (name, 0)).collect(),
+            newest: BTreeMap::new(),
+            refused: BTreeSet::new(),
+            writers: BTreeMap::new(),
+            numbers: 0,
+            violations: Vec::new(),
+        }
+    }
+}
+
+impl Book {
+    pub fn number(&mut self) -> u64 {
+        self.numbers += 1;
+        self.numbers
+    }
+
+    pub fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    pub fn demand(&mut self, holds: bool, promise: &'static str, what: impl FnOnce() -> String) {
+        if !holds {
+            self.violations.push(Violation::new(promise, what()));
+        }
+    }
+
+    /// Somebody was told that the row is so, having asked when `before` was the newest.
+    pub fn see(&mut self, before: &BTreeMap<Place, u64>, place: Place, seen: Account) {
+        let least = before.get(&place).copied().unwrap_or(0);
+        self.demand(seen.version >= least, "stale-row", || {
+            format!("{place:?}: {seen:?} < {least}")
+        });
+        let first = *self.writers.entry((place, seen.version)).or_insert(seen.writer);
+        self.demand(first == seen.writer, "row-forked", || format!("{place:?}: {seen:?}, {first}"));
+        let newest = self.newest.entry(place).or_default();
+        *newest = seen.version.max(*newest);
+    }
+
+    pub fn audit(&mut self, all: &[Account]) {
+        let sum = all.iter().fold(0, |sum: u64, account| sum.wrapping_add(account.balance));
+        self.demand(sum == 0, "atomic", || format!("{all:?}"));
+        self.count("audits");
+    }
+
+    pub fn close(&mut self) -> Vec<Violation> {
+        for ((place, _), writer) in std::mem::take(&mut self.writers) {
+            let was_refused = self.refused.contains(&writer);
+            self.demand(!was_refused, "refused-write", || format!("{writer} is in {place:?}"));
+        }
+        std::mem::take(&mut self.violations)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_bad_history_breaks_its_promise() {
+        let (mut book, place) = (Book::default(), ("t", 1));
+        let written = Account { version: 1, writer: 7, balance: 5 };
+        book.see(&BTreeMap::new(), place, written);
+        book.see(&book.newest.clone(), place, Account::default());
+        book.see(&BTreeMap::new(), place, Account { writer: 8, ..written });
+        book.audit(&[written, Account::default()]);
+        book.refused.insert(7);
+        let broken: Vec<_> = book.close().iter().map(|violation| violation.promise).collect();
+        assert_eq!(broken, ["stale-row", "row-forked", "atomic", "refused-write"]);
+    }
+}
