@@ -1,5 +1,5 @@
 //! What a node wants done. The executor does it in this order: `send`; then each `log` batch: append,
-//! sync, `Node::on_log_durable`, its `send_after`; then replies and watch deliveries.
+//! sync, `Node::on_log_durable`, its `send_after`. Replies and watch deliveries wait for no batch.
 
 use bytes::Bytes;
 use synod_base::NodeId;

@@ -22,7 +22,7 @@ impl NodeLoop {
         self.on_inbound(Inbound::Request(Request::MoveLeader { to: heir }, reply));
         let patience = Instant::now() + HAND_OVER_TIMEOUT;
         loop {
-            self.settle()?;
+            self.settle().await?;
             let deadline = self.clock.at(self.node.next_deadline());
             tokio::select! {
                 biased;
@@ -42,14 +42,14 @@ impl NodeLoop {
             let next_look = Instant::now() + LOOK_AGAIN_AFTER;
             while Instant::now() < next_look {
                 self.take_waiting()?;
-                self.settle()?;
+                self.settle().await?;
                 tokio::select! {
                     Some(event) = self.peer_events.recv() => self.on_peer(event),
                     Some(inbound) = self.inbox.recv() => self.on_inbound(inbound),
                     () = sleep_until(next_look) => {}
                 }
             }
-            self.settle()?;
+            self.settle().await?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! ```text
 //! wait      for a request, a peer's frame, a timer, a finished persist
 //! take      everything else that is waiting, up to a bound
-//! settle    turn the node; send; append and sync, right here; tell it; send; answer; until quiet
+//! settle    turn the node; send; answer; append and sync, right here; tell it; send; until quiet
 //! ```
 //!
 //! Requests that arrive while the disk syncs gather in the inbox and become the next batch: that is all
@@ -161,7 +161,7 @@ impl NodeLoop {
         tokio::pin!(timer);
         loop {
             self.watch_the_disk()?;
-            self.settle()?;
+            self.settle().await?;
             let deadline = self.node.next_deadline().min(self.room.next_check());
             if deadline <= self.clock.now() {
                 // More to do at once; but everybody else gets a turn first.
@@ -315,7 +315,7 @@ impl NodeLoop {
     }
 
     /// Turns the node, and does what it wants, until it wants nothing.
-    fn settle(&mut self) -> Result<(), ServerError> {
+    async fn settle(&mut self) -> Result<(), ServerError> {
         loop {
             self.node.turn(self.clock.now(), &mut self.effects);
             if self.effects.is_empty() {
@@ -328,14 +328,14 @@ impl NodeLoop {
             }
             self.metrics.turns.inc();
             let mut effects = std::mem::take(&mut self.effects);
-            self.do_effects(&mut effects)?;
+            self.do_effects(&mut effects).await?;
             // Its buffers are used again.
             self.effects = effects;
         }
     }
 
     /// In the order that `Effects` demands.
-    fn do_effects(&mut self, effects: &mut Effects) -> Result<(), ServerError> {
+    async fn do_effects(&mut self, effects: &mut Effects) -> Result<(), ServerError> {
         if std::mem::take(&mut effects.auth_changed) {
             self.users.send_replace(Known::of(self.node.auth()));
         }
@@ -345,23 +345,18 @@ impl NodeLoop {
         }
         self.send(effects.send.drain(..));
         if !effects.log.is_empty() {
+            if !effects.replies.is_empty() && !members_changed {
+                // They are of earlier writes. Their clients can think while the disk works.
+                self.answer(effects);
+                tokio::task::yield_now().await;
+            }
             self.write_log(effects.log.drain(..))?;
         }
         if members_changed {
             // Only now: the last frames to a removed member are on their way.
             self.transport.drop_removed(&self.node.members());
         }
-        let now = std::time::Instant::now();
-        for (token, reply) in effects.replies.drain(..) {
-            let request = self.waiting.take(token).expect("the node answers each request once");
-            let took = now.saturating_duration_since(request.since);
-            self.metrics.answered(request.kind, took, reply.is_err());
-            if request.is_proposal {
-                self.metrics.etcd.proposal_answered(&reply);
-            }
-            // A client that has gone needs no answer.
-            drop(request.reply.send(reply));
-        }
+        self.answer(effects);
         for reading in effects.readings.drain(..) {
             let request = self.waiting.take(reading.token);
             self.readings.start(reading, request.expect("the node answers each request once"));
@@ -377,6 +372,20 @@ impl NodeLoop {
         match effects.stopped.take() {
             Some(reason) => Err(reason.into()),
             None => Ok(()),
+        }
+    }
+
+    fn answer(&mut self, effects: &mut Effects) {
+        let now = std::time::Instant::now();
+        for (token, reply) in effects.replies.drain(..) {
+            let request = self.waiting.take(token).expect("the node answers each request once");
+            let took = now.saturating_duration_since(request.since);
+            self.metrics.answered(request.kind, took, reply.is_err());
+            if request.is_proposal {
+                self.metrics.etcd.proposal_answered(&reply);
+            }
+            // A client that has gone needs no answer.
+            drop(request.reply.send(reply));
         }
     }
 
