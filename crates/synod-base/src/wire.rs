@@ -1,8 +1,8 @@
 //! [`Wire`]: values that know their bytes, for messages and records that are made of many.
 //!
-//! Numbers are varints, a node's id eight bytes, texts and lists have their length in front, an option a flag.
-//! A struct is its fields and a variant its tag and fields, in the order that [`wire!`](crate::wire!) names
-//! them: that list is the format.
+//! Numbers are varints, a node's id eight bytes, texts and lists have their length in front, an option a
+//! flag. A struct is its fields and a variant its tag and fields, in the order that [`wire!`](crate::wire!)
+//! names them: that list is the format.
 
 use bytes::Bytes;
 

@@ -9,6 +9,10 @@ use thiserror::Error;
 
 use crate::member::Member;
 
+/// The key of coordination that every change of the map of groups writes. A full disk still takes it, or the
+/// table that has filled the disk could not be removed.
+pub const LEDGER_KEY: &str = "synod/tables/.ledger";
+
 /// What a node is to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Call {

@@ -1,5 +1,5 @@
-//! The map of the cluster: which tables there are, and where their partitions belong. Every change is worked out
-//! here, on a copy; `router/records.rs` reads it from coordination and writes it back.
+//! The map of the cluster: which tables there are, and where their partitions belong. Every change is worked
+//! out here, on a copy; `router/records.rs` reads it from coordination and writes it back.
 
 use std::collections::BTreeMap;
 
@@ -42,6 +42,19 @@ pub struct Ledger {
     pub sites: Vec<Site>,
     /// Groups that are over, until every member has heard it. No other data is ever thrown away.
     pub retired: Vec<GroupId>,
+    /// Tables whose groups might still serve a router with an old copy: their names are not given out.
+    pub removed: Vec<Removed>,
+}
+
+/// A table that is gone from the catalog.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Removed {
+    /// Its name.
+    pub name: String,
+    /// One of its groups.
+    pub group: GroupId,
+    /// So many members are a majority of none of them.
+    pub minority: u32,
 }
 
 /// What the operator has said of a node, which need not have joined yet.
@@ -156,6 +169,10 @@ impl Catalog {
         let Err(place) = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)) else {
             return Err(TableError::Exists(name.into()));
         };
+        if self.ledger.removed.iter().any(|removed| removed.name == name) {
+            let why = format!("members that are down have yet to hear that {name} was removed");
+            return Err(TableError::Unavailable(why));
+        }
         let count = match settings.scheme {
             Scheme::Hash(count) | Scheme::Modulo(count) => count,
             Scheme::Range(when) => {
@@ -184,6 +201,9 @@ impl Catalog {
 
     pub(crate) fn remove(&mut self, name: &str) -> Result<(), TableError> {
         let table = self.tables.remove(self.place_of(name)?);
+        let fewest = table.all_partitions().map(|partition| partition.nodes.len()).min();
+        let (group, minority) = (table.partitions[0].group, fewest.unwrap_or(0) as u32 / 2);
+        self.ledger.removed.push(Removed { name: name.into(), group, minority });
         self.ledger.retired.extend(table.all_partitions().map(|partition| partition.group));
         Ok(())
     }
@@ -194,7 +214,6 @@ impl Catalog {
         name: &str,
         at: &Key,
         is_pinned: bool,
-        members: &[Member],
     ) -> Result<(), TableError> {
         let (place, range) = self.range_to_change(name, at)?;
         let table = &mut self.tables[place];
@@ -202,10 +221,12 @@ impl Catalog {
             table.partitions[range].is_pinned |= is_pinned;
             return Ok(());
         }
-        let (giver, settings) = (table.partitions[range].group, table.settings);
+        // On the giver's nodes, of which a majority is known to work; rebalancing moves it later.
+        let Partition { group: giver, nodes, .. } = table.partitions[range].clone();
         let span = Span { from: at.clone(), ..table.span(range) };
-        let new = self.new_partitions(1, settings, members)?.remove(0);
-        let taker = Partition { from: at.clone(), is_pinned, ..new };
+        self.check_room(1)?;
+        let group = GroupId(self.next_number());
+        let taker = Partition { group, nodes, from: at.clone(), is_pinned };
         let number = u64::from(self.next_number());
         self.tables[place].handover = Some(Handover { number, span, giver, taker });
         Ok(())
@@ -248,12 +269,7 @@ impl Catalog {
     ) -> Result<Vec<Partition>, TableError> {
         let (hosts, mut claims) = (self.hosts(members), self.claims());
         let old = claims.len();
-        demand(old + count <= MAX_PARTITIONS, || {
-            format!("a cluster has at most {MAX_PARTITIONS} partitions, and {old} are there")
-        })?;
-        demand(self.ledger.retired.len() <= MAX_RETIRED, || {
-            "a member has missed the end of too many partitions: start it, or remove it".into()
-        })?;
+        self.check_room(count)?;
         if hosts.is_empty() {
             return Err(TableError::Unavailable("no node takes replicas".into()));
         }
@@ -264,6 +280,16 @@ impl Catalog {
         place(&hosts, &mut claims);
         let new = |Claim { group, nodes, .. }| Partition { group, nodes, ..Partition::default() };
         Ok(claims.drain(old..).map(new).collect())
+    }
+
+    fn check_room(&self, count: usize) -> Result<(), TableError> {
+        let old = self.tables.iter().flat_map(Table::all_partitions).count();
+        demand(old + count <= MAX_PARTITIONS, || {
+            format!("a cluster has at most {MAX_PARTITIONS} partitions, and {old} are there")
+        })?;
+        demand(self.ledger.retired.len() <= MAX_RETIRED, || {
+            "a member has missed the end of too many partitions: start it, or remove it".into()
+        })
     }
 
     /// 1 is the group of coordination.
@@ -286,6 +312,7 @@ pub(crate) fn check_name(of: &str, name: &str) -> Result<(), TableError> {
 }
 
 wire!(struct Catalog { tables, ledger });
-wire!(struct Ledger { last_number, sites, retired });
+wire!(struct Ledger { last_number, sites, retired, removed });
+wire!(struct Removed { name, group, minority });
 wire!(struct Site { name, zone, weight, drained });
 wire!(struct SiteChange { zone, weight, drained });

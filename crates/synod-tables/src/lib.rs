@@ -1,7 +1,8 @@
 //! Tables: rows under keys, spread over partitions, each a group of replicas on some of the nodes.
 //!
-//! [`Tables`] is what a program uses. On a node a [`Router`] does the work, by the [`Catalog`] that coordination
-//! holds; [`keep`] makes the cluster look as the catalog says, and [`placement`] says where partitions belong.
+//! [`Tables`] is what a program uses. On a node a [`Router`] does the work, by the [`Catalog`] that
+//! coordination holds; [`keep`] makes the cluster look as the catalog says, and [`placement`] says where
+//! partitions belong.
 
 mod ask;
 mod catalog;
@@ -16,7 +17,7 @@ mod router;
 mod table;
 
 pub use ask::{Ask, Reply};
-pub use catalog::{CATALOG_PREFIX, Catalog, Ledger, MAX_PARTITIONS, Site, SiteChange};
+pub use catalog::{CATALOG_PREFIX, Catalog, Ledger, MAX_PARTITIONS, Removed, Site, SiteChange};
 pub use client::Tables;
 pub use error::TableError;
 pub use keeper::keep;

@@ -1,9 +1,9 @@
 //! Where replicas belong: consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2018).
 //!
-//! A replica goes to the first node on the ring that is in a zone with the fewest of its partition and is under
-//! its bound. Unlike in the paper, what is placed stays: placing all anew would let overflow ripple between old
-//! nodes. A node under its share takes, from the fullest, the partitions that meet it soonest on the ring.
-//! Zones come before shares.
+//! A replica goes to the first node on the ring that is in a zone with the fewest of its partition and is
+//! under its bound. Unlike in the paper, what is placed stays: placing all anew would let overflow ripple
+//! between old nodes. A node under its share takes, from the fullest, the partitions that meet it soonest on
+//! the ring. Zones come before shares.
 
 use synod_base::{GroupId, NodeId};
 

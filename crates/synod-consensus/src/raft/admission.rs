@@ -17,6 +17,8 @@ pub(super) enum Admission {
     Step,
     /// A correct peer may have sent it, but here and now it asks for nothing: as if it were lost.
     Drop,
+    /// Keep it until an election may start: its sender takes no proposals meanwhile, and does not repeat it.
+    Defer,
 }
 
 pub(super) fn admit(
@@ -57,7 +59,7 @@ pub(super) fn admit(
         MessageType::MsgReadIndexResp if read_context(message)?.node.0 != raft.id => {
             Err(StepError::Forbidden("an answer to a read of another node"))
         }
-        MessageType::MsgTimeoutNow if !may_campaign(node) => Ok(Admission::Drop),
+        MessageType::MsgTimeoutNow if !may_campaign(node) => Ok(Admission::Defer),
         _ => Ok(Admission::Step),
     }
 }

@@ -45,6 +45,8 @@ pub struct RaftCore {
     handed_out: LogIndex,
     /// As of the last change the host applied, or the last snapshot.
     membership: Membership,
+    /// A leader's word to take over, which came too early.
+    deferred: Option<pb::Message>,
 }
 
 impl RaftCore {
@@ -66,6 +68,7 @@ impl RaftCore {
             applied,
             handed_out: applied,
             membership,
+            deferred: None,
         };
         core.timeout.settle(&mut core.node);
         Ok(core)
@@ -243,9 +246,12 @@ impl Core for RaftCore {
         let message = wire::decode(body)?;
         let appends =
             message.get_msg_type() == MessageType::MsgAppend && !message.entries.is_empty();
-        if admission::admit(&self.node, from, &message)? == Admission::Drop
-            || (appends && self.writes.bytes() >= MAX_UNDURABLE_BYTES)
-        {
+        let admission = admission::admit(&self.node, from, &message)?;
+        if admission == Admission::Defer {
+            self.deferred = Some(message);
+            return Ok(());
+        }
+        if admission == Admission::Drop || (appends && self.writes.bytes() >= MAX_UNDURABLE_BYTES) {
             return Ok(());
         }
         self.committed.note(&self.node, &message);
@@ -361,6 +367,10 @@ impl Core for RaftCore {
     }
 
     fn take_output(&mut self) -> Option<Output> {
+        if let Some(message) = self.deferred.take_if(|_| admission::may_campaign(&self.node)) {
+            self.step_raft(message);
+            self.timeout.settle(&mut self.node);
+        }
         membership::leave_joint_if_due(&mut self.node);
         while self.node.has_ready() || self.committed.is_due(&self.node, self.applied) {
             let output = self.turn();

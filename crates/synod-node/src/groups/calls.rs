@@ -1,7 +1,7 @@
 //! Calls: done here, or passed on to the node that they name, once.
 //!
-//! The node that was asked keeps the deadline. The one that does a call remembers its id, so a frame that comes
-//! twice is done once, and a refusal is final.
+//! The node that was asked keeps the deadline. The one that does a call remembers its id, so a frame that
+//! comes twice is done once, and a refusal is final.
 
 use std::collections::BTreeMap;
 
@@ -92,7 +92,7 @@ impl<M: Hosted> Groups<M> {
     }
 
     /// Tells of all replicas, and wakes none.
-    pub fn survey(&self) -> Survey {
+    fn survey(&self) -> Survey {
         let last = [self.replicas.keys().next_back(), self.tombstones.keys().next_back()];
         let reports = self.replicas.iter().map(|(id, one)| one.report(!self.awake.contains(id)));
         Survey {

@@ -1,8 +1,8 @@
 //! The groups that hold data: many replicas on one host, which share its log, its engine and its connections.
 //!
-//! A turn visits only the replicas that something has happened to. What they want is one batch for the engine,
-//! one write to the log (with that of coordination) and one frame for each peer. Nothing of it leaves before
-//! the engine has its batch: while there is no room for that, the host is silent, and others lead.
+//! A turn visits only the replicas that something has happened to. What they want is one batch for the
+//! engine, one write to the log (with that of coordination) and one frame for each peer. Nothing of it leaves
+//! before the engine has its batch: while there is no room for that, the host is silent, and others lead.
 //!
 //! The host does as it is told. Which groups there are, and where, is decided in `synod-tables`.
 
@@ -80,6 +80,7 @@ pub(crate) struct Groups<M: Hosted> {
     logging: VecDeque<(u64, Vec<Awaited>)>,
     /// Since the last mark.
     logged_bytes: usize,
+    ticks: u32,
     next_tick: Instant,
     next_beat: Instant,
     numbers: u64,
@@ -134,6 +135,7 @@ impl<M: Hosted> Groups<M> {
             out: Outbox::default(),
             logging: VecDeque::new(),
             logged_bytes: 0,
+            ticks: 0,
             next_tick: Instant::ZERO,
             next_beat: Instant::ZERO,
             numbers: u64::from(start_number) << 32,
@@ -192,6 +194,7 @@ impl<M: Hosted> Groups<M> {
     pub fn on_peer_unreachable(&mut self, peer: NodeId) {
         if self.peers.callable(peer).is_some() {
             self.peers.cut(peer);
+            self.calls.give_up_on(peer);
             self.replicas.values_mut().for_each(|replica| replica.core.report_unreachable(peer));
         }
     }

@@ -1,7 +1,7 @@
 //! One replica of one group: its consensus, its machine, and who waits for them.
 //!
-//! Only a leader takes calls. A write waits for its entry even if leadership goes meanwhile: what is applied in
-//! its place tells for certain whether it happened. So a planned change of leader leaves nothing unknown.
+//! Only a leader takes calls. A write waits for its entry even if leadership goes meanwhile: what is applied
+//! in its place tells for certain whether it happened. So a planned change of leader leaves nothing unknown.
 
 use std::collections::VecDeque;
 

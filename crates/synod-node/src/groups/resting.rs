@@ -1,7 +1,7 @@
 //! Time passes only for groups that are awake.
 //!
-//! A leader that has nothing to do, and whose live followers have everything, tells them and stops ticking; so
-//! do they. A call or a message wakes a replica, and so does news of a member's host. Nothing but liveness
+//! A leader that has nothing to do, and whose live followers have everything, tells them and stops ticking;
+//! so do they. A call or a message wakes a replica, and so does news of a member's host. Nothing but liveness
 //! depends on that: a read proves leadership anew. A follower that has missed the word calls for a pre-vote,
 //! which wakes its leader.
 
@@ -29,6 +29,7 @@ impl<M: Hosted> Groups<M> {
 
     pub(super) fn tick(&mut self) {
         let timing = self.config.timing;
+        self.ticks = self.ticks.wrapping_add(1);
         for node in self.peers.tick(timing.election_ticks) {
             self.on_host_changed(node, timing.election_ticks - 1);
         }
@@ -43,7 +44,7 @@ impl<M: Hosted> Groups<M> {
                 return false;
             }
             replica.core.tick();
-            if replica.idle_ticks.is_multiple_of(timing.heartbeat_ticks) {
+            if self.ticks.is_multiple_of(timing.heartbeat_ticks) {
                 replica.campaign_if_eager();
             }
             self.stirred.insert(*group);

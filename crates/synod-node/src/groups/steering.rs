@@ -64,4 +64,4 @@ impl<M: Hosted> Replica<M> {
 }
 
 /// Entries by which a replica may be behind and still count as caught up.
-const MAX_LAG: u64 = 16;
+const MAX_LAG: u64 = 128;

@@ -1,19 +1,13 @@
 //! Where the groups that hold data (`groups/`) join the node: its requests, its turn, its log.
 
 use synod_base::{Instant, NodeId};
-use synod_request::groups::{Call, Outcome, Roster, Survey};
+use synod_request::groups::{Call, CallError, Outcome, Roster};
 
 use super::Node;
 use crate::effects::{Effects, LogBatch};
 use crate::request::{RequestError, RequestToken, Response};
 
 impl Node {
-    /// All replicas beside that of coordination.
-    #[must_use]
-    pub fn survey(&self) -> Survey {
-        self.groups.survey()
-    }
-
     /// The node is about to stop: other nodes are to lead its partitions. To be called between turns for as
     /// long as it says that there is something to wait for.
     pub fn leave_groups(&mut self) -> bool {
@@ -27,6 +21,8 @@ impl Node {
             let (leads, has_groups) = (self.machine.leading.is_some(), self.groups.is_in_use);
             let roster = Outcome::Roster(Roster { leads, has_groups, members: self.members() });
             self.reply(token, Ok((self.header(), Response::Groups(Ok(roster)))));
+        } else if !self.machine.applied.members.contains_key(&node) {
+            self.reply(token, Ok((self.header(), Response::Groups(Err(CallError::Unreachable)))));
         } else if let Err(reason) = self.groups.on_call(now, token, node, call) {
             self.stop(reason);
         }

@@ -7,6 +7,7 @@
 mod churn;
 mod engine;
 mod full;
+mod groups;
 mod leases;
 mod membership;
 mod ranges;

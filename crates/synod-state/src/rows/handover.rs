@@ -1,8 +1,8 @@
 //! A span of keys goes from one partition to another: to a new one in a split, to a neighbour in a merge.
 //!
-//! The giver goes on serving while its rows are copied, and keeps a journal of the keys that change. Once it is
-//! sealed, the rest of the journal makes the last parcel, and with that the taker serves. So no key is ever
-//! served by two. The taker holds the cursor and takes only the parcel that begins there: any number of
+//! The giver goes on serving while its rows are copied, and keeps a journal of the keys that change. Once it
+//! is sealed, the rest of the journal makes the last parcel, and with that the taker serves. So no key is
+//! ever served by two. The taker holds the cursor and takes only the parcel that begins there: any number of
 //! callers may drive one handover, and a late one does no harm.
 
 use synod_base::wire;

@@ -24,8 +24,8 @@ impl Heat {
         }
     }
 
-    /// The median, if both sides of it had their share early and late. One hot key has none, nor have ids that
-    /// only ascend: no split would help there.
+    /// The median, if both sides of it had their share early and late. One hot key has none, nor have ids
+    /// that only ascend: no split would help there.
     pub fn middle(&self) -> Option<Key> {
         let by_time: Vec<&Key> = self.keys.iter().collect();
         let mut sorted = by_time.clone();

@@ -1,4 +1,5 @@
-//! [`Rows`]: one partition of a table. Rows are on disk, without history; memory holds only what is under way.
+//! [`Rows`]: one partition of a table. Rows are on disk, without history; memory holds only what is under
+//! way.
 //!
 //! A partition knows which keys it serves and refuses all others, so a map that is out of date costs a second
 //! try and nothing else. `prepared.rs` has its parts of transactions over several partitions, `handover.rs`
@@ -15,8 +16,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 use synod_request::rows::{
-    Answer, Command, Key, MAX_PAGE_ROWS, MAX_TXN_BYTES, PAGE_BYTES, Page, Query, Span, Step,
-    Summary, Txn, TxnId, TxnResult,
+    Answer, Command, Cursor, Key, MAX_PAGE_ROWS, MAX_TXN_BYTES, PAGE_BYTES, Page, Query, Span,
+    Step, Summary, Txn, TxnId, TxnResult,
 };
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
@@ -68,8 +69,10 @@ impl Machine for Rows {
             Command::Txn(part) | Command::Begin { part, .. } | Command::Prepare { part, .. } => {
                 part.writes.iter().any(|(_, value)| value.is_some())
             }
-            // Nobody serves the span until the last parcel is taken.
-            Command::Handover { step: Step::Take(parcel), .. } => parcel.next.is_some(),
+            // Once the journal is copied the giver may be sealed, and nobody serves the span.
+            Command::Handover { step: Step::Take(parcel), .. } => {
+                matches!(parcel.from, Cursor::Rows(_))
+            }
             _ => false,
         }
     }
@@ -142,17 +145,16 @@ impl Rows {
             self.heat.note(key);
         }
         let mut result = TxnResult { succeeded: true, values: Vec::new() };
-        for (key, expect) in &txn.conditions {
-            result.succeeded = result.succeeded && expect.holds(self.get(key)?.as_ref());
-        }
+        let conditions = txn.conditions.iter().map(|(key, expect)| (key, Some(expect)));
         let mut bytes = 0;
-        for key in &txn.reads {
+        for (key, expect) in conditions.chain(txn.reads.iter().map(|key| (key, None))) {
             let value = self.get(key)?;
             bytes += value.as_ref().map_or(0, Bytes::len);
-            if bytes > MAX_TXN_BYTES {
-                return Ok(Answer::TooLarge);
+            match expect {
+                _ if bytes > MAX_TXN_BYTES => return Ok(Answer::TooLarge),
+                Some(expect) => result.succeeded &= expect.holds(value.as_ref()),
+                None => result.values.push(value),
             }
-            result.values.push(value);
         }
         Ok(Answer::Txn(result))
     }

@@ -138,7 +138,7 @@ async fn run(router: &Router, chore: Chore) -> Result<(), TableError> {
                 None => router.errand(&table).heat_middle(group).await?,
             };
             let Some(at) = middle else { return Ok(()) };
-            router.edit(|catalog, members| catalog.split(&table, &at, false, members)).await?;
+            router.edit(|catalog, _| catalog.split(&table, &at, false)).await?;
             router.finish(&table).await
         }
         Chore::Merge { table, at } => {

@@ -66,7 +66,7 @@ impl Router {
                 table
             }
             Ask::Split { table, at } => {
-                self.edit(|catalog, members| catalog.split(&table, &at, true, members)).await?;
+                self.edit(|catalog, _| catalog.split(&table, &at, true)).await?;
                 table
             }
             Ask::Merge { table, at } => {

@@ -1,6 +1,7 @@
-//! The catalog as keys of coordination: one for each table, and the ledger. Every change writes the ledger and
-//! is guarded by it, so changes follow each other.
+//! The catalog as keys of coordination: one for each table, and the ledger. Every change writes the ledger
+//! and is guarded by it, so changes follow each other.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use futures_util::future::join_all;
 use synod_base::{NodeId, Revision, Wire};
 use synod_client::{Consistency, Kv};
 use synod_request::Member;
-use synod_request::groups::{Call, CallError, Outcome, Survey};
+use synod_request::groups::{Call, CallError, LEDGER_KEY, Outcome, Survey};
 use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest};
 use tokio::time::timeout;
 
@@ -47,17 +48,23 @@ impl Router {
         Ok(copy.1.clone())
     }
 
-    async fn read_catalog(&self) -> Result<(Revision, Catalog), TableError> {
+    pub(super) async fn read_catalog(&self) -> Result<(Revision, Catalog), TableError> {
         let all =
             RangeRequest { range: KeyRange::prefix(CATALOG_PREFIX), ..RangeRequest::default() };
         let found = self.kv.range(all, Consistency::Linearizable).await;
         let (mut revision, mut catalog) = (Revision(0), Catalog::default());
         for record in found.map_err(|error| TableError::from(error).harmless())?.1.kvs {
-            if record.key == key_of(LEDGER) {
+            if record.key == LEDGER_KEY {
                 (revision, catalog.ledger) = (record.mod_revision, decode(&record)?);
             } else {
-                catalog.tables.push(decode_table(&record)?);
+                // A stray key is an error for whoever asks for that table, not for all others.
+                catalog.tables.extend(decode_table(&record));
             }
+        }
+        if !catalog.ledger.retired.is_empty() {
+            // Whatever was done to the ledger, no table loses a group by it.
+            let live = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
+            catalog.ledger.retired.retain(|group| !live.contains(group));
         }
         Ok((revision, catalog))
     }
@@ -75,8 +82,8 @@ impl Router {
             if new == old {
                 return Ok(new);
             }
-            let mut change = Change::new().if_unchanged(key_of(LEDGER), revision);
-            change = change.put(key_of(LEDGER), encode(&new.ledger));
+            let mut change = Change::new().if_unchanged(LEDGER_KEY, revision);
+            change = change.put(LEDGER_KEY, encode(&new.ledger));
             for gone in old.tables.iter().filter(|table| new.table(&table.name).is_err()) {
                 change = change.delete(key_of(&gone.name));
             }
@@ -139,9 +146,6 @@ fn foreign(record: &KeyValue) -> TableError {
     let key = String::from_utf8_lossy(&record.key);
     TableError::Invalid(format!("the key {key:?} holds no record that this version has written"))
 }
-
-/// No table can have this name.
-const LEDGER: &str = ".ledger";
 
 /// The first byte of every record.
 const FORMAT: u8 = 1;

@@ -1,8 +1,9 @@
 //! Carrying out what the catalog has begun: new tables, splits, merges, the end of groups.
 //!
-//! Every step may be repeated, by anybody and at any time. So a keeper needs no lock, and a request that finds
-//! a handover stuck finishes it.
+//! Every step may be repeated, by anybody and at any time. So a keeper needs no lock, and a request that
+//! finds a handover stuck finishes it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,12 +14,15 @@ use synod_request::rows::{Answer, Command, Cursor, Key, MAX_PAGE_ROWS, Query, Sp
 use tokio::time::{sleep, timeout};
 
 use super::{Errand, Router};
+use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::table::{Handover, Partition, Settings};
 
 impl Router {
     pub(super) async fn create(&self, name: &str, settings: Settings) -> Result<(), TableError> {
         let roster = self.roster().await?;
+        // A trial first: with the survey, hosts begin to speak to each other.
+        self.read_catalog().await?.1.create(name, settings, &roster.members)?;
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
         let surveys = self.surveys(&roster.members).await;
         let highest = surveys.iter().map(|(_, survey)| survey.highest.0).max().unwrap_or(0);
@@ -61,14 +65,22 @@ impl Router {
         let members = self.roster().await?.members;
         let started = members.iter().filter(|member| !member.name.is_empty());
         let told: Vec<_> = started.map(|member| self.call(member.id, call.clone())).collect();
-        if let Some(error) = join_all(told).await.into_iter().find_map(Result::err) {
-            return Err(TableError::Unavailable(error.to_string()));
+        let unheard = join_all(told).await.iter().filter(|told| told.is_err()).count() as u32;
+        let groups = BTreeSet::from_iter(groups);
+        let noted = self.note(|Catalog { ledger, .. }| {
+            ledger
+                .removed
+                .retain(|table| unheard > table.minority || !groups.contains(&table.group));
+            ledger.retired.retain(|group| unheard > 0 || !groups.contains(group));
+        });
+        noted.await?;
+        match unheard {
+            0 => Ok(()),
+            _ => Err(TableError::Unavailable(format!("{unheard} members do not answer"))),
         }
-        let heard = std::collections::BTreeSet::from_iter(groups);
-        self.note(|catalog| catalog.ledger.retired.retain(|group| !heard.contains(group))).await
     }
 
-    async fn note(&self, change: impl Fn(&mut crate::Catalog)) -> Result<(), TableError> {
+    async fn note(&self, change: impl Fn(&mut Catalog)) -> Result<(), TableError> {
         let noted = self.edit(|catalog, _| {
             change(catalog);
             Ok(())
@@ -78,7 +90,7 @@ impl Router {
 
     /// A founder that is not reached gets its replica from the leader, later.
     async fn found(&self, partitions: &[Partition]) {
-        let nodes = std::collections::BTreeSet::from_iter(partitions.iter().flat_map(|p| &p.nodes));
+        let nodes = BTreeSet::from_iter(partitions.iter().flat_map(|p| &p.nodes));
         let tell = |node: NodeId| {
             let own = partitions.iter().filter(|partition| partition.nodes.contains(&node));
             let call = Call::Found(own.map(|own| (own.group, own.nodes.clone())).collect());

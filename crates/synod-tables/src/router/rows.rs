@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures_util::future::try_join_all;
 use synod_base::GroupId;
 use synod_request::rows::{
-    Answer, Command, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, PAGE_BYTES,
-    Page, Query, Span, Txn, TxnId, TxnResult,
+    Answer, Command, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES,
+    PAGE_BYTES, Page, Query, Span, Txn, TxnId, TxnResult,
 };
 use tokio::time::Instant;
 
@@ -65,6 +65,9 @@ impl Errand<'_> {
         let most = limit as usize;
         let is_sane = (1..=MAX_PAGE_ROWS).contains(&most);
         demand(is_sane, || format!("a page has 1 to {MAX_PAGE_ROWS} rows"))?;
+        let is_short =
+            span.to.iter().chain([&span.from]).all(|key| key.stored().len() <= 1 + MAX_KEY_BYTES);
+        demand(is_short, || format!("a key has at most {MAX_KEY_BYTES} bytes"))?;
         let mut page = Page::default();
         loop {
             let table = self.table().await?;

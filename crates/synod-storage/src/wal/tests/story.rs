@@ -213,3 +213,18 @@ fn the_log_works_on_the_real_disk() {
         }
     }
 }
+
+#[test]
+fn a_forgotten_group_holds_no_segment_and_may_begin_anew_anywhere() {
+    let (disk, other) = (VirtualDisk::new(1), GroupId(2));
+    let (mut wal, _) = open(&disk, SMALL).unwrap();
+    append_synced(&mut wal, &[hard_state(other, 5, 1), start(other, 9, 1), big(other, 10, 3000)]);
+    (11..20).for_each(|index| append_synced(&mut wal, &[big(other, index, 3000)]));
+    assert!(wal.segment_count() > 1);
+    append_synced(&mut wal, &[LogRecord::Forget { group: other }]);
+    assert_eq!(wal.segment_count(), 1);
+    let (mut wal, recovered) = reopen(&disk, SMALL);
+    assert!(recovered.groups.is_empty());
+    append_synced(&mut wal, &[start(other, 2, 1), entries(other, 1, 3..=4)]);
+    assert_eq!(indexes(&reopen(&disk, SMALL).1, other), [3, 4]);
+}
