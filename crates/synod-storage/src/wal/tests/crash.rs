@@ -19,6 +19,7 @@ struct State {
 impl State {
     fn apply(&mut self, record: &LogRecord) {
         match record {
+            LogRecord::Forget { group } => drop(self.groups.remove(group)),
             LogRecord::NodeStart { start_number } => self.start_number = *start_number,
             LogRecord::HardState { group, state } => self.group(*group).hard_state = *state,
             LogRecord::Committed { group, index } => {

@@ -133,6 +133,7 @@ impl Loop {
             Request::MoveLeader { .. } => return Err(RequestError::BadTransferee),
             // Nobody is asked who it is.
             Request::ChangeAuth(_) | Request::AskAuth(_) => Response::Auth(AuthAnswer::Yes),
+            Request::Groups { .. } => panic!("etcd's API asks nothing of groups"),
         };
         Ok((self.header(), response))
     }
