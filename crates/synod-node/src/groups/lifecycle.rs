@@ -193,7 +193,7 @@ impl<M: Hosted> Groups<M> {
         let (me, timing) = (self.config.node, self.config.timing);
         let core = RaftCore::new(CoreStart {
             node: me,
-            seed: self.config.seed ^ me.0 ^ u64::from(group.0).rotate_left(24),
+            seed: self.config.seed ^ u64::from(group.0).rotate_left(24),
             hard_state: live.vote,
             start: log.start,
             entries: log.entries.clone(),
