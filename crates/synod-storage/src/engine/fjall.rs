@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use bytes::Bytes;
+use fjall::config::PartitioningPolicy;
 use fjall::{Database, KeyspaceCreateOptions, PersistMode, Readable, Snapshot};
 
 use super::{Engine, EngineError, EngineRead, Space, Visit, WriteBatch, WriteOp};
@@ -309,7 +310,7 @@ impl Open {
         let history = tree("history", options.memtable_bytes)?;
         let others = tree("others", small_bytes)?;
         // Folders of the first format get it here, empty.
-        let data = tree("data", options.memtable_bytes)?;
+        let data = database.keyspace("data", || for_data(options)).map_err(from_fjall)?;
         let trees = Trees { history, data, others };
         match trees.newest_in_tables() {
             // Then one tree may be ahead of the other, and a batch is not whole.
@@ -327,6 +328,15 @@ impl Open {
     fn poisoned(&self) -> bool {
         matches!(self.database.persist(PersistMode::Buffer), Err(fjall::Error::Poisoned))
     }
+}
+
+/// Filters and indexes in small blocks. A whole filter of many small rows is more than the cache takes, and
+/// would be read from its file for every get.
+fn for_data(options: FjallOptions) -> KeyspaceCreateOptions {
+    KeyspaceCreateOptions::default()
+        .max_memtable_size(options.memtable_bytes)
+        .filter_block_partitioning_policy(PartitioningPolicy::all(true))
+        .index_block_partitioning_policy(PartitioningPolicy::all(true))
 }
 
 fn op_bytes(op: &WriteOp) -> u64 {
