@@ -54,7 +54,7 @@ impl Snapshot {
                 let snapshot = remote.snapshot().await?;
                 let bytes = save_snapshot(snapshot, &file).await?;
                 writeln!(std::io::stdout(), "saved {} to {}", size(bytes), file.display())?;
-                if has_tables(&remote).await {
+                if has_tables(&remote).await == Ok(true) {
                     eprintln!("synod: the rows of tables are not in it; see `synod table export`");
                 }
                 Ok(())

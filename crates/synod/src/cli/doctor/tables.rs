@@ -19,7 +19,7 @@ pub(super) async fn examine(
         return Ok(Vec::new());
     }
     let remote = cluster.connect_to(&endpoints)?;
-    if tokio::time::timeout(cluster.timeout, has_tables(&remote)).await != Ok(true) {
+    if tokio::time::timeout(cluster.timeout, has_tables(&remote)).await != Ok(Ok(true)) {
         return Ok(Vec::new());
     }
     let overview = within(cluster.timeout, remote.overview()).await;

@@ -102,7 +102,7 @@ impl Remove {
     /// The members that are left.
     pub async fn run(self) -> Result<Vec<Member>, Failure> {
         let remote = self.cluster.connect()?;
-        let had_rows = has_tables(&remote).await && self.set_free(&remote).await?;
+        let had_rows = has_tables(&remote).await? && self.set_free(&remote).await?;
         let began = Instant::now();
         loop {
             match remote.member_remove(self.id).await {

@@ -12,7 +12,7 @@ pub use rebalance::Rebalance;
 pub use ring::RingCommand;
 
 use synod::NodeId;
-use synod::client::{Consistency, Kv, Remote};
+use synod::client::{ClientError, Consistency, Kv, Remote};
 use synod::kv::{KeyRange, RangeRequest};
 use synod::tables::{CATALOG_PREFIX, Overview, Partition, Scheme, Standing, Table};
 
@@ -20,11 +20,11 @@ use super::failure::Failure;
 use super::output::{count, plain};
 
 /// Whether the asked node tells of a table. It needs no leader for that, and may be an etcd.
-pub async fn has_tables(remote: &Remote) -> bool {
+pub async fn has_tables(remote: &Remote) -> Result<bool, ClientError> {
     let range = KeyRange::prefix(CATALOG_PREFIX);
     let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
     // One key is the ledger, which outlives the tables.
-    remote.range(request, Consistency::Serializable).await.is_ok_and(|(_, found)| found.count > 1)
+    remote.range(request, Consistency::Serializable).await.map(|(_, found)| found.count > 1)
 }
 
 /// Who has a partition; if no replica says so, who should.
