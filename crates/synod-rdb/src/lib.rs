@@ -1,0 +1,21 @@
+//! Redis's serialized values and snapshot files: [`dump`] and [`restore`] for one value, [`Reader`] for a file.
+//!
+//! Every encoding is read, the plainest is written. No length in the input is trusted.
+
+mod decode;
+mod encode;
+mod error;
+mod format;
+mod input;
+mod listpack;
+mod lzf;
+mod packed;
+mod payload;
+mod reader;
+mod stream;
+mod value;
+
+pub use error::RdbError;
+pub use payload::{MAX_RESTORED_BYTES, dump, restore};
+pub use reader::{Key, Piece, Reader, Record};
+pub use value::{Consumer, Field, Group, Pending, Stream, StreamEntry, StreamId, Value};

@@ -1,0 +1,40 @@
+//! What `DUMP` gives and `RESTORE` takes: one value, and a footer of version and checksum.
+
+use crate::Value;
+use crate::decode::Decoder;
+use crate::encode::encode;
+use crate::error::{RdbError, Result, ensure};
+use crate::format::{CHECKSUM, HASH_TTL, REDIS_7_0, REDIS_7_4, known_version};
+use crate::input::Input;
+
+/// What a payload may expand to, with 32 bytes for every element.
+pub const MAX_RESTORED_BYTES: u64 = 128 * 1024 * 1024;
+
+/// A payload that Redis 7.0 restores; with a field that expires it takes 7.4.
+pub fn dump(value: &Value) -> Vec<u8> {
+    let mut payload = encode(value);
+    let version = if payload.first() == Some(&HASH_TTL) { REDIS_7_4 } else { REDIS_7_0 };
+    payload.extend(version.to_le_bytes());
+    payload.extend(CHECKSUM.checksum(&payload).to_le_bytes());
+    payload
+}
+
+/// The value in a payload, if all that [`Value`] promises is true of it.
+pub fn restore(payload: &[u8]) -> Result<Value> {
+    let (body, version) = open(payload)?;
+    let mut input = Input::new(body, MAX_RESTORED_BYTES);
+    let value = Decoder::begin(input.byte()?, version, &mut input)?.piece(&mut input, u64::MAX)?;
+    ensure(!value.is_nothing(), "a collection is empty")?;
+    ensure(input.source.is_empty(), "bytes follow the value")?;
+    Ok(value)
+}
+
+/// What stands before a sound footer, and the version.
+pub(crate) fn open(payload: &[u8]) -> Result<(&[u8], u16)> {
+    let (summed, sum) = payload.split_last_chunk().ok_or(RdbError::Checksum)?;
+    let (body, version) = summed.split_last_chunk().ok_or(RdbError::Checksum)?;
+    if CHECKSUM.checksum(summed) != u64::from_le_bytes(*sum) {
+        return Err(RdbError::Checksum);
+    }
+    Ok((body, known_version(u16::from_le_bytes(*version))?))
+}

@@ -1,0 +1,160 @@
+//! [`Reader`]: the records of a snapshot one after another, large collections in pieces.
+
+use std::io::Read;
+use std::mem;
+
+use bytes::Bytes;
+
+use crate::decode::{Decoder, skip_module};
+use crate::error::{RdbError, Result};
+use crate::format::known_version;
+use crate::input::Input;
+use crate::{Value, payload};
+
+/// A piece ends with the element or node that takes it past this.
+const PIECE_BYTES: u64 = 512 * 1024;
+
+/// What is not divided: a string, a node, the groups of a stream, a module's value.
+const MAX_RECORD_BYTES: u64 = 4 * 1024 * 1024 * 1024;
+
+const FIRST_VERSION_WITH_CHECKSUM: u16 = 5;
+
+/// From here on a record's first byte is not the type of a value.
+const FIRST_MARK: u8 = 240;
+const SLOT_SIZES: u8 = 244;
+const LIBRARY: u8 = 245;
+const MODULE_DATA: u8 = 247;
+const IDLE_TIME: u8 = 248;
+const FREQUENCY: u8 = 249;
+const PROPERTY: u8 = 250;
+const TABLE_SIZES: u8 = 251;
+const EXPIRY_MS: u8 = 252;
+const EXPIRY_SECONDS: u8 = 253;
+const DATABASE: u8 = 254;
+const END: u8 = 255;
+
+/// What a snapshot is a row of.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Record {
+    /// A value or a part of one. Those of one key follow each other.
+    Piece(Piece),
+    /// A key that no [`Value`] stands for, such as a module's, and the name of its type.
+    Foreign(Key, String),
+    /// The code of a library of functions.
+    Library(Bytes),
+    /// What the server says of the file, such as `redis-ver`: name and value.
+    Property(Bytes, Bytes),
+}
+
+/// All of a key but its value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Key {
+    /// The number that `SELECT` takes.
+    pub database: u64,
+    /// Its name.
+    pub name: Bytes,
+    /// In Unix milliseconds.
+    pub expires_at: Option<u64>,
+}
+
+/// Some elements of a value, in their order. A name that is in two pieces goes unnoticed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Piece {
+    /// Whose they are.
+    pub key: Key,
+    /// It may be empty: old servers wrote such keys. A stream's counters and groups are in its last piece.
+    pub value: Value,
+    /// Whether the value begins here.
+    pub is_first: bool,
+    /// Whether it ends here.
+    pub is_last: bool,
+}
+
+/// Ends after an error. The checksum comes last: only who has met the end knows that all was sound.
+pub struct Reader<R> {
+    input: Input<R>,
+    version: u16,
+    database: u64,
+    /// The value that is under way, and whether its first piece is still to come.
+    open: Option<(Key, Decoder, bool)>,
+    has_records: bool,
+}
+
+impl<'a> Reader<&'a [u8]> {
+    /// The pieces of what `DUMP` gave for this key, which may be more than [`restore`](crate::restore) takes.
+    pub fn of_payload(key: Key, payload: &'a [u8]) -> Result<Self> {
+        let (body, version) = payload::open(payload)?;
+        let mut input = Input::new(body, MAX_RECORD_BYTES);
+        let open = Some((key, Decoder::begin(input.byte()?, version, &mut input)?, true));
+        Ok(Reader { input, version, database: 0, open, has_records: false })
+    }
+}
+
+impl<R: Read> Reader<R> {
+    /// Reads the header. The source should be buffered; nothing behind the snapshot is taken from it.
+    pub fn new(source: R) -> Result<Self> {
+        let mut input = Input::new(source, MAX_RECORD_BYTES);
+        let header = input.array::<9>()?;
+        let digits = header.strip_prefix(b"REDIS").or_else(|| header.strip_prefix(b"VALKEY"));
+        let version = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
+        let version = known_version(version.ok_or(RdbError::NotRdb)?)?;
+        Ok(Reader { input, version, database: 0, open: None, has_records: true })
+    }
+
+    fn record(&mut self) -> Result<Option<Record>> {
+        let (input, mut expires_at) = (&mut self.input, None);
+        input.budget.spent = 0;
+        while self.open.is_none() && self.has_records {
+            match input.byte()? {
+                PROPERTY => return Ok(Some(Record::Property(input.string()?, input.string()?))),
+                LIBRARY => return Ok(Some(Record::Library(input.string()?))),
+                DATABASE => self.database = input.number()?,
+                EXPIRY_MS => expires_at = Some(input.time()?.unwrap_or(0)),
+                EXPIRY_SECONDS => {
+                    expires_at = Some(1000 * u64::from(u32::from_le_bytes(input.array()?)));
+                }
+                SLOT_SIZES => input.skip_numbers(3)?,
+                TABLE_SIZES => input.skip_numbers(2)?,
+                IDLE_TIME => input.skip_numbers(1)?,
+                FREQUENCY => _ = input.byte()?,
+                MODULE_DATA => _ = skip_module(input)?,
+                END => return self.end().map(|()| None),
+                mark @ FIRST_MARK.. => return Err(RdbError::UnknownType(mark)),
+                form => {
+                    let key = Key { database: self.database, name: input.string()?, expires_at };
+                    match Decoder::begin(form, self.version, input) {
+                        Err(RdbError::Foreign(name)) => {
+                            return Ok(Some(Record::Foreign(key, name)));
+                        }
+                        decoder => self.open = Some((key, decoder?, true)),
+                    }
+                }
+            }
+        }
+        let Some((key, decoder, is_first)) = &mut self.open else { return Ok(None) };
+        let (key, value) = (key.clone(), decoder.piece(input, PIECE_BYTES)?);
+        let (is_first, is_last) = (mem::take(is_first), decoder.is_done());
+        if is_last {
+            self.open = None;
+        }
+        Ok(Some(Record::Piece(Piece { key, value, is_first, is_last })))
+    }
+
+    fn end(&mut self) -> Result<()> {
+        self.has_records = false;
+        if self.version < FIRST_VERSION_WITH_CHECKSUM {
+            return Ok(());
+        }
+        let (found, stated) = (self.input.checksum(), u64::from_le_bytes(self.input.array()?));
+        // Zero is what `rdbchecksum no` writes.
+        if stated == found || stated == 0 { Ok(()) } else { Err(RdbError::Checksum) }
+    }
+}
+
+impl<R: Read> Iterator for Reader<R> {
+    type Item = Result<Record>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.record().inspect_err(|_| (self.open, self.has_records) = (None, false)).transpose()
+    }
+}

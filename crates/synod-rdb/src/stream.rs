@@ -1,0 +1,170 @@
+//! Reads a stream: nodes of entries, then its counters and groups, which must agree with them.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+
+use bytes::Bytes;
+
+use crate::decode::distinct;
+use crate::error::{RdbError, Result, ensure};
+use crate::format::{ENTRY_DELETED, ENTRY_SAME_NAMES, STREAM_2, STREAM_3, STREAM_4, STREAM_5};
+use crate::input::{Budget, Input};
+use crate::listpack::Listpack;
+use crate::{Consumer, Group, Pending, Stream, StreamEntry, StreamId};
+
+const BAD_NODE: &str = "a node of a stream is malformed";
+const BAD_PENDING: &str = "a group and its consumers disagree on what is pending";
+
+/// What is remembered of the entries so far.
+#[derive(Default)]
+pub struct Seen {
+    count: u64,
+    first: Option<StreamId>,
+    last: StreamId,
+}
+
+impl Seen {
+    /// Adds the entries of the next node.
+    pub fn node(&mut self, input: &mut Input<impl Read>, out: &mut Vec<StreamEntry>) -> Result<()> {
+        let base = input.string()?[..].try_into().map_err(|_| RdbError::Damaged(BAD_NODE))?;
+        let (mut pack, budget) = (Listpack::open(input.string()?)?, &mut input.budget);
+        let (stated, mut live, mut deleted) = ((pack.number()?, pack.number()?), 0, 0);
+        let names = (0..pack.number()?).map(|_| pack.string(budget)).collect::<Result<Vec<_>>>()?;
+        ensure(pack.number()? == 0, BAD_NODE)?;
+        while pack.has_more()? {
+            let Some(entry) = entry(&mut pack, raw_id(base), &names, budget)? else {
+                deleted += 1;
+                continue;
+            };
+            ensure(entry.id > self.last, "the ids of a stream do not ascend")?;
+            self.first.get_or_insert(entry.id);
+            self.last = entry.id;
+            self.count += 1;
+            live += 1;
+            out.push(entry);
+        }
+        ensure(stated == (live, deleted), BAD_NODE)
+    }
+
+    /// Fills in all that follows the last node.
+    pub fn tail(&self, form: u8, input: &mut Input<impl Read>, stream: &mut Stream) -> Result<()> {
+        let length = input.number()?;
+        (stream.last_id, stream.entries_added) = (id(input)?, length);
+        if form >= STREAM_2 {
+            let _first = id(input)?;
+            (stream.max_deleted_id, stream.entries_added) = (id(input)?, input.number()?);
+        }
+        let agree = length == self.count
+            && stream.last_id >= self.last
+            && (length..=i64::MAX as u64).contains(&stream.entries_added);
+        ensure(agree, "the counters of a stream disagree with its entries")?;
+        for _ in 0..input.number()? {
+            let (name, last_id) = (input.string()?, id(input)?);
+            input.budget.charge(size_of::<Group>() as u64)?;
+            let entries_read = match form {
+                STREAM_2.. => Some(input.number()?).filter(|read| *read <= i64::MAX as u64),
+                _ => self.entries_until(last_id, stream.last_id),
+            };
+            let (pending, consumers) = deliveries(form, input)?;
+            stream.groups.push(Group { name, last_id, entries_read, pending, consumers });
+        }
+        distinct(stream.groups.iter().map(|group| &group.name))?;
+        if form >= STREAM_4 { skip_producers(input) } else { Ok(()) }
+    }
+
+    /// Before Redis 7 a group did not count what it read; at the ends of the stream it can be told.
+    fn entries_until(&self, id: StreamId, last_id: StreamId) -> Option<u64> {
+        match self.first {
+            None => Some(0),
+            Some(_) if id == last_id => Some(self.count),
+            Some(first) => (id <= first).then_some(u64::from(id == first)),
+        }
+    }
+}
+
+/// `None` if it is marked as deleted.
+fn entry(
+    pack: &mut Listpack,
+    base: StreamId,
+    names: &[Bytes],
+    budget: &mut Budget,
+) -> Result<Option<StreamEntry>> {
+    let (start, flags) = (pack.read, pack.number()?);
+    let ms = base.ms.wrapping_add_signed(pack.number()?);
+    let seq = base.seq.wrapping_add_signed(pack.number()?);
+    let mut fields = Vec::new();
+    if flags & ENTRY_SAME_NAMES != 0 {
+        for name in names {
+            fields.push((budget.admit(name.clone())?, pack.string(budget)?));
+        }
+    } else {
+        for _ in 0..pack.number()? {
+            fields.push((pack.string(budget)?, pack.string(budget)?));
+        }
+    }
+    fields.shrink_to_fit();
+    budget.charge(0)?;
+    let items = (pack.read - start) as i64;
+    ensure(pack.number()? == items && !fields.is_empty(), BAD_NODE)?;
+    Ok((flags & ENTRY_DELETED == 0).then_some(StreamEntry { id: StreamId { ms, seq }, fields }))
+}
+
+/// A group's pending entries, each of which exactly one consumer must claim.
+fn deliveries(form: u8, input: &mut Input<impl Read>) -> Result<(Vec<Pending>, Vec<Consumer>)> {
+    let mut unclaimed = BTreeMap::new();
+    for _ in 0..input.number()? {
+        input.budget.charge(0)?;
+        let (id, time, count) = (raw_id(input.array()?), input.time()?, input.number()?);
+        ensure(unclaimed.insert(id, (time.unwrap_or(0), count)).is_none(), BAD_PENDING)?;
+    }
+    let (mut pending, mut consumers) = (Vec::new(), Vec::new());
+    let mut claim = |input: &mut Input<_>, name: &Bytes| -> Result<u64> {
+        let count = input.number()?;
+        for _ in 0..count {
+            let (id, consumer) = (raw_id(input.array()?), input.budget.admit(name.clone())?);
+            let (delivered_at, deliveries) =
+                unclaimed.remove(&id).ok_or(RdbError::Damaged(BAD_PENDING))?;
+            pending.push(Pending { id, consumer, delivered_at, deliveries });
+        }
+        Ok(count)
+    };
+    for _ in 0..input.number()? {
+        let (name, seen_at) = (input.string()?, input.time()?.unwrap_or(0));
+        if form >= STREAM_3 {
+            let _active_at = input.time()?;
+        }
+        claim(input, &name)?;
+        consumers.push(Consumer { name, seen_at });
+    }
+    // What XNACK gave back is nobody's. XPENDING shows it under the empty name, and so it stays to be claimed.
+    let given_back = if form >= STREAM_5 { claim(input, &Bytes::new())? } else { 0 };
+    if given_back > 0 && !consumers.iter().any(|consumer| consumer.name.is_empty()) {
+        consumers.push(Consumer::default());
+    }
+    ensure(unclaimed.is_empty(), BAD_PENDING)?;
+    distinct(consumers.iter().map(|consumer| &consumer.name))?;
+    pending.sort_unstable_by_key(|pending| pending.id);
+    Ok((pending, consumers))
+}
+
+/// Two settings, what each idempotent producer sent lately, and two counters.
+fn skip_producers(input: &mut Input<impl Read>) -> Result<()> {
+    input.skip_numbers(2)?;
+    for _ in 0..input.number()? {
+        input.string()?;
+        for _ in 0..input.number()? {
+            input.string()?;
+            id(input)?;
+        }
+    }
+    input.skip_numbers(2)
+}
+
+fn id(input: &mut Input<impl Read>) -> Result<StreamId> {
+    Ok(StreamId { ms: input.number()?, seq: input.number()? })
+}
+
+fn raw_id(bytes: [u8; 16]) -> StreamId {
+    let both = u128::from_be_bytes(bytes);
+    StreamId { ms: (both >> 64) as u64, seq: both as u64 }
+}
