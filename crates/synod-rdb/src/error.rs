@@ -23,7 +23,7 @@ pub enum RdbError {
     /// Nothing says how long a record is, so what follows it cannot be read either.
     #[error("it has a record of the unknown type {0}: it is damaged, or of a newer server")]
     UnknownType(u8),
-    /// A sound value that no [`Value`](crate::Value) stands for, such as a module's. With the name of its type.
+    /// A sound value of another kind, such as a module's. With the name of its type.
     #[error("it holds a value of the type {0}")]
     Foreign(String),
     /// It would take more memory than is allowed.

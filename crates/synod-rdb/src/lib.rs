@@ -1,4 +1,4 @@
-//! Redis's serialized values and snapshot files: [`dump`] and [`restore`] for one value, [`Reader`] for a file.
+//! Redis's serialized values and snapshots: [`dump`] and [`restore`] for one value, [`Reader`] for a file.
 //!
 //! Every encoding is read, the plainest is written. No length in the input is trusted.
 

@@ -1,4 +1,4 @@
-//! Listpacks: strings and numbers inside one string, each followed by its size. Read, and for streams written.
+//! Listpacks: strings and numbers inside one string, each followed by its size.
 
 use bytes::Bytes;
 
@@ -128,7 +128,8 @@ impl Builder {
     }
 }
 
-/// An item's size, seven bits a byte. Redis expects a leading zero where two or more bytes are all ones.
+/// An item's size, seven bits a byte. Redis 7.0 expects a leading zero where two or more bytes are all
+/// ones. Redis 8.8 refuses it, also from 7.0.
 fn trailer(size: usize) -> impl Iterator<Item = u8> {
     let top = if size < 0x80 { 0 } else { (size + 1).ilog2() / 7 };
     (0..=top).rev().map(move |at| (size >> (7 * at)) as u8 & 0x7f | u8::from(at < top) << 7)

@@ -136,7 +136,7 @@ fn deliveries(form: u8, input: &mut Input<impl Read>) -> Result<(Vec<Pending>, V
         claim(input, &name)?;
         consumers.push(Consumer { name, seen_at });
     }
-    // What XNACK gave back is nobody's. XPENDING shows it under the empty name, and so it stays to be claimed.
+    // What XNACK gave back is nobody's. XPENDING shows it under the empty name, and so do we.
     let given_back = if form >= STREAM_5 { claim(input, &Bytes::new())? } else { 0 };
     if given_back > 0 && !consumers.iter().any(|consumer| consumer.name.is_empty()) {
         consumers.push(Consumer::default());

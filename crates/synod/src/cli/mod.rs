@@ -17,6 +17,7 @@ mod failure;
 mod get;
 mod http;
 mod id;
+mod import;
 mod job_help;
 mod jobs;
 mod lease;
@@ -112,6 +113,7 @@ enum Command {
     Member(member::MemberCommand),
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
+    Import(import::Import),
     Status(status::Status),
     Alerts(alerts::AlertsCommand),
     Doctor(doctor::Doctor),
@@ -166,6 +168,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Member(command) => command.run(),
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),
+        Command::Import(command) => command.run(),
         Command::Status(command) => command.run(),
         Command::Alerts(command) => command.run(),
         Command::Doctor(command) => command.run(),

@@ -1,0 +1,156 @@
+//! [`Link`]: one blocking connection that speaks Redis's protocol, with many commands under way at once.
+
+use std::fmt::Display;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{TcpStream, ToSocketAddrs};
+
+use bytes::{Buf, BytesMut};
+use rustls::{ClientConnection, StreamOwned};
+use synod::client::tls::{reason_of_io, server_name};
+use synod_resp::{Reply, encode_request};
+
+use super::{Address, Failure, Outcome};
+use crate::cli::output;
+
+const READ_BYTES: usize = 64 * 1024;
+
+/// The dump of one key.
+const MAX_REPLY_BYTES: usize = u32::MAX as usize;
+
+/// Of a name or an error that a server gave.
+const MAX_SHOWN_CHARS: usize = 120;
+
+trait Socket: Read + Write {}
+
+impl<T: Read + Write> Socket for T {}
+
+/// A connection that was let in.
+pub struct Link {
+    name: String,
+    socket: Box<dyn Socket>,
+    unsent: Vec<u8>,
+    unread: BytesMut,
+}
+
+impl Link {
+    /// Connects, and logs in.
+    pub fn open(address: &Address) -> Result<Link, Failure> {
+        let socket = connect(address).map_err(|error| {
+            Failure::Failed(format!(
+                "cannot reach {address}: {error}; see `synod import redis --help`"
+            ))
+        })?;
+        let name = address.to_string();
+        let mut link = Link { name, socket, unsent: Vec::new(), unread: BytesMut::new() };
+        let auth = [&[b"AUTH".to_vec()], &address.login[..]].concat();
+        // What the server says here may repeat the password.
+        if !address.login.is_empty() && link.call(&auth)? != Reply::OK {
+            return Err(link.failure("does not accept this user and password"));
+        }
+        match link.call(&["PING"])? {
+            Reply::Error(why) if why.starts_with(b"NOAUTH") => {
+                Err(link.failure("wants a password: redis://[USER]:PASSWORD@HOST:PORT"))
+            }
+            Reply::Error(why) if !why.starts_with(b"NOPERM") => {
+                Err(link.unexpected("PING", &Reply::Error(why)))
+            }
+            _ => Ok(link),
+        }
+    }
+
+    /// Queues a command. It leaves when a reply is asked for.
+    pub fn send(&mut self, words: &[impl AsRef<[u8]>]) {
+        encode_request(words, &mut self.unsent);
+    }
+
+    /// Bytes that are queued.
+    pub fn queued(&self) -> usize {
+        self.unsent.len()
+    }
+
+    /// The reply to the oldest command that has none yet.
+    pub fn reply(&mut self) -> Result<Reply, Failure> {
+        loop {
+            match Reply::decode(&self.unread) {
+                Ok(Some((reply, length))) => {
+                    self.unread.advance(length);
+                    return Ok(reply);
+                }
+                Ok(None) if self.unread.len() < MAX_REPLY_BYTES => self.exchange()?,
+                Ok(None) => return Err(self.failure("sends a reply of more than 4 GiB")),
+                Err(_) => return Err(self.failure("does not speak Redis's protocol on this port")),
+            }
+        }
+    }
+
+    /// One command, while no other is under way.
+    pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Reply, Failure> {
+        self.send(words);
+        self.reply()
+    }
+
+    /// One to `most` bytes as they come: a snapshot is not framed as replies are.
+    pub fn raw(&mut self, most: usize) -> Result<BytesMut, Failure> {
+        while self.unread.is_empty() {
+            self.exchange()?;
+        }
+        Ok(self.unread.split_to(most.min(self.unread.len())))
+    }
+
+    fn exchange(&mut self) -> Outcome {
+        let mut chunk = [0; READ_BYTES];
+        let sent = self.socket.write_all(&self.unsent).and_then(|()| self.socket.flush());
+        self.unsent.clear();
+        sent.map_err(|error| self.broken(&error))?;
+        match self.socket.read(&mut chunk) {
+            Ok(0) => return Err(self.failure("has closed the connection")),
+            Ok(length) => self.unread.extend_from_slice(&chunk[..length]),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(self.broken(&error)),
+        }
+        Ok(())
+    }
+
+    fn broken(&self, error: &io::Error) -> Failure {
+        match (reason_of_io(error), error.kind()) {
+            (Some(reason), _) => self.failure(format!("cannot be spoken to by TLS: {reason}")),
+            (_, ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                self.failure("was silent for longer than --timeout")
+            }
+            _ => self.failure(format!("has broken the connection: {error}")),
+        }
+    }
+
+    /// A sentence about this server.
+    pub fn failure(&self, what: impl Display) -> Failure {
+        Failure::Failed(format!("{} {what}", self.name))
+    }
+
+    /// There is no going on after this reply.
+    pub fn unexpected(&self, command: &str, reply: &Reply) -> Failure {
+        match reply {
+            Reply::Error(why) => self.failure(format!("refuses {command}: {}", shown(why))),
+            _ => self.failure(format!("does not answer {command} as Redis does")),
+        }
+    }
+}
+
+fn connect(address: &Address) -> io::Result<Box<dyn Socket>> {
+    let mut socket = Err(io::Error::other("its name stands for no address"));
+    for candidate in address.host_and_port.to_socket_addrs()? {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&candidate, address.timeout));
+    }
+    let socket = socket?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(address.timeout))?;
+    socket.set_write_timeout(Some(address.timeout))?;
+    let Some(tls) = &address.tls else { return Ok(Box::new(socket)) };
+    let name = server_name(&address.host_and_port).map_err(io::Error::other)?;
+    let session = ClientConnection::new(tls.config(&[]), name).map_err(io::Error::other)?;
+    Ok(Box::new(StreamOwned::new(session, socket)))
+}
+
+/// Others' bytes, fit for a terminal.
+pub fn shown(bytes: &[u8]) -> String {
+    output::plain(&output::cut(String::from_utf8_lossy(bytes).trim(), MAX_SHOWN_CHARS))
+}

@@ -1,0 +1,191 @@
+//! A running Redis as the source: a snapshot as a replica gets it, or key by key. It is only read.
+
+use bytes::Bytes;
+use synod_rdb::{Key, RdbError, Reader, Record};
+use synod_resp::Reply;
+
+use super::link::shown;
+use super::meter::Meter;
+use super::snapshot::Spool;
+use super::{Address, Failure, Link, Outcome, Snapshot, Target, now};
+use crate::cli::output;
+
+/// The source holds the dumps of so many keys until they are read.
+const SCAN_COUNT: &str = "100";
+
+/// So many databases are tried where `INFO` does not say which have keys.
+const MAX_DATABASES_TRIED: u64 = 1024;
+
+/// Of the line before a snapshot.
+const MAX_HEAD_BYTES: usize = 1024;
+
+/// Says so if the source has only a part of the keys.
+pub fn warn_of_cluster(from: &Address) -> Outcome {
+    let about = info(&mut Link::open(from)?, "cluster")?;
+    if about.is_some_and(|about| about.contains("cluster_enabled:1")) {
+        eprintln!("note: {from} is one node of a cluster; import from each master to get all keys");
+    }
+    Ok(())
+}
+
+/// `None`, and says why, if the source gives none.
+pub fn sync(from: &Address) -> Result<Option<Snapshot>, Failure> {
+    let mut link = Link::open(from)?;
+    eprintln!("asking {from} for a snapshot");
+    let head = match ask_for_snapshot(&mut link) {
+        // Some proxies hang up on what they do not know, so any failure is a refusal.
+        Err(Failure::Failed(why)) => {
+            eprintln!("{why}");
+            return Ok(None);
+        }
+        head => head?,
+    };
+    eprintln!("copying by SYNC: all keys as they were at one moment");
+    let mut spool = Spool::new(head.parse().ok())?;
+    if let Some(mark) = head.strip_prefix("EOF:") {
+        let mut tail = Vec::new();
+        while tail != mark.as_bytes() {
+            let bytes = link.raw(usize::MAX)?;
+            spool.add(&bytes)?;
+            tail.extend_from_slice(&bytes);
+            tail.drain(..tail.len().saturating_sub(mark.len()));
+        }
+    } else {
+        let total: u64 = head.parse().map_err(|_| link.unexpected("SYNC", &Reply::Nil))?;
+        while spool.length < total {
+            spool.add(&link.raw((total - spool.length).try_into().unwrap_or(usize::MAX))?)?;
+        }
+    }
+    // An old server gathers its writes for a replica as long as that is connected.
+    drop(link);
+    spool.finish(format!("the snapshot of {from}")).map(Some)
+}
+
+/// What comes before it: its length, or `EOF:` and the mark that follows it.
+fn ask_for_snapshot(link: &mut Link) -> Result<String, Failure> {
+    // They spare the source its disk and a buffer. It works without them.
+    link.call(&["REPLCONF", "capa", "eof"])?;
+    link.call(&["REPLCONF", "rdb-only", "1"])?;
+    // Valkey sends no times of fields to who is older, and breaks off at the first.
+    link.call(&["REPLCONF", "version", "9.0.0"])?;
+    link.send(&["SYNC"]);
+    let mut line = Vec::new();
+    while !line.ends_with(b"\r\n") && line.len() < MAX_HEAD_BYTES {
+        line.extend(link.raw(1)?);
+        // A sign of life while the snapshot is made.
+        if line == b"\n" {
+            line.clear();
+        }
+    }
+    match line.strip_prefix(b"$") {
+        Some(head) => Ok(String::from_utf8_lossy(head).trim().to_owned()),
+        None => Err(link.failure(format!("refuses SYNC: {}", shown(&line[1..])))),
+    }
+}
+
+/// Gives the target every library, and every key that is there all the while.
+pub fn scan(from: &Address, target: &mut Target) -> Outcome {
+    eprintln!("copying by SCAN and DUMP: key by key, so writes meanwhile may be missed");
+    let link = &mut Link::open(from)?;
+    libraries(link, target)?;
+    let sizes: Option<Vec<(u64, u64)>> =
+        info(link, "keyspace")?.map(|text| text.lines().filter_map(database_and_size).collect());
+    let (databases, total): (Vec<u64>, _) = match &sizes {
+        Some(sizes) => (
+            sizes.iter().map(|(database, _)| *database).collect(),
+            Some(sizes.iter().map(|(_, size)| size).sum()),
+        ),
+        None => ((0..MAX_DATABASES_TRIED).collect(), None),
+    };
+    let (mut meter, mut done) = (Meter::new("import", total, output::count), 0);
+    for database in databases {
+        // A connection begins in database 0, and some servers have no other, nor the command.
+        if database != 0 {
+            match link.call(&["SELECT", &database.to_string()])? {
+                Reply::Status(_) => {}
+                Reply::Error(why) if sizes.is_none() && why.starts_with(b"ERR") => break,
+                other => return Err(link.unexpected("SELECT", &other)),
+            }
+        }
+        let mut cursor = Some(Bytes::from("0"));
+        while let Some(at) = cursor {
+            let reply = link.call(&[b"SCAN", &at[..], b"COUNT", SCAN_COUNT.as_bytes()])?;
+            let [Reply::Bulk(next), Reply::Array(names)] = items(&reply) else {
+                return Err(link.unexpected("SCAN", &reply));
+            };
+            keys(link, database, names, target)?;
+            done += names.len() as u64;
+            meter.show(done);
+            cursor = Some(next.clone()).filter(|next| next != "0");
+        }
+    }
+    Ok(())
+}
+
+fn keys(link: &mut Link, database: u64, names: &[Reply], target: &mut Target) -> Outcome {
+    let names = || names.iter().filter_map(bulk);
+    // The times first and apart, so that they do not grow old behind large values.
+    names().for_each(|name| link.send(&[b"PTTL", &name[..]]));
+    let mut keys = Vec::new();
+    for name in names().cloned() {
+        let expires_at = match link.reply()? {
+            Reply::Int(-2) => continue,
+            Reply::Int(left) => u64::try_from(left).ok().map(|left| now() + left),
+            other => return Err(link.unexpected("PTTL", &other)),
+        };
+        keys.push(Key { database, name, expires_at });
+    }
+    keys.iter().for_each(|key| link.send(&[b"DUMP", &key.name[..]]));
+    for key in keys {
+        match link.reply()? {
+            Reply::Nil => {}
+            Reply::Bulk(payload) => value(key, &payload, target)?,
+            other => return Err(link.unexpected("DUMP", &other)),
+        }
+    }
+    Ok(())
+}
+
+fn value(key: Key, payload: &[u8], target: &mut Target) -> Outcome {
+    let unreadable =
+        |error| Failure::Failed(format!("cannot read the key {}: {error}", shown(&key.name)));
+    match Reader::of_payload(key.clone(), payload) {
+        Ok(mut pieces) => pieces.try_for_each(|piece| target.take(piece.map_err(unreadable)?)),
+        Err(RdbError::Foreign(kind)) => target.take(Record::Foreign(key, kind)),
+        Err(RdbError::UnknownType(kind)) => target.take(Record::Foreign(key, kind.to_string())),
+        Err(error) => Err(unreadable(error)),
+    }
+}
+
+fn libraries(link: &mut Link, target: &mut Target) -> Outcome {
+    let reply = link.call(&["FUNCTION", "LIST", "WITHCODE"])?;
+    if let Reply::Error(why) = &reply {
+        eprintln!("note: if the source has functions, they are not copied: {}", shown(why));
+    }
+    for pair in items(&reply).iter().flat_map(|library| items(library).chunks(2)) {
+        if let [Reply::Bulk(name), Reply::Bulk(code)] = pair
+            && name == "library_code"
+        {
+            target.take(Record::Library(code.clone()))?;
+        }
+    }
+    Ok(())
+}
+
+fn info(link: &mut Link, section: &str) -> Result<Option<String>, Failure> {
+    Ok(bulk(&link.call(&["INFO", section])?).map(|text| String::from_utf8_lossy(text).into()))
+}
+
+/// Of a line like `db3:keys=7,expires=0`.
+fn database_and_size(line: &str) -> Option<(u64, u64)> {
+    let (database, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
+    Some((database.parse().ok()?, rest.split(',').next()?.parse().ok()?))
+}
+
+fn bulk(reply: &Reply) -> Option<&Bytes> {
+    if let Reply::Bulk(bytes) = reply { Some(bytes) } else { None }
+}
+
+fn items(reply: &Reply) -> &[Reply] {
+    if let Reply::Array(items) = reply { items } else { &[] }
+}

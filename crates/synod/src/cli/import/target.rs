@@ -1,0 +1,240 @@
+//! [`Target`]: writes records to a server so that every key appears whole or not at all.
+//!
+//! A small key is one `RESTORE`. A large one is built as a [`Draft`] under another name, and renamed.
+
+use std::hash::{DefaultHasher, Hasher};
+use std::mem;
+
+use synod_rdb::{Key, Piece, Record, Value};
+use synod_resp::limits::{DATABASES, MAX_COMMAND_BYTES, MAX_KEY_BYTES};
+use synod_resp::{Reply, slot};
+
+use super::link::shown;
+use super::pieces::{self, COMMAND_BYTES, Words};
+use super::tally::{Reason, Tally};
+use super::{Failure, Link, Outcome, now};
+
+/// Under way at once. Their replies must fit into the sockets' buffers: nothing is read during a write.
+const WINDOW_COMMANDS: usize = 1000;
+const WINDOW_BYTES: usize = 4 * 1024 * 1024;
+
+/// The server that is filled.
+pub struct Target {
+    link: Link,
+    replace: bool,
+    database: u64,
+    /// Whose `RESTORE` has no reply yet.
+    awaited: Vec<Key>,
+    /// `None` also while the rest of a key that is left out goes by.
+    draft: Option<Draft>,
+    /// What became of the records so far.
+    pub tally: Tally,
+}
+
+/// A large key that is being built.
+struct Draft {
+    name: String,
+    length: usize,
+    /// The command that must answer `length` in the end.
+    measure: Option<&'static str>,
+}
+
+/// Why a key is not imported.
+enum Stop {
+    /// The others may be.
+    Key(Reason),
+    Import(Failure),
+}
+
+impl From<Failure> for Stop {
+    fn from(failure: Failure) -> Stop {
+        Stop::Import(failure)
+    }
+}
+
+impl Target {
+    /// With `replace`, what is there is overwritten.
+    pub fn new(link: Link, replace: bool) -> Target {
+        Target { link, replace, database: 0, awaited: Vec::new(), draft: None, tally: Tally::new() }
+    }
+
+    /// Writes it, now or at the latest with [`Target::flush`].
+    pub fn take(&mut self, record: Record) -> Outcome {
+        match record {
+            Record::Property(..) => {}
+            Record::Foreign(key, kind) => self.tally.leave_out(Reason::Foreign(kind), &key.name),
+            Record::Library(code) => {
+                let written = self.library(&code);
+                self.note(code.split(|byte| *byte == b'\n').next().unwrap_or_default(), written)?;
+            }
+            Record::Piece(mut piece) => {
+                let written = self.piece(&mut piece);
+                let is_over = piece.is_last || written.is_err();
+                self.note(&piece.key.name, written)?;
+                if let Some(draft) = self.draft.take_if(|_| is_over) {
+                    self.link.call(&["UNLINK", &draft.name])?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits for all that is under way.
+    pub fn flush(&mut self) -> Outcome {
+        for key in mem::take(&mut self.awaited) {
+            let reply = self.link.reply()?;
+            let written = self.judge(reply).map(|_| self.tally.keys += 1);
+            self.note(&key.name, written)?;
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, name: &[u8], written: Result<(), Stop>) -> Outcome {
+        match written {
+            Ok(()) => {}
+            Err(Stop::Key(reason)) => self.tally.leave_out(reason, name),
+            Err(Stop::Import(failure)) => return Err(failure),
+        }
+        Ok(())
+    }
+
+    /// `ERR` is about one value. Other codes (`OOM`, `TRYAGAIN`, `NOPERM`) would meet the next ones too.
+    fn judge(&self, reply: Reply) -> Result<Reply, Stop> {
+        let Reply::Error(why) = &reply else { return Ok(reply) };
+        Err(
+            if why.starts_with(b"BUSYKEY")
+                || (why.starts_with(b"ERR Library") && why.ends_with(b"exists"))
+            {
+                Stop::Key(Reason::Existed)
+            } else if why.starts_with(b"ERR") {
+                Stop::Key(Reason::Refused(shown(why)))
+            } else {
+                Stop::Import(self.link.unexpected("a write", &reply))
+            },
+        )
+    }
+
+    fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Reply, Stop> {
+        self.flush()?;
+        let reply = self.link.call(words)?;
+        self.judge(reply)
+    }
+
+    fn library(&mut self, code: &[u8]) -> Result<(), Stop> {
+        let mut words = vec![&b"FUNCTION"[..], b"LOAD"];
+        words.extend(self.replace.then_some(&b"REPLACE"[..]));
+        words.push(code);
+        self.call(&words).map(|_| self.tally.libraries += 1)
+    }
+
+    fn piece(&mut self, piece: &mut Piece) -> Result<(), Stop> {
+        let Piece { key, value, is_first, is_last } = piece;
+        if let Value::Hash(fields) = value {
+            fields.retain(|field| !is_past(field.expires_at));
+        }
+        if *is_first {
+            self.turn_to(key)?;
+            // The length spares a huge string a copy.
+            if *is_last && value.length() <= COMMAND_BYTES {
+                unless(value.is_nothing(), Reason::Expired)?;
+                let payload = synod_rdb::dump(value);
+                if payload.len() <= COMMAND_BYTES {
+                    return Ok(self.restore(key, &payload)?);
+                }
+            }
+            let name = draft_name(&key.name);
+            self.call(&["UNLINK", &name])?;
+            let is_kept = !self.replace && self.call(&[b"EXISTS", &key.name[..]])? != Reply::Int(0);
+            unless(is_kept, Reason::Existed)?;
+            self.draft = Some(Draft { name, length: 0, measure: pieces::measure(value) });
+        }
+        let Some(draft) = &mut self.draft else { return Ok(()) };
+        draft.length += value.length();
+        draft.measure = draft.measure.and(pieces::measure(value));
+        let (name, length, measure) = (draft.name.clone(), draft.length, draft.measure);
+        self.extend(&pieces::commands(&name, value, *is_last))?;
+        if !*is_last {
+            return Ok(());
+        }
+        if let Some(measure) = measure {
+            unless(self.call(&[measure, &name])? != Reply::from(length), Reason::Disturbed)?;
+        }
+        self.publish(&name, key)
+    }
+
+    /// Selects its database, if it can be imported at all.
+    fn turn_to(&mut self, key: &Key) -> Result<(), Stop> {
+        unless(is_past(key.expires_at), Reason::Expired)?;
+        unless(key.database >= DATABASES.into(), Reason::Database)?;
+        unless(key.name.len() > MAX_KEY_BYTES, Reason::LongName)?;
+        if key.database != self.database {
+            self.call(&["SELECT", &key.database.to_string()])?;
+            self.database = key.database;
+        }
+        Ok(())
+    }
+
+    fn restore(&mut self, key: &Key, payload: &[u8]) -> Outcome {
+        let at = key.expires_at.unwrap_or(0).to_string();
+        let mut words = vec![&b"RESTORE"[..], &key.name, at.as_bytes(), payload, b"ABSTTL"];
+        words.extend(self.replace.then_some(&b"REPLACE"[..]));
+        self.link.send(&words);
+        self.awaited.push(key.clone());
+        if self.is_full(self.awaited.len()) { self.flush() } else { Ok(()) }
+    }
+
+    fn is_full(&self, commands: usize) -> bool {
+        commands >= WINDOW_COMMANDS || self.link.queued() >= WINDOW_BYTES
+    }
+
+    fn extend(&mut self, mut commands: &[Words]) -> Result<(), Stop> {
+        let is_too_long = commands.iter().any(|words| pieces::size(words) > MAX_COMMAND_BYTES);
+        unless(is_too_long, Reason::LongElement)?;
+        while !commands.is_empty() {
+            let mut sent = 0;
+            while !self.is_full(sent)
+                && let Some(words) = commands.split_off_first()
+            {
+                self.link.send(words);
+                sent += 1;
+            }
+            // All are read before one is judged, or the rest would be taken for the next key's.
+            for reply in (0..sent).map(|_| self.link.reply()).collect::<Result<Vec<_>, _>>()? {
+                let nothing_claimed = self.judge(reply)? == Reply::Array(Vec::new());
+                self.tally.pending_dropped += u64::from(nothing_claimed);
+            }
+        }
+        Ok(())
+    }
+
+    fn publish(&mut self, draft: &str, key: &Key) -> Result<(), Stop> {
+        if let Some(at) = key.expires_at {
+            self.call(&["PEXPIREAT", draft, &at.to_string()])?;
+        }
+        let rename = if self.replace { "RENAME" } else { "RENAMENX" };
+        match self.link.call(&[rename.as_bytes(), draft.as_bytes(), &key.name])? {
+            Reply::Error(why) if why == "ERR no such key" => Err(Stop::Key(Reason::Expired)),
+            Reply::Int(0) => Err(Stop::Key(Reason::Existed)),
+            reply => self.judge(reply).map(|_| self.tally.keys += 1),
+        }
+    }
+}
+
+fn unless(is_so: bool, reason: Reason) -> Result<(), Stop> {
+    if is_so { Err(Stop::Key(reason)) } else { Ok(()) }
+}
+
+fn is_past(time: Option<u64>) -> bool {
+    time.is_some_and(|time| time <= now())
+}
+
+/// In the key's slot, so that renaming stays in one partition; the same in every run, so that the next one
+/// removes what an interrupted one has left.
+fn draft_name(key: &[u8]) -> String {
+    let (mut hasher, slot, mut tag) = (DefaultHasher::new(), slot::of_key(key), 0_u32);
+    hasher.write(key);
+    while slot::of_key(tag.to_string().as_bytes()) != slot {
+        tag += 1;
+    }
+    format!("synod-import:{{{tag}}}:{:016x}", hasher.finish())
+}
