@@ -1,0 +1,153 @@
+//! [`Meter`]: what a run may still spend. A step is about a nanosecond of an optimized build.
+//!
+//! Lua's collector never runs by itself, only from here. So memory only grows between two looks, which
+//! makes every allocation visible, and nothing is freed under the parser (CVE-2025-49844).
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use mlua::{Error, Lua, MultiValue, Result, Value};
+
+use crate::chains::{Chains, LONG_BYTES};
+use crate::{Halt, failure};
+
+/// Half of an election's timeout.
+const MAX_STEPS: usize = 400_000_000;
+/// Of one interpreter, with its garbage.
+pub const MAX_MEMORY_BYTES: usize = 256 << 20;
+/// Less garbage is not worth a collection, and fits into the processor's cache.
+const MIN_GARBAGE_BYTES: usize = 256 << 10;
+/// A larger heap misses the cache and asks the system for pages.
+const WARM_BYTES: usize = 16 << 20;
+/// What is allocated beyond this between two looks is taken for a few large objects, which are cheap.
+const SMALL_OBJECT_BYTES: usize = 8 << 10;
+/// More slots of the stack than any function uses.
+const FRAME_SLOTS: usize = 256;
+
+/// The steps of one of Lua's instructions.
+pub const INSTRUCTION: usize = 10;
+/// The steps of a value that passes between Lua and Rust.
+pub const VALUE: usize = 100;
+/// The steps of a byte copied out of Lua. At this price no buffer outgrows the limit on memory.
+pub const BYTE: usize = 2;
+/// The steps of printing a number that is not whole.
+pub const FRACTION: usize = 600;
+/// The steps of a command.
+pub const COMMAND: usize = 1000;
+
+pub const OUT_OF_STEPS: Halt = Halt::Exceeded(
+    "ERR Script exceeded the limit on work (about 0.4 seconds); nothing was changed. Do less in one call",
+);
+pub const OUT_OF_MEMORY: Halt = Halt::Exceeded(
+    "ERR Script exceeded the limit on memory (256 MiB); nothing was changed. Do less in one call",
+);
+const OUT_OF_STACK: Halt =
+    Halt::Exceeded("ERR Script exceeded the limit on nested calls; nothing was changed");
+
+/// Used by one thread at a time; its fields are atomic only so that it can move between threads.
+#[derive(Default)]
+pub struct Meter {
+    steps_left: AtomicUsize,
+    paid_bytes: AtomicUsize,
+    live_bytes: AtomicUsize,
+    chains: Mutex<Chains>,
+    halt: Mutex<Option<Halt>>,
+}
+
+impl Meter {
+    /// Gives a new run its whole budget.
+    pub fn start(&self, lua: &Lua) {
+        self.steps_left.store(MAX_STEPS, Relaxed);
+        self.paid_bytes.store(lua.used_memory(), Relaxed);
+        *locked(&self.halt) = None;
+        *locked(&self.chains) = Chains::default();
+    }
+
+    /// Ends a run, and tells whether it was halted.
+    pub fn finish(&self, lua: &Lua) -> Option<Halt> {
+        let halt = *locked(&self.halt);
+        if matches!(halt, Some(Halt::Exceeded(_))) || self.is_littered(lua.used_memory()) {
+            // If it fails, the garbage waits for the next run.
+            let _ = self.sweep(lua);
+        }
+        halt
+    }
+
+    /// Once this has failed it fails for the rest of the run.
+    pub fn spend(&self, steps: usize) -> Result<()> {
+        let left = self.steps_left.load(Relaxed).saturating_sub(steps);
+        self.steps_left.store(left, Relaxed);
+        if left == 0 { Err(self.halt(OUT_OF_STEPS)) } else { Ok(()) }
+    }
+
+    /// Appends to a buffer, and pays first.
+    pub fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
+        self.spend(bytes.len() * BYTE)?;
+        out.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Makes a string of Lua's, and pays for it.
+    pub fn string(&self, lua: &Lua, bytes: &[u8]) -> Result<Value> {
+        let text = lua.create_string(bytes)?;
+        if bytes.len() >= LONG_BYTES {
+            self.pay_for_long(&text.as_bytes())?;
+        }
+        Ok(Value::String(text))
+    }
+
+    /// Pays for a long string that Lua has just made; the bytes are Lua's own.
+    pub fn pay_for_long(&self, text: &[u8]) -> Result<()> {
+        self.spend(text.len() / 8 + locked(&self.chains).note(text))
+    }
+
+    /// Spends these steps and those of what was allocated since, and collects if that is due.
+    pub fn settle(&self, lua: &Lua, steps: usize) -> Result<()> {
+        let used = lua.used_memory();
+        let grown = used.saturating_sub(self.paid_bytes.swap(used, Relaxed));
+        let price = grown.min(SMALL_OBJECT_BYTES) + grown / 8;
+        self.spend(steps.saturating_add(if used > WARM_BYTES { 4 * price } else { price }))?;
+        if self.is_littered(used) { self.collect(lua) } else { Ok(()) }
+    }
+
+    /// Collects at the run's expense.
+    pub fn collect(&self, lua: &Lua) -> Result<()> {
+        self.spend(self.live_bytes.load(Relaxed) / 2)?;
+        // Inside the hook Lua underrates the interrupted function's frame, and could shrink the stack below
+        // it. The padding keeps that much in use.
+        let padding = MultiValue::from_vec(vec![Value::Nil; FRAME_SLOTS]);
+        let swept =
+            lua.scope(|scope| scope.create_function(|lua, ()| self.sweep(lua))?.call(padding));
+        swept.map_err(|error| match failure::text(&error).as_str() {
+            failure::NO_MEMORY => self.halt(OUT_OF_MEMORY),
+            _ => self.halt(OUT_OF_STACK),
+        })
+    }
+
+    /// The error that ends the run. The first reason stands.
+    pub fn halt(&self, reason: Halt) -> Error {
+        self.steps_left.store(0, Relaxed);
+        locked(&self.halt).get_or_insert(reason);
+        Error::runtime("halted")
+    }
+
+    fn is_littered(&self, used: usize) -> bool {
+        let live = self.live_bytes.load(Relaxed);
+        used > live + live.min(MAX_MEMORY_BYTES.saturating_sub(live) / 2) + MIN_GARBAGE_BYTES
+    }
+
+    fn sweep(&self, lua: &Lua) -> Result<()> {
+        lua.expire_registry_values();
+        let outcome = lua.gc_collect();
+        lua.gc_stop();
+        locked(&self.chains).forget();
+        self.live_bytes.store(lua.used_memory(), Relaxed);
+        self.paid_bytes.store(lua.used_memory(), Relaxed);
+        outcome
+    }
+}
+
+/// For plain values, which a panic cannot leave half changed.
+pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
