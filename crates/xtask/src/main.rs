@@ -11,6 +11,7 @@ mod bench;
 mod check;
 mod etcd_suite;
 mod planted;
+mod redis_suite;
 mod sim;
 mod step;
 mod tidy;
@@ -28,6 +29,7 @@ mod tidy;
         cargo xtask sim --planted              is every planted bug still found?\n  \
         cargo xtask planted-jobs               do the tests of jobs find theirs?\n  \
         cargo xtask bench                      beside a real etcd and hand-written jobs\n  \
+        cargo xtask redis-suite --source DIR   Redis's own tests\n  \
         cargo xtask etcd-suite --source ../etcd  etcd's own tests"
 )]
 struct Arguments {
@@ -54,6 +56,8 @@ enum Command {
     /// Builds the tests of jobs with the bugs of crates/synod-jobs/planted, and demands that they find each
     /// when it is switched on.
     PlantedJobs(PlantedJobs),
+    /// Runs Redis's own tests against `synod`; needs Tcl and the source of Redis.
+    RedisSuite(redis_suite::Arguments),
     /// Simulates clusters under faults, one per seed, and checks every promise.
     Sim(sim::Arguments),
     /// Looks at the house rules alone.
@@ -85,6 +89,7 @@ fn main() -> ExitCode {
         Command::PlantedJobs(PlantedJobs { only, features }) => {
             planted::planted(planted::Noticing::JobTests { features: &features }, only.as_deref())
         }
+        Command::RedisSuite(arguments) => redis_suite::redis_suite(&arguments),
         Command::Sim(arguments) => sim::sim(&arguments),
         Command::Tidy => tidy::tidy(&step::root()),
     };

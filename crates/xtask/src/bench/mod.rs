@@ -12,6 +12,7 @@ mod kv;
 pub mod mapreduce;
 mod partitions;
 mod process;
+pub mod redis;
 mod services;
 mod statistics;
 mod table;
@@ -21,14 +22,15 @@ mod workplace;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
-use clap::ValueEnum;
+use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value};
 
 pub use kv::no_store;
-pub use workplace::{build_synod, target};
+pub use workplace::{Workplace, build_synod, target};
 
 /// What to compare, and how.
 #[derive(clap::Args)]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
 #[command(after_help = "Examples:\n  \
     cargo xtask bench                                everything, about an hour\n  \
     cargo xtask bench etcd --nodes 1 --seconds 60    beside one etcd, a minute per load\n  \
@@ -39,6 +41,7 @@ pub use workplace::{build_synod, target};
     cargo xtask bench coordination                   counters, locks, ids and tasks\n  \
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
     cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
+    cargo xtask bench redis                          beside a Redis that syncs every write\n  \
     cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
     cargo xtask bench kills --kill-at phases         the coordinator's node, in each phase\n  \
     cargo xtask bench apart                          a network between workers, as root\n  \
@@ -46,6 +49,8 @@ pub use workplace::{build_synod, target};
 pub struct Arguments {
     /// Which part; all if left out.
     what: Option<What>,
+    #[command(subcommand)]
+    part: Option<Part>,
     #[command(flatten)]
     kv: kv::LoadOptions,
     #[command(flatten)]
@@ -59,14 +64,21 @@ pub struct Arguments {
     #[command(flatten)]
     apart: apart::ApartOptions,
     /// This program instead of building `synod` for release.
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, global = true, value_name = "PATH")]
     synod_bin: Option<PathBuf>,
     /// Folder for all data, which decides the disk; a folder below it is made and removed.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, global = true, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Also write every figure to this file.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE")]
     json: Option<PathBuf>,
+}
+
+/// A part with flags of its own, whose names mean something else to the others.
+#[derive(clap::Subcommand)]
+enum Part {
+    /// Redis's protocol beside redis-server.
+    Redis(redis::RedisOptions),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -104,7 +116,8 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
         Some(path) => bail!("{} is not a program", path.display()),
     };
     let mut figures = Map::new();
-    let wanted = |part| arguments.what.is_none_or(|what| what == part);
+    let wants_all = arguments.what.is_none() && arguments.part.is_none();
+    let wanted = |part| wants_all || arguments.what == Some(part);
     if wanted(What::Etcd) {
         figures.insert("kv".into(), kv::run(&arguments.kv, &synod, &work)?);
     }
@@ -120,6 +133,18 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
     }
     if wanted(What::Partitions) {
         figures.insert("partitions".into(), partitions::run(&arguments.partitions, &synod, &work)?);
+    }
+    match (&arguments.part, redis::impossible()) {
+        (Some(Part::Redis(_)), Some(why)) => bail!("{why}"),
+        (Some(Part::Redis(options)), None) => {
+            figures.insert("redis".into(), redis::run(options, &synod, &work)?);
+        }
+        (None, _) if !wants_all => {}
+        (None, Some(why)) => println!("bench: Redis's protocol is not measured: {why}"),
+        (None, None) => {
+            let options = redis::RedisOptions::parse_from(["redis"]);
+            figures.insert("redis".into(), redis::run(&options, &synod, &work)?);
+        }
     }
     if wanted(What::Mapreduce) {
         figures.insert("mapreduce".into(), mapreduce::run(&arguments.mapreduce, &synod, &work)?);

@@ -52,12 +52,17 @@ impl Process {
 
     /// Waits until a Synod has said on its standard output, which must be piped, that it is ready: when.
     pub fn wait_until_ready(&mut self) -> Result<Instant> {
+        self.wait_until_said("ready")
+    }
+
+    /// The same for a program that says so in these words.
+    pub fn wait_until_said(&mut self, words: &'static str) -> Result<Instant> {
         let stdout = self.child.stdout.take().context("its output is piped")?;
         let (ready, is_ready) = mpsc::channel();
         // It ends with the process, when the pipe does.
         std::thread::spawn(move || {
             let mut lines = BufReader::new(stdout).lines().map_while(std::io::Result::ok);
-            if lines.any(|line| line.contains("ready")) {
+            if lines.any(|line| line.contains(words)) {
                 // Too late is as good as never.
                 let _heard: Result<(), _> = ready.send(Instant::now());
             }

@@ -29,6 +29,9 @@ pub const UP_MILLISECONDS: Target = Target::AtMost(200.0);
 /// Memory of a node that does nothing, in millions of bytes.
 pub const IDLE_MEGABYTES: Target = Target::Below(60.0);
 
+/// Requests a second over those of a lone Redis that syncs every write, with one node and with three.
+pub const OVER_REDIS: Target = Target::AtLeast(1.0);
+
 /// The load that the ratios to etcd are demanded for.
 pub struct Demanded {
     pub clients: u32,

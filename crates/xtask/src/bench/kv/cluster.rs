@@ -205,7 +205,8 @@ pub fn free_addresses(count: usize) -> Result<Vec<SocketAddr>> {
     held.iter().map(|socket| Ok(socket.local_addr()?)).collect()
 }
 
-fn synod_arguments(
+/// What starts the node of this number, from 0.
+pub fn synod_arguments(
     number: usize,
     folder: &Path,
     clients: &[SocketAddr],
