@@ -1,0 +1,144 @@
+//! `DUMP` and `RESTORE`: a key's value in Redis's own bytes.
+
+use bytes::Bytes;
+use synod_rdb::{StreamEntry, Value};
+use synod_resp::limits::MAX_COMMAND_BYTES;
+use synod_resp::{Reply, number};
+
+use super::hashes::{Field, Place};
+use super::members::{key_of, member_of};
+use super::{Args, Family, sorted_sets, streams};
+use crate::db::{Class, Db, Kind, Object};
+use crate::fail::{NOT_INT, Result, SYNTAX, demand};
+use crate::tree::Item;
+
+pub(super) const COMMANDS: Family = &[("dump", dump), ("restore", restore)];
+
+/// What unpacking a byte of a payload is worth.
+const UNPACK_COST: usize = 4;
+
+fn dump(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let name = args.word()?;
+    let value = db.find(name)?.map(|object| export(db, name, object)).transpose()?;
+    Ok(value.as_ref().map(synod_rdb::dump).into())
+}
+
+fn export(db: &mut Db, name: &Bytes, object: Object) -> Result<Value> {
+    let tree = object.tree();
+    Ok(match object.kind {
+        Kind::String => Value::String(db.read_string(name, object, 0..object.length)?.into()),
+        Kind::List => Value::List(tree.all(db)?.into_iter().map(|item| item.value).collect()),
+        Kind::Set => Value::Set(tree.all(db)?.iter().map(member_of).collect()),
+        Kind::SortedSet => Value::SortedSet(sorted_sets::all(db, object)?),
+        Kind::Stream => Value::Stream(streams::export(db, object)?),
+        Kind::Hash => {
+            let mut items = tree.all(db)?;
+            items.sort_by_cached_key(|item| Field::read(&item.value).rank);
+            let field = |item: &Item| {
+                let Field { value, expires_at, .. } = Field::read(&item.value);
+                synod_rdb::Field { name: member_of(item), value, expires_at }
+            };
+            Value::Hash(items.iter().map(field).collect())
+        }
+    })
+}
+
+/// Whether there is `REPLACE`, and `ABSTTL`. Nothing is evicted, so hints for that are only checked.
+fn options(args: &mut Args<'_>) -> Result<(bool, bool)> {
+    let (mut replaces, mut is_absolute, mut hint) = (false, false, None);
+    while let Some(option) = args.one_of(&["replace", "absttl", "idletime", "freq"]) {
+        match option {
+            "replace" => replaces = true,
+            "absttl" => is_absolute = true,
+            _ if *hint.get_or_insert(option) != option => return Err(SYNTAX),
+            "idletime" => demand(args.int()? >= 0, "ERR Invalid IDLETIME value, must be >= 0")?,
+            _ => {
+                let is_byte = u8::try_from(args.int()?).is_ok();
+                demand(is_byte, "ERR Invalid FREQ value, must be >= 0 and <= 255")?;
+            }
+        }
+    }
+    args.end().map(|()| (replaces, is_absolute))
+}
+
+fn restore(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let (name, ttl, payload) = (args.word()?, args.word()?, args.word()?);
+    let (replaces, is_absolute) = options(args)?;
+    let was_there = db.find(name)?.is_some();
+    demand(replaces || !was_there, "BUSYKEY Target key name already exists.")?;
+    let (ttl, now) = (number::int(ttl).ok_or(NOT_INT)?, db.now());
+    demand(ttl >= 0, "ERR Invalid TTL value, must be >= 0")?;
+    let at = if is_absolute { ttl } else { ttl.saturating_add(now as i64) };
+    let expires_at = (ttl > 0).then_some(at as u64);
+    let value = unpack(db, payload)?;
+    if value.is_nothing() || expires_at.is_some_and(|at| at <= now) {
+        return db.delete(name).map(|_| Reply::OK);
+    } else if was_there {
+        db.notify(name, Class::New, "new");
+    }
+    import(db, name, value)?;
+    db.amend(name, |object| object.expires_at = expires_at)?;
+    db.changed(name, Class::Generic, "restore");
+    Ok(Reply::OK)
+}
+
+/// Without the fields whose time is over.
+fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
+    db.spend(payload.len() * UNPACK_COST)?;
+    let mut value = synod_rdb::restore(payload).map_err(|error| match error.is_footer() {
+        true => "ERR DUMP payload version or checksum are wrong",
+        false => "ERR Bad data format",
+    })?;
+    if largest_element(&value).is_some_and(|bytes| bytes > MAX_COMMAND_BYTES) {
+        return Err(format!("ERR an element has at most {} MiB", MAX_COMMAND_BYTES >> 20).into());
+    }
+    if let Value::Hash(fields) = &mut value {
+        fields.retain(|field| field.expires_at.is_none_or(|at| at >= db.now()));
+    }
+    Ok(value)
+}
+
+/// A compressed one can be more than a command could bring, and would be one cell. Strings are in chunks.
+fn largest_element(value: &Value) -> Option<usize> {
+    match value {
+        Value::String(_) => None,
+        Value::List(all) | Value::Set(all) => all.iter().map(Bytes::len).max(),
+        Value::Hash(all) => all.iter().map(|field| field.name.len() + field.value.len()).max(),
+        Value::SortedSet(all) => all.iter().map(|(member, _)| member.len()).max(),
+        Value::Stream(stream) => {
+            let size = |e: &StreamEntry| e.fields.iter().map(|(a, b)| a.len() + b.len() + 2).sum();
+            let groups = stream.groups.iter().map(|group| group.name.len());
+            let consumers = stream.groups.iter().flat_map(|group| &group.consumers);
+            let names = consumers.map(|consumer| consumer.name.len()).chain(groups);
+            stream.entries.iter().map(size).chain(names).max()
+        }
+    }
+}
+
+fn import(db: &mut Db, name: &Bytes, value: Value) -> Result<()> {
+    match value {
+        Value::String(bytes) => db.set_string(name, &bytes),
+        Value::Stream(stream) => streams::import(db, name, stream),
+        Value::List(values) => {
+            let tree = db.make(name, Kind::List)?.tree();
+            values.iter().try_for_each(|value| tree.insert_at(db, u64::MAX, &[], value))
+        }
+        Value::Set(members) => {
+            let tree = db.make(name, Kind::Set)?.tree();
+            members.iter().try_for_each(|member| tree.put(db, &key_of(member), &[]).map(drop))
+        }
+        Value::SortedSet(members) => {
+            let set = db.make(name, Kind::SortedSet)?;
+            for (member, score) in members {
+                sorted_sets::put(db, set, &member, score)?;
+            }
+            Ok(())
+        }
+        Value::Hash(fields) => {
+            let hash = db.make(name, Kind::Hash)?;
+            fields.iter().try_for_each(|field| {
+                Place::find(db, name, hash, &field.name)?.put(db, &field.value, field.expires_at)
+            })
+        }
+    }
+}

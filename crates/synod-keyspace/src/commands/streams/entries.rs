@@ -1,0 +1,146 @@
+//! The commands that add, show and delete entries.
+
+use synod_resp::Reply;
+
+use super::id::Id;
+use super::stream::Stream;
+use super::trim::Trim;
+use super::{ALL, Args};
+use crate::db::{Class, Db};
+use crate::fail::{NO_KEY, Result, demand};
+
+/// The id that `XADD` is asked for.
+#[derive(Clone, Copy, PartialEq)]
+enum Wanted {
+    Any,
+    Within(u64),
+    Exactly(Id),
+}
+
+impl Wanted {
+    fn parse(word: &[u8]) -> Result<Wanted> {
+        Ok(match word {
+            b"*" => Wanted::Any,
+            [ms @ .., b'-', b'*'] if !ms.contains(&b'-') => Wanted::Within(Id::parse(ms)?.ms),
+            _ => Wanted::Exactly(Id::parse(word)?),
+        })
+    }
+
+    fn after(self, last: Id, now: u64) -> Result<Id> {
+        let full = "ERR The stream has exhausted the last possible ID, unable to add more items";
+        let least = last.next().ok_or(full)?;
+        let id = match self {
+            Wanted::Any => least.max(Id { ms: now, seq: 0 }),
+            Wanted::Within(ms) if ms == least.ms => least,
+            Wanted::Within(ms) => Id { ms, seq: 0 },
+            Wanted::Exactly(id) => id,
+        };
+        let low =
+            "ERR The ID specified in XADD is equal or smaller than the target stream top item";
+        demand(id >= least, low).map(|()| id)
+    }
+}
+
+pub(super) fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let (name, mut trim, mut may_make) = (args.word()?, Trim::default(), true);
+    loop {
+        if args.flag("nomkstream") {
+            may_make = false;
+        } else if !trim.take(args)? {
+            break;
+        }
+    }
+    let wanted = args.word().map_or(Ok(Wanted::Any), |word| Wanted::parse(word))?;
+    trim.check(false)?;
+    if args.pairs()?.is_empty() {
+        return Ok(args.spec.wrong_arity());
+    }
+    let zero = "ERR The ID specified in XADD must be greater than 0-0";
+    demand(wanted != Wanted::Exactly(Id::ZERO), zero)?;
+    let mut stream = match Stream::open(db, name)? {
+        Some(stream) => stream,
+        None if may_make => Stream::make(db, name)?,
+        None => return Ok(Reply::Nil),
+    };
+    let id = wanted.after(stream.counters.last_id, db.now())?;
+    stream.append(db, id, args.rest)?;
+    stream.counters.last_id = id;
+    stream.counters.added += 1;
+    stream.save(db)?;
+    db.changed(name, Class::Stream, "xadd");
+    if trim.apply(db, &stream)? > 0 {
+        db.notify(name, Class::Stream, "xtrim");
+    }
+    Ok(id.into())
+}
+
+pub(super) fn trim(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let (name, mut trim) = (args.word()?, Trim::default());
+    while trim.take(args)? {}
+    args.end().and(trim.check(true))?;
+    let count = Stream::open(db, name)?.map_or(Ok(0), |stream| trim.apply(db, &stream))?;
+    if count > 0 {
+        db.changed(name, Class::Stream, "xtrim");
+    }
+    Ok(count.into())
+}
+
+pub(super) fn delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let (name, mut count) = (args.word()?, 0);
+    let Some(mut stream) = Stream::open(db, name)? else { return Ok(Reply::Int(0)) };
+    for word in args.rest {
+        let id = Id::parse(word)?;
+        if stream.entries.remove(db, &id.key())?.is_some() {
+            stream.counters.deleted_id = stream.counters.deleted_id.max(id);
+            count += 1;
+        }
+    }
+    if count > 0 {
+        stream.save(db)?;
+        db.changed(name, Class::Stream, "xdel");
+    }
+    Ok(Reply::Int(count))
+}
+
+pub(super) fn range(db: &mut Db, args: &mut Args<'_>, is_backwards: bool) -> Result<Reply> {
+    let (name, from, to) = (args.word()?, args.word()?, args.word()?);
+    let (first, last) = if is_backwards { (to, from) } else { (from, to) };
+    let (ids, mut count) = ((Id::parse_start(first)?, Id::parse_end(last)?), ALL);
+    while args.flag("count") {
+        count = args.int()?.max(0) as u64;
+    }
+    args.end()?;
+    Ok(match Stream::open(db, name)? {
+        None => Reply::Array(Vec::new()),
+        Some(_) if count == 0 => Reply::NilArray,
+        Some(stream) if is_backwards => Reply::array(stream.newest(db, ids, count)?),
+        Some(stream) => Reply::array(stream.oldest(db, ids, count)?),
+    })
+}
+
+pub(super) fn set_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let (name, id) = (args.word()?, Id::parse(args.word()?)?);
+    let smaller = |what, than| format!("ERR The {what} specified in XSETID is smaller than {than}");
+    let (mut added, mut deleted_id) = (None, Id::ZERO);
+    while let Some(option) = args.one_of(&["entriesadded", "maxdeletedid"]) {
+        if option == "entriesadded" {
+            added = Some(u64::try_from(args.int()?).or(Err("ERR entries_added must be positive"))?);
+        } else {
+            deleted_id = Id::parse(args.word()?)?;
+            demand(deleted_id <= id, smaller("ID", "the provided max_deleted_entry_id"))?;
+        }
+    }
+    args.end()?;
+    let mut stream = Stream::open(db, name)?.ok_or(NO_KEY)?;
+    let is_highest = stream.last(db)?.is_none_or(|last| last.id <= id);
+    demand(is_highest, smaller("ID", "the target stream top item"))?;
+    let added = added.unwrap_or(stream.counters.added);
+    demand(added >= stream.entries.len(db)?, smaller("entries_added", "the target stream length"))?;
+    (stream.counters.last_id, stream.counters.added) = (id, added);
+    if deleted_id != Id::ZERO {
+        stream.counters.deleted_id = deleted_id;
+    }
+    stream.save(db)?;
+    db.notify(name, Class::Stream, "xsetid");
+    Ok(Reply::OK)
+}

@@ -1,0 +1,249 @@
+//! [`Group`]: a consumer group, in the second tree of its stream. Nothing is counted but by ranks.
+//!
+//! | Key | Value |
+//! |---|---|
+//! | `GROUPS` name | its number, last id, entries read |
+//! | `PARTS` number `CONSUMERS` name | when it was seen |
+//! | `PARTS` number `PENDING` id | [`Delivery`] |
+//! | `PARTS` number `OWNED` length, name, id | nothing |
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use synod_base::{Wire, wire};
+
+use super::id::{EVERY_ID, Id, Interval, first_of, ranks_of};
+use super::stream::Stream;
+use crate::db::{Class, Db};
+use crate::fail::{Result, damaged};
+use crate::patch::put_number;
+use crate::tree::{Item, Tree};
+
+const GROUPS: u8 = 1;
+const PARTS: u8 = 2;
+
+const CONSUMERS: u8 = 0;
+const PENDING: u8 = 1;
+const OWNED: u8 = 2;
+
+pub(super) struct Group {
+    books: Tree,
+    number: u64,
+    pub name: Bytes,
+    pub last_id: Id,
+    pub entries_read: Option<u64>,
+}
+
+/// Of an entry that is not acknowledged yet.
+pub(super) struct Delivery {
+    pub consumer: Bytes,
+    pub at: u64,
+    pub count: u64,
+}
+
+wire!(struct Delivery { consumer, at, count });
+
+impl Delivery {
+    pub fn idle(&self, db: &Db) -> u64 {
+        db.now().saturating_sub(self.at)
+    }
+}
+
+impl Stream {
+    pub fn group(&self, db: &mut Db, name: &Bytes) -> Result<Option<Group>> {
+        db.spend(name.len())?;
+        let value = self.books.get(db, &[&[GROUPS], &name[..]].concat())?;
+        value.map(|value| self.read_group(name.clone(), value)).transpose()
+    }
+
+    pub fn groups(&self, db: &mut Db) -> Result<Vec<Group>> {
+        let ranks = self.group_ranks(db)?;
+        let items = self.books.items(db, ranks)?.into_iter();
+        items.map(|item| self.read_group(item.key.slice(1..), item.value)).collect()
+    }
+
+    pub fn group_count(&self, db: &mut Db) -> Result<u64> {
+        self.group_ranks(db).map(size)
+    }
+
+    /// It must have none of that name.
+    pub fn add_group(
+        &mut self,
+        db: &mut Db,
+        name: Bytes,
+        last_id: Id,
+        entries_read: Option<u64>,
+    ) -> Result<Group> {
+        let (books, number) = (self.books, self.counters.groups_made);
+        self.counters.groups_made += 1;
+        self.save(db)?;
+        let group = Group { books, number, name, last_id, entries_read };
+        group.save(db).map(|()| group)
+    }
+
+    fn group_ranks(&self, db: &mut Db) -> Result<Range<u64>> {
+        Ok(self.books.rank(db, &[GROUPS])?..self.books.rank(db, &[PARTS])?)
+    }
+
+    fn read_group(&self, name: Bytes, value: Bytes) -> Result<Group> {
+        let (number, (last_id, entries_read)) = Wire::from_bytes(value)?;
+        Ok(Group { books: self.books, number, name, last_id, entries_read })
+    }
+}
+
+impl Group {
+    /// With its stream, if there are both.
+    pub fn open(db: &mut Db, key: &Bytes, name: &Bytes) -> Result<Option<(Stream, Group)>> {
+        let Some(stream) = Stream::open(db, key)? else { return Ok(None) };
+        Ok(stream.group(db, name)?.map(|group| (stream, group)))
+    }
+
+    pub fn save(&self, db: &mut Db) -> Result<()> {
+        let value = (self.number, (self.last_id, self.entries_read)).to_bytes();
+        self.books.put(db, &[&[GROUPS], &self.name[..]].concat(), &value).map(drop)
+    }
+
+    pub fn destroy(self, db: &mut Db) -> Result<()> {
+        let ranks = self.parts(db, CONSUMERS, OWNED)?;
+        self.books.remove_ranks(db, ranks)?;
+        self.books.remove(db, &[&[GROUPS], &self.name[..]].concat()).map(drop)
+    }
+
+    /// By their names, each with when it was seen.
+    pub fn consumers(&self, db: &mut Db) -> Result<Vec<(Bytes, u64)>> {
+        let (ranks, prefix) = (self.parts(db, CONSUMERS, CONSUMERS)?, self.key(CONSUMERS, &[]));
+        let read = |item: Item| Ok((item.key.slice(prefix.len()..), u64::from_bytes(item.value)?));
+        self.books.items(db, ranks)?.into_iter().map(read).collect()
+    }
+
+    pub fn consumer_count(&self, db: &mut Db) -> Result<u64> {
+        self.parts(db, CONSUMERS, CONSUMERS).map(size)
+    }
+
+    pub fn has_consumer(&self, db: &mut Db, name: &[u8]) -> Result<bool> {
+        Ok(self.books.get(db, &self.key(CONSUMERS, name))?.is_some())
+    }
+
+    /// Whether it is new.
+    pub fn put_consumer(&self, db: &mut Db, name: &[u8], seen_at: u64) -> Result<bool> {
+        db.spend(name.len())?;
+        Ok(self.books.put(db, &self.key(CONSUMERS, name), &seen_at.to_bytes())?.is_none())
+    }
+
+    /// A consumer is seen now, and made if need be.
+    pub fn greet(&self, db: &mut Db, key: &Bytes, consumer: &[u8]) -> Result<()> {
+        if self.put_consumer(db, consumer, db.now())? {
+            db.notify(key, Class::Stream, "xgroup-createconsumer");
+        }
+        Ok(())
+    }
+
+    /// How many entries it had pending, if it was there.
+    pub fn remove_consumer(&self, db: &mut Db, name: &[u8]) -> Result<Option<u64>> {
+        let owned = self.pending_ranks(db, Some(name), EVERY_ID)?;
+        let items = self.books.items(db, owned.clone())?;
+        self.books.remove_ranks(db, owned.clone())?;
+        for item in items {
+            self.books.remove(db, &self.key(PENDING, &Id::of_key(&item.key).key()))?;
+        }
+        Ok(self.books.remove(db, &self.key(CONSUMERS, name))?.map(|_| size(owned)))
+    }
+
+    pub fn delivery(&self, db: &mut Db, id: Id) -> Result<Option<Delivery>> {
+        let value = self.books.get(db, &self.key(PENDING, &id.key()))?;
+        Ok(value.map(Delivery::from_bytes).transpose()?)
+    }
+
+    /// Whoever had the entry before has it no more.
+    pub fn deliver(&self, db: &mut Db, id: Id, delivery: &Delivery) -> Result<()> {
+        if let Some(old) =
+            self.books.put(db, &self.key(PENDING, &id.key()), &delivery.to_bytes())?
+        {
+            let owner = Delivery::from_bytes(old)?.consumer;
+            if owner == delivery.consumer {
+                return Ok(());
+            }
+            self.books.remove(db, &self.owned(&owner, &id.key()))?;
+        }
+        self.books.put(db, &self.owned(&delivery.consumer, &id.key()), &[]).map(drop)
+    }
+
+    /// Whether it was pending.
+    pub fn acknowledge(&self, db: &mut Db, id: Id) -> Result<bool> {
+        let Some(old) = self.books.remove(db, &self.key(PENDING, &id.key()))? else {
+            return Ok(false);
+        };
+        self.books.remove(db, &self.owned(&Delivery::from_bytes(old)?.consumer, &id.key()))?;
+        Ok(true)
+    }
+
+    /// Of one consumer or of all, here and below.
+    pub fn pending_count(&self, db: &mut Db, consumer: Option<&[u8]>) -> Result<u64> {
+        self.pending_ranks(db, consumer, EVERY_ID).map(size)
+    }
+
+    /// The first so many that have been idle at least so long.
+    pub fn pending(
+        &self,
+        db: &mut Db,
+        consumer: Option<&[u8]>,
+        ids: Interval,
+        count: u64,
+        idle: u64,
+    ) -> Result<Vec<(Id, Delivery)>> {
+        let ranks = self.pending_ranks(db, consumer, ids)?;
+        let ranks = if idle == 0 { first_of(ranks, count) } else { ranks };
+        let (mut walk, mut found) = (self.books.walk(ranks, false), Vec::new());
+        while (found.len() as u64) < count
+            && let Some(item) = walk.next(db)?
+        {
+            let id = Id::of_key(&item.key);
+            let delivery = match consumer {
+                Some(_) => {
+                    self.delivery(db, id)?.ok_or_else(|| damaged("a delivery is missing"))?
+                }
+                None => Delivery::from_bytes(item.value)?,
+            };
+            if delivery.idle(db) >= idle {
+                found.push((id, delivery));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The lowest and the highest id that is pending.
+    pub fn pending_ends(&self, db: &mut Db) -> Result<Option<Interval>> {
+        let ranks = self.pending_ranks(db, None, EVERY_ID)?;
+        if ranks.is_empty() {
+            return Ok(None);
+        }
+        let ends = self.books.at(db, ranks.start)?.zip(self.books.at(db, ranks.end - 1)?);
+        Ok(ends.map(|(first, last)| (Id::of_key(&first.key), Id::of_key(&last.key))))
+    }
+
+    fn pending_ranks(&self, db: &mut Db, of: Option<&[u8]>, ids: Interval) -> Result<Range<u64>> {
+        let prefix = of.map_or_else(|| self.key(PENDING, &[]), |name| self.owned(name, &[]));
+        ranks_of(db, self.books, &prefix, ids)
+    }
+
+    fn parts(&self, db: &mut Db, first: u8, last: u8) -> Result<Range<u64>> {
+        let start = self.books.rank(db, &self.key(first, &[]))?;
+        Ok(start..self.books.rank(db, &self.key(last + 1, &[]))?)
+    }
+
+    fn key(&self, part: u8, rest: &[u8]) -> Vec<u8> {
+        let mut key = vec![PARTS];
+        put_number(&mut key, self.number);
+        [&key, &[part][..], rest].concat()
+    }
+
+    fn owned(&self, consumer: &[u8], rest: &[u8]) -> Vec<u8> {
+        let mut key = self.key(OWNED, &[]);
+        put_number(&mut key, consumer.len() as u64);
+        [&key, consumer, rest].concat()
+    }
+}
+
+fn size(ranks: Range<u64>) -> u64 {
+    ranks.end - ranks.start
+}

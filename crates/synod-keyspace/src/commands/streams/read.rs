@@ -1,0 +1,208 @@
+//! `XREAD` and `XREADGROUP`.
+
+use bytes::Bytes;
+use synod_resp::{Protocol, Reply};
+
+use super::group::{Delivery, Group};
+use super::id::Id;
+use super::stream::Stream;
+use super::{ALL, Args, no_key_or_group, option, quoting};
+use crate::db::{Db, Kind};
+use crate::fail::{Halt, Result, SYNTAX, WRONG_TYPE, demand};
+
+/// An option that a command gains when it begins to wait, so that it knows whenever it runs again, also under
+/// another leader: a key that is no stream then means something else.
+const WAITING: &str = "synod.waiting";
+
+/// Without a `COUNT`, a reader that has waited gets so many entries at most.
+const COUNT_AFTER_WAITING: u64 = 1000;
+
+#[derive(Default)]
+struct Options<'a> {
+    count: Option<u64>,
+    timeout: Option<u64>,
+    /// A group, and a consumer of it.
+    member: Option<(&'a Bytes, &'a Bytes)>,
+    is_unacknowledged: bool,
+    has_waited: bool,
+}
+
+impl<'a> Options<'a> {
+    /// Up to the keys.
+    fn read(db: &Db, args: &mut Args<'a>) -> Result<Self> {
+        let (mut options, is_group) = (Options::default(), args.spec.name == "xreadgroup");
+        let group_only = |word| {
+            let end = "is only supported by XREADGROUP. You called XREAD instead.";
+            if is_group { Ok(()) } else { Err(format!("ERR The {word} option {end}")) }
+        };
+        loop {
+            match option(args, &["streams", "count", "block", WAITING]) {
+                Some("streams") => break,
+                Some("count") => options.count = u64::try_from(args.int()?).ok().filter(|n| *n > 0),
+                Some("block") => options.timeout = Some(timeout(db, args)?),
+                Some(_) => options.has_waited = true,
+                None if args.flag("group") => {
+                    options.member = Some((args.word()?, args.word()?));
+                    group_only("GROUP")?;
+                }
+                None if args.flag("noack") => {
+                    options.is_unacknowledged = true;
+                    group_only("NOACK")?;
+                }
+                None => return Err(SYNTAX),
+            }
+        }
+        demand(args.pairs().is_ok(), UNBALANCED)?;
+        demand(options.member.is_some() == is_group, "ERR Missing GROUP option for XREADGROUP")?;
+        Ok(options)
+    }
+
+    fn count(&self) -> u64 {
+        self.count.unwrap_or(if self.has_waited { COUNT_AFTER_WAITING } else { ALL })
+    }
+}
+
+fn timeout(db: &Db, args: &mut Args<'_>) -> Result<u64> {
+    if db.caller.is_script {
+        let end = b" command is not allowed with BLOCK option from scripts";
+        return Err(quoting(&[b"ERR ", &args.words[0], end]));
+    }
+    let millis = args.int().or(Err("ERR timeout is not an integer or out of range"))?;
+    Ok(u64::try_from(millis).or(Err("ERR timeout is negative"))?)
+}
+
+pub(super) fn read(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let options = Options::read(db, args)?;
+    let (keys, ids) = args.rest.split_at(args.rest.len() / 2);
+    // Rights and routes go by the table, which a late group or consumer named "streams" misleads.
+    demand(args.spec.keys_in(args.words).eq(keys), SYNTAX)?;
+    let (mut ids, mut found) = (ids.to_vec(), Vec::new());
+    for (key, id) in keys.iter().zip(&mut ids) {
+        if db.caller.woken_by.as_ref().is_some_and(|woken| woken != key) {
+            continue;
+        }
+        let stream = match db.find(key)? {
+            Some(object) if object.kind == Kind::Stream => Some(Stream::of(db, object)?),
+            Some(_) if !options.has_waited => return Err(WRONG_TYPE),
+            _ => None,
+        };
+        let entries = match options.member {
+            Some(member) => Reader::new(db, key, stream, member, &options)?.read(db, id)?,
+            None => read_alone(db, stream, id, options.count())?,
+        };
+        found.extend(entries.map(|entries| (Reply::from(key.clone()), entries)));
+    }
+    if !found.is_empty() {
+        return Ok(match db.caller.protocol {
+            Protocol::Resp2 => Reply::array(found.into_iter().map(|(k, v)| Reply::array([k, v]))),
+            Protocol::Resp3 => Reply::Map(found),
+        });
+    }
+    let Some(timeout) = options.timeout.filter(|_| db.caller.may_wait) else {
+        return Ok(Reply::NilArray);
+    };
+    let mut words = args.words[..args.words.len() - ids.len()].to_vec();
+    if !options.has_waited {
+        words.insert(words.len() - keys.len() - 1, WAITING.into());
+    }
+    words.extend(ids);
+    Err(Halt::Wait { kind: Kind::Stream, timeout, words: Some(words) }.into())
+}
+
+/// Puts in the place of `$` what it means now.
+fn read_alone(
+    db: &mut Db,
+    stream: Option<Stream>,
+    id: &mut Bytes,
+    count: u64,
+) -> Result<Option<Reply>> {
+    demand(id != ">", NEWS_WITHOUT_GROUP)?;
+    if id == "$" {
+        *id = stream.map_or(Id::ZERO, |stream| stream.counters.last_id).text().into();
+        return Ok(None);
+    }
+    let id = Id::parse(id)?;
+    let entries = stream.map(|stream| stream.after(db, id, count)).transpose()?;
+    Ok(entries.filter(|entries| !entries.is_empty()).map(Reply::array))
+}
+
+/// A consumer at one stream.
+struct Reader<'a> {
+    key: &'a Bytes,
+    stream: Stream,
+    group: Group,
+    consumer: &'a Bytes,
+    options: &'a Options<'a>,
+}
+
+impl<'a> Reader<'a> {
+    fn new(
+        db: &mut Db,
+        key: &'a Bytes,
+        stream: Option<Stream>,
+        (group, consumer): (&Bytes, &'a Bytes),
+        options: &'a Options<'a>,
+    ) -> Result<Self> {
+        let missing = |gone: &'static str| match options.has_waited {
+            true => gone.into(),
+            false => no_key_or_group(key, group, b" in XREADGROUP with GROUP option"),
+        };
+        let stream = stream.ok_or_else(|| missing(STREAM_GONE))?;
+        let group = stream.group(db, group)?.ok_or_else(|| missing(GROUP_GONE))?;
+        Ok(Reader { key, stream, group, consumer, options })
+    }
+
+    fn read(self, db: &mut Db, id: &[u8]) -> Result<Option<Reply>> {
+        demand(id != b"$", LAST_WITH_GROUP)?;
+        // To Redis the highest id is another spelling of `>`.
+        match if id == b">" { None } else { Id::parse(id)?.next() } {
+            Some(first) => self.history(db, first).map(Some),
+            None => self.news(db),
+        }
+    }
+
+    fn news(mut self, db: &mut Db) -> Result<Option<Reply>> {
+        let entries = self.stream.after(db, self.group.last_id, self.options.count())?;
+        if entries.is_empty() {
+            return Ok(None);
+        }
+        let (group, extent) = (&mut self.group, self.stream.extent(db)?);
+        group.greet(db, self.key, self.consumer)?;
+        let delivery = Delivery { consumer: self.consumer.clone(), at: db.now(), count: 1 };
+        for entry in &entries {
+            let counted = group.entries_read.map(|read| read + 1);
+            (group.last_id, group.entries_read) = (entry.id, extent.added_until(entry.id, counted));
+            if !self.options.is_unacknowledged {
+                group.deliver(db, entry.id, &delivery)?;
+            }
+        }
+        group.save(db).map(|()| Some(Reply::array(entries)))
+    }
+
+    /// What it was given and has not acknowledged, once more.
+    fn history(self, db: &mut Db, first: Id) -> Result<Reply> {
+        let Reader { key, stream, group, consumer, options } = self;
+        group.greet(db, key, consumer)?;
+        let mut shown = Vec::new();
+        for (id, old) in group.pending(db, Some(consumer), (first, Id::MAX), options.count(), 0)? {
+            let Some(entry) = stream.entry(db, id)? else {
+                shown.push(Reply::array([id.into(), Reply::NilArray]));
+                continue;
+            };
+            let again = Delivery { at: db.now(), count: old.count.saturating_add(1), ..old };
+            group.deliver(db, id, &again)?;
+            shown.push(entry.into());
+        }
+        Ok(Reply::Array(shown))
+    }
+}
+
+const STREAM_GONE: &str = "UNBLOCKED the stream key no longer exists";
+const GROUP_GONE: &str = "NOGROUP the consumer group this client was blocked on no longer exists";
+const UNBALANCED: &str =
+    "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
+const NEWS_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
+    <group> <consumer> option.";
+const LAST_WITH_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
+    history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ \
+    ID would just return an empty result set.";

@@ -1,0 +1,148 @@
+//! [`Stream`]: its first tree has the entries by their ids; its second has [`Counters`] and the groups.
+
+use bytes::Bytes;
+use synod_base::{Wire, wire};
+use synod_resp::Reply;
+
+use super::id::{EVERY_ID, Id, Interval, first_of, ranks_of};
+use crate::db::{Db, Kind, Object};
+use crate::fail::{Result, damaged};
+use crate::patch::{put_number, take_number};
+use crate::store::ELEMENT_COST;
+use crate::tree::Tree;
+
+/// Their key in the second tree.
+const COUNTERS: &[u8] = &[0];
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Counters {
+    pub last_id: Id,
+    /// The highest that `XDEL` took.
+    pub deleted_id: Id,
+    pub added: u64,
+    pub groups_made: u64,
+}
+
+wire!(struct Counters { last_id, deleted_id, added, groups_made });
+
+pub(super) struct Stream {
+    pub entries: Tree,
+    pub books: Tree,
+    pub counters: Counters,
+}
+
+pub(super) struct Entry {
+    pub id: Id,
+    /// Names and values in turn.
+    pub words: Vec<Bytes>,
+}
+
+impl Stream {
+    pub fn open(db: &mut Db, name: &Bytes) -> Result<Option<Stream>> {
+        db.open(name, Kind::Stream)?.map(|object| Stream::of(db, object)).transpose()
+    }
+
+    pub fn make(db: &mut Db, name: &Bytes) -> Result<Stream> {
+        db.make(name, Kind::Stream).and_then(|object| Stream::of(db, object))
+    }
+
+    pub fn of(db: &mut Db, object: Object) -> Result<Stream> {
+        let (entries, books) = (object.tree(), object.second_tree());
+        let counters = books.get(db, COUNTERS)?.map(Counters::from_bytes).transpose()?;
+        Ok(Stream { entries, books, counters: counters.unwrap_or_default() })
+    }
+
+    /// After a change of its counters.
+    pub fn save(&self, db: &mut Db) -> Result<()> {
+        self.books.put(db, COUNTERS, &self.counters.to_bytes()).map(drop)
+    }
+
+    /// The id must be above all that it has.
+    pub fn append(&self, db: &mut Db, id: Id, words: &[Bytes]) -> Result<()> {
+        let mut value = Vec::with_capacity(words.iter().map(|word| word.len() + 2).sum());
+        for word in words {
+            put_number(&mut value, word.len() as u64);
+            value.extend_from_slice(word);
+        }
+        self.entries.put(db, &id.key(), &value).map(drop)
+    }
+
+    pub fn entry(&self, db: &mut Db, id: Id) -> Result<Option<Entry>> {
+        self.entries.get(db, &id.key())?.map(|value| Entry::read(db, id, &value)).transpose()
+    }
+
+    pub fn oldest(&self, db: &mut Db, ids: Interval, count: u64) -> Result<Vec<Entry>> {
+        let ranks = first_of(ranks_of(db, self.entries, &[], ids)?, count);
+        let items = self.entries.items(db, ranks)?;
+        items.iter().map(|item| Entry::read(db, Id::of_key(&item.key), &item.value)).collect()
+    }
+
+    /// The newest first.
+    pub fn newest(&self, db: &mut Db, ids: Interval, count: u64) -> Result<Vec<Entry>> {
+        let mut ranks = ranks_of(db, self.entries, &[], ids)?;
+        ranks.start = ranks.start.max(ranks.end.saturating_sub(count));
+        let items = self.entries.items(db, ranks)?;
+        items.iter().rev().map(|item| Entry::read(db, Id::of_key(&item.key), &item.value)).collect()
+    }
+
+    pub fn after(&self, db: &mut Db, id: Id, count: u64) -> Result<Vec<Entry>> {
+        id.next().map_or(Ok(Vec::new()), |first| self.oldest(db, (first, Id::MAX), count))
+    }
+
+    pub fn last(&self, db: &mut Db) -> Result<Option<Entry>> {
+        Ok(self.newest(db, EVERY_ID, 1)?.pop())
+    }
+
+    pub fn extent(&self, db: &mut Db) -> Result<Extent> {
+        let first_id = self.entries.at(db, 0)?.map_or(Id::ZERO, |item| Id::of_key(&item.key));
+        Ok(Extent { first_id, length: self.entries.len(db)?, counters: self.counters })
+    }
+}
+
+impl Entry {
+    fn read(db: &mut Db, id: Id, value: &Bytes) -> Result<Entry> {
+        let (mut rest, mut words) = (&value[..], Vec::new());
+        while !rest.is_empty() {
+            db.spend(ELEMENT_COST)?;
+            let word = take_number(&mut rest).and_then(|length| rest.split_off(..length as usize));
+            words.push(value.slice_ref(word.ok_or_else(|| damaged("an entry does not decode"))?));
+        }
+        Ok(Entry { id, words })
+    }
+}
+
+impl From<Entry> for Reply {
+    fn from(entry: Entry) -> Reply {
+        Reply::Array(vec![entry.id.into(), Reply::array(entry.words)])
+    }
+}
+
+/// What tells how far a group has come. Ranks would always know; this knows when Redis does.
+pub(super) struct Extent {
+    pub first_id: Id,
+    pub length: u64,
+    counters: Counters,
+}
+
+impl Extent {
+    /// How many entries were ever added up to this id. A count that was kept holds unless there is a hole ahead.
+    pub fn added_until(&self, id: Id, counted: Option<u64>) -> Option<u64> {
+        let Counters { last_id, deleted_id, added, .. } = self.counters;
+        let has_holes = self.length > 0 && deleted_id >= self.first_id;
+        if added == 0 {
+            Some(0)
+        } else if counted.is_some() && !(has_holes && deleted_id >= id) {
+            counted
+        } else if id == last_id || (self.length == 0 && id < last_id) {
+            Some(added)
+        } else {
+            let before = added.saturating_sub(self.length);
+            (!has_holes && id <= self.first_id).then(|| before + u64::from(id == self.first_id))
+        }
+    }
+
+    /// Negative if a client has said that more was read than added.
+    pub fn lag(&self, id: Id, counted: Option<u64>) -> Option<i64> {
+        Some(self.counters.added.wrapping_sub(self.added_until(id, counted)?) as i64)
+    }
+}
