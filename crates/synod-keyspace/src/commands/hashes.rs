@@ -1,0 +1,181 @@
+//! Hashes: a tree of members whose values are [`Field`]s. The second tree has those that expire, by their time.
+
+use bytes::Bytes;
+use synod_resp::{Reply, number};
+
+use super::keys::count;
+use super::members::{self, SMALL, key_of, member_of, tree_of};
+use super::strings::{NOT_FINITE, OVERFLOW};
+use super::{Args, Family};
+use crate::db::{Class, Db, Kind, Object};
+use crate::fail::{NOT_FLOAT, Result, demand};
+use crate::patch::{put_number, take_number};
+use crate::tree::Item;
+
+pub(super) const COMMANDS: Family = &[
+    ("hset", |db, args| set(db, args, true)),
+    ("hmset", |db, args| set(db, args, true).map(|_| Reply::OK)),
+    ("hsetnx", |db, args| set(db, args, false)),
+    ("hget", |db, args| Ok(values(db, args)?.remove(0).into())),
+    ("hmget", |db, args| values(db, args).map(Reply::array)),
+    ("hexists", |db, args| Ok(values(db, args)?[0].is_some().into())),
+    ("hstrlen", |db, args| Ok(values(db, args)?[0].as_ref().map_or(0, Bytes::len).into())),
+    ("hgetall", |db, args| all(db, args).map(Reply::Map)),
+    ("hkeys", |db, args| Ok(Reply::array(all(db, args)?.into_iter().map(|pair| pair.0)))),
+    ("hvals", |db, args| Ok(Reply::array(all(db, args)?.into_iter().map(|pair| pair.1)))),
+    ("hlen", |db, args| members::length(db, args, Kind::Hash)),
+    ("hdel", delete),
+    ("hincrby", add),
+    ("hincrbyfloat", add_float),
+    ("hrandfield", |db, args| {
+        members::random(db, args, Kind::Hash, Some(("withvalues", value_of)))
+    }),
+    ("hscan", |db, args| members::scan(db, args, Kind::Hash, |page, _| flat(page))),
+];
+
+#[derive(Clone)]
+pub(super) struct Field {
+    /// Fields that came later have a higher one.
+    pub rank: u64,
+    pub expires_at: Option<u64>,
+    pub value: Bytes,
+}
+
+impl Field {
+    pub fn read(bytes: &Bytes) -> Field {
+        let mut rest = &bytes[..];
+        let (rank, at) = (take_number(&mut rest).unwrap_or(0), take_number(&mut rest));
+        Field { rank, expires_at: at.filter(|at| *at > 0), value: bytes.slice_ref(rest) }
+    }
+}
+
+/// One member of one hash, as it is now.
+pub(super) struct Place<'a> {
+    name: &'a Bytes,
+    hash: Object,
+    key: Vec<u8>,
+    pub field: Option<Field>,
+}
+
+impl<'a> Place<'a> {
+    pub fn find(db: &mut Db, name: &'a Bytes, hash: Object, member: &[u8]) -> Result<Self> {
+        let key = key_of(member);
+        let field = hash.tree().get(db, &key)?.as_ref().map(Field::read);
+        Ok(Place { name, hash, key, field })
+    }
+
+    pub fn expires_at(&self) -> Option<u64> {
+        self.field.as_ref()?.expires_at
+    }
+
+    pub fn put(&self, db: &mut Db, value: &[u8], expires_at: Option<u64>) -> Result<()> {
+        let mut bytes = Vec::with_capacity(value.len() + 16);
+        put_number(&mut bytes, self.field.as_ref().map_or_else(|| db.head.new_ids(1), |f| f.rank));
+        put_number(&mut bytes, expires_at.unwrap_or(0));
+        bytes.extend_from_slice(value);
+        self.hash.tree().put(db, &self.key, &bytes)?;
+        self.reschedule(db, expires_at)
+    }
+
+    /// Whether it was there.
+    pub fn delete(&self, db: &mut Db) -> Result<bool> {
+        self.hash.tree().remove(db, &self.key)?;
+        self.reschedule(db, None).map(|()| self.field.is_some())
+    }
+
+    fn reschedule(&self, db: &mut Db, new: Option<u64>) -> Result<()> {
+        let (deadlines, old) = (self.hash.second_tree(), self.expires_at());
+        if old == new {
+            return Ok(());
+        }
+        let entry = |at: u64| [&at.to_be_bytes()[..], &self.key].concat();
+        old.map(|at| deadlines.remove(db, &entry(at))).transpose()?;
+        new.map(|at| deadlines.put(db, &entry(at), &[])).transpose()?;
+        super::hash_ttl::note_first(db, self.name, self.hash)
+    }
+}
+
+fn set(db: &mut Db, args: &mut Args<'_>, replaces: bool) -> Result<Reply> {
+    let (name, pairs) = (args.word()?, args.pairs()?);
+    let (hash, mut added) = (db.open_or_make(name, Kind::Hash)?, 0);
+    for [member, value] in pairs {
+        let place = Place::find(db, name, hash, member)?;
+        if place.field.is_some() && !replaces {
+            return Ok(Reply::Int(0));
+        }
+        added += i64::from(place.field.is_none());
+        place.put(db, value, None)?;
+    }
+    db.changed(name, Class::Hash, "hset");
+    Ok(added.into())
+}
+
+fn values(db: &mut Db, args: &mut Args<'_>) -> Result<Vec<Option<Bytes>>> {
+    let tree = tree_of(db, args, Kind::Hash)?;
+    let value = |member: &Bytes| Ok(tree.get(db, &key_of(member))?.map(|v| Field::read(&v).value));
+    args.rest.iter().map(value).collect()
+}
+
+fn all(db: &mut Db, args: &mut Args<'_>) -> Result<Vec<(Reply, Reply)>> {
+    Ok(shown(tree_of(db, args, Kind::Hash)?.all(db)?))
+}
+
+/// A few are in the order in which they came.
+fn shown(mut items: Vec<Item>) -> Vec<(Reply, Reply)> {
+    if items.len() as u64 <= SMALL {
+        items.sort_by_key(|item| take_number(&mut &item.value[..]));
+    }
+    items.iter().map(|item| (member_of(item).into(), value_of(item))).collect()
+}
+
+fn flat(items: Vec<Item>) -> Vec<Reply> {
+    shown(items).into_iter().flat_map(<[Reply; 2]>::from).collect()
+}
+
+fn value_of(item: &Item) -> Reply {
+    Field::read(&item.value).value.into()
+}
+
+fn delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let name = args.word()?;
+    let Some(hash) = db.open(name, Kind::Hash)? else { return Ok(Reply::Int(0)) };
+    let deleted = count(args, |member| Place::find(db, name, hash, member)?.delete(db))?;
+    if deleted != Reply::Int(0) {
+        db.changed(name, Class::Hash, "hdel");
+    }
+    db.delete_if_empty(name, hash).map(|()| deleted)
+}
+
+/// A missing field is 0; its TTL stays.
+fn update<T: ToString + Into<Reply>>(
+    db: &mut Db,
+    args: &Args<'_>,
+    change: impl FnOnce(&[u8]) -> Result<T, &'static str>,
+) -> Result<Reply> {
+    let name = &args.words[1];
+    let hash = db.open_or_make(name, Kind::Hash)?;
+    let place = Place::find(db, name, hash, &args.words[2])?;
+    let new = change(place.field.as_ref().map_or(b"0", |field| &field.value))?;
+    place.put(db, new.to_string().as_bytes(), place.expires_at())?;
+    db.changed(name, Class::Hash, args.spec.name);
+    Ok(new.into())
+}
+
+fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let more = args.some(2).and(args.int())?;
+    update(db, args, |old| {
+        number::int(old)
+            .ok_or("ERR hash value is not an integer")?
+            .checked_add(more)
+            .ok_or(OVERFLOW)
+    })
+}
+
+fn add_float(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let more = &args.words[3];
+    demand(number::float(more).ok_or(NOT_FLOAT)?.is_finite(), "ERR value is NaN or Infinity")?;
+    update(db, args, |old| {
+        number::float(old).ok_or("ERR hash value is not a float")?;
+        number::decimal_sum(old, more).ok_or(NOT_FINITE)
+    })
+}

@@ -1,0 +1,128 @@
+//! Keys of any type.
+
+use bytes::Bytes;
+use synod_resp::Reply;
+use synod_resp::limits::MAX_CHANGE_BYTES;
+
+use super::databases::database;
+use super::{Args, Family};
+use crate::db::{Class, Db, Kind, Object};
+use crate::fail::{NO_KEY, Result, demand};
+
+pub(super) const COMMANDS: Family = &[
+    ("del", |db, args| count(args, |name| db.delete(name))),
+    ("unlink", |db, args| count(args, |name| db.delete(name))),
+    ("exists", |db, args| count(args, |name| Ok(db.find(name)?.is_some()))),
+    ("touch", |db, args| count(args, |name| Ok(db.find(name)?.is_some()))),
+    ("type", |db, args| {
+        Ok(Reply::status(db.find(args.word()?)?.map_or("none", |o| o.kind.name())))
+    }),
+    ("rename", |db, args| rename(db, args, true).map(|_| Reply::OK)),
+    ("renamenx", |db, args| rename(db, args, false).map(Reply::from)),
+    ("move", move_key),
+    ("copy", copy),
+    ("object|encoding", |db, args| Ok(db.find(args.word()?)?.map(encoding).into())),
+    ("object|refcount", |db, args| Ok(db.find(args.word()?)?.is_some().then_some(1_i64).into())),
+    ("object|idletime", untracked),
+    ("object|freq", untracked),
+    ("memory|usage", usage),
+    ("synod.fence", fence),
+];
+
+/// For how many of the remaining words this holds.
+pub(super) fn count(
+    args: &Args<'_>,
+    mut holds: impl FnMut(&Bytes) -> Result<bool>,
+) -> Result<Reply> {
+    args.rest.iter().map(|word| holds(word).map(i64::from)).sum::<Result<_>>().map(Reply::Int)
+}
+
+fn rename(db: &mut Db, args: &mut Args<'_>, replaces: bool) -> Result<bool> {
+    let (from, to) = (args.word()?, args.word()?);
+    let object = db.find(from)?.ok_or(NO_KEY)?;
+    match db.find(to)? {
+        Some(_) if from == to || !replaces => return Ok(false),
+        Some(_) => db.notify(to, Class::New, "new"),
+        None => {}
+    }
+    db.rename(from, object, &(db.caller.db, to.clone()))?;
+    db.changed(from, Class::Generic, "rename_from");
+    db.changed(to, Class::Generic, "rename_to");
+    Ok(true)
+}
+
+fn move_key(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let (name, to) = (args.word()?, database(args.int()?)?);
+    demand(to != db.caller.db, SAME)?;
+    let (Some(object), None) = (db.find(name)?, db.within(to, |db| db.find(name))?) else {
+        return Ok(false.into());
+    };
+    db.rename(name, object, &(to, name.clone()))?;
+    db.changed(name, Class::Generic, "move_from");
+    db.within(to, |db| db.changed(name, Class::Generic, "move_to"));
+    Ok(true.into())
+}
+
+fn copy(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let (from, to, mut target, mut replaces) = (args.word()?, args.word()?, db.caller.db, false);
+    while let Some(option) = args.one_of(&["db", "replace"]) {
+        match option {
+            "db" => target = database(args.int()?)?,
+            _ => replaces = true,
+        }
+    }
+    args.end()?;
+    demand((from, db.caller.db) != (to, target), SAME)?;
+    let is_free = db.within(target, |db| db.find(to))?.is_none() || replaces;
+    let Some(object) = db.find(from)?.filter(|_| is_free) else { return Ok(false.into()) };
+    let too_large = || format!("ERR a copy has at most {} MiB", MAX_CHANGE_BYTES >> 20);
+    let parcel = db.pack(from, object, MAX_CHANGE_BYTES)?.ok_or_else(too_large)?;
+    db.within(target, |db| {
+        db.notify(to, Class::New, "new");
+        db.changed(to, Class::Generic, "copy_to");
+        db.unpack(to, Some(parcel)).map(|()| true.into())
+    })
+}
+
+/// Each type has one here, which goes by the name of Redis's general one.
+fn encoding(object: Object) -> &'static str {
+    ["raw", "quicklist", "hashtable", "skiplist", "hashtable", "stream"][object.kind as usize]
+}
+
+fn untracked(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let refusal = "ERR Synod evicts no keys, and does not track when or how often they are used";
+    demand(db.find(args.word()?)?.is_none(), refusal).map(|()| Reply::Nil)
+}
+
+/// Its stored bytes, judged by its first elements.
+fn usage(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let name = args.word()?;
+    let samples = if args.flag("samples") { args.at_least(0, "ERR syntax error")? } else { 5 };
+    args.end()?;
+    let Some(object) = db.find(name)? else { return Ok(Reply::Nil) };
+    let mut bytes = KEY_BYTES + name.len() as u64 + object.length;
+    for tree in [object.tree(), object.second_tree()] {
+        let some = tree.items(db, 0..if samples == 0 { u64::MAX } else { samples })?;
+        let seen: usize = some.iter().map(|item| 2 + item.key.len() + item.value.len()).sum();
+        bytes += seen as u64 * tree.len(db)? / some.len().max(1) as u64;
+    }
+    Ok(bytes.into())
+}
+
+/// `SYNOD.FENCE key [value]`: the token of a lock, if it is held, and by whoever has set this value.
+fn fence(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let (name, owner) = (args.word()?, args.word().ok());
+    args.end()?;
+    let Some(object) = db.find(name)? else { return Ok(Reply::Nil) };
+    demand(db.borrowed.is_empty(), "CROSSSLOT a token is not told across partitions")?;
+    let is_held = match owner {
+        Some(owner) => object.kind == Kind::String && db.string(name)?.is_some_and(|v| v == *owner),
+        None => true,
+    };
+    Ok(is_held.then_some(object.id).into())
+}
+
+const SAME: &str = "ERR source and destination objects are the same";
+
+/// What a key's cell has beside its name and value, roughly.
+const KEY_BYTES: u64 = 32;
