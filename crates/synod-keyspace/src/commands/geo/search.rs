@@ -1,0 +1,193 @@
+//! [`Search`]: the places within a circle or a box, shown or stored.
+
+use bytes::Bytes;
+use synod_resp::Reply;
+use synod_resp::commands::{WRITE, shown};
+
+use super::globe::{Point, Shape};
+use super::{Args, read_point, read_unit, shown_distance, shown_point};
+use crate::commands::sorted_sets::{rank_from, replace, score, scored};
+use crate::db::{Db, Kind, Object};
+use crate::fail::{Result, SYNTAX, demand};
+use crate::store::ELEMENT_COST;
+
+#[derive(Default)]
+struct Search<'a> {
+    set: Option<Object>,
+    centre: Point,
+    shape: Option<Shape>,
+    /// In metres.
+    unit: f64,
+    /// `asc` or `desc`.
+    order: Option<&'static str>,
+    count: Option<usize>,
+    takes_any: bool,
+    with_distance: bool,
+    with_hash: bool,
+    with_point: bool,
+    target: Option<&'a Bytes>,
+    stores_distance: bool,
+}
+
+struct Found {
+    member: Bytes,
+    score: f64,
+    /// In the unit of the search.
+    distance: f64,
+}
+
+/// `GEORADIUS` and its like. `from` is the option of `GEOSEARCH` that names a centre in the same way.
+pub(super) fn in_radius(db: &mut Db, args: &mut Args<'_>, from: &str) -> Result<Reply> {
+    let mut search = Search { set: db.open(args.word()?, Kind::SortedSet)?, ..Search::default() };
+    search.read_centre(db, args, from)?;
+    if search.set.is_none() && from == "frommember" {
+        args.some(2)?;
+    } else {
+        search.read_shape(args, "byradius")?;
+    }
+    while args.has_more() {
+        match args.one_of(&["store", "storedist"]) {
+            Some(option) => {
+                demand(args.spec.is(WRITE), SYNTAX)?;
+                search.target = Some(args.target(db)?);
+                search.stores_distance = option == "storedist";
+            }
+            None => search.read_option(args)?,
+        }
+    }
+    search.check("STORE option in GEORADIUS")?;
+    search.answer(db, "georadiusstore")
+}
+
+/// `GEOSEARCH` and `GEOSEARCHSTORE`.
+pub(super) fn in_shape(db: &mut Db, target: Option<&Bytes>, args: &mut Args<'_>) -> Result<Reply> {
+    let set = db.open(args.word()?, Kind::SortedSet)?;
+    let (mut search, mut from, mut by) = (Search { set, target, ..Search::default() }, None, None);
+    while args.has_more() {
+        if let Some(option) = args.one_of(&["frommember", "fromlonlat"]) {
+            demand(*from.get_or_insert(option) == option, SYNTAX)?;
+            search.read_centre(db, args, option)?;
+        } else if let Some(option) = args.one_of(&["byradius", "bybox"]) {
+            demand(*by.get_or_insert(option) == option, SYNTAX)?;
+            search.read_shape(args, option)?;
+        } else if target.is_some() && args.flag("storedist") {
+            search.stores_distance = true;
+        } else {
+            search.read_option(args)?;
+        }
+    }
+    search.check("GEOSEARCHSTORE")?;
+    let missing = match (from, by) {
+        (None, _) => "FROMMEMBER or FROMLONLAT",
+        (_, None) => "BYRADIUS and BYBOX",
+        _ => return search.answer(db, "geosearchstore"),
+    };
+    let command = shown(&args.words[0]);
+    Err(format!("ERR exactly one of {missing} can be specified for {command}").into())
+}
+
+impl Search<'_> {
+    fn read_centre(&mut self, db: &mut Db, args: &mut Args<'_>, from: &str) -> Result<()> {
+        if from == "fromlonlat" {
+            self.centre = read_point(args)?;
+        } else if let (member, Some(set)) = (args.word()?, self.set) {
+            let unknown = "ERR could not decode requested zset member";
+            self.centre = Point::of_score(score(db, set.tree(), member)?.ok_or(unknown)?);
+        }
+        Ok(())
+    }
+
+    fn read_shape(&mut self, args: &mut Args<'_>, by: &str) -> Result<()> {
+        demand(args.rest.len() >= if by == "byradius" { 2 } else { 3 }, SYNTAX)?;
+        let mut length = |what| args.float().map_err(|_| format!("ERR need numeric {what}"));
+        self.shape = Some(if by == "byradius" {
+            let radius = length("radius")?;
+            demand(radius >= 0.0, "ERR radius cannot be negative")?;
+            self.unit = read_unit(args)?;
+            Shape::Circle { radius: radius * self.unit }
+        } else {
+            let (width, height) = (length("width")?, length("height")?);
+            demand(width.min(height) >= 0.0, "ERR height or width cannot be negative")?;
+            self.unit = read_unit(args)?;
+            Shape::Box { width: width * self.unit, height: height * self.unit }
+        });
+        Ok(())
+    }
+
+    /// One of those that all searches have.
+    fn read_option(&mut self, args: &mut Args<'_>) -> Result<()> {
+        let options = ["withdist", "withhash", "withcoord", "any", "count", "asc", "desc"];
+        match args.one_of(&options).ok_or(SYNTAX)? {
+            "withdist" => self.with_distance = true,
+            "withhash" => self.with_hash = true,
+            "withcoord" => self.with_point = true,
+            "any" => self.takes_any = true,
+            "count" => self.count = Some(args.int()?.max(0) as usize),
+            order => self.order = Some(order),
+        }
+        demand(self.count != Some(0), "ERR COUNT must be > 0")
+    }
+
+    fn has_details(&self) -> bool {
+        self.with_distance || self.with_hash || self.with_point
+    }
+
+    fn check(&self, storing: &str) -> Result<()> {
+        if self.target.is_some() && self.has_details() {
+            let details = "WITHDIST, WITHHASH and WITHCOORD options";
+            return Err(format!("ERR {storing} is not compatible with {details}").into());
+        }
+        demand(
+            !self.takes_any || self.count.is_some(),
+            "ERR the ANY argument requires COUNT argument",
+        )
+    }
+
+    fn answer(&self, db: &mut Db, event: &'static str) -> Result<Reply> {
+        let mut found = self.find(db)?;
+        if self.order == Some("desc") {
+            found.sort_by(|a, b| b.distance.total_cmp(&a.distance));
+        } else if self.order.is_some() || (self.count.is_some() && !self.takes_any) {
+            found.sort_by(|a, b| a.distance.total_cmp(&b.distance));
+        }
+        let found = found.into_iter().take(self.count.unwrap_or(usize::MAX));
+        let Some(target) = self.target else {
+            return found.map(|one| self.show(db, one)).collect::<Result<_>>().map(Reply::Array);
+        };
+        let kept =
+            |one: Found| (one.member, if self.stores_distance { one.distance } else { one.score });
+        replace(db, target, &Vec::from_iter(found.map(kept)), event)
+    }
+
+    fn find(&self, db: &mut Db) -> Result<Vec<Found>> {
+        let Some((set, shape)) = self.set.zip(self.shape) else { return Ok(Vec::new()) };
+        let (tree, mut found) = (set.second_tree(), Vec::new());
+        for span in shape.cover(self.centre) {
+            let ranks = rank_from(db, tree, span.start)?..rank_from(db, tree, span.end)?;
+            let mut walk = tree.walk(ranks, false);
+            while let Some((member, score)) = walk.next(db)?.as_ref().map(scored) {
+                let point = Point::of_score(score);
+                if shape.has(self.centre, point) {
+                    db.spend(size_of::<Found>())?;
+                    let distance = self.centre.metres_to(point) / self.unit;
+                    found.push(Found { member, score, distance });
+                }
+                if self.takes_any && self.count == Some(found.len()) {
+                    return Ok(found);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn show(&self, db: &mut Db, found: Found) -> Result<Reply> {
+        if !self.has_details() {
+            return Ok(found.member.into());
+        }
+        let mut parts = vec![found.member.into()];
+        parts.extend(self.with_distance.then(|| shown_distance(found.distance)));
+        parts.extend(self.with_hash.then_some(Reply::Int(found.score as i64)));
+        parts.extend(self.with_point.then(|| shown_point(db, Point::of_score(found.score))));
+        db.spend(2 * parts.len() * ELEMENT_COST).map(|()| Reply::Array(parts))
+    }
+}
