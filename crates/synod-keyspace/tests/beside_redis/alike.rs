@@ -1,0 +1,76 @@
+//! When two replies count as the same. Every allowance that is made for a difference is here.
+
+use bytes::Bytes;
+use synod_resp::{Protocol, Reply};
+
+/// Redis's clock runs during a test, for less than so many seconds.
+const DRIFT: u64 = 600;
+/// The times that templates name outright are this second or later.
+const NAMED: i64 = 5_000_000_000;
+
+/// What `XINFO` tells of a clock, or of Redis's own structures.
+const PRIVATE: [&str; 4] = ["idle", "seen-time", "radix-tree-keys", "radix-tree-nodes"];
+
+pub fn are_alike(command: &[Bytes], is_spoilt: bool, ours: &Reply, theirs: &Reply) -> bool {
+    let name = std::str::from_utf8(&command[0]).unwrap();
+    match (name, ours, theirs) {
+        _ if ours == theirs => true,
+        // In these two a number overflows in Redis.
+        ("lpos", Reply::Error(_), _) if command.contains(&i64::MIN.to_string().into()) => true,
+        (_, Reply::Error(why), Reply::Error(_)) if why == "ERR timeout is out of range" => true,
+        // Of two faults either may be named.
+        (_, Reply::Error(a), Reply::Error(b)) => {
+            let begins = |start: &str| [a, b].iter().any(|one| one.starts_with(start.as_bytes()));
+            begins("WRONGTYPE") || (is_spoilt && begins("ERR syntax error"))
+        }
+        (
+            "ttl" | "pttl" | "expiretime" | "pexpiretime",
+            Reply::Int(a @ 0..),
+            Reply::Int(b @ 0..),
+        ) => {
+            let unit = if name.starts_with('p') { 1000 } else { 1 };
+            (name.ends_with("ttl") || b / unit < NAMED) && a.abs_diff(*b) < DRIFT * unit as u64
+        }
+        _ => plain(name, ours.clone()) == plain(name, theirs.clone()),
+    }
+}
+
+fn plain(name: &str, reply: Reply) -> Reply {
+    let (mut items, wrap): (_, fn(_) -> _) = match reply {
+        Reply::Array(items) => (items, Reply::Array),
+        Reply::Set(items) => (items, Reply::Set),
+        // Flat, and still told from an array.
+        Reply::Map(pairs) => (pairs.into_iter().flat_map(<[_; 2]>::from).collect(), Reply::Push),
+        // Redis keeps this sign in large sorted sets, and not in small ones.
+        Reply::Bulk(text) if text == "-0" && name.contains('z') => return "0".into(),
+        other => return other,
+    };
+    match (name, &mut items[..]) {
+        ("keys" | "smembers" | "sinter" | "sunion" | "sdiff" | "spop" | "srandmember", all) => {
+            sort::<1>(all)
+        }
+        ("hkeys" | "hvals", all) => sort::<1>(all),
+        ("hgetall", all) => sort::<2>(all),
+        ("scan" | "sscan", [_, Reply::Array(page)]) => sort::<1>(page),
+        ("hscan" | "zscan", [_, Reply::Array(page)]) => sort::<2>(page),
+        ("xpending" | "xinfo", [Reply::Bulk(_), .., Reply::Int(time), Reply::Int(_)]) => *time = 0,
+        ("xinfo", all) => {
+            for [field, value] in all.as_chunks_mut().0 {
+                if PRIVATE.map(Reply::from).contains(field) {
+                    *value = Reply::Nil;
+                }
+            }
+        }
+        _ => {}
+    }
+    wrap(items.into_iter().map(|item| plain(name, item)).collect())
+}
+
+/// So many stay together.
+fn sort<const N: usize>(items: &mut [Reply]) {
+    items.as_chunks_mut::<N>().0.sort_by_cached_key(|group| {
+        let mut bytes = Vec::new();
+        group[0].encode(Protocol::Resp3, &mut bytes);
+        bytes
+    });
+}

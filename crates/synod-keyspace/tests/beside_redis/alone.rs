@@ -1,0 +1,73 @@
+//! What is checked without a Redis: extreme words, room that comes back, rights to keys that a command finds.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use synod_resp::partition::{Names, Rights};
+use synod_resp::{Protocol, Reply, commands};
+
+use crate::draw::{Draw, templates};
+use crate::partition::Partition;
+use crate::{families, seeds, shown, words};
+
+const WALL: u64 = 1_800_000_000_000;
+
+const EXTREME: &str = "KEY|KEY|M|LONG||0|1|2|-1|-0|*|$|>|+|-|(|[|~|nan|inf|-inf|1e308|5e-324|180|-85.05112878|\
+    4294967296|-2147483649|4611686018427387904|9223372036854775|9223372036854775807|9223372036854775807|\
+    -9223372036854775807|-9223372036854775808|18446744073709551615|#9223372036854775807|(0-0|\
+    18446744073709551615-18446744073709551615|18446744073709551615-*|count|limit|streams|store";
+
+#[test]
+fn no_words_make_a_command_panic_and_all_room_comes_back_after_a_flush() {
+    for seed in seeds() {
+        let (mut draw, mut partition) = (Draw::new(seed), Partition::new(Protocol::Resp3, WALL));
+        let mut all = Vec::new();
+        for spec in commands::all() {
+            let name = spec.name.replace('|', " ");
+            for more in 0..3 {
+                let mut command = words(&name);
+                let length = spec.arity.unsigned_abs() + if spec.arity < 0 { more } else { 0 };
+                while command.len() < length as usize {
+                    let is_key = command.len() == 1 && more < 2;
+                    command.extend(draw.command(if is_key { "KEY" } else { EXTREME }));
+                }
+                all.push(command);
+            }
+        }
+        for template in families::ALL.map(templates).concat().repeat(10) {
+            let mut command = draw.command(template);
+            (0..draw.dice.u8(..3)).for_each(|_| draw.spoil(&mut command, EXTREME));
+            all.push(command);
+        }
+        draw.dice.shuffle(&mut all);
+        for command in all {
+            partition.wall += draw.dice.u64(..5);
+            let ran = catch_unwind(AssertUnwindSafe(|| partition.run(&command)));
+            assert!(ran.is_ok(), "seed {seed}: {}", shown(&command));
+            if draw.dice.u16(..300) == 0 {
+                partition.change_leader();
+            }
+        }
+        for command in ["script flush", "function flush", "flushall"] {
+            assert_eq!(partition.run(&words(command)), Reply::OK);
+        }
+        // The head is left, and one receipt.
+        let (stored, counted) = partition.bytes_at_rest();
+        assert!(stored < 200 && counted < 30, "seed {seed}: {stored} bytes, counted as {counted}");
+    }
+}
+
+#[test]
+fn sorting_and_storing_reach_no_key_without_the_right_to_it() {
+    let mut partition = Partition::new(Protocol::Resp2, WALL);
+    let own = Names(vec![("a".into(), Some("b".into()))]);
+    partition.batch.rights = Some(Rights { read: own.clone(), write: own });
+    for allowed in ["rpush a 1", "sort a by a* get a*->f get # store a2"] {
+        assert!(matches!(partition.run(&words(allowed)), Reply::Int(1..)), "{allowed}");
+    }
+    let refused = "sort a by b*; sort_ro a get b*->f; sort a store b by store asc
+        georadius a3 0 0 1 m store store asc";
+    for command in templates(refused) {
+        let reply = partition.run(&words(command));
+        assert!(matches!(reply, Reply::Error(why) if why.starts_with(b"NOPERM")), "{command}");
+    }
+}
