@@ -53,6 +53,15 @@ pub struct Engine {
 }
 
 impl Engine {
+    /// Of the last run.
+    pub fn steps_spent(&self) -> usize {
+        self.meter.steps_spent()
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.lua.used_memory()
+    }
+
     pub fn new(kind: Kind, seed: u64) -> Result<Self> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::new())?;
         lua.gc_stop();

@@ -73,6 +73,11 @@ impl Meter {
         halt
     }
 
+    /// Of the last run.
+    pub fn steps_spent(&self) -> usize {
+        MAX_STEPS - self.steps_left.load(Relaxed)
+    }
+
     /// Once this has failed it fails for the rest of the run.
     pub fn spend(&self, steps: usize) -> Result<()> {
         let left = self.steps_left.load(Relaxed).saturating_sub(steps);

@@ -84,6 +84,16 @@ impl Scripts {
         }
     }
 
+    /// What this has taken, if it was the last to run: about a nanosecond each.
+    pub fn steps_spent(&self, entry: Entry) -> usize {
+        self.find(entry).map_or(0, |(engine, _)| engine.steps_spent())
+    }
+
+    /// What Lua holds for scripts, without functions.
+    pub fn memory_bytes(&self) -> usize {
+        self.script_engine.as_ref().map_or(0, Engine::memory_bytes)
+    }
+
     /// Loads a library and tells its name. After an error the libraries are as they were.
     pub fn load_library(&mut self, code: &[u8], replace: bool) -> Result<String, Reply> {
         let (name, source) = header::of_library(code).map_err(refusal)?;

@@ -56,6 +56,12 @@ impl<T> Barrier<T> {
         }
     }
 
+    /// A second one for the same consensus: their rounds are never taken for each other.
+    #[must_use]
+    pub fn sibling<U>(&self) -> Barrier<U> {
+        Barrier { counter: 1 << 62, ..Barrier::new(self.node, self.start_number) }
+    }
+
     /// A request joins the next round.
     pub fn push(&mut self, deadline: Instant, what: T) {
         self.queued.push(Waiting { deadline, what });

@@ -43,6 +43,8 @@ pub enum Duty {
     Read(Bytes),
     /// Take the next step towards these voters, with the first as the leader.
     Steer(Vec<NodeId>),
+    /// Do what Redis's clients ask (`synod_resp::partition::Call`).
+    Serve(Bytes),
 }
 
 /// What a call has led to.
@@ -137,7 +139,7 @@ pub struct Roster {
 wire!(enum Call {
     0 => Leader { group, duty }, 1 => Found(groups), 2 => Dismiss(groups), 3 => Survey, 4 => Roster,
 });
-wire!(enum Duty { 0 => Write(command), 1 => Read(query), 2 => Steer(voters) });
+wire!(enum Duty { 0 => Write(command), 1 => Read(query), 2 => Steer(voters), 3 => Serve(call) });
 wire!(enum Outcome {
     0 => Answer(answer), 1 => Done, 2 => Underway, 3 => Survey(survey), 4 => Roster(roster),
 });

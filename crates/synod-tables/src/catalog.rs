@@ -9,7 +9,7 @@ use synod_request::rows::{Key, Span};
 
 use crate::error::{TableError, demand};
 use crate::placement::{Claim, Host, place};
-use crate::table::{Handover, Partition, Scheme, Settings, Table};
+use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table};
 
 /// Where it lies among the keys of coordination.
 pub const CATALOG_PREFIX: &str = "synod/tables/";
@@ -175,6 +175,10 @@ impl Catalog {
         }
         let count = match settings.scheme {
             Scheme::Hash(count) | Scheme::Modulo(count) => count,
+            Scheme::Slots(count) => {
+                demand(name == REDIS_TABLE, || format!("only the table {REDIS_TABLE} has slots"))?;
+                count
+            }
             Scheme::Range(when) => {
                 let is_sane = when.bytes > 0 && when.rate > 0;
                 demand(is_sane, || {

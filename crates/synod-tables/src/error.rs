@@ -51,6 +51,10 @@ impl TableError {
         }
     }
 
+    pub(crate) fn no_rows() -> Self {
+        TableError::Invalid("this table has no rows: it is for the clients of Redis".into())
+    }
+
     pub(crate) fn unexpected() -> Self {
         TableError::Unknown("an answer does not fit its request".into())
     }

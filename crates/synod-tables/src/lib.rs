@@ -30,4 +30,4 @@ pub use synod_request::rows::{
     Expect, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page,
     Span, Summary, Txn, TxnResult,
 };
-pub use table::{Handover, Partition, Scheme, Settings, Splitting, Table, hash_of};
+pub use table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Splitting, Table, hash_of};

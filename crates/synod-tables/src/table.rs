@@ -2,9 +2,13 @@
 
 use synod_base::{GroupId, NodeId, wire};
 use synod_request::rows::{Key, MAX_KEY_BYTES, Span};
+use synod_resp::slot;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::error::{TableError, demand};
+
+/// The one that Redis's clients use.
+pub const REDIS_TABLE: &str = "redis";
 
 /// Chosen when a table is made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,6 +30,8 @@ pub enum Scheme {
     Modulo(u32),
     /// Ranges of keys: one at first.
     Range(Splitting),
+    /// So many, by Redis's slots. It is the table [`REDIS_TABLE`], and has Redis's keys instead of rows.
+    Slots(u32),
 }
 
 /// When ranges are split and merged.
@@ -114,6 +120,7 @@ impl Table {
         })?;
         let number = match self.settings.scheme {
             Scheme::Range(_) => return Ok(self.range_of(key)),
+            Scheme::Slots(_) => return Err(TableError::no_rows()),
             Scheme::Hash(_) => hash_of(key),
             Scheme::Modulo(count) => key.id().ok_or_else(|| {
                 let (name, key) = (&self.name, key.to_string());
@@ -121,6 +128,13 @@ impl Table {
             })?,
         };
         Ok((number % self.partitions.len() as u64) as usize)
+    }
+
+    /// The slot of a key of Redis, and the place of its partition, if this is their table.
+    #[must_use]
+    pub fn locate_slot(&self, key: &[u8]) -> Option<(u32, usize)> {
+        let Scheme::Slots(count) = self.settings.scheme else { return None };
+        Some((slot::of_key(key), slot::place_of(key, count) as usize))
     }
 
     pub(crate) fn range_of(&self, key: &Key) -> usize {
@@ -170,7 +184,7 @@ pub fn hash_of(key: &Key) -> u64 {
 }
 
 wire!(struct Settings { scheme, replicas, cross_partition });
-wire!(enum Scheme { 0 => Hash(count), 1 => Modulo(count), 2 => Range(splitting) });
+wire!(enum Scheme { 0 => Hash(count), 1 => Modulo(count), 2 => Range(splitting), 3 => Slots(count) });
 wire!(struct Splitting { bytes, rate, merge_after_seconds });
 wire!(struct Table { name, settings, is_founded, partitions, handover });
 wire!(struct Partition { group, nodes, from, is_pinned });

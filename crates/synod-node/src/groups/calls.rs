@@ -79,6 +79,9 @@ impl<M: Hosted> Groups<M> {
     }
 
     pub(super) fn serve(&mut self, id: ProposalId, call: Call) -> Result<(), StopReason> {
+        if let Call::Leader { group, duty: Duty::Serve(_) } = &call {
+            self.replicas.get_mut(group).map(|replica| replica.open_keyspace()).transpose()?;
+        }
         let result = match call {
             Call::Leader { group, duty } => self.lead(id, group, duty).transpose(),
             Call::Found(groups) => Some(self.found(groups)?),
@@ -118,6 +121,7 @@ impl<M: Hosted> Groups<M> {
         match duty {
             Duty::Write(command) => replica.write(id, command, self.is_full).map(|()| None),
             Duty::Read(query) => replica.read(id, query).map(|()| None),
+            Duty::Serve(call) => replica.serve(id, call).map(|()| None),
             Duty::Steer(voters) if voters.is_empty() || voters.contains(&NodeId::NONE) => {
                 Err(CallError::Malformed)
             }

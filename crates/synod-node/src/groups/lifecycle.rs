@@ -208,6 +208,9 @@ impl<M: Hosted> Groups<M> {
             me,
             core: Box::new(core),
             machine: M::load(Arc::new(scope.clone()))?,
+            keyspace: None,
+            seed: self.config.seed ^ u64::from(group.0),
+            stored: live.applied,
             scope,
             last_change: (live.applied.term, live.applied.index),
             live,
@@ -218,6 +221,9 @@ impl<M: Hosted> Groups<M> {
             callers: Callers::default(),
             reads: Barrier::new(me, self.start_number),
         };
+        if synod_keyspace::Cells::are_in(&replica.scope)? {
+            replica.open_keyspace()?;
+        }
         replica.note_changes(&log.entries);
         replica.campaign_if_eager();
         self.replicas.insert(group, Box::new(replica));

@@ -7,6 +7,7 @@
 //! The host does as it is told. Which groups there are, and where, is decided in `synod-tables`.
 
 mod calls;
+mod keyspace;
 mod lifecycle;
 mod message;
 mod peers;
@@ -58,6 +59,8 @@ pub(crate) struct Groups<M: Hosted> {
     pub is_in_use: bool,
     /// The disk has no more than its reserve.
     pub is_full: bool,
+    /// Milliseconds since 1970, by this node's clock.
+    pub wall: u64,
     is_leaving: bool,
     /// The engine has refused the batch, and is tried again then.
     stuck_until: Option<Instant>,
@@ -122,6 +125,7 @@ impl<M: Hosted> Groups<M> {
             engine,
             is_in_use: false,
             is_full: false,
+            wall: 0,
             is_leaving: false,
             stuck_until: None,
             replicas: BTreeMap::new(),
@@ -195,7 +199,10 @@ impl<M: Hosted> Groups<M> {
         if self.peers.callable(peer).is_some() {
             self.peers.cut(peer);
             self.calls.give_up_on(peer);
-            self.replicas.values_mut().for_each(|replica| replica.core.report_unreachable(peer));
+            for replica in self.replicas.values_mut() {
+                replica.core.report_unreachable(peer);
+                replica.keyspace.iter_mut().for_each(|keyspace| keyspace.on_node_lost(peer));
+            }
         }
     }
 
@@ -220,7 +227,9 @@ impl<M: Hosted> Groups<M> {
         for group in std::mem::take(&mut self.stirred) {
             let Some(replica) = self.replicas.get_mut(&group) else { continue };
             replica.on_written(&mut self.out)?;
-            if was_stuck || (replica.reads.wants_round() && replica.core.status().committed_in_term)
+            if was_stuck
+                || replica.has_keyspace_work()
+                || (replica.reads.wants_round() && replica.core.status().committed_in_term)
             {
                 self.stirred.insert(group);
             }
@@ -239,6 +248,9 @@ impl<M: Hosted> Groups<M> {
         }
         for group in &self.stirred {
             if let Some(replica) = self.replicas.get_mut(group) {
+                if replica.lead_keyspace(now, self.wall, self.is_full, &mut self.out)? {
+                    self.awake.insert(*group);
+                }
                 replica.turn(now, &mut self.out)?;
             }
         }

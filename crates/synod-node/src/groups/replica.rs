@@ -12,10 +12,12 @@ use synod_base::{
     ProposalId, Term, Wire,
 };
 use synod_consensus::{Core, MembershipChange, MessageKind, Role};
+use synod_keyspace::Cells;
 use synod_request::groups::{CallError, Outcome, Report};
 use synod_storage::engine::{Scope, WriteBatch};
 use synod_storage::wal::LogRecord;
 
+use super::keyspace::Keyspace;
 use super::message::Message;
 use super::retention::Marks;
 use super::stored::{Live, Record};
@@ -29,6 +31,11 @@ pub(super) struct Replica<M: Hosted> {
     pub me: NodeId,
     pub core: Box<dyn Core + Send>,
     pub machine: M,
+    /// Of a partition of Redis's data, whose machine stays empty.
+    pub keyspace: Option<Box<Keyspace>>,
+    pub seed: u64,
+    /// The engine has all entries up to here. Only a keyspace has applied more.
+    pub stored: LogStart,
     pub scope: Scope,
     pub live: Live,
     /// The newest change of members that its log or its state has ever had.
@@ -47,7 +54,7 @@ pub(super) struct Replica<M: Hosted> {
 /// Writes under way.
 #[derive(Default)]
 pub(super) struct Callers {
-    taken: u64,
+    pub taken: u64,
     queued: VecDeque<(ProposalId, Bytes)>,
     queued_bytes: usize,
     /// For each entry that was proposed here, who waits for its commands.
@@ -61,6 +68,7 @@ impl<M: Hosted> Replica<M> {
 
     pub fn has_callers(&self) -> bool {
         self.reads.len() + self.callers.queued.len() + self.callers.proposed.len() > 0
+            || self.keyspace.as_ref().is_some_and(|keyspace| keyspace.has_callers())
     }
 
     pub fn write(&mut self, id: ProposalId, bytes: Bytes, is_full: bool) -> Result<(), CallError> {
@@ -125,20 +133,25 @@ impl<M: Hosted> Replica<M> {
             }
             for (context, index) in output.reads {
                 self.reads.on_answer(context, index);
+                self.keyspace.iter_mut().for_each(|own| own.on_proof(context, index));
             }
         }
         if self.live.applied != before {
             self.idle_ticks = 0;
-            self.machine.before_write(&mut batch);
-            self.scope.translate(batch, &mut out.batch);
-            Record::Live(self.live.clone()).save(group, &mut out.batch);
         }
+        let stored = self.keyspace.as_mut().map_or(self.live.applied, |own| own.write(&mut batch));
+        if std::mem::replace(&mut self.stored, stored) != stored {
+            self.machine.before_write(&mut batch);
+            Record::Live(Live { applied: stored, ..self.live.clone() }).save(group, &mut out.batch);
+        }
+        self.scope.translate(batch, &mut out.batch);
         Ok(())
     }
 
     /// The engine has what was applied: reads can be answered.
     pub fn on_written(&mut self, out: &mut Outbox) -> Result<(), StopReason> {
         self.machine.on_written();
+        self.keyspace.iter_mut().for_each(|own| own.on_written(self.live.applied, out));
         for (id, query) in self.reads.take_ready(self.live.applied.index) {
             out.answers.push((id, Ok(Outcome::Answer(self.machine.query(&query)?.to_bytes()))));
         }
@@ -148,6 +161,7 @@ impl<M: Hosted> Replica<M> {
     /// It is given up, or replaced by a state that does not tell whose writes it has.
     pub fn end(mut self, out: &mut Outbox) {
         self.send_elsewhere(out);
+        self.keyspace.iter_mut().for_each(|own| own.abdicate(NodeId::NONE, out));
         let ids = self.callers.proposed.into_iter().flat_map(|(_, ids)| ids);
         out.refuse(ids, CallError::Unknown);
     }
@@ -162,7 +176,7 @@ impl<M: Hosted> Replica<M> {
             voters: self.live.membership.voters.clone(),
             learners: self.live.membership.learners.clone(),
             calls: self.callers.taken,
-            summary: self.machine.summary(),
+            summary: self.keyspace.as_ref().map_or_else(|| self.machine.summary(), |k| k.summary()),
         }
     }
 
@@ -229,7 +243,14 @@ impl<M: Hosted> Replica<M> {
         let damaged = |error: DecodeError| {
             StopReason::DamagedEntry(format!("entry {index} of group {group}: {error}"))
         };
+        let is_patch = entry.kind != EntryKind::Membership && Cells::takes(&entry.payload);
+        if is_patch {
+            self.open_keyspace()?;
+        }
         self.live.applied = LogStart { index, term: entry.term };
+        if let Some(keyspace) = &mut self.keyspace {
+            keyspace.apply(entry)?;
+        }
         let mut waiting = self.waiting_for(self.live.applied, out).into_iter();
         let mut input = Decoder::new(entry.payload.clone());
         if entry.kind == EntryKind::Membership {
@@ -240,7 +261,7 @@ impl<M: Hosted> Replica<M> {
             out.awaited.push((group, self.live.shelf, Durable::Change(index)));
             return Ok(());
         }
-        while input.remaining() > 0 {
+        while !is_patch && input.remaining() > 0 {
             let command = M::Command::take(&mut input).map_err(damaged)?;
             let outcome = self.machine.execute(&command, batch)?;
             if let Some(id) = waiting.next() {

@@ -33,6 +33,7 @@ impl<M: Hosted> Groups<M> {
         for node in self.peers.tick(timing.election_ticks) {
             self.on_host_changed(node, timing.election_ticks - 1);
         }
+        self.tick_keyspaces();
         self.awake.retain(|group| {
             let Some(replica) = self.replicas.get_mut(group) else { return false };
             replica.idle_ticks = replica.idle_ticks.saturating_add(1);
@@ -56,6 +57,7 @@ impl<M: Hosted> Groups<M> {
     pub(super) fn on_host_changed(&mut self, node: NodeId, silent_ticks: u32) {
         self.calls.give_up_on(node);
         for (group, replica) in &mut self.replicas {
+            replica.keyspace.iter_mut().for_each(|keyspace| keyspace.on_node_lost(node));
             let follows = replica.core.status().leader == node;
             let leads = replica.leads() && replica.live.membership.contains(node);
             if (follows || leads) && self.awake.insert(*group) {

@@ -56,7 +56,7 @@ impl<M: Hosted> Groups<M> {
             return false;
         }
         self.logged_bytes = 0;
-        self.replicas.values_mut().for_each(|one| one.marks.set(one.live.applied.index));
+        self.replicas.values_mut().for_each(|one| one.marks.set(one.stored.index));
         true
     }
 

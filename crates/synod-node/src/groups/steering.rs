@@ -14,7 +14,8 @@ impl<M: Hosted> Replica<M> {
     /// One step towards these voters, with the first as the leader.
     pub(super) fn steer(&mut self, wanted: &[NodeId], peers: &Peers) -> Outcome {
         let applied = (self.live.applied.term, self.live.applied.index);
-        if applied.0 != self.core.status().term || applied < self.last_change {
+        let is_in_a_patch = self.keyspace.as_ref().is_some_and(|own| own.is_in_a_patch());
+        if applied.0 != self.core.status().term || applied < self.last_change || is_in_a_patch {
             return Outcome::Underway;
         }
         let members = self.live.membership.clone();

@@ -78,7 +78,7 @@ impl<M: Hosted> Groups<M> {
             transfer,
             sequence: 0,
             term: replica.core.status().term,
-            applied: replica.live.applied,
+            applied: replica.stored,
             membership: replica.live.membership.clone(),
             pairs: Vec::new(),
             is_last: false,

@@ -14,6 +14,11 @@ impl Node {
         self.groups.is_in_use && self.groups.leave()
     }
 
+    /// The time since 1970, before each turn: Redis's keys expire by their leader's.
+    pub fn on_wall_clock(&mut self, since_1970: std::time::Duration) {
+        self.groups.wall = since_1970.as_millis() as u64;
+    }
+
     pub(crate) fn on_call(&mut self, now: Instant, token: RequestToken, node: NodeId, call: Call) {
         if self.host.stopped.is_some() {
             self.reply(token, Err(RequestError::Stopped));

@@ -84,7 +84,7 @@ impl Memory {
             match table.settings.scheme {
                 _ if !table.is_settled() => round.chores.push(Chore::Finish(table.name.clone())),
                 Scheme::Range(when) => round.reshape(table, when),
-                Scheme::Hash(_) | Scheme::Modulo(_) => {}
+                Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => {}
             }
         }
         // Another handover between them does not warm up two neighbours.

@@ -5,6 +5,7 @@
 
 mod calling;
 mod commit;
+mod keyspace;
 mod records;
 mod reshaping;
 mod rows;

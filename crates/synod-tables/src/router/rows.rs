@@ -77,6 +77,7 @@ impl Errand<'_> {
             let asked = match table.settings.scheme {
                 Scheme::Range(_) => &table.partitions[table.range_of(&span.from)..][..1],
                 Scheme::Hash(_) | Scheme::Modulo(_) => &table.partitions[..],
+                Scheme::Slots(_) => return Err(TableError::no_rows()),
             };
             let groups: Vec<GroupId> = asked.iter().map(|partition| partition.group).collect();
             match self.scan_all(&groups, span.clone(), most - page.rows.len()).await? {

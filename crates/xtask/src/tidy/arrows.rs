@@ -9,13 +9,13 @@ use toml::Table;
 /// Every floor, lowest first. Crates of one floor do not know each other.
 const FLOORS: &[&[&str]] = &[
     &["synod-base", "synod-proto"],
-    &["synod-request"],
-    &["synod-storage", "synod-consensus"],
-    &["synod-state"],
+    &["synod-request", "synod-resp", "synod-rdb"],
+    &["synod-storage", "synod-consensus", "synod-lua"],
+    &["synod-state", "synod-keyspace"],
     &["synod-node", "synod-backup"],
     &["synod-client"],
     &["synod-jobs", "synod-tasks", "synod-registry", "synod-tables"],
-    &["synod-api", "synod-rpc", "synod-alerts"],
+    &["synod-api", "synod-rpc", "synod-alerts", "synod-redis"],
     &["synod-server", "synod-sim"],
     &["synod"],
     &["xtask"],

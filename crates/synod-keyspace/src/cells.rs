@@ -1,0 +1,221 @@
+//! [`Cells`]: what every replica does with committed patches. It gathers changed cells for a moment, and gives
+//! them to the engine in order, a few each turn; the log has them meanwhile.
+//!
+//! So the engine may hold cells that are newer than the position which is stored with it. Each has the index as
+//! of which it was written, and when the log is applied again, a splice that it has already is left out.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{LogIndex, LogStart};
+use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
+
+use crate::fail::damaged;
+use crate::hashing::{CellMap, Seeded};
+use crate::head::{HEAD, Head};
+use crate::patch::{EARLY_PIECE, Edit, LAST_PIECE};
+
+/// See the module's text.
+pub struct Cells {
+    engine: Arc<dyn Engine>,
+    /// Of a patch whose end has yet to come.
+    pieces: Vec<u8>,
+    gathered: CellMap<Option<Vec<u8>>>,
+    gathered_bytes: usize,
+    /// Ticks since the first was gathered.
+    age: u32,
+    /// On their way to the engine, the last first.
+    leaving: Vec<Leaving>,
+    /// So many were gathered since some last left.
+    owed: usize,
+    /// How far whole patches are applied, are among those that leave, and are in the engine.
+    applied: Progress,
+    cut: Progress,
+    stored: Progress,
+    size: (u64, u64),
+}
+
+/// The first bytes of its key, for sorting; its key; what it holds.
+type Leaving = (u128, Box<[u8]>, Option<Vec<u8>>);
+
+#[derive(Clone, Copy)]
+struct Progress {
+    position: LogStart,
+    patches: u64,
+}
+
+impl Cells {
+    /// Whether this entry's payload is for cells.
+    #[must_use]
+    pub fn takes(payload: &[u8]) -> bool {
+        matches!(payload.first(), Some(&(LAST_PIECE | EARLY_PIECE)))
+    }
+
+    /// Whether this engine has any.
+    pub fn are_in(engine: &dyn Engine) -> Result<bool, EngineError> {
+        Ok(read(engine, &[HEAD])?.is_some())
+    }
+
+    /// Those of an engine that has all entries up to this position.
+    pub fn load(engine: Arc<dyn Engine>, at: LogStart, seed: u64) -> Result<Self, EngineError> {
+        let head = Head::of_cell(read(&*engine, &[HEAD])?.map(|cell| cell.0).as_deref())?;
+        let start = Progress { position: at, patches: 0 };
+        Ok(Cells {
+            engine,
+            pieces: Vec::new(),
+            gathered: CellMap::with_hasher(Seeded(seed)),
+            gathered_bytes: 0,
+            age: 0,
+            leaving: Vec::new(),
+            owed: 0,
+            applied: start,
+            cut: start,
+            stored: start,
+            size: size_in(&head),
+        })
+    }
+
+    /// Every committed entry comes here. One that is no piece ends a patch whose leader has gone.
+    pub fn apply(&mut self, position: LogStart, payload: &[u8]) -> Result<(), EngineError> {
+        let mut pieces = std::mem::take(&mut self.pieces);
+        match payload {
+            [LAST_PIECE, patch @ ..] if pieces.is_empty() => self.patch(position.index, patch)?,
+            [LAST_PIECE, piece @ ..] => {
+                pieces.extend_from_slice(piece);
+                self.patch(position.index, &pieces)?;
+            }
+            [EARLY_PIECE, piece @ ..] => {
+                pieces.extend_from_slice(piece);
+                self.pieces = pieces;
+                return Ok(());
+            }
+            _ => {}
+        }
+        self.applied.position = position;
+        Ok(())
+    }
+
+    fn patch(&mut self, index: LogIndex, mut patch: &[u8]) -> Result<(), EngineError> {
+        let misfit = || damaged(format!("entry {index} does not fit its cells"));
+        self.gathered_bytes += patch.len();
+        while !patch.is_empty() {
+            let (key, edit) = Edit::read(&mut patch).ok_or_else(misfit)?;
+            if let ([HEAD], Edit::Put(head)) = (key, &edit) {
+                let head = Head::of_cell(Some(head))?;
+                (self.applied.patches, self.size) = (head.patches, size_in(&head));
+            }
+            if let Some(cell) = self.gathered.get_mut(key) {
+                edit.apply(cell).ok_or_else(misfit)?;
+                continue;
+            }
+            let mut cell = None;
+            if matches!(edit, Edit::Splice(..)) {
+                let Some(old) = self.before(index, key)? else { continue };
+                self.gathered_bytes += old.len();
+                cell = Some(old);
+            }
+            edit.apply(&mut cell).ok_or_else(misfit)?;
+            self.gathered.insert(key.into(), cell);
+            self.owed += 1;
+        }
+        Ok(())
+    }
+
+    /// A cell as it was before this entry; `None` if the engine is past that.
+    fn before(&self, index: LogIndex, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
+        let wanted = (beginning(key), key);
+        if let Ok(at) = self.leaving.binary_search_by(|cell| wanted.cmp(&(cell.0, &cell.1))) {
+            return Ok(self.leaving[at].2.clone());
+        }
+        let stored = read(&*self.engine, key)?.filter(|(_, as_of)| *as_of < index);
+        Ok(stored.map(|(cell, _)| cell.into()))
+    }
+
+    /// Time passes. Whether there is something to write now.
+    pub fn tick(&mut self) -> bool {
+        self.age += u32::from(!self.gathered.is_empty());
+        self.is_due()
+    }
+
+    /// Whether there is something to write now.
+    #[must_use]
+    pub fn is_due(&self) -> bool {
+        !self.leaving.is_empty()
+            || self.age >= GATHER_TICKS
+            || self.gathered.len() >= GATHER_CELLS
+            || self.gathered_bytes >= GATHER_BYTES
+    }
+
+    /// Adds what is due, or all, to a batch that the engine gets before anything further is applied. With it
+    /// the engine has all entries up to the position that comes back.
+    pub fn write(&mut self, all: bool, batch: &mut WriteBatch) -> LogStart {
+        let owed = std::mem::take(&mut self.owed);
+        if all {
+            self.let_go(usize::MAX, batch);
+        }
+        if self.leaving.is_empty() && (all || self.gathered.is_empty() || self.is_due()) {
+            let count = self.gathered.len();
+            self.leaving =
+                self.gathered.drain().map(|(k, cell)| (beginning(&k), k, cell)).collect();
+            self.leaving.sort_unstable_by(|a, b| (b.0, &b.1).cmp(&(a.0, &a.1)));
+            self.gathered.shrink_to(count);
+            (self.cut, self.age, self.gathered_bytes) = (self.applied, 0, 0);
+        }
+        self.let_go(if all { usize::MAX } else { CELLS_PER_TURN + 2 * owed }, batch);
+        self.stored.position
+    }
+
+    fn let_go(&mut self, most: usize, batch: &mut WriteBatch) {
+        let as_of = self.cut.position.index.0.to_le_bytes();
+        for (_, key, cell) in self.leaving.drain(self.leaving.len().saturating_sub(most)..).rev() {
+            match cell {
+                Some(cell) => batch.put(Space::Data, key, [&cell[..], &as_of].concat()),
+                None => batch.delete(Space::Data, key),
+            }
+        }
+        if self.leaving.is_empty() {
+            self.stored = self.cut;
+        }
+    }
+
+    /// The engine has at least so many patches.
+    #[must_use]
+    pub fn stored_patches(&self) -> u64 {
+        self.stored.patches
+    }
+
+    /// How many keys there are, and how many bytes.
+    #[must_use]
+    pub fn size(&self) -> (u64, u64) {
+        self.size
+    }
+}
+
+/// A cell of the engine, and the index as of which it was written.
+pub(crate) fn read(
+    engine: &dyn Engine,
+    key: &[u8],
+) -> Result<Option<(Bytes, LogIndex)>, EngineError> {
+    let Some(mut cell) = engine.get(Space::Data, key)? else { return Ok(None) };
+    let as_of = *cell.last_chunk().ok_or_else(|| damaged("a cell is too short"))?;
+    cell.truncate(cell.len() - size_of::<u64>());
+    Ok(Some((cell, LogIndex(u64::from_le_bytes(as_of)))))
+}
+
+fn size_in(head: &Head) -> (u64, u64) {
+    (head.databases.0.iter().map(|database| database.keys).sum(), head.bytes)
+}
+
+fn beginning(key: &[u8]) -> u128 {
+    let (mut bytes, length) = ([0; 16], key.len().min(16));
+    bytes[..length].copy_from_slice(&key[..length]);
+    u128::from_be_bytes(bytes)
+}
+
+/// Cells are gathered until one of these is reached. Less writes a busy key more often; more costs memory, and
+/// time when leadership changes.
+const GATHER_TICKS: u32 = 100;
+const GATHER_CELLS: usize = 110_000;
+const GATHER_BYTES: usize = 32 * 1024 * 1024;
+
+const CELLS_PER_TURN: usize = 64;

@@ -1,0 +1,216 @@
+//! Scripts and functions. Their texts are cells like all else, so every leader has them; Lua holds those that
+//! this one has used.
+
+use bytes::Bytes;
+use synod_lua::{Entry, Host, Library, Scripts, Sha};
+use synod_resp::commands::{self, EVERYWHERE, NO_SCRIPT, WRITE};
+use synod_resp::limits::MAX_COMMAND_BYTES;
+use synod_resp::{Protocol, Reply, glob};
+
+use super::{Args, Family, run_found};
+use crate::db::Db;
+use crate::fail::{Fail, Halt, NO_ROOM, Result, demand};
+use crate::head::{LIBRARIES, SCRIPTS};
+use crate::tree::Tree;
+
+pub(super) const COMMANDS: Family = &[
+    ("eval", |db, args| with_lua(db, args, by_text)),
+    ("eval_ro", |db, args| with_lua(db, args, by_text)),
+    ("evalsha", |db, args| with_lua(db, args, by_hash)),
+    ("evalsha_ro", |db, args| with_lua(db, args, by_hash)),
+    ("fcall", |db, args| with_lua(db, args, by_name)),
+    ("fcall_ro", |db, args| with_lua(db, args, by_name)),
+    ("script|load", |db, args| {
+        with_lua(db, args, |db, args, lua| load(db, lua, args.word()?).map(Reply::bulk))
+    }),
+    ("script|exists", exist),
+    ("script|flush", |db, args| flush(db, args, SCRIPTS)),
+    ("function|flush", |db, args| flush(db, args, LIBRARIES)),
+    ("function|load", |db, args| with_lua(db, args, load_library)),
+    ("function|list", |db, args| with_lua(db, args, list_libraries)),
+    ("function|delete", delete_library),
+    // Nothing is asked while one runs: it ends by itself, or by its limits.
+    ("script|kill", |_, _| Err(NOT_BUSY.into())),
+    ("function|kill", |_, _| Err(NOT_BUSY.into())),
+];
+
+pub(crate) struct Lua {
+    pub scripts: Scripts,
+    /// What the head said of scripts when this was right.
+    version: u64,
+}
+
+fn with_lua(
+    db: &mut Db,
+    args: &mut Args<'_>,
+    work: fn(&mut Db, &mut Args<'_>, &mut Lua) -> Result<Reply>,
+) -> Result<Reply> {
+    let mut lua = match db.lua.take().filter(|lua| lua.version == db.head.scripts) {
+        Some(lua) => lua,
+        None => {
+            let mut scripts = Scripts::seeded(db.dice.u64(..));
+            for library in LIBRARIES.all(db)? {
+                scripts.load_library(&library.value, true)?;
+            }
+            Box::new(Lua { scripts, version: db.head.scripts })
+        }
+    };
+    let done = work(db, args, &mut lua);
+    db.lua = Some(lua);
+    done
+}
+
+fn load(db: &mut Db, lua: &mut Lua, text: &[u8]) -> Result<Sha> {
+    let sha = lua.scripts.compile(text)?;
+    let may_store = db.caller.rights.as_ref().is_none_or(|rights| !rights.write.0.is_empty());
+    if may_store && !db.is_full {
+        SCRIPTS.put(db, &sha, text)?;
+    }
+    Ok(sha)
+}
+
+fn by_text(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+    let sha = load(db, lua, args.word()?)?;
+    run(db, args, lua, Entry::Script(&sha))
+}
+
+fn by_hash(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+    let mut sha = Sha::try_from(&args.word()?[..]).map_err(|_| UNKNOWN)?;
+    sha.make_ascii_lowercase();
+    if lua.scripts.flags(Entry::Script(&sha)).is_none() {
+        lua.scripts.compile(&SCRIPTS.get(db, &sha)?.ok_or(UNKNOWN)?)?;
+    }
+    run(db, args, lua, Entry::Script(&sha))
+}
+
+fn by_name(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+    let name = args.word()?;
+    run(db, args, lua, Entry::Function(name))
+}
+
+fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua, entry: Entry<'_>) -> Result<Reply> {
+    let flags = lua.scripts.flags(entry).ok_or("ERR Function not found")?;
+    let count = usize::try_from(args.int()?).map_err(|_| "ERR Number of keys can't be negative")?;
+    let too_few = "ERR Number of keys can't be greater than number of args";
+    let keys = args.some(count).map_err(|_| too_few)?;
+    let (is_read_only, writes) =
+        (args.spec.name.ends_with("_ro"), flags.is_declared && !flags.no_writes);
+    let refusal = "ERR Can not execute a script with write flag using *_ro command.";
+    demand(!(writes && is_read_only), refusal)?;
+    demand(!(writes && db.is_full) || flags.allow_oom, NO_ROOM)?;
+    let outer = (db.caller.db, db.caller.protocol, db.is_full);
+    (db.caller.is_script, db.is_full) = (true, db.is_full && !flags.allow_oom);
+    let mut host = Running { db, is_read_only: is_read_only || flags.no_writes, halt: None };
+    let done = lua.scripts.run(entry, keys, args.rest, &mut host);
+    let halt = host.halt;
+    ((db.caller.db, db.caller.protocol, db.is_full), db.caller.is_script) = (outer, false);
+    // So a turn ends after a long script, and a transaction has no number of them.
+    db.spend(lua.scripts.steps_spent(entry) / STEPS_PER_BYTE)?;
+    done.map_err(|why| match why {
+        synod_lua::Halt::Exceeded(words) => Halt::Exceeded(words.into()).into(),
+        synod_lua::Halt::ByHost => halt.expect("the host has said why"),
+    })
+}
+
+struct Running<'a> {
+    db: &'a mut Db,
+    is_read_only: bool,
+    halt: Option<Fail>,
+}
+
+impl Host for Running<'_> {
+    fn call(&mut self, words: &[Bytes], protocol: Protocol) -> Option<Reply> {
+        let refusal = match commands::find(words) {
+            Err(Reply::Error(words)) if words.starts_with(b"ERR wrong") => {
+                "ERR Wrong number of args calling Redis command from script"
+            }
+            Err(_) => "ERR Unknown Redis command called from script",
+            Ok(spec) if spec.is(NO_SCRIPT) => "ERR This Redis command is not allowed from script",
+            Ok(spec) if self.is_read_only && (spec.is(WRITE) || spec.name.ends_with("publish")) => {
+                "ERR Write commands are not allowed from read-only scripts."
+            }
+            Ok(_) if words.iter().map(Bytes::len).sum::<usize>() > MAX_COMMAND_BYTES => {
+                return Some(synod_resp::ProtocolError::TooLarge.into());
+            }
+            Ok(spec) => {
+                self.db.caller.protocol = protocol;
+                let written = self.db.written.len();
+                let done = run_found(self.db, spec, words, EVERYWHERE);
+                // One that has begun to write is not stopped half way for want of room.
+                self.db.is_full &= !spec.is(WRITE) || self.db.written.len() == written;
+                return done.map_err(|halt| self.halt = Some(halt)).ok();
+            }
+        };
+        Some(Reply::error(refusal))
+    }
+
+    fn may(&mut self, words: &[Bytes]) -> Result<bool, Reply> {
+        let invalid = |_| Reply::error("ERR Invalid command passed to redis.acl_check_cmd()");
+        let spec = commands::find(words).map_err(invalid)?;
+        Ok(self.db.caller.rights.as_ref().is_none_or(|rights| rights.check(spec, words).is_ok()))
+    }
+}
+
+fn exist(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    let is_there = |sha: &Bytes| Ok(SCRIPTS.get(db, &sha.to_ascii_lowercase())?.is_some().into());
+    args.rest.iter().map(is_there).collect::<Result<_>>().map(Reply::Array)
+}
+
+fn flush(db: &mut Db, args: &mut Args<'_>, tree: Tree) -> Result<Reply> {
+    args.one_of(&["async", "sync"]);
+    args.end()?;
+    (db.head.scripts, db.lua) = (db.head.new_ids(1), None);
+    db.fell(tree).map(|()| Reply::OK)
+}
+
+fn load_library(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+    let (replaces, code) = (args.rest.len() > 1 && args.flag("replace"), args.word()?);
+    if args.has_more() {
+        return Err(format!("ERR Unknown option given: {}", commands::shown(code)).into());
+    }
+    let name = lua.scripts.load_library(code, replaces)?;
+    lua.version = db.head.new_ids(1);
+    db.head.scripts = lua.version;
+    LIBRARIES.put(db, name.as_bytes(), code).map(|_| name.into())
+}
+
+fn delete_library(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
+    LIBRARIES.remove(db, args.word()?)?.ok_or("ERR Library not found")?;
+    (db.head.scripts, db.lua) = (db.head.new_ids(1), None);
+    Ok(Reply::OK)
+}
+
+fn list_libraries(_: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+    let (mut pattern, mut with_code) = (&b"*"[..], false);
+    while let Some(option) = args.one_of(&["libraryname", "withcode"]) {
+        match option {
+            "withcode" => with_code = true,
+            _ => pattern = args.word()?,
+        }
+    }
+    args.end()?;
+    let wanted = lua.scripts.libraries().filter(|one| glob::matches(pattern, one.name.as_bytes()));
+    Ok(Reply::array(wanted.map(|library| describe(library, with_code))))
+}
+
+fn describe(library: &Library, with_code: bool) -> Reply {
+    let functions = library.functions.iter().map(|function| {
+        Reply::fields([
+            ("name", function.name.clone().into()),
+            ("description", function.description.clone().into()),
+            ("flags", Reply::Set(function.flags.names().into_iter().map(Reply::status).collect())),
+        ])
+    });
+    let fields = [
+        ("library_name", library.name.clone().into()),
+        ("engine", "LUA".into()),
+        ("functions", Reply::array(functions)),
+    ];
+    let code = with_code.then(|| ("library_code", library.code.clone().into()));
+    Reply::fields(fields.into_iter().chain(code))
+}
+
+const STEPS_PER_BYTE: usize = 4;
+
+const UNKNOWN: &str = "NOSCRIPT No matching script. Please use EVAL.";
+const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";

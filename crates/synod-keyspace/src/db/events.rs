@@ -1,0 +1,66 @@
+//! Who hears of a write: `WATCH`, commands that wait, and the subscribers of keyspace events.
+
+use bytes::Bytes;
+
+use super::Db;
+use crate::post::Publication;
+
+/// Of an event, in the order of [`LETTERS`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Class {
+    Generic,
+    String,
+    List,
+    Set,
+    Hash,
+    SortedSet,
+    Expired,
+    Stream = 8,
+    New = 10,
+}
+
+/// Those of `notify-keyspace-events`; each is a bit.
+const LETTERS: &str = "g$lshzxetdnKEm";
+const ALL: u32 = (1 << 10) - 1;
+const BY_KEY: u32 = 1 << 11;
+const BY_EVENT: u32 = 1 << 12;
+
+impl Db {
+    /// A command has written this key.
+    pub fn changed(&mut self, name: &Bytes, class: Class, event: &'static str) {
+        self.touch(name);
+        self.notify(name, class, event);
+    }
+
+    /// The same without an event.
+    pub fn touch(&mut self, name: &Bytes) {
+        self.written.push((self.caller.db, name.clone()));
+    }
+
+    /// The event alone.
+    pub fn notify(&mut self, name: &Bytes, class: Class, event: &'static str) {
+        let (wanted, db, event) = (self.head.events, self.caller.db, Bytes::from(event));
+        if wanted & 1 << class as u32 == 0 {
+            return;
+        }
+        for (bit, by, end, text) in
+            [(BY_KEY, "space", name, &event), (BY_EVENT, "event", &event, name)]
+        {
+            if wanted & bit != 0 {
+                let channel = [format!("__key{by}@{db}__:").as_bytes(), end].concat().into();
+                self.published.push(Publication { is_shard: false, channel, text: text.clone() });
+            }
+        }
+    }
+}
+
+pub(crate) fn parse_events(letters: &str) -> Option<u32> {
+    let bits = |letter| if letter == 'A' { Some(ALL) } else { Some(1 << LETTERS.find(letter)?) };
+    letters.chars().try_fold(0, |all, letter| Some(all | bits(letter)?))
+}
+
+pub(crate) fn print_events(events: u32) -> String {
+    let (all, rest) = if events & ALL == ALL { ("A", events & !ALL) } else { ("", events) };
+    let single = LETTERS.char_indices().filter(|(bit, _)| rest & 1 << bit != 0);
+    all.chars().chain(single.map(|(_, letter)| letter)).collect()
+}

@@ -1,0 +1,188 @@
+//! [`Post`]: which node has subscribers to what, and the messages that it has yet to fetch.
+//!
+//! It is in the leader's memory alone. Nodes tell a new leader their topics, and get from it what was published
+//! in its first moments.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use synod_base::{NodeId, ProposalId};
+use synod_resp::glob;
+use synod_resp::partition::{Answer, Listen, Mark, Message, Topic};
+
+use crate::leader::{Answers, GONE_MS, HOLD_MS};
+
+pub(crate) struct Post {
+    last: Mark,
+    mailboxes: BTreeMap<NodeId, Mailbox>,
+    began: u64,
+    /// With the room that is left for more.
+    early: Option<(Vec<Publication>, usize)>,
+}
+
+pub(crate) struct Publication {
+    pub is_shard: bool,
+    pub channel: Bytes,
+    pub text: Bytes,
+}
+
+struct Mailbox {
+    name: Mark,
+    /// The node's start, and the number of its newest ask.
+    newest: (u32, u64),
+    heard: u64,
+    held: Option<ProposalId>,
+    topics: BTreeMap<Topic, u32>,
+    /// So many have arrived; the rest is kept.
+    arrived: u64,
+    messages: VecDeque<Message>,
+    bytes: usize,
+}
+
+impl Post {
+    pub fn new(reign: u64, now: u64) -> Self {
+        let (last, early) = (Mark { reign, count: 0 }, Some((Vec::new(), DELIVERY_BYTES)));
+        Post { last, mailboxes: BTreeMap::new(), began: now, early }
+    }
+
+    pub fn listen(&mut self, now: u64, id: ProposalId, listen: Listen, answers: &mut Answers) {
+        let newest = (id.start_number, listen.number);
+        let own = self.mailboxes.get_mut(&id.node);
+        let is_known =
+            listen.mailbox.is_none_or(|(n, _)| own.as_ref().is_some_and(|o| o.name == n));
+        if !is_known || own.as_ref().is_some_and(|own| own.newest > newest) {
+            return answers.push((id, Answer::Forgotten));
+        }
+        answers.extend(own.and_then(|own| own.held.take()).map(|old| (old, Answer::Forgotten)));
+        if listen.mailbox.is_none() {
+            self.last.count += 1;
+            self.mailboxes.insert(id.node, Mailbox::new(self.last));
+        }
+        let own = self.mailboxes.get_mut(&id.node).expect("it is known, or new");
+        (own.newest, own.heard, own.held) = (newest, now, Some(id));
+        for (topic, subscribers) in &listen.topics {
+            match subscribers {
+                0 => own.topics.remove(topic),
+                _ => own.topics.insert(topic.clone(), *subscribers),
+            };
+        }
+        match (listen.mailbox, &self.early) {
+            (Some((_, arrived)), _) => own.on_arrived(arrived),
+            (None, Some((early, _))) if listen.was_in.is_some_and(|r| r < self.last.reign) => {
+                early.iter().for_each(|publication| own.take(publication));
+            }
+            (None, _) => {}
+        }
+        if listen.mailbox.is_none() || !listen.topics.is_empty() {
+            own.deliver(answers);
+        }
+    }
+
+    pub fn publish(&mut self, publication: &Publication) {
+        // They are parts of a batch, which they would keep in memory.
+        let [channel, text] = [&publication.channel, &publication.text].map(|b| b.to_vec().into());
+        let copy = Publication { channel, text, ..*publication };
+        self.mailboxes.values_mut().for_each(|mailbox| mailbox.take(&copy));
+        if let Some((early, room @ 1..)) = &mut self.early {
+            *room = room.saturating_sub(MESSAGE_BYTES + copy.channel.len() + copy.text.len());
+            early.push(copy);
+        }
+    }
+
+    pub fn receivers(&self, publication: &Publication) -> u64 {
+        let all = self.mailboxes.values().flat_map(|own| matching(&own.topics, publication));
+        all.map(|(_, subscribers)| u64::from(*subscribers)).sum()
+    }
+
+    pub fn subscribers(&self, topic: &Topic) -> u32 {
+        self.mailboxes.values().filter_map(|mailbox| mailbox.topics.get(topic)).sum()
+    }
+
+    /// Once for each node that has it.
+    pub fn topics(&self) -> impl Iterator<Item = &Topic> {
+        self.mailboxes.values().flat_map(|mailbox| mailbox.topics.keys())
+    }
+
+    pub fn patterns(&self) -> impl Iterator<Item = &Bytes> {
+        self.mailboxes.values().flat_map(|own| own.topics.range(PATTERNS)).map(|one| one.0.name())
+    }
+
+    /// Answers those that have messages or have waited long enough, and forgets nodes that do not keep up.
+    pub fn tend(&mut self, now: u64, answers: &mut Answers) {
+        self.early.take_if(|_| now.abs_diff(self.began) > GONE_MS);
+        self.mailboxes.retain(|_, own| {
+            let is_gone = own.held.is_none() && now.abs_diff(own.heard) > GONE_MS;
+            if own.held.is_some() && (own.bytes > 0 || now.abs_diff(own.heard) >= HOLD_MS) {
+                own.heard = now;
+                own.deliver(answers);
+            }
+            !is_gone && own.bytes <= MAILBOX_BYTES
+        });
+    }
+
+    pub fn is_due(&self, now: u64) -> bool {
+        self.mailboxes.values().any(|own| now.abs_diff(own.heard) >= HOLD_MS)
+    }
+
+    pub fn held(&self) -> impl Iterator<Item = ProposalId> {
+        self.mailboxes.values().filter_map(|mailbox| mailbox.held)
+    }
+}
+
+impl Mailbox {
+    fn new(name: Mark) -> Self {
+        let (newest, topics, messages) = Default::default();
+        Mailbox { name, newest, heard: 0, held: None, topics, arrived: 0, messages, bytes: 0 }
+    }
+
+    fn take(&mut self, publication: &Publication) {
+        for (topic, _) in matching(&self.topics, publication) {
+            if self.bytes > MAILBOX_BYTES {
+                return;
+            }
+            let (channel, text) = (publication.channel.clone(), publication.text.clone());
+            let message = Message { topic: topic.clone(), channel, text };
+            self.bytes += cost(&message);
+            self.messages.push_back(message);
+        }
+    }
+
+    fn on_arrived(&mut self, arrived: u64) {
+        let count = self.messages.len().min(arrived.saturating_sub(self.arrived) as usize);
+        self.bytes -= self.messages.drain(..count).map(|message| cost(&message)).sum::<usize>();
+        self.arrived += count as u64;
+    }
+
+    fn deliver(&mut self, answers: &mut Answers) {
+        let mut bytes = 0;
+        let fits = |message: &&Message| {
+            bytes += cost(message);
+            bytes <= DELIVERY_BYTES.max(cost(message))
+        };
+        let messages = Vec::from_iter(self.messages.iter().take_while(fits).cloned());
+        let mailbox = (self.name, self.arrived + messages.len() as u64);
+        answers.extend(self.held.take().map(|id| (id, Answer::Mail { mailbox, messages })));
+    }
+}
+
+fn matching<'a>(
+    topics: &'a BTreeMap<Topic, u32>,
+    Publication { is_shard, channel, .. }: &'a Publication,
+) -> impl Iterator<Item = (&'a Topic, &'a u32)> {
+    let exact = if *is_shard { Topic::Shard } else { Topic::Channel }(channel.clone());
+    let patterns = topics.range(PATTERNS);
+    let patterns = patterns.filter(move |(one, _)| !is_shard && glob::matches(one.name(), channel));
+    topics.get_key_value(&exact).into_iter().chain(patterns)
+}
+
+fn cost(message: &Message) -> usize {
+    MESSAGE_BYTES + message.topic.name().len() + message.channel.len() + message.text.len()
+}
+
+const PATTERNS: std::ops::Range<Topic> = Topic::Pattern(Bytes::new())..Topic::Shard(Bytes::new());
+
+const MESSAGE_BYTES: usize = 100;
+const DELIVERY_BYTES: usize = 4 * 1024 * 1024;
+
+/// A node that is further behind loses its mailbox, and its subscribers their connections.
+const MAILBOX_BYTES: usize = 64 * 1024 * 1024;

@@ -1,0 +1,103 @@
+//! The bytes of a page: its level, which is 0 for a leaf, and items, each a key and a value with their lengths
+//! before them. Above the leaves a value is a [`Child`], and a key the least that may lie there; the first
+//! one's does not count.
+
+use std::ops::Range;
+
+use crate::head::PAGE;
+use crate::patch::{put_bytes, take_bytes};
+
+/// A page is split above so many bytes. It is searched from its beginning, and written to the engine whole.
+pub(super) const PAGE_BYTES: usize = 1024;
+
+pub(super) const EMPTY: &[u8] = &[0];
+
+pub(super) struct Entry<'a> {
+    pub span: Range<usize>,
+    pub key: &'a [u8],
+    pub value: &'a [u8],
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Child {
+    pub page: u64,
+    /// In all leaves below it.
+    pub items: u64,
+}
+
+/// The last bytes of a child.
+pub(super) const COUNT_BYTES: usize = 5;
+
+pub(super) fn cell_of(page: u64) -> [u8; 9] {
+    let mut key = [PAGE; 9];
+    key[1..].copy_from_slice(&page.to_be_bytes());
+    key
+}
+
+#[inline]
+pub(super) fn entries(page: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+    let mut rest = &page[1..];
+    std::iter::from_fn(move || {
+        let start = page.len() - rest.len();
+        let (key, value) = (take_bytes(&mut rest)?, take_bytes(&mut rest)?);
+        Some(Entry { span: start..page.len() - rest.len(), key, value })
+    })
+}
+
+pub(super) fn entry(key: &[u8], value: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(key.len() + value.len() + 8);
+    put_bytes(&mut bytes, key);
+    put_bytes(&mut bytes, value);
+    bytes
+}
+
+pub(super) fn items_in(page: &[u8]) -> u64 {
+    match page[0] {
+        0 => entries(page).count() as u64,
+        _ => entries(page).map(|entry| entry.child().items).sum(),
+    }
+}
+
+impl Entry<'_> {
+    #[inline]
+    pub fn child(&self) -> Child {
+        let (page, items) =
+            self.value.first_chunk().zip(self.value.last_chunk()).expect("it is one");
+        let items = u64::from_le_bytes(*items) >> (64 - 8 * COUNT_BYTES);
+        Child { page: u64::from_le_bytes(*page), items }
+    }
+}
+
+impl Child {
+    pub fn entry(self, key: &[u8]) -> Vec<u8> {
+        entry(key, &[&self.page.to_le_bytes(), &self.items.to_le_bytes()[..COUNT_BYTES]].concat())
+    }
+}
+
+/// Where a tree grows: a page that is full stays so if that is at an end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Growth {
+    Front,
+    Inside,
+    Back,
+}
+
+/// Where a page is to be divided, if it is, and the key for its second part.
+pub(super) fn division(page: &[u8], growth: Growth) -> Option<(usize, Vec<u8>)> {
+    if page.len() <= PAGE_BYTES {
+        return None;
+    }
+    // With two children in each, long keys cannot make a tree deep.
+    let (all, least) = (Vec::from_iter(entries(page)), if page[0] == 0 { 1 } else { 2 });
+    let most = all.len().checked_sub(least).filter(|most| *most >= least)?;
+    let at = match growth {
+        Growth::Front => least,
+        Growth::Back => most,
+        Growth::Inside => all.partition_point(|e| e.span.start < page.len() / 2).clamp(least, most),
+    };
+    let (before, mut key) = (all[at - 1].key, all[at].key.to_vec());
+    if page[0] == 0 {
+        key.truncate(before.iter().zip(&key).take_while(|(a, b)| a == b).count() + 1);
+    }
+    Some((all[at].span.start, key))
+}

@@ -1,0 +1,235 @@
+//! [`Courier`]: takes one connection's batches to partitions, and asks until their fate is known.
+
+mod crossing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_base::Wire;
+use synod_resp::partition::{Answer, Ask, Batch, Call, CrossId, Named, Ticket};
+use synod_resp::{Reply, slot};
+use synod_tables::{REDIS_TABLE, Scheme, Table, TableError, Tables};
+use tokio::time::{Instant, sleep};
+
+use crate::Front;
+
+/// No new try begins after so long: two elections.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(4);
+
+#[derive(Clone)]
+pub(crate) struct Courier {
+    pub front: Arc<Front>,
+    pub table: Arc<Table>,
+    lane: u32,
+}
+
+/// Why a command has no reply of its own.
+#[derive(Clone, Debug)]
+pub(crate) enum Trouble {
+    /// Clients send it again by themselves, so it must be certain.
+    NotDone(String),
+    Unknown(String),
+    /// The client's error.
+    Refused(Bytes),
+}
+
+/// Whose lock is in the way, and since when.
+pub(crate) struct Obstacle {
+    began: Instant,
+    holder: Option<(CrossId, Instant)>,
+}
+
+impl Courier {
+    /// Makes the table if there is none.
+    pub async fn new(front: &Arc<Front>, lane: u32) -> Result<Self, Trouble> {
+        let table = match front.router.keyspace(false).await {
+            Ok(table) => table,
+            Err(_) => Box::pin(make_table(front)).await.map_err(TableError::harmless)?,
+        };
+        Ok(Courier { front: front.clone(), table, lane })
+    }
+
+    pub fn partitions(&self) -> u32 {
+        self.table.partitions.len() as u32
+    }
+
+    pub fn place_of(&self, name: &[u8]) -> u32 {
+        slot::place_of(name, self.partitions())
+    }
+
+    pub fn ticket(&self) -> Ticket {
+        Ticket { lane: self.lane, number: self.front.next_number() }
+    }
+
+    pub async fn call(&self, place: u32, ask: Ask) -> Result<Answer, Trouble> {
+        self.call_with(&mut Call { place, partitions: self.partitions(), ask }).await
+    }
+
+    async fn call_with(&self, call: &mut Call) -> Result<Answer, Trouble> {
+        let (group, mut lost) = (self.table.partitions[call.place as usize].group, None);
+        loop {
+            match self.front.router.serve(group, call.to_bytes()).await {
+                Ok(bytes) => {
+                    return match Answer::from_bytes(bytes) {
+                        Ok(Answer::Refused(words)) => Err(Trouble::Refused(words)),
+                        other => other.map_err(|error| Trouble::Unknown(error.to_string())),
+                    };
+                }
+                Err(TableError::Unknown(_))
+                    if lost.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {}
+                Err(error) if lost.is_some() => return Err(Trouble::from(error).uncertain()),
+                Err(error) => return Err(error.into()),
+            }
+            if let Ask::Run(batch) = &mut call.ask {
+                batch.is_again = true;
+            }
+            sleep(LEAST_PAUSE).await;
+        }
+    }
+
+    /// With the ticket that it has. Replies come whole.
+    pub async fn send(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
+        let ask = Ask::Run(std::mem::take(batch));
+        let mut call = Call { place, partitions: self.partitions(), ask };
+        let answer = self.call_with(&mut call).await;
+        if let Ask::Run(sent) = call.ask {
+            *batch = sent;
+        }
+        self.completed(place, batch.ticket, answer?).await
+    }
+
+    async fn completed(
+        &self,
+        place: u32,
+        ticket: Ticket,
+        answer: Answer,
+    ) -> Result<Answer, Trouble> {
+        let lost = || Trouble::Unknown("its reply was lost with a leader".into());
+        let mut ran = match answer {
+            Answer::Ran(ran) if ran.has_more => ran,
+            Answer::Forgotten => return Err(lost()),
+            other => return Ok(other),
+        };
+        let mut all = ran.replies.to_vec();
+        while ran.has_more {
+            let more = Box::pin(self.call(place, Ask::More { ticket, from: all.len() as u64 }));
+            let Ok(Answer::Ran(part)) = more.await else { return Err(lost()) };
+            all.extend_from_slice(&part.replies);
+            ran.has_more = part.has_more;
+        }
+        ran.replies = all.into();
+        Ok(Answer::Ran(ran))
+    }
+
+    /// With a new ticket, past locks, and over several partitions if its first command turns out to need that.
+    pub async fn run(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
+        let mut obstacle = None;
+        loop {
+            (batch.ticket, batch.is_again) = (self.ticket(), false);
+            match self.send(place, batch).await? {
+                Answer::Locked(holder) => {
+                    let obstacle = obstacle.get_or_insert_with(Obstacle::new);
+                    Box::pin(self.wait_for(place, holder, obstacle)).await?;
+                }
+                Answer::Needs(key) => return Box::pin(self.cross(batch, vec![key])).await,
+                other => return Ok(other),
+            }
+        }
+    }
+
+    /// One command or one transaction, wherever these keys are.
+    pub async fn run_at(&self, keys: Vec<Named>, batch: &mut Batch) -> Result<Answer, Trouble> {
+        match self.common_place(keys.iter().map(|key| &key.1)) {
+            Some(place) => self.run(place, batch).await,
+            None => Box::pin(self.cross(batch, keys)).await,
+        }
+    }
+
+    /// Of no keys, the first.
+    pub fn common_place<'a>(&self, names: impl Iterator<Item = &'a Bytes>) -> Option<u32> {
+        let mut places = names.map(|name| self.place_of(name));
+        let first = places.next().unwrap_or(0);
+        places.all(|place| place == first).then_some(first)
+    }
+}
+
+async fn make_table(front: &Front) -> Result<Arc<Table>, TableError> {
+    let began = Instant::now();
+    loop {
+        let error = match front.router.keyspace(false).await {
+            Err(missing @ TableError::NoSuchTable(_)) => {
+                let (table, settings) = (REDIS_TABLE.into(), Scheme::Slots(1).into());
+                let made = front.router.ask(synod_tables::Ask::Create { table, settings }).await;
+                made.err().unwrap_or(missing)
+            }
+            Err(error @ TableError::Unavailable(_)) => error,
+            other => return other,
+        };
+        if began.elapsed() > PATIENCE || error == TableError::NoRoom {
+            return Err(error);
+        }
+        sleep(LEAST_PAUSE + began.elapsed() / 4).await;
+    }
+}
+
+impl Obstacle {
+    fn new() -> Self {
+        Obstacle { began: Instant::now(), holder: None }
+    }
+}
+
+impl Trouble {
+    pub fn unexpected() -> Self {
+        Trouble::Unknown("an answer does not fit its request".into())
+    }
+
+    /// The same, where an earlier try may have been done.
+    pub fn uncertain(self) -> Self {
+        match self {
+            Trouble::NotDone(why) | Trouble::Unknown(why) => Trouble::Unknown(why),
+            Trouble::Refused(words) => Trouble::Unknown(String::from_utf8_lossy(&words).into()),
+        }
+    }
+
+    /// The same, of something that changes nothing.
+    pub fn harmless(self) -> Self {
+        if let Trouble::Unknown(why) = self { Trouble::NotDone(why) } else { self }
+    }
+}
+
+impl From<TableError> for Trouble {
+    fn from(error: TableError) -> Self {
+        match error {
+            TableError::Unknown(why) => Trouble::Unknown(why),
+            TableError::Unavailable(why) => Trouble::NotDone(why),
+            TableError::NoRoom => format!("OOM {error}").into(),
+            TableError::Invalid(why) => format!("ERR {why}").into(),
+            other => Trouble::NotDone(other.to_string()),
+        }
+    }
+}
+
+impl From<String> for Trouble {
+    fn from(words: String) -> Self {
+        Trouble::Refused(words.into())
+    }
+}
+
+impl From<&'static str> for Trouble {
+    fn from(words: &'static str) -> Self {
+        Trouble::Refused(words.into())
+    }
+}
+
+impl From<Trouble> for Reply {
+    fn from(trouble: Trouble) -> Self {
+        match trouble {
+            Trouble::NotDone(why) => Reply::error(format!("TRYAGAIN it was not done: {why}")),
+            Trouble::Unknown(why) => Reply::error(format!("UNKNOWN it may have been done: {why}")),
+            Trouble::Refused(words) => Reply::Error(words),
+        }
+    }
+}
+
+const LEAST_PAUSE: Duration = Duration::from_millis(2);

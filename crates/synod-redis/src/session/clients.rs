@@ -1,0 +1,98 @@
+//! `CLIENT`: this connection, and the others of this node.
+
+use bytes::Bytes;
+use synod_resp::Reply;
+
+use super::{SYNTAX, Session, int, is};
+use crate::client::Client;
+use crate::courier::Trouble;
+
+impl Session<'_> {
+    pub(super) fn client_command(&mut self, sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
+        match (sub, args) {
+            ("id", _) => return Ok(self.client.id.into()),
+            ("info", _) => return Ok(Reply::text(self.client.line())),
+            ("getname", _) => {
+                return Ok(Some(self.client.board().name.clone()).filter(|n| !n.is_empty()).into());
+            }
+            ("list", _) => return self.list(args),
+            ("unblock", [id, how @ ..]) => return self.unblock(int(id)? as u64, how),
+            ("kill", [address]) => {
+                let filters = ["addr".into(), address.clone(), "skipme".into(), "no".into()];
+                if self.kill(&filters)? == 0 {
+                    return Err("ERR No such client".into());
+                }
+            }
+            ("kill", _) => return self.kill(args).map(Reply::from),
+            ("setname", [name]) if name.iter().all(u8::is_ascii_graphic) => {
+                self.client.board().name = Bytes::copy_from_slice(name);
+            }
+            ("setname", _) => {
+                return Err(
+                    "ERR Client names cannot contain spaces, newlines or special characters."
+                        .into(),
+                );
+            }
+            ("reply", [how]) if is(how, "on") => self.silent = 0,
+            ("reply", [how]) if is(how, "off") => self.silent = u64::MAX,
+            ("reply", [how]) if is(how, "skip") => self.silent = self.silent.max(2),
+            // No client is evicted, and nothing shows its library.
+            ("no-evict", [how]) if is(how, "on") || is(how, "off") => {}
+            ("setinfo", _) => {}
+            _ => return Err(SYNTAX.into()),
+        }
+        Ok(Reply::OK)
+    }
+
+    fn list(&self, args: &[Bytes]) -> Result<Reply, Trouble> {
+        let mut lines = String::new();
+        for client in self.front.clients() {
+            let mut is_wanted = args.is_empty();
+            for value in args.iter().skip(1) {
+                is_wanted |= passes(&client, &args[0], value)?;
+            }
+            lines.extend(is_wanted.then(|| client.line()));
+        }
+        Ok(Reply::text(lines))
+    }
+
+    fn kill(&self, args: &[Bytes]) -> Result<usize, Trouble> {
+        let (filters, []) = args.as_chunks() else { return Err(SYNTAX.into()) };
+        let spares_me = !filters.iter().any(|[name, value]| is(name, "skipme") && is(value, "no"));
+        let mut chosen = Vec::new();
+        for client in self.front.clients() {
+            let mut is_chosen = !(spares_me && client.id == self.client.id);
+            for [name, value] in filters {
+                is_chosen &= is(name, "skipme") || passes(&client, name, value)?;
+            }
+            chosen.extend(is_chosen.then_some(client));
+        }
+        chosen.iter().for_each(|client| client.kill());
+        Ok(chosen.len())
+    }
+
+    fn unblock(&self, id: u64, how: &[Bytes]) -> Result<Reply, Trouble> {
+        let with_error = match how {
+            [] => false,
+            [how] if is(how, "timeout") || is(how, "error") => is(how, "error"),
+            _ => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
+        };
+        let found = self.front.clients().into_iter().find(|c| c.id == id && c.board().is_blocked);
+        if let Some(client) = &found {
+            client.board().unblocked = Some(with_error);
+            client.bell.notify_one();
+        }
+        Ok(found.is_some().into())
+    }
+}
+
+fn passes(client: &Client, filter: &[u8], value: &Bytes) -> Result<bool, Trouble> {
+    Ok(match &filter.to_ascii_lowercase()[..] {
+        b"id" => int(value)? as u64 == client.id,
+        b"addr" => *value == client.ends.remote,
+        b"laddr" => *value == client.ends.local,
+        b"user" => *value == client.board().user,
+        b"type" => is(value, if client.board().topics > 0 { "pubsub" } else { "normal" }),
+        _ => return Err(SYNTAX.into()),
+    })
+}

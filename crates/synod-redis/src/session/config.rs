@@ -1,0 +1,95 @@
+//! `CONFIG`. A setting is kept with the data, or says how things are here, or changes nothing.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use synod_resp::commands::shown;
+use synod_resp::partition::{EVENTS, STREAM_BLOCK};
+use synod_resp::{Reply, glob};
+
+use super::info::facts;
+use super::{SYNTAX, Session};
+use crate::courier::Trouble;
+use crate::locked;
+
+/// They can be set to nothing else.
+const FIXED: [(&str, &str); 9] = [
+    ("appendfsync", "always"),
+    ("appendonly", "yes"),
+    ("databases", "16"),
+    ("maxmemory", "0"),
+    ("maxmemory-policy", "noeviction"),
+    ("min-replicas-to-write", "0"),
+    ("proto-max-bulk-len", "536870912"),
+    ("save", ""),
+    ("timeout", "0"),
+];
+
+/// They say how Redis packs its memory, and do nothing here. Each has an older name, with `ziplist`.
+const IDLE: [(&str, &str); 10] = [
+    ("hash-max-listpack-entries", "512"),
+    ("hash-max-listpack-value", "64"),
+    ("hll-sparse-max-bytes", "3000"),
+    ("list-compress-depth", "0"),
+    ("list-max-listpack-size", "-2"),
+    ("sanitize-dump-payload", "yes"),
+    ("set-max-intset-entries", "512"),
+    ("stream-node-max-bytes", "4096"),
+    ("zset-max-listpack-entries", "128"),
+    ("zset-max-listpack-value", "64"),
+];
+
+impl Session<'_> {
+    pub(super) async fn config(&mut self, sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
+        match sub {
+            "get" => return self.settings(args).await,
+            "set" => self.set(args).await?,
+            _ => *locked(&self.front.stats) = Default::default(),
+        }
+        Ok(Reply::OK)
+    }
+
+    async fn settings(&mut self, patterns: &[Bytes]) -> Result<Reply, Trouble> {
+        let is_wanted = |name: &str| {
+            patterns.iter().any(|one| glob::matches(&one.to_ascii_lowercase(), name.as_bytes()))
+        };
+        let known = FIXED.iter().chain(&IDLE).map(|(name, is)| (name.to_string(), is.to_string()));
+        let mut all = BTreeMap::from_iter(known);
+        all.extend(locked(&self.front.idle_settings).clone());
+        all.extend(all.clone().into_iter().map(|(n, is)| (n.replace("listpack", "ziplist"), is)));
+        all.insert("maxclients".into(), self.front.max_clients.to_string());
+        if is_wanted(EVENTS) || is_wanted(STREAM_BLOCK) {
+            all.extend(facts(&self.courier().await?, Vec::new()).await?.swap_remove(0).settings);
+        }
+        all.retain(|name, _| is_wanted(name));
+        Ok(Reply::Map(all.into_iter().map(|(name, is)| (name.into(), is.into())).collect()))
+    }
+
+    async fn set(&mut self, args: &[Bytes]) -> Result<(), Trouble> {
+        let (pairs, []) = args.as_chunks() else { return Err(SYNTAX.into()) };
+        let (mut kept, mut idle) = (Vec::new(), Vec::new());
+        for [name, value] in pairs {
+            let (name, value) =
+                (shown(name).to_lowercase().replace("ziplist", "listpack"), shown(value));
+            match FIXED.iter().find(|(fixed, _)| *fixed == name) {
+                Some((_, is)) if *is == value => {}
+                Some((_, is)) => {
+                    let failed =
+                        format!("ERR CONFIG SET failed (possibly related to argument '{name}')");
+                    return Err(format!("{failed} - in Synod it is always '{is}'").into());
+                }
+                None if name == EVENTS || name == STREAM_BLOCK => kept.push((name, value)),
+                None if IDLE.iter().any(|(known, _)| *known == name) => idle.push((name, value)),
+                None => {
+                    let unknown = "ERR Unknown option or number of arguments for CONFIG SET";
+                    return Err(format!("{unknown} - '{name}'").into());
+                }
+            }
+        }
+        if !kept.is_empty() {
+            facts(&self.courier().await?, kept).await?;
+        }
+        locked(&self.front.idle_settings).extend(idle);
+        Ok(())
+    }
+}

@@ -1,0 +1,184 @@
+//! Commands for keys find their partitions. Those of a pipeline take effect in their order, so a run of
+//! commands for one partition is one batch, and the next waits for it.
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use synod_resp::commands::{READ, Spec, WRITE};
+use synod_resp::partition::{Answer, Mode, Ran};
+use synod_resp::{Reply, number, slot};
+
+use super::{Session, Words};
+use crate::courier::{Courier, Trouble};
+use crate::locked;
+
+impl Session<'_> {
+    pub(super) async fn send_gathered(&mut self) {
+        let (specs, mut all): (Vec<_>, Vec<_>) = self.gathered.drain(..).unzip();
+        let (mut specs, mut failed) = (&specs[..], None);
+        while !all.is_empty() {
+            let (from, mut count) = (self.link.output.len(), 1);
+            // Those behind one that has found no leader would each wait as long.
+            let done = match failed.clone() {
+                Some(trouble) => Err(trouble),
+                None => self.send_some(specs, &mut all, &mut count).await,
+            };
+            match done {
+                Ok(ran) => {
+                    count = (ran.count as usize).clamp(1, count);
+                    self.link.output.extend_from_slice(&ran.replies);
+                }
+                Err(trouble @ Trouble::Refused(_)) => {
+                    count = 1;
+                    self.say(&trouble.into());
+                }
+                Err(trouble) => {
+                    // Some clients send a whole pipeline again for one `TRYAGAIN`.
+                    let reads = specs[..count].iter().all(|spec| spec.flags == READ);
+                    let told = if reads { trouble.harmless() } else { trouble };
+                    (0..count).for_each(|_| self.say(&self.told(told.clone())));
+                    failed = Some(told);
+                }
+            }
+            locked(&self.front.stats).on_replies(&specs[..count], &self.link.output[from..]);
+            all.drain(..count);
+            specs = &specs[count..];
+            if !all.is_empty() && self.link.is_clogged() && !Box::pin(self.unclog()).await {
+                self.is_closing = true;
+                return;
+            }
+        }
+    }
+
+    async fn unclog(&mut self) -> bool {
+        while self.link.is_clogged() && !self.client.board().is_killed {
+            tokio::select! {
+                biased;
+                done = self.link.exchange() => if done.is_err() { break },
+                () = self.client.bell.notified() => {}
+            }
+        }
+        !self.link.is_clogged()
+    }
+
+    /// The first of these, `count` of them, as far as they have one partition.
+    async fn send_some(
+        &mut self,
+        specs: &[&'static Spec],
+        all: &mut Vec<Words>,
+        count: &mut usize,
+    ) -> Result<Ran, Trouble> {
+        let courier = self.courier().await?;
+        let mut place = Some(0);
+        let mut length = all.len();
+        if courier.partitions() > 1 {
+            let mut places =
+                specs.iter().zip(&*all).map(|(s, w)| courier.common_place(s.keys_in(w)));
+            place = places.next().flatten();
+            length = 1 + places.take_while(|next| next.is_some() && *next == place).count();
+            Box::pin(self.spread_scripts(&courier, &all[..length])).await?;
+        }
+        if self.is_redirected && place.is_some() {
+            let key = specs[0].keys_in(&all[0]).next().cloned();
+            Box::pin(self.redirect(&courier, key)).await?;
+        }
+        *count = length;
+        let mut behind = all.split_off(length);
+        let mut batch = self.batch(Mode::Each, std::mem::take(all));
+        let answer = match place {
+            Some(place) => courier.run(place, &mut batch).await,
+            None => Box::pin(courier.cross(&batch, Vec::new())).await,
+        };
+        *all = batch.commands;
+        all.append(&mut behind);
+        ran(answer?)
+    }
+
+    pub(super) async fn single(
+        &mut self,
+        spec: &'static Spec,
+        words: Words,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Trouble> {
+        out.extend_from_slice(&self.send_some(&[spec], &mut vec![words], &mut 1).await?.replies);
+        Ok(())
+    }
+
+    /// Clients take a script for known once they have sent it, whatever its keys were.
+    pub(super) async fn spread_scripts(
+        &mut self,
+        courier: &Courier,
+        all: &[Words],
+    ) -> Result<(), Trouble> {
+        for words in all {
+            if courier.partitions() > 1
+                && super::is(&words[0], "eval")
+                && !self.spread.contains(&words[1])
+            {
+                let load = vec!["script".into(), "load".into(), words[1].clone()];
+                self.ask_all(courier, load).await.map_err(Trouble::harmless)?;
+                if self.spread.iter().map(Bytes::len).sum::<usize>() > SPREAD_BYTES {
+                    self.spread.clear();
+                }
+                self.spread.insert(Bytes::copy_from_slice(&words[1]));
+            }
+        }
+        Ok(())
+    }
+
+    /// Each partition does it at a moment of its own.
+    pub(super) async fn everywhere(
+        &mut self,
+        spec: &Spec,
+        words: Words,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Trouble> {
+        let courier = self.courier().await?;
+        if spec.name == "scan" || courier.partitions() == 1 {
+            let cursor = words.get(1).and_then(|word| number::int(word)).unwrap_or(0) as u64;
+            let place = (cursor >> slot::CURSOR_BITS) as u32 % courier.partitions();
+            let mut batch = self.batch(Mode::Each, vec![words]);
+            out.extend_from_slice(&ran(courier.run(place, &mut batch).await?)?.replies);
+            return Ok(());
+        }
+        let told = if spec.is(WRITE) { Trouble::uncertain } else { Trouble::harmless };
+        let mut replies = self.ask_all(&courier, words).await.map_err(told)?;
+        // `RANDOMKEY` takes the first that there is.
+        replies.rotate_left(
+            (self.front.commands.load(super::Relaxed) % u64::from(courier.partitions())) as usize,
+        );
+        let joined = replies.into_iter().reduce(|a, b| join(spec, a, b));
+        joined.unwrap_or(Reply::Nil).encode(self.protocol, out);
+        Ok(())
+    }
+
+    async fn ask_all(&mut self, courier: &Courier, words: Words) -> Result<Vec<Reply>, Trouble> {
+        let batch = &self.batch(Mode::Each, vec![words]);
+        let ask = |place| async move {
+            let replies = ran(courier.run(place, &mut batch.clone()).await?)?.replies;
+            Ok(Reply::decode(&replies).ok().flatten().ok_or_else(Trouble::unexpected)?.0)
+        };
+        try_join_all(Vec::from_iter((0..courier.partitions()).map(ask))).await
+    }
+}
+
+fn join(spec: &Spec, a: Reply, b: Reply) -> Reply {
+    match (a, b) {
+        (Reply::Nil, one) | (_, one @ Reply::Error(_)) => one,
+        (Reply::Int(a), Reply::Int(b)) if spec.name == "dbsize" => Reply::Int(a + b),
+        (Reply::Int(a), Reply::Int(b)) => Reply::Int(a.min(b)),
+        (Reply::Array(mut a), Reply::Array(b)) if spec.name == "keys" => {
+            a.extend(b);
+            Reply::Array(a)
+        }
+        (Reply::Array(a), Reply::Array(b)) => {
+            Reply::array(a.into_iter().zip(b).map(|(a, b)| join(spec, a, b)))
+        }
+        (first, _) => first,
+    }
+}
+
+pub(super) fn ran(answer: Answer) -> Result<Ran, Trouble> {
+    if let Answer::Ran(ran) = answer { Ok(ran) } else { Err(Trouble::unexpected()) }
+}
+
+const SPREAD_BYTES: usize = 1024 * 1024;

@@ -1,0 +1,162 @@
+//! Commands that the client's node answers: who answers which, and the small ones themselves.
+
+use bytes::Bytes;
+use synod_resp::commands::{BLOCKS, Spec, shown};
+use synod_resp::limits::DATABASES;
+use synod_resp::{Protocol, REDIS_VERSION, Reply, number};
+
+use super::{SYNTAX, Session, describing, int, is};
+use crate::Access;
+use crate::courier::Trouble;
+
+impl Session<'_> {
+    pub(super) async fn local(
+        &mut self,
+        spec: &'static Spec,
+        words: &[Bytes],
+        out: &mut Vec<u8>,
+    ) -> Result<(), Trouble> {
+        let (name, sub) = spec.name.split_once('|').unwrap_or((spec.name, ""));
+        let args = &words[1 + usize::from(!sub.is_empty())..];
+        let reply = match name {
+            _ if sub == "help" => describing::help(name),
+            _ if name.ends_with("subscribe") => return self.subscribe(name, args, out).await,
+            _ if name == "acl" || name.starts_with("synod.") => self.ask_host(spec, words).await,
+            "command" => describing::command(sub, args)?,
+            "client" => self.client_command(sub, args)?,
+            "cluster" => self.cluster(sub, args).await?,
+            "config" => self.config(sub, args).await?,
+            "info" => self.info(args).await?,
+            "watch" => self.watch(args).await?,
+            "hello" => self.hello(args).await?,
+            "auth" => self.log_in(args).await?,
+            "wait" => int(&args[0]).and(int(&args[1])).and(self.copies().await)?.into(),
+            "lastsave" => self.last_save().await?,
+            _ => self.small(spec, args)?,
+        };
+        reply.encode(self.protocol, out);
+        Ok(())
+    }
+
+    fn small(&mut self, spec: &Spec, args: &[Bytes]) -> Result<Reply, Trouble> {
+        match (spec.name, args) {
+            ("ping", [] | [_]) if self.only_listens() => {
+                return Ok(Reply::array([
+                    "pong".into(),
+                    args.first().cloned().unwrap_or_default(),
+                ]));
+            }
+            ("ping", []) => return Ok(Reply::status("PONG")),
+            ("ping" | "echo", [word]) => return Ok(word.clone().into()),
+            ("role", _) => {
+                return Ok(Reply::Array(vec![
+                    "master".into(),
+                    Reply::Int(0),
+                    Reply::Array(vec![]),
+                ]));
+            }
+            ("reset", _) => return Ok(self.reset()),
+            ("select", [number]) => {
+                let db = u32::try_from(int(number)?).ok().filter(|db| *db < DATABASES);
+                self.db = db.ok_or("ERR DB index is out of range")?;
+                self.client.board().db = self.db;
+            }
+            ("multi", _) if self.transaction.is_some() => {
+                return Err("ERR MULTI calls can not be nested".into());
+            }
+            ("multi", _) => self.transaction = Some(Default::default()),
+            ("discard", _) => {
+                self.transaction.take().ok_or("ERR DISCARD without MULTI")?;
+                self.watched.clear();
+            }
+            ("unwatch", _) => self.watched.clear(),
+            ("quit", _) => self.is_closing = true,
+            // Any node answers, and never with what is stale.
+            ("readonly" | "readwrite" | "asking", _) => self.is_redirected = false,
+            _ => return Ok(spec.wrong_arity()),
+        }
+        Ok(Reply::OK)
+    }
+
+    fn reset(&mut self) -> Reply {
+        self.leave_all();
+        self.host.log_out();
+        (self.transaction, self.watched, self.protocol, self.db, self.silent) = Default::default();
+        let mut board = self.client.board();
+        (board.name, board.db, board.topics, board.user) = (Bytes::new(), 0, 0, self.host.user());
+        Reply::status("RESET")
+    }
+
+    async fn ask_host(&mut self, spec: &'static Spec, words: &[Bytes]) -> Reply {
+        let killed = async {
+            while !self.client.board().is_killed {
+                self.client.bell.notified().await;
+            }
+        };
+        tokio::select! {
+            biased;
+            reply = self.host.run(spec, words) => return reply,
+            () = self.link.left(), if spec.is(BLOCKS) => {}
+            () = killed, if spec.is(BLOCKS) => {}
+        }
+        self.is_closing = true;
+        Trouble::Unknown("the connection ends".into()).into()
+    }
+
+    async fn log_in(&mut self, args: &[Bytes]) -> Result<Reply, Trouble> {
+        let [user @ .., password] = args else { return Err(SYNTAX.into()) };
+        if user.len() > 1 {
+            return Err(SYNTAX.into());
+        }
+        let done = self.host.log_in(user.first().cloned(), password.clone()).await;
+        self.client.board().user = self.host.user();
+        Ok(done.err().unwrap_or(Reply::OK))
+    }
+
+    async fn hello(&mut self, mut args: &[Bytes]) -> Result<Reply, Trouble> {
+        let protocol = match args.split_off_first().map(|word| number::int(word)) {
+            None => self.protocol,
+            Some(Some(2)) => Protocol::Resp2,
+            Some(Some(3)) => Protocol::Resp3,
+            Some(Some(_)) => return Err("NOPROTO unsupported protocol version".into()),
+            Some(None) => {
+                return Err("ERR Protocol version is not an integer or out of range".into());
+            }
+        };
+        while let Some(option) = args.split_off_first() {
+            let reply = match args.split_off(..if is(option, "auth") { 2 } else { 1 }) {
+                Some(login @ [_, _]) => self.log_in(login).await?,
+                Some(name) if is(option, "setname") => self.client_command("setname", name)?,
+                _ => Reply::error(format!("ERR Syntax error in HELLO option '{}'", shown(option))),
+            };
+            if reply != Reply::OK {
+                return Ok(reply);
+            }
+        }
+        if self.host.access() == Access::Stranger {
+            return Err(
+                "NOAUTH HELLO must be called with the client already authenticated, or with AUTH"
+                    .into(),
+            );
+        }
+        self.protocol = protocol;
+        Ok(Reply::fields([
+            ("server", "redis".into()),
+            ("version", REDIS_VERSION.into()),
+            ("proto", Reply::Int(if protocol == Protocol::Resp3 { 3 } else { 2 })),
+            ("id", self.client.id.into()),
+            ("mode", "standalone".into()),
+            ("role", "master".into()),
+            ("modules", Reply::Array(Vec::new())),
+        ]))
+    }
+
+    /// Now: whatever was acknowledged is on disk.
+    async fn last_save(&mut self) -> Result<Reply, Trouble> {
+        let (words, mut bytes) = (vec![Bytes::from("time")], Vec::new());
+        let spec = synod_resp::commands::named(&words[0]).expect("it has a row");
+        self.single(spec, words, &mut bytes).await?;
+        int(bytes.split(|byte| *byte == b'\n').nth(2).unwrap_or_default().trim_ascii())
+            .map(Reply::Int)
+    }
+}

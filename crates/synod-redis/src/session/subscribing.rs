@@ -1,0 +1,102 @@
+//! A connection's subscriptions. One is confirmed when every partition knows of it.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use synod_resp::limits::MAX_KEY_BYTES;
+use synod_resp::partition::{Message, Topic};
+use synod_resp::{Protocol, Reply};
+
+use super::Session;
+use crate::Access;
+use crate::courier::Trouble;
+
+/// Channels, patterns, and channels of shards.
+pub(super) type Topics = [BTreeSet<Topic>; 3];
+
+impl Session<'_> {
+    pub(super) fn only_listens(&self) -> bool {
+        self.protocol == Protocol::Resp2 && self.topics.iter().any(|own| !own.is_empty())
+    }
+
+    /// All six commands.
+    pub(super) async fn subscribe(
+        &mut self,
+        command: &'static str,
+        names: &[Bytes],
+        out: &mut Vec<u8>,
+    ) -> Result<(), Trouble> {
+        let (kind, topic_of): (usize, fn(Bytes) -> Topic) = match command {
+            "subscribe" | "unsubscribe" => (0, Topic::Channel),
+            "psubscribe" | "punsubscribe" => (1, Topic::Pattern),
+            _ => (2, Topic::Shard),
+        };
+        if names.iter().any(|name| name.len() > MAX_KEY_BYTES) {
+            return Err(
+                format!("ERR the name of a channel has at most {MAX_KEY_BYTES} bytes").into()
+            );
+        }
+        let (joins, courier) = (!command.ends_with("unsubscribe"), self.courier().await?);
+        if joins && self.topics[kind].len() + names.len() > MAX_TOPICS {
+            return Err(format!("ERR a connection has at most {MAX_TOPICS} subscriptions").into());
+        }
+        let topics: Vec<Topic> = match names {
+            [] => self.topics[kind].iter().cloned().collect(),
+            _ => names.iter().map(|name| topic_of(Bytes::copy_from_slice(name))).collect(),
+        };
+        let mut confirm = |own: &Topics, name: Option<Bytes>| {
+            let count = if kind == 2 { own[2].len() } else { own[0].len() + own[1].len() };
+            Reply::Push(vec![command.into(), name.into(), count.into()]).encode(self.protocol, out);
+        };
+        for topic in &topics {
+            match joins {
+                true => self.topics[kind].insert(topic.clone()),
+                false => self.topics[kind].remove(topic),
+            };
+            self.front.hub.set(topic, &self.client, joins);
+            confirm(&self.topics, Some(topic.name().clone()));
+        }
+        if topics.is_empty() {
+            confirm(&self.topics, None);
+        }
+        self.client.board().topics = self.topics.iter().map(BTreeSet::len).sum();
+        if !self.front.hub.tell(&courier, &topics).await && joins {
+            self.is_closing = true;
+            return Err(Trouble::NotDone("a partition has no leader".into()));
+        }
+        Ok(())
+    }
+
+    /// Looks at what others have put on its board.
+    pub(super) fn take_messages(&mut self) {
+        let mut board = self.client.board();
+        self.is_closing |= board.is_killed;
+        if board.messages.is_empty() || self.link.is_clogged() {
+            return;
+        }
+        board.message_bytes = 0;
+        let access = self.host.access();
+        for Message { topic, channel, text } in std::mem::take(&mut board.messages) {
+            if !self.topics.iter().any(|own| own.contains(&topic)) {
+                continue;
+            } else if !may_hear(&access, &channel) {
+                self.is_closing = true;
+                return;
+            }
+            let mut push: Vec<Reply> = match topic {
+                Topic::Channel(_) => vec!["message".into()],
+                Topic::Pattern(pattern) => vec!["pmessage".into(), pattern.into()],
+                Topic::Shard(_) => vec!["smessage".into()],
+            };
+            push.extend([channel.into(), text.into()]);
+            Reply::Push(push).encode(self.protocol, &mut self.link.output);
+        }
+    }
+}
+
+fn may_hear(access: &Access, channel: &[u8]) -> bool {
+    matches!(access, Access::Some(rights) if rights.read.has(channel)) || *access == Access::All
+}
+
+/// Of each kind.
+const MAX_TOPICS: usize = 100_000;

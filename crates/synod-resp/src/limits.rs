@@ -1,0 +1,31 @@
+//! What is refused above which size.
+
+/// One command, or all of a transaction: it must fit into a frame between nodes.
+pub const MAX_COMMAND_BYTES: usize = 10 * MIB;
+
+/// The name of a key or a channel: the engine takes keys below 64 KiB.
+pub const MAX_KEY_BYTES: usize = 60_000;
+
+/// A string that has grown by `APPEND`, `SETRANGE` or `SETBIT`.
+pub const MAX_STRING_BYTES: usize = 512 * MIB;
+
+/// What one command, script or transaction may change: it is in the memory of every replica at once.
+pub const MAX_CHANGE_BYTES: usize = 128 * MIB;
+
+/// What one of them may read, with some bytes for every element: the node does nothing else meanwhile.
+pub const MAX_READ_BYTES: usize = 256 * MIB;
+
+/// All keys of a command over several partitions: they travel.
+pub const MAX_CROSS_BYTES: usize = 8 * MIB;
+
+/// What is said to more.
+#[must_use]
+pub fn too_large_to_cross() -> String {
+    let limit = format!("keys of several partitions have at most {} MiB", MAX_CROSS_BYTES / MIB);
+    format!("CROSSSLOT {limit} in one command; give them a common {{tag}}")
+}
+
+/// Databases that `SELECT` chooses from.
+pub const DATABASES: u32 = 16;
+
+const MIB: usize = 1024 * 1024;

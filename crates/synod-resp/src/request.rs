@@ -1,0 +1,210 @@
+//! [`Parser`]: from a connection's bytes to commands, each a list of words. It goes on where it has stopped,
+//! and takes memory as bytes come, not as they are announced.
+
+use bytes::{Buf, Bytes, BytesMut};
+
+use crate::limits::{MAX_COMMAND_BYTES, MAX_STRING_BYTES};
+use crate::{Reply, number, reply};
+
+/// See the module's text.
+#[derive(Debug, Default)]
+pub struct Parser {
+    words: Vec<Bytes>,
+    missing: usize,
+    bytes: usize,
+    /// Of a word of a command that is too large.
+    to_skip: usize,
+}
+
+/// Why bytes are no command.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ProtocolError {
+    /// Nothing behind it can be understood: answer, and close.
+    Broken(String),
+    /// It was read and thrown away. The connection goes on, or clients would send it again.
+    TooLarge,
+}
+
+impl From<ProtocolError> for Reply {
+    fn from(error: ProtocolError) -> Self {
+        Reply::error(match error {
+            ProtocolError::Broken(why) => format!("ERR Protocol error: {why}"),
+            ProtocolError::TooLarge => {
+                format!("ERR a command or a transaction has at most {MAX_COMMAND_BYTES} bytes")
+            }
+        })
+    }
+}
+
+impl Parser {
+    /// The next command, if all of it has come. Who has yet to log in may send little.
+    pub fn next(
+        &mut self,
+        input: &mut BytesMut,
+        is_stranger: bool,
+    ) -> Result<Option<Vec<Bytes>>, ProtocolError> {
+        while self.missing == 0 && self.to_skip == 0 {
+            if input.first() != Some(&b'*') {
+                let Some(end) = line_end(input, "too big inline request")? else { return Ok(None) };
+                match inline(&input.split_to(end)) {
+                    Some(words) if words.is_empty() => continue,
+                    Some(words) => return Ok(Some(words)),
+                    None => return Err(broken("unbalanced quotes in request")),
+                }
+            }
+            let Some(end) = line_end(input, "too big mbulk count string")? else { return Ok(None) };
+            self.missing = match count(&input[..end]) {
+                None | Some(0x8000_0000..) => return Err(broken("invalid multibulk length")),
+                Some(11..) if is_stranger => {
+                    return Err(broken("unauthenticated multibulk length"));
+                }
+                Some(count) => count.max(0) as usize,
+            };
+            input.advance(end);
+            (self.words, self.bytes) = (Vec::with_capacity(self.missing.min(1024)), 0);
+        }
+        while self.missing > 0 || self.to_skip > 0 {
+            if !self.word(input, is_stranger)? {
+                return Ok(None);
+            }
+        }
+        let words = std::mem::take(&mut self.words);
+        if self.bytes > MAX_COMMAND_BYTES { Err(ProtocolError::TooLarge) } else { Ok(Some(words)) }
+    }
+
+    /// Whether it came further.
+    fn word(&mut self, input: &mut BytesMut, is_stranger: bool) -> Result<bool, ProtocolError> {
+        if self.to_skip > 0 {
+            let skipped = self.to_skip.min(input.len());
+            input.advance(skipped);
+            self.to_skip -= skipped;
+            return Ok(skipped > 0);
+        }
+        let Some(end) = line_end(input, "too big bulk count string")? else { return Ok(false) };
+        if input[0] != b'$' {
+            return Err(broken(&format!("expected '$', got '{}'", char::from(input[0]))));
+        }
+        let length = count(&input[..end]).and_then(|length| usize::try_from(length).ok());
+        let length = match length.filter(|length| *length <= MAX_STRING_BYTES) {
+            None => return Err(broken("invalid bulk length")),
+            Some(16_385..) if is_stranger => return Err(broken("unauthenticated bulk length")),
+            Some(length) => length,
+        };
+        let whole = end + length + 2;
+        if self.bytes + whole > MAX_COMMAND_BYTES {
+            self.to_skip = whole;
+        } else if input.len() < whole {
+            return Ok(false);
+        } else {
+            input.advance(end);
+            self.words.push(input.split_to(length).freeze());
+            input.advance(2);
+        }
+        (self.bytes, self.missing) = (self.bytes + whole, self.missing - 1);
+        Ok(true)
+    }
+}
+
+/// Appends a command as clients send it.
+pub fn encode_request(words: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
+    Reply::begin_array(words.len(), out);
+    words.iter().for_each(|word| reply::blob(b'$', word.as_ref(), out));
+}
+
+fn line_end(input: &[u8], too_long: &str) -> Result<Option<usize>, ProtocolError> {
+    match input.iter().take(MAX_LINE_BYTES).position(|byte| *byte == b'\n') {
+        None if input.len() >= MAX_LINE_BYTES => Err(broken(too_long)),
+        found => Ok(found.map(|at| at + 1)),
+    }
+}
+
+fn count(line: &[u8]) -> Option<i64> {
+    number::int(line[1..].strip_suffix(b"\r\n")?)
+}
+
+/// The words of a line as people type it.
+fn inline(mut line: &[u8]) -> Option<Vec<Bytes>> {
+    let mut words = Vec::new();
+    loop {
+        line = line.trim_ascii_start();
+        if line.is_empty() {
+            return Some(words);
+        }
+        let mut word = Vec::new();
+        while let Some(byte) = line.split_off_first().filter(|byte| !byte.is_ascii_whitespace()) {
+            match byte {
+                b'"' | b'\'' => line = quoted(line, *byte, &mut word)?,
+                _ => word.push(*byte),
+            }
+        }
+        words.push(word.into());
+    }
+}
+
+/// Reads up to the closing quote, and gives what is behind it.
+fn quoted<'a>(mut line: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option<&'a [u8]> {
+    let hex = |digit: u8| char::from(digit).to_digit(16).map(|value| value as u8);
+    loop {
+        let (byte, length) = match (quote, line) {
+            (b'"', [b'\\', b'x', a, b, ..]) if hex(*a).and(hex(*b)).is_some() => {
+                (hex(*a)? << 4 | hex(*b)?, 4)
+            }
+            (b'"', [b'\\', letter, ..]) => {
+                (memchr::memchr(*letter, b"nrtba").map_or(*letter, |at| b"\n\r\t\x08\x07"[at]), 2)
+            }
+            (_, [b'\\', b'\'', ..]) => (b'\'', 2),
+            (_, [end, rest @ ..]) if *end == quote => {
+                return rest.first().is_none_or(u8::is_ascii_whitespace).then_some(rest);
+            }
+            _ => (*line.first()?, 1),
+        };
+        word.push(byte);
+        line = &line[length..];
+    }
+}
+
+fn broken(why: &str) -> ProtocolError {
+    ProtocolError::Broken(why.into())
+}
+
+const MAX_LINE_BYTES: usize = 64 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(bytes: &[u8], piece: usize) -> Vec<Result<Vec<Bytes>, ProtocolError>> {
+        let (mut parser, mut input, mut all) = (Parser::default(), BytesMut::new(), Vec::new());
+        for piece in bytes.chunks(piece) {
+            input.extend_from_slice(piece);
+            while let Some(next) = parser.next(&mut input, false).transpose() {
+                all.push(next);
+                if matches!(all.last(), Some(Err(ProtocolError::Broken(_)))) {
+                    return all;
+                }
+            }
+        }
+        all
+    }
+
+    #[test]
+    fn commands_are_the_same_however_their_bytes_are_cut() {
+        let bytes = b"\r\n*0\r\n*2\r\n$1\r\na\r\n$0\r\n\r\nb \"\\x41\\n\" 'c\\''\n";
+        let words = |words: &[&'static str]| Ok(words.iter().copied().map(Bytes::from).collect());
+        assert_eq!(parse(bytes, 1), [words(&["a", ""]), words(&["b", "A\n", "c'"])]);
+        let mut dice = fastrand::Rng::with_seed(1);
+        for _ in 0..5000 {
+            let mut changed = bytes.to_vec();
+            changed[dice.usize(..bytes.len())] = bytes[dice.usize(..bytes.len())];
+            assert_eq!(parse(&changed, dice.usize(1..5)), parse(&changed, 100));
+        }
+    }
+
+    #[test]
+    fn a_command_that_is_too_large_is_skipped_and_the_next_is_read() {
+        let mut bytes = Vec::new();
+        encode_request(&[vec![0; MAX_COMMAND_BYTES], vec![1]], &mut bytes);
+        encode_request(&["ping"], &mut bytes);
+        assert_eq!(parse(&bytes, 4096), [Err(ProtocolError::TooLarge), Ok(vec!["ping".into()])]);
+    }
+}

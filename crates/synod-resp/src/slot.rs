@@ -1,0 +1,47 @@
+//! Which partition has a key: Redis's 16,384 slots, in equal spans.
+
+use std::ops::Range;
+
+/// How many there are.
+pub const SLOTS: u32 = 16_384;
+
+/// Above so many bits, a cursor of `SCAN` has a partition's place.
+pub const CURSOR_BITS: u32 = 40;
+
+/// CRC16-XMODEM of the key, or of what stands between its first `{` and the next `}`.
+#[must_use]
+pub fn of_key(key: &[u8]) -> u32 {
+    let behind = memchr::memchr(b'{', key).map(|open| &key[open + 1..]);
+    let tag = behind.and_then(|rest| Some(&rest[..memchr::memchr(b'}', rest)?]));
+    let counted = tag.filter(|tag| !tag.is_empty()).unwrap_or(key);
+    u32::from(CRC16.checksum(counted)) % SLOTS
+}
+
+/// The place of the partition that has this key, among so many.
+#[must_use]
+pub fn place_of(key: &[u8], partitions: u32) -> u32 {
+    if partitions == 1 { 0 } else { of_key(key) * partitions / SLOTS }
+}
+
+/// The slots of the partition at this place.
+#[must_use]
+pub fn span(place: u32, partitions: u32) -> Range<u32> {
+    (place * SLOTS).div_ceil(partitions)..((place + 1) * SLOTS).div_ceil(partitions)
+}
+
+static CRC16: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_have_the_slots_that_clients_compute_and_lie_in_their_partitions_span() {
+        assert_eq!([&b"foo"[..], b"{foo}bar", b"{}foo"].map(of_key), [12_182, 12_182, 9500]);
+        for partitions in [1, 3, 7, 64] {
+            for key in (0..40_000_u32).map(u32::to_be_bytes) {
+                assert!(span(place_of(&key, partitions), partitions).contains(&of_key(&key)));
+            }
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! The way to the partitions of Redis's data.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{GroupId, NodeId};
+use synod_request::groups::{Duty, Outcome};
+
+use super::Router;
+use crate::error::{TableError, demand};
+use crate::table::{REDIS_TABLE, Scheme, Table};
+
+impl Router {
+    /// Their table, as it was last seen or as it is now.
+    pub async fn keyspace(&self, anew: bool) -> Result<Arc<Table>, TableError> {
+        let is_theirs = |table: &Table| matches!(table.settings.scheme, Scheme::Slots(_));
+        let mut table = self.errand(REDIS_TABLE).table().await?;
+        if anew || !is_theirs(&table) {
+            table = Box::pin(self.refresh(REDIS_TABLE)).await?;
+        }
+        let taken = || format!("the table {REDIS_TABLE} has rows; Redis's keys need its name");
+        demand(is_theirs(&table), taken).map(|()| table)
+    }
+
+    /// Who has last answered as the leader of this group.
+    #[must_use]
+    pub fn last_leader(&self, group: GroupId) -> Option<NodeId> {
+        self.known().leaders.get(&group).copied()
+    }
+
+    /// The answer of a partition's leader. Nothing is sent again that may have arrived.
+    pub async fn serve(&self, group: GroupId, call: Bytes) -> Result<Bytes, TableError> {
+        match self.errand(REDIS_TABLE).lead(group, Duty::Serve(call), true).await? {
+            Some(Outcome::Answer(answer)) => Ok(answer),
+            Some(_) => Err(TableError::unexpected()),
+            None => Err(TableError::NoSuchTable(REDIS_TABLE.into())),
+        }
+    }
+}
