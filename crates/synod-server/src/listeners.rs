@@ -10,17 +10,18 @@ use crate::faces::dns::DnsPort;
 use crate::options::{ServerOptions, listen_addresses};
 use crate::tls::TlsOptions;
 
-/// Bound sockets for clients, for peers, for those who read metrics alone, and for Consul's API and DNS.
+/// Bound sockets for clients, for peers, for those who read metrics alone, for Consul's API, Redis's and DNS.
 #[derive(Debug)]
 pub struct Listeners {
     client: Vec<Bound>,
     peer: Vec<Bound>,
     metrics: Vec<Bound>,
     consul: Vec<Bound>,
+    redis: Vec<Bound>,
     dns: Vec<DnsPort>,
 }
 
-/// Where a server listens for those who look for services, beside its client port.
+/// Where a server listens beside its client port.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct DiscoveryAddresses {
@@ -28,6 +29,8 @@ pub struct DiscoveryAddresses {
     pub consul: Vec<SocketAddr>,
     /// DNS, over UDP and TCP.
     pub dns: Vec<SocketAddr>,
+    /// Redis's protocol.
+    pub redis: Vec<SocketAddr>,
 }
 
 /// A socket, and how to speak there.
@@ -51,6 +54,9 @@ impl Listeners {
             consul: bind_free(options, &options.listen_consul, |url| {
                 bind_all(&[url], client, wanted(Protection::Tls))
             })?,
+            redis: bind_free(options, &options.redis_urls(), |url| {
+                bind_all(&[url], client, wanted(Protection::Tls))
+            })?,
             dns: bind_free(options, &options.listen_dns, |url| bind_dns(&url, options.open_dns))?,
         };
         if !options.client_tls.demands_certificates() {
@@ -64,7 +70,8 @@ impl Listeners {
         let is_open = |bound: &&Bound| {
             bound.is_tls && !bound.socket.local_addr().is_ok_and(|a| a.ip().is_loopback())
         };
-        if let Some(url) = self.client.iter().chain(&self.consul).find(is_open).map(Bound::url) {
+        let mut sockets = self.client.iter().chain(&self.consul).chain(&self.redis);
+        if let Some(url) = sockets.find(is_open).map(Bound::url) {
             tracing::warn!(
                 "whoever reaches {url} may read and write everything, as long as there are no users with \
                  passwords: name the authority of the certificates that clients must have"
@@ -94,16 +101,21 @@ impl Listeners {
         urls(&self.peer)
     }
 
-    /// Where Consul's API and DNS are.
+    /// Where Consul's API, Redis's protocol and DNS are.
     #[must_use]
     pub fn discovery_addresses(&self) -> DiscoveryAddresses {
         let dns = self.dns.iter().map(|port| port.address).collect();
-        DiscoveryAddresses { consul: addresses(&self.consul), dns }
+        DiscoveryAddresses { consul: addresses(&self.consul), dns, redis: addresses(&self.redis) }
     }
 
     /// Those for Consul's API alone, for the runtime this is called in.
     pub(crate) fn consul_to_tokio(&mut self) -> io::Result<Vec<TokioBound>> {
         self.consul.drain(..).map(Bound::into_tokio).collect()
+    }
+
+    /// Those for Redis's clients, for the runtime this is called in.
+    pub(crate) fn redis_to_tokio(&mut self) -> io::Result<Vec<TokioBound>> {
+        self.redis.drain(..).map(Bound::into_tokio).collect()
     }
 
     /// Those for DNS.
@@ -113,7 +125,7 @@ impl Listeners {
 
     /// Whether only this machine can reach them.
     pub(crate) fn are_loopback(&self) -> bool {
-        are_loopback(&self.client) && are_loopback(&self.peer) && are_loopback(&self.consul)
+        [&self.client, &self.peer, &self.consul, &self.redis].iter().all(|own| are_loopback(own))
     }
 
     /// Second handles on the peers' sockets, for the runtime this is called in.

@@ -62,11 +62,15 @@ pub struct ServerOptions {
     pub listen_metrics: Vec<String>,
     /// Where Consul's HTTP API is besides, without anything else; by the rules of `listen_client`.
     pub listen_consul: Vec<String>,
+    /// Where Redis's clients connect, by the rules of `listen_client`; also `redis://` and `rediss://`.
+    pub listen_redis: Vec<String>,
+    /// The `host:port` that they are told; `None`: where it listens.
+    pub advertise_redis: Option<String>,
     /// Where services are found by DNS, over UDP and TCP: `host:port`.
     pub listen_dns: Vec<String>,
     /// DNS may listen beyond loopback, although it cannot ask anybody who they are.
     pub open_dns: bool,
-    /// Addresses of `listen_consul` and `listen_dns` that are taken are left out, and are no error.
+    /// Addresses of `listen_consul`, `listen_redis` and `listen_dns` that are taken are left out.
     pub skip_taken_ports: bool,
     /// URLs that clients are told; empty: where it listens.
     pub advertise_client: Vec<String>,
@@ -125,6 +129,8 @@ impl ServerOptions {
             listen_peer: vec!["127.0.0.1:0".into()],
             listen_metrics: Vec::new(),
             listen_consul: Vec::new(),
+            listen_redis: Vec::new(),
+            advertise_redis: None,
             listen_dns: Vec::new(),
             open_dns: false,
             skip_taken_ports: false,
@@ -166,6 +172,8 @@ impl ServerOptions {
         ] {
             *urls = address::urls(urls);
         }
+        self.listen_redis = self.redis_urls();
+        self.advertise_redis = self.advertise_redis.as_deref().map(with_http_scheme);
         // Nobody listens at these, so an entry that is empty means what leaving it out does.
         self.advertise_client.retain(|url| !url.is_empty());
         for (_, url) in &mut self.initial_cluster {
@@ -173,6 +181,12 @@ impl ServerOptions {
         }
         self.check()?;
         Ok(self)
+    }
+
+    /// `listen_redis` as the other addresses are written: `https://` for `rediss://`.
+    #[must_use]
+    pub fn redis_urls(&self) -> Vec<String> {
+        address::urls(&self.listen_redis).iter().map(|url| with_http_scheme(url)).collect()
     }
 
     fn check(&self) -> Result<(), OptionsError> {
@@ -199,6 +213,7 @@ impl ServerOptions {
         for url in heard.chain(told).chain(&self.listen_consul).chain(&self.listen_dns) {
             check_url(url)?;
         }
+        self.listen_redis.iter().chain(&self.advertise_redis).try_for_each(|url| check_url(url))?;
         self.check_tls()?;
         self.jobs.check()
     }
@@ -210,6 +225,7 @@ impl ServerOptions {
             (&self.client_tls, &self.listen_client),
             (&self.client_tls, &self.listen_metrics),
             (&self.client_tls, &self.listen_consul),
+            (&self.client_tls, &self.listen_redis),
             (&self.peer_tls, &self.listen_peer),
         ] {
             tls.check().map_err(refused)?;
@@ -246,6 +262,14 @@ pub(crate) fn listen_addresses(
     match addresses.iter().find(|address| !address.ip().is_loopback()) {
         Some(_) if !may_be_open => Err(OptionsError::InsecureAddress { address: url.to_owned() }),
         _ => Ok(addresses),
+    }
+}
+
+fn with_http_scheme(url: &str) -> String {
+    match url.split_once("://") {
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("redis") => format!("http://{rest}"),
+        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("rediss") => format!("https://{rest}"),
+        _ => url.to_owned(),
     }
 }
 

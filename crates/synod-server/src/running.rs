@@ -32,7 +32,7 @@ use crate::metrics::Metrics;
 use crate::node_loop::{Clock, LoopParts, NodeLoop};
 use crate::options::{InitialState, ServerOptions};
 use crate::peer::{
-    Dialer, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Transport, check_founder,
+    Dialer, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Topic, Transport, check_founder,
     join_cluster, refuse_all,
 };
 use crate::server::ReadyInfo;
@@ -47,6 +47,8 @@ pub(crate) struct Running {
     faces: JoinSet<()>,
     /// Tells them to end: when the server is to stop, and when the node has ended by itself.
     end_faces: watch::Sender<bool>,
+    /// Turns true with the first linearizable read.
+    is_ready: watch::Sender<bool>,
     /// Held until the end.
     _folder: DataFolder,
 }
@@ -118,6 +120,7 @@ impl Running {
         let is_loopback = listeners.are_loopback();
         let metrics_sockets = listeners.metrics_to_tokio().map_err(ServerError::Runtime)?;
         let consul_sockets = listeners.consul_to_tokio().map_err(ServerError::Runtime)?;
+        let redis_sockets = listeners.redis_to_tokio().map_err(ServerError::Runtime)?;
         let dns_ports = listeners.take_dns();
         let (client_sockets, peer_sockets) =
             listeners.into_tokio().map_err(ServerError::Runtime)?;
@@ -151,7 +154,13 @@ impl Running {
             node: &handle,
             services: &services,
             tables: &synod_tables::Router::new(handle.clone()),
-            alerts: &faces::alerts::Lookout::new(&handle, local, dialer, peers.notes()),
+            alerts: &faces::alerts::Lookout::new(
+                &handle,
+                local,
+                dialer.clone(),
+                peers.notes(Topic::Alerts),
+            ),
+            objects: &faces::Objects::new(&handle),
             metrics: &metrics,
             passwords: &passwords,
             folder: &folder,
@@ -204,6 +213,17 @@ impl Running {
         for Bound { socket, is_tls } in consul_sockets {
             faces.spawn(agent.clone().run(socket, greeter_of(&client_tls, is_tls)));
         }
+        let is_ready = watch::Sender::new(false);
+        let redis = faces::redis::Parts {
+            sockets: redis_sockets,
+            greeter: greeter_of(&client_tls, true),
+            users: gate.known(),
+            is_ready: is_ready.subscribe(),
+            local,
+            dialer,
+            notes: peers.notes(Topic::Redis),
+        };
+        faces::redis::start(&context, redis, &mut faces).map_err(ServerError::Runtime)?;
         let port = PortOptions { bypass: Some(faces::etcd::bypass(&context)), ..port };
         let clients = ClientPort::new(routes.merge(consul.routes), port, end);
         for Bound { socket, is_tls } in peer_sockets {
@@ -212,7 +232,15 @@ impl Running {
         for Bound { socket, is_tls } in client_sockets {
             faces.spawn(clients.clone().run(socket, greeter_of(&client_tls, is_tls)));
         }
-        Ok(Some(Running { info, node: handle, node_loop, faces, end_faces, _folder: folder }))
+        Ok(Some(Running {
+            info,
+            node: handle,
+            node_loop,
+            faces,
+            end_faces,
+            is_ready,
+            _folder: folder,
+        }))
     }
 
     /// A handle on the node.
@@ -236,6 +264,7 @@ impl Running {
         let ended = match ended {
             Some(ended) => ended,
             None => {
+                self.is_ready.send_replace(true);
                 ready(self.info);
                 node_loop.await
             }
@@ -351,8 +380,14 @@ fn client_tls(
     options: &ServerOptions,
     folder: &DataFolder,
 ) -> Result<Option<PortTls>, ServerError> {
-    let addresses =
-        [&options.listen_client[..], &options.advertise_client, &options.listen_consul].concat();
+    let addresses = [
+        &options.listen_client[..],
+        &options.advertise_client,
+        &options.listen_consul,
+        &options.listen_redis,
+        options.advertise_redis.as_slice(),
+    ]
+    .concat();
     let (tls, rules) = (&options.client_tls, &options.tls_rules);
     let patience = options.first_request_timeout;
     Ok(PortTls::open(Port::Client, tls, rules, folder.path(), &addresses, patience)?)

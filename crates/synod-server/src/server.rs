@@ -43,7 +43,7 @@ pub fn run(options: ServerOptions, ready: impl FnOnce(ReadyInfo)) -> Result<(), 
     run_and_tell(options, |info, _| ready(info))
 }
 
-/// As [`run`], and `ready` is also told where Consul's API and DNS are.
+/// As [`run`], and `ready` is also told where Consul's API, Redis's protocol and DNS are.
 pub fn run_and_tell(
     options: ServerOptions,
     ready: impl FnOnce(ReadyInfo, DiscoveryAddresses),

@@ -12,30 +12,12 @@ use axum::http::{HeaderMap, Request};
 use synod_api::etcd::common_name::CommonName;
 use synod_api::etcd::service::Sender;
 use synod_node::Identity;
-use synod_state::auth::{Auth, AuthRefusal, AuthRevision, TokenKey};
+use synod_state::auth::{AuthRefusal, AuthRevision, TokenKey};
 use tokio::sync::watch;
 
+use super::Known;
 use super::jwt::{self, Signer};
 use super::tokens::{self, Claims};
-
-/// What this node knows of users, as far as tokens need it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Known {
-    enabled: bool,
-    revision: AuthRevision,
-    token_key: TokenKey,
-}
-
-impl Known {
-    /// Of the node's state.
-    pub(crate) fn of(auth: &Auth) -> Self {
-        Known {
-            enabled: auth.is_enabled(),
-            revision: auth.revision(),
-            token_key: auth.token_key().clone(),
-        }
-    }
-}
 
 /// A token is of a revision that this node has not seen yet: [`Gate::reach`] it first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -129,6 +111,11 @@ impl Gate {
             Some(Signer { keys, ttl }) => jwt::sign(keys, &claims, given_at + ttl.as_secs()),
             None => Some(tokens::sign(&self.known.borrow().token_key, &claims)),
         }
+    }
+
+    /// Users and roles, for connections that follow their changes.
+    pub(crate) fn known(&self) -> watch::Receiver<Known> {
+        self.known.clone()
     }
 
     /// Of users and roles, as this node knows them.

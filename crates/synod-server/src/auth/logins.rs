@@ -46,7 +46,12 @@ impl Logins {
         }
     }
 
-    async fn log_in(&self, name: String, password: String) -> Result<Identity, RequestError> {
+    /// Who knows this password.
+    pub(crate) async fn log_in(
+        &self,
+        name: String,
+        password: String,
+    ) -> Result<Identity, RequestError> {
         let written = format!("{}:{name}{password}", name.len());
         let hash = digest::digest(&digest::SHA256, written.as_bytes());
         let hash: [u8; 32] = hash.as_ref().try_into().unwrap_or_default();

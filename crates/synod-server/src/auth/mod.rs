@@ -7,12 +7,14 @@
 mod gate;
 mod jwt;
 mod keys;
+mod known;
 pub(crate) mod logins;
 pub(crate) mod pages;
 mod passwords;
 mod tokens;
 
-pub(crate) use gate::{Early, Gate, Known};
+pub(crate) use gate::{Early, Gate};
 pub(crate) use jwt::Signer;
+pub(crate) use known::{Known, User};
 pub(crate) use pages::Guard;
 pub(crate) use passwords::{Passwords, at_once as passwords_at_once};

@@ -13,6 +13,7 @@ pub(crate) mod dns;
 pub(crate) mod etcd;
 mod health;
 mod json;
+pub(crate) mod redis;
 mod reflection;
 pub(crate) mod services;
 mod tables;
@@ -38,6 +39,7 @@ use crate::data_folder::DataFolder;
 use crate::jobs;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
+pub(crate) use coordination::Objects;
 
 /// Those of a node. `None` is one that its options turn off.
 const OF_A_NODE: &[fn(&Context<'_>) -> Option<Face>] = &[
@@ -67,6 +69,8 @@ pub(crate) struct Context<'a> {
     pub tables: &'a synod_tables::Router,
     /// The alerts as this node knows them.
     pub alerts: &'a alerts::Lookout,
+    /// Counters and sources of ids: the same for all faces.
+    pub objects: &'a Objects,
     /// Where it registers its own.
     pub metrics: &'a Arc<Metrics>,
     /// Knows users' passwords.

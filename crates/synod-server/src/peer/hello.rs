@@ -14,6 +14,15 @@ pub(crate) struct Local {
     pub(crate) node: NodeId,
 }
 
+/// What notes are about; the number is the kind of their hello.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Topic {
+    /// See `faces/alerts`.
+    Alerts = 2,
+    /// Where a node takes Redis's clients.
+    Redis = 3,
+}
+
 /// What the dialler says first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Hello {
@@ -32,6 +41,8 @@ pub(super) enum Hello {
     Join,
     /// A peer that comes for this node's note (`notes.rs`).
     Notes {
+        /// Which.
+        topic: Topic,
         /// Its cluster.
         cluster: ClusterId,
         /// Who it is.
@@ -96,8 +107,8 @@ impl Hello {
             Hello::Peer { cluster, from, to, peer_url } => {
                 out.u8(0).u64(cluster.0).u64(from.0).u64(to.0).str(peer_url);
             }
-            Hello::Notes { cluster, from, to } => {
-                out.u8(2).u64(cluster.0).u64(from.0).u64(to.0);
+            Hello::Notes { topic, cluster, from, to } => {
+                out.u8(*topic as u8).u64(cluster.0).u64(from.0).u64(to.0);
             }
             Hello::Join => {
                 out.u8(1);
@@ -127,7 +138,8 @@ impl Hello {
                 peer_url: input.str("peer url")?,
             },
             1 => Hello::Join,
-            2 => Hello::Notes {
+            kind @ (2 | 3) => Hello::Notes {
+                topic: if kind == 2 { Topic::Alerts } else { Topic::Redis },
                 cluster: ClusterId(input.u64("cluster")?),
                 from: NodeId(input.u64("from")?),
                 to: NodeId(input.u64("to")?),

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::PeerEvent;
 use super::frame::{FrameReadError, FrameReader, put_frame};
-use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES};
+use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Topic};
 use super::notes::Notes;
 use crate::accept::{Refused, accept};
 use crate::log_limit::LogLimit;
@@ -48,7 +48,8 @@ struct Shared {
     /// not leave it here for ever.
     newest: Mutex<BTreeMap<NodeId, Arc<Connection>>>,
     slots: Arc<Semaphore>,
-    notes: Arc<Notes>,
+    alert_notes: Arc<Notes>,
+    redis_notes: Arc<Notes>,
     complaints: Mutex<LogLimit>,
     hello_timeout: Duration,
 }
@@ -56,7 +57,7 @@ struct Shared {
 /// What follows a hello.
 enum Greeted {
     Done,
-    ForNotes,
+    ForNotes(Topic),
     Peer(Arc<Connection>),
 }
 
@@ -77,7 +78,8 @@ impl Listener {
                 local,
                 events,
                 newest: Mutex::default(),
-                notes: Arc::default(),
+                alert_notes: Arc::default(),
+                redis_notes: Arc::default(),
                 slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
                 complaints: Mutex::new(LogLimit::new()),
                 hello_timeout,
@@ -86,8 +88,8 @@ impl Listener {
     }
 
     /// What peers read and leave here, past the node.
-    pub(crate) fn notes(&self) -> Arc<Notes> {
-        self.shared.notes.clone()
+    pub(crate) fn notes(&self, topic: Topic) -> Arc<Notes> {
+        self.shared.notes(topic).clone()
     }
 
     /// Accepts for ever; the runtime ends it with itself. If somebody greets the peers they speak TLS.
@@ -111,6 +113,13 @@ impl Listener {
 }
 
 impl Shared {
+    fn notes(&self, topic: Topic) -> &Arc<Notes> {
+        match topic {
+            Topic::Alerts => &self.alert_notes,
+            Topic::Redis => &self.redis_notes,
+        }
+    }
+
     async fn greet_and_serve(
         &self,
         stream: TcpStream,
@@ -132,7 +141,7 @@ impl Shared {
             Err(_) => return Err("no greeting in time".into()),
             Ok(Err(why)) => return Err(why),
             Ok(Ok(Greeted::Done)) => return Ok(()),
-            Ok(Ok(Greeted::ForNotes)) => return self.notes.serve(reader).await,
+            Ok(Ok(Greeted::ForNotes(topic))) => return self.notes(topic).serve(reader).await,
             Ok(Ok(Greeted::Peer(connection))) => connection,
         };
         if let Some(older) = self.newest().insert(connection.from, connection.clone()) {
@@ -174,9 +183,9 @@ impl Shared {
                 answer(reader, &HelloAnswer::Members(members)).await?;
                 Ok(Greeted::Done)
             }
-            Ok(Hello::Notes { .. }) => {
+            Ok(Hello::Notes { topic, .. }) => {
                 answer(reader, &HelloAnswer::Welcome).await?;
-                Ok(Greeted::ForNotes)
+                Ok(Greeted::ForNotes(topic))
             }
             Ok(Hello::Peer { from, peer_url, .. }) => {
                 answer(reader, &HelloAnswer::Welcome).await?;

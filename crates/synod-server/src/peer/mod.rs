@@ -25,7 +25,7 @@ mod transport;
 mod wire;
 
 pub(crate) use dialer::Dialer;
-pub(crate) use hello::{JoinAnswer, Local};
+pub(crate) use hello::{JoinAnswer, Local, Topic};
 pub(crate) use incoming::{Connection, HELLO_TIMEOUT, Listener};
 pub(crate) use join::{check_founder, join_cluster};
 pub(crate) use notes::{Caller, Notes};

@@ -1,5 +1,5 @@
 //! What nodes tell each other past the log, so also without a leader or room on the disk. Each shows a note;
-//! a peer that comes for it may leave one of its own. What they say is the matter of `faces/alerts`.
+//! a peer that comes for it may leave one of its own. What they say is the matter of their [`Topic`].
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::dialer::Dialer;
 use super::frame::{FrameReadError, FrameReader, put_frame};
-use super::hello::{Hello, HelloAnswer, Local};
+use super::hello::{Hello, HelloAnswer, Local, Topic};
 use super::link::exchange;
 use crate::tls::Stream;
 
@@ -90,9 +90,15 @@ pub(crate) struct Caller(FrameReader<Stream>);
 
 impl Caller {
     /// `None` unless that very node welcomes it. The transport says in the log why a peer is not reached.
-    pub(crate) async fn dial(dialer: &Dialer, local: Local, to: NodeId, url: &str) -> Option<Self> {
+    pub(crate) async fn dial(
+        dialer: &Dialer,
+        local: Local,
+        to: NodeId,
+        url: &str,
+        topic: Topic,
+    ) -> Option<Self> {
         let mut stream = dialer.dial(&dialer.address(url)).await.ok()?;
-        let hello = Hello::Notes { cluster: local.cluster, from: local.node, to };
+        let hello = Hello::Notes { topic, cluster: local.cluster, from: local.node, to };
         let is_welcome = exchange(&mut stream, &hello).await == Ok(HelloAnswer::Welcome);
         is_welcome.then(|| Caller(FrameReader::new(stream, MAX_PEER_FRAME_BYTES)))
     }

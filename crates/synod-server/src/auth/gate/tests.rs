@@ -5,7 +5,7 @@ use super::*;
 const REVISION: AuthRevision = AuthRevision(7);
 
 fn known(key: &'static [u8]) -> Known {
-    Known { enabled: true, revision: REVISION, token_key: TokenKey(key.into()) }
+    Known { enabled: true, revision: REVISION, token_key: TokenKey(key.into()), ..Known::default() }
 }
 
 fn sender(gate: &Gate, headers: &[(&'static str, &str)]) -> Option<Result<Identity, AuthRefusal>> {

@@ -10,7 +10,7 @@ use synod_base::NodeId;
 use tokio::time::timeout;
 
 use super::Lookout;
-use crate::peer::{Caller, Dialer, Local};
+use crate::peer::{Caller, Dialer, Local, Topic};
 
 /// A member, as far as alerts need it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -46,7 +46,8 @@ impl Peers {
                 {
                     return Some((id, answer));
                 }
-                Some((id, Caller::dial(dialer, local, id, &peer.url).await?.call(note).await?))
+                let caller = Caller::dial(dialer, local, id, &peer.url, Topic::Alerts).await?;
+                Some((id, caller.call(note).await?))
             }));
         }
         let mut reports = BTreeMap::new();

@@ -18,18 +18,24 @@ use super::{Asked, Door, say};
 /// Those that were added to lately, each on behalf of somebody: what many clients add at a time is written
 /// together, and each new one costs a lease.
 #[derive(Clone, Default)]
-pub(super) struct Counters(Arc<Mutex<Known>>);
+pub(in crate::faces) struct Counters(Arc<Mutex<Known>>);
 
 type Known = HashMap<(Identity, String), Counter<Embedded>>;
 
 impl Counters {
-    fn of<B>(&self, asked: &Asked<B>) -> Counter<Embedded> {
+    /// `kv` acts on behalf of `who`.
+    pub(in crate::faces) fn of(
+        &self,
+        who: &Identity,
+        kv: &Embedded,
+        name: &str,
+    ) -> Counter<Embedded> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= MOST_KNOWN {
             known.clear();
         }
-        let which = (asked.who.clone(), asked.name().to_owned());
-        known.entry(which).or_insert_with(|| counter(asked)).clone()
+        let which = (who.clone(), name.to_owned());
+        known.entry(which).or_insert_with(|| Counter::new(kv, name.to_owned())).clone()
     }
 }
 
@@ -60,7 +66,7 @@ pub(super) async fn value(State(door): State<Door>, request: Request) -> Respons
 pub(super) async fn change(State(door): State<Door>, request: Request) -> Response {
     let changed = async {
         let asked: Asked<Change> = door.read(request).await?;
-        make(&door.counters.of(&asked), asked.body).await
+        make(&door.objects.counters.of(&asked.who, &asked.kv, asked.name()), asked.body).await
     };
     say(changed.await)
 }

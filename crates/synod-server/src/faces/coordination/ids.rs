@@ -16,7 +16,7 @@ use super::{Asked, Door, say};
 
 /// Where this node's ids come from.
 #[derive(Clone)]
-pub(super) struct Sources(Arc<Inner>);
+pub(in crate::faces) struct Sources(Arc<Inner>);
 
 struct Inner {
     /// The node itself: who may ask for an id needs no rights to the records of machine numbers.
@@ -36,7 +36,7 @@ impl Sources {
 
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Kind {
+pub(in crate::faces) enum Kind {
     #[default]
     Sonyflake,
     Snowflake,
@@ -60,14 +60,7 @@ pub(super) async fn next(State(door): State<Door>, request: Request) -> Response
     let ids = async {
         let asked: Asked<Wish> = door.read(request).await?;
         let Wish { kind, count } = asked.body;
-        if count > MOST {
-            let reason = format!("at most {MOST} ids at once");
-            return Err(Refused::new(StatusCode::BAD_REQUEST, reason));
-        }
-        let mut ids = Vec::with_capacity(count);
-        for _ in 0..count {
-            ids.push(door.ids.next(kind).await?);
-        }
+        let ids = door.objects.ids.several(kind, count).await?;
         // 64 bits are more than JavaScript's numbers have.
         Ok(json!({ "ids": ids }))
     };
@@ -75,6 +68,22 @@ pub(super) async fn next(State(door): State<Door>, request: Request) -> Response
 }
 
 impl Sources {
+    pub(in crate::faces) async fn several(
+        &self,
+        kind: Kind,
+        count: usize,
+    ) -> Result<Vec<String>, Refused> {
+        if count > MOST {
+            let reason = format!("at most {MOST} ids at once");
+            return Err(Refused::new(StatusCode::BAD_REQUEST, reason));
+        }
+        let mut ids = Vec::with_capacity(count);
+        for _ in 0..count {
+            ids.push(self.next(kind).await?);
+        }
+        Ok(ids)
+    }
+
     async fn next(&self, kind: Kind) -> Result<String, IdError> {
         let Inner { kv, sonyflake, snowflake, uuids } = &*self.0;
         let (source, layout, key) = match kind {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
+use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_base::{LeaseId, Revision};
@@ -15,14 +16,14 @@ use super::{Asked, Door, say};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
-struct Wish {
+pub(in crate::faces) struct Wish {
     /// Seconds until it is free again if nobody keeps it.
-    ttl: i64,
+    pub ttl: i64,
     /// Seconds to wait for it.
-    wait: u64,
-    shared: bool,
-    permits: Option<u32>,
-    take: u32,
+    pub wait: u64,
+    pub shared: bool,
+    pub permits: Option<u32>,
+    pub take: u32,
 }
 
 impl Default for Wish {
@@ -51,21 +52,9 @@ pub(super) async fn take(State(door): State<Door>, request: Request) -> Response
     let taken = async {
         let asked: Asked<Wish> = door.read(request).await?;
         let session = Session::open(&asked.kv, asked.body.ttl).await?;
-        let wait = Duration::from_secs(asked.body.wait.min(MOST_SECONDS));
-        let held = tokio::select! {
-            biased;
-            held = enter(&asked, session.lease()) => held?,
-            () = session.lost() => return Err(OwnershipError::SessionLost.into()),
-            () = tokio::time::sleep(wait), if !wait.is_zero() => None,
-        };
-        let Some(held) = held else {
-            session.close().await?;
-            return Err(Refused::conflict("somebody else holds it"));
-        };
-        // From now on the caller keeps it alive.
         let lease = session.lease();
-        drop(session);
-        let (_, ttl) = asked.kv.lease_keep_alive(lease).await?;
+        let held = hold(&asked.kv, session, asked.name().as_bytes(), &asked.body).await?;
+        let (held, ttl) = held.ok_or_else(|| Refused::conflict("somebody else holds it"))?;
         let key = String::from_utf8_lossy(&held.key).into_owned();
         let token = held.revision.0;
         Ok(json!({ "key": key, "token": token, "lease": lease.to_string(), "ttl": ttl }))
@@ -73,9 +62,37 @@ pub(super) async fn take(State(door): State<Door>, request: Request) -> Response
     say(taken.await)
 }
 
-async fn enter(asked: &Asked<Wish>, lease: LeaseId) -> Result<Option<LockHeld>, OwnershipError> {
-    let Wish { wait, shared, permits, take, .. } = asked.body;
-    let (kv, name): (&Embedded, _) = (&asked.kv, asked.name().as_bytes());
+/// Takes it under the lease of this session, and says for how many seconds; `None` if somebody else has it.
+pub(in crate::faces) async fn hold(
+    kv: &Embedded,
+    session: Session<Embedded>,
+    name: &[u8],
+    wish: &Wish,
+) -> Result<Option<(LockHeld, i64)>, OwnershipError> {
+    let (lease, wait) = (session.lease(), Duration::from_secs(wish.wait.min(MOST_SECONDS)));
+    let held = tokio::select! {
+        biased;
+        held = enter(kv, name, wish, lease) => held?,
+        () = session.lost() => return Err(OwnershipError::SessionLost),
+        () = tokio::time::sleep(wait), if !wait.is_zero() => None,
+    };
+    let Some(held) = held else {
+        session.close().await?;
+        return Ok(None);
+    };
+    // From now on the caller keeps it alive.
+    drop(session);
+    let (_, ttl) = kv.lease_keep_alive(lease).await?;
+    Ok(Some((held, ttl)))
+}
+
+async fn enter(
+    kv: &Embedded,
+    name: &[u8],
+    wish: &Wish,
+    lease: LeaseId,
+) -> Result<Option<LockHeld>, OwnershipError> {
+    let Wish { wait, shared, permits, take, .. } = *wish;
     match (wait, shared, permits) {
         (0, true, _) => lock::try_lock_shared(kv, name, lease).await,
         (0, _, Some(permits)) => lock::try_acquire(kv, name, lease, take, permits).await,
@@ -102,12 +119,23 @@ pub(super) async fn release(State(door): State<Door>, request: Request) -> Respo
         let asked: Asked<Held> = door.read(request).await?;
         let lease = lease(&asked.body.lease);
         let key = format!("{}/{lease}", asked.name()).into();
-        lock::release_key(&asked.kv, &key, Revision(asked.body.token)).await?;
-        // It ends by itself otherwise.
-        drop(asked.kv.lease_revoke(lease).await);
+        give_back(&asked.kv, &key, Revision(asked.body.token), lease).await?;
         Ok::<Value, Refused>(json!({}))
     };
     say(released.await)
+}
+
+/// Releases it, and ends its lease.
+pub(in crate::faces) async fn give_back(
+    kv: &Embedded,
+    key: &Bytes,
+    token: Revision,
+    lease: LeaseId,
+) -> Result<(), OwnershipError> {
+    lock::release_key(kv, key, token).await?;
+    // It ends by itself otherwise.
+    drop(kv.lease_revoke(lease).await);
+    Ok(())
 }
 
 /// Who waits longer asks again.

@@ -4,8 +4,8 @@
 //! and answered is in `docs/coordination.md`.
 
 mod counters;
-mod ids;
-mod locks;
+pub(super) mod ids;
+pub(super) mod locks;
 mod refused;
 mod tasks;
 
@@ -28,11 +28,10 @@ use super::json::is_from_another_site;
 use super::{Context, Face, JSON, respond};
 use counters::Counters;
 use ids::Sources;
-use refused::Refused;
+pub(super) use refused::Refused;
 
 pub(super) fn face(context: &Context<'_>) -> Option<Face> {
-    let (node, ids) = (context.node.clone(), Sources::new(context.node.clone()));
-    let door = Door { node, ids, counters: Counters::default() };
+    let door = Door { node: context.node.clone(), objects: context.objects.clone() };
     let routes = Router::new()
         .route("/synod/v1/ids", post(ids::next))
         .route("/synod/v1/counters/{*name}", get(counters::value).post(counters::change))
@@ -48,8 +47,21 @@ pub(super) fn face(context: &Context<'_>) -> Option<Face> {
 #[derive(Clone)]
 struct Door {
     node: NodeHandle,
-    ids: Sources,
-    counters: Counters,
+    objects: Objects,
+}
+
+/// What a node keeps between requests, whichever face they come by. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Objects {
+    pub(super) ids: Sources,
+    pub(super) counters: Counters,
+}
+
+impl Objects {
+    /// Writes nothing before somebody asks.
+    pub(crate) fn new(node: &NodeHandle) -> Self {
+        Objects { ids: Sources::new(node.clone()), counters: Counters::default() }
+    }
 }
 
 /// What somebody asks: for what, and in whose name.

@@ -13,9 +13,9 @@ use crate::faces::{JSON, respond};
 
 /// A request that was not done.
 #[derive(Debug)]
-pub(super) struct Refused {
-    status: StatusCode,
-    reason: String,
+pub(in crate::faces) struct Refused {
+    pub status: StatusCode,
+    pub reason: String,
 }
 
 impl Refused {

@@ -16,10 +16,14 @@ use crate::cli::output::print_table;
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod locate 42 --table users
+  synod locate redis cart:7         the table may also stand first
   synod locate 42                   where it would lie in each table")]
 pub struct Locate {
     /// An id or a text; there need not be such a row
     key: String,
+    /// The key, if the first word is a table
+    #[arg(value_name = "KEY_IN_TABLE", conflicts_with = "table")]
+    second: Option<String>,
     /// In this table
     #[arg(long)]
     table: Option<String>,
@@ -30,18 +34,26 @@ pub struct Locate {
 impl Locate {
     pub fn run(self) -> Outcome {
         let overview = block_on(async { Ok(self.cluster.connect()?.overview().await?) })?;
-        let (key, mut out) = (Key::from(self.key), io::stdout().lock());
-        if let Some(name) = &self.table {
+        let (table, text) = match self.second {
+            Some(key) => (Some(self.key), key),
+            None => (self.table, self.key),
+        };
+        let (key, mut out) = (Key::from(text.as_str()), io::stdout().lock());
+        let locate = |table: &Table| match table.locate_slot(text.as_bytes()) {
+            Some((_, place)) => Ok(place),
+            None => table.locate(&key),
+        };
+        if let Some(name) = &table {
             let table = overview.catalog.table(name)?;
-            return Ok(explain(&mut out, &overview, table, &key, table.locate(&key)?)?);
+            return Ok(explain(&mut out, &overview, table, &text, locate(table)?)?);
         }
         let all: Vec<_> = overview.members.iter().map(|member| member.id).collect();
         let all = names(&overview, &all);
         writeln!(out, "A plain key (`synod put`) lives in coordination, on every member: {all}")?;
         for table in &overview.catalog.tables {
             writeln!(out)?;
-            match table.locate(&key) {
-                Ok(place) => explain(&mut out, &overview, table, &key, place)?,
+            match locate(table) {
+                Ok(place) => explain(&mut out, &overview, table, &text, place)?,
                 Err(why) => writeln!(out, "table      {}\npartition  none: {why}", table.name)?,
             }
         }
@@ -53,12 +65,17 @@ fn explain(
     out: &mut impl Write,
     overview: &Overview,
     table: &Table,
-    key: &Key,
+    text: &str,
     place: usize,
 ) -> io::Result<()> {
+    let key = &Key::from(text);
     let why = match table.settings.scheme {
         Scheme::Hash(count) => format!("by hash: {} % {count} = {place}", hash_of(key)),
         Scheme::Modulo(count) => format!("by modulo: {key} % {count} = {place}"),
+        Scheme::Slots(_) => {
+            let slot = synod_resp::slot::of_key(text.as_bytes());
+            format!("by slot: {slot}, among the {}", keys_of(table, place))
+        }
         Scheme::Range(_) => format!("by range: {}", keys_of(table, place)),
     };
     let (partition, standings) = (&table.partitions[place], overview.standings());

@@ -60,6 +60,10 @@ pub fn keys_of(table: &Table, place: usize) -> String {
     match table.settings.scheme {
         Scheme::Hash(count) => format!("hash % {count} = {place}"),
         Scheme::Modulo(count) => format!("id % {count} = {place}"),
+        Scheme::Slots(count) => {
+            let slots = synod_resp::slot::span(place as u32, count);
+            format!("slots {} to {}", slots.start, slots.end - 1)
+        }
         Scheme::Range(_) => {
             let span = table.span(place);
             plain(&match (place, span.to) {

@@ -42,7 +42,7 @@ pub struct ServerCommand {
     /// Stop when standard input ends: the parent process is gone
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
-    /// Go on without Consul's port or DNS where their addresses are taken
+    /// Go on without Consul's port, Redis's or DNS where their addresses are taken
     #[arg(long, hide = true)]
     skip_taken_ports: bool,
 }
@@ -65,6 +65,12 @@ pub struct Flags {
     /// A port for Consul's HTTP API alone, 127.0.0.1:8500 for example; the client port always has it
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_consul: Option<Vec<String>>,
+    /// Where Redis's clients connect, 127.0.0.1:6379 for example [default: nowhere]
+    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
+    listen_redis: Option<Vec<String>>,
+    /// What Redis's cluster clients are told to connect to [default: where it listens]
+    #[arg(long, value_name = "HOST:PORT")]
+    advertise_redis: Option<String>,
     /// Where services are found by DNS, over UDP and TCP, 127.0.0.1:8600 for example [default: nowhere]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_dns: Option<Vec<String>>,
@@ -171,9 +177,11 @@ pub fn serve_and_tell(
     refuse_the_world(&options)?;
     start_log();
     let (consul, dns) = (options.listen_consul.clone(), options.listen_dns.clone());
+    let redis = options.listen_redis.clone();
     synod::server::run_and_tell(options, |ready, opened| {
         tell();
         print_ready(&ready);
+        print_port(&ready, "Redis's protocol", &redis, &opened.redis);
         print_port(&ready, "Consul's API", &consul, &opened.consul);
         print_port(&ready, "DNS", &dns, &opened.dns);
     })?;
@@ -213,7 +221,8 @@ fn print_port(ready: &ReadyInfo, what: &str, wanted: &[String], opened: &[Socket
 
 /// What other machines can reach speaks TLS, unless the operator insists.
 fn refuse_the_world(options: &ServerOptions) -> Outcome {
-    let clients = [&options.listen_client[..], &options.listen_consul].concat();
+    let clients =
+        [&options.listen_client[..], &options.listen_consul, &options.redis_urls()].concat();
     let [clients, peers] = [&clients, &options.listen_peer].map(|a| address::urls(a));
     let mut clients = clients.iter().filter(|address| !options.client_tls.is_for(address));
     // Who is let in there is a member, who may read and write everything.
@@ -265,6 +274,8 @@ impl Settings {
             listen_client: flags.listen_client.or(self.listen_client),
             listen_peer: flags.listen_peer.or(self.listen_peer),
             listen_consul: flags.listen_consul.or(self.listen_consul),
+            listen_redis: flags.listen_redis.or(self.listen_redis),
+            advertise_redis: flags.advertise_redis.or(self.advertise_redis),
             listen_dns: flags.listen_dns.or(self.listen_dns),
             open_dns: Some(flags.open_dns || self.open_dns.unwrap_or(false)),
             advertise_client: flags.advertise_client.or(self.advertise_client),
@@ -296,6 +307,8 @@ impl Settings {
         options.listen_client = self.listen_client.unwrap_or_else(|| vec![DEFAULT_CLIENT.into()]);
         options.listen_peer = self.listen_peer.unwrap_or_else(|| vec![DEFAULT_PEER.into()]);
         options.listen_consul = self.listen_consul.unwrap_or_default();
+        options.listen_redis = self.listen_redis.unwrap_or_default();
+        options.advertise_redis = self.advertise_redis;
         options.listen_dns = self.listen_dns.unwrap_or_default();
         options.open_dns = self.open_dns.unwrap_or(false);
         options.advertise_client = self.advertise_client.unwrap_or_default();

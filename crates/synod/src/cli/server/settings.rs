@@ -18,6 +18,8 @@ pub struct Settings {
     pub listen_client: Option<Vec<String>>,
     pub listen_peer: Option<Vec<String>>,
     pub listen_consul: Option<Vec<String>>,
+    pub listen_redis: Option<Vec<String>>,
+    pub advertise_redis: Option<String>,
     pub listen_dns: Option<Vec<String>>,
     pub open_dns: Option<bool>,
     pub advertise_client: Option<Vec<String>>,

@@ -15,6 +15,7 @@ use crate::cli::{Outcome, parse};
 #[command(after_help = "Examples:
   synod table create users --by range --split-size 16MiB
   synod table create carts --partitions 64
+  synod table create redis --slots 8
   synod table create orders --by modulo --partitions 8 --no-cross-partition")]
 pub struct Create {
     /// What decides a key's partition
@@ -23,6 +24,10 @@ pub struct Create {
     /// How many partitions, by hash or modulo [default: 1]
     #[arg(long, value_name = "N")]
     partitions: Option<u32>,
+    /// For the table `redis`: among how many partitions Redis's 16,384 slots are divided
+    #[arg(long, value_name = "N",
+        conflicts_with_all = ["by", "partitions", "split_size", "split_rate", "merge_after"])]
+    slots: Option<u32>,
     /// Copies of each partition, as far as there are nodes
     #[arg(long, value_name = "N", default_value_t = Settings::default().replicas)]
     replicas: u32,
@@ -61,6 +66,9 @@ impl Create {
     }
 
     fn scheme(&self) -> Result<Scheme, &'static str> {
+        if let Some(count) = self.slots {
+            return Ok(Scheme::Slots(count));
+        }
         let usual = Splitting::default();
         let seconds = self.merge_after.map(|time| time.as_secs_f64().ceil() as u64);
         match self.by {

@@ -132,5 +132,6 @@ fn by(settings: &Settings) -> &'static str {
         Scheme::Hash(_) => "hash",
         Scheme::Modulo(_) => "modulo",
         Scheme::Range(_) => "range",
+        Scheme::Slots(_) => "slots",
     }
 }

@@ -43,7 +43,7 @@ struct NodeProcess {
 impl Children {
     /// Starts one process for each node, each with these arguments, too.
     pub fn start(plan: &[NodePlan], more: &[OsString]) -> Result<Self, Failure> {
-        // A node prints three lines at most.
+        // A node prints four lines at most.
         let (sender, lines) = mpsc::unbounded_channel();
         let mut children = Children { nodes: Vec::new(), lines };
         let cluster: Vec<String> =
@@ -177,9 +177,12 @@ impl NodeProcess {
             &node.peer,
             "--initial-cluster",
             initial_cluster,
+            "--skip-taken-ports",
+            "--listen-redis",
+            &node.redis,
         ];
         if let Some(address) = &node.consul {
-            arguments.extend(["--skip-taken-ports", "--listen-consul", address]);
+            arguments.extend(["--listen-consul", address]);
         }
         if let Some(address) = &node.dns {
             arguments.extend(["--listen-dns", address]);

@@ -48,6 +48,10 @@ pub struct Up {
     /// The same for DNS [default: 8600; none with --client-ca, as DNS has no certificates]
     #[arg(long, value_name = "PORT")]
     dns_port: Option<u16>,
+    /// The first node's port for Redis's clients, if it is free; the others follow by 10; 0 picks free ones
+    #[arg(long, value_name = "PORT", default_value_t = 6379,
+        value_parser = clap::value_parser!(u16).range(..=i64::from(HIGHEST_PORT)))]
+    redis_port: u16,
     #[command(flatten)]
     tls: TlsFlags,
 }
@@ -71,6 +75,7 @@ impl Up {
         options.listen_peer = vec![plan.peer];
         options.listen_consul.extend(plan.consul);
         options.listen_dns.extend(plan.dns);
+        options.listen_redis = vec![plan.redis];
         options.skip_taken_ports = true;
         self.tls.clone().apply(&mut options)?;
         Ok(options)
@@ -91,6 +96,7 @@ struct NodePlan {
     peer_url: String,
     consul: Option<String>,
     dns: Option<String>,
+    redis: String,
     data: PathBuf,
 }
 
@@ -102,12 +108,17 @@ impl NodePlan {
         let scheme = if up.tls.has_peer_tls() { "https" } else { "http" };
         let of_first = |port| (number == 1).then(|| format!("127.0.0.1:{port}"));
         let dns_port = up.dns_port.or(up.tls.client_ca.is_none().then_some(DNS_PORT));
+        let redis_port = match up.redis_port {
+            0 => 0,
+            first => first + PORT_STEP * (number - 1),
+        };
         NodePlan {
             client: format!("127.0.0.1:{client_port}"),
             peer_url: format!("{scheme}://{peer}"),
             peer,
             consul: of_first(up.consul_port),
             dns: dns_port.and_then(of_first),
+            redis: format!("127.0.0.1:{redis_port}"),
             data: up.data.join(&name),
             name,
         }
@@ -127,6 +138,7 @@ mod tests {
             client_port: 2379,
             consul_port: 8500,
             dns_port: None,
+            redis_port: 6379,
             tls,
         };
         let plan = up.plan();

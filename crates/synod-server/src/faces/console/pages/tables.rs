@@ -41,7 +41,7 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     let [_, scheme, partitions, rows, bytes, state] = look.table_row(own);
     let splits = match own.settings.scheme {
         Scheme::Range(at) => html!("{}, or {} requests a second", size(at.bytes), count(at.rate)),
-        Scheme::Hash(_) | Scheme::Modulo(_) => Html::default(),
+        Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => Html::default(),
     };
     let across = if own.settings.cross_partition { "atomic" } else { "refused" };
     let about = facts([
@@ -104,6 +104,7 @@ impl<'a> Look<'a> {
             Scheme::Hash(_) => text("hash"),
             Scheme::Modulo(count) => html!("id % {}", count),
             Scheme::Range(_) => text("range"),
+            Scheme::Slots(_) => text("slots"),
         };
         let mut states = BTreeMap::new();
         for partition in &own.partitions {
@@ -124,6 +125,10 @@ impl<'a> Look<'a> {
             (Scheme::Range(_), _, None) => html!("from {}", code(span.from)),
             (Scheme::Range(_), _, Some(to)) => {
                 html!("from {}, below {}", code(span.from), code(to))
+            }
+            (Scheme::Slots(count), ..) => {
+                let slots = synod_resp::slot::span(place as u32, count);
+                html!("slots {} to {}", slots.start, slots.end - 1)
             }
             _ => text(place),
         };

@@ -33,6 +33,7 @@ impl Wanted {
         let scheme = match (self.scheme.as_deref().unwrap_or("hash"), self.partitions, of_ranges) {
             ("hash", count, None) => Ok(Scheme::Hash(count.unwrap_or(1))),
             ("modulo", count, None) => Ok(Scheme::Modulo(count.unwrap_or(1))),
+            ("slots", count, None) => Ok(Scheme::Slots(count.unwrap_or(1))),
             ("range", None, _) => Ok(Scheme::Range(Splitting {
                 bytes: self.split_bytes.unwrap_or(splitting.bytes),
                 rate: self.split_rate.unwrap_or(splitting.rate),
@@ -41,8 +42,8 @@ impl Wanted {
                     .unwrap_or(splitting.merge_after_seconds),
             })),
             ("range", ..) => Err("a table by range takes no `partitions`: it begins with one"),
-            ("hash" | "modulo", ..) => Err("only a table by range is split and merged"),
-            _ => Err("`scheme` is hash, modulo or range"),
+            ("hash" | "modulo" | "slots", ..) => Err("only a table by range is split and merged"),
+            _ => Err("`scheme` is hash, modulo or range, or slots for the table redis"),
         };
         Ok(Settings {
             scheme: scheme.map_err(Refused::invalid)?,
@@ -85,6 +86,11 @@ pub(super) async fn merge(Asked(call, Border { at }): Asked<Border>) -> Answer {
 
 pub(super) async fn locate(Asked(call, _): Asked) -> Answer {
     let table = described(&call).await?;
+    if let Some((slot, place)) = table.locate_slot(call.key.to_string().as_bytes()) {
+        let mut told = partition(&table, place, &names(&call).await);
+        told["slot"] = slot.into();
+        return Ok(say(&told));
+    }
     let place = table.locate(&call.key)?;
     Ok(say(&partition(&table, place, &names(&call).await)))
 }
@@ -120,6 +126,7 @@ fn outline(table: &Table) -> Value {
     told["scheme"] = match table.settings.scheme {
         Scheme::Hash(_) => "hash".into(),
         Scheme::Modulo(_) => "modulo".into(),
+        Scheme::Slots(_) => "slots".into(),
         Scheme::Range(Splitting { bytes, rate, merge_after_seconds }) => {
             told["split_bytes"] = bytes.into();
             told["split_rate"] = rate.into();
@@ -134,6 +141,10 @@ fn partition(table: &Table, place: usize, names: &Overview) -> Value {
     let own = &table.partitions[place];
     let nodes: Vec<_> = own.nodes.iter().map(|node| names.name(*node)).collect();
     let mut told = json!({ "partition": place, "group": own.group.0, "nodes": nodes });
+    if let Scheme::Slots(count) = table.settings.scheme {
+        let slots = synod_resp::slot::span(place as u32, count);
+        told["slots"] = json!([slots.start, slots.end - 1]);
+    }
     if let Scheme::Range(_) = table.settings.scheme {
         told["from"] = (place > 0).then(|| own.from.to_string()).into();
         told["to"] = table.span(place).to.as_ref().map(Key::to_string).into();

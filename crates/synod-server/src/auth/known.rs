@@ -1,0 +1,41 @@
+//! Users and roles as this node knows them, for those who cannot ask it with every request.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use synod_state::auth::{Auth, AuthRevision, Permission, TokenKey};
+
+/// A copy without passwords, made anew at each change.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Known {
+    pub enabled: bool,
+    pub users: BTreeMap<String, User>,
+    pub roles: BTreeMap<String, Vec<Permission>>,
+    pub(super) revision: AuthRevision,
+    pub(super) token_key: TokenKey,
+}
+
+/// One of its users.
+#[derive(Clone, Debug)]
+pub(crate) struct User {
+    pub has_password: bool,
+    pub roles: BTreeSet<String>,
+    /// What was proved before is void.
+    pub since: AuthRevision,
+}
+
+impl Known {
+    /// Of the node's state.
+    pub(crate) fn of(auth: &Auth) -> Self {
+        let users = auth.users().iter().map(|(name, user)| {
+            let (has_password, roles) = (user.password.is_some(), user.roles.clone());
+            (name.clone(), User { has_password, roles, since: user.since })
+        });
+        Known {
+            enabled: auth.is_enabled(),
+            users: users.collect(),
+            roles: auth.roles().clone(),
+            revision: auth.revision(),
+            token_key: auth.token_key().clone(),
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! `ACL`, on Synod's users. The keys that it grants to the user U are those of the role `redis:U`.
+//!
+//! Every change is made on the asker's behalf. A command is checked as a whole and then made step by step,
+//! taking before giving: cut short, it leaves no right that was neither there before nor asked for.
+
+use synod_api::etcd::Rejection;
+use synod_api::etcd::service::Credentials;
+use synod_node::{Identity, Request, RequestError};
+use synod_resp::Reply;
+use synod_resp::partition::Rights;
+use synod_state::auth::{Access, AuthCommand, AuthQuestion, AuthRefusal, Permission, ROOT};
+
+use super::guest::DEFAULT_USER;
+use super::rules::{self, CHANNELS, ONE_PASSWORD, Rules, refusal};
+use super::words::{Answer, Words, failed, maybe_done, nothing_done, syntax};
+use super::{Door, rights};
+use crate::auth::{Known, User};
+
+pub(super) async fn run(
+    door: &Door,
+    who: &Identity,
+    command: &str,
+    mut words: Words<'_>,
+) -> Answer {
+    // Only root is answered, and linearizably: what this node knows afterwards is current.
+    match door.node.request_by(who.clone(), Request::AskAuth(AuthQuestion::Users)).await {
+        Ok(_) => {}
+        Err(RequestError::Forbidden(_)) => {
+            return Err(Reply::error(format!(
+                "NOPERM this user has no permissions to run the 'acl|{command}' command"
+            )));
+        }
+        Err(error) => return Err(nothing_done(error)),
+    }
+    let mut known = door.users.borrow().clone();
+    if !known.enabled {
+        let roles = [ROOT.to_owned()].into();
+        let everybody = User { has_password: false, roles, since: Default::default() };
+        known.users.insert(DEFAULT_USER.to_owned(), everybody);
+    }
+    let known = &known;
+    match command {
+        "users" => Ok(Reply::array(known.users.keys().cloned())),
+        "list" => Ok(Reply::array(known.users.iter().map(|(name, user)| line(known, name, user)))),
+        "getuser" => {
+            let name = words.text()?;
+            Ok(known.users.get(name).map(|user| fields(known, name, user)).into())
+        }
+        "setuser" => set(door, who, known, words).await,
+        "deluser" => delete(door, who, known, words).await,
+        _ => Err(syntax()),
+    }
+}
+
+fn is_everybody(known: &Known, name: &str) -> bool {
+    !known.enabled && name == DEFAULT_USER
+}
+
+fn flags(known: &Known, name: &str) -> &'static str {
+    if is_everybody(known, name) { "on nopass" } else { "on" }
+}
+
+fn line(known: &Known, name: &str, user: &User) -> Vec<u8> {
+    let [keys, channels] = rules::written(&rights::granted(known, &user.roles));
+    let head = format!("user {name} {}", flags(known, name));
+    let mut parts = vec![head.as_bytes(), &keys, &channels, b"+@all"];
+    parts.retain(|part| !part.is_empty());
+    parts.join(&b' ')
+}
+
+fn fields(known: &Known, name: &str, user: &User) -> Reply {
+    let [keys, channels] = rules::written(&rights::granted(known, &user.roles));
+    Reply::fields([
+        ("flags", Reply::Set(flags(known, name).split(' ').map(Reply::from).collect())),
+        ("passwords", Reply::Array(Vec::new())),
+        ("commands", "+@all".into()),
+        ("keys", keys.into()),
+        ("channels", channels.into()),
+        ("selectors", Reply::Array(Vec::new())),
+    ])
+}
+
+async fn set(door: &Door, who: &Identity, known: &Known, mut words: Words<'_>) -> Answer {
+    let name = words.text()?;
+    if name.is_empty() || name.contains(|sign: char| sign.is_whitespace() || sign == '\0') {
+        return Err(Reply::error("ERR Usernames can't contain spaces or null characters"));
+    }
+    if is_everybody(known, name) {
+        return Err(refusal("everybody may do everything until 'etcdctl auth enable'"));
+    }
+    let user = known.users.get(name);
+    let rules = Rules::read(words.0, user.is_none())?;
+    let [taking, giving] = key_steps(known, name, &rules)?;
+    let password = Vec::from_iter(password_step(door, name, user, rules).await?);
+    // A new password ends the asker's own authority.
+    let steps = if is_asker(who, name) && user.is_some() {
+        [taking, giving, password]
+    } else {
+        [taking, password, giving]
+    };
+    make(door, who, steps.concat()).await.map(|()| Reply::OK)
+}
+
+/// For a new user it is the step that adds it.
+async fn password_step(
+    door: &Door,
+    name: &str,
+    user: Option<&User>,
+    rules: Rules,
+) -> Answer<Option<AuthCommand>> {
+    let name = name.to_owned();
+    let has_one = user.map(|user| user.has_password);
+    let password = match (rules.password, has_one) {
+        (None, None) => return Ok(Some(AuthCommand::UserAdd { name, password: None })),
+        (None, Some(true)) if rules.resets_password => return Err(refusal(ONE_PASSWORD)),
+        (None, _) => return Ok(None),
+        (_, Some(false)) => return Err(refusal("this user was made for certificates alone")),
+        // Redis would keep the old one beside it, which is the same only if they are equal.
+        (Some(password), Some(true)) if !rules.resets_password => {
+            return match door.logins.log_in(name, password).await {
+                Ok(_) => Ok(None),
+                Err(RequestError::Forbidden(_)) => Err(refusal(ONE_PASSWORD)),
+                Err(error) => Err(nothing_done(error)),
+            };
+        }
+        (Some(password), _) => password,
+    };
+    let password = door.passwords.hash(password).await.map_err(|error| match error {
+        Rejection::PasswordTooLong => refusal("a password has at most 72 bytes"),
+        _ => refusal("the password could not be hashed"),
+    })?;
+    Ok(Some(match user {
+        Some(_) => AuthCommand::UserChangePassword { name, password },
+        None => AuthCommand::UserAdd { name, password: Some(password) },
+    }))
+}
+
+/// Those that take rights, and those that give.
+fn key_steps(known: &Known, name: &str, rules: &Rules) -> Answer<[Vec<AuthCommand>; 2]> {
+    let role = role_of(name);
+    let roles = known.users.get(name).into_iter().flat_map(|user| &user.roles);
+    let (own, others): (Vec<_>, Vec<_>) = roles.partition(|held| **held == role);
+    let has_role = !own.is_empty();
+    let (before, others) = (rights::granted(known, own), rights::granted(known, others));
+    let after = wanted(&before, &others, rules)?;
+    let (mut taking, mut giving) = (Vec::new(), Vec::new());
+    if after == before {
+        return Ok([taking, giving]);
+    }
+    if is_shared(known, name) {
+        return Err(refusal(&format!("other users have the role {role}, too")));
+    }
+    if !has_role {
+        // What an earlier user of this name has left is not inherited.
+        if known.roles.contains_key(&role) {
+            giving.push(AuthCommand::RoleDelete { role: role.clone() });
+        }
+        giving.push(AuthCommand::RoleAdd { role: role.clone() });
+        giving.push(AuthCommand::UserGrantRole { name: name.to_owned(), role: role.clone() });
+    }
+    for old in before.iter().filter(|old| after.iter().all(|new| new.range != old.range)) {
+        taking.push(AuthCommand::RoleRevokePermission {
+            role: role.clone(),
+            range: old.range.clone(),
+        });
+    }
+    for permission in after.into_iter().filter(|new| !before.contains(new)) {
+        giving.push(AuthCommand::RoleGrantPermission { role: role.clone(), permission });
+    }
+    Ok([taking, giving])
+}
+
+/// What the user's own role is to have, given what it has and what its other roles have.
+fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer<Vec<Permission>> {
+    let mut after = before.to_vec();
+    if rules.resets_keys {
+        if rights::merged(others) != Rights::default() {
+            return Err(refusal(
+                "this user has keys by other roles: take those with 'etcdctl user revoke-role'",
+            ));
+        }
+        after.retain(|old| rights::span(&old.range).is_none());
+    }
+    for new in &rules.keys {
+        match after.iter_mut().find(|old| old.range == new.range) {
+            Some(old) => old.access = rules::both(old.access, new.access),
+            None => after.push(new.clone()),
+        }
+    }
+    let mut all = [&after, others].concat();
+    let by_keys = rights::merged(&all);
+    let channels = rules.channels.iter().cloned();
+    all.extend(channels.map(|range| Permission { access: Access::ReadWrite, range }));
+    if rights::merged(&all) == by_keys { Ok(after) } else { Err(refusal(CHANNELS)) }
+}
+
+async fn delete(door: &Door, who: &Identity, known: &Known, words: Words<'_>) -> Answer {
+    let named = words.0.iter().filter_map(|word| str::from_utf8(word).ok());
+    let mut names: Vec<&str> = named.filter(|name| known.users.contains_key(*name)).collect();
+    // The asker goes last, and its authority with it.
+    names.sort_by_key(|name| (is_asker(who, name), *name));
+    names.dedup();
+    let mut steps = Vec::new();
+    for &name in &names {
+        if is_everybody(known, name) || (known.enabled && name == ROOT) {
+            return Err(Reply::error(format!("ERR The '{name}' user cannot be removed")));
+        }
+        let role = role_of(name);
+        if known.roles.contains_key(&role) && !is_shared(known, name) {
+            steps.push(AuthCommand::RoleDelete { role });
+        }
+        steps.push(AuthCommand::UserDelete { name: name.to_owned() });
+    }
+    make(door, who, steps).await.map(|()| names.len().into())
+}
+
+async fn make(door: &Door, who: &Identity, steps: Vec<AuthCommand>) -> Answer<()> {
+    for (done, step) in steps.into_iter().enumerate() {
+        match door.node.request_by(who.clone(), Request::ChangeAuth(step)).await {
+            Ok(_) => {}
+            Err(RequestError::Forbidden(why))
+                if done > 0 || why != AuthRefusal::PermissionDenied =>
+            {
+                let code = if done == 0 { "ERR" } else { "UNKNOWN done in part:" };
+                return Err(Reply::error(format!("{code} users were changed meanwhile ({why})")));
+            }
+            Err(error) if done == 0 => return Err(failed(error)),
+            Err(error) => return Err(maybe_done(error)),
+        }
+    }
+    Ok(())
+}
+
+fn role_of(name: &str) -> String {
+    format!("redis:{name}")
+}
+
+/// Whether somebody else was given this user's role.
+fn is_shared(known: &Known, name: &str) -> bool {
+    let role = role_of(name);
+    known.users.iter().any(|(other, user)| other != name && user.roles.contains(&role))
+}
+
+fn is_asker(who: &Identity, wanted: &str) -> bool {
+    matches!(who, Identity::User { name, .. } if **name == *wanted)
+}

@@ -1,0 +1,104 @@
+//! Where the nodes take Redis's clients. Peers are asked when a client wants to know, so nothing is stored
+//! or watched. One that does not answer keeps the address that it had.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use synod_base::NodeId;
+use synod_base::address::host_and_port;
+use synod_client::NodeHandle;
+use synod_node::{Member, Request, Response};
+use synod_redis::Address;
+use tokio::time::timeout;
+
+use super::Parts;
+use crate::faces::Context;
+use crate::peer::{Caller, Dialer, Local, Topic};
+
+pub(super) struct Addresses {
+    own: Address,
+    node: NodeHandle,
+    local: Local,
+    dialer: Dialer,
+    others: Mutex<BTreeMap<NodeId, Address>>,
+    /// Held by the client that asks for all.
+    asked_at: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl Addresses {
+    /// From now on peers are told this node's.
+    pub fn new(context: &Context<'_>, parts: &Parts, listening: SocketAddr) -> Arc<Self> {
+        let (node, options) = (parts.local.node, context.options);
+        let told = options.advertise_redis.as_ref().and_then(|url| parse(node, url));
+        let own = told.unwrap_or_else(|| {
+            let urls =
+                [&[listening.to_string()], context.client_urls, &options.told_peer_urls()].concat();
+            let mut hosts = urls.iter().filter_map(|url| Some(parse(node, url)?.host));
+            let host = hosts.find(|host| !host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()));
+            Address {
+                node,
+                host: host.unwrap_or_else(|| "localhost".into()),
+                port: listening.port(),
+            }
+        });
+        parts.notes.show(format!("{}:{}", own.host, own.port).into());
+        Arc::new(Addresses {
+            own,
+            node: context.node.clone(),
+            local: parts.local,
+            dialer: parts.dialer.clone(),
+            others: Mutex::default(),
+            asked_at: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// This node's first.
+    pub async fn all(self: &Arc<Self>) -> Vec<Address> {
+        let mut asked_at = self.asked_at.lock().await;
+        if asked_at.is_none_or(|at| at.elapsed() > FRESH) {
+            let wait = if asked_at.is_none() { PATIENCE } else { BRIEFLY };
+            // What comes later is there for the next client.
+            drop(timeout(wait, tokio::spawn(timeout(PATIENCE, self.clone().ask_all()))).await);
+            *asked_at = Some(Instant::now());
+        }
+        [&self.own].into_iter().chain(self.others().values()).cloned().collect()
+    }
+
+    async fn ask_all(self: Arc<Self>) {
+        let listed = self.node.request(Request::MemberList { linearizable: false }).await;
+        let Ok((_, Response::Members { mut members, .. })) = listed else { return };
+        members.retain(|member| member.id != self.own.node);
+        self.others().retain(|id, _| members.iter().any(|member| member.id == *id));
+        join_all(members.iter().map(|member| self.ask(member))).await;
+    }
+
+    async fn ask(&self, member: &Member) -> Option<()> {
+        let url = member.peer_urls.first()?;
+        let caller = Caller::dial(&self.dialer, self.local, member.id, url, Topic::Redis).await?;
+        let (_, note) = caller.call(&[]).await?;
+        match parse(member.id, &String::from_utf8_lossy(&note)) {
+            Some(address) => self.others().insert(member.id, address),
+            None => self.others().remove(&member.id),
+        };
+        Some(())
+    }
+
+    fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, Address>> {
+        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn parse(node: NodeId, url: &str) -> Option<Address> {
+    let (host, port) = host_and_port(url).rsplit_once(':')?;
+    Some(Address { node, host: host.trim_matches(['[', ']']).to_owned(), port: port.parse().ok()? })
+}
+
+/// Peers are not asked more often.
+const FRESH: Duration = Duration::from_secs(1);
+/// Connecting, TLS, the greeting and a call are four round trips, maybe around the world.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// Once addresses are known, a peer that hangs holds up no client for longer.
+const BRIEFLY: Duration = Duration::from_millis(100);

@@ -1,0 +1,44 @@
+//! What the connections have counted, read when somebody looks.
+
+use std::sync::{Arc, Weak};
+
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
+use synod_redis::{Counts, Front};
+
+pub(super) fn register(registry: &mut Registry, front: &Arc<Front>) {
+    registry.register_collector(Box::new(Counted(Arc::downgrade(front))));
+}
+
+#[derive(Debug)]
+struct Counted(Weak<Front>);
+
+impl Collector for Counted {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
+        let Some(front) = self.0.upgrade() else { return Ok(()) };
+        let Counts { connections, blocked, commands, unavailable } = front.counts();
+        for (name, help, now) in [
+            ("synod_redis_connections", "Connections of Redis's clients.", connections),
+            ("synod_redis_blocked", "Those that wait for a key.", blocked),
+        ] {
+            let gauge = ConstGauge::new(now as i64);
+            gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
+        }
+        for (name, help, total) in [
+            ("synod_redis_commands", "Commands of Redis's clients.", commands),
+            ("synod_redis_unavailable", "Those answered TRYAGAIN or UNKNOWN.", unavailable),
+        ] {
+            let counter = ConstCounter::new(total);
+            counter.encode(encoder.encode_descriptor(
+                name,
+                help,
+                None,
+                counter.metric_type(),
+            )?)?;
+        }
+        Ok(())
+    }
+}

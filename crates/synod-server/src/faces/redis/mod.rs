@@ -1,0 +1,186 @@
+//! Redis's protocol: the sockets, and what `synod-redis` needs of a server (`guest.rs`).
+//!
+//! The manuals are `docs/redis-access.md` and `docs/redis-objects.md`.
+
+mod acl;
+mod addresses;
+mod guest;
+mod metrics;
+mod objects;
+mod rights;
+mod rules;
+mod words;
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use rustix::net::sockopt;
+use synod_client::NodeHandle;
+use synod_redis::{Ends, Front};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::{Context, Objects};
+use crate::accept::{Refused, accept};
+use crate::auth::logins::Logins;
+use crate::auth::{Known, Passwords};
+use crate::listeners::{Bound, TokioBound};
+use crate::log_limit::LogLimit;
+use crate::peer::{Dialer, Local, Notes};
+use crate::tls::{Greeter, Stream};
+use addresses::Addresses;
+use guest::Guest;
+
+/// What it needs beyond other faces.
+pub(crate) struct Parts {
+    pub sockets: Vec<TokioBound>,
+    /// The client port's.
+    pub greeter: Option<Greeter>,
+    pub users: watch::Receiver<Known>,
+    /// Whether the node has caught up since its start.
+    pub is_ready: watch::Receiver<bool>,
+    pub local: Local,
+    pub dialer: Dialer,
+    /// Where peers read this node's address.
+    pub notes: Arc<Notes>,
+}
+
+/// Serves the sockets in `tasks`, if there are any.
+pub(crate) fn start(
+    context: &Context<'_>,
+    parts: Parts,
+    tasks: &mut JoinSet<()>,
+) -> io::Result<()> {
+    let Some(first) = parts.sockets.first() else { return Ok(()) };
+    let most = context.options.max_client_connections;
+    let front = Front::new(context.tables.clone(), parts.local.node, most);
+    context.metrics.with(|registry| metrics::register(registry, &front));
+    let slots = most.saturating_add(TURNED_AWAY_AT_ONCE).min(Semaphore::MAX_PERMITS);
+    let door = Arc::new(Door {
+        front,
+        addresses: Addresses::new(context, &parts, first.socket.local_addr()?),
+        node: context.node.clone(),
+        name: context.options.name.clone(),
+        objects: context.objects.clone(),
+        passwords: context.passwords.clone(),
+        logins: Logins::new(context.passwords.clone()),
+        users: parts.users,
+        is_ready: parts.is_ready,
+        greeter: parts.greeter,
+        slots: Arc::new(Semaphore::new(slots)),
+        started: Instant::now(),
+        complaints: Mutex::new(LogLimit::new()),
+    });
+    for socket in parts.sockets {
+        tasks.spawn(door.clone().listen(socket, context.stop.clone()));
+    }
+    Ok(())
+}
+
+/// What the connections share.
+struct Door {
+    front: Arc<Front>,
+    addresses: Arc<Addresses>,
+    node: NodeHandle,
+    name: String,
+    objects: Objects,
+    passwords: Arc<Passwords>,
+    logins: Logins,
+    users: watch::Receiver<Known>,
+    is_ready: watch::Receiver<bool>,
+    greeter: Option<Greeter>,
+    slots: Arc<Semaphore>,
+    started: Instant,
+    complaints: Mutex<LogLimit>,
+}
+
+impl Door {
+    async fn listen(
+        self: Arc<Self>,
+        Bound { socket, is_tls }: TokioBound,
+        stop: watch::Receiver<bool>,
+    ) {
+        let on_refused = |refused| match refused {
+            Refused::CannotAccept(error) => self.complain(&format!("cannot accept: {error}")),
+            Refused::TooMany => self.complain("too many connections"),
+        };
+        let serve = |socket| self.clone().serve(socket, is_tls);
+        let goodbye = async {
+            turned_true(&stop).await;
+            self.front.stop();
+            sleep(GOODBYE_TIMEOUT).await;
+        };
+        tokio::select! {
+            biased;
+            () = goodbye => {}
+            _ = accept(socket, self.slots.clone(), turned_true(&stop), on_refused, serve) => {}
+        }
+    }
+
+    async fn serve(self: Arc<Self>, socket: TcpStream, is_tls: bool) {
+        // It fails if the client is gone already.
+        let Ok((ends, port)) = prepare(&socket) else { return };
+        let (mut stream, certified) = match self.greeter.as_ref().filter(|_| is_tls) {
+            None => (Stream::Plain(socket), None),
+            // Boxed, so that connections without TLS do not carry its room.
+            Some(greeter) => match Box::pin(greeter.greet(socket)).await {
+                Ok(client) => (client.stream, client.common_name),
+                Err(error) if error.is_worth_a_word() => {
+                    return self.complain(&format!("{} is not served: {error}", ends.remote));
+                }
+                Err(_) => return,
+            },
+        };
+        // A node that has not caught up may not know yet that users are asked for.
+        if timeout(READY_TIMEOUT, turned_true(&self.is_ready)).await != Ok(true) {
+            let farewell = async {
+                stream
+                    .write_all(b"-LOADING this node has not caught up with its cluster yet\r\n")
+                    .await?;
+                stream.shutdown().await?;
+                // To close with a request unread would reset the connection, and lose the answer.
+                tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+            };
+            return drop(timeout(GOODBYE_TIMEOUT, farewell).await);
+        }
+        let guest = Guest::new(self.clone(), certified, port);
+        self.front.clone().serve(stream, ends, Box::new(guest)).await;
+    }
+
+    fn complain(&self, what: &str) {
+        let passed = self.complaints.lock().unwrap_or_else(PoisonError::into_inner).pass();
+        if let Some(suppressed) = passed {
+            tracing::warn!(suppressed, "Redis's port: {what}");
+        }
+    }
+}
+
+/// False if it never will.
+async fn turned_true(flag: &watch::Receiver<bool>) -> bool {
+    flag.clone().wait_for(|flag| *flag).await.is_ok()
+}
+
+/// Its ends, and the port on this side.
+fn prepare(socket: &TcpStream) -> io::Result<(Ends, u16)> {
+    socket.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(socket, true)?;
+    sockopt::set_tcp_keepidle(socket, KEEP_ALIVE)?;
+    sockopt::set_tcp_keepintvl(socket, KEEP_ALIVE / KEEP_ALIVE_PROBES)?;
+    sockopt::set_tcp_keepcnt(socket, KEEP_ALIVE_PROBES)?;
+    let (remote, local) = (socket.peer_addr()?, socket.local_addr()?);
+    Ok((Ends { remote: remote.to_string(), local: local.to_string() }, local.port()))
+}
+
+/// A client that has vanished is noticed after twice this time.
+const KEEP_ALIVE: Duration = Duration::from_secs(60);
+const KEEP_ALIVE_PROBES: u32 = 3;
+/// So many above the limit are told that they are too many; the rest is closed without a word.
+const TURNED_AWAY_AT_ONCE: usize = 64;
+/// How long a client waits for a node that starts.
+const READY_TIMEOUT: Duration = Duration::from_secs(3);
+/// For the last answers of a connection that is closed from here.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);

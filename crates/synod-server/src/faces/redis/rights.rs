@@ -1,0 +1,110 @@
+//! Roles know only Synod's keys, so Redis's key or channel K is judged as the key `synod/redis/K`.
+
+use bytes::Bytes;
+use synod_node::Identity;
+use synod_redis::Access;
+use synod_resp::partition::{Names, Rights};
+use synod_state::auth::Access::{Read, Write};
+use synod_state::auth::{Permission, ROOT};
+use synod_state::kv::KeyRange;
+
+use crate::auth::Known;
+
+pub(super) const PREFIX: &[u8] = b"synod/redis/";
+
+/// From one name on, and before another or to the end.
+pub(super) type Span = (Bytes, Option<Bytes>);
+
+/// Who is gone, or has another password by now, must log in again.
+pub(super) fn access(known: &Known, who: &Identity) -> Access {
+    if !known.enabled {
+        return Access::All;
+    }
+    let Identity::User { name, proved_at } = who else { return Access::Stranger };
+    match known.users.get(&**name).filter(|user| user.since <= *proved_at) {
+        None => Access::Stranger,
+        Some(user) if user.roles.contains(ROOT) => Access::All,
+        Some(user) => Access::Some(merged(&granted(known, &user.roles))),
+    }
+}
+
+/// What these roles were granted.
+pub(super) fn granted<'a>(
+    known: &Known,
+    roles: impl IntoIterator<Item = &'a String>,
+) -> Vec<Permission> {
+    let of_role = |role: &String| match role.as_str() {
+        ROOT => Vec::from(
+            [Read, Write].map(|access| Permission { access, range: KeyRange::prefix(PREFIX) }),
+        ),
+        _ => known.roles.get(role).cloned().unwrap_or_default(),
+    };
+    roles.into_iter().flat_map(of_role).collect()
+}
+
+/// Spans that touch become one.
+pub(super) fn merged(permissions: &[Permission]) -> Rights {
+    let all_but = |access| {
+        let counted = permissions.iter().filter(|permission| permission.access != access);
+        let mut spans: Vec<Span> = counted.filter_map(|own| span(&own.range)).collect();
+        spans.sort();
+        spans.dedup_by(|(from, to), (_, end)| {
+            let touches = end.as_ref().is_none_or(|end| *from <= *end);
+            if touches {
+                *end = end.take().zip(to.take()).map(|(end, to)| end.max(to));
+            }
+            touches
+        });
+        Names(spans)
+    };
+    Rights { read: all_but(Write), write: all_but(Read) }
+}
+
+/// Redis's names in this range of Synod's keys.
+pub(super) fn span(KeyRange { key, range_end }: &KeyRange) -> Option<Span> {
+    // `None` lies behind all names.
+    let border = |key: &[u8]| match key.strip_prefix(PREFIX) {
+        Some(name) => Some(Bytes::copy_from_slice(name)),
+        None => (key < PREFIX).then(Bytes::new),
+    };
+    let from = border(key)?;
+    let to = match &range_end[..] {
+        [] => border(&[&key[..], &[0]].concat()),
+        [0] => None,
+        end => border(end),
+    };
+    to.as_ref().is_none_or(|to| from < *to).then_some((from, to))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_is_allowed_exactly_if_a_range_has_its_key() {
+        let borders = [
+            "",
+            "\0",
+            "a",
+            "synod/redis",
+            "synod/redis/",
+            "synod/redis/a",
+            "synod/redis/b",
+            "synod/redis/c",
+            "synod/redis0",
+            "z",
+        ];
+        let mut dice = fastrand::Rng::with_seed(1);
+        for _ in 0..2000 {
+            let mut border = || Bytes::from(borders[dice.usize(..borders.len())]);
+            let ranges = [(); 3].map(|()| KeyRange { key: border(), range_end: border() });
+            let rights = merged(&ranges.clone().map(|range| Permission { access: Read, range }));
+            for name in ["", "\0", "a", "a\0", "ab", "b", "c", "d"].map(str::as_bytes) {
+                let is_granted =
+                    ranges.iter().any(|range| range.contains(&[PREFIX, name].concat()));
+                assert_eq!(rights.read.has(name), is_granted, "{name:?} in {ranges:?}");
+                assert!(!rights.write.has(name));
+            }
+        }
+    }
+}
