@@ -21,6 +21,7 @@ async fn asked(options: &ServerOptions, paths: [&str; 3]) -> ([StatusCode; 3], u
         tls: None,
         options,
         node: &node,
+        objects: &Objects::new(&node),
         tables: &synod_tables::Router::new(node.clone()),
         services: &View::start(&Embedded::new(node.clone()), synod_registry::keys::all()),
         alerts: &alerts::Lookout::new(&node, local, Dialer::default(), Arc::default()),
