@@ -43,6 +43,10 @@ pub(crate) struct Head {
     pub events: u32,
     /// `stream-node-max-entries`: trimming with `~` takes so many at a time.
     pub stream_block: u64,
+    /// `maxmemory`: for the bytes of all partitions; 0 is none.
+    pub quota: u64,
+    /// `min-replicas-to-write`.
+    pub least_copies: u64,
     pub databases: Databases,
 }
 
@@ -72,6 +76,8 @@ impl Head {
             scripts: 0,
             events: 0,
             stream_block: 100,
+            quota: 0,
+            least_copies: 0,
             databases,
         })
     }
@@ -83,7 +89,9 @@ impl Head {
     }
 }
 
-wire!(struct Head { patches, time, next_id, bytes, scripts, events, stream_block, databases });
+wire!(struct Head {
+    patches, time, next_id, bytes, scripts, events, stream_block, quota, least_copies, databases,
+});
 wire!(struct Database { id, keys, expiring });
 
 impl Wire for Databases {

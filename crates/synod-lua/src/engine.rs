@@ -59,7 +59,7 @@ impl Engine {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        self.lua.used_memory()
+        self.meter.live_bytes()
     }
 
     pub fn new(kind: Kind, seed: u64) -> Result<Self> {

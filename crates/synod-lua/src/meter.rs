@@ -73,6 +73,11 @@ impl Meter {
         halt
     }
 
+    /// What the last collection has left.
+    pub fn live_bytes(&self) -> usize {
+        self.live_bytes.load(Relaxed)
+    }
+
     /// Of the last run.
     pub fn steps_spent(&self) -> usize {
         MAX_STEPS - self.steps_left.load(Relaxed)

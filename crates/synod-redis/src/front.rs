@@ -5,12 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use synod_base::NodeId;
+use synod_resp::tally::Tally;
 use synod_tables::Router;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::client::Client;
 use crate::hub::Hub;
-use crate::session::{Session, Stats};
+use crate::session::Session;
 use crate::{Counts, Ends, Host, locked};
 
 /// See the module's text. There is one for each start of a node, since it numbers the node's batches.
@@ -19,7 +20,8 @@ pub struct Front {
     pub(crate) me: NodeId,
     pub(crate) max_clients: usize,
     pub(crate) hub: Hub,
-    pub(crate) stats: Mutex<Stats>,
+    pub(crate) stats: Mutex<Tally>,
+    pub(crate) monitors: Mutex<Vec<Arc<Client>>>,
     /// What `CONFIG SET` has said of settings that change nothing here.
     pub(crate) idle_settings: Mutex<BTreeMap<String, String>>,
     pub(crate) commands: AtomicU64,
@@ -41,7 +43,7 @@ impl Front {
     /// On this node, for so many connections.
     #[must_use]
     pub fn new(router: Router, me: NodeId, max_clients: usize) -> Arc<Self> {
-        let (hub, stats, idle_settings, register) = Default::default();
+        let (hub, stats, monitors, idle_settings, register) = Default::default();
         let [commands, unavailable, numbers] = [0, 0, 1].map(AtomicU64::new);
         Arc::new(Front {
             router,
@@ -49,6 +51,7 @@ impl Front {
             max_clients,
             hub,
             stats,
+            monitors,
             idle_settings,
             commands,
             unavailable,

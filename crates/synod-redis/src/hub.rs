@@ -49,7 +49,6 @@ impl Hub {
 
     /// Whether all partitions have heard of these topics in time.
     pub async fn tell(&self, courier: &Courier, topics: &[Topic]) -> bool {
-        let (mut progress, until) = (self.progress.subscribe(), *self.changes.borrow());
         for (partition, place) in courier.table.partitions.iter().zip(0..) {
             let mut state = locked(&self.state);
             if !state.untold.contains_key(&partition.group) {
@@ -57,10 +56,17 @@ impl Hub {
                 tokio::spawn(listen(courier.clone(), place));
             }
         }
+        self.told(Some(topics)).await
+    }
+
+    /// The same for what is on its way: of these topics, or of any.
+    pub async fn told(&self, topics: Option<&[Topic]>) -> bool {
+        let (mut progress, until) = (self.progress.subscribe(), *self.changes.borrow());
         let is_told = |_: &()| {
-            let state = locked(&self.state);
-            let all = state.untold.values();
-            all.flat_map(|own| topics.iter().filter_map(|t| own.get(t))).all(|at| *at > until)
+            locked(&self.state).untold.values().all(|own| match topics {
+                Some(topics) => topics.iter().filter_map(|t| own.get(t)).all(|at| *at > until),
+                None => own.values().all(|at| *at > until),
+            })
         };
         timeout(PATIENCE, progress.wait_for(is_told)).await.is_ok()
     }

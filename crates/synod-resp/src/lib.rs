@@ -9,6 +9,7 @@ pub mod partition;
 mod reply;
 mod request;
 pub mod slot;
+pub mod tally;
 
 pub use reply::{Malformed, Protocol, Reply};
 pub use request::{Parser, ProtocolError, encode_request};

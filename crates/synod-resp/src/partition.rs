@@ -7,11 +7,13 @@ use bytes::Bytes;
 use synod_base::{NodeId, wire};
 
 use crate::Protocol;
+use crate::tally::Tally;
 
-/// A setting that is kept with the data: which keyspace events are published.
-pub const EVENTS: &str = "notify-keyspace-events";
-/// Another: how many entries of a stream are trimmed at a time.
-pub const STREAM_BLOCK: &str = "stream-node-max-entries";
+/// Those that are kept with the data.
+pub const SETTINGS: [&str; 4] =
+    ["notify-keyspace-events", "stream-node-max-entries", "maxmemory", "min-replicas-to-write"];
+/// In the place of one: `CONFIG RESETSTAT`.
+pub const RESET_COUNTS: &str = "resetstat";
 
 /// To a leader.
 #[derive(Clone, PartialEq, Debug)]
@@ -290,10 +292,12 @@ pub struct Facts {
     pub leader: NodeId,
     /// For each database its keys, and how many of them expire.
     pub keys: Vec<(u64, u64)>,
-    /// [`EVENTS`] and [`STREAM_BLOCK`], with their values.
+    /// [`SETTINGS`], with their values.
     pub settings: Vec<(String, String)>,
     /// Numbers of `INFO`, by name, to be added up.
     pub counts: Vec<(String, u64)>,
+    /// What scripts have called.
+    pub of_scripts: Tally,
 }
 
 wire!(struct Call { place, partitions, ask });
@@ -322,4 +326,4 @@ wire!(enum Answer {
     9 => Parcels(parcels), 10 => Facts(facts), 11 => Done, 12 => Refused(words),
 });
 wire!(struct Ran { count, replies, has_more });
-wire!(struct Facts { leader, keys, settings, counts });
+wire!(struct Facts { leader, keys, settings, counts, of_scripts });

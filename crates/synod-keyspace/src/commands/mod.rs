@@ -28,7 +28,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use synod_resp::Reply;
-use synod_resp::commands::{self, EVERYWHERE, GROWS, Spec};
+use synod_resp::commands::{self, EVERYWHERE, GROWS, Spec, WRITE};
 
 use crate::db::Db;
 use crate::fail::{Fail, NO_ROOM, Result, demand};
@@ -78,7 +78,7 @@ fn run_found(db: &mut Db, spec: &'static Spec, words: &[Bytes], barred: u16) -> 
     let done = db.attempt(|db| {
         let handler = HANDLERS[spec.id].ok_or("ERR Command not allowed inside a transaction")?;
         db.caller.rights.as_ref().map_or(Ok(()), |rights| rights.check(spec, words))?;
-        demand(!db.is_full || !spec.is(GROWS), NO_ROOM)?;
+        may_write(db, spec.flags)?;
         demand(db.partitions == 1 || !spec.is(barred & EVERYWHERE), NOT_EVERYWHERE)?;
         handler(db, &mut Args::new(spec, words))
     });
@@ -89,9 +89,22 @@ fn run_found(db: &mut Db, spec: &'static Spec, words: &[Bytes], barred: u16) -> 
 }
 
 /// A transaction is not done by half for want of room.
-pub(crate) fn check_room(db: &Db, all: &[Vec<Bytes>]) -> Result<()> {
-    let grows = |words: &Vec<Bytes>| commands::find(words).is_ok_and(|spec| spec.is(GROWS));
-    demand(!db.is_full || !all.iter().any(grows), NO_ROOM)
+pub(crate) fn check_room(db: &mut Db, all: &[Vec<Bytes>]) -> Result<()> {
+    let specs = all.iter().filter_map(|words| commands::find(words).ok());
+    may_write(db, specs.fold(0, |flags, spec| flags | spec.flags))?;
+    db.caller.has_room = may_write(db, GROWS).is_ok();
+    Ok(())
+}
+
+/// Whether a command with these flags may run now.
+fn may_write(db: &Db, flags: u16) -> Result<()> {
+    if flags & GROWS != 0 && !db.caller.has_room {
+        demand(!db.is_full, NO_ROOM)?;
+        let fits = db.head.quota == 0 || db.head.bytes <= db.head.quota / u64::from(db.partitions);
+        demand(fits, "OOM command not allowed when used memory > 'maxmemory'.")?;
+    }
+    let is_safe = flags & WRITE == 0 || db.copies >= db.head.least_copies;
+    demand(is_safe, "NOREPLICAS Not enough good replicas to write.")
 }
 
 const NOT_EVERYWHERE: &str =

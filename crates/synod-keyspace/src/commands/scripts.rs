@@ -3,13 +3,13 @@
 
 use bytes::Bytes;
 use synod_lua::{Entry, Host, Library, Scripts, Sha};
-use synod_resp::commands::{self, EVERYWHERE, NO_SCRIPT, WRITE};
+use synod_resp::commands::{self, EVERYWHERE, GROWS, NO_SCRIPT, Spec, WRITE};
 use synod_resp::limits::MAX_COMMAND_BYTES;
 use synod_resp::{Protocol, Reply, glob};
 
-use super::{Args, Family, run_found};
+use super::{Args, Family, may_write, run_found};
 use crate::db::Db;
-use crate::fail::{Fail, Halt, NO_ROOM, Result, demand};
+use crate::fail::{Fail, Halt, Result, demand};
 use crate::head::{LIBRARIES, SCRIPTS};
 use crate::tree::Tree;
 
@@ -97,13 +97,20 @@ fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua, entry: Entry<'_>) -> Res
         (args.spec.name.ends_with("_ro"), flags.is_declared && !flags.no_writes);
     let refusal = "ERR Can not execute a script with write flag using *_ro command.";
     demand(!(writes && is_read_only), refusal)?;
-    demand(!(writes && db.is_full) || flags.allow_oom, NO_ROOM)?;
-    let outer = (db.caller.db, db.caller.protocol, db.is_full);
-    (db.caller.is_script, db.is_full) = (true, db.is_full && !flags.allow_oom);
-    let mut host = Running { db, is_read_only: is_read_only || flags.no_writes, halt: None };
+    if writes {
+        may_write(db, if flags.allow_oom { WRITE } else { WRITE | GROWS })?;
+    }
+    let outer = (db.caller.db, db.caller.protocol, db.caller.has_room);
+    (db.caller.is_script, db.caller.has_room) = (true, db.caller.has_room || flags.allow_oom);
+    let is_read_only = is_read_only || flags.no_writes;
+    let mut host = Running { db, is_read_only, halt: None, last_error: None };
     let done = lua.scripts.run(entry, keys, args.rest, &mut host);
-    let halt = host.halt;
-    ((db.caller.db, db.caller.protocol, db.is_full), db.caller.is_script) = (outer, false);
+    let Running { halt, last_error, .. } = host;
+    ((db.caller.db, db.caller.protocol, db.caller.has_room), db.caller.is_script) = (outer, false);
+    // One that reaches the client is counted by its node.
+    if let Some(words) = last_error.filter(|_| !matches!(done, Ok(Reply::Error(_)))) {
+        db.tally.on_error(&words);
+    }
     // So a turn ends after a long script, and a transaction has no number of them.
     db.spend(lua.scripts.steps_spent(entry) / STEPS_PER_BYTE)?;
     done.map_err(|why| match why {
@@ -116,32 +123,52 @@ struct Running<'a> {
     db: &'a mut Db,
     is_read_only: bool,
     halt: Option<Fail>,
+    last_error: Option<Bytes>,
+}
+
+impl Running<'_> {
+    fn run(&mut self, words: &[Bytes]) -> Result<Reply> {
+        let spec =
+            commands::find(words).map_err(|error| match (error, commands::named(&words[0])) {
+                (Reply::Error(words), _) if words.starts_with(b"ERR wrong") => {
+                    "ERR Wrong number of args calling Redis command from script"
+                }
+                (_, Some(container)) if container.is(NO_SCRIPT) => NOT_ALLOWED,
+                _ => "ERR Unknown Redis command called from script",
+            })?;
+        self.admit(spec, words).inspect_err(|_| self.db.tally.of(spec).refused += 1)?;
+        let written = self.db.written.len();
+        let reply = run_found(self.db, spec, words, EVERYWHERE)?;
+        self.db.caller.has_room |= spec.is(WRITE) && self.db.written.len() > written;
+        let calls = self.db.tally.of(spec);
+        calls.run += 1;
+        calls.failed += u64::from(matches!(reply, Reply::Error(_)));
+        Ok(reply)
+    }
+
+    fn admit(&self, spec: &Spec, words: &[Bytes]) -> Result<()> {
+        demand(!spec.is(NO_SCRIPT), NOT_ALLOWED)?;
+        if self.is_read_only && (spec.is(WRITE) || spec.name.ends_with("publish")) {
+            return Err("ERR Write commands are not allowed from read-only scripts.".into());
+        } else if words.iter().map(Bytes::len).sum::<usize>() > MAX_COMMAND_BYTES {
+            return Err(Reply::from(synod_resp::ProtocolError::TooLarge).into());
+        }
+        may_write(self.db, spec.flags)
+    }
 }
 
 impl Host for Running<'_> {
     fn call(&mut self, words: &[Bytes], protocol: Protocol) -> Option<Reply> {
-        let refusal = match commands::find(words) {
-            Err(Reply::Error(words)) if words.starts_with(b"ERR wrong") => {
-                "ERR Wrong number of args calling Redis command from script"
+        self.db.caller.protocol = protocol;
+        match self.run(words) {
+            Ok(Reply::Error(words)) | Err(Fail::Error(words)) => {
+                if let Some(earlier) = self.last_error.replace(words.clone()) {
+                    self.db.tally.on_error(&earlier);
+                }
+                Some(Reply::Error(words))
             }
-            Err(_) => "ERR Unknown Redis command called from script",
-            Ok(spec) if spec.is(NO_SCRIPT) => "ERR This Redis command is not allowed from script",
-            Ok(spec) if self.is_read_only && (spec.is(WRITE) || spec.name.ends_with("publish")) => {
-                "ERR Write commands are not allowed from read-only scripts."
-            }
-            Ok(_) if words.iter().map(Bytes::len).sum::<usize>() > MAX_COMMAND_BYTES => {
-                return Some(synod_resp::ProtocolError::TooLarge.into());
-            }
-            Ok(spec) => {
-                self.db.caller.protocol = protocol;
-                let written = self.db.written.len();
-                let done = run_found(self.db, spec, words, EVERYWHERE);
-                // One that has begun to write is not stopped half way for want of room.
-                self.db.is_full &= !spec.is(WRITE) || self.db.written.len() == written;
-                return done.map_err(|halt| self.halt = Some(halt)).ok();
-            }
-        };
-        Some(Reply::error(refusal))
+            other => other.map_err(|halt| self.halt = Some(halt)).ok(),
+        }
     }
 
     fn may(&mut self, words: &[Bytes]) -> Result<bool, Reply> {
@@ -214,3 +241,4 @@ const STEPS_PER_BYTE: usize = 4;
 
 const UNKNOWN: &str = "NOSCRIPT No matching script. Please use EVAL.";
 const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";
+const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";

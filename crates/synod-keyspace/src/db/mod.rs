@@ -19,6 +19,7 @@ use std::ops::{Deref, DerefMut};
 use bytes::Bytes;
 use synod_resp::limits::MAX_KEY_BYTES;
 use synod_resp::partition::{CrossId, Named, Rights};
+use synod_resp::tally::Tally;
 use synod_resp::{Protocol, slot};
 
 use crate::commands::{Lua, hash_ttl};
@@ -40,6 +41,8 @@ pub(crate) struct Db {
     pub place: u32,
     pub partitions: u32,
     pub is_full: bool,
+    /// So many replicas beside this one have whatever is acknowledged.
+    pub copies: u64,
     pub lent: BTreeMap<Named, CrossId>,
     /// Keys of other partitions that are here for this command.
     pub borrowed: BTreeSet<Named>,
@@ -54,6 +57,7 @@ pub(crate) struct Db {
     pub is_shaken: bool,
     /// For `INFO`.
     pub expired_keys: u64,
+    pub tally: Tally,
     scratch: Vec<u8>,
 }
 
@@ -66,6 +70,8 @@ pub(crate) struct Caller {
     /// Not in a script or a transaction.
     pub may_wait: bool,
     pub is_script: bool,
+    /// What has begun is not stopped half way for want of room.
+    pub has_room: bool,
     /// The command has waited, and runs again because this key was written.
     pub woken_by: Option<Bytes>,
 }
@@ -79,6 +85,8 @@ impl Db {
             place: 0,
             partitions: 1,
             is_full: false,
+            copies: 0,
+            tally: Tally::default(),
             lent: BTreeMap::new(),
             borrowed: BTreeSet::new(),
             watches: Watches::default(),

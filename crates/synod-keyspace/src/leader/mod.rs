@@ -5,6 +5,7 @@
 
 mod batches;
 mod crossing;
+mod facts;
 mod receipts;
 mod waiting;
 
@@ -13,11 +14,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::{NodeId, ProposalId, Wire};
-use synod_resp::partition::{Answer, Ask, Call, EVENTS, Facts, STREAM_BLOCK};
+use synod_resp::partition::{Answer, Ask, Call};
 use synod_storage::engine::{Engine, EngineError};
 
-use crate::db::{Db, parse_events, print_events};
-use crate::fail::{Fail, Halt, NOT_INT, Result, damaged};
+use crate::db::Db;
+use crate::fail::{Fail, Halt, Result, damaged};
 use crate::post::Post;
 use crate::store::Store;
 use receipts::{Lane, LongReply};
@@ -158,6 +159,11 @@ impl Leader {
         self.db.on_stored(patches);
     }
 
+    /// Its group has so many voters.
+    pub fn on_voters(&mut self, voters: usize) {
+        self.db.copies = voters as u64 / 2;
+    }
+
     /// Nothing is to be popped for the clients of this node until they ask again.
     pub fn on_node_lost(&mut self, node: NodeId) {
         self.waiters.send_home(node, &mut self.answers);
@@ -187,37 +193,6 @@ impl Leader {
                 Ok(None)
             }
         }
-    }
-
-    fn facts(&mut self, settings: &[(String, String)]) -> Result<Facts> {
-        let db = &mut self.db;
-        db.attempt(|db| {
-            for (name, value) in settings {
-                match name.as_str() {
-                    EVENTS => db.head.events = parse_events(value).ok_or(BAD_EVENTS)?,
-                    _ => db.head.stream_block = value.parse::<u32>().map_err(|_| NOT_INT)?.into(),
-                }
-                db.head_changed();
-            }
-            Ok(())
-        })?;
-        let counts = [
-            ("used_memory", db.cache.bytes() as u64),
-            ("used_memory_lua", db.lua.as_ref().map_or(0, |lua| lua.scripts.memory_bytes() as u64)),
-            ("used_disk", db.head.bytes),
-            ("expired_keys", db.expired_keys),
-            ("rdb_changes_since_last_save", self.changes),
-            ("number_of_cached_scripts", crate::head::SCRIPTS.len(db)?),
-        ];
-        Ok(Facts {
-            leader: self.node,
-            keys: db.head.databases.0.iter().map(|one| (one.keys, one.expiring)).collect(),
-            settings: vec![
-                (EVENTS.into(), print_events(db.head.events)),
-                (STREAM_BLOCK.into(), db.head.stream_block.to_string()),
-            ],
-            counts: counts.map(|(name, count)| (name.into(), count)).into(),
-        })
     }
 
     fn is_tired(&self) -> bool {
@@ -251,8 +226,6 @@ fn fatal(fail: Fail) -> EngineError {
 }
 
 const MALFORMED: &str = "ERR the partition's leader does not understand this node";
-const BAD_EVENTS: &str = "ERR CONFIG SET failed (possibly related to argument 'notify-keyspace-events') - \
-    Invalid event class character. Use 'Ag$lshzxeKEtmdn'.";
 
 const MAX_SKEW_MS: u64 = 10_000;
 const SWEEP_EVERY_MS: u64 = 10;

@@ -100,6 +100,7 @@ impl<M: Hosted> Replica<M> {
         let Some(reign) = &mut own.reign else { return Ok(false) };
         reign.propose(&mut *self.core);
         if self.core.proposal_room() >= MAX_ENTRY_BYTES {
+            reign.leader.on_voters(self.live.membership.voters.len());
             let Output { patch, answers } = reign.leader.turn(wall, is_full, PIECE_BYTES)?;
             if !patch.is_empty() {
                 reign.unproposed = (patch.into(), answers);

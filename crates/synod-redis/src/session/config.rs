@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use synod_resp::commands::shown;
-use synod_resp::partition::{EVENTS, STREAM_BLOCK};
+use synod_resp::partition::{RESET_COUNTS, SETTINGS};
 use synod_resp::{Reply, glob};
 
 use super::info::facts;
@@ -13,25 +13,25 @@ use crate::courier::Trouble;
 use crate::locked;
 
 /// They can be set to nothing else.
-const FIXED: [(&str, &str); 9] = [
+const FIXED: [(&str, &str); 7] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),
     ("databases", "16"),
-    ("maxmemory", "0"),
     ("maxmemory-policy", "noeviction"),
-    ("min-replicas-to-write", "0"),
     ("proto-max-bulk-len", "536870912"),
     ("save", ""),
     ("timeout", "0"),
 ];
 
-/// They say how Redis packs its memory, and do nothing here. Each has an older name, with `ziplist`.
-const IDLE: [(&str, &str); 10] = [
+/// They say how Redis packs its memory and when it says `BUSY`, and do nothing here. `listpack` was `ziplist`.
+const IDLE: [(&str, &str); 12] = [
+    ("busy-reply-threshold", "5000"),
     ("hash-max-listpack-entries", "512"),
     ("hash-max-listpack-value", "64"),
     ("hll-sparse-max-bytes", "3000"),
     ("list-compress-depth", "0"),
     ("list-max-listpack-size", "-2"),
+    ("lua-time-limit", "5000"),
     ("sanitize-dump-payload", "yes"),
     ("set-max-intset-entries", "512"),
     ("stream-node-max-bytes", "4096"),
@@ -44,7 +44,10 @@ impl Session<'_> {
         match sub {
             "get" => return self.settings(args).await,
             "set" => self.set(args).await?,
-            _ => *locked(&self.front.stats) = Default::default(),
+            _ => {
+                facts(&self.courier().await?, vec![(RESET_COUNTS.into(), String::new())]).await?;
+                *locked(&self.front.stats) = Default::default();
+            }
         }
         Ok(Reply::OK)
     }
@@ -58,7 +61,7 @@ impl Session<'_> {
         all.extend(locked(&self.front.idle_settings).clone());
         all.extend(all.clone().into_iter().map(|(n, is)| (n.replace("listpack", "ziplist"), is)));
         all.insert("maxclients".into(), self.front.max_clients.to_string());
-        if is_wanted(EVENTS) || is_wanted(STREAM_BLOCK) {
+        if SETTINGS.into_iter().any(is_wanted) {
             all.extend(facts(&self.courier().await?, Vec::new()).await?.swap_remove(0).settings);
         }
         all.retain(|name, _| is_wanted(name));
@@ -78,7 +81,7 @@ impl Session<'_> {
                         format!("ERR CONFIG SET failed (possibly related to argument '{name}')");
                     return Err(format!("{failed} - in Synod it is always '{is}'").into());
                 }
-                None if name == EVENTS || name == STREAM_BLOCK => kept.push((name, value)),
+                None if SETTINGS.contains(&name.as_str()) => kept.push((name, value)),
                 None if IDLE.iter().any(|(known, _)| *known == name) => idle.push((name, value)),
                 None => {
                     let unknown = "ERR Unknown option or number of arguments for CONFIG SET";

@@ -16,7 +16,7 @@ impl Session<'_> {
         let (specs, mut all): (Vec<_>, Vec<_>) = self.gathered.drain(..).unzip();
         let (mut specs, mut failed) = (&specs[..], None);
         while !all.is_empty() {
-            let (from, mut count) = (self.link.output.len(), 1);
+            let (from, mut count, began) = (self.link.output.len(), 1, tokio::time::Instant::now());
             // Those behind one that has found no leader would each wait as long.
             let done = match failed.clone() {
                 Some(trouble) => Err(trouble),
@@ -39,7 +39,8 @@ impl Session<'_> {
                     failed = Some(told);
                 }
             }
-            locked(&self.front.stats).on_replies(&specs[..count], &self.link.output[from..]);
+            let replies = &self.link.output[from..];
+            super::stats::count(&mut locked(&self.front.stats), &specs[..count], replies, began);
             all.drain(..count);
             specs = &specs[count..];
             if !all.is_empty() && self.link.is_clogged() && !Box::pin(self.unclog()).await {
@@ -80,6 +81,10 @@ impl Session<'_> {
         if self.is_redirected && place.is_some() {
             let key = specs[0].keys_in(&all[0]).next().cloned();
             Box::pin(self.redirect(&courier, key)).await?;
+        }
+        if specs[0].name == "publish" {
+            // Who has just left on this node is not counted.
+            Box::pin(self.front.hub.told(None)).await;
         }
         *count = length;
         let mut behind = all.split_off(length);

@@ -37,23 +37,34 @@ impl Session<'_> {
         };
         let sums =
             |names: &[&str]| String::from_iter(names.iter().map(|n| format!("{n}:{}\n", sum(n))));
-        let (counts, stats) = (self.front.counts(), locked(&self.front.stats));
+        let (counts, mut stats) = (self.front.counts(), locked(&self.front.stats).clone());
+        all.iter().for_each(|facts| stats.add(&facts.of_scripts));
+        let mut settings = all.iter().flat_map(|facts| &facts.settings);
+        let quota = settings.find(|one| one.0 == "maxmemory").map_or("0", |one| &one.1);
         let server =
             String::from_iter(self.host.info().iter().map(|(n, is)| format!("{n}:{is}\n")));
         let memory =
             sums(&["used_memory", "used_memory_lua", "used_disk", "number_of_cached_scripts"]);
         let human = format!("used_memory_human:{:.2}M", sum("used_memory") as f64 / 1_048_576.0);
         let (open, blocked, commands) = (counts.connections, counts.blocked, counts.commands);
-        let totals =
-            format!("total_commands_processed:{commands}\ntotal_error_replies:{}\n", stats.failed);
+        let totals = format!(
+            "total_commands_processed:{commands}\ntotal_error_replies:{}\n",
+            stats.errors()
+        );
         let saving =
             "loading:0\naof_enabled:1\nrdb_bgsave_in_progress:0\naof_rewrite_in_progress:0\n";
         [
             ("Server", format!("redis_version:{REDIS_VERSION}\nredis_mode:standalone\n{server}")),
             ("Clients", format!("connected_clients:{open}\nblocked_clients:{blocked}\n")),
-            ("Memory", format!("{memory}{human}\nmaxmemory:0\nmaxmemory_policy:noeviction\n")),
+            (
+                "Memory",
+                format!("{memory}{human}\nmaxmemory:{quota}\nmaxmemory_policy:noeviction\n"),
+            ),
             ("Persistence", sums(&["rdb_changes_since_last_save"]) + saving),
-            ("Stats", totals + &sums(&["expired_keys"]) + "evicted_keys:0\n"),
+            (
+                "Stats",
+                totals + &sums(&["expired_keys"]) + "evicted_keys:0\nmigrate_cached_sockets:0\n",
+            ),
             ("Replication", format!("role:master\nconnected_slaves:{copies}\n")),
             ("Commandstats", stats.command_lines()),
             ("Errorstats", stats.error_lines()),

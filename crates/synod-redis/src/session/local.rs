@@ -69,6 +69,7 @@ impl Session<'_> {
                 self.transaction.take().ok_or("ERR DISCARD without MULTI")?;
                 self.watched.clear();
             }
+            ("monitor", _) => self.set_monitor(true),
             ("unwatch", _) => self.watched.clear(),
             ("quit", _) => self.is_closing = true,
             // Any node answers, and never with what is stale.
@@ -80,6 +81,7 @@ impl Session<'_> {
 
     fn reset(&mut self) -> Reply {
         self.leave_all();
+        self.set_monitor(false);
         self.host.log_out();
         (self.transaction, self.watched, self.protocol, self.db, self.silent) = Default::default();
         let mut board = self.client.board();

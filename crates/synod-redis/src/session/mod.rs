@@ -10,11 +10,10 @@ mod describing;
 mod info;
 mod link;
 mod local;
+mod monitor;
 mod stats;
 mod subscribing;
 mod transaction;
-
-pub(crate) use stats::Stats;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,6 +55,7 @@ pub(crate) struct Session<'a> {
     is_redirected: bool,
     /// Scripts that it has brought to all partitions.
     spread: BTreeSet<Bytes>,
+    is_monitor: bool,
     is_closing: bool,
 }
 
@@ -85,6 +85,7 @@ impl<'a> Session<'a> {
             silent: 0,
             is_redirected: false,
             spread: BTreeSet::new(),
+            is_monitor: false,
             is_closing: false,
         }
     }
@@ -142,6 +143,7 @@ impl<'a> Session<'a> {
                 }
             };
             last = Some(spec);
+            self.show_to_monitors(spec, &words);
             let is_plain = !spec.is(LOCAL | BLOCKS | EVERYWHERE);
             if is_plain && self.transaction.is_none() && self.silent == 0 {
                 bytes += size_of_words(&words);
@@ -191,7 +193,8 @@ impl<'a> Session<'a> {
         self.transaction.iter_mut().for_each(|transaction| transaction.is_spoiled = true);
         let from = self.link.output.len();
         self.say(&error);
-        locked(&self.front.stats).on_refused(spec, &self.link.output[from..]);
+        locked(&self.front.stats).on_error(&self.link.output[from + 1..]);
+        spec.iter().for_each(|spec| locked(&self.front.stats).of(spec).refused += 1);
         self.hush(from);
     }
 
@@ -200,7 +203,7 @@ impl<'a> Session<'a> {
         self.client.board().last = Some((spec.name, Instant::now()));
         let is_about_it =
             matches!(spec.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset");
-        let mut reply = Vec::new();
+        let (mut reply, began) = (Vec::new(), Instant::now());
         let done = match &mut self.transaction {
             Some(transaction) if !is_about_it => {
                 transaction.queue(spec, words).encode(self.protocol, &mut reply);
@@ -216,7 +219,7 @@ impl<'a> Session<'a> {
             reply.clear();
             self.told(trouble).encode(self.protocol, &mut reply);
         }
-        locked(&self.front.stats).on_replies(&[spec], &reply);
+        stats::count(&mut locked(&self.front.stats), &[spec], &reply, began);
         let from = self.link.output.len();
         self.link.output.append(&mut reply);
         // What confirms a subscription is a push, and no reply.
@@ -265,6 +268,7 @@ impl<'a> Session<'a> {
 impl Drop for Session<'_> {
     fn drop(&mut self) {
         self.leave_all();
+        self.set_monitor(false);
         self.front.dismiss(&self.client, self.lane);
     }
 }

@@ -1,58 +1,23 @@
-//! [`Stats`]: the commands of this node's clients and their errors, for `INFO`. What scripts call is not counted.
+//! Counting replies that come as bytes.
 
-use std::collections::BTreeMap;
-
-use synod_resp::commands::{self, Spec, shown};
+use synod_resp::commands::Spec;
 use synod_resp::number;
+use synod_resp::tally::Tally;
+use tokio::time::Instant;
 
-#[derive(Default)]
-pub(crate) struct Stats {
-    /// By the id of a command: calls, refusals, failures.
-    commands: BTreeMap<usize, [u64; 3]>,
-    /// By their codes.
-    errors: BTreeMap<String, u64>,
-    pub failed: u64,
-}
-
-impl Stats {
-    pub fn on_replies(&mut self, specs: &[&Spec], mut replies: &[u8]) {
-        for (spec, number) in specs.iter().zip(1..) {
-            let (counts, has_failed) =
-                (self.commands.entry(spec.id).or_default(), replies.starts_with(b"-"));
-            counts[0] += 1;
-            if has_failed {
-                counts[2] += 1;
-                self.on_refused(None, replies);
-            }
-            if number < specs.len() {
-                replies = &replies[reply_length(replies)..];
-            }
+/// Commands that were sent together share their time.
+pub(super) fn count(tally: &mut Tally, specs: &[&Spec], mut replies: &[u8], began: Instant) {
+    let micros = began.elapsed().as_micros() as u64 / specs.len() as u64;
+    for (spec, number) in specs.iter().zip(1..) {
+        let calls = tally.of(spec);
+        (calls.run, calls.micros) = (calls.run + 1, calls.micros + micros);
+        if let [b'-', words @ ..] = replies {
+            calls.failed += 1;
+            tally.on_error(words);
         }
-    }
-
-    pub fn on_refused(&mut self, spec: Option<&Spec>, error: &[u8]) {
-        spec.iter().for_each(|spec| self.commands.entry(spec.id).or_default()[1] += 1);
-        self.failed += 1;
-        let is_end = |byte: &u8| !byte.is_ascii_alphanumeric() && *byte != b'_';
-        let code = shown(error[1..].split(is_end).next().unwrap_or_default());
-        if self.errors.len() < MAX_CODES || self.errors.contains_key(&code) {
-            *self.errors.entry(code).or_default() += 1;
+        if number < specs.len() {
+            replies = &replies[reply_length(replies)..];
         }
-    }
-
-    pub fn command_lines(&self) -> String {
-        let line = |(id, [calls, refused, failed]): (&usize, &[u64; 3])| {
-            let name = commands::all()[*id].name;
-            format!("cmdstat_{name}:calls={calls},rejected_calls={refused},failed_calls={failed}\n")
-        };
-        self.commands.iter().map(line).collect()
-    }
-
-    pub fn error_lines(&self) -> String {
-        self.errors
-            .iter()
-            .map(|(code, count)| format!("errorstat_{code}:count={count}\n"))
-            .collect()
     }
 }
 
@@ -73,6 +38,3 @@ pub(super) fn reply_length(replies: &[u8]) -> usize {
     }
     at.min(replies.len())
 }
-
-/// Scripts can make up any number.
-const MAX_CODES: usize = 128;

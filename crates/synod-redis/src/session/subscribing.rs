@@ -77,7 +77,12 @@ impl Session<'_> {
         board.message_bytes = 0;
         let access = self.host.access();
         for Message { topic, channel, text } in std::mem::take(&mut board.messages) {
-            if !self.topics.iter().any(|own| own.contains(&topic)) {
+            if channel.is_empty() && topic == super::monitor::LINES {
+                if self.is_monitor && access == Access::All {
+                    Reply::Status(text).encode(self.protocol, &mut self.link.output);
+                }
+                continue;
+            } else if !self.topics.iter().any(|own| own.contains(&topic)) {
                 continue;
             } else if !may_hear(&access, &channel) {
                 self.is_closing = true;

@@ -15,6 +15,7 @@ impl Rights {
         let (reads_all, writes_all) = (self.read.has_prefix(b""), self.write.has_prefix(b""));
         let may_run = match spec.name {
             "config|set" | "config|resetstat" | "client|kill" | "client|unblock" => writes_all,
+            "monitor" => false,
             name if name.starts_with("pubsub|") => reads_all,
             _ if !spec.is(EVERYWHERE) => true,
             _ => (reads_all || !spec.is(READ)) && (writes_all || !spec.is(WRITE)),

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_state::auth::{Auth, AuthRevision, Permission, TokenKey};
+use synod_state::auth::{Auth, AuthRevision, PasswordHash, Permission, TokenKey};
 
-/// A copy without passwords, made anew at each change.
+/// A copy, made anew at each change.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
     pub enabled: bool,
@@ -17,7 +17,7 @@ pub(crate) struct Known {
 /// One of its users.
 #[derive(Clone, Debug)]
 pub(crate) struct User {
-    pub has_password: bool,
+    pub password: Option<PasswordHash>,
     pub roles: BTreeSet<String>,
     /// What was proved before is void.
     pub since: AuthRevision,
@@ -27,8 +27,8 @@ impl Known {
     /// Of the node's state.
     pub(crate) fn of(auth: &Auth) -> Self {
         let users = auth.users().iter().map(|(name, user)| {
-            let (has_password, roles) = (user.password.is_some(), user.roles.clone());
-            (name.clone(), User { has_password, roles, since: user.since })
+            let (password, roles) = (user.password.clone(), user.roles.clone());
+            (name.clone(), User { password, roles, since: user.since })
         });
         Known {
             enabled: auth.is_enabled(),

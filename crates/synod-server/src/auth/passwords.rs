@@ -112,6 +112,17 @@ impl Passwords {
             }
             Err(error) => return Err(error),
         };
+        self.verify(name, password, hash, revision).await
+    }
+
+    /// The same by the hash that this user had at that revision.
+    pub(crate) async fn verify(
+        &self,
+        name: String,
+        password: String,
+        hash: synod_state::auth::PasswordHash,
+        revision: synod_state::auth::AuthRevision,
+    ) -> Result<Identity, RequestError> {
         match self.work(move || bcrypt::verify(password, &hash.0)).await? {
             true => Ok(Identity::User { name: name.into(), proved_at: revision }),
             false => Err(AuthRefusal::Failed.into()),

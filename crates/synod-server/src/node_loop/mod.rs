@@ -229,15 +229,19 @@ impl NodeLoop {
         if let Ok(persisted) = self.persisted.try_recv() {
             self.on_persisted(persisted)?;
         }
-        for _ in 0..MAX_INPUTS_PER_TURN {
-            let Ok(event) = self.peer_events.try_recv() else { break };
-            self.on_peer(event);
-        }
+        self.take_frames();
         for _ in 0..MAX_INPUTS_PER_TURN {
             let Ok(inbound) = self.inbox.try_recv() else { break };
             self.on_inbound(inbound);
         }
         Ok(())
+    }
+
+    fn take_frames(&mut self) {
+        for _ in 0..MAX_INPUTS_PER_TURN {
+            let Ok(event) = self.peer_events.try_recv() else { break };
+            self.on_peer(event);
+        }
     }
 
     fn on_inbound(&mut self, inbound: Inbound) {
@@ -316,7 +320,9 @@ impl NodeLoop {
 
     /// Turns the node, and does what it wants, until it wants nothing.
     async fn settle(&mut self) -> Result<(), ServerError> {
+        let mut began = std::time::Instant::now();
         loop {
+            self.node.on_wall_clock(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
             self.node.turn(self.clock.now(), &mut self.effects);
             if self.effects.is_empty() {
                 let waiting = i64::try_from(self.waiting.len()).unwrap_or(i64::MAX);
@@ -331,6 +337,12 @@ impl NodeLoop {
             self.do_effects(&mut effects).await?;
             // Its buffers are used again.
             self.effects = effects;
+            if began.elapsed() > LONGEST_SETTLING {
+                // Long work, such as many scripts, must not keep the node from hearing its peers.
+                tokio::task::yield_now().await;
+                self.take_frames();
+                began = std::time::Instant::now();
+            }
         }
     }
 
@@ -479,6 +491,8 @@ impl NodeLoop {
 
 /// Requests, and frames, that the node takes before it must turn.
 const MAX_INPUTS_PER_TURN: usize = 4096;
+
+const LONGEST_SETTLING: Duration = Duration::from_millis(100);
 
 /// Nothing to do for this long is idle: a lone client that asks again at once shall not wait for what
 /// is done then.

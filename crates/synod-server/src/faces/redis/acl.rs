@@ -35,7 +35,7 @@ pub(super) async fn run(
     let mut known = door.users.borrow().clone();
     if !known.enabled {
         let roles = [ROOT.to_owned()].into();
-        let everybody = User { has_password: false, roles, since: Default::default() };
+        let everybody = User { password: None, roles, since: Default::default() };
         known.users.insert(DEFAULT_USER.to_owned(), everybody);
     }
     let known = &known;
@@ -109,7 +109,7 @@ async fn password_step(
     rules: Rules,
 ) -> Answer<Option<AuthCommand>> {
     let name = name.to_owned();
-    let has_one = user.map(|user| user.has_password);
+    let has_one = user.map(|user| user.password.is_some());
     let password = match (rules.password, has_one) {
         (None, None) => return Ok(Some(AuthCommand::UserAdd { name, password: None })),
         (None, Some(true)) if rules.resets_password => return Err(refusal(ONE_PASSWORD)),

@@ -49,9 +49,13 @@ impl Guest {
     async fn prove(&mut self, user: Option<Bytes>, password: Bytes) -> Result<(), Reply> {
         let text = |word: &[u8]| String::from_utf8(word.to_vec()).map_err(|_| Reply::error(WRONG));
         let name = text(user.as_deref().unwrap_or(DEFAULT_USER.as_bytes()))?;
-        let proved = match self.door.passwords.are_asked_for() {
-            true => self.door.logins.log_in(name, text(&password)?).await,
-            false => Err(AuthRefusal::NotEnabled.into()),
+        let known = self.users.borrow().users.get(&name).cloned();
+        let passwords = &self.door.passwords;
+        let proved = match known.and_then(|user| Some((user.password?, user.since))) {
+            _ if passwords.are_asked_for() => self.door.logins.log_in(name, text(&password)?).await,
+            // So programs can be given their passwords before these are asked for.
+            Some((hash, since)) => passwords.verify(name, text(&password)?, hash, since).await,
+            None => Err(AuthRefusal::NotEnabled.into()),
         };
         self.who = match (proved, user) {
             (Ok(who), _) => who,

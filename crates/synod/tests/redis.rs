@@ -1,0 +1,127 @@
+//! What Redis's own suite cannot ask: several nodes, several partitions, limits, and the TTL of fields.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod redis_support;
+mod support;
+
+use redis_support::{Client, Nodes};
+use synod_resp::Reply;
+
+fn refuses(reply: Reply, words: &str) {
+    let holds = matches!(&reply, Reply::Error(text) if text.starts_with(words.as_bytes()));
+    assert!(holds, "{reply:?} is not {words}");
+}
+
+fn until_blocked(client: &mut Client, count: usize) {
+    let (line, began) = (format!("blocked_clients:{count}"), std::time::Instant::now());
+    while !format!("{:?}", client.ask("info clients")).contains(&line) {
+        assert!(began.elapsed() < support::PATIENCE, "never {line}");
+    }
+}
+
+#[test]
+fn who_waits_or_listens_on_another_node_goes_on_when_the_leader_is_killed() {
+    let mut nodes = Nodes::start(3);
+    let leader = nodes.leader();
+    let [mut worker, mut listener, mut other] = [(); 3].map(|()| nodes.client((leader + 1) % 3));
+    let large = Vec::from_iter((0..5_000_000_u32).map(|at| (at % 251) as u8));
+    assert_eq!(other.call(&[&b"set"[..], b"large", &large]), Reply::OK);
+    let Reply::Bulk(sha) = other.call(&["script", "load", "return 7"]) else { panic!("no hash") };
+    listener.ask("ssubscribe news");
+    worker.send(&["blpop", "jobs", "0"]);
+    until_blocked(&mut other, 1);
+    nodes.kill(leader);
+    assert_eq!(other.ask("rpush jobs a b"), Reply::Int(2));
+    assert_eq!(worker.receive(), Reply::array(["jobs", "a"]));
+    other.ask("spublish news hello");
+    assert_eq!(listener.receive(), Reply::array(["smessage", "news", "hello"]));
+    assert_eq!(other.call(&[&b"evalsha"[..], &sha, b"0"]), Reply::Int(7));
+    nodes.restart(leader);
+    assert!(nodes.client(leader).ask("get large") == large.into());
+
+    worker.send(&["blpop", "left", "0"]);
+    until_blocked(&mut other, 1);
+    drop(worker);
+    until_blocked(&mut other, 0);
+    other.ask("rpush left kept");
+    assert_eq!(other.ask("lpop left"), "kept".into(), "nothing is popped for who has left");
+}
+
+#[test]
+fn keys_of_several_partitions_are_one_keyspace_and_who_knows_the_map_is_redirected() {
+    let nodes = Nodes::start(3);
+    nodes.create_table(4);
+    // Each of a, b, c and d is in a partition of its own.
+    let (mut one, mut other) = (nodes.client(0), nodes.client(1));
+    assert_eq!(one.ask("mset a 1 b 2 c 3"), Reply::OK);
+    let undeclared =
+        "return redis.call('incrby', 'b', redis.call('incr', 'c') + redis.call('get', 'a'))";
+    assert_eq!(other.call(&["eval", undeclared, "0"]), Reply::Int(7));
+    for line in ["watch b", "multi", "set a never"] {
+        one.ask(line);
+    }
+    assert_eq!(other.ask("rename b d"), Reply::OK);
+    assert_eq!(one.ask("exec"), Reply::NilArray);
+    assert_eq!(one.ask("mget a b c d"), Reply::array([Some("1"), None, Some("4"), Some("7")]));
+    assert_eq!(one.ask("dbsize"), Reply::Int(3));
+    let (mut cursor, mut seen) = ("0".into(), 0);
+    while let Reply::Array(page) = one.call(&["scan".into(), cursor]) {
+        let [Reply::Bulk(next), Reply::Array(names)] = &page[..] else { panic!("{page:?}") };
+        (cursor, seen) = (next.clone(), seen + names.len());
+        if cursor == "0" {
+            break;
+        }
+    }
+    assert_eq!(seen, 3);
+    one.send(&["brpop", "{a}1", "{b}1", "0"]);
+    other.ask("lpush {b}1 job");
+    assert_eq!(one.receive(), Reply::array(["{b}1", "job"]));
+
+    let told = (0..3).map(|node| {
+        let mut client = nodes.client(node);
+        client.ask("cluster slots");
+        client.ask("get a")
+    });
+    let moved = Vec::from_iter(told.filter(|reply| *reply != "1".into()));
+    assert!(!moved.is_empty());
+    moved.into_iter().for_each(|reply| refuses(reply, "MOVED 15495 127.0.0.1:"));
+}
+
+#[test]
+fn fields_and_keys_expire_unasked_and_stay_gone() {
+    let mut nodes = Nodes::start(1);
+    let (mut client, mut listener) = (nodes.client(0), nodes.client(0));
+    client.ask("config set notify-keyspace-events Ehx");
+    client.ask("hset h soon 1 late 2 never 3");
+    assert_eq!(client.ask("hexpireat h 9000000000 fields 2 late no"), Reply::array([1_i64, -2]));
+    for (event, key, line) in
+        [("hexpired", "h", "hpexpire h 30 fields 1 soon"), ("expired", "k", "set k v px 30")]
+    {
+        let channel = format!("__keyevent@0__:{event}");
+        listener.call(&["subscribe", &channel]);
+        client.ask(line);
+        assert_eq!(listener.receive(), Reply::array(["message".into(), channel, key.into()]));
+    }
+    nodes.kill(0);
+    nodes.restart(0);
+    let times = nodes.client(0).ask("hexpiretime h fields 3 soon late never");
+    assert_eq!(times, Reply::array([-2, 9_000_000_000_i64, -1]));
+}
+
+#[test]
+fn what_passes_a_limit_changes_nothing_and_the_connection_goes_on() {
+    let nodes = Nodes::start(1);
+    let mut client = nodes.client(0);
+    refuses(
+        client.call(&["set", "k", &"v".repeat(11 << 20)]),
+        "ERR a command or a transaction has",
+    );
+    refuses(client.call(&["set", &"k".repeat(70_000), "v"]), "ERR the name of a key has");
+    let endless = "redis.call('set', 'k', 'v') while true do end";
+    refuses(client.call(&["eval", endless, "0"]), "ERR Script exceeded");
+    refuses(client.ask("save"), "ERR unknown command 'save'");
+    assert_eq!(client.ask("dbsize"), Reply::Int(0));
+    (0..5000).for_each(|_| client.send(&["incr", "k"]));
+    (1..=5000).for_each(|count| assert_eq!(client.receive(), Reply::Int(count)));
+}
