@@ -25,6 +25,8 @@ pub(crate) const LIBRARIES: Tree = Tree(3);
 pub(crate) const LOANS: Tree = Tree(4);
 /// Commands over several partitions whose home this is.
 pub(crate) const VERDICTS: Tree = Tree(5);
+/// Publications that a node may have yet to fetch, by their numbers.
+pub(crate) const POSTED: Tree = Tree(6);
 
 /// Every patch ends with it.
 #[derive(Clone, Copy, Debug)]

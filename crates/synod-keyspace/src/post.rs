@@ -1,7 +1,6 @@
 //! [`Post`]: which node has subscribers to what, and the messages that it has yet to fetch.
 //!
-//! It is in the leader's memory alone. Nodes tell a new leader their topics, and get from it what was published
-//! in its first moments.
+//! Nodes tell a new leader their topics, and in its first seconds get from it what they have missed.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,15 +15,24 @@ pub(crate) struct Post {
     last: Mark,
     mailboxes: BTreeMap<NodeId, Mailbox>,
     began: u64,
-    /// With the room that is left for more.
-    early: Option<(Vec<Publication>, usize)>,
+    /// The newest publications and their bytes, for nodes that have yet to find this leader.
+    early: Option<(VecDeque<Posted>, usize)>,
+    pub unlogged: Vec<Posted>,
+    /// Of the last publication, or higher.
+    number: u64,
 }
 
+/// Numbers ascend, also from leader to leader.
+pub(crate) type Posted = (u64, Publication);
+
+#[derive(Clone)]
 pub(crate) struct Publication {
     pub is_shard: bool,
     pub channel: Bytes,
     pub text: Bytes,
 }
+
+synod_base::wire!(struct Publication { is_shard, channel, text });
 
 struct Mailbox {
     name: Mark,
@@ -35,14 +43,14 @@ struct Mailbox {
     topics: BTreeMap<Topic, u32>,
     /// So many have arrived; the rest is kept.
     arrived: u64,
-    messages: VecDeque<Message>,
+    messages: VecDeque<(u64, Message)>,
     bytes: usize,
 }
 
 impl Post {
-    pub fn new(reign: u64, now: u64) -> Self {
-        let (last, early) = (Mark { reign, count: 0 }, Some((Vec::new(), DELIVERY_BYTES)));
-        Post { last, mailboxes: BTreeMap::new(), began: now, early }
+    pub fn new(reign: u64, now: u64, number: u64) -> Self {
+        let (last, early) = (Mark { reign, count: 0 }, Some(Default::default()));
+        Post { last, mailboxes: BTreeMap::new(), began: now, early, unlogged: Vec::new(), number }
     }
 
     pub fn listen(&mut self, now: u64, id: ProposalId, listen: Listen, answers: &mut Answers) {
@@ -66,27 +74,48 @@ impl Post {
                 _ => own.topics.insert(topic.clone(), *subscribers),
             };
         }
-        match (listen.mailbox, &self.early) {
-            (Some((_, arrived)), _) => own.on_arrived(arrived),
-            (None, Some((early, _))) if listen.was_in.is_some_and(|r| r < self.last.reign) => {
-                early.iter().for_each(|publication| own.take(publication));
+        match (listen.mailbox, listen.was_in, &self.early) {
+            (Some((_, arrived)), ..) => own.on_arrived(arrived),
+            (None, Some(was), Some((early, _))) if was.reign < self.last.reign => {
+                early.iter().filter(|one| one.0 > was.count).for_each(|one| _ = own.take(one));
             }
-            (None, _) => {}
+            _ => {}
         }
         if listen.mailbox.is_none() || !listen.topics.is_empty() {
-            own.deliver(answers);
+            own.deliver(self.number, answers);
         }
     }
 
-    pub fn publish(&mut self, publication: &Publication) {
+    /// Whether somebody may get it.
+    pub fn publish(&mut self, number: u64, publication: &Publication) -> bool {
         // They are parts of a batch, which they would keep in memory.
         let [channel, text] = [&publication.channel, &publication.text].map(|b| b.to_vec().into());
-        let copy = Publication { channel, text, ..*publication };
-        self.mailboxes.values_mut().for_each(|mailbox| mailbox.take(&copy));
-        if let Some((early, room @ 1..)) = &mut self.early {
-            *room = room.saturating_sub(MESSAGE_BYTES + copy.channel.len() + copy.text.len());
-            early.push(copy);
+        let posted = (number, Publication { channel, text, ..*publication });
+        let takers: usize = self.mailboxes.values_mut().map(|own| own.take(&posted)).sum();
+        let is_wanted = takers > 0 || self.early.is_some();
+        if is_wanted {
+            self.number = number;
+            self.unlogged.push(posted.clone());
+            self.keep(posted);
         }
+        is_wanted
+    }
+
+    pub fn keep(&mut self, posted: Posted) {
+        let Some((early, bytes)) = &mut self.early else { return };
+        let size = |(_, one): &Posted| MESSAGE_BYTES + one.channel.len() + one.text.len();
+        *bytes += size(&posted);
+        early.push_back(posted);
+        while *bytes > MAILBOX_BYTES / 2 {
+            *bytes -= early.pop_front().as_ref().map_or(*bytes, size);
+        }
+    }
+
+    /// No node will ask for a publication before this one.
+    pub fn first_needed(&self) -> u64 {
+        let early = self.early.as_ref().and_then(|(early, _)| Some(early.front()?.0));
+        let waiting = self.mailboxes.values().filter_map(|own| Some(own.messages.front()?.0));
+        waiting.chain(early).min().unwrap_or(u64::MAX)
     }
 
     pub fn receivers(&self, publication: &Publication) -> u64 {
@@ -114,7 +143,7 @@ impl Post {
             let is_gone = own.held.is_none() && now.abs_diff(own.heard) > GONE_MS;
             if own.held.is_some() && (own.bytes > 0 || now.abs_diff(own.heard) >= HOLD_MS) {
                 own.heard = now;
-                own.deliver(answers);
+                own.deliver(self.number, answers);
             }
             !is_gone && own.bytes <= MAILBOX_BYTES
         });
@@ -135,33 +164,38 @@ impl Mailbox {
         Mailbox { name, newest, heard: 0, held: None, topics, arrived: 0, messages, bytes: 0 }
     }
 
-    fn take(&mut self, publication: &Publication) {
+    /// For how many topics.
+    fn take(&mut self, (number, publication): &Posted) -> usize {
+        let before = self.messages.len();
         for (topic, _) in matching(&self.topics, publication) {
             if self.bytes > MAILBOX_BYTES {
-                return;
+                break;
             }
             let (channel, text) = (publication.channel.clone(), publication.text.clone());
             let message = Message { topic: topic.clone(), channel, text };
             self.bytes += cost(&message);
-            self.messages.push_back(message);
+            self.messages.push_back((*number, message));
         }
+        self.messages.len() - before
     }
 
     fn on_arrived(&mut self, arrived: u64) {
         let count = self.messages.len().min(arrived.saturating_sub(self.arrived) as usize);
-        self.bytes -= self.messages.drain(..count).map(|message| cost(&message)).sum::<usize>();
+        self.bytes -= self.messages.drain(..count).map(|one| cost(&one.1)).sum::<usize>();
         self.arrived += count as u64;
     }
 
-    fn deliver(&mut self, answers: &mut Answers) {
+    fn deliver(&mut self, last: u64, answers: &mut Answers) {
         let mut bytes = 0;
         let fits = |message: &&Message| {
             bytes += cost(message);
             bytes <= DELIVERY_BYTES.max(cost(message))
         };
-        let messages = Vec::from_iter(self.messages.iter().take_while(fits).cloned());
+        let messages =
+            Vec::from_iter(self.messages.iter().map(|one| &one.1).take_while(fits).cloned());
+        let up_to = self.messages.get(messages.len()).map_or(last, |next| next.0 - 1);
         let mailbox = (self.name, self.arrived + messages.len() as u64);
-        answers.extend(self.held.take().map(|id| (id, Answer::Mail { mailbox, messages })));
+        answers.extend(self.held.take().map(|id| (id, Answer::Mail { mailbox, up_to, messages })));
     }
 }
 

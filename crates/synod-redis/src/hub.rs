@@ -124,13 +124,14 @@ async fn listen(courier: Courier, place: u32) {
             _ = changes.changed(), if topics.is_empty() => continue,
         };
         match answer {
-            Ok(Answer::Mail { mailbox: now, messages }) => {
+            Ok(Answer::Mail { mailbox: now, up_to, messages }) => {
                 let mut state = locked(&hub.state);
-                if mailbox.is_none() && was_in == Some(now.0.reign) {
+                if mailbox.is_none() && was_in.is_some_and(|was: Mark| was.reign == now.0.reign) {
                     state.cut_off();
                 }
                 state.on_mail(group, &topics, &messages);
-                (mailbox, was_in, heard) = (Some(now), Some(now.0.reign), Instant::now());
+                was_in = Some(Mark { reign: now.0.reign, count: up_to });
+                (mailbox, heard) = (Some(now), Instant::now());
             }
             Ok(Answer::Forgotten) if mailbox.take().is_some() => {
                 locked(&hub.state).forget_told(group);

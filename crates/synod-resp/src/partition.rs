@@ -166,8 +166,8 @@ pub struct Listen {
     pub number: u64,
     /// The mailbox, and how many of its messages have arrived. `None` opens one.
     pub mailbox: Option<(Mark, u64)>,
-    /// The last mailbox was at a leader of this term.
-    pub was_in: Option<u64>,
+    /// The last mailbox was at a leader of this term, and has given all up to this publication.
+    pub was_in: Option<Mark>,
     /// How many subscribers these have now.
     pub topics: Vec<(Topic, u32)>,
 }
@@ -259,6 +259,8 @@ pub enum Answer {
     Mail {
         /// Its name, and how many messages it has given out with these.
         mailbox: (Mark, u64),
+        /// With these the node has all up to this publication.
+        up_to: u64,
         /// In their order.
         messages: Vec<Message>,
     },
@@ -322,7 +324,7 @@ wire!(enum Cross {
 });
 wire!(enum Answer {
     0 => Ran(ran), 1 => Waits { words, timeout }, 2 => Nothing, 3 => Needs(key), 4 => Locked(id),
-    5 => Forgotten, 6 => Marked(mark), 7 => Mail { mailbox, messages }, 8 => Begun(id),
+    5 => Forgotten, 6 => Marked(mark), 7 => Mail { mailbox, up_to, messages }, 8 => Begun(id),
     9 => Parcels(parcels), 10 => Facts(facts), 11 => Done, 12 => Refused(words),
 });
 wire!(struct Ran { count, replies, has_more });

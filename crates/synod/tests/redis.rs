@@ -125,3 +125,22 @@ fn what_passes_a_limit_changes_nothing_and_the_connection_goes_on() {
     (0..5000).for_each(|_| client.send(&["incr", "k"]));
     (1..=5000).for_each(|count| assert_eq!(client.receive(), Reply::Int(count)));
 }
+
+#[test]
+fn a_subscriber_gets_each_message_once_although_the_leader_is_killed_among_them() {
+    let mut nodes = Nodes::start(3);
+    let leader = nodes.leader();
+    let [mut listener, mut publisher] = [1, 2].map(|next| nodes.client((leader + next) % 3));
+    listener.ask("subscribe news");
+    let publishing = std::thread::spawn(move || {
+        (0..400).for_each(|number| drop(publisher.ask(&format!("publish news {number}"))));
+    });
+    for number in 0..400 {
+        let words = ["message".into(), "news".into(), number.to_string()];
+        assert_eq!(listener.receive(), Reply::array(words));
+        if number == 100 {
+            nodes.kill(leader);
+        }
+    }
+    publishing.join().unwrap();
+}

@@ -114,9 +114,9 @@ impl Leader {
             db.watches.on_written(&key);
             self.waiters.on_written(key);
         }
-        for publication in db.published.drain(..) {
-            self.deliveries += db.post.receivers(&publication);
-            db.post.publish(&publication);
+        for publication in std::mem::take(&mut db.published) {
+            let number = db.head.new_ids(1);
+            self.deliveries += u64::from(db.post.publish(number, &publication));
         }
         if std::mem::take(&mut db.is_shaken) {
             self.waiters.on_all_written();

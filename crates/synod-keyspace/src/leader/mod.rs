@@ -6,6 +6,7 @@
 mod batches;
 mod crossing;
 mod facts;
+mod posted;
 mod receipts;
 mod waiting;
 
@@ -46,7 +47,7 @@ pub struct Leader {
     sweep_due: u64,
     /// This turn ends when the store has spent so much.
     enough: usize,
-    /// Keys written, and messages that somebody got.
+    /// Keys written, and messages that somebody may get.
     changes: u64,
     deliveries: u64,
 }
@@ -71,7 +72,7 @@ impl Leader {
     ) -> Result<Self, EngineError> {
         let mut store = Store::open(engine, seed)?;
         store.head.time = advanced(store.head.time, wall);
-        let post = Post::new(reign, store.head.time);
+        let post = Post::new(reign, store.head.time, store.head.next_id - 1);
         let mut leader = Leader {
             node,
             reign,
@@ -87,7 +88,7 @@ impl Leader {
             changes: 0,
             deliveries: 0,
         };
-        leader.recall_loans().map_err(fatal)?;
+        leader.recall_loans().and_then(|()| leader.recall_posted()).map_err(fatal)?;
         Ok(leader)
     }
 
@@ -147,6 +148,7 @@ impl Leader {
             (self.swept, self.sweep_due) = (now, self.db.sweep().map_err(fatal)?);
             self.wake().map_err(fatal)?;
         }
+        self.log_posted().map_err(fatal)?;
         self.waiters.tend(now, &mut self.answers);
         self.db.post.tend(now, &mut self.answers);
         self.long_replies.retain(|_, long| now.abs_diff(long.heard) <= GONE_MS);

@@ -113,7 +113,7 @@ impl Partition {
         let mut last = None;
         for (id, answer) in output.answers {
             match Answer::from_bytes(answer).unwrap() {
-                Answer::Mail { mailbox, messages } => {
+                Answer::Mail { mailbox, messages, .. } => {
                     self.mailbox = Some(mailbox);
                     self.events.extend(messages.into_iter().map(|one| [one.channel, one.text]));
                 }

@@ -1,0 +1,35 @@
+//! Messages are in the log until every node has fetched them, so that the next leader can hand out what this
+//! one could not. A subscriber whose connection holds would not know that it has missed something.
+
+use synod_base::Wire;
+
+use super::Leader;
+use crate::fail::Result;
+use crate::head::POSTED;
+
+impl Leader {
+    pub(super) fn recall_posted(&mut self) -> Result<()> {
+        let mut walk = POSTED.walk(0..u64::MAX, false);
+        while let Some(item) = walk.next(&mut self.db)? {
+            self.db.settle();
+            self.db.post.keep(Wire::from_bytes(item.value)?);
+        }
+        Ok(())
+    }
+
+    /// At the end of a turn.
+    pub(super) fn log_posted(&mut self) -> Result<()> {
+        let db = &mut self.db;
+        let posted = std::mem::take(&mut db.post.unlogged);
+        if !posted.is_empty() {
+            let first = db.post.first_needed().to_be_bytes();
+            let fetched = POSTED.rank(db, &first)?.min(2 * posted.len() as u64 + 16);
+            POSTED.remove_ranks(db, 0..fetched)?;
+        }
+        for one in posted {
+            db.settle();
+            POSTED.insert_at(db, u64::MAX, &one.0.to_be_bytes(), &one.to_bytes())?;
+        }
+        Ok(())
+    }
+}
