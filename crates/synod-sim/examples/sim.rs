@@ -1,5 +1,5 @@
 //! Runs seeds without xtask: `cargo run --release -p synod-sim --example sim -- SEEDS FIRST
-//! [jobs|programs|tables] [until-failure]`. Planted bugs are looked for with it:
+//! [jobs|programs|tables|redis] [until-failure]`. Planted bugs are looked for with it:
 //! it needs fewer crates than xtask.
 
 use synod_sim::cli::{SimArgs, run_seeds};
@@ -12,6 +12,7 @@ fn main() {
         (true, _) => Kind::Jobs,
         (_, true) => Kind::Programs,
         _ if has("tables") => Kind::Tables,
+        _ if has("redis") => Kind::Redis,
         _ => Kind::Keys,
     };
     let mut numbers = std::env::args().skip(1).filter_map(|arg| arg.parse().ok());

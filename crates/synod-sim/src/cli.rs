@@ -150,6 +150,7 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Jobs => " --jobs",
             Kind::Programs => " --programs",
             Kind::Tables => " --tables",
+            Kind::Redis => " --redis",
         };
         let seed = report.seed;
         println!("sim: replay with: cargo xtask sim{users} --seeds 1 --first {seed} --verbose");

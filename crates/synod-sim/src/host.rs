@@ -237,3 +237,14 @@ pub fn members(count: u64) -> Vec<Member> {
 pub fn peer_url(number: u64) -> String {
     format!("http://10.0.0.{number}:2380")
 }
+
+/// The wall clocks of two hosts differ by less.
+pub(crate) const MAX_WALL_SKEW: Duration = Duration::from_millis(50);
+
+/// When every run begins, since 1970.
+const WALL_EPOCH: Duration = Duration::from_hours(500_000);
+
+/// A host's time since 1970. Its skew takes no dice, so it changes no run that does not look at it.
+pub(crate) fn wall_clock(host: NodeId, now: TrueTime) -> Duration {
+    WALL_EPOCH + Duration::from_nanos(now) + MAX_WALL_SKEW / 5 * (host.0 % 5) as u32
+}

@@ -128,6 +128,8 @@ pub enum Kind {
     Programs,
     /// Clients and operators of tables.
     Tables,
+    /// Redis's clients.
+    Redis,
 }
 
 /// Runs one seed from beginning to end.
@@ -148,8 +150,8 @@ impl Run {
         let mut rng = Rng::with_seed(seed);
         let mut world = World::new(&mut rng, Weather::CALM);
         // Partitions need nodes to move to.
-        let counts =
-            if kind == Kind::Tables { [3, 3, 4, 4, 5, 5, 1] } else { [3, 3, 3, 3, 3, 5, 1] };
+        let moves = matches!(kind, Kind::Tables | Kind::Redis);
+        let counts = if moves { [3, 3, 4, 4, 5, 5, 1] } else { [3, 3, 3, 3, 3, 5, 1] };
         let count = counts[rng.usize(..7)];
         let retention = [2_000, 20_000, 1 << 30][rng.usize(..3)];
         for member in members(count) {
@@ -164,7 +166,7 @@ impl Run {
             Kind::Keys => 0,
             Kind::Jobs => LEFT,
             Kind::Programs => programs::CLEARING,
-            Kind::Tables => tables::SETTLING,
+            Kind::Tables | Kind::Redis => tables::SETTLING,
         };
         Run {
             seed,
@@ -205,7 +207,7 @@ impl Run {
             }
             Kind::Jobs => self.add_jobs(),
             Kind::Programs => self.add_programs(),
-            Kind::Tables => self.tables_tick(),
+            Kind::Tables | Kind::Redis => self.tables_tick(),
         }
         let at = self.plan.next_at(0);
         self.alarm_at(at, Alarm::Fault);

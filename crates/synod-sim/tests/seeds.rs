@@ -19,7 +19,7 @@ fn seeds_that_broke_a_promise_once_keep_it() {
 
 #[test]
 fn a_seed_run_twice_gives_the_same_trace() {
-    for kind in [Kind::Keys, Kind::Jobs, Kind::Tables] {
+    for kind in [Kind::Keys, Kind::Jobs, Kind::Tables, Kind::Redis] {
         let (first, second) = (run(kind, 5), run(kind, 5));
         assert_eq!((first.trace, first.counters), (second.trace, second.counters));
         assert_ne!(first.trace, run(kind, 6).trace);

@@ -13,6 +13,7 @@ use crate::planted::{Noticing, planted};
     cargo xtask sim --jobs --seeds 200             200 clusters on which jobs run\n  \
     cargo xtask sim --programs --seeds 200         200 clusters for programs that coordinate\n  \
     cargo xtask sim --tables --seeds 200           200 clusters whose partitions move and split\n  \
+    cargo xtask sim --redis --seeds 200            200 clusters with Redis's clients\n  \
     cargo xtask sim --seeds 1 --first 42 --verbose the one of seed 42, again\n  \
     cargo xtask sim --planted                      every bug of crates/synod-sim/planted\n  \
     cargo xtask sim --planted --only vote          those that have this in their name")]
@@ -32,6 +33,9 @@ pub struct Arguments {
     /// Tables are on them, whose partitions move, split and merge under transactions.
     #[arg(long, conflicts_with_all = ["jobs", "programs", "planted"])]
     tables: bool,
+    /// Redis's clients use them: registers, counters, a queue, transfers and a lock.
+    #[arg(long, conflicts_with_all = ["jobs", "programs", "tables", "planted"])]
+    redis: bool,
     /// A line per seed.
     #[arg(long)]
     verbose: bool,
@@ -54,6 +58,7 @@ pub fn sim(arguments: &Arguments) -> Result<()> {
         (true, _) => Kind::Jobs,
         (_, true) => Kind::Programs,
         _ if arguments.tables => Kind::Tables,
+        _ if arguments.redis => Kind::Redis,
         _ => Kind::Keys,
     };
     if first.checked_add(seeds).is_none() {

@@ -43,7 +43,7 @@ impl Run {
             Kind::Keys => BTreeMap::new(),
             Kind::Jobs => self.judge_jobs(),
             Kind::Programs => self.judge_programs(),
-            Kind::Tables => self.judge_tables(),
+            Kind::Tables | Kind::Redis => self.judge_tables(),
         };
         let mut violations = std::mem::take(&mut self.world.violations);
         let watches: Vec<WatchLog> =
@@ -83,7 +83,7 @@ impl Run {
         ];
         match self.kind {
             Kind::Keys => counters.extend(keys),
-            Kind::Jobs | Kind::Programs | Kind::Tables => counters.extend(users),
+            Kind::Jobs | Kind::Programs | Kind::Tables | Kind::Redis => counters.extend(users),
         }
         counters.extend([
             ("frames_lost", network.lost),

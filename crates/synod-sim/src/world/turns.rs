@@ -10,6 +10,7 @@ use synod_storage::wal::LogRecord;
 use super::{Happening, News, World};
 use crate::etcd::server::{self, Answered};
 use crate::history::Violation;
+use crate::host::wall_clock;
 
 /// Turns of one node without time passing after which it is called a livelock.
 const MAX_TURNS: u32 = 10_000;
@@ -84,6 +85,7 @@ impl World {
             }
             let local = host.clock.at(now);
             let Some(process) = &mut host.process else { return };
+            process.node.on_wall_clock(wall_clock(id, now));
             let mut effects = process.turn(local);
             if self.counts.events.is_multiple_of(CHECK_EVERY) {
                 process.node.check();

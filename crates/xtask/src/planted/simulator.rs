@@ -4,7 +4,7 @@
 //! ```text
 //! promise: lost-write, stale-read      one of these must be among what it breaks
 //! seeds: 50                            within so many seeds
-//! users: jobs                          or programs, or tables; of clients of keys without it
+//! users: jobs                          or programs, tables, redis; of clients of keys without it
 //! ```
 
 use std::collections::BTreeSet;
@@ -19,8 +19,8 @@ use super::patch::Patch;
 
 /// With no bug switched on so many seeds of each kind run as they do in the product. Jobs take longer, and
 /// use all that keys do.
-const CONTROL: [(Kind, u64); 4] =
-    [(Kind::Keys, 20), (Kind::Jobs, 5), (Kind::Programs, 5), (Kind::Tables, 5)];
+const CONTROL: [(Kind, u64); 5] =
+    [(Kind::Keys, 20), (Kind::Jobs, 5), (Kind::Programs, 5), (Kind::Tables, 5), (Kind::Redis, 5)];
 
 /// What a patch says it breaks.
 #[derive(Debug, PartialEq)]
@@ -71,6 +71,7 @@ fn simulate(copy: &Path, bug: Option<&str>, kind: Kind, seeds: u64) -> Result<Si
         Kind::Jobs => "jobs",
         Kind::Programs => "programs",
         Kind::Tables => "tables",
+        Kind::Redis => "redis",
     };
     let output = cargo(copy, bug)
         .args(["run", "--quiet", "--release", "--package", "synod-sim", "--example", "sim", "--"])
@@ -142,6 +143,7 @@ fn parse(patch: &Patch) -> Result<Expectation> {
         Ok("jobs") => Kind::Jobs,
         Ok("programs") => Kind::Programs,
         Ok("tables") => Kind::Tables,
+        Ok("redis") => Kind::Redis,
         Ok(other) => bail!("'users: {other}' is nobody"),
         Err(_) => Kind::Keys,
     };

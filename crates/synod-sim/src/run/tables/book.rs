@@ -6,11 +6,12 @@
 //! - `atomic`: all accounts, read in one transaction, do not add up to 0.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 
+use super::redis::{Ledger, Registers};
 use crate::history::Violation;
 
 /// A table, and an account in it.
@@ -35,7 +36,7 @@ impl Account {
 }
 
 /// What all clients of a run have seen.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Book {
     pub is_healed: bool,
     /// Clients are to stop.
@@ -46,6 +47,9 @@ pub(super) struct Book {
     /// The highest version that anybody has been told of.
     pub newest: BTreeMap<Place, u64>,
     pub refused: BTreeSet<u64>,
+    /// What Redis's clients have beside accounts.
+    pub registers: Registers,
+    pub ledger: Ledger,
     writers: BTreeMap<(Place, u64), u64>,
     numbers: u64,
     violations: Vec<Violation>,
@@ -56,24 +60,8 @@ pub(super) struct Shared(Arc<Mutex<Book>>);
 
 impl Shared {
     pub fn open(&self) -> MutexGuard<'_, Book> {
-        self.0.lock().expect("who notes something does not panic")
-    }
-}
-
-impl Default for Book {
-    fn default() -> Self {
-        let counted = ["transfers", "audits", "scans", "scribbles", "splits", "merges", "moves"];
-        Book {
-            is_healed: false,
-            is_closed: false,
-            flaws: None,
-            counts: counted.into_iter().map(|name| (name, 0)).collect(),
-            newest: BTreeMap::new(),
-            refused: BTreeSet::new(),
-            writers: BTreeMap::new(),
-            numbers: 0,
-            violations: Vec::new(),
-        }
+        // Connections sign off here while a panic unwinds.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -116,6 +104,7 @@ impl Book {
             let was_refused = self.refused.contains(&writer);
             self.demand(!was_refused, "refused-write", || format!("{writer} is in {place:?}"));
         }
+        self.violations.extend(self.registers.judge());
         std::mem::take(&mut self.violations)
     }
 }

@@ -6,25 +6,34 @@ use std::time::Duration;
 use synod_tables::{Overview, Router, TableError, Tables};
 
 use super::book::Shared;
+use super::redis::Door;
 use super::work::{TABLES, audit, scan};
 
 /// Looks again and again once the clients have stopped.
-pub(super) async fn inspect(router: Router, book: Shared) {
+pub(super) async fn inspect(router: Router, book: Shared, door: Option<Door>) {
     loop {
         tokio::time::sleep(Duration::from_secs(2)).await;
         if book.open().is_closed {
-            let flaws = look(&router, &book).await.unwrap_or_else(|error| vec![error.to_string()]);
+            let looked = look(&router, &book, door.as_ref()).await;
+            let flaws = looked.unwrap_or_else(|error| vec![error.to_string()]);
             book.open().flaws = Some(flaws);
         }
     }
 }
 
-async fn look(router: &Router, book: &Shared) -> Result<Vec<String>, TableError> {
+async fn look(
+    router: &Router,
+    book: &Shared,
+    door: Option<&Door>,
+) -> Result<Vec<String>, TableError> {
     let overview = router.overview().await?;
     let mut flaws = flaws_of(&overview);
     // Reading would wake groups and end transactions, which must not be needed.
     if !flaws.is_empty() {
         return Ok(flaws);
+    }
+    if let Some(door) = door {
+        return Ok(Vec::from_iter(door.inspect().await));
     }
     let standings = overview.standings();
     for name in TABLES {

@@ -2,10 +2,11 @@
 //!
 //! Each host runs the real router and keeper, with clients beside them (`work.rs`), on a runtime whose clock
 //! follows true time; they die with its process. What they see is judged in `book.rs`, and how the cluster
-//! stands at the end in `inspector.rs`.
+//! stands at the end in `inspector.rs`. Redis's clients (`redis/`) can take the place of those of rows.
 
 mod book;
 mod inspector;
+mod redis;
 mod work;
 
 use std::collections::BTreeMap;
@@ -19,10 +20,11 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, JoinSet};
 
-use super::{Alarm, Run};
+use super::{Alarm, Kind, Run};
 use crate::faults::MILLIS;
 use crate::history::{TrueTime, Violation};
 use book::Shared;
+use redis::Door;
 
 /// Everything about tables in one run.
 pub(super) struct Tables {
@@ -70,11 +72,18 @@ impl Run {
                 let (router, book) = (Router::new(node), &self.tables.book);
                 let mut tasks = JoinSet::new();
                 tasks.spawn(keep(router.clone()));
-                tasks.spawn(work::bank(router.clone(), book.clone(), self.rng.fork()));
-                tasks.spawn(work::scribble(router.clone(), book.clone(), self.rng.fork()));
-                tasks.spawn(work::operate(router.clone(), book.clone(), self.rng.fork(), nodes));
+                let door = (self.kind == Kind::Redis)
+                    .then(|| Door::new(router.clone(), host.id, book.clone()));
+                let rng = &mut self.rng;
+                if let Some(door) = &door {
+                    door.open(&mut tasks, rng, nodes);
+                } else {
+                    tasks.spawn(work::bank(router.clone(), book.clone(), rng.fork()));
+                    tasks.spawn(work::scribble(router.clone(), book.clone(), rng.fork()));
+                    tasks.spawn(work::operate(router.clone(), book.clone(), rng.fork(), nodes));
+                }
                 if host.id == NodeId(1) {
-                    tasks.spawn(inspector::inspect(router, book.clone()));
+                    tasks.spawn(inspector::inspect(router, book.clone(), door));
                 }
                 Site { inbox, waiting: BTreeMap::new(), tasks }
             });
@@ -104,7 +113,10 @@ impl Run {
         let flaws = book.flaws.take().unwrap_or_else(|| vec!["nobody could look".into()]);
         let flaws = flaws.into_iter().map(|what| Violation::new("tables-settle", what));
         self.world.violations.extend(book.close().into_iter().chain(flaws));
-        book.counts.clone()
+        let counted = if self.kind == Kind::Redis { redis::COUNTED } else { work::COUNTED };
+        let mut counts = BTreeMap::from_iter(counted.split(' ').map(|name| (name, 0)));
+        counts.extend(&book.counts);
+        counts
     }
 
     /// Runs whoever has something to do, and hands their requests to their nodes.

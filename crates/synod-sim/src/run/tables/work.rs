@@ -14,6 +14,9 @@ use super::book::{Account, Shared};
 
 pub(super) const TABLES: [&str; 2] = ["ranges", "hashed"];
 
+/// What must happen in some seeds, or nothing was learnt about it.
+pub(super) const COUNTED: &str = "transfers audits scans scribbles splits merges moves";
+
 const ACCOUNTS: u64 = 8;
 /// Accounts have the multiples of this as their ids; the rows of scribblers lie between them.
 const APART: u64 = 1_000_000;
@@ -171,16 +174,25 @@ async fn meddle(
         }
         6 if rng.bool() => drop(router.create_table("passing", Scheme::Modulo(2)).await?),
         6 => router.remove_table("passing").await?,
-        _ => {
-            let zone = Some(["a", "b", "c"][rng.usize(..3)].to_owned());
-            let change = SiteChange { zone, weight: Some(rng.u32(..3)), drained: None };
-            router.change_site(&format!("n{}", rng.u64(1..=nodes)), change).await?;
-            router.overview().await?.moves().iter().for_each(|_| book.open().count("moves"));
-        }
+        _ => change_site(router, book, rng, nodes).await?,
     }
     Ok(())
 }
 
-async fn rest(rng: &mut Rng, most_millis: u64) {
+/// Changes where partitions belong.
+pub(super) async fn change_site(
+    router: &Router,
+    book: &Shared,
+    rng: &mut Rng,
+    nodes: u64,
+) -> Result<(), TableError> {
+    let zone = Some(["a", "b", "c"][rng.usize(..3)].to_owned());
+    let change = SiteChange { zone, weight: Some(rng.u32(..3)), drained: None };
+    router.change_site(&format!("n{}", rng.u64(1..=nodes)), change).await?;
+    router.overview().await?.moves().iter().for_each(|_| book.open().count("moves"));
+    Ok(())
+}
+
+pub(super) async fn rest(rng: &mut Rng, most_millis: u64) {
     tokio::time::sleep(Duration::from_millis(rng.u64(1..=most_millis))).await;
 }

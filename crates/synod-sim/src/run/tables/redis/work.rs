@@ -1,0 +1,285 @@
+//! What Redis's clients do. A reply of a wrong shape is a panic, which fails its seed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fastrand::Rng;
+use synod_resp::Reply;
+use synod_tables::REDIS_TABLE;
+use tokio::time::Instant;
+
+use super::connection::{Connection, Failure, Told};
+use crate::host::MAX_WALL_SKEW;
+use crate::run::tables::book::Account;
+use crate::run::tables::work::rest;
+
+/// So many registers are used throughout a run. Others pass, so that `SET NX` finds empty ones.
+pub(super) const LASTING: u64 = 3;
+
+#[derive(Clone, Copy)]
+pub(super) enum Work {
+    Write,
+    Count,
+    Push,
+    Pop,
+    Bank,
+    Lock,
+}
+
+impl Work {
+    pub const ALL: [Work; 6] =
+        [Work::Write, Work::Count, Work::Push, Work::Pop, Work::Bank, Work::Lock];
+
+    pub async fn run(self, mut redis: Connection, mut rng: Rng) {
+        let (redis, rng) = (&mut redis, &mut rng);
+        let mut own = redis.book.open().number();
+        while !redis.book.open().is_closed {
+            let done = match self {
+                Work::Write => write(redis, rng).await,
+                Work::Count => count(redis, rng, own).await,
+                Work::Push => push(redis, rng).await,
+                Work::Pop => pop(redis, rng).await,
+                Work::Bank if rng.u32(..4) == 0 => audit(redis).await,
+                Work::Bank => transfer(redis, rng).await,
+                Work::Lock => lock(redis, rng).await,
+            };
+            // Of a fresh counter it knows exactly what it must hold.
+            if done == Err(Failure::Unknown) {
+                own = redis.book.open().number();
+            }
+            rest(rng, if matches!(self, Work::Push) { 900 } else { 300 }).await;
+        }
+    }
+}
+
+/// The last look, when all clients have left.
+pub(super) async fn read_all(redis: &mut Connection) -> Told<()> {
+    for register in 0..LASTING {
+        get(redis, register).await?;
+    }
+    let counters = Vec::from_iter(redis.book.open().ledger.counters.keys().copied());
+    for id in counters {
+        let least = redis.book.open().counter(id).least;
+        let seen = number(&redis.ask(&["GET", &format!("counter:{id}")]).await?);
+        redis.book.open().see_count(id, least, seen);
+    }
+    audit(redis).await?;
+    tokio::time::sleep(LOCK_TIME + 2 * MAX_WALL_SKEW).await;
+    let owner = number(&redis.ask(&["GET", "lock"]).await?);
+    redis.book.open().demand(owner == 0, "lock", || format!("that of {owner} does not expire"));
+    let left = items(redis.ask(&["LRANGE", "queue", "0", "-1"]).await?);
+    redis.book.open().close_queue(left.iter().map(id_of_element));
+    Ok(())
+}
+
+pub(super) async fn get(redis: &mut Connection, register: u64) -> Told<u64> {
+    let began = redis.book.open().number();
+    let value = number(&redis.ask(&["GET", &format!("register:{register}")]).await?);
+    let mut book = redis.book.open();
+    let ended = book.number();
+    book.registers.see((register, value), began, ended);
+    book.count("gets");
+    Ok(value)
+}
+
+async fn write(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+    let passing = LASTING + redis.book.open().number() / PASSING_MOMENTS;
+    let register = if rng.u32(..3) == 0 { passing } else { rng.u64(..LASTING) };
+    let expected = if rng.u32(..3) == 0 { None } else { Some(get(redis, register).await?) };
+    let began = redis.book.open().number();
+    redis.book.open().registers.writes.insert((register, began), expected);
+    let (key, new) = (format!("register:{register}"), began.to_string());
+    let told = match expected {
+        None => redis.ask(&["SET", &key, &new]).await,
+        Some(0) => redis.ask(&["SET", &key, &new, "NX", "GET"]).await,
+        Some(old) => redis.ask(&["EVAL", SWAP, "1", &key, &old.to_string(), &new]).await,
+    };
+    // What the register holds afterwards.
+    let value = told.map(|found| match expected {
+        Some(old) if number(&found) != old => number(&found),
+        _ => began,
+    });
+    let mut book = redis.book.open();
+    if value == Ok(began) {
+        book.count(if expected.is_some() { "swaps" } else { "sets" });
+    } else if value != Err(Failure::Unknown) {
+        book.registers.writes.remove(&(register, began));
+    }
+    let ended = book.number();
+    book.registers.see((register, value?), began, ended);
+    Ok(())
+}
+
+/// One pipeline, for everybody's counter and its own.
+async fn count(redis: &mut Connection, rng: &mut Rng, own: u64) -> Told<()> {
+    let ids = Vec::from_iter((0..rng.u32(1..6)).map(|_| if rng.bool() { own } else { 0 }));
+    let mut before = BTreeMap::from([0, own].map(|id| (id, redis.book.open().counter(id).least)));
+    for id in &ids {
+        redis.book.open().counter(*id).most += 1;
+        redis.send(&["INCR", &format!("counter:{id}")]).await;
+    }
+    let mut done = Ok(());
+    for id in ids {
+        match redis.receive().await.map(|reply| number(&reply)) {
+            Ok(seen) => {
+                redis.book.open().see_increment(id, before[&id], seen);
+                before.insert(id, seen);
+            }
+            Err(Failure::NotDone) => redis.book.open().counter(id).most -= 1,
+            Err(unknown) => done = Err(unknown),
+        }
+    }
+    done
+}
+
+/// Now and then so many that the list needs several pages; mostly so few that pops have to wait.
+async fn push(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+    let count = if rng.u32(..40) == 0 { 30 } else { 1 };
+    let ids = Vec::from_iter((0..count).map(|_| redis.book.open().number()));
+    let elements = Vec::from_iter(ids.iter().copied().map(element));
+    let mut words = vec!["LPUSH", "queue"];
+    words.extend(elements.iter().map(String::as_str));
+    redis.book.open().ledger.pushed.extend(ids.iter().map(|id| (*id, false)));
+    let told = redis.ask(&words).await;
+    let pushed = &mut redis.book.open().ledger.pushed;
+    match told {
+        Ok(_) => pushed.extend(ids.iter().map(|id| (*id, true))),
+        Err(Failure::NotDone) => pushed.retain(|id, _| !ids.contains(id)),
+        Err(Failure::Unknown) => {}
+    }
+    told.map(drop)
+}
+
+async fn pop(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+    let seconds = ["0.01", "0.1", "2.5"][rng.usize(..3)];
+    redis.book.open().ledger.unanswered_pops += 1;
+    let told = match rng.u32(..5) {
+        0 => redis.ask(&["BRPOP", "empty", "queue", seconds]).await,
+        _ => redis.ask(&["BRPOP", "queue", seconds]).await,
+    };
+    let mut book = redis.book.open();
+    book.ledger.unanswered_pops -= usize::from(told != Err(Failure::Unknown));
+    if let Some(popped) = items(told?).last() {
+        book.see_pop(id_of_element(popped));
+        book.count("pops");
+    }
+    Ok(())
+}
+
+fn element(id: u64) -> String {
+    format!("{id:09} ").repeat(10 + id as usize % 60)
+}
+
+/// 0, which nobody pushes, if it is damaged.
+fn id_of_element(reply: &Reply) -> u64 {
+    Some(number(reply)).filter(|id| *reply == Reply::bulk(element(*id))).unwrap_or(0)
+}
+
+async fn read(redis: &mut Connection, accounts: &[usize]) -> Told<Vec<Account>> {
+    let before = redis.book.open().newest.clone();
+    let mut words = vec!["MGET"];
+    words.extend(accounts.iter().map(|account| ACCOUNTS[*account]));
+    let mut found = Vec::new();
+    for (account, value) in accounts.iter().zip(items(redis.ask(&words).await?)) {
+        let seen = match numbers(&value)[..] {
+            [version, writer, balance] => Account { version, writer, balance },
+            _ => Account::default(),
+        };
+        redis.book.open().see(&before, (REDIS_TABLE, *account as u64), seen);
+        found.push(seen);
+    }
+    Ok(found)
+}
+
+async fn audit(redis: &mut Connection) -> Told<()> {
+    let all = read(redis, &Vec::from_iter(0..ACCOUNTS.len())).await?;
+    redis.book.open().audit(&all);
+    Ok(())
+}
+
+async fn transfer(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+    let from = rng.usize(..ACCOUNTS.len());
+    let to = (from + rng.usize(1..ACCOUNTS.len())) % ACCOUNTS.len();
+    let (writer, mut written) = (redis.book.open().number(), Vec::new());
+    redis.ask(&["UNWATCH"]).await?;
+    redis.ask(&["WATCH", ACCOUNTS[from], ACCOUNTS[to]]).await?;
+    for (account, amount) in [(from, writer.wrapping_neg()), (to, writer)] {
+        let old = read(redis, &[account]).await?[0];
+        let balance = old.balance.wrapping_add(amount);
+        written.push((account, Account { version: old.version + 1, writer, balance }));
+    }
+    redis.ask(&["MULTI"]).await?;
+    for (account, Account { version, writer, balance }) in &written {
+        redis.ask(&["SET", ACCOUNTS[*account], &format!("{version} {writer} {balance}")]).await?;
+    }
+    let told = redis.ask(&["EXEC"]).await;
+    let mut book = redis.book.open();
+    if matches!(told, Ok(Reply::NilArray) | Err(Failure::NotDone)) {
+        book.refused.insert(writer);
+        return Ok(());
+    }
+    assert_eq!(items(told?), [Reply::OK, Reply::OK]);
+    for (account, new) in written {
+        book.see(&BTreeMap::new(), (REDIS_TABLE, account as u64), new);
+    }
+    book.count("transfers");
+    Ok(())
+}
+
+/// Takes the lock if it is free; then lets go of it, or lets it expire.
+async fn lock(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+    let owner = redis.book.open().number();
+    let before = redis.book.open().ledger.tokens.last().copied();
+    // Twice the skew leaves room for what clocks round off.
+    let until = Instant::now() + (LOCK_TIME - 2 * MAX_WALL_SKEW);
+    let (name, millis) = (owner.to_string(), LOCK_TIME.as_millis().to_string());
+    if redis.ask(&["SET", "lock", &name, "NX", "PX", &millis]).await? == Reply::Nil {
+        return Ok(());
+    }
+    redis.book.open().see_lock(owner, Instant::now(), until);
+    match redis.ask(&["SYNOD.FENCE", "lock", &name]).await? {
+        Reply::Nil => {
+            let is_over = Instant::now() >= until;
+            redis.book.open().demand(is_over, "lock", || format!("{owner} has lost it early"));
+        }
+        token => redis.book.open().see_token(before, number(&token)),
+    }
+    rest(rng, 200).await;
+    if rng.u32(..5) > 0 {
+        redis.book.open().ledger.holders.remove(&owner);
+        redis.ask(&["EVAL", UNLOCK, "1", "lock", &name]).await?;
+    }
+    Ok(())
+}
+
+/// The first of them, or 0.
+fn number(reply: &Reply) -> u64 {
+    numbers(reply).first().copied().unwrap_or(0)
+}
+
+fn numbers(reply: &Reply) -> Vec<u64> {
+    let parse = |word: &str| word.parse().expect("only numbers are written");
+    match reply {
+        Reply::Nil => Vec::new(),
+        Reply::Int(number) => vec![*number as u64],
+        Reply::Bulk(text) => String::from_utf8_lossy(text).split_whitespace().map(parse).collect(),
+        other => panic!("{other:?} has no numbers"),
+    }
+}
+
+fn items(reply: Reply) -> Vec<Reply> {
+    match reply {
+        Reply::Array(items) => items,
+        Reply::NilArray => Vec::new(),
+        other => panic!("{other:?} is no array"),
+    }
+}
+
+/// Of three partitions each has at least two.
+const ACCOUNTS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
+const PASSING_MOMENTS: u64 = 200;
+const LOCK_TIME: Duration = Duration::from_millis(1_500);
+
+const SWAP: &str = "local old = redis.call('GET', KEYS[1]) \
+    if old == ARGV[1] then redis.call('SET', KEYS[1], ARGV[2]) end return old";
+const UNLOCK: &str = "if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('DEL', KEYS[1]) end";
