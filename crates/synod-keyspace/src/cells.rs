@@ -1,8 +1,9 @@
-//! [`Cells`]: what every replica does with committed patches. It gathers changed cells for a moment, and gives
-//! them to the engine in order, a few each turn; the log has them meanwhile.
+//! [`Cells`]: what every replica does with committed patches. It gathers changed cells for a moment, and
+//! gives them to the engine in order, a few each turn; the log has them meanwhile.
 //!
-//! So the engine may hold cells that are newer than the position which is stored with it. Each has the index as
-//! of which it was written, and when the log is applied again, a splice that it has already is left out.
+//! So the engine may hold cells that are newer than the position which is stored with it. Each has the
+//! index as of which it was written, and when the log is applied again, a splice that it has already is
+//! left out.
 
 use std::sync::Arc;
 
@@ -212,8 +213,8 @@ fn beginning(key: &[u8]) -> u128 {
     u128::from_be_bytes(bytes)
 }
 
-/// Cells are gathered until one of these is reached. Less writes a busy key more often; more costs memory, and
-/// time when leadership changes.
+/// Cells are gathered until one of these is reached. Less writes a busy key more often; more costs memory,
+/// and time when leadership changes.
 const GATHER_TICKS: u32 = 100;
 const GATHER_CELLS: usize = 110_000;
 const GATHER_BYTES: usize = 32 * 1024 * 1024;

@@ -1,5 +1,5 @@
-//! A patch is edits of cells, one behind the other: all that a leader has changed in one turn. In the log it is
-//! one entry, or several if it is long (`docs/formats/redis.md`).
+//! A patch is edits of cells, one behind the other: all that a leader has changed in one turn. In the log
+//! it is one entry, or several if it is long (`docs/formats/redis.md`).
 
 use std::ops::Range;
 

@@ -1,5 +1,5 @@
-//! [`Hub`]: the subscribers of this node. A script may publish in any partition, so one task for each tells its
-//! leader what is subscribed to, and fetches the messages.
+//! [`Hub`]: the subscribers of this node. A script may publish in any partition, so one task for each tells
+//! its leader what is subscribed to, and fetches the messages.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

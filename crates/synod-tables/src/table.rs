@@ -184,7 +184,9 @@ pub fn hash_of(key: &Key) -> u64 {
 }
 
 wire!(struct Settings { scheme, replicas, cross_partition });
-wire!(enum Scheme { 0 => Hash(count), 1 => Modulo(count), 2 => Range(splitting), 3 => Slots(count) });
+wire!(enum Scheme {
+    0 => Hash(count), 1 => Modulo(count), 2 => Range(splitting), 3 => Slots(count),
+});
 wire!(struct Splitting { bytes, rate, merge_after_seconds });
 wire!(struct Table { name, settings, is_founded, partitions, handover });
 wire!(struct Partition { group, nodes, from, is_pinned });

@@ -1,4 +1,5 @@
-//! Hashes: a tree of members whose values are [`Field`]s. The second tree has those that expire, by their time.
+//! Hashes: a tree of members whose values are [`Field`]s. The second tree has those that expire, by their
+//! time.
 
 use bytes::Bytes;
 use synod_resp::{Reply, number};

@@ -1,5 +1,5 @@
-//! What sets, hashes and sorted sets share: a tree whose keys are their members, in the order of their hashes;
-//! scans of it, and draws from it.
+//! What sets, hashes and sorted sets share: a tree whose keys are their members, in the order of their
+//! hashes; scans of it, and draws from it.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! A batch happens once. With its effects the log gets its answer, in one cell for each lane of each node, and
-//! whoever asks again gets that. Lanes are used again, so the cells need not go.
+//! A batch happens once. With its effects the log gets its answer, in one cell for each lane of each node,
+//! and whoever asks again gets that. Lanes are used again, so the cells need not go.
 //!
 //! Replies that are too long for a frame wait in memory, and are fetched in parts.
 

@@ -1,8 +1,8 @@
-//! Commands that wait for a key. When it is written they run again, the longest waiting first, before any other
-//! command does.
+//! Commands that wait for a key. When it is written they run again, the longest waiting first, before any
+//! other command does.
 //!
-//! The client's node keeps the timeout, and asks again and again with one ticket. What is popped between two of
-//! its calls is in the receipt.
+//! The client's node keeps the timeout, and asks again and again with one ticket. What is popped between
+//! two of its calls is in the receipt.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

@@ -1,5 +1,5 @@
-//! [`Tree`]: every collection is one or two counted B+trees whose pages are cells. An item is found by its key
-//! or by its rank in logarithmic time, and only the pages on its way are in memory.
+//! [`Tree`]: every collection is one or two counted B+trees whose pages are cells. An item is found by its
+//! key or by its rank in logarithmic time, and only the pages on its way are in memory.
 //!
 //! Lists leave all keys empty and go by rank alone. Pages are not merged; an empty one goes.
 

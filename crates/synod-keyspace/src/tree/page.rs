@@ -1,6 +1,6 @@
-//! The bytes of a page: its level, which is 0 for a leaf, and items, each a key and a value with their lengths
-//! before them. Above the leaves a value is a [`Child`], and a key the least that may lie there; the first
-//! one's does not count.
+//! The bytes of a page: its level, which is 0 for a leaf, and items, each a key and a value with their
+//! lengths before them. Above the leaves a value is a [`Child`], and a key the least that may lie there;
+//! the first one's does not count.
 
 use std::ops::Range;
 

@@ -76,7 +76,8 @@ impl Draw {
             "N" => return dice.u8(..6).to_string(),
             "COUNT" => "1|2|3|5|70",
             "I" => {
-                return (dice.i64(-i64::from(variety)..=variety.into()) >> dice.u8(..3)).to_string();
+                return (dice.i64(-i64::from(variety)..=variety.into()) >> dice.u8(..3))
+                    .to_string();
             }
             "F" => return (f64::from(dice.i8(..)) / 4.0).to_string(),
             "SCORE" => "I|I|I|I|F|F|F|0.1|1e300|-3e-9|inf|-inf",

@@ -6,17 +6,21 @@ pub const FILL: &str =
     xadd STREAM NEWID M V";
 
 pub const STRINGS: &str = "
-    set STR V|V|LONG nx|xx? get? keepttl|exat,AT|pxat,PAT?; get|getdel|strlen|incr|decr|pexpiretime STR
+    set STR V|V|LONG nx|xx? get? keepttl|exat,AT|pxat,PAT?
+    get|getdel|strlen|incr|decr|pexpiretime STR
     setnx|getset|append STR V|V|LONG; mset|msetnx STR,V..; mget KEY..; incrby|decrby STR I
-    getrange|substr STR I|OFFSET I|OFFSET; setrange STR OFFSET V|V|LONG; getex STR persist|exat,AT|pxat,PAT?
+    getrange|substr STR I|OFFSET I|OFFSET; setrange STR OFFSET V|V|LONG
+    getex STR persist|exat,AT|pxat,PAT?
     !incrbyfloat NUM|NUM|LIST F|F|I|x|inf|1e2; !mset a TEXT b TEXT
     !lcs a b|b|c|LIST len? idx? minmatchlen,N|minmatchlen,I? withmatchlen?";
 
 pub const KEYS: &str = "
     set STR V|LONG; rpush LIST V...; sadd SET M...; hset HASH M,V...; zadd ZSET SCORE,M...
-    del|unlink|exists|touch KEY..; type|persist|ttl|pttl|expiretime|pexpiretime KEY; keys GLOB; dbsize
+    del|unlink|exists|touch KEY..; type|persist|ttl|pttl|expiretime|pexpiretime KEY; keys GLOB
+    dbsize
     rename|renamenx KEY KEY; copy KEY KEY db,0|db,1? replace?; move KEY 0|1|1; swapdb 0|1 0|1
-    expireat KEY AT|AT|I nx|xx|gt|lt? xx|gt?; pexpireat KEY PAT nx|xx|gt|lt?; expiretime|pexpiretime KEY
+    expireat KEY AT|AT|I nx|xx|gt|lt? xx|gt?; pexpireat KEY PAT nx|xx|gt|lt?
+    expiretime|pexpiretime KEY
     !expire|pexpire KEY 9000000|9000000|0|-1|x|9223372036854775807|-9223372036854775808 nx|xx?
     !setex|psetex STR 9000000|0|9223372036854775807 V; !set,STR,V|getex,STR ex|px 9000000|9000000|-1
     !scan 0 count 1000 match,GLOB? type,zset|type,string?; xadd STREAM NEWID M V";
@@ -25,7 +29,8 @@ pub const LISTS: &str = "
     lpush|rpush LIST V...; lpush|rpush|lpushx|rpushx LIST V...; lpop|rpop LIST N|COUNT?; llen LIST
     lindex LIST I; lrange|lrange|ltrim LIST I I; lset LIST I V|LONG; linsert LIST before|after V V
     lrem LIST I|0 V; lpos LIST V rank,I|rank,-1? count,N? maxlen,COUNT?; blpop|brpop LIST.. 0|0.5
-    lmove LIST LIST left|right left|right; blmove LIST LIST left|right left|right 1; rpoplpush LIST LIST
+    lmove LIST LIST left|right left|right; blmove LIST LIST left|right left|right 1
+    rpoplpush LIST LIST
     brpoplpush LIST LIST 0; lmpop|blmpop,0 1,LIST|2,LIST,LIST left|right count,COUNT?";
 
 pub const SETS: &str = "
@@ -40,51 +45,64 @@ pub const HASHES: &str = "
     !hscan HASH 0 count 100000 match,GLOB?; !hset one x V; !hrandfield one|none I|I,withvalues?";
 
 pub const SORTED_SETS: &str = "
-    zadd ZSET SCORE,M...; zadd ZSET nx|xx? gt|lt? ch? SCORE,M...; zadd ZSET nx|xx|gt|lt? incr SCORE M
+    zadd ZSET SCORE,M...; zadd ZSET nx|xx? gt|lt? ch? SCORE,M...
+    zadd ZSET nx|xx|gt|lt? incr SCORE M
     zincrby ZSET SCORE M; zrem|zmscore ZSET M...; zscore|zrank|zrevrank ZSET M; zcard ZSET
     zcount|zcount|zremrangebyscore ZSET BOUND BOUND; zremrangebyrank ZSET I I
     zrange|zrevrange|zrangestore,ZSET ZSET I I rev? withscores?
     zrange|zrangestore,ZSET ZSET BOUND BOUND byscore rev? limit,N,I? withscores?
     zrangebyscore|zrevrangebyscore ZSET BOUND BOUND withscores? limit,I,I?
-    zpopmin|zpopmax ZSET N|COUNT?; bzpopmin|bzpopmax ZSET.. 0; zmpop|bzmpop,1 2 ZSET ZSET min|max count,COUNT?
+    zpopmin|zpopmax ZSET N|COUNT?; bzpopmin|bzpopmax ZSET.. 0
+    zmpop|bzmpop,1 2 ZSET ZSET min|max count,COUNT?
     zunion|zinter 3 ZSET ZSET ZSET|SET weights,SCORE,I,F? aggregate,min|aggregate,max? withscores?
     zunionstore|zinterstore ZSET 2 ZSET ZSET|SET weights,SCORE,I? aggregate,sum|aggregate,max?
     zdiff|zdiffstore,ZSET 2 ZSET|SET ZSET withscores?; zintercard 2 ZSET ZSET|SET limit,N?
     !zadd LEX 0,M...; !zlexcount|zlexcount|zremrangebylex LEX EDGE|EDGE|-|+|x EDGE|EDGE|+|-
-    !zrangebylex|zrevrangebylex LEX EDGE|-|+ EDGE|-|+ limit,N,I?; !zscan LEX 0 count 100000 match,GLOB?
+    !zrangebylex|zrevrangebylex LEX EDGE|-|+ EDGE|-|+ limit,N,I?
+    !zscan LEX 0 count 100000 match,GLOB?
     !zrange|zrangestore,LEX LEX EDGE|- EDGE|+ bylex rev? limit,N,N|withscores?
     !zadd one SCORE x; !zrandmember one|none I|I,withscores?";
 
 pub const PLACES: &str = "
-    !geoadd GEO nx|xx? ch? LON,LAT,M...; geoadd other nx? xx? LON LAT M; !geopos|geohash GEO|GEO|LIST M..
+    !geoadd GEO nx|xx? ch? LON,LAT,M...; geoadd other nx? xx? LON LAT M
+    !geopos|geohash GEO|GEO|LIST M..
     !geodist GEO M M m|km|ft|mi|x?; !zrange out 0 -1
-    georadius|georadius_ro GEO LON LAT FAR km|mi withdist? withcoord? withhash? asc|desc count,COUNT?
+    georadius|georadius_ro GEO LON LAT FAR km|mi withdist? withcoord? withhash? asc|desc \
+        count,COUNT?
     georadiusbymember|georadiusbymember_ro GEO M FAR km asc|desc withdist|store,out|any?
-    !geosearch GEO frommember,M|fromlonlat,LON,LAT byradius,FAR|bybox,FAR,FAR km asc|desc|count,N withdist?
+    !geosearch GEO frommember,M|fromlonlat,LON,LAT byradius,FAR|bybox,FAR,FAR km \
+        asc|desc|count,N withdist?
     geosearchstore out GEO frommember,M|fromlonlat,LON,LAT byradius,FAR|bybox,FAR,FAR km count,COUNT? storedist?";
 
 pub const SORTING: &str = "
-    !rpush l N|N|F...; !sadd s N|I...; !zadd z SCORE,N..; !set WEIGHT F; !hset WEIGHT f F; !del WEIGHT|l|s|z
-    sort|sort_ro l|s|z by,w*|by,w*->f? limit,I,I? get,#? get,w*|get,w*->f|get,w*->|get,x? asc|desc? store,out?
+    !rpush l N|N|F...; !sadd s N|I...; !zadd z SCORE,N..; !set WEIGHT F; !hset WEIGHT f F
+    !del WEIGHT|l|s|z
+    sort|sort_ro l|s|z by,w*|by,w*->f? limit,I,I? get,#? get,w*|get,w*->f|get,w*->|get,x? \
+        asc|desc? store,out?
     sort KEY alpha limit,N,I? desc? store,out?; !sort l|z by nosort desc? limit,I,I?; !sort KEY
     !sort s by nosort desc? store out; !sort l by w* alpha get w* desc?; lrange out 0 -1";
 
 pub const BITS: &str = "
-    set STR V|LONG; setbit STR BIT 0|1; getbit STR BIT; bitcount STR I,I|I,I,bit|N,OFFSET,byte|BIT,BIT,bit?
+    set STR V|LONG; setbit STR BIT 0|1; getbit STR BIT
+    bitcount STR I,I|I,I,bit|N,OFFSET,byte|BIT,BIT,bit?
     bitpos STR 0|1 I|I,I|I,I,bit|BIT,BIT,bit?; bitop and|or|xor|not STR STR..; get|del STR
-    bitfield STR overflow,sat|overflow,fail|overflow,wrap? get,FIELD,BIT|set,FIELD,BIT,I|incrby,FIELD,#1,I..
+    bitfield STR overflow,sat|overflow,fail|overflow,wrap? \
+        get,FIELD,BIT|set,FIELD,BIT,I|incrby,FIELD,#1,I..
     bitfield_ro STR get,FIELD,BIT..";
 
 pub const COUNTING: &str = "
     !pfadd HLL|HLL|HLL|KEY M|BIT...; !pfadd|del HLL; !pfcount HLL.. KEY?; !pfmerge HLL HLL? HLL|KEY?";
 
 pub const STREAMS: &str = "
-    !xadd STREAM NEWID M,V..; !xadd STREAM NEWID M,V...; !xadd STREAM NEWID M V; xlen STREAM; xdel STREAM ID..
+    !xadd STREAM NEWID M,V..; !xadd STREAM NEWID M,V...; !xadd STREAM NEWID M V; xlen STREAM
+    xdel STREAM ID..
     xadd STREAM nomkstream? maxlen,COUNT|minid,ID? NEWID M V; xtrim STREAM maxlen,COUNT|minid,=,ID
     xrange STREAM ID|-|(3 ID|+|(9-1 count,N?; xrevrange STREAM ID|+ ID|- count,N?
     xread count,N? block,0? streams STREAM,ID|STREAM,$|STREAM,STREAM,ID,ID
-    xgroup create STREAM GROUP ID|0|$ mkstream? entriesread,N?; xgroup setid STREAM GROUP ID|$ entriesread,N?
-    xgroup createconsumer|delconsumer STREAM GROUP WHO; xgroup destroy STREAM h; xack STREAM GROUP ID..
+    xgroup create STREAM GROUP ID|0|$ mkstream? entriesread,N?
+    xgroup setid STREAM GROUP ID|$ entriesread,N?
+    xgroup createconsumer|delconsumer STREAM GROUP WHO; xgroup destroy STREAM h
+    xack STREAM GROUP ID..
     xreadgroup group GROUP WHO count,N? noack? streams STREAM >|>|ID; xpending STREAM GROUP
     xreadgroup group g WHO streams STREAM >|0; xpending STREAM GROUP ID|- ID|+ COUNT WHO?
     xclaim STREAM GROUP WHO 0|0|9000000 ID.. retrycount,N? force? justid? lastid,ID?
@@ -94,8 +112,10 @@ pub const STREAMS: &str = "
 
 /// What Redis 7.0 does not have, or answers in its own way.
 const UNCOMPARED: &str = "
-    hexpire|hpexpire|hexpireat|hpexpireat HASH FAR|AT|PAT nx|xx|gt|lt? fields 2 M M; set STR V fence N px,FAR?
-    httl|hpttl|hexpiretime|hpexpiretime|hpersist HASH fields 1 M; pexpire KEY FAR; memory usage KEY samples N
+    hexpire|hpexpire|hexpireat|hpexpireat HASH FAR|AT|PAT nx|xx|gt|lt? fields 2 M M
+    set STR V fence N px,FAR?
+    httl|hpttl|hexpiretime|hpexpiretime|hpersist HASH fields 1 M; pexpire KEY FAR
+    memory usage KEY samples N
     dump KEY; restore KEY N V replace? absttl? idletime,N?; xadd STREAM maxlen ~ N limit N * M V
     xclaim STREAM g WHO 0 ID idle,FAR|time,PAT force; setrange HLL N|FAR V; geopos|geohash ZSET M..
     georadiusbymember ZSET M FAR km count 2 any; zrangebylex ZSET EDGE EDGE";

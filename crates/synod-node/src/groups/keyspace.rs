@@ -1,4 +1,5 @@
-//! A replica of Redis's data. Its leader runs calls at once, proposes their effects, and holds the answers back.
+//! A replica of Redis's data. Its leader runs calls at once, proposes their effects, and holds the answers
+//! back.
 //!
 //! The answers of a turn leave when its patch is applied. Without a patch they leave when a round that began
 //! after them has proven leadership, and every patch that they may have seen is applied.

@@ -122,7 +122,8 @@ impl Courier {
         Ok(Answer::Ran(ran))
     }
 
-    /// With a new ticket, past locks, and over several partitions if its first command turns out to need that.
+    /// With a new ticket, past locks, and over several partitions if its first command turns out to need
+    /// that.
     pub async fn run(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
         let mut obstacle = None;
         loop {

@@ -23,7 +23,8 @@ const FIXED: [(&str, &str); 7] = [
     ("timeout", "0"),
 ];
 
-/// They say how Redis packs its memory and when it says `BUSY`, and do nothing here. `listpack` was `ziplist`.
+/// They say how Redis packs its memory and when it says `BUSY`, and do nothing here. `listpack` was
+/// `ziplist`.
 const IDLE: [(&str, &str); 12] = [
     ("busy-reply-threshold", "5000"),
     ("hash-max-listpack-entries", "512"),

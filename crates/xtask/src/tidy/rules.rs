@@ -209,7 +209,6 @@ const EXCUSES: &[(&str, &[&str], &str)] = &[
     ("crates/synod-tables/src/keeper/mod.rs", &["clock"], "when to look again"),
     ("crates/synod-tables/src/client.rs", &["clock"], "as above"),
     ("crates/synod-redis/src/", &["clock"], "timeouts of clients, and pauses between tries"),
-    ("crates/synod-sim/src/run/redis/", &["clock"], "that of a runtime which stands still"),
     ("crates/synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
     ("crates/xtask/src/tidy/rules.rs", &[".unwrap()", "thread::sleep"], "as above"),
 ];

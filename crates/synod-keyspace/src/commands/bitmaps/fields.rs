@@ -10,7 +10,8 @@ use super::Args;
 use crate::db::{Class, Db, Kind};
 use crate::fail::{Result, SYNTAX, demand};
 
-const BAD_TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";
+const BAD_TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. \
+    Note that u64 is not supported but i64 is.";
 
 #[derive(Clone, Copy)]
 struct Field {

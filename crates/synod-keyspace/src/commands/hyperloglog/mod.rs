@@ -1,5 +1,5 @@
-//! HyperLogLog, in strings as Redis lays them out: `HYLL`, a byte for the form, three unused, eight of the last
-//! count (lowest first; the highest bit says that it is stale), and the registers.
+//! HyperLogLog, in strings as Redis lays them out: `HYLL`, a byte for the form, three unused, eight of the
+//! last count (lowest first; the highest bit says that it is stale), and the registers.
 
 mod math;
 mod registers;

@@ -125,7 +125,8 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    /// How many entries were ever added up to this id. A count that was kept holds unless there is a hole ahead.
+    /// How many entries were ever added up to this id. A count that was kept holds unless there is a hole
+    /// ahead.
     pub fn added_until(&self, id: Id, counted: Option<u64>) -> Option<u64> {
         let Counters { last_id, deleted_id, added, .. } = self.counters;
         let has_holes = self.length > 0 && deleted_id >= self.first_id;

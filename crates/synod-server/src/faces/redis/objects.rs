@@ -96,8 +96,7 @@ async fn holder(kv: &Embedded, name: &Bytes, token: i64) -> Answer<Option<KeyVal
         max_create_revision: Revision(token),
         ..RangeRequest::default()
     };
-    let (_, found) =
-        kv.range(request, Consistency::Linearizable).await.map_err(nothing_done)?;
+    let (_, found) = kv.range(request, Consistency::Linearizable).await.map_err(nothing_done)?;
     let is_of_line =
         |pair: &KeyValue| pair.key == [&line, pair.lease.to_string().as_bytes()].concat();
     Ok(found.kvs.into_iter().find(is_of_line))

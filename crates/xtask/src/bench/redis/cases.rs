@@ -70,11 +70,12 @@ impl Case {
         let command = self.prepare(&mut client)?;
         let depth = if self == Case::SetPipelined { PIPELINE } else { 1 };
         let warm_up = WARM_UP_ROUNDS * CONNECTIONS * depth;
-        let (guess, _) = benchmark(port, &command, depth, warm_up)?;
+        // Two runs may get the same seed, and must not draw the same keys then.
+        let (guess, _) = benchmark(port, &command, depth, warm_up, KEYS - 1)?;
         let requests = ((guess * seconds) as u64).max(warm_up).next_multiple_of(depth);
         servers.settle()?;
         let cpu_before = servers.cpu();
-        let (per_second, p99_milliseconds) = benchmark(port, &command, depth, requests)?;
+        let (per_second, p99_milliseconds) = benchmark(port, &command, depth, requests, KEYS)?;
         servers.settle()?;
         let cpu = servers.cpu().saturating_sub(cpu_before);
         self.check(&mut client, warm_up + requests, keys_before)?;
@@ -156,9 +157,9 @@ fn key(prefix: &str, number: u64) -> String {
 }
 
 /// Requests a second, and the 99th percentile in milliseconds. Any reply that is an error fails it.
-fn benchmark(port: u16, command: &str, depth: u64, requests: u64) -> Result<(f64, f64)> {
+fn benchmark(port: u16, command: &str, depth: u64, requests: u64, keys: u64) -> Result<(f64, f64)> {
     let flags =
-        format!("-h 127.0.0.1 -p {port} -c {CONNECTIONS} -r {KEYS} -P {depth} -n {requests} --csv");
+        format!("-h 127.0.0.1 -p {port} -c {CONNECTIONS} -r {keys} -P {depth} -n {requests} --csv");
     let mut benchmark = Command::new("redis-benchmark");
     benchmark.args(flags.split(' ')).args(command.split(' ')).stdin(Stdio::null());
     let output = benchmark.output().context("cannot start redis-benchmark")?;
