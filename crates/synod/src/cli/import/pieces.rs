@@ -13,7 +13,7 @@ const WORD_BYTES: usize = 16;
 pub type Words = Vec<Bytes>;
 
 macro_rules! words {
-    ($($word:expr),*) => { vec![$(Bytes::copy_from_slice($word.as_ref())),*] };
+    ($($word:expr),*) => { Vec::from([$(Bytes::copy_from_slice($word.as_ref())),*]) };
 }
 
 /// How long a command is.
