@@ -45,6 +45,8 @@ pub struct Leader {
     /// When the sweep last ran, and from when on it has more to do.
     swept: u64,
     sweep_due: u64,
+    /// From then on messages that were fetched are to be deleted.
+    posted_due: u64,
     /// This turn ends when the store has spent so much.
     enough: usize,
     /// Keys written, and messages that somebody may get.
@@ -84,6 +86,7 @@ impl Leader {
             long_replies: BTreeMap::new(),
             swept: 0,
             sweep_due: 0,
+            posted_due: 0,
             enough: 0,
             changes: 0,
             deliveries: 0,
@@ -113,7 +116,7 @@ impl Leader {
     #[must_use]
     pub fn is_due(&self, wall: u64) -> bool {
         let now = advanced(self.db.now(), wall);
-        now > self.sweep_due
+        now > self.sweep_due.min(self.posted_due)
             || self.db.post.is_due(now)
             || self.waiters.is_due(now)
             || !self.long_replies.is_empty()

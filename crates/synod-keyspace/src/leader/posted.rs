@@ -3,7 +3,7 @@
 
 use synod_base::Wire;
 
-use super::Leader;
+use super::{HOLD_MS, Leader};
 use crate::fail::Result;
 use crate::head::POSTED;
 
@@ -21,10 +21,13 @@ impl Leader {
     pub(super) fn log_posted(&mut self) -> Result<()> {
         let db = &mut self.db;
         let posted = std::mem::take(&mut db.post.unlogged);
-        if !posted.is_empty() {
+        if !posted.is_empty() || db.now() > self.posted_due {
+            db.settle();
             let first = db.post.first_needed().to_be_bytes();
-            let fetched = POSTED.rank(db, &first)?.min(2 * posted.len() as u64 + 16);
+            let fetched = POSTED.rank(db, &first)?.min(2 * posted.len() as u64 + PRUNED_AT_ONCE);
             POSTED.remove_ranks(db, 0..fetched)?;
+            let is_empty = posted.is_empty() && POSTED.is_empty(db)?;
+            self.posted_due = if is_empty { u64::MAX } else { db.now() + HOLD_MS };
         }
         for one in posted {
             db.settle();
@@ -33,3 +36,5 @@ impl Leader {
         Ok(())
     }
 }
+
+const PRUNED_AT_ONCE: u64 = 4096;
