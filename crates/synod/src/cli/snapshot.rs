@@ -56,6 +56,7 @@ impl Snapshot {
                 writeln!(std::io::stdout(), "saved {} to {}", size(bytes), file.display())?;
                 if has_tables(&remote).await == Ok(true) {
                     eprintln!("synod: the rows of tables are not in it; see `synod table export`");
+                    eprintln!("synod: nor are Redis's keys; `synod import redis` copies them");
                 }
                 Ok(())
             }),
