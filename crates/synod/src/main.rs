@@ -9,5 +9,6 @@ mod cli;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    allocator::tell_of_limits();
     cli::main(std::env::args_os().collect())
 }

@@ -129,7 +129,6 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return failure::wrong_use(&error),
     };
-    allocator::tell_of_limits();
     if cli.command.only_runs_jobs() {
         allocator::give_back_at_once();
     }
