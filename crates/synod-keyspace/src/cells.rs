@@ -8,11 +8,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hashbrown::HashTable;
 use synod_base::{LogIndex, LogStart};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
+use crate::cell::Cell;
 use crate::fail::damaged;
-use crate::hashing::{CellMap, Seeded};
+use crate::hashing::Seed;
 use crate::head::{HEAD, Head};
 use crate::patch::{EARLY_PIECE, Edit, LAST_PIECE};
 
@@ -21,10 +23,12 @@ pub struct Cells {
     engine: Arc<dyn Engine>,
     /// Of a patch whose end has yet to come.
     pieces: Vec<u8>,
-    gathered: CellMap<Option<Vec<u8>>>,
+    seed: Seed,
+    gathered: HashTable<Cell>,
     gathered_bytes: usize,
-    /// Ticks since the first was gathered.
+    /// Ticks since the first was gathered, and patches applied by the last tick.
     age: u32,
+    ticked_patches: u64,
     /// On their way to the engine, the last first.
     leaving: Vec<Leaving>,
     /// So many were gathered since some last left.
@@ -36,8 +40,8 @@ pub struct Cells {
     size: (u64, u64),
 }
 
-/// The first bytes of its key, for sorting; its key; what it holds.
-type Leaving = (u128, Box<[u8]>, Option<Vec<u8>>);
+/// The first bytes of its key, for sorting, and the cell.
+type Leaving = (u128, Cell);
 
 #[derive(Clone, Copy)]
 struct Progress {
@@ -64,9 +68,11 @@ impl Cells {
         Ok(Cells {
             engine,
             pieces: Vec::new(),
-            gathered: CellMap::with_hasher(Seeded(seed)),
+            seed: Seed(seed),
+            gathered: HashTable::new(),
             gathered_bytes: 0,
             age: 0,
+            ticked_patches: 0,
             leaving: Vec::new(),
             owed: 0,
             applied: start,
@@ -97,44 +103,66 @@ impl Cells {
     }
 
     fn patch(&mut self, index: LogIndex, mut patch: &[u8]) -> Result<(), EngineError> {
-        let misfit = || damaged(format!("entry {index} does not fit its cells"));
         self.gathered_bytes += patch.len();
+        let mut edits = Vec::with_capacity(EDITS_AT_ONCE);
         while !patch.is_empty() {
-            let (key, edit) = Edit::read(&mut patch).ok_or_else(misfit)?;
-            if let ([HEAD], Edit::Put(head)) = (key, &edit) {
-                let head = Head::of_cell(Some(head))?;
-                (self.applied.patches, self.size) = (head.patches, size_in(&head));
+            while !patch.is_empty() && edits.len() < EDITS_AT_ONCE {
+                let (key, edit) = Edit::read(&mut patch).ok_or_else(|| misfit(index))?;
+                edits.push((self.seed.hash(key), key, edit));
             }
-            if let Some(cell) = self.gathered.get_mut(key) {
-                edit.apply(cell).ok_or_else(misfit)?;
-                continue;
-            }
-            let mut cell = None;
-            if matches!(edit, Edit::Splice(..)) {
-                let Some(old) = self.before(index, key)? else { continue };
-                self.gathered_bytes += old.len();
-                cell = Some(old);
-            }
-            edit.apply(&mut cell).ok_or_else(misfit)?;
-            self.gathered.insert(key.into(), cell);
-            self.owed += 1;
+            // In a loop that does nothing else, the waits for memory overlap.
+            let found = edits.iter().filter_map(|edit| self.gathered.find(edit.0, |_| true));
+            std::hint::black_box(found.fold(0, |sum, cell| sum ^ cell.key().first().unwrap_or(&0)));
+            edits.drain(..).try_for_each(|(hash, key, edit)| self.edit(index, hash, key, edit))?;
         }
         Ok(())
     }
 
+    fn edit(
+        &mut self,
+        index: LogIndex,
+        hash: u64,
+        key: &[u8],
+        edit: Edit<'_>,
+    ) -> Result<(), EngineError> {
+        if let ([HEAD], Edit::Put(head)) = (key, &edit) {
+            let head = Head::of_cell(Some(head))?;
+            (self.applied.patches, self.size) = (head.patches, size_in(&head));
+        }
+        if let Some(cell) = self.gathered.find_mut(hash, |cell| cell.key() == key) {
+            return cell.apply(&edit).ok_or_else(|| misfit(index));
+        }
+        let cell = match edit {
+            Edit::Delete => Cell::new(key, None),
+            Edit::Put(value) => Cell::new(key, Some(value)),
+            Edit::Splice(..) => {
+                let Some(mut cell) = self.before(index, key)? else { return Ok(()) };
+                self.gathered_bytes += cell.heap_bytes();
+                cell.apply(&edit).ok_or_else(|| misfit(index))?;
+                cell
+            }
+        };
+        self.gathered.insert_unique(hash, cell, |cell| self.seed.hash(cell.key()));
+        self.owed += 1;
+        Ok(())
+    }
+
     /// A cell as it was before this entry; `None` if the engine is past that.
-    fn before(&self, index: LogIndex, key: &[u8]) -> Result<Option<Vec<u8>>, EngineError> {
+    fn before(&self, index: LogIndex, key: &[u8]) -> Result<Option<Cell>, EngineError> {
         let wanted = (beginning(key), key);
-        if let Ok(at) = self.leaving.binary_search_by(|cell| wanted.cmp(&(cell.0, &cell.1))) {
-            return Ok(self.leaving[at].2.clone());
+        if let Ok(at) = self.leaving.binary_search_by(|cell| wanted.cmp(&(cell.0, cell.1.key()))) {
+            return Ok(self.leaving[at].1.value().map(|value| Cell::new(key, Some(value))));
         }
         let stored = read(&*self.engine, key)?.filter(|(_, as_of)| *as_of < index);
-        Ok(stored.map(|(cell, _)| cell.into()))
+        Ok(stored.map(|(value, _)| Cell::new(key, Some(&value))))
     }
 
     /// Time passes. Whether there is something to write now.
     pub fn tick(&mut self) -> bool {
-        self.age += u32::from(!self.gathered.is_empty());
+        let before = std::mem::replace(&mut self.ticked_patches, self.applied.patches);
+        if !self.gathered.is_empty() {
+            self.age += if self.applied.patches >= before + BUSY_PATCHES { 1 } else { CALM_TICK };
+        }
         self.is_due()
     }
 
@@ -157,9 +185,10 @@ impl Cells {
         if self.leaving.is_empty() && (all || self.gathered.is_empty() || self.is_due()) {
             let count = self.gathered.len();
             self.leaving =
-                self.gathered.drain().map(|(k, cell)| (beginning(&k), k, cell)).collect();
-            self.leaving.sort_unstable_by(|a, b| (b.0, &b.1).cmp(&(a.0, &a.1)));
-            self.gathered.shrink_to(count);
+                self.gathered.drain().map(|cell| (beginning(cell.key()), cell)).collect();
+            self.leaving
+                .sort_unstable_by(|a, b| b.0.cmp(&a.0).then_with(|| b.1.key().cmp(a.1.key())));
+            self.gathered.shrink_to(count, |cell| self.seed.hash(cell.key()));
             (self.cut, self.age, self.gathered_bytes) = (self.applied, 0, 0);
         }
         self.let_go(if all { usize::MAX } else { CELLS_PER_TURN + 2 * owed }, batch);
@@ -168,9 +197,10 @@ impl Cells {
 
     fn let_go(&mut self, most: usize, batch: &mut WriteBatch) {
         let as_of = self.cut.position.index.0.to_le_bytes();
-        for (_, key, cell) in self.leaving.drain(self.leaving.len().saturating_sub(most)..).rev() {
-            match cell {
-                Some(cell) => batch.put(Space::Data, key, [&cell[..], &as_of].concat()),
+        for (_, cell) in self.leaving.drain(self.leaving.len().saturating_sub(most)..).rev() {
+            let key = cell.key().to_vec();
+            match cell.value() {
+                Some(value) => batch.put(Space::Data, key, [value, &as_of].concat()),
                 None => batch.delete(Space::Data, key),
             }
         }
@@ -203,6 +233,10 @@ pub(crate) fn read(
     Ok(Some((cell, LogIndex(u64::from_le_bytes(as_of)))))
 }
 
+fn misfit(index: LogIndex) -> EngineError {
+    damaged(format!("entry {index} does not fit its cells"))
+}
+
 fn size_in(head: &Head) -> (u64, u64) {
     (head.databases.0.iter().map(|database| database.keys).sum(), head.bytes)
 }
@@ -215,8 +249,13 @@ fn beginning(key: &[u8]) -> u128 {
 
 /// Cells are gathered until one of these is reached. Less writes a busy key more often; more costs memory,
 /// and time when leadership changes.
-const GATHER_TICKS: u32 = 100;
+const GATHER_TICKS: u32 = 500;
 const GATHER_CELLS: usize = 110_000;
 const GATHER_BYTES: usize = 32 * 1024 * 1024;
 
+/// A tick with fewer patches counts so many times: the engine's work is best done between bursts.
+const BUSY_PATCHES: u64 = 5;
+const CALM_TICK: u32 = 5;
+
 const CELLS_PER_TURN: usize = 64;
+const EDITS_AT_ONCE: usize = 128;

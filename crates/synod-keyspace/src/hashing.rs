@@ -1,33 +1,14 @@
-//! Maps over bytes that users choose: quick, and seeded, so that nobody can make them collide.
-
-use std::collections::HashMap;
-use std::hash::{BuildHasher, Hasher};
+//! Hashes of bytes that users choose: seeded for maps, so that nobody can make them collide; fixed for scans.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-pub(crate) type CellMap<V> = HashMap<Box<[u8]>, V, Seeded>;
-
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seeded(pub u64);
+pub(crate) struct Seed(pub u64);
 
-impl BuildHasher for Seeded {
-    type Hasher = Seeded;
-
-    fn build_hasher(&self) -> Seeded {
-        *self
-    }
-}
-
-impl Hasher for Seeded {
-    fn write(&mut self, bytes: &[u8]) {
-        self.0 = xxh3_64_with_seed(bytes, self.0);
-    }
-
-    /// A length, which the bytes behind it tell anyway.
-    fn write_usize(&mut self, _: usize) {}
-
-    fn finish(&self) -> u64 {
-        self.0
+impl Seed {
+    #[inline]
+    pub fn hash(self, key: &[u8]) -> u64 {
+        xxh3_64_with_seed(key, self.0)
     }
 }
 

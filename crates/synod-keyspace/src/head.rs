@@ -6,6 +6,7 @@ use synod_resp::limits::DATABASES;
 use synod_storage::engine::EngineError;
 
 use crate::fail::damaged;
+use crate::patch::put_number;
 use crate::tree::Tree;
 
 /// The first byte of a cell's key.
@@ -89,6 +90,15 @@ impl Head {
         self.next_id += count;
         self.next_id - count
     }
+}
+
+/// What the cells of a database's keys begin with, and the first key behind them.
+pub(crate) fn cells_of(database: u64) -> (Vec<u8>, Vec<u8>) {
+    let mut prefix = vec![KEY];
+    put_number(&mut prefix, database);
+    let mut end = prefix.clone();
+    end[prefix.len() - 1] += 1;
+    (prefix, end)
 }
 
 wire!(struct Head {

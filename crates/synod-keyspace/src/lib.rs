@@ -7,6 +7,7 @@
 //! From the ground up: `patch`, `cells`; `store`, the cells as the leader sees them; `tree`, collections of
 //! cells; `db`, keys; `commands`; `leader`, batches and who waits.
 
+mod cell;
 mod cells;
 mod commands;
 mod db;

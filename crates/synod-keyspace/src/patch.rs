@@ -50,29 +50,10 @@ impl<'a> Edit<'a> {
         };
         Some((key, edit))
     }
-
-    /// `None` if it does not fit the cell.
-    pub fn apply(&self, cell: &mut Option<Vec<u8>>) -> Option<()> {
-        match (self, cell) {
-            (Edit::Delete, cell) => *cell = None,
-            (Edit::Put(new), Some(old)) if old.len() == new.len() => old.copy_from_slice(new),
-            (Edit::Put(new), cell) => *cell = Some(new.to_vec()),
-            (Edit::Splice(span, bytes), cell) => {
-                let cell = cell.as_mut().filter(|cell| span.end <= cell.len())?;
-                let (length, end) = (cell.len(), span.start + bytes.len());
-                if end != span.end {
-                    cell.resize(length.max(length + end - span.end), 0);
-                    cell.copy_within(span.end..length, end);
-                    cell.truncate(length + end - span.end);
-                }
-                cell[span.start..end].copy_from_slice(bytes);
-            }
-        }
-        Some(())
-    }
 }
 
 /// A varint.
+#[inline]
 pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
@@ -81,14 +62,19 @@ pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
     out.push(number as u8);
 }
 
+#[inline]
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_number(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn take_number(input: &mut &[u8]) -> Option<u64> {
-    let (mut number, mut shift) = (0, 0);
+    let first = u64::from(*input.split_off_first()?);
+    if first < 0x80 {
+        return Some(first);
+    }
+    let (mut number, mut shift) = (first & 0x7f, 7);
     loop {
         let byte = *input.split_off_first()?;
         number |= u64::from(byte & 0x7f).checked_shl(shift)?;
@@ -99,7 +85,7 @@ pub(crate) fn take_number(input: &mut &[u8]) -> Option<u64> {
     }
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
     let length = take_number(input)? as usize;
     input.split_off(..length)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mlua::{
     HookTriggers, Lua, LuaOptions, LuaString, MultiValue, RegistryKey, StdLib, Table, Value,
-    VmState,
+    Variadic, VmState,
 };
 use synod_resp::{Protocol, Reply};
 
@@ -18,6 +18,18 @@ use crate::meter::{self, Meter, locked};
 use crate::{Flags, Function, Halt, Host, bytecode, failure, header};
 
 type Result<T, E = mlua::Error> = std::result::Result<T, E>;
+
+/// Whether it is a check of rights, whether RESP3 was chosen, and the words. Many come in a table, with their
+/// count.
+type Question = (bool, bool, Option<usize>, MultiValue);
+
+/// A value, and whether it is an error. Neither for `OK`, whose table Lua makes faster.
+type Answer = (Value, Option<bool>);
+
+// Who answers during a run. A function of Lua's for each run would cost more than most scripts do.
+scoped_tls_hkt::scoped_thread_local!(
+    static mut ASK: for<'a> &'a mut (dyn FnMut(Question) -> Result<Answer> + 'a)
+);
 
 /// The meter is read after so many instructions.
 const HOOK_INSTRUCTIONS: u32 = 250;
@@ -72,13 +84,18 @@ impl Engine {
         let json = libraries::install(&inner, seed)?;
         let inner = inner.table;
         inner.set("runs_scripts", kind == Kind::Scripts)?;
+        let ask = |_: &Lua, question| match ASK.is_set() {
+            true => ASK.with(|ask| ask(question)),
+            false => Err(mlua::Error::runtime("no command can be called here")),
+        };
+        inner.set("ask", lua.create_function(ask)?)?;
         for source in SANDBOX {
             lua.load(source).set_name(failure::SANDBOX).call::<()>(&inner)?;
         }
         let hooked = Arc::clone(&meter);
         let triggers = HookTriggers::new().every_nth_instruction(HOOK_INSTRUCTIONS);
         lua.set_global_hook(triggers, move |lua, _| {
-            hooked.settle(lua, HOOK_INSTRUCTIONS as usize * meter::INSTRUCTION)?;
+            hooked.on_instructions(lua, HOOK_INSTRUCTIONS as usize)?;
             Ok(VmState::Continue)
         })?;
         Ok(Engine {
@@ -153,18 +170,15 @@ impl Engine {
         *locked(&self.json) = json::Settings::default();
         let mut panic = None;
         let outcome = self.metered(|| {
-            let (keys, args) = (self.strings(keys)?, self.strings(args)?);
-            let (is_done, value, detail): (bool, Value, Value) = self.lua.scope(|scope| {
-                let ask = scope.create_function_mut(|_, question| {
-                    // A broken invariant of the host must not become an error that a script can catch.
-                    let answer = catch_unwind(AssertUnwindSafe(|| self.answer(host, question)));
-                    answer.unwrap_or_else(|payload| {
-                        panic = Some(payload);
-                        Err(self.meter.halt(Halt::ByHost))
-                    })
-                })?;
-                self.run.call((code, keys, args, ask))
-            })?;
+            let mut ask = |question| {
+                // A broken invariant of the host must not become an error that a script can catch.
+                let answer = catch_unwind(AssertUnwindSafe(|| self.answer(host, question)));
+                answer.unwrap_or_else(|payload| {
+                    panic = Some(payload);
+                    Err(self.meter.halt(Halt::ByHost))
+                })
+            };
+            let (is_done, value, detail) = ASK.set(&mut ask, || self.enter(code, keys, args))?;
             if is_done {
                 let is_resp3 = matches!(detail, Value::Boolean(true));
                 return self.converter(is_resp3).reply(&value, 0);
@@ -183,13 +197,24 @@ impl Engine {
         Ok(outcome?.unwrap_or_else(|message| Reply::Error(convert::line(message.as_bytes()))))
     }
 
-    /// The value of a command or of a check of rights, and whether it is an error. Many words come in a
-    /// table, with their count.
-    fn answer(
+    /// Few words go loose, since Lua makes tables faster.
+    fn enter(
         &self,
-        host: &mut dyn Host,
-        (is_check, is_resp3, count, values): (bool, bool, Option<usize>, MultiValue),
-    ) -> Result<(Value, bool)> {
+        code: &RegistryKey,
+        keys: &[Bytes],
+        args: &[Bytes],
+    ) -> Result<(bool, Value, Value)> {
+        let count = keys.len() + args.len();
+        self.meter.spend(count * meter::VALUE)?;
+        if count > UNWATCHED_STRINGS {
+            return self.run.call((code, Value::Nil, self.strings(keys)?, self.strings(args)?));
+        }
+        let words = Variadic::from_iter(keys.iter().chain(args).map(LuaString::wrap));
+        self.run.call((code, keys.len(), words))
+    }
+
+    fn answer(&self, host: &mut dyn Host, question: Question) -> Result<Answer> {
+        let (is_check, is_resp3, count, values) = question;
         self.meter.spend(meter::COMMAND)?;
         let converter = self.converter(is_resp3);
         let words: Result<Option<Vec<Bytes>>> = match (count, values.front()) {
@@ -204,14 +229,17 @@ impl Engine {
                 Reply::error("ERR Please specify at least one argument for this redis lib call")
             }
             Some(words) if is_check => match host.may(words) {
-                Ok(may) => return Ok((Value::Boolean(may), false)),
+                Ok(may) => return Ok((Value::Boolean(may), Some(false))),
                 Err(reply) => reply,
             },
             Some(words) => {
                 host.call(words, converter.protocol).ok_or_else(|| self.meter.halt(Halt::ByHost))?
             }
         };
-        Ok((converter.value(&reply)?, matches!(reply, Reply::Error(_))))
+        if reply == Reply::OK {
+            return Ok((Value::Nil, None));
+        }
+        Ok((converter.value(&reply)?, Some(matches!(reply, Reply::Error(_)))))
     }
 
     /// Gives the work a budget. The inner error is a line for the client.
@@ -228,10 +256,6 @@ impl Engine {
     }
 
     fn strings(&self, words: &[Bytes]) -> Result<Table> {
-        self.meter.spend(words.len() * meter::VALUE)?;
-        if words.len() <= UNWATCHED_STRINGS {
-            return self.lua.create_sequence_from(words.iter().map(LuaString::wrap));
-        }
         let table = self.lua.create_table_with_capacity(words.len(), 0)?;
         for (at, word) in words.iter().enumerate() {
             table.raw_seti(at + 1, self.meter.string(&self.lua, word)?)?;

@@ -14,6 +14,7 @@ mod header;
 mod libraries;
 mod meter;
 mod scripts;
+mod watchdog;
 
 use bytes::Bytes;
 use sha1::{Digest, Sha1};

@@ -9,6 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use mlua::{Error, Lua, MultiValue, Result, Value};
 
 use crate::chains::{Chains, LONG_BYTES};
+use crate::watchdog::Watchdog;
 use crate::{Halt, failure};
 
 /// Half of an election's timeout.
@@ -41,6 +42,8 @@ pub const OUT_OF_STEPS: Halt = Halt::Exceeded(
 pub const OUT_OF_MEMORY: Halt = Halt::Exceeded(
     "ERR Script exceeded the limit on memory (256 MiB); nothing was changed. Do less in one call",
 );
+const OUT_OF_TIME: Halt =
+    Halt::Exceeded("ERR Script exceeded the limit on time (10 seconds); nothing was changed");
 const OUT_OF_STACK: Halt =
     Halt::Exceeded("ERR Script exceeded the limit on nested calls; nothing was changed");
 
@@ -51,6 +54,7 @@ pub struct Meter {
     paid_bytes: AtomicUsize,
     live_bytes: AtomicUsize,
     chains: Mutex<Chains>,
+    watchdog: Mutex<Watchdog>,
     halt: Mutex<Option<Halt>>,
 }
 
@@ -61,6 +65,7 @@ impl Meter {
         self.paid_bytes.store(lua.used_memory(), Relaxed);
         *locked(&self.halt) = None;
         *locked(&self.chains) = Chains::default();
+        *locked(&self.watchdog) = Watchdog::default();
     }
 
     /// Ends a run, and tells whether it was halted.
@@ -118,6 +123,14 @@ impl Meter {
         let price = grown.min(SMALL_OBJECT_BYTES) + grown / 8;
         self.spend(steps.saturating_add(if used > WARM_BYTES { 4 * price } else { price }))?;
         if self.is_littered(used) { self.collect(lua) } else { Ok(()) }
+    }
+
+    /// Lua has run so many instructions.
+    pub fn on_instructions(&self, lua: &Lua, count: usize) -> Result<()> {
+        if locked(&self.watchdog).is_overdue() {
+            return Err(self.halt(OUT_OF_TIME));
+        }
+        self.settle(lua, count * INSTRUCTION)
     }
 
     /// Collects at the run's expense.

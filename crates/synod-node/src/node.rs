@@ -427,6 +427,7 @@ impl Node {
                 .filter(|_| self.machine.leading.is_some() && !self.host.log_stuck),
             self.replica.barrier.next_deadline(),
             self.machine.engine_retry,
+            self.groups.next_deadline(),
         ];
         for deadline in others.into_iter().flatten() {
             next = next.min(deadline);

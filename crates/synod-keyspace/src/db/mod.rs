@@ -10,6 +10,7 @@ mod strings;
 mod sweep;
 mod watches;
 
+pub(crate) use crate::head::cells_of;
 pub(crate) use events::{Class, parse_events, print_events};
 pub(crate) use object::{Kind, Object};
 
@@ -100,7 +101,7 @@ impl Db {
         }
     }
 
-    /// Milliseconds since 1970. It stands still in a turn.
+    /// Milliseconds since 1970. It stands still in a batch.
     pub fn now(&self) -> u64 {
         self.head.time
     }
@@ -292,15 +293,6 @@ impl Db {
         self.scratch.extend_from_slice(&order_of(name));
         self.scratch.extend_from_slice(name);
     }
-}
-
-/// What the cells of a database's keys begin with, and the first key behind them.
-pub(crate) fn cells_of(database: u64) -> (Vec<u8>, Vec<u8>) {
-    let mut prefix = vec![KEY];
-    put_number(&mut prefix, database);
-    let mut end = prefix.clone();
-    end[prefix.len() - 1] += 1;
-    (prefix, end)
 }
 
 fn decode(cell: &[u8]) -> Result<(Object, &[u8])> {

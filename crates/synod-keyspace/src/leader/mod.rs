@@ -92,6 +92,7 @@ impl Leader {
             deliveries: 0,
         };
         leader.recall_loans().and_then(|()| leader.recall_posted()).map_err(fatal)?;
+        leader.enough = leader.db.spent + TURN_BYTES;
         Ok(leader)
     }
 
@@ -112,6 +113,12 @@ impl Leader {
         !self.inbox.is_empty()
     }
 
+    /// Whether the next turn has a patch, as far as is known.
+    #[must_use]
+    pub fn has_changes(&self) -> bool {
+        self.db.patch_bytes() > 0
+    }
+
     /// Whether the time has brought something to do.
     #[must_use]
     pub fn is_due(&self, wall: u64) -> bool {
@@ -122,17 +129,10 @@ impl Leader {
             || !self.long_replies.is_empty()
     }
 
-    /// Works for some milliseconds, or for one long command.
-    pub fn turn(
-        &mut self,
-        wall: u64,
-        is_full: bool,
-        piece_bytes: usize,
-    ) -> Result<Output, EngineError> {
-        let now = advanced(self.db.now(), wall);
-        (self.db.head.time, self.db.is_full) = (now, is_full);
-        self.enough = self.db.spent + TURN_BYTES;
-        let had_calls = self.has_calls();
+    /// Runs calls ahead of the turn that gives their patch and their answers. Those for which that turn has no
+    /// time stay.
+    pub fn work(&mut self, wall: u64, is_full: bool) -> Result<(), EngineError> {
+        (self.db.head.time, self.db.is_full) = (advanced(self.db.now(), wall), is_full);
         while !self.is_tired()
             && let Some((id, call)) = self.inbox.pop_front()
         {
@@ -141,6 +141,18 @@ impl Leader {
             self.answers.extend(answer.map(|answer| (id, answer)));
             self.wake().map_err(fatal)?;
         }
+        Ok(())
+    }
+
+    /// Works for some milliseconds, or for one long command.
+    pub fn turn(
+        &mut self,
+        wall: u64,
+        is_full: bool,
+        piece_bytes: usize,
+    ) -> Result<Output, EngineError> {
+        self.work(wall, is_full)?;
+        let (now, had_calls) = (self.db.now(), !self.answers.is_empty());
         // A sweep that is behind keeps step with those who make work for it.
         let is_behind = had_calls && self.sweep_due < self.swept;
         if self.db.patch_bytes() > 0 {
@@ -151,11 +163,13 @@ impl Leader {
             (self.swept, self.sweep_due) = (now, self.db.sweep().map_err(fatal)?);
             self.wake().map_err(fatal)?;
         }
+        self.db.tend_filter()?;
         self.log_posted().map_err(fatal)?;
         self.waiters.tend(now, &mut self.answers);
         self.db.post.tend(now, &mut self.answers);
         self.long_replies.retain(|_, long| now.abs_diff(long.heard) <= GONE_MS);
         let answers = self.answers.drain(..).map(|(id, answer)| (id, answer.to_bytes())).collect();
+        self.enough = self.db.spent + TURN_BYTES;
         Ok(Output { patch: self.db.take_patch(piece_bytes), answers })
     }
 

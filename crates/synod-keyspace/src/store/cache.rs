@@ -4,64 +4,90 @@
 
 use std::sync::Arc;
 
+use hashbrown::HashTable;
+use hashbrown::hash_table::Entry;
 use synod_storage::engine::{Engine, EngineError};
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::filter::Filter;
+use crate::cell::Cell;
 use crate::cells;
-use crate::hashing::{CellMap, Seeded};
+use crate::hashing::Seed;
+use crate::head::KEY;
 
 pub(crate) struct Cache {
     pub(super) engine: Arc<dyn Engine>,
-    seed: u64,
+    seed: Seed,
     shards: Vec<Shard>,
+    pub(super) filter: Filter,
     stored_patches: u64,
     /// For all shards together.
     pub budget_bytes: usize,
 }
 
+#[derive(Default)]
 struct Shard {
-    slots: CellMap<Slot>,
+    /// Of other things, and of keys. Pages are fewer and busier, and apart they stay in the processor's cache.
+    slots: [HashTable<Slot>; 2],
     /// Its bytes, or more.
     load: usize,
     /// What had to stay when it was last cleared.
     pinned: usize,
+    /// Which of its maps is cleared first: they take turns.
+    first: usize,
 }
 
+/// One line of the processor's cache.
+#[repr(align(64))]
 pub(super) struct Slot {
-    pub cell: Option<Vec<u8>>,
+    pub cell: Cell,
     /// The last one that has changed it.
     pub patch: u64,
     is_used: bool,
 }
 
+const _: () = assert!(size_of::<Slot>() == 64);
+
 impl Cache {
     pub(super) fn new(engine: Arc<dyn Engine>, seed: u64) -> Self {
-        let shard = |_| Shard { slots: CellMap::with_hasher(Seeded(!seed)), load: 0, pinned: 0 };
-        let shards = (0..SHARDS).map(shard).collect();
-        Cache { engine, seed, shards, stored_patches: 0, budget_bytes: 1024 * 1024 }
+        let (seed, shards) = (Seed(seed), (0..SHARDS).map(|_| Shard::default()).collect());
+        let filter = Filter::new(seed);
+        Cache { engine, seed, shards, filter, stored_patches: 0, budget_bytes: 1024 * 1024 }
     }
 
     /// With the count of bytes to which its growth is to be added.
     pub(super) fn slot(&mut self, key: &[u8]) -> Result<(&mut Slot, &mut usize), EngineError> {
-        let (place, budget) = (self.shard_of(key), self.budget_bytes / SHARDS);
-        let shard = &mut self.shards[place];
+        let (seed, budget) = (self.seed, self.budget_bytes / SHARDS);
+        let hash = seed.hash(key);
+        let shard = &mut self.shards[shard_of(hash)];
         if shard.load > budget.max(shard.pinned * 3 / 2) {
-            shard.clear(budget * 3 / 4, self.stored_patches);
+            shard.clear(budget * 3 / 4, self.stored_patches, &mut self.filter);
         }
-        if !shard.slots.contains_key(key) {
-            let cell = cells::read(&*self.engine, key)?.map(|(cell, _)| cell.into());
-            let slot = Slot { cell, patch: 0, is_used: false };
-            shard.load += slot.bytes(key);
-            return Ok((shard.slots.entry(key.into()).or_insert(slot), &mut shard.load));
-        }
-        let slot = shard.slots.get_mut(key).expect("it was just seen");
-        slot.is_used = true;
-        Ok((slot, &mut shard.load))
+        let is_it = |slot: &Slot| {
+            slot.cell.prefetch();
+            slot.cell.key() == key
+        };
+        let slots = &mut shard.slots[usize::from(key[0] == KEY)];
+        let slot = match slots.entry(hash, is_it, |slot| seed.hash(slot.cell.key())) {
+            Entry::Occupied(mut found) => {
+                found.get_mut().is_used = true;
+                found
+            }
+            Entry::Vacant(place) => {
+                let cell = fetch(key, &*self.engine, &mut self.filter)?;
+                let slot = Slot { cell, patch: 0, is_used: false };
+                shard.load += slot.bytes();
+                place.insert(slot)
+            }
+        };
+        Ok((slot.into_mut(), &mut shard.load))
     }
 
     /// Whether there is such a cell, if that is known without the engine.
     pub(super) fn has(&self, key: &[u8]) -> Option<bool> {
-        self.shards[self.shard_of(key)].slots.get(key).map(|slot| slot.cell.is_some())
+        let hash = self.seed.hash(key);
+        let slots = &self.shards[shard_of(hash)].slots[usize::from(key[0] == KEY)];
+        let slot = slots.find(hash, |slot| slot.cell.key() == key);
+        slot.map(|slot| slot.cell.value().is_some())
     }
 
     pub(super) fn on_stored(&mut self, patches: u64) {
@@ -73,22 +99,40 @@ impl Cache {
     pub fn bytes(&self) -> usize {
         self.shards.iter().map(|shard| shard.load).sum()
     }
+}
 
-    fn shard_of(&self, key: &[u8]) -> usize {
-        xxh3_64_with_seed(key, self.seed) as usize % SHARDS
+#[inline(never)]
+fn fetch(key: &[u8], engine: &dyn Engine, filter: &mut Filter) -> Result<Cell, EngineError> {
+    if filter.rules_out(key) {
+        return Ok(Cell::new(key, None));
     }
+    let stored = cells::read(engine, key)?.map(|(value, _)| value);
+    if stored.is_none() {
+        filter.on_missing(key);
+    }
+    Ok(Cell::new(key, stored.as_deref()))
+}
+
+/// A map goes by the lowest bits and the highest.
+fn shard_of(hash: u64) -> usize {
+    (hash >> 40) as usize % SHARDS
 }
 
 impl Shard {
     /// Down to so many bytes; first go those that were not used since the last time.
-    fn clear(&mut self, goal: usize, stored_patches: u64) {
-        self.load = self.slots.iter().map(|(key, slot)| slot.bytes(key)).sum();
-        for _round in 0..2 {
-            self.slots.retain(|key, slot| {
+    #[cold]
+    fn clear(&mut self, goal: usize, stored_patches: u64, filter: &mut Filter) {
+        self.load = self.slots.iter().flatten().map(Slot::bytes).sum();
+        self.first ^= 1;
+        for kind in (0..4).map(|step| (self.first + step) % 2) {
+            self.slots[kind].retain(|slot| {
                 let stays = std::mem::take(&mut slot.is_used)
                     || slot.patch > stored_patches
                     || self.load <= goal;
-                self.load -= if stays { 0 } else { slot.bytes(key) };
+                self.load -= if stays { 0 } else { slot.bytes() };
+                if !stays && slot.cell.value().is_some() {
+                    filter.add(slot.cell.key());
+                }
                 stays
             });
         }
@@ -97,12 +141,12 @@ impl Shard {
 }
 
 impl Slot {
-    fn bytes(&self, key: &[u8]) -> usize {
-        SLOT_BYTES + key.len() + self.cell.as_ref().map_or(0, Vec::capacity)
+    fn bytes(&self) -> usize {
+        SLOT_BYTES + self.cell.heap_bytes()
     }
 }
 
 const SHARDS: usize = 64;
 
-/// What a slot takes in its map, and the allocator for its parts.
-const SLOT_BYTES: usize = 96;
+/// What a slot takes in a map that is partly empty.
+const SLOT_BYTES: usize = 150;

@@ -7,19 +7,20 @@ use bytes::Bytes;
 use synod_storage::engine::Space;
 
 use super::{ELEMENT_COST, Store};
+use crate::cell::Cell;
 use crate::fail::Result;
 
 /// Cells of keys that the engine may lack, each with its patch. They are sorted only when somebody scans.
 #[derive(Default)]
 pub(super) struct Made {
-    recent: VecDeque<(Bytes, u64)>,
+    recent: VecDeque<(Cell, u64)>,
     sorted: BTreeMap<Bytes, u64>,
     stored_patches: u64,
 }
 
 impl Made {
     pub fn add(&mut self, key: &[u8], patch: u64) {
-        self.recent.push_back((Bytes::copy_from_slice(key), patch));
+        self.recent.push_back((Cell::new(key, None), patch));
     }
 
     pub fn on_stored(&mut self, patches: u64) {
@@ -38,7 +39,10 @@ impl Store {
         to: &[u8],
         most: usize,
     ) -> Result<(Vec<Bytes>, Option<Bytes>)> {
-        self.made.sorted.extend(self.made.recent.drain(..));
+        let recent = self.made.recent.drain(..);
+        self.made
+            .sorted
+            .extend(recent.map(|(cell, patch)| (Bytes::copy_from_slice(cell.key()), patch)));
         let mut keys = BTreeSet::new();
         self.cache.engine.scan(Space::Data, from, Some(to), &mut |key, _| {
             keys.insert(Bytes::copy_from_slice(key));

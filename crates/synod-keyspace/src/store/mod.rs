@@ -2,6 +2,7 @@
 //! goes into the next patch, and can be taken back until its command has ended.
 
 mod cache;
+mod filter;
 mod listing;
 
 use std::ops::Range;
@@ -12,6 +13,7 @@ use synod_base::Wire;
 use synod_resp::limits::{MAX_CHANGE_BYTES, MAX_READ_BYTES};
 use synod_storage::engine::{Engine, EngineError};
 
+use crate::cell::Cell;
 use crate::fail::{Fail, Halt, Result, damaged};
 use crate::head::{HEAD, Head, KEY};
 use crate::patch::{EARLY_PIECE, Edit, LAST_PIECE};
@@ -44,14 +46,14 @@ impl Store {
     /// The engine must have every patch so far.
     pub fn open(engine: Arc<dyn Engine>, seed: u64) -> Result<Self, EngineError> {
         let mut cache = Cache::new(engine, seed);
-        let head = Head::of_cell(cache.slot(&[HEAD])?.0.cell.as_deref())?;
+        let head = Head::of_cell(cache.slot(&[HEAD])?.0.cell.value())?;
         let (made, patch, undo, undo_starts) = Default::default();
         Ok(Store { head, cache, made, patch, undo, undo_starts, spent: 0, began: (0, 0) })
     }
 
     pub fn cell(&mut self, key: &[u8]) -> Result<Option<&[u8]>> {
         self.spend(CELL_COST)?;
-        Ok(self.cache.slot(key)?.0.cell.as_deref())
+        Ok(self.cache.slot(key)?.0.cell.value())
     }
 
     pub fn put_cell(&mut self, key: &[u8], cell: &[u8]) -> Result<()> {
@@ -75,7 +77,7 @@ impl Store {
             Edit::Delete => CELL_COST,
         };
         let (slot, load) = self.cache.slot(key)?;
-        let opposite = match (&edit, slot.cell.as_deref()) {
+        let opposite = match (&edit, slot.cell.value()) {
             (Edit::Delete, None) => return Ok(()),
             (Edit::Splice(span, bytes), cell) => {
                 let old = cell.and_then(|cell| cell.get(span.clone()));
@@ -88,14 +90,14 @@ impl Store {
         opposite.write(key, &mut self.undo);
         edit.write(key, &mut self.patch);
         slot.patch = self.head.patches + 1;
-        if slot.cell.is_none() && key[0] == KEY {
+        if slot.cell.value().is_none() && key[0] == KEY {
             self.made.add(key, slot.patch);
         }
-        let size = |cell: &Option<Vec<u8>>| cell.as_ref().map_or(0, |cell| key.len() + cell.len());
-        let before = size(&slot.cell);
-        edit.apply(&mut slot.cell).expect("its opposite was found");
+        let size = |cell: &Cell| cell.value().map_or(0, |value| key.len() + value.len());
+        let (before, heap_bytes) = (size(&slot.cell), slot.cell.heap_bytes());
+        slot.cell.apply(&edit).expect("its opposite was found");
         let after = size(&slot.cell);
-        *load += after.saturating_sub(before);
+        *load += slot.cell.heap_bytes().saturating_sub(heap_bytes);
         self.head.bytes = self.head.bytes + after as u64 - before as u64;
         Ok(())
     }
@@ -125,7 +127,7 @@ impl Store {
         for start in self.undo_starts.drain(to.edits..).rev() {
             let (key, edit) = Edit::read(&mut &self.undo[start..]).expect("it was written here");
             let (slot, _) = self.cache.slot(key).expect("a changed cell stays in memory");
-            edit.apply(&mut slot.cell).expect("it is the opposite of the last edit");
+            slot.cell.apply(&edit).expect("it is the opposite of the last edit");
             self.undo.truncate(start);
         }
         self.patch.truncate(to.patch);
@@ -159,6 +161,12 @@ impl Store {
         pieces
     }
 
+    /// Once a turn.
+    pub fn tend_filter(&mut self) -> Result<(), EngineError> {
+        let cache = &mut self.cache;
+        cache.filter.tend(&*cache.engine, &self.head.databases.0, cache.budget_bytes / 8)
+    }
+
     /// The engine has so many patches.
     pub fn on_stored(&mut self, patches: u64) {
         self.cache.on_stored(patches);
@@ -177,3 +185,6 @@ pub(crate) const ELEMENT_COST: usize = 64;
 
 /// Buffers keep so much room.
 const KEPT_BYTES: usize = 256 * 1024;
+
+#[cfg(test)]
+mod tests;

@@ -34,14 +34,25 @@ pub(super) fn cell_of(page: u64) -> [u8; 9] {
     key
 }
 
+pub(super) struct Entries<'a> {
+    page_bytes: usize,
+    rest: &'a [u8],
+}
+
 #[inline]
-pub(super) fn entries(page: &[u8]) -> impl Iterator<Item = Entry<'_>> {
-    let mut rest = &page[1..];
-    std::iter::from_fn(move || {
-        let start = page.len() - rest.len();
-        let (key, value) = (take_bytes(&mut rest)?, take_bytes(&mut rest)?);
-        Some(Entry { span: start..page.len() - rest.len(), key, value })
-    })
+pub(super) fn entries(page: &[u8]) -> Entries<'_> {
+    Entries { page_bytes: page.len(), rest: &page[1..] }
+}
+
+impl<'a> Iterator for Entries<'a> {
+    type Item = Entry<'a>;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<Entry<'a>> {
+        let start = self.page_bytes - self.rest.len();
+        let (key, value) = (take_bytes(&mut self.rest)?, take_bytes(&mut self.rest)?);
+        Some(Entry { span: start..self.page_bytes - self.rest.len(), key, value })
+    }
 }
 
 pub(super) fn entry(key: &[u8], value: &[u8]) -> Vec<u8> {

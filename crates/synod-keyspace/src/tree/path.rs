@@ -156,11 +156,16 @@ fn new_page(store: &mut Store, bytes: &[u8]) -> Result<Child> {
 }
 
 /// Most keys differ in their first bytes, and need no call of `memcmp`.
-#[inline]
-fn is_less(a: &[u8], b: &[u8]) -> bool {
-    match (a.first_chunk(), b.first_chunk()) {
-        (Some(x), Some(y)) if x != y => u64::from_be_bytes(*x) < u64::from_be_bytes(*y),
-        (Some(_), Some(_)) => a < b,
-        _ => a.iter().lt(b),
+#[inline(always)]
+fn is_less(mut a: &[u8], mut b: &[u8]) -> bool {
+    for _ in 0..4 {
+        match (a.split_first_chunk(), b.split_first_chunk()) {
+            (Some((x, _)), Some((y, _))) if x != y => {
+                return u64::from_be_bytes(*x) < u64::from_be_bytes(*y);
+            }
+            (Some((_, x)), Some((_, y))) => (a, b) = (x, y),
+            _ => return a.iter().lt(b),
+        }
     }
+    a < b
 }

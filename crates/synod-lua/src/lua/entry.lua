@@ -3,7 +3,7 @@
 
 local inner = ...
 local xpcall, read_only, caught = inner.xpcall, inner.read_only, inner.caught
-local runs_scripts = inner.runs_scripts
+local runs_scripts, select = inner.runs_scripts, select
 
 local strict = {
   __index = function(_, name)
@@ -44,8 +44,14 @@ local function message_of(failure)
 end
 
 -- Gives true, the result and whether RESP3 was chosen; or false, a message and a place.
-function inner.run(code, keys, args, ask)
-  inner.ask, inner.is_resp3, inner.registered, view.__index, place = ask, false, false, running, nil
+-- It takes the count of keys and all words, or nil and two tables.
+function inner.run(code, count, ...)
+  inner.is_resp3, inner.registered, view.__index, place = false, false, running, nil
+  local keys, args = ...
+  if count then
+    keys, args = { ... }, { select(count + 1, ...) }
+    for at = #keys, count + 1, -1 do keys[at] = nil end
+  end
   local is_done, result
   if runs_scripts then
     running.KEYS, running.ARGV = keys, args

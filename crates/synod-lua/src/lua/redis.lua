@@ -1,7 +1,7 @@
 -- The table `redis`: as a running script sees it, and as a library does while it is loaded.
 
 local inner = ...
-local type, select, error = type, select, error
+local type, select, error, ask = type, select, error, inner.ask
 
 -- More words go to the host in a table: Rust can hold fewer values at once than `unpack` gives.
 local MAX_LOOSE_WORDS = 1000
@@ -29,10 +29,11 @@ local function asking(is_check, raises)
   return function(...)
     local count, value, is_error = select('#', ...)
     if count > MAX_LOOSE_WORDS then
-      value, is_error = inner.ask(is_check, inner.is_resp3, count, { ... })
+      value, is_error = ask(is_check, inner.is_resp3, count, { ... })
     else
-      value, is_error = inner.ask(is_check, inner.is_resp3, nil, ...)
+      value, is_error = ask(is_check, inner.is_resp3, nil, ...)
     end
+    if is_error == nil then return { ok = 'OK' } end
     if is_error and raises then error(value) end
     return value
   end

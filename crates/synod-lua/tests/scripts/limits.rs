@@ -120,3 +120,8 @@ fn no_script_leaves_anything_for_the_next() {
     server.eval("cjson.encode_max_depth(1) KEYS[1] = 'left'");
     assert_eq!(server.eval("return cjson.encode({KEYS})"), "$4 [{}]");
 }
+
+#[test]
+fn work_that_is_not_counted_is_halted_by_the_clock() {
+    assert_exceeds("time", "local s = ('0'):rep(1e6) while true do local _ = s + 0 end");
+}

@@ -65,3 +65,17 @@ fn shown(reply: &Reply) -> String {
     };
     bytes.into_iter().map(show).collect::<String>().replace("\\x0d\\x0a", " ").trim_end().into()
 }
+
+#[test]
+fn keys_and_arguments_arrive_apart_however_many_they_are() {
+    let Server { mut scripts, mut store } = Server::default();
+    let sha = scripts.compile(b"return {KEYS, ARGV, #KEYS, #ARGV}").unwrap();
+    let words = Vec::from_iter((0..9000).map(|number| Bytes::from(number.to_string())));
+    for (keys, all) in [(0, 0), (0, 2), (2, 2), (3, 7), (100, 256), (100, 257), (1, 9000)] {
+        let (keys, args) = words[..all].split_at(keys);
+        let lists = [keys, args].map(|part| Reply::array(part.iter().map(Reply::bulk)));
+        let counts = [keys, args].map(|part| Reply::Int(part.len() as i64));
+        let reply = scripts.run(Entry::Script(&sha), keys, args, &mut store);
+        assert_eq!(reply, Ok(Reply::Array([lists, counts].concat())));
+    }
+}

@@ -16,6 +16,7 @@ use synod_request::groups::{CallError, Outcome};
 use synod_request::rows::Summary;
 use synod_storage::engine::{EngineError, WriteBatch};
 
+use super::linger::Linger;
 use super::replica::Replica;
 use super::{Groups, Hosted, Outbox};
 use crate::reads::Barrier;
@@ -36,6 +37,7 @@ type Answers = Vec<(ProposalId, Bytes)>;
 struct Reign {
     term: Term,
     leader: Leader,
+    linger: Linger,
     /// Pieces of a patch for which the log had no room yet, and the answers that go with the last.
     unproposed: (VecDeque<Bytes>, Answers),
     /// Until this entry is applied.
@@ -69,10 +71,8 @@ impl<M: Hosted> Replica<M> {
     pub(super) fn serve(&mut self, id: ProposalId, call: Bytes) -> Result<(), CallError> {
         self.callers.taken += 1;
         let reign = self.keyspace.as_mut().and_then(|own| own.reign.as_mut());
-        match reign.is_some_and(|reign| reign.leader.take(id, call)) {
-            true => Ok(()),
-            false => Err(CallError::Overloaded),
-        }
+        let reign = reign.ok_or(CallError::Overloaded)?;
+        reign.leader.take(id, call).then(|| reign.linger.on_call()).ok_or(CallError::Overloaded)
     }
 
     /// Before [`Replica::turn`]. Whether consensus has something to do for it.
@@ -83,6 +83,7 @@ impl<M: Hosted> Replica<M> {
         is_full: bool,
         out: &mut Outbox,
     ) -> Result<bool, EngineError> {
+        let gathers = self.gathers();
         let Some(own) = &mut self.keyspace else { return Ok(false) };
         let status = self.core.status();
         let (term, leads) = (status.term, status.role == synod_consensus::Role::Leader);
@@ -94,14 +95,24 @@ impl<M: Hosted> Replica<M> {
             if !own.must_write_all {
                 let (engine, seed) = (Arc::new(self.scope.clone()), self.seed ^ term.0 << 32);
                 let leader = Leader::new(engine, self.me, term.0, seed, wall)?;
-                let (unproposed, held) = Default::default();
-                own.reign = Some(Reign { term, leader, unproposed, held });
+                let (linger, unproposed, held) = Default::default();
+                own.reign = Some(Reign { term, leader, linger, unproposed, held });
             }
         }
         let Some(reign) = &mut own.reign else { return Ok(false) };
         reign.propose(&mut *self.core);
-        if self.core.proposal_room() >= MAX_ENTRY_BYTES {
-            reign.leader.on_voters(self.live.membership.voters.len());
+        let voters = self.live.membership.voters.len();
+        let mut ends_patch = self.core.proposal_room() >= MAX_ENTRY_BYTES;
+        if ends_patch {
+            reign.leader.on_voters(voters);
+            reign.leader.work(wall, is_full)?;
+            let is_costly = voters > 1 || reign.leader.has_changes();
+            let is_answering = reign.held.iter().any(|(index, _)| *index <= status.commit_index);
+            ends_patch = reign.leader.has_calls()
+                || !(gathers || (is_costly && reign.linger.goes_on(now, is_answering)));
+        }
+        if ends_patch {
+            reign.linger.on_patch_ended();
             let Output { patch, answers } = reign.leader.turn(wall, is_full, PIECE_BYTES)?;
             if !patch.is_empty() {
                 reign.unproposed = (patch.into(), answers);
@@ -114,11 +125,19 @@ impl<M: Hosted> Replica<M> {
         Ok(own.has_callers())
     }
 
+    /// While rounds are quick, calls wait for the one that is under way, and share the syncs of the next.
+    fn gathers(&self) -> bool {
+        let status = self.core.status();
+        self.thrift.deadline().is_some() && status.commit_index < status.last_index
+    }
+
     /// Whether it wants another turn at once.
     pub(super) fn has_keyspace_work(&self) -> bool {
         let Some(own) = &self.keyspace else { return false };
         let can_run = |reign: &Reign| {
-            (reign.leader.has_calls() || own.is_in_a_patch())
+            (reign.leader.has_calls()
+                || (reign.linger.is_open && !self.gathers())
+                || own.is_in_a_patch())
                 && self.core.proposal_room() >= MAX_ENTRY_BYTES
         };
         let can_begin = || self.leads() && self.stored.term == self.core.status().term;
@@ -152,6 +171,7 @@ impl Keyspace {
         reign.leader.on_stored(self.cells.stored_patches());
         reign.held.extend(self.unproven.take_ready(applied.index));
         for (_, answers) in reign.held.extract_if(.., |(index, _)| *index <= applied.index) {
+            reign.linger.on_answers(answers.len());
             out.answers.extend(answers.into_iter().map(|(id, a)| (id, Ok(Outcome::Answer(a)))));
         }
     }
@@ -177,7 +197,9 @@ impl Keyspace {
 
     /// Those who wait for a key or a message do not count.
     pub fn has_callers(&self) -> bool {
-        let is_busy = |reign: &Reign| reign.leader.has_calls() || !reign.held.is_empty();
+        let is_busy = |reign: &Reign| {
+            reign.leader.has_calls() || reign.linger.is_open || !reign.held.is_empty()
+        };
         self.unproven.len() > 0 || self.is_in_a_patch() || self.reign.as_ref().is_some_and(is_busy)
     }
 

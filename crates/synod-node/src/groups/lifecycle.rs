@@ -217,6 +217,7 @@ impl<M: Hosted> Groups<M> {
             unremembered: None,
             idle_ticks: 0,
             is_eager: false,
+            thrift: Default::default(),
             marks: Marks::default(),
             callers: Callers::default(),
             reads: Barrier::new(me, self.start_number),

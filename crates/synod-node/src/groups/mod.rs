@@ -9,6 +9,7 @@
 mod calls;
 mod keyspace;
 mod lifecycle;
+mod linger;
 mod message;
 mod peers;
 mod replica;
@@ -16,6 +17,7 @@ mod resting;
 mod retention;
 mod steering;
 mod stored;
+mod thrift;
 mod transfer;
 
 pub(crate) use message::OF_ALL_GROUPS;
@@ -71,6 +73,8 @@ pub(crate) struct Groups<M: Hosted> {
     awake: BTreeSet<GroupId>,
     /// Those that the next turn visits.
     stirred: BTreeSet<GroupId>,
+    /// Those that hold messages back, and until when.
+    holding: BTreeSet<(Instant, GroupId)>,
 
     peers: Peers,
     calls: Calls,
@@ -132,6 +136,7 @@ impl<M: Hosted> Groups<M> {
             tombstones: BTreeMap::new(),
             awake: BTreeSet::new(),
             stirred: BTreeSet::new(),
+            holding: BTreeSet::new(),
             calls: Calls::default(),
             duplicates: Duplicates::default(),
             transfers: Transfers::default(),
@@ -246,12 +251,19 @@ impl<M: Hosted> Groups<M> {
             self.tick();
             self.sweep()?;
         }
+        while self.holding.first().is_some_and(|(until, _)| *until <= now) {
+            self.stirred.extend(self.holding.pop_first().map(|(_, group)| group));
+        }
         for group in &self.stirred {
             if let Some(replica) = self.replicas.get_mut(group) {
+                for (to, body) in replica.thrift.release(now) {
+                    self.out.send(to, Message::Consensus { group: *group, body });
+                }
                 if replica.lead_keyspace(now, self.wall, self.is_full, &mut self.out)? {
                     self.awake.insert(*group);
                 }
                 replica.turn(now, &mut self.out)?;
+                self.holding.extend(replica.thrift.deadline().map(|until| (until, *group)));
             }
         }
         Ok(())
@@ -306,6 +318,11 @@ impl<M: Hosted> Groups<M> {
     /// Whether it wants another turn at once. Its ticks come with those of coordination.
     pub fn is_busy(&self) -> bool {
         !self.stirred.is_empty() && self.stuck_until.is_none()
+    }
+
+    /// When it wants one between ticks.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.holding.first().filter(|_| self.stuck_until.is_none()).map(|(until, _)| *until)
     }
 
     /// Whether this member is alive, and data would go with it.

@@ -21,6 +21,7 @@ use super::keyspace::Keyspace;
 use super::message::Message;
 use super::retention::Marks;
 use super::stored::{Live, Record};
+use super::thrift::Thrift;
 use super::{Hosted, Outbox};
 use crate::effects::StopReason;
 use crate::reads::Barrier;
@@ -47,6 +48,7 @@ pub(super) struct Replica<M: Hosted> {
     /// It is to be the first leader of a new group, or is its only voter.
     pub is_eager: bool,
     pub marks: Marks,
+    pub thrift: Thrift,
     pub callers: Callers,
     pub reads: Barrier<(ProposalId, M::Query)>,
 }
@@ -110,9 +112,16 @@ impl<M: Hosted> Replica<M> {
         let (group, before) = (self.group, self.live.applied);
         let mut batch = WriteBatch::default();
         while let Some(output) = self.core.take_output() {
+            if self.keyspace.is_some() && output.committed.len() + output.reads.len() > 0 {
+                self.thrift.on_round(now, &*self.core, &self.live.membership);
+            }
             for synod_consensus::Message { to, kind, body } in output.messages {
                 match kind {
-                    MessageKind::Ordinary => out.send(to, Message::Consensus { group, body }),
+                    MessageKind::Ordinary => {
+                        if let Some(body) = self.thrift.pass(to, body) {
+                            out.send(to, Message::Consensus { group, body });
+                        }
+                    }
                     MessageKind::Snapshot { .. } => drop(out.wanted.insert((group, to))),
                 }
             }

@@ -79,6 +79,7 @@ impl<M: Hosted> Groups<M> {
             self.out.send(from, Message::Missing(group));
             return Ok(());
         };
+        replica.thrift.on_heard(from);
         let is_echo = matches!(raft::heartbeat(&body), Some(Heartbeat::Answer));
         // Any other message that consensus does not take is as good as lost.
         if let Err(error @ StepError::LogLost { .. }) = replica.core.step(from, body) {

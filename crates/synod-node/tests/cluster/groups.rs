@@ -9,8 +9,8 @@ use synod_request::rows::{Command, Span, Txn};
 use crate::seconds;
 use crate::world::World;
 
-const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
-const FIRST: GroupId = GroupId(2);
+pub const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+pub const FIRST: GroupId = GroupId(2);
 
 fn write(group: GroupId, command: &Command) -> Call {
     Call::Leader { group, duty: Duty::Write(command.to_bytes()) }
@@ -28,7 +28,7 @@ impl World {
         }
     }
 
-    fn replicas(&mut self, node: NodeId) -> Vec<Report> {
+    pub fn replicas(&mut self, node: NodeId) -> Vec<Report> {
         let Ok(Outcome::Survey(survey)) = self.call(node, Call::Survey) else {
             panic!("no survey")
         };
@@ -36,7 +36,7 @@ impl World {
     }
 
     /// The first node leads them all.
-    fn with_groups(mut self, count: u32) -> Self {
+    pub fn with_groups(mut self, count: u32) -> Self {
         for node in ALL {
             let new = groups(count).map(|group| (group, ALL.to_vec()));
             self.call(node, Call::Found(new.collect())).unwrap();

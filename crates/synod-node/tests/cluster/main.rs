@@ -8,6 +8,7 @@ mod churn;
 mod engine;
 mod full;
 mod groups;
+mod keyspace;
 mod leases;
 mod membership;
 mod ranges;

@@ -1,0 +1,143 @@
+//! [`Cell`]: a key and what it holds, side by side in memory. A short one needs no allocation, so finding it
+//! in a map misses the processor's cache once, not three times.
+
+use std::ops::Range;
+
+use crate::patch::Edit;
+
+/// See the module's text.
+pub(crate) enum Cell {
+    Short { key_bytes: u8, end: u8, is_there: bool, bytes: [u8; SHORT_BYTES] },
+    Long { key_bytes: u32, is_there: bool, bytes: Vec<u8> },
+}
+
+const SHORT_BYTES: usize = 44;
+
+impl Cell {
+    /// Without a value it stands for a cell that is not there.
+    pub fn new(key: &[u8], value: Option<&[u8]>) -> Self {
+        let (is_there, value) = (value.is_some(), value.unwrap_or_default());
+        let (mut bytes, end) = ([0; SHORT_BYTES], key.len() + value.len());
+        if end > SHORT_BYTES {
+            return Cell::Long {
+                key_bytes: key.len() as u32,
+                is_there,
+                bytes: [key, value].concat(),
+            };
+        }
+        bytes[..key.len()].copy_from_slice(key);
+        bytes[key.len()..end].copy_from_slice(value);
+        Cell::Short { key_bytes: key.len() as u8, end: end as u8, is_there, bytes }
+    }
+
+    #[inline]
+    pub fn key(&self) -> &[u8] {
+        match self {
+            Cell::Short { key_bytes, bytes, .. } => &bytes[..usize::from(*key_bytes)],
+            Cell::Long { key_bytes, bytes, .. } => &bytes[..*key_bytes as usize],
+        }
+    }
+
+    #[inline]
+    pub fn value(&self) -> Option<&[u8]> {
+        match self {
+            Cell::Short { key_bytes, end, is_there, bytes } => {
+                is_there.then(|| &bytes[usize::from(*key_bytes)..usize::from(*end)])
+            }
+            Cell::Long { key_bytes, is_there, bytes } => {
+                is_there.then(|| &bytes[*key_bytes as usize..])
+            }
+        }
+    }
+
+    /// Has the processor fetch all lines of a page at once. A search would wait for one after the other.
+    #[inline]
+    pub fn prefetch(&self) {
+        if let Cell::Long { bytes, .. } = self {
+            let lines = bytes.as_chunks::<64>().0.iter().take(16);
+            std::hint::black_box(lines.fold(0, |sum, line| sum ^ line[63]));
+        }
+    }
+
+    /// What it takes beside itself.
+    pub fn heap_bytes(&self) -> usize {
+        if let Cell::Long { bytes, .. } = self { bytes.capacity() } else { 0 }
+    }
+
+    /// `None` if the edit does not fit.
+    pub fn apply(&mut self, edit: &Edit<'_>) -> Option<()> {
+        match (edit, self.value().map(<[u8]>::len)) {
+            (Edit::Delete, _) => *self = Cell::new(self.key(), None),
+            (Edit::Put(new), Some(length)) if length == new.len() => self.splice(0..length, new),
+            (Edit::Put(new), _) => *self = Cell::new(self.key(), Some(new)),
+            (Edit::Splice(span, new), Some(length)) if span.end <= length => {
+                self.splice(span.clone(), new);
+            }
+            (Edit::Splice(..), _) => return None,
+        }
+        Some(())
+    }
+
+    fn splice(&mut self, span: Range<usize>, new: &[u8]) {
+        let key_bytes = self.key().len();
+        let (start, old_end) = (key_bytes + span.start, key_bytes + span.end);
+        let new_end = start + new.len();
+        match self {
+            Cell::Short { bytes, .. } if new_end == old_end => {
+                bytes[start..new_end].copy_from_slice(new);
+            }
+            Cell::Short { bytes, end, .. } => {
+                let parts = [&bytes[key_bytes..start], new, &bytes[old_end..usize::from(*end)]];
+                *self = Cell::new(&bytes[..key_bytes], Some(&parts.concat()));
+            }
+            Cell::Long { bytes, .. } => {
+                let (before, after) = (bytes.len(), bytes.len() + new_end - old_end);
+                if after > bytes.capacity() {
+                    // Doubled, a page would take twice what it can ever hold.
+                    bytes.reserve_exact(after - before + after / 4);
+                }
+                if before != after {
+                    bytes.resize(before.max(after), 0);
+                    bytes.copy_within(old_end..before, new_end);
+                    bytes.truncate(after);
+                }
+                bytes[start..new_end].copy_from_slice(new);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn edits_do_the_same_to_short_and_long_cells_as_to_a_vector() {
+        let mut dice = fastrand::Rng::with_seed(1);
+        for key in (1..60).map(|length| vec![7; length]) {
+            let (mut cell, mut model) = (Cell::new(&key, None), None::<Vec<u8>>);
+            for _ in 0..500 {
+                let new = Vec::from_iter((0..dice.usize(..24)).map(|_| dice.u8(..)));
+                let start = dice.usize(..20);
+                let span = start..start + dice.usize(..20);
+                let (edit, fits) = match (dice.u8(..10), &mut model) {
+                    (0, model) => {
+                        *model = None;
+                        (Edit::Delete, true)
+                    }
+                    (1..3, model) => {
+                        *model = Some(new.clone());
+                        (Edit::Put(&new), true)
+                    }
+                    (_, Some(old)) if span.end <= old.len() => {
+                        old.splice(span.clone(), new.clone());
+                        (Edit::Splice(span, &new), true)
+                    }
+                    _ => (Edit::Splice(span, &new), false),
+                };
+                assert_eq!(cell.apply(&edit).is_some(), fits);
+                assert_eq!((cell.key(), cell.value()), (&key[..], model.as_deref()));
+            }
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! A store with a tiny cache and filter, beside a map.
+
+use std::collections::BTreeMap;
+
+use synod_base::{LogIndex, LogStart, Term};
+use synod_storage::engine::{MemoryEngine, WriteBatch};
+
+use super::*;
+use crate::Cells;
+use crate::hashing::order_of;
+use crate::head::cells_of;
+
+fn key(number: u64) -> Vec<u8> {
+    let name = number.to_be_bytes();
+    [&cells_of(16 + number % 2).0[..], &order_of(&name), &name].concat()
+}
+
+#[test]
+fn the_filter_rules_out_missing_keys_and_never_one_that_is_there() {
+    let (mut dice, mut model, mut ruled_out) = (fastrand::Rng::with_seed(1), BTreeMap::new(), 0);
+    let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
+    let at = |index| LogStart { index: LogIndex(index), term: Term(1) };
+    let mut cells = Cells::load(engine.clone(), at(0), 0).unwrap();
+    let mut store = Store::open(engine.clone(), 0).unwrap();
+    for turn in 1..=4000 {
+        // Keys move on, so the filter fills up and begins anew; long values end steps of its scan early.
+        store.cache.budget_bytes = 32 * 1024;
+        store.head.databases.0[0].keys = 400;
+        for key in (0..40).map(|_| key(3 * turn + dice.u64(..3000))) {
+            assert_eq!(store.cell(&key).unwrap().map(<[u8]>::len), model.get(&key).copied());
+        }
+        for number in 3 * turn..3 * turn + 3 {
+            let (new, length) = (key(number + dice.u64(..3000)), [1, 1, 70_000][dice.usize(..3)]);
+            store.put_cell(&new, &vec![0; length]).unwrap();
+            store.delete_cell(&key(number)).unwrap();
+            model.insert(new, length);
+            model.remove(&key(number));
+        }
+        store.tend_filter().unwrap();
+        ruled_out += u64::from(store.cache.filter.rules_out(&key(u64::MAX - turn)));
+        cells.apply(at(turn), &store.take_patch(usize::MAX)[0]).unwrap();
+        let mut batch = WriteBatch::default();
+        cells.write(turn % 20 == 0, &mut batch);
+        engine.write(batch).unwrap();
+        store.on_stored(cells.stored_patches());
+        if turn == 1000 {
+            store = Store::open(engine.clone(), turn).unwrap();
+        }
+    }
+    assert!(ruled_out > 500, "{ruled_out}");
+}
