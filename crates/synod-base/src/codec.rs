@@ -42,6 +42,7 @@ impl Encoder {
 
     /// An empty encoder with room for `bytes`.
     #[must_use]
+    #[inline]
     pub fn with_capacity(bytes: usize) -> Self {
         Encoder { out: Vec::with_capacity(bytes) }
     }
@@ -54,6 +55,7 @@ impl Encoder {
     }
 
     /// One byte.
+    #[inline]
     pub fn u8(&mut self, v: u8) -> &mut Self {
         self.out.push(v);
         self
@@ -72,6 +74,7 @@ impl Encoder {
     }
 
     /// LEB128, one to ten bytes.
+    #[inline]
     pub fn var(&mut self, mut v: u64) -> &mut Self {
         while v >= 0x80 {
             self.out.push((v as u8) | 0x80);
@@ -87,11 +90,13 @@ impl Encoder {
     }
 
     /// A flag, one byte.
+    #[inline]
     pub fn bool(&mut self, v: bool) -> &mut Self {
         self.u8(u8::from(v))
     }
 
     /// A length and that many bytes.
+    #[inline]
     pub fn bytes(&mut self, v: &[u8]) -> &mut Self {
         self.var(v.len() as u64);
         self.out.extend_from_slice(v);
@@ -148,6 +153,7 @@ impl Decoder {
     }
 
     /// One byte.
+    #[inline]
     pub fn u8(&mut self, what: &'static str) -> Result<u8, DecodeError> {
         self.need(1, what)?;
         Ok(self.input.get_u8())
@@ -166,6 +172,7 @@ impl Decoder {
     }
 
     /// LEB128.
+    #[inline]
     pub fn var(&mut self, what: &'static str) -> Result<u64, DecodeError> {
         let mut value = 0u64;
         for shift in (0..64).step_by(7) {
@@ -189,12 +196,14 @@ impl Decoder {
     }
 
     /// A LEB128 integer that must fit 32 bits.
+    #[inline]
     pub fn var_u32(&mut self, what: &'static str) -> Result<u32, DecodeError> {
         let value = self.var(what)?;
         u32::try_from(value).map_err(|_| DecodeError::Invalid { what, value })
     }
 
     /// A flag: 0 or 1, nothing else.
+    #[inline]
     pub fn bool(&mut self, what: &'static str) -> Result<bool, DecodeError> {
         match self.u8(what)? {
             0 => Ok(false),
@@ -204,6 +213,7 @@ impl Decoder {
     }
 
     /// A length and that many bytes, as a slice of the input.
+    #[inline]
     pub fn bytes(&mut self, what: &'static str) -> Result<Bytes, DecodeError> {
         let len = self.var(what)?;
         let len = usize::try_from(len).map_err(|_| DecodeError::Truncated(what))?;
@@ -220,6 +230,7 @@ impl Decoder {
 
     /// A count of items that follow, each at least one byte long: a count larger than the bytes left
     /// is refused, so `Vec::with_capacity(count)` is bounded by the input.
+    #[inline]
     pub fn count(&mut self, what: &'static str) -> Result<usize, DecodeError> {
         let value = self.var(what)?;
         match usize::try_from(value) {
@@ -240,6 +251,7 @@ impl Decoder {
     }
 
     /// Ends decoding; an error if bytes are left over.
+    #[inline]
     pub fn finish(self) -> Result<(), DecodeError> {
         if self.input.is_empty() {
             Ok(())
@@ -248,6 +260,7 @@ impl Decoder {
         }
     }
 
+    #[inline]
     fn need(&self, bytes: usize, what: &'static str) -> Result<(), DecodeError> {
         if self.input.len() < bytes { Err(DecodeError::Truncated(what)) } else { Ok(()) }
     }

@@ -80,11 +80,13 @@ macro_rules! wire {
 macro_rules! plain {
     ($name:ty, $put:expr, $take:expr) => {
         impl Wire for $name {
+            #[inline]
             fn put(&self, out: &mut Encoder) {
                 let put: for<'a> fn(&'a mut Encoder, &Self) -> &'a mut Encoder = $put;
                 put(out, self);
             }
 
+            #[inline]
             fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
                 let take: fn(&mut Decoder) -> Result<Self, DecodeError> = $take;
                 take(input)
@@ -114,7 +116,13 @@ impl<T: Wire> Wire for Vec<T> {
     }
 
     fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
-        (0..input.count("list")?).map(|_| T::take(input)).collect()
+        let count = input.count("list")?;
+        // A count is only a claim.
+        let mut all = Vec::with_capacity(count.min(16));
+        for _ in 0..count {
+            all.push(T::take(input)?);
+        }
+        Ok(all)
     }
 }
 

@@ -82,20 +82,34 @@ impl NodeHandle {
     /// Asks the node; the reply is as the node gave it. A full inbox is `Overloaded` (not applied); a
     /// node that stopped before it answered is `Stopped` (unknown).
     pub async fn request(&self, request: Request) -> Reply {
-        self.request_by(self.who.clone(), request).await
+        self.begin(request).await
+    }
+
+    /// The same, but handed in before it is awaited, so the future is a few bytes.
+    pub fn begin(&self, request: Request) -> impl Future<Output = Reply> + use<> {
+        self.begin_by(self.who.clone(), request)
     }
 
     /// The same on behalf of somebody else.
     pub async fn request_by(&self, who: Identity, request: Request) -> Reply {
+        self.begin_by(who, request).await
+    }
+
+    fn begin_by(&self, who: Identity, request: Request) -> impl Future<Output = Reply> + use<> {
         let (reply, answer) = oneshot::channel();
         let inbound = match who {
             Identity::Node => Inbound::Request(request, reply),
             who => Inbound::RequestBy(who, request, reply),
         };
-        match self.inbox.try_send(inbound) {
-            Ok(()) => answer.await.unwrap_or(Err(RequestError::Stopped)),
-            Err(mpsc::error::TrySendError::Full(_)) => Err(RequestError::Overloaded),
-            Err(mpsc::error::TrySendError::Closed(_)) => Err(RequestError::Stopped),
+        let is_full =
+            matches!(self.inbox.try_send(inbound), Err(mpsc::error::TrySendError::Full(_)));
+        // A request that was not taken has been dropped, and with it who would answer.
+        async move {
+            answer.await.unwrap_or(Err(if is_full {
+                RequestError::Overloaded
+            } else {
+                RequestError::Stopped
+            }))
         }
     }
 

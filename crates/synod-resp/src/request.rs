@@ -44,6 +44,9 @@ impl Parser {
         is_stranger: bool,
     ) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         while self.missing == 0 && self.to_skip == 0 {
+            if !is_stranger && let Some(words) = short_command(input) {
+                return Ok(Some(words));
+            }
             if input.first() != Some(&b'*') {
                 let Some(end) = line_end(input, "too big inline request")? else { return Ok(None) };
                 match inline(&input.split_to(end)) {
@@ -111,6 +114,32 @@ pub fn encode_request(words: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
     words.iter().for_each(|word| reply::blob(b'$', word.as_ref(), out));
 }
 
+/// In one pass, one of a few short words that has come whole: most are. Takes nothing of any other.
+fn short_command(input: &mut BytesMut) -> Option<Vec<Bytes>> {
+    let (count, mut end) = short_count(input, b'*')?;
+    let mut spans = [(0, 0); SHORT_WORDS];
+    let spans = spans.get_mut(..count)?;
+    for span in spans.iter_mut() {
+        let (length, line) = short_count(input.get(end..)?, b'$')?;
+        *span = (end + line, end + line + length);
+        end = span.1 + 2;
+    }
+    let all = (end <= input.len()).then(|| input.split_to(end).freeze())?;
+    Some(spans.iter().map(|span| all.slice(span.0..span.1)).collect())
+}
+
+/// From 1 to 99,999, with the length of its line.
+fn short_count(input: &[u8], mark: u8) -> Option<(usize, usize)> {
+    let (mut rest, mut count) = (input.strip_prefix(&[mark])?, 0);
+    while let [digit @ b'0'..=b'9', behind @ ..] = rest {
+        (rest, count) = (behind, count * 10 + usize::from(digit - b'0'));
+        if count == 0 || count > 99_999 {
+            return None;
+        }
+    }
+    (count > 0 && rest.starts_with(b"\r\n")).then_some((count, input.len() - rest.len() + 2))
+}
+
 fn line_end(input: &[u8], too_long: &str) -> Result<Option<usize>, ProtocolError> {
     match input.iter().take(MAX_LINE_BYTES).position(|byte| *byte == b'\n') {
         None if input.len() >= MAX_LINE_BYTES => Err(broken(too_long)),
@@ -167,6 +196,7 @@ fn broken(why: &str) -> ProtocolError {
     ProtocolError::Broken(why.into())
 }
 
+const SHORT_WORDS: usize = 8;
 const MAX_LINE_BYTES: usize = 64 * 1024;
 
 #[cfg(test)]
@@ -189,9 +219,12 @@ mod tests {
 
     #[test]
     fn commands_are_the_same_however_their_bytes_are_cut() {
-        let bytes = b"\r\n*0\r\n*2\r\n$1\r\na\r\n$0\r\n\r\nb \"\\x41\\n\" 'c\\''\n";
+        let bytes = b"*2\r\n$1\r\nx\r\n$10\r\n0123456789\r\n\r\n*0\r\n*2\r\n$1\r\na\r\n$0\r\n\r\nb \"\\x41\\n\" 'c\\''\n";
         let words = |words: &[&'static str]| Ok(words.iter().copied().map(Bytes::from).collect());
-        assert_eq!(parse(bytes, 1), [words(&["a", ""]), words(&["b", "A\n", "c'"])]);
+        assert_eq!(
+            parse(bytes, 1),
+            [words(&["x", "0123456789"]), words(&["a", ""]), words(&["b", "A\n", "c'"])]
+        );
         let mut dice = fastrand::Rng::with_seed(1);
         for _ in 0..5000 {
             let mut changed = bytes.to_vec();

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::Wire;
-use synod_resp::partition::{Answer, Ask, Batch, Call, CrossId, Named, Ticket};
+use synod_base::{Encoder, GroupId, Wire};
+use synod_resp::partition::{Answer, Ask, Batch, Call, CrossId, Named, Ran, Ticket};
 use synod_resp::{Reply, slot};
 use synod_tables::{REDIS_TABLE, Scheme, Table, TableError, Tables};
 use tokio::time::{Instant, sleep};
@@ -43,9 +43,9 @@ pub(crate) struct Obstacle {
 impl Courier {
     /// Makes the table if there is none.
     pub async fn new(front: &Arc<Front>, lane: u32) -> Result<Self, Trouble> {
-        let table = match front.router.keyspace(false).await {
-            Ok(table) => table,
-            Err(_) => Box::pin(make_table(front)).await.map_err(TableError::harmless)?,
+        let table = match front.router.last_keyspace() {
+            Some(table) => table,
+            None => Box::pin(make_table(front)).await.map_err(TableError::harmless)?,
         };
         Ok(Courier { front: front.clone(), table, lane })
     }
@@ -63,40 +63,67 @@ impl Courier {
     }
 
     pub async fn call(&self, place: u32, ask: Ask) -> Result<Answer, Trouble> {
-        self.call_with(&mut Call { place, partitions: self.partitions(), ask }).await
+        let call = Call { place, partitions: self.partitions(), ask };
+        match self.front.router.serve(self.group(place), call.to_bytes()).await {
+            Err(TableError::Unknown(_)) => Box::pin(self.insist(call)).await,
+            other => answer_in(other?),
+        }
     }
 
-    async fn call_with(&self, call: &mut Call) -> Result<Answer, Trouble> {
-        let (group, mut lost) = (self.table.partitions[call.place as usize].group, None);
+    /// After a try whose fate is unknown.
+    async fn insist(&self, mut call: Call) -> Result<Answer, Trouble> {
+        if let Ask::Run(batch) = &mut call.ask {
+            batch.is_again = true;
+        }
+        let lost = Instant::now();
         loop {
-            match self.front.router.serve(group, call.to_bytes()).await {
-                Ok(bytes) => {
-                    return match Answer::from_bytes(bytes) {
-                        Ok(Answer::Refused(words)) => Err(Trouble::Refused(words)),
-                        other => other.map_err(|error| Trouble::Unknown(error.to_string())),
-                    };
-                }
-                Err(TableError::Unknown(_))
-                    if lost.get_or_insert_with(Instant::now).elapsed() < PATIENCE => {}
-                Err(error) if lost.is_some() => return Err(Trouble::from(error).uncertain()),
-                Err(error) => return Err(error.into()),
-            }
-            if let Ask::Run(batch) = &mut call.ask {
-                batch.is_again = true;
-            }
             sleep(LEAST_PAUSE).await;
+            match self.front.router.serve(self.group(call.place), call.to_bytes()).await {
+                Ok(bytes) => return answer_in(bytes),
+                Err(TableError::Unknown(_)) if lost.elapsed() < PATIENCE => {}
+                Err(error) => return Err(Trouble::from(error).uncertain()),
+            }
         }
     }
 
     /// With the ticket that it has. Replies come whole.
+    ///
+    /// Every command passes here, so what is rare is boxed, and the future stays small.
     pub async fn send(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
-        let ask = Ask::Run(std::mem::take(batch));
-        let mut call = Call { place, partitions: self.partitions(), ask };
-        let answer = self.call_with(&mut call).await;
-        if let Ask::Run(sent) = call.ask {
-            *batch = sent;
+        let answer =
+            match self.front.router.serve(self.group(place), self.encode(place, batch)).await {
+                Err(TableError::Unknown(_)) => {
+                    batch.is_again = true;
+                    Box::pin(self.insist(Call {
+                        place,
+                        partitions: self.partitions(),
+                        ask: Ask::Run(batch.clone()),
+                    }))
+                    .await?
+                }
+                other => answer_in(other?)?,
+            };
+        match answer {
+            Answer::Ran(Ran { has_more: true, .. }) | Answer::Forgotten => {
+                Box::pin(self.completed(place, batch.ticket, answer)).await
+            }
+            whole => Ok(whole),
         }
-        self.completed(place, batch.ticket, answer?).await
+    }
+
+    fn encode(&self, place: u32, batch: &mut Batch) -> Bytes {
+        let call =
+            Call { place, partitions: self.partitions(), ask: Ask::Run(std::mem::take(batch)) };
+        let mut out = Encoder::with_capacity(256);
+        call.put(&mut out);
+        if let Ask::Run(lent) = call.ask {
+            *batch = lent;
+        }
+        out.into_bytes()
+    }
+
+    fn group(&self, place: u32) -> GroupId {
+        self.table.partitions[place as usize].group
     }
 
     async fn completed(
@@ -106,11 +133,7 @@ impl Courier {
         answer: Answer,
     ) -> Result<Answer, Trouble> {
         let lost = || Trouble::Unknown("its reply was lost with a leader".into());
-        let mut ran = match answer {
-            Answer::Ran(ran) if ran.has_more => ran,
-            Answer::Forgotten => return Err(lost()),
-            other => return Ok(other),
-        };
+        let Answer::Ran(mut ran) = answer else { return Err(lost()) };
         let mut all = ran.replies.to_vec();
         while ran.has_more {
             let more = Box::pin(self.call(place, Ask::More { ticket, from: all.len() as u64 }));
@@ -152,6 +175,13 @@ impl Courier {
         let mut places = names.map(|name| self.place_of(name));
         let first = places.next().unwrap_or(0);
         places.all(|place| place == first).then_some(first)
+    }
+}
+
+fn answer_in(bytes: Bytes) -> Result<Answer, Trouble> {
+    match Answer::from_bytes(bytes) {
+        Ok(Answer::Refused(words)) => Err(Trouble::Refused(words)),
+        other => other.map_err(|error| Trouble::Unknown(error.to_string())),
     }
 }
 

@@ -13,8 +13,8 @@ use crate::locked;
 
 impl Session<'_> {
     pub(super) async fn send_gathered(&mut self) {
-        let (specs, mut all): (Vec<_>, Vec<_>) = self.gathered.drain(..).unzip();
-        let (mut specs, mut failed) = (&specs[..], None);
+        let (mut all_specs, mut all) = std::mem::take(&mut self.gathered);
+        let (mut specs, mut failed) = (&all_specs[..], None);
         while !all.is_empty() {
             let (from, mut count, began) = (self.link.output.len(), 1, tokio::time::Instant::now());
             // Those behind one that has found no leader would each wait as long.
@@ -48,6 +48,8 @@ impl Session<'_> {
                 return;
             }
         }
+        all_specs.clear();
+        self.gathered = (all_specs, all);
     }
 
     async fn unclog(&mut self) -> bool {

@@ -45,7 +45,7 @@ pub(crate) struct Session<'a> {
     access: Access,
     protocol: Protocol,
     db: u32,
-    gathered: Vec<Command>,
+    gathered: (Vec<&'static Spec>, Vec<Words>),
     transaction: Option<Transaction>,
     watched: Vec<Watched>,
     topics: subscribing::Topics,
@@ -78,7 +78,7 @@ impl<'a> Session<'a> {
             access: Access::Stranger,
             protocol: Protocol::Resp2,
             db: 0,
-            gathered: Vec::new(),
+            gathered: Default::default(),
             transaction: None,
             watched: Vec::new(),
             topics: Default::default(),
@@ -107,7 +107,7 @@ impl<'a> Session<'a> {
             };
             let goes_on = if self.access == Access::Stranger {
                 let by = *login_by.get_or_insert_with(|| Instant::now() + LOGIN_TIME);
-                timeout_at(by, exchange).await == Ok(true) && !self.link.is_clogged()
+                Box::pin(timeout_at(by, exchange)).await == Ok(true) && !self.link.is_clogged()
             } else {
                 login_by = None;
                 exchange.await
@@ -147,8 +147,9 @@ impl<'a> Session<'a> {
             let is_plain = !spec.is(LOCAL | BLOCKS | EVERYWHERE);
             if is_plain && self.transaction.is_none() && self.silent == 0 {
                 bytes += size_of_words(&words);
-                self.gathered.push((spec, words));
-                if bytes > BATCH_BYTES || self.gathered.len() >= BATCH_COMMANDS {
+                self.gathered.0.push(spec);
+                self.gathered.1.push(words);
+                if bytes > BATCH_BYTES || self.gathered.0.len() >= BATCH_COMMANDS {
                     bytes = 0;
                     self.send_gathered().await;
                 }

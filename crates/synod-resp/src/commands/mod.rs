@@ -22,6 +22,7 @@ pub struct Spec {
     pub flags: u16,
     /// Which words are keys.
     pub keys: Keys,
+    is_subcommand: bool,
 }
 
 /// It may change its keys.
@@ -114,7 +115,7 @@ pub fn named(name: &[u8]) -> Option<&'static Spec> {
 
 /// The one that these words call, of which there is at least one; or what Redis says.
 pub fn find(words: &[Bytes]) -> Result<&'static Spec, Reply> {
-    let top = named(&words[0]).filter(|spec| !spec.name.contains('|'));
+    let top = named(&words[0]).filter(|spec| !spec.is_subcommand);
     let mut spec = top.ok_or_else(|| unknown(words))?;
     if spec.is(CONTAINER) && words.len() > 1 {
         spec = named(&[spec.name.as_bytes(), b"|", &words[1]].concat()).ok_or_else(|| {
@@ -154,7 +155,14 @@ static INDEX: LazyLock<Index> = LazyLock::new(|| {
             let (name, arity) = command.split_once(':').expect("each has its arity");
             let (id, arity) = (index.specs.len(), arity.parse().expect("it is a number"));
             index.buckets[bucket_of(name.as_bytes())].push(id);
-            index.specs.push(Spec { id, name, arity, flags, keys });
+            index.specs.push(Spec {
+                id,
+                name,
+                arity,
+                flags,
+                keys,
+                is_subcommand: name.contains('|'),
+            });
         }
     }
     index

@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_base::{GroupId, NodeId, Wire};
 use synod_request::groups::{Call, CallError, CallResult, Duty, Outcome, Roster};
 use synod_request::rows::{Answer, Command, Query};
-use synod_request::{Happened, Request, Response};
+use synod_request::{Happened, Reply, Request, Response};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Router;
@@ -27,11 +27,7 @@ impl Router {
     }
 
     pub(crate) async fn call(&self, node: NodeId, call: Call) -> CallResult {
-        match self.kv.node().request(Request::Groups { node, call }).await {
-            Ok((_, Response::Groups(result))) => result,
-            Err(error) if error.happened() == Happened::No => Err(CallError::Overloaded),
-            _ => Err(CallError::Unknown),
-        }
+        result_in(self.kv.node().begin(Request::Groups { node, call }).await)
     }
 
     pub(crate) async fn roster(&self) -> Result<Roster, TableError> {
@@ -169,6 +165,14 @@ struct Search {
 impl Search {
     fn is_new(&self, node: &NodeId) -> bool {
         !self.tried.contains(node)
+    }
+}
+
+pub(super) fn result_in(reply: Reply) -> CallResult {
+    match reply {
+        Ok((_, Response::Groups(result))) => result,
+        Err(error) if error.happened() == Happened::No => Err(CallError::Overloaded),
+        _ => Err(CallError::Unknown),
     }
 }
 
