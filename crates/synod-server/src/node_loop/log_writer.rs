@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use synod_node::LogBatch;
-use synod_storage::wal::{Wal, WalError};
+use synod_storage::wal::{LogRecord, Wal, WalError};
 
 /// The log, and what it has not taken yet.
 #[derive(Debug)]
@@ -21,6 +21,8 @@ pub(super) struct Written {
     pub(super) durable: Vec<LogBatch>,
     /// Records among them.
     pub(super) records: usize,
+    /// Roughly.
+    pub(super) bytes: usize,
 }
 
 impl LogWriter {
@@ -45,7 +47,7 @@ impl LogWriter {
         batches: impl Iterator<Item = LogBatch>,
     ) -> Result<Written, WalError> {
         self.waiting.extend(batches);
-        let mut written = Written { durable: Vec::new(), records: 0 };
+        let mut written = Written { durable: Vec::new(), records: 0, bytes: 0 };
         while let Some(batch) = self.waiting.front() {
             if !batch.records.is_empty() {
                 match self.wal.append(&batch.records) {
@@ -54,6 +56,7 @@ impl LogWriter {
                     Err(error) => return Err(error),
                 }
             }
+            written.bytes += batch.records.iter().map(bytes_of).sum::<usize>();
             written.durable.extend(self.waiting.pop_front());
         }
         if written.records > 0 {
@@ -78,6 +81,13 @@ impl LogWriter {
         }
     }
 }
+
+fn bytes_of(record: &LogRecord) -> usize {
+    let LogRecord::Entries { entries, .. } = record else { return FRAMING_BYTES };
+    entries.iter().map(|entry| FRAMING_BYTES + entry.payload.len()).sum()
+}
+
+const FRAMING_BYTES: usize = 64;
 
 /// Filled and synced at a time: short enough that a request hardly notices.
 const PREPARE_STEP_BYTES: usize = 256 * 1024;

@@ -95,6 +95,7 @@ pub(crate) struct NodeLoop {
     spare_ready: bool,
     /// Under steady load there is no idle time to prepare it in.
     writes_since_prepare: u32,
+    bytes_since_prepare: usize,
     bad_frames: LogLimit,
 }
 
@@ -146,6 +147,7 @@ impl NodeLoop {
             users: parts.users,
             spare_ready: false,
             writes_since_prepare: 0,
+            bytes_since_prepare: PREPARE_EVERY_BYTES,
             bad_frames: LogLimit::new(),
         }
     }
@@ -424,8 +426,11 @@ impl NodeLoop {
             self.metrics.log_records.inc_by(written.records as u64);
             self.spare_ready = false;
             self.writes_since_prepare += 1;
-            if self.writes_since_prepare >= PREPARE_EVERY_WRITES {
-                self.writes_since_prepare = 0;
+            self.bytes_since_prepare += written.bytes;
+            if self.writes_since_prepare >= PREPARE_EVERY_WRITES
+                && self.bytes_since_prepare >= PREPARE_EVERY_BYTES
+            {
+                (self.writes_since_prepare, self.bytes_since_prepare) = (0, 0);
                 self.log.prepare()?;
             }
         }
@@ -498,8 +503,10 @@ const LONGEST_SETTLING: Duration = Duration::from_millis(100);
 /// is done then.
 const IDLE: Duration = Duration::from_millis(2);
 
-/// A loop that is never idle prepares the next log file by a step after this many writes.
+/// A loop that is never idle prepares the next log file by a step after this many writes and bytes: twice as
+/// fast as it fills, at most.
 const PREPARE_EVERY_WRITES: u32 = 16;
+const PREPARE_EVERY_BYTES: usize = 128 * 1024;
 
 #[cfg(test)]
 mod tests;
