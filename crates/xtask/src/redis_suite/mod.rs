@@ -82,9 +82,6 @@ pub struct Arguments {
     /// A unit is given up when one case takes this long.
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     timeout: u32,
-    /// Fail for a case that is not listed, but not for a missed target.
-    #[arg(long)]
-    only_regressions: bool,
 }
 
 /// Runs the units, and compares what failed with the list.
@@ -149,7 +146,7 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
         let is_met = 100 * passed >= TARGET_PERCENT * all_due;
         let verdict = if is_met { "met" } else { "NOT MET" };
         println!("redis-suite: target {TARGET_PERCENT} %: {verdict}");
-        ensure!(is_met || arguments.only_regressions, "less than {TARGET_PERCENT} % pass");
+        ensure!(is_met, "less than {TARGET_PERCENT} % pass");
     }
     Ok(())
 }

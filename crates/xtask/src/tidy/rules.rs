@@ -158,6 +158,7 @@ const EXCUSES: &[(&str, &[&str], &str)] = &[
     ("crates/synod-client/src/ids/", &["clock"], "ids tell the time"),
     ("crates/synod-client/src/ids/address.rs", &["files", "sockets"], "which address is one's own"),
     ("crates/synod-client/src/mirror.rs", &["clock"], "pauses between tries"),
+    ("crates/synod-lua/src/watchdog.rs", &["clock"], "ends a script that the meter misjudges"),
     ("crates/synod-rpc/src/", &["clock", "dice"], "a client of other processes; no node sees it"),
     ("crates/synod-registry/src/", &["clock"], "when to renew, to probe and to look again"),
     ("crates/synod-client/src/once.rs", &["clock"], "how long its lease surely lives"),

@@ -45,7 +45,7 @@ pub struct Figures {
     pub per_second: f64,
     pub p99_milliseconds: f64,
     /// Of all nodes, for one request.
-    pub cpu_microseconds: f64,
+    pub cpu_microseconds: Option<f64>,
 }
 
 impl Case {
@@ -82,7 +82,7 @@ impl Case {
         if servers.port_of_leader()? != port {
             println!("bench: {}: another node came to lead during this run", self.name());
         }
-        let cpu_microseconds = cpu.as_secs_f64() * 1e6 / requests as f64;
+        let cpu_microseconds = Some(cpu.as_secs_f64() * 1e6 / requests as f64);
         Ok(Figures { per_second, p99_milliseconds, cpu_microseconds })
     }
 
@@ -127,6 +127,15 @@ impl Case {
         ensure!(is_done, "the work was not done: {requests} requests left {found}, not {due:.0}");
         Ok(())
     }
+}
+
+/// [`Case::Set`] for a server that keeps nothing.
+pub fn unchecked_sets(port: u16, seconds: f64) -> Result<Figures> {
+    let send =
+        |requests| benchmark(port, &format!("SET set:__rand_int__ {VALUE}"), 1, requests, KEYS);
+    let (guess, _) = send(WARM_UP_ROUNDS * CONNECTIONS)?;
+    let (per_second, p99_milliseconds) = send((guess * seconds) as u64)?;
+    Ok(Figures { per_second, p99_milliseconds, cpu_microseconds: None })
 }
 
 /// Writes the keys of these numbers: 16 bytes each, with values of 3.

@@ -4,6 +4,7 @@
 //! pays for what another does in the background. The order alternates. Ratios are of runs, and all are to
 //! the Redis that has no replicas.
 
+mod bare;
 mod cases;
 mod client;
 mod memory;
@@ -12,7 +13,7 @@ pub mod servers;
 use std::fmt;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
@@ -49,6 +50,7 @@ pub struct RedisOptions {
 enum System {
     Redis(u8),
     Synod(u8),
+    Bare(u8),
 }
 
 impl System {
@@ -56,7 +58,34 @@ impl System {
         match self {
             System::Redis(nodes) => Servers::redis(nodes.into(), work),
             System::Synod(nodes) => Servers::synod(synod, nodes.into(), work),
+            System::Bare(_) => bail!("a bare server has no processes"),
         }
+    }
+
+    fn takes(self, case: Case) -> bool {
+        case == Case::Set || !matches!(self, System::Bare(_))
+    }
+
+    /// One run.
+    fn measure(
+        self,
+        cases: &[Case],
+        seconds: f64,
+        synod: &Path,
+        work: &Workplace,
+    ) -> Result<Vec<(Case, System, Figures)>> {
+        if let System::Bare(nodes) = self {
+            let load = |port| cases::unchecked_sets(port, seconds);
+            let figures = bare::serve(nodes, &work.fresh("servers")?, load)?;
+            return Ok(vec![(Case::Set, self, figures)]);
+        }
+        let mut servers = self.start(synod, work)?;
+        let measure = |&case: &Case| {
+            let figures = case.measure(&servers, seconds);
+            servers.check()?;
+            Ok((case, self, figures.with_context(|| format!("{self}: {}", case.name()))?))
+        };
+        cases.iter().map(measure).collect()
     }
 }
 
@@ -65,6 +94,8 @@ impl fmt::Display for System {
         match self {
             System::Redis(1) => write!(f, "redis"),
             System::Redis(nodes) => write!(f, "redis, {} replicas", nodes - 1),
+            System::Bare(1) => write!(f, "bare"),
+            System::Bare(nodes) => write!(f, "bare, {} of {nodes}", nodes / 2 + 1),
             System::Synod(1) => write!(f, "synod"),
             System::Synod(nodes) => write!(f, "synod, {nodes} nodes"),
         }
@@ -91,17 +122,13 @@ fn speed(options: &RedisOptions, synod: &Path, work: &Workplace) -> Result<Value
     let mut systems = vec![System::Redis(1)];
     systems.extend(options.nodes.iter().copied().map(System::Synod));
     systems.extend(options.nodes.iter().copied().filter(|&nodes| nodes > 1).map(System::Redis));
+    systems.extend(options.nodes.iter().copied().map(System::Bare));
+    systems.retain(|system| cases.iter().any(|case| system.takes(*case)));
     let (mut order, mut measured) = (systems.clone(), Vec::new());
     for run in 1..=options.runs {
         for &system in &order {
             eprintln!("bench: run {run} of {}: {system}", options.runs);
-            let mut servers = system.start(synod, work)?;
-            for &case in &cases {
-                let figures = case.measure(&servers, options.seconds.into());
-                servers.check()?;
-                let figures = figures.with_context(|| format!("{system}: {}", case.name()))?;
-                measured.push((case, system, figures));
-            }
+            measured.extend(system.measure(&cases, options.seconds.into(), synod, work)?);
         }
         order.reverse();
     }
@@ -109,6 +136,7 @@ fn speed(options: &RedisOptions, synod: &Path, work: &Workplace) -> Result<Value
     println!(
         "redis has appendfsync always, and does not wait for its replicas; CPU is of all nodes"
     );
+    println!("bare only syncs what comes, on a majority: it parses and stores nothing");
     report(&cases, &systems, &measured).context("nothing was measured")
 }
 
@@ -124,10 +152,10 @@ fn report(
         let runs = |system| {
             measured.iter().filter(move |run| (run.0, run.1) == (case, system)).map(|run| &run.2)
         };
-        for &system in systems {
+        for &system in systems.iter().filter(|system| system.takes(case)) {
             let rate = Spread::of(runs(system).map(|run| run.per_second))?;
             let p99 = Spread::of(runs(system).map(|run| run.p99_milliseconds))?;
-            let cpu = Spread::of(runs(system).map(|run| run.cpu_microseconds))?;
+            let cpu = Spread::of(runs(system).filter_map(|run| run.cpu_microseconds));
             let pairs = runs(system).zip(runs(System::Redis(1)));
             let ratio = Spread::of(pairs.map(|(run, redis)| run.per_second / redis.per_second))?;
             let mut row = vec![
@@ -135,11 +163,11 @@ fn report(
                 system.to_string(),
                 format!("{:.0}", rate.median),
                 format!("{:.2} ms", p99.median),
-                format!("{:.1} µs", cpu.median),
+                cpu.as_ref().map_or_else(String::new, |cpu| format!("{:.1} µs", cpu.median)),
             ];
             match system {
                 System::Redis(1) => {}
-                System::Redis(_) => row.push(ratio.to_string()),
+                System::Redis(_) | System::Bare(_) => row.push(ratio.to_string()),
                 System::Synod(_) => {
                     row.extend([ratio.to_string(), OVER_REDIS.verdict(ratio.median)])
                 }
@@ -147,7 +175,8 @@ fn report(
             table.row(row);
             figures.push(json!({
                 "case": case.name(), "system": system.to_string(), "per_second": rate.json(),
-                "p99_milliseconds": p99.json(), "cpu_microseconds": cpu.json(), "ratio": ratio.json(),
+                "p99_milliseconds": p99.json(), "ratio": ratio.json(),
+                "cpu_microseconds": cpu.map(|cpu| cpu.json()),
             }));
         }
     }

@@ -1,0 +1,126 @@
+//! A bare server, to show what this machine allows: it parses and stores nothing. What has come it sends to as
+//! many followers as a majority needs; each writes that over a filled file and syncs, and all get `OK`.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use anyhow::Result;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::{mpsc, oneshot};
+
+type Request = (Vec<u8>, oneshot::Sender<()>);
+
+/// Runs a load that has no pipelines against its port. Its followers are threads.
+pub fn serve<T>(nodes: u8, folder: &Path, load: impl FnOnce(u16) -> Result<T>) -> Result<T> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?;
+    std::thread::scope(|threads| {
+        let mut followers = Vec::new();
+        for number in 0..nodes / 2 {
+            let log = Log::create(&folder.join(number.to_string()))?;
+            let (near, far) = (TcpStream::connect(address)?, listener.accept()?.0);
+            near.set_nodelay(true).and(far.set_nodelay(true))?;
+            threads.spawn(|| follow(far, log));
+            followers.push(near);
+        }
+        let log = Log::create(&folder.join("leader"))?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+        let (stop, stopped) = oneshot::channel::<()>();
+        let (inbox, requests) = mpsc::unbounded_channel();
+        let leader = threads.spawn(move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    failed = accept(listener, inbox) => failed,
+                    failed = lead(requests, followers, log) => failed,
+                    _ = stopped => Ok(()),
+                }
+            })
+        });
+        let figures = load(address.port());
+        drop(stop);
+        leader.join().expect("it does not panic")?;
+        figures
+    })
+}
+
+async fn accept(listener: TcpListener, inbox: mpsc::UnboundedSender<Request>) -> io::Result<()> {
+    listener.set_nonblocking(true)?;
+    let listener = tokio::net::TcpListener::from_std(listener)?;
+    loop {
+        tokio::spawn(converse(listener.accept().await?.0, inbox.clone()));
+    }
+}
+
+async fn converse(
+    mut client: tokio::net::TcpStream,
+    inbox: mpsc::UnboundedSender<Request>,
+) -> Result<()> {
+    client.set_nodelay(true)?;
+    loop {
+        let (mut bytes, (done, is_done)) = (Vec::with_capacity(256), oneshot::channel());
+        client.read_buf(&mut bytes).await?;
+        // The generator first asks for settings, and does without them.
+        if !bytes.starts_with(b"*3\r\n$3\r\nSET") {
+            return Ok(());
+        }
+        inbox.send((bytes, done))?;
+        is_done.await?;
+        client.write_all(b"+OK\r\n").await?;
+    }
+}
+
+async fn lead(
+    mut requests: mpsc::UnboundedReceiver<Request>,
+    mut followers: Vec<TcpStream>,
+    mut log: Log,
+) -> io::Result<()> {
+    let mut batch = Vec::new();
+    while requests.recv_many(&mut batch, usize::MAX).await > 0 {
+        tokio::task::yield_now().await;
+        batch.extend(std::iter::from_fn(|| requests.try_recv().ok()));
+        let length: usize = batch.iter().map(|(bytes, _)| bytes.len()).sum();
+        let mut frame = length.to_le_bytes().to_vec();
+        batch.iter().for_each(|(bytes, _)| frame.extend_from_slice(bytes));
+        followers.iter_mut().try_for_each(|follower| follower.write_all(&frame))?;
+        log.append(&frame)?;
+        followers.iter_mut().try_for_each(|follower| follower.read_exact(&mut [0]))?;
+        batch.drain(..).for_each(|(_, done)| _ = done.send(()));
+    }
+    Ok(())
+}
+
+/// Until the leader has gone.
+fn follow(leader: TcpStream, mut log: Log) -> io::Result<()> {
+    let (mut leader, mut length) = (io::BufReader::new(leader), [0; size_of::<usize>()]);
+    loop {
+        leader.read_exact(&mut length)?;
+        let mut bytes = vec![0; usize::from_le_bytes(length)];
+        leader.read_exact(&mut bytes)?;
+        log.append(&bytes)?;
+        leader.get_mut().write_all(&[0])?;
+    }
+}
+
+struct Log {
+    file: File,
+    tail: usize,
+}
+
+impl Log {
+    fn create(path: &Path) -> io::Result<Self> {
+        let mut file = File::create(path)?;
+        (0..=LOG_BYTES >> 16).try_for_each(|_| file.write_all(&vec![0; 1 << 16]))?;
+        file.sync_all().map(|()| Log { file, tail: 0 })
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(bytes, self.tail as u64)?;
+        self.tail = (self.tail + bytes.len()) % LOG_BYTES;
+        self.file.sync_data()
+    }
+}
+
+const LOG_BYTES: usize = 8 << 20;
