@@ -103,12 +103,7 @@ impl Courier {
                 }
                 other => answer_in(other?)?,
             };
-        match answer {
-            Answer::Ran(Ran { has_more: true, .. }) | Answer::Forgotten => {
-                Box::pin(self.completed(place, batch.ticket, answer)).await
-            }
-            whole => Ok(whole),
-        }
+        self.completed(place, batch.ticket, answer).await
     }
 
     fn encode(&self, place: u32, batch: &mut Batch) -> Bytes {
@@ -126,18 +121,30 @@ impl Courier {
         self.table.partitions[place as usize].group
     }
 
+    /// The same answer, with all of its replies.
     async fn completed(
         &self,
         place: u32,
         ticket: Ticket,
         answer: Answer,
     ) -> Result<Answer, Trouble> {
-        let lost = || Trouble::Unknown("its reply was lost with a leader".into());
-        let Answer::Ran(mut ran) = answer else { return Err(lost()) };
+        match answer {
+            Answer::Ran(ran) if ran.has_more => Box::pin(self.fetch_rest(place, ticket, ran)).await,
+            Answer::Forgotten => Err(Trouble::reply_lost()),
+            whole => Ok(whole),
+        }
+    }
+
+    async fn fetch_rest(
+        &self,
+        place: u32,
+        ticket: Ticket,
+        mut ran: Ran,
+    ) -> Result<Answer, Trouble> {
         let mut all = ran.replies.to_vec();
         while ran.has_more {
             let more = Box::pin(self.call(place, Ask::More { ticket, from: all.len() as u64 }));
-            let Ok(Answer::Ran(part)) = more.await else { return Err(lost()) };
+            let Ok(Answer::Ran(part)) = more.await else { return Err(Trouble::reply_lost()) };
             all.extend_from_slice(&part.replies);
             ran.has_more = part.has_more;
         }
@@ -213,6 +220,10 @@ impl Obstacle {
 impl Trouble {
     pub fn unexpected() -> Self {
         Trouble::Unknown("an answer does not fit its request".into())
+    }
+
+    fn reply_lost() -> Self {
+        Trouble::Unknown("its reply was lost with a leader".into())
     }
 
     /// The same, where an earlier try may have been done.
