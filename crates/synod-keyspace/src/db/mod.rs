@@ -59,6 +59,8 @@ pub(crate) struct Db {
     /// For `INFO`.
     pub expired_keys: u64,
     pub tally: Tally,
+    /// How often the time of a key or of fields was found to be over.
+    lapses: u64,
     scratch: Vec<u8>,
 }
 
@@ -97,6 +99,7 @@ impl Db {
             published: Vec::new(),
             is_shaken: false,
             expired_keys: 0,
+            lapses: 0,
             scratch: Vec::new(),
         }
     }
@@ -200,8 +203,13 @@ impl Db {
     pub fn attempt<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T>) -> Result<T> {
         let (point, written, published) =
             (self.savepoint(), self.written.len(), self.published.len());
+        let lapses = self.lapses;
         work(self).inspect_err(|_| {
             self.roll_back(&point);
+            if self.lapses != lapses {
+                // An error can tell that a key is gone: the next leader must have this time.
+                self.head_changed();
+            }
             self.written.truncate(written);
             self.published.truncate(published);
         })
@@ -233,6 +241,7 @@ impl Db {
 
     /// Deletes a key whose time is over, or so many of its fields.
     fn expire(&mut self, name: &Bytes, object: Object, most: u64) -> Result<()> {
+        self.lapses += 1;
         if object.expires_at.is_none_or(|at| at >= self.now()) {
             return hash_ttl::expire_fields(self, name, object, most);
         }

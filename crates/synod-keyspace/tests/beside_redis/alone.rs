@@ -72,3 +72,15 @@ fn sorting_and_storing_reach_no_key_without_the_right_to_it() {
         assert!(matches!(reply, Reply::Error(why) if why.starts_with(b"NOPERM")), "{command}");
     }
 }
+
+#[test]
+fn a_key_that_a_failed_command_has_seen_gone_stays_gone_for_a_leader_whose_clock_is_behind() {
+    let mut partition = Partition::new(Protocol::Resp2, WALL);
+    assert_eq!(partition.run(&words("set lock me px 5")), Reply::OK);
+    // Before the next sweep.
+    partition.wall = WALL + 6;
+    assert_eq!(partition.run(&words("rename lock other")), Reply::error("ERR no such key"));
+    partition.wall = WALL;
+    partition.change_leader();
+    assert_eq!(partition.run(&words("exists lock")), Reply::Int(0));
+}
