@@ -49,6 +49,17 @@ fn who_waits_or_listens_on_another_node_goes_on_when_the_leader_is_killed() {
 }
 
 #[test]
+fn all_tries_of_a_write_whose_fate_is_unknown_share_one_deadline() {
+    let mut nodes = Nodes::start(3);
+    let leader = nodes.leader();
+    let mut client = nodes.client(leader);
+    assert_eq!(client.ask("incr n"), Reply::Int(1));
+    [1, 2].into_iter().for_each(|next| nodes.kill((leader + next) % 3));
+    // A search that ends by its own patience has other words, and ends too late for go-redis.
+    refuses(client.ask("incr n"), "UNKNOWN it may have been done: no leader of its partition");
+}
+
+#[test]
 fn keys_of_several_partitions_are_one_keyspace_and_who_knows_the_map_is_redirected() {
     let nodes = Nodes::start(3);
     nodes.create_table(4);

@@ -10,11 +10,11 @@ use synod_base::{Encoder, GroupId, Wire};
 use synod_resp::partition::{Answer, Ask, Batch, Call, CrossId, Named, Ran, Ticket};
 use synod_resp::{Reply, slot};
 use synod_tables::{REDIS_TABLE, Scheme, Table, TableError, Tables};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::Front;
 
-/// No new try begins after so long: two elections.
+/// No new try begins after so long: two elections, and less than the five seconds that go-redis waits.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(4);
 
 #[derive(Clone)]
@@ -63,43 +63,44 @@ impl Courier {
     }
 
     pub async fn call(&self, place: u32, ask: Ask) -> Result<Answer, Trouble> {
-        let call = Call { place, partitions: self.partitions(), ask };
+        let (call, began) = (Call { place, partitions: self.partitions(), ask }, Instant::now());
         match self.front.router.serve(self.group(place), call.to_bytes()).await {
-            Err(TableError::Unknown(_)) => Box::pin(self.insist(call)).await,
+            Err(TableError::Unknown(_)) => Box::pin(self.insist(call, began)).await,
             other => answer_in(other?),
         }
     }
 
-    /// After a try whose fate is unknown.
-    async fn insist(&self, mut call: Call) -> Result<Answer, Trouble> {
+    /// After a try whose fate is unknown. It must end before clients do: those send the command again.
+    async fn insist(&self, mut call: Call, began: Instant) -> Result<Answer, Trouble> {
         if let Ask::Run(batch) = &mut call.ask {
             batch.is_again = true;
         }
-        let lost = Instant::now();
-        loop {
-            sleep(LEAST_PAUSE).await;
-            match self.front.router.serve(self.group(call.place), call.to_bytes()).await {
-                Ok(bytes) => return answer_in(bytes),
-                Err(TableError::Unknown(_)) if lost.elapsed() < PATIENCE => {}
-                Err(error) => return Err(Trouble::from(error).uncertain()),
+        let tries = async {
+            loop {
+                sleep(LEAST_PAUSE).await;
+                match self.front.router.serve(self.group(call.place), call.to_bytes()).await {
+                    Ok(bytes) => return answer_in(bytes),
+                    Err(TableError::Unknown(_)) => {}
+                    Err(error) => return Err(Trouble::from(error).uncertain()),
+                }
             }
-        }
+        };
+        let until = (began + PATIENCE).max(Instant::now() + LAST_CHANCE);
+        let unheard = |_| Trouble::Unknown("no leader of its partition has answered".into());
+        timeout_at(until, tries).await.map_err(unheard)?
     }
 
     /// With the ticket that it has. Replies come whole.
     ///
     /// Every command passes here, so what is rare is boxed, and the future stays small.
     pub async fn send(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
+        let began = Instant::now();
         let answer =
             match self.front.router.serve(self.group(place), self.encode(place, batch)).await {
                 Err(TableError::Unknown(_)) => {
                     batch.is_again = true;
-                    Box::pin(self.insist(Call {
-                        place,
-                        partitions: self.partitions(),
-                        ask: Ask::Run(batch.clone()),
-                    }))
-                    .await?
+                    let (partitions, ask) = (self.partitions(), Ask::Run(batch.clone()));
+                    Box::pin(self.insist(Call { place, partitions, ask }, began)).await?
                 }
                 other => answer_in(other?)?,
             };
@@ -274,4 +275,6 @@ impl From<Trouble> for Reply {
     }
 }
 
+/// To ask for a receipt, after a first try that has used up the patience.
+const LAST_CHANCE: Duration = Duration::from_millis(500);
 const LEAST_PAUSE: Duration = Duration::from_millis(2);
