@@ -6,12 +6,17 @@ use std::time::{Duration, Instant};
 /// Far more than any script takes for the work that it may do.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// It counts from the first look, which most runs do not last for.
-#[derive(Default)]
-pub struct Watchdog(Option<Instant>);
+/// It counts from when it is made.
+pub struct Watchdog(Instant);
+
+impl Default for Watchdog {
+    fn default() -> Self {
+        Watchdog(Instant::now())
+    }
+}
 
 impl Watchdog {
-    pub fn is_overdue(&mut self) -> bool {
-        self.0.get_or_insert_with(Instant::now).elapsed() > PATIENCE
+    pub fn is_overdue(&self) -> bool {
+        self.0.elapsed() > PATIENCE
     }
 }
