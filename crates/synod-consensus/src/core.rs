@@ -433,6 +433,10 @@ pub trait Core {
     /// new start of the log, or `None` if nothing was forgotten.
     fn compact(&mut self, upto: LogIndex) -> Option<LogStart>;
 
+    /// From now on followers hear of a commit with the next entries or heartbeat, not by a message of its
+    /// own: for groups whose followers answer nobody. Changes of members are still told at once.
+    fn tell_commits_lazily(&mut self) {}
+
     /// Bytes of entry payloads held in memory after the start.
     fn log_bytes(&self) -> usize;
 

@@ -391,6 +391,10 @@ impl Core for RaftCore {
         Some(self.node.store().start())
     }
 
+    fn tell_commits_lazily(&mut self) {
+        self.node.skip_bcast_commit(true);
+    }
+
     fn log_bytes(&self) -> usize {
         self.node.store().payload_bytes()
     }

@@ -96,6 +96,7 @@ impl<M: Hosted> Replica<M> {
                 let (engine, seed) = (Arc::new(self.scope.clone()), self.seed ^ term.0 << 32);
                 let leader = Leader::new(engine, self.me, term.0, seed, wall)?;
                 let (linger, unproposed, held) = Default::default();
+                self.core.tell_commits_lazily();
                 own.reign = Some(Reign { term, leader, linger, unproposed, held });
             }
         }

@@ -46,7 +46,7 @@ impl Linger {
 }
 
 /// Between two turns the host looks at its sockets. More would leave quick clients idle during each sync.
-const MAX_QUIET_TURNS: u32 = 2;
+const MAX_QUIET_TURNS: u32 = 6;
 const LONGEST: Duration = Duration::from_millis(2);
 
 #[cfg(test)]
@@ -64,7 +64,8 @@ mod tests {
     fn a_patch_ends_when_all_have_called_again_or_nobody_does() {
         assert!(!after_answers(1).goes_on(Instant::ZERO, false));
         let mut linger = after_answers(2);
-        assert_eq!([(); 3].map(|()| linger.goes_on(Instant::ZERO, false)), [true, true, false]);
+        assert!((0..MAX_QUIET_TURNS).all(|_| linger.goes_on(Instant::ZERO, false)));
+        assert!(!linger.goes_on(Instant::ZERO, false));
     }
 
     #[test]

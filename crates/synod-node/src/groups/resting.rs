@@ -124,4 +124,5 @@ impl<M: Hosted> Replica<M> {
 }
 
 /// A leader rests after so many heartbeats with nothing else to do.
+/// They bring a keyspace's followers its last commit, without which those do not rest.
 const IDLE_HEARTBEATS: u32 = 3;

@@ -85,7 +85,23 @@ fn a_spared_follower_has_everything_ten_milliseconds_later() {
     assert!(deadline <= world.now + Duration::from_millis(10));
     world.now = deadline;
     world.settle();
-    assert_eq!(world.replicas(spared)[0].applied, world.replicas(ALL[0])[0].applied);
+    // It has heard of each commit with the entry behind it.
+    let [own, leaders] = [spared, ALL[0]].map(|node| world.replicas(node)[0].applied.index);
+    assert_eq!(own.0 + 1, leaders.0);
+}
+
+#[test]
+fn followers_hear_of_the_last_commit_by_a_heartbeat_and_then_rest() {
+    let mut client = Client::new();
+    assert_eq!(client.ask("incr n"), ":1");
+    let world = &mut client.world;
+    let last = world.replicas(ALL[0])[0].applied;
+    assert!(ALL[1..].iter().all(|node| world.replicas(*node)[0].applied != last));
+    world.advance(seconds(1));
+    for node in ALL {
+        let report = &world.replicas(node)[0];
+        assert_eq!((report.applied, report.rests), (last, true));
+    }
 }
 
 #[test]
