@@ -219,7 +219,8 @@ mod tests {
 
     #[test]
     fn commands_are_the_same_however_their_bytes_are_cut() {
-        let bytes = b"*2\r\n$1\r\nx\r\n$10\r\n0123456789\r\n\r\n*0\r\n*2\r\n$1\r\na\r\n$0\r\n\r\nb \"\\x41\\n\" 'c\\''\n";
+        let bytes = b"*2\r\n$1\r\nx\r\n$10\r\n0123456789\r\n\r\n*0\r\n\
+            *2\r\n$1\r\na\r\n$0\r\n\r\nb \"\\x41\\n\" 'c\\''\n";
         let words = |words: &[&'static str]| Ok(words.iter().copied().map(Bytes::from).collect());
         assert_eq!(
             parse(bytes, 1),

@@ -129,8 +129,8 @@ impl Leader {
             || !self.long_replies.is_empty()
     }
 
-    /// Runs calls ahead of the turn that gives their patch and their answers. Those for which that turn has no
-    /// time stay.
+    /// Runs calls ahead of the turn that gives their patch and their answers. Those for which that turn has
+    /// no time stay.
     pub fn work(&mut self, wall: u64, is_full: bool) -> Result<(), EngineError> {
         (self.db.head.time, self.db.is_full) = (advanced(self.db.now(), wall), is_full);
         while !self.is_tired()

@@ -26,7 +26,7 @@ pub(crate) struct Cache {
 
 #[derive(Default)]
 struct Shard {
-    /// Of other things, and of keys. Pages are fewer and busier, and apart they stay in the processor's cache.
+    /// Of other things, and of keys. Pages are fewer and busier, and apart they stay cached.
     slots: [HashTable<Slot>; 2],
     /// Its bytes, or more.
     load: usize,

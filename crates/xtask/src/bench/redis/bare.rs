@@ -1,5 +1,5 @@
-//! A bare server, to show what this machine allows: it parses and stores nothing. What has come it sends to as
-//! many followers as a majority needs; each writes that over a filled file and syncs, and all get `OK`.
+//! A bare server, to show what this machine allows: it parses and stores nothing. What has come it sends to
+//! as many followers as a majority needs; each writes that over a filled file and syncs, and all get `OK`.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
