@@ -30,11 +30,12 @@ impl Linger {
         (self.expected, self.quiet_turns) = (self.expected + count, 0);
     }
 
-    /// Asked once a turn. `is_answering`: answers are about to leave.
+    /// Asked once a turn. `is_answering`: answers are committed, and leave once the own log has them.
     pub fn goes_on(&mut self, now: Instant, is_answering: bool) -> bool {
         self.quiet_turns += 1;
         self.is_open
-            && (is_answering || (self.expected > 0 && self.quiet_turns <= MAX_QUIET_TURNS))
+            && (is_answering || self.expected > 0)
+            && self.quiet_turns <= MAX_QUIET_TURNS
             && now < *self.since.get_or_insert(now) + LONGEST
     }
 
@@ -66,6 +67,13 @@ mod tests {
         let mut linger = after_answers(2);
         assert!((0..MAX_QUIET_TURNS).all(|_| linger.goes_on(Instant::ZERO, false)));
         assert!(!linger.goes_on(Instant::ZERO, false));
+    }
+
+    #[test]
+    fn answers_that_do_not_leave_do_not_keep_it_open() {
+        let mut linger = after_answers(1);
+        assert!((0..MAX_QUIET_TURNS).all(|_| linger.goes_on(Instant::ZERO, true)));
+        assert!(!linger.goes_on(Instant::ZERO, true));
     }
 
     #[test]
