@@ -388,9 +388,10 @@ const MAX_JOURNAL_BYTES: u64 = 64 * MIB;
 /// Memtable of the spaces that share a tree.
 const SMALL_MEMTABLE_BYTES: u64 = 4 * MIB;
 
-/// Background threads: one writes tables while the other merges them. With only one, a long merge
-/// holds up table writing until fjall halts all writes.
-const WORKER_THREADS: usize = 2;
+/// Background threads: one writes tables while the others merge them. With only one, a long merge holds up
+/// table writing until fjall halts all writes. The first spins on a request to merge until another thread is
+/// free for it: with two, that is a whole core during each merge; with three, only during two at once.
+const WORKER_THREADS: usize = 3;
 
 #[cfg(test)]
 mod tests;
