@@ -24,6 +24,7 @@ pub(crate) use clock::Clock;
 pub(crate) use request_kind::RequestKind;
 
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -113,7 +114,6 @@ enum Wake {
     /// Values could not be read: the store is damaged, or cannot be reached.
     Unreadable(EngineError),
     Timer,
-    Idle,
     Stop,
 }
 
@@ -159,29 +159,43 @@ impl NodeLoop {
 
     /// Runs until told to stop, or until the node cannot go on.
     pub(crate) async fn run(mut self) -> Result<(), ServerError> {
-        let timer = tokio::time::sleep(Duration::ZERO);
-        tokio::pin!(timer);
+        let mut stop = self.stop.clone();
+        let mut stop = pin!(async { drop(stop.wait_for(|stop| *stop).await) });
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
+        let (mut was_busy, mut rest_at) = (true, self.clock.now());
         loop {
             self.watch_the_disk()?;
             self.settle().await?;
             let deadline = self.node.next_deadline().min(self.room.next_check());
-            if deadline <= self.clock.now() {
+            let now = self.clock.now();
+            if was_busy {
+                rest_at = now + IDLE;
+            }
+            if deadline <= now {
                 // More to do at once; but everybody else gets a turn first.
                 tokio::task::yield_now().await;
                 if *self.stop.borrow() {
                     break;
                 }
                 self.take_waiting()?;
+                was_busy = true;
                 continue;
             }
-            let deadline = self.clock.at(deadline);
-            if timer.deadline() != deadline {
+            let has_chores = !self.spare_ready && !self.room.is_full();
+            let deadline = self.clock.at(if has_chores { deadline.min(rest_at) } else { deadline });
+            // Setting a timer costs more than one that comes too early.
+            if deadline < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(deadline);
             }
-            match self.wait(timer.as_mut()).await {
+            let wake = self.wait(stop.as_mut(), timer.as_mut()).await;
+            was_busy = !matches!(wake, Wake::Timer);
+            match wake {
                 Wake::Stop => break,
+                Wake::Timer if has_chores && rest_at <= self.clock.now() => {
+                    self.rest()?;
+                    was_busy = true;
+                }
                 Wake::Timer => {}
-                Wake::Idle => self.rest()?,
                 Wake::Persisted(persisted) => self.on_persisted(persisted)?,
                 Wake::Unreadable(error) => return Err(error.into()),
                 Wake::Peer(event) => self.on_peer(event),
@@ -200,18 +214,16 @@ impl NodeLoop {
         Ok(())
     }
 
-    /// The next thing to do. With the next log file not ready and nothing else to do, some of that.
-    async fn wait(&mut self, timer: std::pin::Pin<&mut tokio::time::Sleep>) -> Wake {
-        let spare_wanted = !self.spare_ready && !self.room.is_full();
+    /// The next thing to do.
+    async fn wait(&mut self, stop: impl Future, timer: impl Future) -> Wake {
         tokio::select! {
             biased;
-            _ = self.stop.wait_for(|stop| *stop) => Wake::Stop,
+            _ = stop => Wake::Stop,
             Some(event) = self.peer_events.recv() => Wake::Peer(event),
             Some(inbound) = self.inbox.recv() => Wake::Inbound(inbound),
             Some(persisted) = self.persisted.recv() => Wake::Persisted(persisted),
             error = self.readings.failed() => Wake::Unreadable(error),
-            () = timer => Wake::Timer,
-            () = tokio::time::sleep(IDLE), if spare_wanted => Wake::Idle,
+            _ = timer => Wake::Timer,
         }
     }
 
