@@ -50,15 +50,6 @@ impl Cell {
         }
     }
 
-    /// Has the processor fetch all lines of a page at once. A search would wait for one after the other.
-    #[inline]
-    pub fn prefetch(&self) {
-        if let Cell::Long { bytes, .. } = self {
-            let lines = bytes.as_chunks::<64>().0.iter().take(16);
-            std::hint::black_box(lines.fold(0, |sum, line| sum ^ line[63]));
-        }
-    }
-
     /// What it takes beside itself.
     pub fn heap_bytes(&self) -> usize {
         if let Cell::Long { bytes, .. } = self { bytes.capacity() } else { 0 }

@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use hashbrown::HashTable;
 use synod_base::{LogIndex, LogStart};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
@@ -197,10 +197,20 @@ impl Cells {
 
     fn let_go(&mut self, most: usize, batch: &mut WriteBatch) {
         let as_of = self.cut.position.index.0.to_le_bytes();
-        for (_, cell) in self.leaving.drain(self.leaving.len().saturating_sub(most)..).rev() {
-            let key = cell.key().to_vec();
+        let from = self.leaving.len().saturating_sub(most);
+        let length = |(_, cell): &Leaving| {
+            cell.key().len() + cell.value().map_or(0, |value| value.len() + as_of.len())
+        };
+        let mut all = BytesMut::with_capacity(self.leaving[from..].iter().map(length).sum());
+        for (_, cell) in self.leaving.drain(from..).rev() {
+            all.extend_from_slice(cell.key());
+            let key = all.split();
             match cell.value() {
-                Some(value) => batch.put(Space::Data, key, [value, &as_of].concat()),
+                Some(value) => {
+                    all.extend_from_slice(value);
+                    all.extend_from_slice(&as_of);
+                    batch.put(Space::Data, key, all.split());
+                }
                 None => batch.delete(Space::Data, key),
             }
         }

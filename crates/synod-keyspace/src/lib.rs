@@ -21,4 +21,4 @@ mod store;
 mod tree;
 
 pub use cells::Cells;
-pub use leader::{Leader, Output};
+pub use leader::{Answered, Leader, Output};

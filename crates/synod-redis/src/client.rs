@@ -4,9 +4,9 @@ use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
 use synod_resp::partition::Message;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::bell::Bell;
 use crate::{Ends, locked};
 
 pub(crate) struct Client {
@@ -14,7 +14,7 @@ pub(crate) struct Client {
     pub ends: Ends,
     pub since: Instant,
     /// Rung when somebody has changed its board.
-    pub bell: Notify,
+    pub bell: Bell,
     board: Mutex<Board>,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Board {
 
 impl Client {
     pub fn new(id: u64, ends: Ends) -> Self {
-        Client { id, ends, since: Instant::now(), bell: Notify::new(), board: Mutex::default() }
+        Client { id, ends, since: Instant::now(), bell: Bell::default(), board: Mutex::default() }
     }
 
     pub fn board(&self) -> MutexGuard<'_, Board> {
@@ -46,7 +46,7 @@ impl Client {
 
     pub fn kill(&self) {
         self.board().is_killed = true;
-        self.bell.notify_one();
+        self.bell.ring();
     }
 
     /// One that is too far behind is cut off.
@@ -57,7 +57,7 @@ impl Client {
             true => board.is_killed = true,
             false => board.messages.push(message.clone()),
         }
-        self.bell.notify_one();
+        self.bell.ring();
     }
 
     /// Of `CLIENT LIST`.

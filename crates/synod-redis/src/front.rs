@@ -10,6 +10,7 @@ use synod_tables::Router;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use crate::client::Client;
+use crate::courier::Convoys;
 use crate::hub::Hub;
 use crate::session::Session;
 use crate::{Counts, Ends, Host, locked};
@@ -20,6 +21,7 @@ pub struct Front {
     pub(crate) me: NodeId,
     pub(crate) max_clients: usize,
     pub(crate) hub: Hub,
+    pub(crate) convoys: Convoys,
     pub(crate) stats: Mutex<Tally>,
     pub(crate) monitors: Mutex<Vec<Arc<Client>>>,
     /// What `CONFIG SET` has said of settings that change nothing here.
@@ -43,13 +45,14 @@ impl Front {
     /// On this node, for so many connections.
     #[must_use]
     pub fn new(router: Router, me: NodeId, max_clients: usize) -> Arc<Self> {
-        let (hub, stats, monitors, idle_settings, register) = Default::default();
+        let (hub, convoys, stats, monitors, idle_settings, register) = Default::default();
         let [commands, unavailable, numbers] = [0, 0, 1].map(AtomicU64::new);
         Arc::new(Front {
             router,
             me,
             max_clients,
             hub,
+            convoys,
             stats,
             monitors,
             idle_settings,

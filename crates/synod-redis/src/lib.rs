@@ -4,6 +4,7 @@
 //! else, a pipeline at a time, to the leaders of partitions (`courier`). The `hub` fetches messages for all
 //! subscribers of the node.
 
+mod bell;
 mod client;
 mod courier;
 mod front;

@@ -44,6 +44,17 @@ pub enum Ask {
     Cross(Cross),
     /// Tell its [`Facts`], after changing these settings.
     Facts(Vec<(String, String)>),
+    /// Run the batches of several connections, all of [`Mode::Each`].
+    Many(Many),
+}
+
+/// Batches, or answers.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Many {
+    /// So many.
+    pub count: u32,
+    /// One behind the other.
+    pub all: Bytes,
 }
 
 /// Names a batch among those of one start of one node.
@@ -274,6 +285,8 @@ pub enum Answer {
     Done,
     /// Not done; these words are the client's error.
     Refused(Bytes),
+    /// To the first batches of `Many`. The others have not run.
+    Many(Many),
 }
 
 /// Replies.
@@ -305,8 +318,9 @@ pub struct Facts {
 wire!(struct Call { place, partitions, ask });
 wire!(enum Ask {
     0 => Run(batch), 1 => More { ticket, from }, 2 => Listen(listen), 3 => Cross(step),
-    4 => Facts(settings),
+    4 => Facts(settings), 5 => Many(batches),
 });
+wire!(struct Many { count, all });
 wire!(struct Ticket { lane, number });
 wire!(struct Batch { ticket, is_again, db, protocol, rights, mode, commands });
 wire!(enum Mode { 0 => Each, 1 => Exec(watched), 2 => Wait, 3 => GiveUp, 4 => Watch });
@@ -326,6 +340,7 @@ wire!(enum Answer {
     0 => Ran(ran), 1 => Waits { words, timeout }, 2 => Nothing, 3 => Needs(key), 4 => Locked(id),
     5 => Forgotten, 6 => Marked(mark), 7 => Mail { mailbox, up_to, messages }, 8 => Begun(id),
     9 => Parcels(parcels), 10 => Facts(facts), 11 => Done, 12 => Refused(words),
+    13 => Many(answers),
 });
 wire!(struct Ran { count, replies, has_more });
 wire!(struct Facts { leader, keys, settings, counts, of_scripts });

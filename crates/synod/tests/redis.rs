@@ -49,6 +49,35 @@ fn who_waits_or_listens_on_another_node_goes_on_when_the_leader_is_killed() {
 }
 
 #[test]
+fn clients_that_ask_at_once_get_their_own_replies_also_behind_long_ones_and_past_a_kill() {
+    let mut nodes = Nodes::start(3);
+    let leader = nodes.leader();
+    let mut clients = Vec::from_iter((0..24).map(|_| nodes.client((leader + 1) % 3)));
+    let large = vec![7; 3_000_000];
+    assert_eq!(clients[0].call(&[&b"set"[..], b"large", &large]), Reply::OK);
+    for round in 1..=12 {
+        // A reply of such a length does not outlive its leader.
+        let reads = |number: usize| round != 6 && number % 12 == round as usize % 12;
+        for (number, client) in clients.iter_mut().enumerate() {
+            let (key, step) = (format!("n{number}"), (number + 1).to_string());
+            match reads(number) {
+                true => client.send(&["get", "large"]),
+                false => client.send(&["exists", "large"]),
+            }
+            client.send(&["incrby", &key, &step]);
+        }
+        if round == 6 {
+            nodes.kill(leader);
+        }
+        for (number, client) in clients.iter_mut().enumerate() {
+            let first = if reads(number) { large.clone().into() } else { Reply::Int(1) };
+            assert!(client.receive() == first, "round {round}, client {number}");
+            assert_eq!(client.receive(), Reply::Int(round * (number as i64 + 1)));
+        }
+    }
+}
+
+#[test]
 fn all_tries_of_a_write_whose_fate_is_unknown_share_one_deadline() {
     let mut nodes = Nodes::start(3);
     let leader = nodes.leader();

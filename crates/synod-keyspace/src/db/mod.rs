@@ -293,9 +293,28 @@ impl Db {
         Ok(())
     }
 
+    /// These keys, each in its database, may be wanted soon. Here the waits for memory overlap.
+    pub fn prefetch<'a>(&mut self, keys: impl Iterator<Item = (u32, &'a [u8])>) {
+        let (mut hashes, mut count) = ([0; 64], 0);
+        for (db, name) in keys.filter(|(_, name)| name.len() <= MAX_PREFETCHED_BYTES) {
+            let Some(database) = self.head.databases.0.get(db as usize) else { continue };
+            self.spell_in(database.id, name);
+            hashes[count] = self.cache.hash(&self.scratch);
+            count = (count + 1) % hashes.len();
+            if count == 0 {
+                self.cache.prefetch_keys(&hashes);
+            }
+        }
+        self.cache.prefetch_keys(&hashes[..count]);
+    }
+
     /// Puts the key of this key's cell into `scratch`.
     fn spell(&mut self, name: &[u8]) {
         let id = self.database().id;
+        self.spell_in(id, name);
+    }
+
+    fn spell_in(&mut self, id: u64, name: &[u8]) {
         self.scratch.clear();
         self.scratch.push(KEY);
         put_number(&mut self.scratch, id);
@@ -303,6 +322,8 @@ impl Db {
         self.scratch.extend_from_slice(name);
     }
 }
+
+const MAX_PREFETCHED_BYTES: usize = 128;
 
 fn decode(cell: &[u8]) -> Result<(Object, &[u8])> {
     Ok(Object::read(cell).ok_or_else(|| damaged("a key does not decode"))?)

@@ -1,38 +1,63 @@
 //! Running a batch: commands one by one, a transaction, or one that may wait.
 
 use bytes::Bytes;
-use synod_base::ProposalId;
+use synod_base::{Decoder, Encoder, ProposalId, Wire};
 use synod_resp::Reply;
 use synod_resp::commands::EVERYWHERE;
 use synod_resp::limits::{DATABASES, MAX_COMMAND_BYTES, MAX_READ_BYTES};
-use synod_resp::partition::{Answer, Batch, Mark, Mode, Watched};
+use synod_resp::partition::{Answer, Batch, Many, Mark, Mode, Watched};
 
 use super::receipts::Stub;
-use super::{Leader, MALFORMED, refusal};
+use super::{Leader, MALFORMED, fatal, refusal};
 use crate::commands;
 use crate::db::{Caller, Db};
 use crate::fail::{Fail, Halt, Result, demand};
 use crate::store::exceeded;
 
 impl Leader {
+    /// As many as one turn and one answer take, each as if it had come alone.
+    pub(super) fn run_many(&mut self, id: ProposalId, many: Many) -> Result<Answer> {
+        let (mut input, mut batches) = (Decoder::new(many.all), Vec::new());
+        batches.reserve((many.count as usize).min(input.remaining()));
+        while input.remaining() > 0 {
+            let batch = Batch::take(&mut input).ok().filter(|batch| batch.mode == Mode::Each);
+            batches.push(batch.ok_or(MALFORMED)?);
+        }
+        // Most commands have their key there.
+        self.db.prefetch(batches.iter().flat_map(|batch| {
+            batch.commands.iter().filter_map(|words| Some((batch.db, &words.get(1)?[..])))
+        }));
+        let (mut count, mut answers) = (0, Encoder::with_capacity(16 * batches.len()));
+        for batch in &batches {
+            let answer = self.run(id, batch).or_else(|fail| refusal(fail).map(Some))?;
+            answer.expect("none of this mode waits").put(&mut answers);
+            count += 1;
+            self.wake().map_err(fatal)?;
+            if answers.len() > BATCH_REPLY_BYTES || self.is_tired() {
+                break;
+            }
+        }
+        Ok(Answer::Many(Many { count, all: answers.into_bytes() }))
+    }
+
     /// `None`: it waits.
-    pub(super) fn run(&mut self, id: ProposalId, batch: Batch) -> Result<Option<Answer>> {
+    pub(super) fn run(&mut self, id: ProposalId, batch: &Batch) -> Result<Option<Answer>> {
         let stub = Stub::of(id, batch.ticket);
         if let Some(answer) = self.receipt(stub)? {
             return Ok(Some(answer));
         }
-        self.enter(&batch)?;
+        self.enter(batch)?;
         let before = (self.db.patch_bytes(), self.deliveries);
         if batch.mode != Mode::Wait {
             self.waiters.remove_up_to(stub, &mut self.answers);
         }
         let done = match &batch.mode {
-            Mode::Each => self.each(stub, &batch),
+            Mode::Each => self.each(stub, batch),
             Mode::GiveUp => Ok(Answer::Nothing),
             Mode::Watch => self.watch(&batch.commands[0][1..]),
             Mode::Exec(watched) if !self.are_unwritten(watched)? => Ok(Answer::Nothing),
             Mode::Exec(_) | Mode::Wait => {
-                self.db.attempt(|db| as_one(db, &batch)).map(|reply| self.ran(stub, 1, reply))
+                self.db.attempt(|db| as_one(db, batch)).map(|reply| self.ran(stub, 1, reply))
             }
         };
         if let Err(Fail::Halt(halt)) = &done
@@ -40,7 +65,7 @@ impl Leader {
         {
             let bytes: usize = words.iter().flatten().map(Bytes::len).sum();
             demand(bytes <= MAX_COMMAND_BYTES, "ERR too many streams to wait for")?;
-            return Ok(self.wait(id, batch, *kind, *timeout, words.clone()));
+            return Ok(self.wait(id, batch.clone(), *kind, *timeout, words.clone()));
         }
         self.waiters.remove_up_to(stub, &mut self.answers);
         self.announce();

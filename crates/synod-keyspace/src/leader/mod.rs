@@ -42,6 +42,8 @@ pub struct Leader {
     answers: Answers,
     waiters: Waiters,
     long_replies: BTreeMap<Lane, LongReply>,
+    /// For a receipt.
+    scratch: Vec<u8>,
     /// When the sweep last ran, and from when on it has more to do.
     swept: u64,
     sweep_due: u64,
@@ -60,7 +62,18 @@ pub struct Output {
     /// Payloads for the log, with no other entry between them.
     pub patch: Vec<Bytes>,
     /// To calls of this turn, and of earlier ones.
-    pub answers: Vec<(ProposalId, Bytes)>,
+    pub answers: Vec<Answered>,
+}
+
+/// The answer to a call.
+#[derive(Debug)]
+pub struct Answered {
+    /// To which.
+    pub id: ProposalId,
+    /// An [`Answer`].
+    pub bytes: Bytes,
+    /// So many wait for it.
+    pub clients: usize,
 }
 
 impl Leader {
@@ -84,6 +97,7 @@ impl Leader {
             answers: Vec::new(),
             waiters: Waiters::default(),
             long_replies: BTreeMap::new(),
+            scratch: Vec::new(),
             swept: 0,
             sweep_due: 0,
             posted_due: 0,
@@ -130,18 +144,20 @@ impl Leader {
     }
 
     /// Runs calls ahead of the turn that gives their patch and their answers. Those for which that turn has
-    /// no time stay.
-    pub fn work(&mut self, wall: u64, is_full: bool) -> Result<(), EngineError> {
+    /// no time stay. For how many clients it has worked.
+    pub fn work(&mut self, wall: u64, is_full: bool) -> Result<usize, EngineError> {
+        let mut clients = 0;
         (self.db.head.time, self.db.is_full) = (advanced(self.db.now(), wall), is_full);
         while !self.is_tired()
             && let Some((id, call)) = self.inbox.pop_front()
         {
             self.inbox_bytes -= call.len();
             let answer = self.serve(id, call).or_else(|fail| refusal(fail).map(Some))?;
+            clients += answer.as_ref().map_or(1, clients_of);
             self.answers.extend(answer.map(|answer| (id, answer)));
             self.wake().map_err(fatal)?;
         }
-        Ok(())
+        Ok(clients)
     }
 
     /// Works for some milliseconds, or for one long command.
@@ -168,7 +184,12 @@ impl Leader {
         self.waiters.tend(now, &mut self.answers);
         self.db.post.tend(now, &mut self.answers);
         self.long_replies.retain(|_, long| now.abs_diff(long.heard) <= GONE_MS);
-        let answers = self.answers.drain(..).map(|(id, answer)| (id, answer.to_bytes())).collect();
+        let answered = |(id, answer): (_, Answer)| Answered {
+            id,
+            bytes: answer.to_bytes(),
+            clients: clients_of(&answer),
+        };
+        let answers = self.answers.drain(..).map(answered).collect();
         self.enough = self.db.spent + TURN_BYTES;
         Ok(Output { patch: self.db.take_patch(piece_bytes), answers })
     }
@@ -203,7 +224,8 @@ impl Leader {
         self.db.cache.budget_bytes = (CACHE_BYTES / partitions as usize).max(LEAST_CACHE_BYTES);
         let now = self.db.now();
         match ask {
-            Ask::Run(batch) => self.run(id, batch),
+            Ask::Run(batch) => self.run(id, &batch),
+            Ask::Many(batches) => self.run_many(id, batches).map(Some),
             Ask::More { ticket, from } => Ok(Some(self.more(id, ticket, from as usize))),
             Ask::Cross(step) => self.cross(id, step).map(Some),
             Ask::Facts(settings) => self.facts(&settings).map(|facts| Some(Answer::Facts(facts))),
@@ -223,6 +245,10 @@ impl Leader {
 /// was set right, or no key would expire for as long as that was wrong.
 fn advanced(time: u64, wall: u64) -> u64 {
     if time > wall + MAX_SKEW_MS { wall } else { time.max(wall) }
+}
+
+fn clients_of(answer: &Answer) -> usize {
+    if let Answer::Many(many) = answer { many.count as usize } else { 1 }
 }
 
 /// What is answered when nothing was done.

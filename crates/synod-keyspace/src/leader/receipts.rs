@@ -56,7 +56,7 @@ impl Leader {
     }
 
     pub(super) fn sign(&mut self, stub: Stub, answer: &Answer) -> Result<()> {
-        let mut cell = Encoder::with_capacity(128);
+        let mut cell = Encoder::reuse(std::mem::take(&mut self.scratch));
         stub.number.put(&mut cell);
         match answer {
             // Its first part is as good as none, but to this leader.
@@ -67,7 +67,12 @@ impl Leader {
             other => other.put(&mut cell),
         }
         self.db.settle();
-        self.db.put_cell(&stub.cell(), &cell.into_vec())
+        let cell = cell.into_vec();
+        self.db.put_cell(&stub.cell(), &cell)?;
+        if cell.capacity() <= SCRATCH_BYTES {
+            self.scratch = cell;
+        }
+        Ok(())
     }
 
     pub(super) fn ran(&mut self, stub: Stub, count: u32, replies: Vec<u8>) -> Answer {
@@ -103,6 +108,7 @@ impl Leader {
     }
 }
 
+const SCRATCH_BYTES: usize = 4096;
 const PART_BYTES: usize = 2 * 1024 * 1024;
 /// Of all long replies, beside the newest.
 const KEPT_BYTES: usize = 512 * 1024 * 1024;

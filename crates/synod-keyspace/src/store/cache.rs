@@ -62,10 +62,7 @@ impl Cache {
         if shard.load > budget.max(shard.pinned * 3 / 2) {
             shard.clear(budget * 3 / 4, self.stored_patches, &mut self.filter);
         }
-        let is_it = |slot: &Slot| {
-            slot.cell.prefetch();
-            slot.cell.key() == key
-        };
+        let is_it = |slot: &Slot| slot.cell.key() == key;
         let slots = &mut shard.slots[usize::from(key[0] == KEY)];
         let slot = match slots.entry(hash, is_it, |slot| seed.hash(slot.cell.key())) {
             Entry::Occupied(mut found) => {
@@ -88,6 +85,17 @@ impl Cache {
         let slots = &self.shards[shard_of(hash)].slots[usize::from(key[0] == KEY)];
         let slot = slots.find(hash, |slot| slot.cell.key() == key);
         slot.map(|slot| slot.cell.value().is_some())
+    }
+
+    pub fn hash(&self, key: &[u8]) -> u64 {
+        self.seed.hash(key)
+    }
+
+    /// Has the processor fetch the slots of the keys of these hashes.
+    pub fn prefetch_keys(&self, hashes: &[u64]) {
+        let find = |hash: &u64| self.shards[shard_of(*hash)].slots[1].find(*hash, |_| true);
+        let firsts = hashes.iter().filter_map(|hash| find(hash)?.cell.key().first());
+        std::hint::black_box(firsts.fold(0, |sum, byte| sum ^ byte));
     }
 
     pub(super) fn on_stored(&mut self, patches: u64) {

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use crate::head::PAGE;
-use crate::patch::{put_bytes, take_bytes};
+use crate::patch::{put_bytes, take_bytes, take_number};
 
 /// A page is split above so many bytes. It is searched from its beginning, and written to the engine whole.
 pub(super) const PAGE_BYTES: usize = 1024;
@@ -16,6 +16,8 @@ pub(super) struct Entry<'a> {
     pub span: Range<usize>,
     pub key: &'a [u8],
     pub value: &'a [u8],
+    /// The rest of the page.
+    pub from_key_on: &'a [u8],
 }
 
 #[derive(Clone, Copy)]
@@ -50,9 +52,19 @@ impl<'a> Iterator for Entries<'a> {
     #[inline(always)]
     fn next(&mut self) -> Option<Entry<'a>> {
         let start = self.page_bytes - self.rest.len();
-        let (key, value) = (take_bytes(&mut self.rest)?, take_bytes(&mut self.rest)?);
-        Some(Entry { span: start..self.page_bytes - self.rest.len(), key, value })
+        let length = take_number(&mut self.rest)? as usize;
+        let from_key_on = self.rest;
+        let (key, value) = (self.rest.split_off(..length)?, take_bytes(&mut self.rest)?);
+        Some(Entry { span: start..self.page_bytes - self.rest.len(), key, value, from_key_on })
     }
+}
+
+/// Has the processor fetch all of its lines at once. A search would wait for one after the other.
+#[inline]
+pub(super) fn prefetched(page: &[u8]) -> &[u8] {
+    let lines = page.as_chunks::<64>().0.iter().take(PAGE_BYTES / 64);
+    std::hint::black_box(lines.fold(0, |sum, line| sum ^ line[63]));
+    page
 }
 
 pub(super) fn entry(key: &[u8], value: &[u8]) -> Vec<u8> {

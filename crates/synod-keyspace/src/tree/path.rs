@@ -1,10 +1,13 @@
 //! The way from a tree's root to one place in a leaf, and what a change there does to the pages on it.
 
+use std::cmp::Ordering;
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::page::{COUNT_BYTES, Child, EMPTY, Growth, cell_of, division, entries, items_in};
+use super::page::{
+    COUNT_BYTES, Child, EMPTY, Entry, Growth, cell_of, division, entries, items_in, prefetched,
+};
 use super::{Tree, page_of};
 use crate::fail::Result;
 use crate::store::Store;
@@ -36,6 +39,13 @@ struct Step {
 
 impl Tree {
     pub(super) fn find(self, store: &mut Store, seek: Seek<'_>) -> Result<Path> {
+        match seek {
+            Seek::Key(key) => self.descend(store, Probe::new(key)),
+            Seek::Rank(rank) => self.descend(store, rank),
+        }
+    }
+
+    fn descend(self, store: &mut Store, goal: impl Goal) -> Result<Path> {
         let (mut above, mut at, mut rank, mut is_last) = (Vec::new(), self.0, 0, true);
         let mut page = page_of(store, at)?;
         while page[0] > 0 {
@@ -43,35 +53,73 @@ impl Tree {
             let mut chosen = all.next().expect("an empty page goes");
             for next in all {
                 let behind = rank + chosen.child().items;
-                match seek {
-                    Seek::Key(key) if is_less(key, next.key) => break,
-                    Seek::Rank(wanted) if wanted < behind => break,
-                    _ => (chosen, rank) = (next, behind),
+                if goal.compare(&next, behind).is_lt() {
+                    break;
                 }
+                (chosen, rank) = (next, behind);
             }
             let child = chosen.child();
             is_last &= chosen.span.end == page.len();
             above.push(Step { page: at, span: chosen.span, items: child.items });
             at = child.page;
-            page = page_of(store, at)?;
+            page = prefetched(page_of(store, at)?);
         }
         let (mut span, mut value_bytes, mut in_leaf) = (page.len()..page.len(), 0, 0);
         for entry in entries(page) {
-            match seek {
-                Seek::Key(key) if is_less(entry.key, key) => in_leaf += 1,
-                Seek::Rank(wanted) if rank + in_leaf < wanted => in_leaf += 1,
-                Seek::Key(key) if entry.key != key => {
-                    span = entry.span.start..entry.span.start;
-                    break;
+            (span, value_bytes) = match goal.compare(&entry, rank + in_leaf) {
+                Ordering::Greater => {
+                    in_leaf += 1;
+                    continue;
                 }
-                _ => {
-                    (span, value_bytes) = (entry.span, entry.value.len());
-                    break;
-                }
-            }
+                Ordering::Equal => (entry.span, entry.value.len()),
+                Ordering::Less => (entry.span.start..entry.span.start, 0),
+            };
+            break;
         }
         is_last &= span.start == page.len();
         Ok(Path { above, leaf: at, span, value_bytes, rank: rank + in_leaf, in_leaf, is_last })
+    }
+}
+
+/// What is searched for.
+trait Goal {
+    /// With an entry that has so many items before it.
+    fn compare(&self, entry: &Entry<'_>, rank: u64) -> Ordering;
+}
+
+impl Goal for u64 {
+    #[inline(always)]
+    fn compare(&self, _: &Entry<'_>, rank: u64) -> Ordering {
+        self.cmp(&rank)
+    }
+}
+
+/// A key, with its [`beginning`]: most keys differ there, and need no call of `memcmp`.
+struct Probe<'a>(u64, &'a [u8]);
+
+impl<'a> Probe<'a> {
+    fn new(key: &'a [u8]) -> Self {
+        Probe(beginning(key, key.len()), key)
+    }
+}
+
+impl Goal for Probe<'_> {
+    #[inline(always)]
+    fn compare(&self, entry: &Entry<'_>, _: u64) -> Ordering {
+        match beginning(entry.from_key_on, entry.key.len()) {
+            other if other != self.0 => self.0.cmp(&other),
+            _ => self.1.cmp(entry.key),
+        }
+    }
+}
+
+/// The first eight of so many bytes, with zeros for those that are missing.
+#[inline(always)]
+fn beginning(bytes: &[u8], length: usize) -> u64 {
+    match bytes.first_chunk() {
+        Some(word) if length >= 8 => u64::from_be_bytes(*word),
+        Some(word) => u64::from_be_bytes(*word) & !(u64::MAX >> (8 * length)),
+        None => (0..length).fold(0, |word, at| word | u64::from(bytes[at]) << (56 - 8 * at)),
     }
 }
 
@@ -153,19 +201,4 @@ fn new_page(store: &mut Store, bytes: &[u8]) -> Result<Child> {
     let page = store.head.new_ids(1);
     store.put_cell(&cell_of(page), bytes)?;
     Ok(Child { page, items: items_in(bytes) })
-}
-
-/// Most keys differ in their first bytes, and need no call of `memcmp`.
-#[inline(always)]
-fn is_less(mut a: &[u8], mut b: &[u8]) -> bool {
-    for _ in 0..4 {
-        match (a.split_first_chunk(), b.split_first_chunk()) {
-            (Some((x, _)), Some((y, _))) if x != y => {
-                return u64::from_be_bytes(*x) < u64::from_be_bytes(*y);
-            }
-            (Some((_, x)), Some((_, y))) => (a, b) = (x, y),
-            _ => return a.iter().lt(b),
-        }
-    }
-    a < b
 }

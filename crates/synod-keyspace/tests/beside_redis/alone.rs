@@ -2,7 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use synod_resp::partition::{Names, Rights};
+use synod_base::{Decoder, Encoder, Wire};
+use synod_resp::partition::{Answer, Ask, Batch, Many, Mode, Names, Rights, Ticket};
 use synod_resp::{Protocol, Reply, commands};
 
 use crate::draw::{Draw, templates};
@@ -83,4 +84,47 @@ fn a_key_that_a_failed_command_has_seen_gone_stays_gone_for_a_leader_whose_clock
     partition.wall = WALL;
     partition.change_leader();
     assert_eq!(partition.run(&words("exists lock")), Reply::Int(0));
+}
+
+/// One batch for each line, the first of its lane, in one call.
+fn convoy(lines: &[&str], mode: &Mode) -> Ask {
+    let mut all = Encoder::new();
+    for (line, lane) in lines.iter().zip(1..) {
+        let (ticket, commands) = (Ticket { lane, number: 1 }, vec![words(line)]);
+        Batch { ticket, commands, mode: mode.clone(), ..Batch::default() }.put(&mut all);
+    }
+    Ask::Many(Many { count: lines.len() as u32, all: all.into_bytes() })
+}
+
+fn replies_in(answer: Answer) -> Vec<Reply> {
+    let Answer::Many(Many { count, all }) = answer else { panic!("{answer:?}") };
+    let mut all = Decoder::new(all);
+    let reply = |_| match Answer::take(&mut all).unwrap() {
+        Answer::Ran(ran) => Reply::decode(&ran.replies).unwrap().unwrap().0,
+        other => panic!("{other:?}"),
+    };
+    (0..count).map(reply).collect()
+}
+
+#[test]
+fn batches_that_come_together_happen_once_each_and_none_behind_the_last_answer() {
+    let mut partition = Partition::new(Protocol::Resp2, WALL);
+    partition.run(&words("setrange large 600000 x"));
+    let lines = ["incr n", "incr large", "incr n", "get large", "incr n"];
+    for _ in 0..2 {
+        let replies = replies_in(partition.ask(convoy(&lines, &Mode::Each)));
+        let [Reply::Int(1), Reply::Error(_), Reply::Int(2), Reply::Bulk(_)] = replies[..] else {
+            panic!("{} replies, first {:?}", replies.len(), replies[0]);
+        };
+        assert_eq!(partition.run(&words("get n")), "2".into());
+        partition.change_leader();
+    }
+}
+
+#[test]
+fn batches_that_may_wait_cannot_come_together() {
+    let mut partition = Partition::new(Protocol::Resp2, WALL);
+    let answer = partition.ask(convoy(&["incr n", "blpop jobs 0"], &Mode::Wait));
+    assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
+    assert_eq!(partition.run(&words("exists n")), Reply::Int(0));
 }

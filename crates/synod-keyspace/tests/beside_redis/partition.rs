@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::{LogIndex, LogStart, NodeId, ProposalId, Term, Wire};
-use synod_keyspace::{Cells, Leader};
+use synod_keyspace::{Answered, Cells, Leader};
 use synod_resp::partition::{Answer, Ask, Batch, Call, Listen, Mark, Topic};
 use synod_resp::{Protocol, Reply};
 use synod_storage::engine::{Engine, MemoryEngine, Space, WriteBatch};
@@ -89,7 +89,7 @@ impl Partition {
         (bytes, self.cells.size().1)
     }
 
-    fn ask(&mut self, ask: Ask) -> Answer {
+    pub fn ask(&mut self, ask: Ask) -> Answer {
         let topic = self.mailbox.is_none().then(|| (Topic::Pattern(EVENT_CHANNELS.into()), 1));
         let (number, mailbox, topics) = (self.calls, self.mailbox, Vec::from_iter(topic));
         for ask in [Ask::Listen(Listen { number, mailbox, was_in: None, topics }), ask] {
@@ -111,8 +111,8 @@ impl Partition {
             self.write(false);
         }
         let mut last = None;
-        for (id, answer) in output.answers {
-            match Answer::from_bytes(answer).unwrap() {
+        for Answered { id, bytes, .. } in output.answers {
+            match Answer::from_bytes(bytes).unwrap() {
                 Answer::Mail { mailbox, messages, .. } => {
                     self.mailbox = Some(mailbox);
                     self.events.extend(messages.into_iter().map(|one| [one.channel, one.text]));

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
 use synod_base::{Entry, EntryKind, Instant, LogIndex, LogStart, NodeId, ProposalId, Term, Wire};
 use synod_consensus::{Core, ReadContext};
-use synod_keyspace::{Cells, Leader, Output};
+use synod_keyspace::{Answered, Cells, Leader, Output};
 use synod_request::groups::{CallError, Outcome};
 use synod_request::rows::Summary;
 use synod_storage::engine::{EngineError, WriteBatch};
@@ -31,7 +31,7 @@ pub(super) struct Keyspace {
     unproven: Barrier<(LogIndex, Answers)>,
 }
 
-type Answers = Vec<(ProposalId, Bytes)>;
+type Answers = Vec<Answered>;
 
 /// One term as the leader.
 struct Reign {
@@ -72,7 +72,7 @@ impl<M: Hosted> Replica<M> {
         self.callers.taken += 1;
         let reign = self.keyspace.as_mut().and_then(|own| own.reign.as_mut());
         let reign = reign.ok_or(CallError::Overloaded)?;
-        reign.leader.take(id, call).then(|| reign.linger.on_call()).ok_or(CallError::Overloaded)
+        reign.leader.take(id, call).then_some(()).ok_or(CallError::Overloaded)
     }
 
     /// Before [`Replica::turn`]. Whether consensus has something to do for it.
@@ -106,7 +106,7 @@ impl<M: Hosted> Replica<M> {
         let mut ends_patch = self.core.proposal_room() >= MAX_ENTRY_BYTES;
         if ends_patch {
             reign.leader.on_voters(voters);
-            reign.leader.work(wall, is_full)?;
+            reign.linger.on_calls(reign.leader.work(wall, is_full)?);
             let is_costly = voters > 1 || reign.leader.has_changes();
             let is_answering = reign.held.iter().any(|(index, _)| *index <= status.commit_index);
             ends_patch = reign.leader.has_calls()
@@ -172,8 +172,8 @@ impl Keyspace {
         reign.leader.on_stored(self.cells.stored_patches());
         reign.held.extend(self.unproven.take_ready(applied.index));
         for (_, answers) in reign.held.extract_if(.., |(index, _)| *index <= applied.index) {
-            reign.linger.on_answers(answers.len());
-            out.answers.extend(answers.into_iter().map(|(id, a)| (id, Ok(Outcome::Answer(a)))));
+            reign.linger.on_answers(answers.iter().map(|one| one.clients).sum());
+            out.answers.extend(answers.into_iter().map(|a| (a.id, Ok(Outcome::Answer(a.bytes)))));
         }
     }
 
@@ -184,7 +184,7 @@ impl Keyspace {
         self.unproven.on_term_change();
         let all = held.into_iter().chain(self.unproven.take_overdue(Instant::ZERO));
         let answers = all.flat_map(|(_, answers)| answers).chain(unproposed.1);
-        out.refuse(answers.map(|(id, _)| id), CallError::Unknown);
+        out.refuse(answers.map(|one| one.id), CallError::Unknown);
     }
 
     pub fn on_node_lost(&mut self, node: NodeId) {

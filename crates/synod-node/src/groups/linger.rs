@@ -21,9 +21,11 @@ pub(super) struct Linger {
 }
 
 impl Linger {
-    pub fn on_call(&mut self) {
-        (self.expected, self.quiet_turns, self.is_open) =
-            (self.expected.saturating_sub(1), 0, true);
+    pub fn on_calls(&mut self, count: usize) {
+        if count > 0 {
+            (self.expected, self.quiet_turns, self.is_open) =
+                (self.expected.saturating_sub(count), 0, true);
+        }
     }
 
     pub fn on_answers(&mut self, count: usize) {
@@ -57,7 +59,7 @@ mod tests {
     fn after_answers(count: usize) -> Linger {
         let mut linger = Linger::default();
         linger.on_answers(count);
-        linger.on_call();
+        linger.on_calls(1);
         linger
     }
 
@@ -80,7 +82,7 @@ mod tests {
     fn calls_that_keep_coming_do_not_keep_it_open() {
         let mut linger = after_answers(100);
         for halves in 0..3 {
-            linger.on_call();
+            linger.on_calls(1);
             assert_eq!(linger.goes_on(Instant::ZERO + LONGEST * halves / 2, true), halves < 2);
         }
     }

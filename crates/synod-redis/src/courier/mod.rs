@@ -1,12 +1,15 @@
 //! [`Courier`]: takes one connection's batches to partitions, and asks until their fate is known.
 
+mod convoy;
 mod crossing;
+
+pub(crate) use convoy::Convoys;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_base::{Encoder, GroupId, Wire};
+use synod_base::{DecodeError, Encoder, GroupId, Wire};
 use synod_resp::partition::{Answer, Ask, Batch, Call, CrossId, Named, Ran, Ticket};
 use synod_resp::{Reply, slot};
 use synod_tables::{REDIS_TABLE, Scheme, Table, TableError, Tables};
@@ -66,7 +69,7 @@ impl Courier {
         let (call, began) = (Call { place, partitions: self.partitions(), ask }, Instant::now());
         match self.front.router.serve(self.group(place), call.to_bytes()).await {
             Err(TableError::Unknown(_)) => Box::pin(self.insist(call, began)).await,
-            other => answer_in(other?),
+            other => answer_in(Answer::from_bytes(other?)),
         }
     }
 
@@ -79,7 +82,7 @@ impl Courier {
             loop {
                 sleep(LEAST_PAUSE).await;
                 match self.front.router.serve(self.group(call.place), call.to_bytes()).await {
-                    Ok(bytes) => return answer_in(bytes),
+                    Ok(bytes) => return answer_in(Answer::from_bytes(bytes)),
                     Err(TableError::Unknown(_)) => {}
                     Err(error) => return Err(Trouble::from(error).uncertain()),
                 }
@@ -91,20 +94,27 @@ impl Courier {
     }
 
     /// With the ticket that it has. Replies come whole.
-    ///
-    /// Every command passes here, so what is rare is boxed, and the future stays small.
     pub async fn send(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
         let began = Instant::now();
         let answer =
             match self.front.router.serve(self.group(place), self.encode(place, batch)).await {
                 Err(TableError::Unknown(_)) => {
-                    batch.is_again = true;
-                    let (partitions, ask) = (self.partitions(), Ask::Run(batch.clone()));
-                    Box::pin(self.insist(Call { place, partitions, ask }, began)).await?
+                    Box::pin(self.insist_on(place, batch, began)).await?
                 }
-                other => answer_in(other?)?,
+                other => answer_in(Answer::from_bytes(other?))?,
             };
         self.completed(place, batch.ticket, answer).await
+    }
+
+    async fn insist_on(
+        &self,
+        place: u32,
+        batch: &mut Batch,
+        began: Instant,
+    ) -> Result<Answer, Trouble> {
+        batch.is_again = true;
+        let (partitions, ask) = (self.partitions(), Ask::Run(batch.clone()));
+        self.insist(Call { place, partitions, ask }, began).await
     }
 
     fn encode(&self, place: u32, batch: &mut Batch) -> Bytes {
@@ -186,8 +196,8 @@ impl Courier {
     }
 }
 
-fn answer_in(bytes: Bytes) -> Result<Answer, Trouble> {
-    match Answer::from_bytes(bytes) {
+fn answer_in(decoded: Result<Answer, DecodeError>) -> Result<Answer, Trouble> {
+    match decoded {
         Ok(Answer::Refused(words)) => Err(Trouble::Refused(words)),
         other => other.map_err(|error| Trouble::Unknown(error.to_string())),
     }

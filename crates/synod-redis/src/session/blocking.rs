@@ -102,7 +102,7 @@ impl Session<'_> {
                 biased;
                 () = self.link.left() => self.is_closing = true,
                 () = sleep_until(end.unwrap_or_else(|| Instant::now() + LONGEST)) => return,
-                () = self.client.bell.notified() => {}
+                () = self.client.bell.rung() => {}
             }
         }
     }

@@ -80,7 +80,7 @@ impl Session<'_> {
         let found = self.front.clients().into_iter().find(|c| c.id == id && c.board().is_blocked);
         if let Some(client) = &found {
             client.board().unblocked = Some(with_error);
-            client.bell.notify_one();
+            client.bell.ring();
         }
         Ok(found.is_some().into())
     }

@@ -6,17 +6,18 @@ use futures_util::future::try_join_all;
 use synod_resp::commands::{READ, Spec, WRITE};
 use synod_resp::partition::{Answer, Mode, Ran};
 use synod_resp::{Reply, number, slot};
+use tokio::time::Instant;
 
 use super::{Session, Words};
 use crate::courier::{Courier, Trouble};
 use crate::locked;
 
 impl Session<'_> {
-    pub(super) async fn send_gathered(&mut self) {
+    pub(super) async fn send_gathered(&mut self, mut began: Instant) {
         let (mut all_specs, mut all) = std::mem::take(&mut self.gathered);
         let (mut specs, mut failed) = (&all_specs[..], None);
         while !all.is_empty() {
-            let (from, mut count, began) = (self.link.output.len(), 1, tokio::time::Instant::now());
+            let (from, mut count) = (self.link.output.len(), 1);
             // Those behind one that has found no leader would each wait as long.
             let done = match failed.clone() {
                 Some(trouble) => Err(trouble),
@@ -43,10 +44,13 @@ impl Session<'_> {
             super::stats::count(&mut locked(&self.front.stats), &specs[..count], replies, began);
             all.drain(..count);
             specs = &specs[count..];
-            if !all.is_empty() && self.link.is_clogged() && !Box::pin(self.unclog()).await {
+            if all.is_empty() {
+                break;
+            } else if self.link.is_clogged() && !Box::pin(self.unclog()).await {
                 self.is_closing = true;
                 return;
             }
+            began = Instant::now();
         }
         all_specs.clear();
         self.gathered = (all_specs, all);
@@ -57,7 +61,7 @@ impl Session<'_> {
             tokio::select! {
                 biased;
                 done = self.link.exchange() => if done.is_err() { break },
-                () = self.client.bell.notified() => {}
+                () = self.client.bell.rung() => {}
             }
         }
         !self.link.is_clogged()
@@ -92,7 +96,7 @@ impl Session<'_> {
         let mut behind = all.split_off(length);
         let mut batch = self.batch(Mode::Each, std::mem::take(all));
         let answer = match place {
-            Some(place) => courier.run(place, &mut batch).await,
+            Some(place) => courier.run_in_convoy(place, &mut batch).await,
             None => Box::pin(courier.cross(&batch, Vec::new())).await,
         };
         *all = batch.commands;

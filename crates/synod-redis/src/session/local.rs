@@ -92,7 +92,7 @@ impl Session<'_> {
     async fn ask_host(&mut self, spec: &'static Spec, words: &[Bytes]) -> Reply {
         let killed = async {
             while !self.client.board().is_killed {
-                self.client.bell.notified().await;
+                self.client.bell.rung().await;
             }
         };
         tokio::select! {

@@ -102,7 +102,7 @@ impl<'a> Session<'a> {
                 tokio::select! {
                     biased;
                     done = self.link.exchange() => done.is_ok(),
-                    () = self.client.bell.notified() => true,
+                    () = self.client.bell.rung() => true,
                 }
             };
             let goes_on = if self.access == Access::Stranger {
@@ -151,15 +151,16 @@ impl<'a> Session<'a> {
                 self.gathered.1.push(words);
                 if bytes > BATCH_BYTES || self.gathered.0.len() >= BATCH_COMMANDS {
                     bytes = 0;
-                    self.send_gathered().await;
+                    Box::pin(self.send_gathered(Instant::now())).await;
                 }
             } else {
                 Box::pin(self.take_single(spec, words)).await;
             }
         }
         if let Some(spec) = last {
-            self.client.board().last = Some((spec.name, Instant::now()));
-            self.send_gathered().await;
+            let now = Instant::now();
+            self.client.board().last = Some((spec.name, now));
+            self.send_gathered(now).await;
         }
     }
 
@@ -190,7 +191,7 @@ impl<'a> Session<'a> {
     }
 
     async fn refuse(&mut self, spec: Option<&'static Spec>, error: Reply) {
-        self.send_gathered().await;
+        self.send_gathered(Instant::now()).await;
         self.transaction.iter_mut().for_each(|transaction| transaction.is_spoiled = true);
         let from = self.link.output.len();
         self.say(&error);
@@ -200,7 +201,7 @@ impl<'a> Session<'a> {
     }
 
     async fn take_single(&mut self, spec: &'static Spec, words: Words) {
-        self.send_gathered().await;
+        self.send_gathered(Instant::now()).await;
         self.client.board().last = Some((spec.name, Instant::now()));
         let is_about_it =
             matches!(spec.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset");

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::{Engine, EngineError, EngineRead, Space, Visit, WriteBatch, WriteOp};
 
@@ -23,16 +23,20 @@ impl Scope {
 
     /// Moves a batch for this scope into one for the engine around it.
     pub fn translate(&self, inner: WriteBatch, outer: &mut WriteBatch) {
-        for op in inner.ops {
-            match op {
-                WriteOp::Put(space, key, value) => {
-                    outer.put(Space::Data, self.key(space.number(), &key), value);
-                }
-                WriteOp::Delete(space, key) => {
-                    outer.delete(Space::Data, self.key(space.number(), &key));
-                }
-            }
-        }
+        let length = |(WriteOp::Put(_, key, _) | WriteOp::Delete(_, key)): &WriteOp| {
+            self.prefix.len() + 1 + key.len()
+        };
+        let mut keys = BytesMut::with_capacity(inner.ops.iter().map(length).sum());
+        let mut moved = |space: Space, key: Bytes| {
+            keys.extend_from_slice(&self.prefix);
+            keys.extend_from_slice(&[space.number()]);
+            keys.extend_from_slice(&key);
+            keys.split().freeze()
+        };
+        outer.ops.extend(inner.ops.into_iter().map(|op| match op {
+            WriteOp::Put(space, key, value) => WriteOp::Put(Space::Data, moved(space, key), value),
+            WriteOp::Delete(space, key) => WriteOp::Delete(Space::Data, moved(space, key)),
+        }));
     }
 }
 
