@@ -38,11 +38,7 @@ fn who_waits_or_listens_on_another_node_goes_on_when_the_leader_is_killed() {
     assert_eq!(listener.receive(), Reply::array(["smessage", "news", "hello"]));
     assert_eq!(other.call(&[&b"evalsha"[..], &sha, b"0"]), Reply::Int(7));
     nodes.restart(leader);
-    // Leadership goes back about now, and a long reply does not outlive its leader.
-    let lost = Reply::error("TRYAGAIN it was not done: its reply was lost with a leader");
-    let mut back = nodes.client(leader);
-    let found = (0..3).map(|_| back.ask("get large")).find(|reply| *reply != lost).unwrap();
-    assert!(found == large.into(), "{:.200}", format!("{found:?}"));
+    assert!(nodes.client(leader).ask("get large") == large.into());
 
     worker.send(&["blpop", "left", "0"]);
     until_blocked(&mut other, 1);
@@ -61,7 +57,7 @@ fn clients_that_ask_at_once_get_their_own_replies_also_behind_long_ones_and_past
     assert_eq!(clients[0].call(&[&b"set"[..], b"large", &large]), Reply::OK);
     for round in 1..=12 {
         // A reply of such a length does not outlive its leader.
-        let reads = |number: usize| round < 6 && number % 12 == round as usize % 12;
+        let reads = |number: usize| round != 6 && number % 12 == round as usize % 12;
         for (number, client) in clients.iter_mut().enumerate() {
             let (key, step) = (format!("n{number}"), (number + 1).to_string());
             match reads(number) {
@@ -75,8 +71,7 @@ fn clients_that_ask_at_once_get_their_own_replies_also_behind_long_ones_and_past
         }
         for (number, client) in clients.iter_mut().enumerate() {
             let first = if reads(number) { large.clone().into() } else { Reply::Int(1) };
-            let found = client.receive();
-            assert!(found == first, "round {round}: {:.200}", format!("{found:?}"));
+            assert!(client.receive() == first, "round {round}, client {number}");
             assert_eq!(client.receive(), Reply::Int(round * (number as i64 + 1)));
         }
     }
