@@ -5,12 +5,19 @@
 mod redis_support;
 mod support;
 
+use std::io::Write;
+
 use redis_support::{Client, Nodes};
 use synod_resp::Reply;
 
 fn refuses(reply: Reply, words: &str) {
     let holds = matches!(&reply, Reply::Error(text) if text.starts_with(words.as_bytes()));
     assert!(holds, "{reply:?} is not {words}");
+}
+
+/// For replies too long to print.
+fn same(reply: &Reply, wanted: &Reply, when: &str) {
+    assert!(reply == wanted, "{when}: {:.200}", format!("{reply:?}"));
 }
 
 fn until_blocked(client: &mut Client, count: usize) {
@@ -38,7 +45,7 @@ fn who_waits_or_listens_on_another_node_goes_on_when_the_leader_is_killed() {
     assert_eq!(listener.receive(), Reply::array(["smessage", "news", "hello"]));
     assert_eq!(other.call(&[&b"evalsha"[..], &sha, b"0"]), Reply::Int(7));
     nodes.restart(leader);
-    assert!(nodes.client(leader).ask("get large") == large.into());
+    same(&nodes.client(leader).ask("get large"), &large.into(), "after the restart");
 
     worker.send(&["blpop", "left", "0"]);
     until_blocked(&mut other, 1);
@@ -56,8 +63,7 @@ fn clients_that_ask_at_once_get_their_own_replies_also_behind_long_ones_and_past
     let large = vec![7; 3_000_000];
     assert_eq!(clients[0].call(&[&b"set"[..], b"large", &large]), Reply::OK);
     for round in 1..=12 {
-        // A reply of such a length does not outlive its leader.
-        let reads = |number: usize| round != 6 && number % 12 == round as usize % 12;
+        let reads = |number: usize| number % 12 == round as usize % 12;
         for (number, client) in clients.iter_mut().enumerate() {
             let (key, step) = (format!("n{number}"), (number + 1).to_string());
             match reads(number) {
@@ -71,10 +77,27 @@ fn clients_that_ask_at_once_get_their_own_replies_also_behind_long_ones_and_past
         }
         for (number, client) in clients.iter_mut().enumerate() {
             let first = if reads(number) { large.clone().into() } else { Reply::Int(1) };
-            assert!(client.receive() == first, "round {round}, client {number}");
+            same(&client.receive(), &first, &format!("round {round}, client {number}"));
             assert_eq!(client.receive(), Reply::Int(round * (number as i64 + 1)));
         }
     }
+}
+
+#[test]
+fn a_long_reply_that_is_lost_with_its_leader_is_read_again_and_what_follows_runs_once() {
+    let mut nodes = Nodes::start(3);
+    let leader = nodes.leader();
+    let mut client = nodes.client((leader + 1) % 3);
+    let mut large = vec![0; 40_000_000];
+    large.push(b'x');
+    assert_eq!(client.ask("setrange large 40000000 x"), Reply::Int(40_000_001));
+    let (large, mut at_leader) = (Reply::from(large), nodes.client(leader));
+    client.stream.write_all(b"get large\r\nincr n\r\n").unwrap();
+    // Its twenty parts are fetched one after the other, between such calls.
+    (0..5).for_each(|_| drop(at_leader.ask("exists large")));
+    nodes.kill(leader);
+    same(&client.receive(), &large, "after the kill");
+    assert_eq!(client.receive(), Reply::Int(1));
 }
 
 #[test]

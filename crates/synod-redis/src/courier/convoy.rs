@@ -138,17 +138,13 @@ impl Courier {
         batch: &mut Batch,
         fate: Fate,
     ) -> Result<Answer, Trouble> {
-        let answer = match fate {
-            Fate::Answered(answer) => answer,
+        let (answer, began) = match fate {
+            Fate::Answered(answer) => (answer, Instant::now()),
             Fate::NotRun => return self.run(place, batch).await,
             Fate::Failed(trouble) => return Err(trouble),
-            Fate::Unknown(began) => self.insist_on(place, batch, began).await?,
+            Fate::Unknown(began) => (self.insist_on(place, batch, began).await?, began),
         };
-        match self.completed(place, batch.ticket, answer).await? {
-            Answer::Locked(_) => self.run(place, batch).await,
-            Answer::Needs(key) => self.cross(batch, vec![key]).await,
-            other => Ok(other),
-        }
+        self.follow_up(place, batch, answer, began).await
     }
 }
 

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::{DecodeError, Encoder, GroupId, Wire};
-use synod_resp::partition::{Answer, Ask, Batch, Call, CrossId, Named, Ran, Ticket};
+use synod_resp::commands::{self, Spec};
+use synod_resp::partition::{Answer, Ask, Batch, Call, CrossId, Mode, Named, Ran, Ticket};
 use synod_resp::{Reply, slot};
 use synod_tables::{REDIS_TABLE, Scheme, Table, TableError, Tables};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -95,15 +96,22 @@ impl Courier {
 
     /// With the ticket that it has. Replies come whole.
     pub async fn send(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
-        let began = Instant::now();
-        let answer =
-            match self.front.router.serve(self.group(place), self.encode(place, batch)).await {
-                Err(TableError::Unknown(_)) => {
-                    Box::pin(self.insist_on(place, batch, began)).await?
-                }
-                other => answer_in(Answer::from_bytes(other?))?,
-            };
+        let answer = self.deliver(place, batch).await?;
         self.completed(place, batch.ticket, answer).await
+    }
+
+    /// Of long replies only the first part comes.
+    async fn deliver(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
+        let began = Instant::now();
+        match self.front.router.serve(self.group(place), self.encode(place, batch)).await {
+            Err(TableError::Unknown(_)) => Box::pin(self.insist_on(place, batch, began)).await,
+            other => answer_in(Answer::from_bytes(other?)),
+        }
+    }
+
+    async fn deliver_anew(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
+        (batch.ticket, batch.is_again) = (self.ticket(), false);
+        self.deliver(place, batch).await
     }
 
     async fn insist_on(
@@ -166,17 +174,33 @@ impl Courier {
     /// With a new ticket, past locks, and over several partitions if its first command turns out to need
     /// that.
     pub async fn run(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
+        let began = Instant::now();
+        let answer = self.deliver_anew(place, batch).await?;
+        self.follow_up(place, batch, answer, began).await
+    }
+
+    /// The rest of [`Courier::run`], from its first answer on. Reads whose replies are lost run again.
+    async fn follow_up(
+        &self,
+        place: u32,
+        batch: &mut Batch,
+        mut answer: Answer,
+        began: Instant,
+    ) -> Result<Answer, Trouble> {
         let mut obstacle = None;
         loop {
-            (batch.ticket, batch.is_again) = (self.ticket(), false);
-            match self.send(place, batch).await? {
-                Answer::Locked(holder) => {
+            let is_long_read =
+                matches!(&answer, Answer::Ran(ran) if ran.has_more && has_only_read(batch, ran));
+            match self.completed(place, batch.ticket, answer).await {
+                Ok(Answer::Locked(holder)) => {
                     let obstacle = obstacle.get_or_insert_with(Obstacle::new);
                     Box::pin(self.wait_for(place, holder, obstacle)).await?;
                 }
-                Answer::Needs(key) => return Box::pin(self.cross(batch, vec![key])).await,
-                other => return Ok(other),
+                Ok(Answer::Needs(key)) => return Box::pin(self.cross(batch, vec![key])).await,
+                Err(_) if is_long_read && began.elapsed() < PATIENCE => {}
+                other => return other,
             }
+            answer = Box::pin(self.deliver_anew(place, batch)).await?;
         }
     }
 
@@ -194,6 +218,13 @@ impl Courier {
         let first = places.next().unwrap_or(0);
         places.all(|place| place == first).then_some(first)
     }
+}
+
+/// Of the commands that have run.
+fn has_only_read(batch: &Batch, ran: &Ran) -> bool {
+    let count = if batch.mode == Mode::Each { ran.count as usize } else { batch.commands.len() };
+    let reads = |words: &Vec<Bytes>| commands::find(words).is_ok_and(Spec::only_reads);
+    batch.commands.iter().take(count).all(reads)
 }
 
 fn answer_in(decoded: Result<Answer, DecodeError>) -> Result<Answer, Trouble> {

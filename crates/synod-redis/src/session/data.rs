@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use synod_resp::commands::{READ, Spec, WRITE};
+use synod_resp::commands::{Spec, WRITE};
 use synod_resp::partition::{Answer, Mode, Ran};
 use synod_resp::{Reply, number, slot};
 use tokio::time::Instant;
@@ -34,7 +34,7 @@ impl Session<'_> {
                 }
                 Err(trouble) => {
                     // Some clients send a whole pipeline again for one `TRYAGAIN`.
-                    let reads = specs[..count].iter().all(|spec| spec.flags == READ);
+                    let reads = specs[..count].iter().all(|spec| spec.only_reads());
                     let told = if reads { trouble.harmless() } else { trouble };
                     (0..count).for_each(|_| self.say(&self.told(told.clone())));
                     failed = Some(told);

@@ -68,6 +68,12 @@ impl Spec {
         self.flags & flags != 0
     }
 
+    /// Whether running it twice is as good as once: it neither writes, nor waits, nor runs a script.
+    #[must_use]
+    pub fn only_reads(&self) -> bool {
+        self.flags & !EVERYWHERE == READ
+    }
+
     /// The keys among these words, as far as they make sense.
     pub fn keys_in<'a>(&self, words: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         let is = |at: &usize, word: &str| words[*at].eq_ignore_ascii_case(word.as_bytes());
