@@ -51,6 +51,11 @@ impl Door {
                 work.run(Connection::new(&door), rng).await;
             });
         }
+        let (door, mut rng) = (self.clone(), rng.fork());
+        tasks.spawn(async move {
+            door.wait_for_table(&mut rng).await;
+            work::count_together([(); 3].map(|()| Connection::new(&door)), rng).await;
+        });
     }
 
     /// Reads everything once the clients have left; else says why not.

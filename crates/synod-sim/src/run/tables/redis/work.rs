@@ -52,6 +52,21 @@ impl Work {
     }
 }
 
+/// Three connections that count at the same moment, and so share their calls to a leader.
+pub(super) async fn count_together(connections: [Connection; 3], mut rng: Rng) {
+    let book = connections[0].book.clone();
+    let mut all = connections.map(|redis| (redis, rng.fork(), book.open().number()));
+    while !book.open().is_closed {
+        let [a, b, c] = all.each_mut().map(|(redis, rng, own)| async move {
+            if count(redis, rng, *own).await == Err(Failure::Unknown) {
+                *own = redis.book.open().number();
+            }
+        });
+        tokio::join!(a, b, c);
+        rest(&mut rng, 600).await;
+    }
+}
+
 /// The last look, when all clients have left.
 pub(super) async fn read_all(redis: &mut Connection) -> Told<()> {
     for register in 0..LASTING {
