@@ -31,8 +31,7 @@ enum Fate {
     Answered(Answer),
     NotRun,
     Failed(Trouble),
-    /// It has set out then.
-    Unknown(Instant),
+    Unknown,
 }
 
 /// Nobody waits for a convoy whose first has gone.
@@ -85,6 +84,7 @@ impl Drop for Gathering<'_> {
 impl Courier {
     /// As [`Courier::run`], for commands that run one by one. Others wait if it is not polled.
     pub async fn run_in_convoy(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
+        let began = Instant::now();
         batch.ticket = self.ticket();
         let Some((fate, is_first)) = self.front.convoys.join(self.group(place), batch) else {
             return Box::pin(self.run(place, batch)).await;
@@ -92,9 +92,9 @@ impl Courier {
         if is_first {
             Box::pin(self.lead(place, Gathering(&self.front.convoys, self.group(place)))).await;
         }
-        match fate.await.unwrap_or_else(|_| Fate::Unknown(Instant::now())) {
+        match fate.await.unwrap_or(Fate::Unknown) {
             Fate::Answered(Answer::Ran(ran)) if !ran.has_more => Ok(Answer::Ran(ran)),
-            rare => Box::pin(self.go_on_alone(place, batch, rare)).await,
+            rare => Box::pin(self.go_on_alone(place, batch, rare, began)).await,
         }
     }
 
@@ -114,18 +114,18 @@ impl Courier {
             let fate = match &mut answers {
                 Ok(rest) if rest.remaining() == 0 => match began.elapsed() < LAST_CHANCE {
                     true => Fate::NotRun,
-                    // So its further tries keep the deadline of this one.
-                    false => Fate::Unknown(began),
+                    // A new try would search for a leader as long again.
+                    false => Fate::Unknown,
                 },
                 Ok(rest) => match answer_in(Answer::take(rest)) {
                     Ok(answer) => Fate::Answered(answer),
                     Err(refused @ Trouble::Refused(_)) => Fate::Failed(refused),
                     Err(_) => {
                         answers = Err(None);
-                        Fate::Unknown(began)
+                        Fate::Unknown
                     }
                 },
-                Err(trouble) => trouble.clone().map_or(Fate::Unknown(began), Fate::Failed),
+                Err(trouble) => trouble.clone().map_or(Fate::Unknown, Fate::Failed),
             };
             // A connection that has ended needs no answer.
             drop(seat.send(fate));
@@ -137,12 +137,13 @@ impl Courier {
         place: u32,
         batch: &mut Batch,
         fate: Fate,
+        began: Instant,
     ) -> Result<Answer, Trouble> {
-        let (answer, began) = match fate {
-            Fate::Answered(answer) => (answer, Instant::now()),
-            Fate::NotRun => return self.run(place, batch).await,
+        let answer = match fate {
+            Fate::Answered(answer) => answer,
+            Fate::NotRun => self.deliver_anew(place, batch, began).await?,
             Fate::Failed(trouble) => return Err(trouble),
-            Fate::Unknown(began) => (self.insist_on(place, batch, began).await?, began),
+            Fate::Unknown => self.insist_on(place, batch, began).await?,
         };
         self.follow_up(place, batch, answer, began).await
     }

@@ -96,22 +96,31 @@ impl Courier {
 
     /// With the ticket that it has. Replies come whole.
     pub async fn send(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
-        let answer = self.deliver(place, batch).await?;
+        let answer = self.deliver(place, batch, Instant::now()).await?;
         self.completed(place, batch.ticket, answer).await
     }
 
     /// Of long replies only the first part comes.
-    async fn deliver(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
-        let began = Instant::now();
+    async fn deliver(
+        &self,
+        place: u32,
+        batch: &mut Batch,
+        began: Instant,
+    ) -> Result<Answer, Trouble> {
         match self.front.router.serve(self.group(place), self.encode(place, batch)).await {
             Err(TableError::Unknown(_)) => Box::pin(self.insist_on(place, batch, began)).await,
             other => answer_in(Answer::from_bytes(other?)),
         }
     }
 
-    async fn deliver_anew(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
+    async fn deliver_anew(
+        &self,
+        place: u32,
+        batch: &mut Batch,
+        began: Instant,
+    ) -> Result<Answer, Trouble> {
         (batch.ticket, batch.is_again) = (self.ticket(), false);
-        self.deliver(place, batch).await
+        self.deliver(place, batch, began).await
     }
 
     async fn insist_on(
@@ -175,7 +184,7 @@ impl Courier {
     /// that.
     pub async fn run(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
         let began = Instant::now();
-        let answer = self.deliver_anew(place, batch).await?;
+        let answer = self.deliver_anew(place, batch, began).await?;
         self.follow_up(place, batch, answer, began).await
     }
 
@@ -200,7 +209,7 @@ impl Courier {
                 Err(_) if is_long_read && began.elapsed() < PATIENCE => {}
                 other => return other,
             }
-            answer = Box::pin(self.deliver_anew(place, batch)).await?;
+            answer = Box::pin(self.deliver_anew(place, batch, began)).await?;
         }
     }
 
