@@ -83,6 +83,8 @@ impl Drop for Gathering<'_> {
 
 impl Courier {
     /// As [`Courier::run`], for commands that run one by one. Others wait if it is not polled.
+    ///
+    /// Most commands pass here, so what is rare is boxed, and the future stays small.
     pub async fn run_in_convoy(&self, place: u32, batch: &mut Batch) -> Result<Answer, Trouble> {
         let began = Instant::now();
         batch.ticket = self.ticket();
