@@ -121,6 +121,20 @@ fn no_script_leaves_anything_for_the_next() {
     assert_eq!(server.eval("return cjson.encode({KEYS})"), "$4 [{}]");
 }
 
+/// An emptied table keeps its room and the names of its fields, so none may serve twice.
+#[test]
+fn the_tables_of_a_run_are_new() {
+    let mut server = Server::default();
+    for table in ["KEYS", "ARGV", "redis.call('set', 'k', 'v')"] {
+        let knows = "return pcall(next, t, 'secret') and 1 or 0";
+        assert_eq!(
+            server.eval(&format!("local t = {table} t.secret = 1 t.secret = nil {knows}")),
+            ":1"
+        );
+        assert_eq!(server.eval(&format!("local t = {table} {knows}")), ":0", "{table}");
+    }
+}
+
 #[test]
 fn work_that_is_not_counted_is_halted_by_the_clock() {
     assert_exceeds("time", "local s = ('0'):rep(1e6) while true do local _ = s + 0 end");
