@@ -1,5 +1,6 @@
 //! A bare server, to show what this machine allows: it parses and stores nothing. What has come it sends to
 //! as many followers as a majority needs; each writes that over a filled file and syncs, and all get `OK`.
+//! For reads it only asks them for a word, as a leader must to know that it still leads.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -11,6 +12,7 @@ use anyhow::Result;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 
+/// What is to be synced, which for a read is nothing.
 type Request = (Vec<u8>, oneshot::Sender<()>);
 
 /// Runs a load that has no pipelines against its port. Its followers are threads.
@@ -33,7 +35,7 @@ pub fn serve<T>(nodes: u8, folder: &Path, load: impl FnOnce(u16) -> Result<T>) -
         let leader = threads.spawn(move || {
             runtime.block_on(async {
                 tokio::select! {
-                    failed = accept(listener, inbox) => failed,
+                    failed = accept(listener, inbox, nodes) => failed,
                     failed = lead(requests, followers, log) => failed,
                     _ = stopped => Ok(()),
                 }
@@ -46,47 +48,69 @@ pub fn serve<T>(nodes: u8, folder: &Path, load: impl FnOnce(u16) -> Result<T>) -
     })
 }
 
-async fn accept(listener: TcpListener, inbox: mpsc::UnboundedSender<Request>) -> io::Result<()> {
+async fn accept(
+    listener: TcpListener,
+    inbox: mpsc::UnboundedSender<Request>,
+    nodes: u8,
+) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     loop {
-        tokio::spawn(converse(listener.accept().await?.0, inbox.clone()));
+        tokio::spawn(converse(listener.accept().await?.0, inbox.clone(), nodes));
     }
 }
 
 async fn converse(
     mut client: tokio::net::TcpStream,
     inbox: mpsc::UnboundedSender<Request>,
+    nodes: u8,
 ) -> Result<()> {
     client.set_nodelay(true)?;
     loop {
-        let (mut bytes, (done, is_done)) = (Vec::with_capacity(256), oneshot::channel());
+        let mut bytes = Vec::with_capacity(256);
         client.read_buf(&mut bytes).await?;
-        // The generator first asks for settings, and does without them.
-        if !bytes.starts_with(b"*3\r\n$3\r\nSET") {
-            return Ok(());
+        let (to_sync, reply) = match bytes.get(8..11) {
+            Some(b"SET") => (bytes, "+OK\r\n"),
+            Some(b"GET") => (Vec::new(), "$3\r\nxxx\r\n"),
+            // The generator first asks for settings, and does without them.
+            _ => return Ok(()),
+        };
+        if nodes > 1 || !to_sync.is_empty() {
+            let (done, is_done) = oneshot::channel();
+            inbox.send((to_sync, done))?;
+            is_done.await?;
         }
-        inbox.send((bytes, done))?;
-        is_done.await?;
-        client.write_all(b"+OK\r\n").await?;
+        client.write_all(reply.as_bytes()).await?;
     }
 }
 
 async fn lead(
     mut requests: mpsc::UnboundedReceiver<Request>,
-    mut followers: Vec<TcpStream>,
+    followers: Vec<TcpStream>,
     mut log: Log,
 ) -> io::Result<()> {
+    let open = |one: TcpStream| one.set_nonblocking(true).and(tokio::net::TcpStream::from_std(one));
+    let mut followers = followers.into_iter().map(open).collect::<io::Result<Vec<_>>>()?;
     let mut batch = Vec::new();
     while requests.recv_many(&mut batch, usize::MAX).await > 0 {
-        tokio::task::yield_now().await;
+        // A sync is worth waiting for more. A question leaves at once, before the last replies are written.
+        if !batch[0].0.is_empty() {
+            tokio::task::yield_now().await;
+        }
         batch.extend(std::iter::from_fn(|| requests.try_recv().ok()));
         let length: usize = batch.iter().map(|(bytes, _)| bytes.len()).sum();
         let mut frame = length.to_le_bytes().to_vec();
         batch.iter().for_each(|(bytes, _)| frame.extend_from_slice(bytes));
-        followers.iter_mut().try_for_each(|follower| follower.write_all(&frame))?;
-        log.append(&frame)?;
-        followers.iter_mut().try_for_each(|follower| follower.read_exact(&mut [0]))?;
+        for follower in &mut followers {
+            follower.write_all(&frame).await?;
+        }
+        log.append(&frame[size_of::<usize>()..])?;
+        for follower in &mut followers {
+            // With room to spare, so that no second read is made to learn that there is no more.
+            if follower.read(&mut [0; 8]).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
         batch.drain(..).for_each(|(_, done)| _ = done.send(()));
     }
     Ok(())
@@ -117,6 +141,9 @@ impl Log {
     }
 
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        if bytes.is_empty() {
+            return Ok(());
+        }
         self.file.write_all_at(bytes, self.tail as u64)?;
         self.tail = (self.tail + bytes.len()) % LOG_BYTES;
         self.file.sync_data()

@@ -25,6 +25,8 @@ const KEYS_PER_COMMAND: usize = 1000;
 /// How far a count that depends on chance may be off: five standard deviations and more.
 const TOLERANCE: f64 = 0.03;
 
+const GET: &str = "GET key:__rand_int__";
+
 const LOCK: &str = "if redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', 600000) then return 1 end \
     if redis.call('get', KEYS[1]) == ARGV[1] then return -redis.call('del', KEYS[1]) end return 0";
 
@@ -89,11 +91,11 @@ impl Case {
     /// The command, once what it needs is there.
     fn prepare(self, client: &mut Client) -> Result<String> {
         Ok(match self {
-            Case::Set => format!("SET set:__rand_int__ {VALUE}"),
+            Case::Set => set(),
             Case::SetPipelined => format!("SET pip:__rand_int__ {VALUE}"),
             Case::Get => {
                 fill(client, 0..KEYS)?;
-                "GET key:__rand_int__".to_owned()
+                GET.to_owned()
             }
             Case::Incr => "INCR counter:__rand_int__".to_owned(),
             Case::Lpush => format!("LPUSH list {VALUE}"),
@@ -129,13 +131,17 @@ impl Case {
     }
 }
 
-/// [`Case::Set`] for a server that keeps nothing.
-pub fn unchecked_sets(port: u16, seconds: f64) -> Result<Figures> {
-    let send =
-        |requests| benchmark(port, &format!("SET set:__rand_int__ {VALUE}"), 1, requests, KEYS);
+/// [`Case::Get`], or else [`Case::Set`], for a server that keeps nothing.
+pub fn unchecked(case: Case, port: u16, seconds: f64) -> Result<Figures> {
+    let command = if case == Case::Get { GET.to_owned() } else { set() };
+    let send = |requests| benchmark(port, &command, 1, requests, KEYS);
     let (guess, _) = send(WARM_UP_ROUNDS * CONNECTIONS)?;
     let (per_second, p99_milliseconds) = send((guess * seconds) as u64)?;
     Ok(Figures { per_second, p99_milliseconds, cpu_microseconds: None })
+}
+
+fn set() -> String {
+    format!("SET set:__rand_int__ {VALUE}")
 }
 
 /// Writes the keys of these numbers: 16 bytes each, with values of 3.

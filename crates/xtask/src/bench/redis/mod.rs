@@ -63,7 +63,7 @@ impl System {
     }
 
     fn takes(self, case: Case) -> bool {
-        case == Case::Set || !matches!(self, System::Bare(_))
+        matches!(case, Case::Set | Case::Get) || !matches!(self, System::Bare(_))
     }
 
     /// One run.
@@ -75,9 +75,10 @@ impl System {
         work: &Workplace,
     ) -> Result<Vec<(Case, System, Figures)>> {
         if let System::Bare(nodes) = self {
-            let load = |port| cases::unchecked_sets(port, seconds);
-            let figures = bare::serve(nodes, &work.fresh("servers")?, load)?;
-            return Ok(vec![(Case::Set, self, figures)]);
+            return bare::serve(nodes, &work.fresh("servers")?, |port| {
+                let measure = |&case| Ok((case, self, cases::unchecked(case, port, seconds)?));
+                cases.iter().filter(|case| self.takes(**case)).map(measure).collect()
+            });
         }
         let mut servers = self.start(synod, work)?;
         let measure = |&case: &Case| {
@@ -136,7 +137,9 @@ fn speed(options: &RedisOptions, synod: &Path, work: &Workplace) -> Result<Value
     println!(
         "redis has appendfsync always, and does not wait for its replicas; CPU is of all nodes"
     );
-    println!("bare only syncs what comes, on a majority: it parses and stores nothing");
+    println!(
+        "bare stores nothing: it syncs writes on a majority, and asks one before it answers reads"
+    );
     report(&cases, &systems, &measured).context("nothing was measured")
 }
 
