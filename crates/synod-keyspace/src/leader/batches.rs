@@ -151,7 +151,7 @@ impl Leader {
     }
 }
 
-/// A guess that is cheaper than finding the command: most have their key in the same place, and so do scripts.
+/// A guess, cheaper than finding the command: most have their key in one place, and scripts in another.
 fn likely_key(words: &[Bytes]) -> Option<&Bytes> {
     let start = words.first()?.first_chunk::<4>().map(|start| start.map(|byte| byte | 0x20));
     words.get(if matches!(start.as_ref(), Some(b"eval" | b"fcal")) { 3 } else { 1 })
