@@ -8,13 +8,10 @@ use crate::patch::Edit;
 /// See the module's text.
 pub(crate) enum Cell {
     Short { key_bytes: u8, end: u8, is_there: bool, bytes: [u8; SHORT_BYTES] },
-    Long { key_bytes: u32, is_there: bool, short_key: [u8; SHORT_KEY_BYTES], bytes: Vec<u8> },
+    Long { key_bytes: u32, is_there: bool, bytes: Vec<u8> },
 }
 
 const SHORT_BYTES: usize = 44;
-
-/// A long cell has such a key twice, so that a page is found without a further miss.
-const SHORT_KEY_BYTES: usize = 16;
 
 impl Cell {
     /// Without a value it stands for a cell that is not there.
@@ -22,9 +19,11 @@ impl Cell {
         let (is_there, value) = (value.is_some(), value.unwrap_or_default());
         let (mut bytes, end) = ([0; SHORT_BYTES], key.len() + value.len());
         if end > SHORT_BYTES {
-            let bytes = [key, value].concat();
-            let short_key = *bytes.first_chunk().expect("it is long");
-            return Cell::Long { key_bytes: key.len() as u32, is_there, short_key, bytes };
+            return Cell::Long {
+                key_bytes: key.len() as u32,
+                is_there,
+                bytes: [key, value].concat(),
+            };
         }
         bytes[..key.len()].copy_from_slice(key);
         bytes[key.len()..end].copy_from_slice(value);
@@ -35,10 +34,7 @@ impl Cell {
     pub fn key(&self) -> &[u8] {
         match self {
             Cell::Short { key_bytes, bytes, .. } => &bytes[..usize::from(*key_bytes)],
-            Cell::Long { key_bytes, short_key, bytes, .. } => {
-                let key = ..*key_bytes as usize;
-                short_key.get(key).unwrap_or_else(|| &bytes[key])
-            }
+            Cell::Long { key_bytes, bytes, .. } => &bytes[..*key_bytes as usize],
         }
     }
 
@@ -48,17 +44,10 @@ impl Cell {
             Cell::Short { key_bytes, end, is_there, bytes } => {
                 is_there.then(|| &bytes[usize::from(*key_bytes)..usize::from(*end)])
             }
-            Cell::Long { key_bytes, is_there, bytes, .. } => {
+            Cell::Long { key_bytes, is_there, bytes } => {
                 is_there.then(|| &bytes[*key_bytes as usize..])
             }
         }
-    }
-
-    /// Reads a byte of each line of the processor's cache that the beginning of its value has: their misses
-    /// overlap, with each other and with those of the next cell. The result means nothing.
-    #[inline]
-    pub fn touch(&self) -> u8 {
-        self.value().unwrap_or_default().iter().step_by(64).take(16).fold(0, |sum, byte| sum ^ byte)
     }
 
     /// What it takes beside itself.

@@ -112,7 +112,7 @@ impl Cells {
             }
             // In a loop that does nothing else, the waits for memory overlap.
             let found = edits.iter().filter_map(|edit| self.gathered.find(edit.0, |_| true));
-            std::hint::black_box(found.fold(0, |sum, cell| sum ^ cell.touch()));
+            std::hint::black_box(found.fold(0, |sum, cell| sum ^ cell.key().first().unwrap_or(&0)));
             edits.drain(..).try_for_each(|(hash, key, edit)| self.edit(index, hash, key, edit))?;
         }
         Ok(())

@@ -293,14 +293,19 @@ impl Db {
         Ok(())
     }
 
-    /// This key may be wanted soon.
-    pub fn expect(&mut self, db: u32, name: &[u8]) {
-        if let Some(database) = self.head.databases.0.get(db as usize)
-            && name.len() <= MAX_PREFETCHED_BYTES
-        {
+    /// These keys, each in its database, may be wanted soon. Here the waits for memory overlap.
+    pub fn prefetch<'a>(&mut self, keys: impl Iterator<Item = (u32, &'a [u8])>) {
+        let (mut hashes, mut count) = ([0; 64], 0);
+        for (db, name) in keys.filter(|(_, name)| name.len() <= MAX_PREFETCHED_BYTES) {
+            let Some(database) = self.head.databases.0.get(db as usize) else { continue };
             self.spell_in(database.id, name);
-            self.store.cache.expect(&self.scratch);
+            hashes[count] = self.cache.hash(&self.scratch);
+            count = (count + 1) % hashes.len();
+            if count == 0 {
+                self.cache.prefetch_keys(&hashes);
+            }
         }
+        self.cache.prefetch_keys(&hashes[..count]);
     }
 
     /// Puts the key of this key's cell into `scratch`.

@@ -23,12 +23,10 @@ impl Leader {
             let batch = Batch::take(&mut input).ok().filter(|batch| batch.mode == Mode::Each);
             batches.push(batch.ok_or(MALFORMED)?);
         }
-        for batch in &batches {
-            self.db.cache.expect(&Stub::of(id, batch.ticket).cell());
-            let keys = batch.commands.iter().filter_map(|words| likely_key(words));
-            keys.for_each(|name| self.db.expect(batch.db, name));
-        }
-        self.db.cache.prefetch();
+        // Most commands have their key there.
+        self.db.prefetch(batches.iter().flat_map(|batch| {
+            batch.commands.iter().filter_map(|words| Some((batch.db, &words.get(1)?[..])))
+        }));
         let (mut count, mut answers) = (0, Encoder::with_capacity(16 * batches.len()));
         for batch in &batches {
             let answer = self.run(id, batch).or_else(|fail| refusal(fail).map(Some))?;
@@ -149,12 +147,6 @@ impl Leader {
             self.waiters.on_all_written();
         }
     }
-}
-
-/// A guess, cheaper than finding the command: most have their key in one place, and scripts in another.
-fn likely_key(words: &[Bytes]) -> Option<&Bytes> {
-    let start = words.first()?.first_chunk::<4>().map(|start| start.map(|byte| byte | 0x20));
-    words.get(if matches!(start.as_ref(), Some(b"eval" | b"fcal")) { 3 } else { 1 })
 }
 
 /// The bytes of the one reply of a transaction, or of a batch's first command.

@@ -34,7 +34,7 @@ impl Stub {
         Stub { lane: (id.node, ticket.lane), number: (u64::from(id.start_number), ticket.number) }
     }
 
-    pub fn cell(self) -> [u8; 13] {
+    fn cell(self) -> [u8; 13] {
         let mut key = [RECEIPT; 13];
         key[1..9].copy_from_slice(&self.lane.0.0.to_be_bytes());
         key[9..].copy_from_slice(&self.lane.1.to_be_bytes());

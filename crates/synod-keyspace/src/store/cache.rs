@@ -20,8 +20,6 @@ pub(crate) struct Cache {
     shards: Vec<Shard>,
     pub(super) filter: Filter,
     stored_patches: u64,
-    /// Hashes, each with the place of its map in a shard.
-    expected: Vec<(u64, usize)>,
     /// For all shards together.
     pub budget_bytes: usize,
 }
@@ -52,8 +50,8 @@ const _: () = assert!(size_of::<Slot>() == 64);
 impl Cache {
     pub(super) fn new(engine: Arc<dyn Engine>, seed: u64) -> Self {
         let (seed, shards) = (Seed(seed), (0..SHARDS).map(|_| Shard::default()).collect());
-        let (filter, expected, budget_bytes) = (Filter::new(seed), Vec::new(), 1024 * 1024);
-        Cache { engine, seed, shards, filter, stored_patches: 0, expected, budget_bytes }
+        let filter = Filter::new(seed);
+        Cache { engine, seed, shards, filter, stored_patches: 0, budget_bytes: 1024 * 1024 }
     }
 
     /// With the count of bytes to which its growth is to be added.
@@ -89,21 +87,15 @@ impl Cache {
         slot.map(|slot| slot.cell.value().is_some())
     }
 
-    /// This cell may be wanted soon.
-    pub fn expect(&mut self, key: &[u8]) {
-        self.expected.push((self.seed.hash(key), usize::from(key[0] == KEY)));
-        if self.expected.len() == MAX_EXPECTED {
-            self.prefetch();
-        }
+    pub fn hash(&self, key: &[u8]) -> u64 {
+        self.seed.hash(key)
     }
 
-    /// Has the processor fetch those cells. In a loop that does nothing else, the waits for memory overlap.
-    pub fn prefetch(&mut self) {
-        let find = |(hash, kind): (u64, usize)| {
-            self.shards[shard_of(hash)].slots[kind].find(hash, |_| true)
-        };
-        let slots = self.expected.drain(..).filter_map(find);
-        std::hint::black_box(slots.fold(0, |sum, slot| sum ^ slot.cell.touch()));
+    /// Has the processor fetch the slots of the keys of these hashes.
+    pub fn prefetch_keys(&self, hashes: &[u64]) {
+        let find = |hash: &u64| self.shards[shard_of(*hash)].slots[1].find(*hash, |_| true);
+        let firsts = hashes.iter().filter_map(|hash| find(hash)?.cell.key().first());
+        std::hint::black_box(firsts.fold(0, |sum, byte| sum ^ byte));
     }
 
     pub(super) fn on_stored(&mut self, patches: u64) {
@@ -163,7 +155,6 @@ impl Slot {
 }
 
 const SHARDS: usize = 64;
-const MAX_EXPECTED: usize = 128;
 
 /// What a slot takes in a map that is partly empty.
 const SLOT_BYTES: usize = 150;
