@@ -15,6 +15,19 @@ pub fn give_back_at_once() {
     mimalloc_option::set(mimalloc_option::PURGE_DELAY, 0);
 }
 
+/// Does without the kernel's huge pages from now on, if jobs have only so much memory. Those that are partly
+/// used take 20 to 50 MiB, and the kernel fills up more of them the longer a job runs.
+pub fn keep_close_to(budget_bytes: u64) {
+    if budget_bytes < HUGE_PAGES_FROM_BYTES {
+        // Where it is refused the job runs all the same.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
+}
+
+/// What a job keeps back of such a budget has room for them, and large tables are an eighth faster with them.
+const HUGE_PAGES_FROM_BYTES: u64 = 256 << 20;
+
 /// Has the first failure to get memory say why, if somebody has limited it: the process may end by that with
 /// nothing but a number of bytes.
 pub fn tell_of_limits() {

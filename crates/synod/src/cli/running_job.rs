@@ -16,6 +16,7 @@ use super::failure::Failure;
 use super::progress::View;
 use super::signals::{INTERRUPTED, StopSignals};
 use super::threads;
+use crate::allocator;
 
 /// How often the progress is looked at.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
@@ -106,6 +107,7 @@ pub fn run_here(
     watcher: impl Watcher,
     at_stop: AtStop,
 ) -> Result<Result<JobSummary, JobError>, Failure> {
+    allocator::keep_close_to(spec.memory_bytes);
     let (done, finished) = oneshot::channel();
     let worker = threads::start({
         let progress = Arc::clone(progress);

@@ -12,6 +12,7 @@ use super::access::AccessFlags;
 use super::failure::Failure;
 use super::server::{start_log, stop_when_stdin_ends};
 use super::{Outcome, parse};
+use crate::allocator;
 
 /// Take tasks of MapReduce jobs, without being a node
 #[derive(Args, Debug)]
@@ -108,6 +109,9 @@ impl Worker {
         options.jobs.memory_bytes = self.job_memory;
         options.jobs.commands = self.job_commands;
         options.jobs.ahead_percent = self.job_ahead_percent;
+        if let Some(bytes) = self.job_memory {
+            allocator::keep_close_to(bytes);
+        }
         run_worker(options, |ready| print_ready(&ready))?;
         Ok(())
     }
