@@ -2,6 +2,8 @@
 //!
 //! What it is worth is in docs/BENCHMARKS.md.
 
+use synod::jobs::memory_limit::MemoryLimit;
+
 /// Many small buffers live between two turns of the node.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
@@ -18,14 +20,15 @@ pub fn give_back_at_once() {
 /// Does without the kernel's huge pages from now on, if jobs have only so much memory. Those that are partly
 /// used take 20 to 50 MiB, and the kernel fills up more of them the longer a job runs.
 pub fn keep_close_to(budget_bytes: u64) {
-    if budget_bytes < HUGE_PAGES_FROM_BYTES {
+    let limited = MemoryLimit::of_this_process().map_or(u64::MAX, |limit| limit.for_jobs());
+    if budget_bytes.min(limited) < HUGE_PAGES_FROM_BYTES {
         // Where it is refused the job runs all the same.
         #[cfg(target_os = "linux")]
         let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
 }
 
-/// What a job keeps back of such a budget has room for them, and large tables are an eighth faster with them.
+/// From here on jobs keep to their budget with them, and large tables are an eighth faster.
 const HUGE_PAGES_FROM_BYTES: u64 = 256 << 20;
 
 /// Has the first failure to get memory say why, if somebody has limited it: the process may end by that with

@@ -19,7 +19,7 @@ use support::mount::way_to_mount;
 use support::parts::{assert_same, parts};
 use support::process::Process;
 use support::text::Text;
-use support::{PATIENCE, refused, succeed, synod, wait_for};
+use support::{PATIENCE, may_have_huge_pages, refused, succeed, synod, wait_for};
 use synod::client::{Consistency, Kv};
 use synod::jobs::cluster::names::PREFIX;
 use synod::jobs::cluster::{JobState, JobView, TaskKind, View};
@@ -331,6 +331,17 @@ fn a_job_whose_only_worker_has_a_full_disk_fails_with_that_and_leaves_nothing() 
     let (small, out) = (small.to_str().unwrap(), bench.path("out").to_str().unwrap().to_owned());
     succeed(&["run", "sort", small, "--output", &out, "--endpoints", &bench.endpoints]);
     assert_eq!(parts(&bench.path("out")).values().map(Vec::len).sum::<usize>(), 10);
+}
+
+#[test]
+fn a_worker_with_little_memory_does_without_huge_pages_and_one_with_more_keeps_them() {
+    let cluster = Cluster::start(1);
+    let mut bench = Bench::new(0, cluster.endpoints(), TempDir::new().unwrap());
+    bench.add_worker("little", &["--job-memory", "255M"]);
+    bench.add_worker("more", &["--job-memory", "256M"]);
+    let may_have = |worker: &Process| may_have_huge_pages(format!("/proc/{}/status", worker.id()));
+    assert!(!may_have(&bench.workers[0]));
+    assert_eq!(may_have(&bench.workers[1]), may_have_huge_pages("/proc/self/status"));
 }
 
 #[test]

@@ -98,6 +98,12 @@ impl Default for JobsOptions {
 }
 
 impl JobsOptions {
+    /// The memory of all tasks here: what was given, or what follows from the machine, if that says so.
+    #[must_use]
+    pub fn budget_bytes(&self) -> Option<u64> {
+        self.memory_bytes.or_else(memory::half_of_this_machine)
+    }
+
     /// Tasks at a time.
     pub(crate) fn slots(&self) -> u32 {
         let cores = || std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);

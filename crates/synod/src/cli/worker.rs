@@ -109,7 +109,7 @@ impl Worker {
         options.jobs.memory_bytes = self.job_memory;
         options.jobs.commands = self.job_commands;
         options.jobs.ahead_percent = self.job_ahead_percent;
-        if let Some(bytes) = self.job_memory {
+        if let Some(bytes) = options.jobs.budget_bytes() {
             allocator::keep_close_to(bytes);
         }
         run_worker(options, |ready| print_ready(&ready))?;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use crate::support::parts::parts;
-use crate::support::{binary, succeed};
+use crate::support::{binary, may_have_huge_pages, succeed};
 
 /// Runs the binary with so much address space.
 fn within(mib: u64, arguments: &[&str]) -> Output {
@@ -70,4 +70,25 @@ fn what_does_not_fit_into_the_address_space_names_the_limit() {
             assert!(is_clear && !said.contains("panicked"), "{job} in {mib} MiB: {said}");
         }
     }
+}
+
+/// What huge pages take is a matter of chance, so it is asked whether there may be any. A job's programs have
+/// that from its process.
+#[test]
+fn a_job_with_little_memory_does_without_huge_pages_and_one_with_more_keeps_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let input = folder.path().join("in");
+    fs::write(&input, "one line\n").unwrap();
+    let in_job = |limit_mib: u64, memory_mib: &str| {
+        let output = folder.path().join(memory_mib);
+        let mut job = vec!["streaming", "-input", input.to_str().unwrap(), "-reducer", "NONE"];
+        job.extend(["-output", output.to_str().unwrap(), "-mapper", "cat - /proc/self/status"]);
+        job.extend(["--memory-mib", memory_mib]);
+        let ran = within(limit_mib, &job);
+        assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+        may_have_huge_pages(output.join("part-00000"))
+    };
+    assert!(!in_job(8192, "255"));
+    assert!(!in_job(1000, "1024"), "it has a quarter of its limit");
+    assert_eq!(in_job(8192, "256"), may_have_huge_pages("/proc/self/status"));
 }

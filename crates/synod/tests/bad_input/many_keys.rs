@@ -15,8 +15,8 @@ use crate::support::synod;
 
 /// 56 MB of text, each key twice in it.
 const KEYS: u64 = 2_000_000;
-/// At 64 MiB up to 115 were seen, of which 26 to 44 are the program's file, by how the kernel has cached it. Who
-/// took twice the budget would be over it.
+/// At 64 MiB up to 115 were seen, of which 26 to 44 are the program's file, by how the kernel has cached it.
+/// Who took twice the budget would be over it.
 const MARGIN_MIB: u64 = 60;
 
 fn key(number: u64) -> String {
@@ -72,27 +72,4 @@ fn two_million_keys_are_counted_within_little_memory_and_not_more_than_they_need
     let (little, much) = (count(64), count(1024));
     assert!(little < 64 + MARGIN_MIB, "{little} MiB");
     assert!(little * 5 / 4 < much, "a larger budget was of no use: {little} and {much} MiB");
-}
-
-/// What huge pages take is a matter of chance, so it is asked whether there may be any. A job's programs have
-/// that from its process.
-#[test]
-fn a_job_with_little_memory_does_without_huge_pages_and_one_with_more_keeps_them() {
-    let folder = TempDir::new().unwrap();
-    fs::write(folder.path().join("in"), "one line\n").unwrap();
-    let may_have = |status: &Path| {
-        let status = fs::read_to_string(status).unwrap();
-        let value = status.lines().find_map(|line| line.strip_prefix("THP_enabled:"));
-        value.expect("Linux tells since 5.0").trim() == "1"
-    };
-    let in_job = |memory_mib: &str| {
-        let mut command = synod(&["streaming", "-input", "in", "-output", memory_mib]);
-        command.args(["-mapper", "cat - /proc/self/status", "-reducer", "NONE"]);
-        command.args(["--memory-mib", memory_mib]).current_dir(folder.path());
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        may_have(&folder.path().join(memory_mib).join("part-00000"))
-    };
-    assert!(!in_job("255"));
-    assert_eq!(in_job("256"), may_have(Path::new("/proc/self/status")));
 }

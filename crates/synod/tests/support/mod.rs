@@ -22,7 +22,7 @@ pub mod pty;
 pub mod s3;
 pub mod text;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -66,6 +66,13 @@ pub fn wait_for<T>(what: &str, patience: Duration, mut look: impl FnMut() -> Opt
         assert!(started.elapsed() < patience, "waited {patience:?} in vain for {what}");
         std::thread::sleep(LOOK_INTERVAL);
     }
+}
+
+/// Whether the process of which this is a `/proc/PID/status` may have huge pages.
+pub fn may_have_huge_pages(status: impl AsRef<Path>) -> bool {
+    let status = std::fs::read_to_string(status).expect("the process has a status");
+    let value = status.lines().find_map(|line| line.strip_prefix("THP_enabled:"));
+    value.expect("Linux tells since 5.0").trim() == "1"
 }
 
 /// Says something that is seen although the test passes: the test harness shows what is printed only

@@ -38,7 +38,7 @@ use super::failpoints::Failpoints;
 use super::file_cache::FileCache;
 use super::folders::{folder_of, keep_logs_only, remove_folder, strip_all};
 use super::host::build_of_this_program;
-use super::memory::{half_of_this_machine, least_for};
+use super::memory::least_for;
 use super::pool::Pool;
 use super::records::{Applied, apply, follow};
 use super::stores::stores_of_job;
@@ -152,7 +152,7 @@ impl<K: Kv> JobService<K> {
         // A receiver without its sender keeps the last value.
         let (_, drain) = watch::channel(false);
         let slots = options.slots();
-        let memory_bytes = options.memory_bytes.or_else(half_of_this_machine);
+        let memory_bytes = options.budget_bytes();
         let (sender, results) = mpsc::channel(WAITING_RESULTS);
         let tasks = Tasks {
             slots,
