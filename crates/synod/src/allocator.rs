@@ -19,7 +19,7 @@ pub fn give_back_at_once() {
 
 /// Does without the kernel's huge pages from now on, if jobs have only so much memory. Those that are partly
 /// used take 20 to 50 MiB, and the kernel fills up more of them the longer a job runs.
-pub fn keep_close_to(budget_bytes: u64) {
+pub fn avoid_huge_pages_if_tight(budget_bytes: u64) {
     let limited = MemoryLimit::of_this_process().map_or(u64::MAX, |limit| limit.for_jobs());
     if budget_bytes.min(limited) < HUGE_PAGES_FROM_BYTES {
         // Where it is refused the job runs all the same.

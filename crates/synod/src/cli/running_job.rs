@@ -107,7 +107,7 @@ pub fn run_here(
     watcher: impl Watcher,
     at_stop: AtStop,
 ) -> Result<Result<JobSummary, JobError>, Failure> {
-    allocator::keep_close_to(spec.memory_bytes);
+    allocator::avoid_huge_pages_if_tight(spec.memory_bytes);
     let (done, finished) = oneshot::channel();
     let worker = threads::start({
         let progress = Arc::clone(progress);

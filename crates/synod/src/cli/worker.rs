@@ -110,7 +110,7 @@ impl Worker {
         options.jobs.commands = self.job_commands;
         options.jobs.ahead_percent = self.job_ahead_percent;
         if let Some(bytes) = options.jobs.budget_bytes() {
-            allocator::keep_close_to(bytes);
+            allocator::avoid_huge_pages_if_tight(bytes);
         }
         run_worker(options, |ready| print_ready(&ready))?;
         Ok(())
