@@ -8,14 +8,14 @@
 //! ```
 
 use std::collections::BTreeSet;
-use std::path::Path;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
 use synod_sim::run::{Kind, run};
 
-use super::cargo;
 use super::patch::Patch;
+use super::{cargo, switch, target_folder};
 
 /// With no bug switched on so many seeds of each kind run as they do in the product. Jobs take longer, and
 /// use all that keys do.
@@ -73,14 +73,31 @@ fn simulate(copy: &Path, bug: Option<&str>, kind: Kind, seeds: u64) -> Result<Si
         Kind::Tables => "tables",
         Kind::Redis => "redis",
     };
-    let output = cargo(copy, bug)
-        .args(["run", "--quiet", "--release", "--package", "synod-sim", "--example", "sim", "--"])
+    let mut simulator = Command::new(build(copy)?);
+    switch::turn(&mut simulator, bug);
+    let output = simulator
+        .current_dir(copy)
         .args([&seeds.to_string(), "1", users, "until-failure"])
         .stderr(Stdio::inherit())
         .output()
-        .context("cannot run cargo")?;
+        .context("cannot run the planted simulator")?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     Ok(Simulated { code: output.status.code(), printed })
+}
+
+/// The planted simulator, built if it is not up to date.
+fn build(copy: &Path) -> Result<PathBuf> {
+    // With the package `synod`, of which nothing is built: its features decide on those of dependencies.
+    // `cargo run` takes one package only.
+    let built = cargo(copy, None)
+        .args(["build", "--quiet", "--release", "--package", "synod", "--package", "synod-sim"])
+        .args(["--example", "sim"])
+        .status()
+        .context("cannot run cargo")?;
+    if !built.success() {
+        bail!("the planted simulator does not compile");
+    }
+    Ok(copy.join(target_folder()).join("release/examples/sim"))
 }
 
 /// `ours`: seeds, and the trace of each as it should be.
