@@ -8,7 +8,7 @@
 //! ```
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
@@ -31,7 +31,9 @@ struct Expectation {
 }
 
 /// With no bug switched on everything that happens is what happens in the simulator that is linked in here.
+/// It builds the one that [`judge_bug`] runs, too.
 pub(super) fn control(copy: &Path) -> Result<()> {
+    build(copy)?;
     for (kind, seeds) in CONTROL {
         let simulated = simulate(copy, None, kind, seeds)?;
         let ours = (1..=seeds).map(|seed| (seed, run(kind, seed).trace));
@@ -58,9 +60,8 @@ impl Simulated {
     fn violations(&self) -> Result<&str> {
         let summary = self.printed.lines().rev().find_map(|line| line.rsplit_once("violations="));
         let code = self.code;
-        let (_, count) = summary.with_context(|| {
-            format!("it did not come to its summary (exit code {code:?}); does it compile?")
-        })?;
+        let (_, count) = summary
+            .with_context(|| format!("it did not come to its summary (exit code {code:?})"))?;
         Ok(count.trim())
     }
 }
@@ -73,7 +74,7 @@ fn simulate(copy: &Path, bug: Option<&str>, kind: Kind, seeds: u64) -> Result<Si
         Kind::Tables => "tables",
         Kind::Redis => "redis",
     };
-    let mut simulator = Command::new(build(copy)?);
+    let mut simulator = Command::new(copy.join(target_folder()).join("release/examples/sim"));
     switch::turn(&mut simulator, bug);
     let output = simulator
         .current_dir(copy)
@@ -85,8 +86,7 @@ fn simulate(copy: &Path, bug: Option<&str>, kind: Kind, seeds: u64) -> Result<Si
     Ok(Simulated { code: output.status.code(), printed })
 }
 
-/// The planted simulator, built if it is not up to date.
-fn build(copy: &Path) -> Result<PathBuf> {
+fn build(copy: &Path) -> Result<()> {
     // With the package `synod`, of which nothing is built: its features decide on those of dependencies.
     // `cargo run` takes one package only.
     let built = cargo(copy, None)
@@ -97,7 +97,7 @@ fn build(copy: &Path) -> Result<PathBuf> {
     if !built.success() {
         bail!("the planted simulator does not compile");
     }
-    Ok(copy.join(target_folder()).join("release/examples/sim"))
+    Ok(())
 }
 
 /// `ours`: seeds, and the trace of each as it should be.
@@ -226,6 +226,6 @@ mod tests {
         assert!(said(0, "sim: seeds=2 violations=0\n", &ours).contains("seed 1"));
         let broken = "sim: seed 1: lost-write: gone\nsim: seeds=1 violations=1\n";
         assert!(said(1, broken, &ours).contains("lost-write: gone"));
-        assert!(said(101, "", &ours).contains("does it compile"));
+        assert!(said(101, "", &ours).contains("did not come to its summary (exit code Some(101))"));
     }
 }
