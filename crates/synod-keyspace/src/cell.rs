@@ -1,5 +1,5 @@
 //! [`Cell`]: a key and what it holds, side by side in memory. A short one needs no allocation, so finding it
-//! in a map misses the processor's cache once, not three times.
+//! in a map misses the processor's cache once, not three times. A page keeps its key there, too.
 
 use std::ops::Range;
 
@@ -8,17 +8,23 @@ use crate::patch::Edit;
 /// See the module's text.
 pub(crate) enum Cell {
     Short { key_bytes: u8, end: u8, is_there: bool, bytes: [u8; SHORT_BYTES] },
+    ShortKey { key_bytes: u8, key: [u8; SHORT_KEY_BYTES], value: Vec<u8> },
     Long { key_bytes: u32, is_there: bool, bytes: Vec<u8> },
 }
 
 const SHORT_BYTES: usize = 44;
+const SHORT_KEY_BYTES: usize = 22;
 
 impl Cell {
     /// Without a value it stands for a cell that is not there.
     pub fn new(key: &[u8], value: Option<&[u8]>) -> Self {
         let (is_there, value) = (value.is_some(), value.unwrap_or_default());
         let (mut bytes, end) = ([0; SHORT_BYTES], key.len() + value.len());
-        if end > SHORT_BYTES {
+        if end > SHORT_BYTES && key.len() <= SHORT_KEY_BYTES {
+            let mut own = [0; SHORT_KEY_BYTES];
+            own[..key.len()].copy_from_slice(key);
+            return Cell::ShortKey { key_bytes: key.len() as u8, key: own, value: value.to_vec() };
+        } else if end > SHORT_BYTES {
             return Cell::Long {
                 key_bytes: key.len() as u32,
                 is_there,
@@ -34,7 +40,22 @@ impl Cell {
     pub fn key(&self) -> &[u8] {
         match self {
             Cell::Short { key_bytes, bytes, .. } => &bytes[..usize::from(*key_bytes)],
+            Cell::ShortKey { key_bytes, key, .. } => &key[..usize::from(*key_bytes)],
             Cell::Long { key_bytes, bytes, .. } => &bytes[..*key_bytes as usize],
+        }
+    }
+
+    /// The keys of pages and receipts need no call of `memcmp`.
+    #[inline]
+    pub fn has_key(&self, key: &[u8]) -> bool {
+        let own = self.key();
+        match key.len() {
+            length if length != own.len() => false,
+            8..=16 => {
+                own.last_chunk::<8>() == key.last_chunk()
+                    && own.first_chunk::<8>() == key.first_chunk()
+            }
+            _ => own == key,
         }
     }
 
@@ -44,6 +65,7 @@ impl Cell {
             Cell::Short { key_bytes, end, is_there, bytes } => {
                 is_there.then(|| &bytes[usize::from(*key_bytes)..usize::from(*end)])
             }
+            Cell::ShortKey { value, .. } => Some(value),
             Cell::Long { key_bytes, is_there, bytes } => {
                 is_there.then(|| &bytes[*key_bytes as usize..])
             }
@@ -52,7 +74,10 @@ impl Cell {
 
     /// What it takes beside itself.
     pub fn heap_bytes(&self) -> usize {
-        if let Cell::Long { bytes, .. } = self { bytes.capacity() } else { 0 }
+        match self {
+            Cell::Short { .. } => 0,
+            Cell::ShortKey { value: bytes, .. } | Cell::Long { bytes, .. } => bytes.capacity(),
+        }
     }
 
     /// `None` if the edit does not fit.
@@ -70,7 +95,7 @@ impl Cell {
     }
 
     fn splice(&mut self, span: Range<usize>, new: &[u8]) {
-        let key_bytes = self.key().len();
+        let key_bytes = if let Cell::ShortKey { .. } = self { 0 } else { self.key().len() };
         let (start, old_end) = (key_bytes + span.start, key_bytes + span.end);
         let new_end = start + new.len();
         match self {
@@ -81,7 +106,7 @@ impl Cell {
                 let parts = [&bytes[key_bytes..start], new, &bytes[old_end..usize::from(*end)]];
                 *self = Cell::new(&bytes[..key_bytes], Some(&parts.concat()));
             }
-            Cell::Long { bytes, .. } => {
+            Cell::ShortKey { value: bytes, .. } | Cell::Long { bytes, .. } => {
                 let (before, after) = (bytes.len(), bytes.len() + new_end - old_end);
                 if after > bytes.capacity() {
                     // Doubled, a page would take twice what it can ever hold.
@@ -98,9 +123,33 @@ impl Cell {
     }
 }
 
+/// Has the processor fetch the first lines of these bytes at once, not one after the other.
+#[inline]
+pub(crate) fn prefetch(bytes: &[u8]) {
+    let lines = bytes.as_chunks::<64>().0.iter().take(PREFETCHED_LINES);
+    let first = bytes.first().copied().unwrap_or(0);
+    std::hint::black_box(lines.fold(first, |sum, line| sum ^ line[63]));
+}
+
+/// Those of a page.
+const PREFETCHED_LINES: usize = 16;
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_that_differs_in_one_byte_or_in_its_length_is_another() {
+        for (length, value) in (1..60).flat_map(|length| [(length, 0), (length, 100)]) {
+            let key = vec![7; length];
+            let cell = Cell::new(&key, Some(&vec![7; value]));
+            assert!(cell.has_key(&key));
+            assert!(!cell.has_key(&key[1..]) && !cell.has_key(&vec![7; length + 1]));
+            for at in 0..length {
+                assert!(!cell.has_key(&[&key[..at], &[8], &key[at + 1..]].concat()));
+            }
+        }
+    }
 
     #[test]
     fn edits_do_the_same_to_short_and_long_cells_as_to_a_vector() {

@@ -12,7 +12,7 @@ use hashbrown::HashTable;
 use synod_base::{LogIndex, LogStart};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
-use crate::cell::Cell;
+use crate::cell::{Cell, prefetch};
 use crate::fail::damaged;
 use crate::hashing::Seed;
 use crate::head::{HEAD, Head};
@@ -113,6 +113,13 @@ impl Cells {
             // In a loop that does nothing else, the waits for memory overlap.
             let found = edits.iter().filter_map(|edit| self.gathered.find(edit.0, |_| true));
             std::hint::black_box(found.fold(0, |sum, cell| sum ^ cell.key().first().unwrap_or(&0)));
+            let moved = edits.iter().filter_map(|(hash, _, edit)| match edit {
+                Edit::Splice(span, new) if span.len() != new.len() => {
+                    self.gathered.find(*hash, |_| true)?.value()?.get(span.start..)
+                }
+                _ => None,
+            });
+            moved.for_each(prefetch);
             edits.drain(..).try_for_each(|(hash, key, edit)| self.edit(index, hash, key, edit))?;
         }
         Ok(())
@@ -129,7 +136,7 @@ impl Cells {
             let head = Head::of_cell(Some(head))?;
             (self.applied.patches, self.size) = (head.patches, size_in(&head));
         }
-        if let Some(cell) = self.gathered.find_mut(hash, |cell| cell.key() == key) {
+        if let Some(cell) = self.gathered.find_mut(hash, |cell| cell.has_key(key)) {
             return cell.apply(&edit).ok_or_else(|| misfit(index));
         }
         let cell = match edit {

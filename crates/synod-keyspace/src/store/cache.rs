@@ -62,7 +62,7 @@ impl Cache {
         if shard.load > budget.max(shard.pinned * 3 / 2) {
             shard.clear(budget * 3 / 4, self.stored_patches, &mut self.filter);
         }
-        let is_it = |slot: &Slot| slot.cell.key() == key;
+        let is_it = |slot: &Slot| slot.cell.has_key(key);
         let slots = &mut shard.slots[usize::from(key[0] == KEY)];
         let slot = match slots.entry(hash, is_it, |slot| seed.hash(slot.cell.key())) {
             Entry::Occupied(mut found) => {
@@ -83,7 +83,7 @@ impl Cache {
     pub(super) fn has(&self, key: &[u8]) -> Option<bool> {
         let hash = self.seed.hash(key);
         let slots = &self.shards[shard_of(hash)].slots[usize::from(key[0] == KEY)];
-        let slot = slots.find(hash, |slot| slot.cell.key() == key);
+        let slot = slots.find(hash, |slot| slot.cell.has_key(key));
         slot.map(|slot| slot.cell.value().is_some())
     }
 

@@ -59,14 +59,6 @@ impl<'a> Iterator for Entries<'a> {
     }
 }
 
-/// Has the processor fetch all of its lines at once. A search would wait for one after the other.
-#[inline]
-pub(super) fn prefetched(page: &[u8]) -> &[u8] {
-    let lines = page.as_chunks::<64>().0.iter().take(PAGE_BYTES / 64);
-    std::hint::black_box(lines.fold(0, |sum, line| sum ^ line[63]));
-    page
-}
-
 pub(super) fn entry(key: &[u8], value: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(key.len() + value.len() + 8);
     put_bytes(&mut bytes, key);

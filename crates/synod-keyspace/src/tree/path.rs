@@ -6,9 +6,10 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::page::{
-    COUNT_BYTES, Child, EMPTY, Entry, Growth, cell_of, division, entries, items_in, prefetched,
+    COUNT_BYTES, Child, EMPTY, Entry, Growth, PAGE_BYTES, cell_of, division, entries, items_in,
 };
 use super::{Tree, page_of};
+use crate::cell::prefetch;
 use crate::fail::Result;
 use crate::store::Store;
 
@@ -21,6 +22,7 @@ pub(super) enum Seek<'a> {
 pub(super) struct Path {
     above: Vec<Step>,
     pub leaf: u64,
+    leaf_bytes: usize,
     /// The bytes of the item; empty, where it would be, if there is none.
     pub span: Range<usize>,
     value_bytes: usize,
@@ -62,7 +64,8 @@ impl Tree {
             is_last &= chosen.span.end == page.len();
             above.push(Step { page: at, span: chosen.span, items: child.items });
             at = child.page;
-            page = prefetched(page_of(store, at)?);
+            page = page_of(store, at)?;
+            prefetch(page);
         }
         let (mut span, mut value_bytes, mut in_leaf) = (page.len()..page.len(), 0, 0);
         for entry in entries(page) {
@@ -77,7 +80,8 @@ impl Tree {
             break;
         }
         is_last &= span.start == page.len();
-        Ok(Path { above, leaf: at, span, value_bytes, rank: rank + in_leaf, in_leaf, is_last })
+        let (leaf, leaf_bytes, rank) = (at, page.len(), rank + in_leaf);
+        Ok(Path { above, leaf, leaf_bytes, span, value_bytes, rank, in_leaf, is_last })
     }
 }
 
@@ -127,6 +131,8 @@ impl Path {
     pub fn value(&self, store: &mut Store) -> Result<Option<Bytes>> {
         if self.span.is_empty() {
             return Ok(None);
+        } else if self.value_bytes == 0 {
+            return Ok(Some(Bytes::new()));
         }
         store.spend(self.value_bytes)?;
         let value = &page_of(store, self.leaf)?[self.span.end - self.value_bytes..self.span.end];
@@ -145,7 +151,11 @@ impl Path {
         for step in self.above.iter_mut().filter(|_| more != 0) {
             step.count(store, step.items.wrapping_add_signed(more))?;
         }
-        if more < 0 { self.prune(store) } else { self.divide(store, growth) }
+        match self.leaf_bytes + bytes.len() - self.span.len() {
+            left if left == EMPTY.len() => self.prune(store),
+            grown if grown > PAGE_BYTES && more >= 0 => self.divide(store, growth),
+            _ => Ok(()),
+        }
     }
 
     fn divide(mut self, store: &mut Store, growth: Growth) -> Result<()> {
