@@ -71,6 +71,7 @@ async fn converse(
         client.read_buf(&mut bytes).await?;
         let (to_sync, reply) = match bytes.get(8..11) {
             Some(b"SET") => (bytes, "+OK\r\n"),
+            Some(b"LPU") => (bytes, ":1\r\n"),
             Some(b"GET") => (Vec::new(), "$3\r\nxxx\r\n"),
             // The generator first asks for settings, and does without them.
             _ => return Ok(()),

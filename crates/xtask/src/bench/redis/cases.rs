@@ -98,7 +98,7 @@ impl Case {
                 GET.to_owned()
             }
             Case::Incr => "INCR counter:__rand_int__".to_owned(),
-            Case::Lpush => format!("LPUSH list {VALUE}"),
+            Case::Lpush => lpush(),
             Case::Zadd => "ZADD board __rand_int__ member:__rand_int__".to_owned(),
             Case::Lock => match client.call(&["SCRIPT", "LOAD", LOCK])? {
                 Reply::Bulk(sha) => {
@@ -131,9 +131,13 @@ impl Case {
     }
 }
 
-/// [`Case::Get`], or else [`Case::Set`], for a server that keeps nothing.
+/// [`Case::Get`], [`Case::Lpush`], or else [`Case::Set`], for a server that keeps nothing.
 pub fn unchecked(case: Case, port: u16, seconds: f64) -> Result<Figures> {
-    let command = if case == Case::Get { GET.to_owned() } else { set() };
+    let command = match case {
+        Case::Get => GET.to_owned(),
+        Case::Lpush => lpush(),
+        _ => set(),
+    };
     let send = |requests| benchmark(port, &command, 1, requests, KEYS);
     let (guess, _) = send(WARM_UP_ROUNDS * CONNECTIONS)?;
     let (per_second, p99_milliseconds) = send((guess * seconds) as u64)?;
@@ -142,6 +146,10 @@ pub fn unchecked(case: Case, port: u16, seconds: f64) -> Result<Figures> {
 
 fn set() -> String {
     format!("SET set:__rand_int__ {VALUE}")
+}
+
+fn lpush() -> String {
+    format!("LPUSH list {VALUE}")
 }
 
 /// Writes the keys of these numbers: 16 bytes each, with values of 3.

@@ -63,7 +63,7 @@ impl System {
     }
 
     fn takes(self, case: Case) -> bool {
-        matches!(case, Case::Set | Case::Get) || !matches!(self, System::Bare(_))
+        matches!(case, Case::Set | Case::Get | Case::Lpush) || !matches!(self, System::Bare(_))
     }
 
     /// One run.
