@@ -95,8 +95,11 @@ async fn lead(
     let mut batch = Vec::new();
     while requests.recv_many(&mut batch, usize::MAX).await > 0 {
         // A sync is worth waiting for more. A question leaves at once, before the last replies are written.
-        if !batch[0].0.is_empty() {
+        let mut quiet_turns = 0;
+        while !batch[0].0.is_empty() && quiet_turns < QUIET_TURNS {
             tokio::task::yield_now().await;
+            quiet_turns = if requests.is_empty() { quiet_turns + 1 } else { 0 };
+            batch.extend(std::iter::from_fn(|| requests.try_recv().ok()));
         }
         batch.extend(std::iter::from_fn(|| requests.try_recv().ok()));
         let length: usize = batch.iter().map(|(bytes, _)| bytes.len()).sum();
@@ -150,5 +153,8 @@ impl Log {
         self.file.sync_data()
     }
 }
+
+/// Between two turns it looks at its sockets; what it finds is handed in a turn later.
+const QUIET_TURNS: u32 = 6;
 
 const LOG_BYTES: usize = 8 << 20;

@@ -120,10 +120,11 @@ pub fn run(options: &RedisOptions, synod: &Path, work: &Workplace) -> Result<Val
 fn speed(options: &RedisOptions, synod: &Path, work: &Workplace) -> Result<Value> {
     let mut cases = Case::value_variants().to_vec();
     cases.retain(|case| options.only.is_empty() || options.only.contains(case));
-    let mut systems = vec![System::Redis(1)];
+    // The machine's speed drifts, so those that are compared with the lone Redis run next to it.
+    let mut systems = Vec::from_iter(options.nodes.iter().copied().map(System::Bare));
+    systems.push(System::Redis(1));
     systems.extend(options.nodes.iter().copied().map(System::Synod));
     systems.extend(options.nodes.iter().copied().filter(|&nodes| nodes > 1).map(System::Redis));
-    systems.extend(options.nodes.iter().copied().map(System::Bare));
     systems.retain(|system| cases.iter().any(|case| system.takes(*case)));
     let (mut order, mut measured) = (systems.clone(), Vec::new());
     for run in 1..=options.runs {
