@@ -97,9 +97,9 @@ async fn lead(
         // A sync is worth waiting for more. A question leaves at once, before the last replies are written.
         let mut quiet_turns = 0;
         while !batch[0].0.is_empty() && quiet_turns < QUIET_TURNS {
+            let waiting = requests.len();
             tokio::task::yield_now().await;
-            quiet_turns = if requests.is_empty() { quiet_turns + 1 } else { 0 };
-            batch.extend(std::iter::from_fn(|| requests.try_recv().ok()));
+            quiet_turns = if requests.len() == waiting { quiet_turns + 1 } else { 0 };
         }
         batch.extend(std::iter::from_fn(|| requests.try_recv().ok()));
         let length: usize = batch.iter().map(|(bytes, _)| bytes.len()).sum();
