@@ -1,5 +1,7 @@
 //! [`Cell`]: a key and what it holds, side by side in memory. A short one needs no allocation, so finding it
-//! in a map misses the processor's cache once, not three times. A page keeps its key there, too.
+//! in a map misses the processor's cache once, not three times.
+//!
+//! A long value with a short key, such as a page of a tree, lies apart: its cell is found without reading it.
 
 use std::ops::Range;
 
@@ -123,7 +125,7 @@ impl Cell {
     }
 }
 
-/// Has the processor fetch the first lines of these bytes at once, not one after the other.
+/// Has the processor fetch the first cache lines of these bytes at once, not one after the other.
 #[inline]
 pub(crate) fn prefetch(bytes: &[u8]) {
     let lines = bytes.as_chunks::<64>().0.iter().take(PREFETCHED_LINES);
@@ -131,7 +133,7 @@ pub(crate) fn prefetch(bytes: &[u8]) {
     std::hint::black_box(lines.fold(first, |sum, line| sum ^ line[63]));
 }
 
-/// Those of a page.
+/// As many as a page of a tree has.
 const PREFETCHED_LINES: usize = 16;
 
 #[cfg(test)]
