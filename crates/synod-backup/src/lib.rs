@@ -11,6 +11,8 @@ mod import;
 pub mod records;
 mod snapshot;
 mod status;
+#[cfg(test)]
+mod tests;
 
 pub use digest::DIGEST_BYTES;
 pub use export::{Export, ExportError, Origin, STORAGE_VERSION};

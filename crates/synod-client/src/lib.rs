@@ -26,6 +26,8 @@ pub mod session;
 pub mod snapshot;
 pub mod striped;
 mod swap;
+#[cfg(test)]
+mod tests;
 pub mod tls;
 pub mod watcher;
 pub mod wire;

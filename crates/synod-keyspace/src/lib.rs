@@ -18,6 +18,8 @@ mod leader;
 mod patch;
 mod post;
 mod store;
+#[cfg(test)]
+mod tests;
 mod tree;
 
 pub use cells::Cells;

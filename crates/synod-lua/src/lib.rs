@@ -14,6 +14,8 @@ mod header;
 mod libraries;
 mod meter;
 mod scripts;
+#[cfg(test)]
+mod tests;
 mod watchdog;
 
 use bytes::Bytes;

@@ -29,6 +29,8 @@ mod retention;
 mod rules;
 mod showing;
 mod snapshot;
+#[cfg(test)]
+mod tests;
 mod transfer;
 pub mod watch;
 

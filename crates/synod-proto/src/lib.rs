@@ -51,3 +51,6 @@ pub mod grpc {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -13,6 +13,8 @@ mod packed;
 mod payload;
 mod reader;
 mod stream;
+#[cfg(test)]
+mod tests;
 mod value;
 
 pub use error::RdbError;

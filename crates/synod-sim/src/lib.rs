@@ -12,5 +12,7 @@ pub mod history;
 pub mod host;
 pub mod network;
 pub mod run;
+#[cfg(test)]
+mod tests;
 pub mod workload;
 pub mod world;

@@ -8,5 +8,7 @@ pub mod auth;
 pub mod kv;
 mod machine;
 pub mod rows;
+#[cfg(test)]
+mod tests;
 
 pub use machine::Machine;

@@ -9,7 +9,7 @@ use crate::tidy;
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask check\n  cargo xtask check --quick")]
 pub struct Arguments {
-    /// Leave the tests out.
+    /// Skip the tests.
     #[arg(long)]
     quick: bool,
 }
@@ -30,6 +30,6 @@ pub fn check(arguments: &Arguments) -> Result<()> {
 /// Rewrites. What is left, `check` names.
 pub fn fix() -> Result<()> {
     let lints = ["clippy", "--fix", "--allow-dirty", "--allow-staged", "--workspace"];
-    run("lints' suggestions", cargo(&lints).arg("--all-targets"))?;
+    run("lint suggestions", cargo(&lints).arg("--all-targets"))?;
     run("format", &mut cargo(&["fmt", "--all"]))
 }

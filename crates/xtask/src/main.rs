@@ -1,96 +1,59 @@
 //! `cargo xtask`: the developer's commands.
 //!
-//! `check` only reads, `fix` rewrites; each command is a file here. Errors are one line, exit codes as
-//! those of `synod`: 0, 1 (failed), 2 (wrong use).
+//! It links no product crate, so it starts at once after any edit. The simulator and the benchmarks are
+//! binaries of their own, which `launch` builds and runs. Exit codes: 0, 1 (failed), 2 (usage error).
 
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::Parser;
 
-mod bench;
 mod check;
-mod etcd_suite;
+mod launch;
 mod planted;
-mod redis_suite;
-mod sim;
 mod step;
 mod tidy;
 
-/// The developer's commands.
+/// Commands for developers of Synod.
 #[derive(Parser)]
 #[command(
     name = "cargo xtask",
     bin_name = "cargo xtask",
     after_help = "Examples:\n  \
-        cargo xtask check                      format, lints, house rules, tests; only reads\n  \
+        cargo xtask check                      format, project rules, lints and tests\n  \
         cargo xtask check --quick              the same without the tests\n  \
-        cargo xtask fix                        rewrite what can be rewritten\n  \
         cargo xtask sim --seeds 200            simulate 200 clusters under faults\n  \
-        cargo xtask sim --planted              is every planted bug still found?\n  \
-        cargo xtask planted-jobs               do the tests of jobs find theirs?\n  \
-        cargo xtask bench                      beside a real etcd and hand-written jobs\n  \
-        cargo xtask redis-suite --source DIR   Redis's own tests\n  \
-        cargo xtask etcd-suite --source ../etcd  etcd's own tests"
+        cargo xtask planted --only vote        the planted bugs with this in their name\n  \
+        cargo xtask bench redis                benchmark beside redis-server"
 )]
-struct Arguments {
-    #[command(subcommand)]
-    command: Command,
-}
-
-#[derive(Subcommand)]
 enum Command {
-    /// Measures Synod beside etcd, and its jobs beside hand-written ones, under the same load.
-    Bench(Box<bench::Arguments>),
-    /// A job as one would write it by hand; what `bench` measures built-in ones against.
-    #[command(hide = true)]
-    ByHand(bench::mapreduce::handwritten::Arguments),
-    /// Looks at format, lints, house rules and tests, and changes nothing.
+    /// Benchmark an optimized build beside etcd, Redis and other engines.
+    Bench(launch::Forwarded),
+    /// Check format, project rules, lints and tests. Changes no file.
     Check(check::Arguments),
-    /// Runs etcd's own end-to-end tests against `synod`; needs Go and a checkout of etcd.
-    EtcdSuite(etcd_suite::Arguments),
-    /// Formats, and applies the lints' suggestions.
+    /// Format the code and apply the lints' suggestions.
     Fix,
-    /// A gRPC server that stores nothing; what `bench` measures the store against.
-    #[command(hide = true)]
-    NoStore(bench::no_store::Arguments),
-    /// Builds the tests of jobs with the bugs of crates/synod-jobs/planted, and demands that they find each
-    /// when it is switched on.
-    PlantedJobs(PlantedJobs),
-    /// Runs Redis's own tests against `synod`; needs Tcl and the source of Redis.
-    RedisSuite(redis_suite::Arguments),
-    /// Simulates clusters under faults, one per seed, and checks every promise.
-    Sim(sim::Arguments),
-    /// Looks at the house rules alone.
+    /// Check that the simulator and the tests detect every planted bug.
+    Planted {
+        /// Only the bugs whose name contains this text.
+        #[arg(long, value_name = "NAME")]
+        only: Option<String>,
+    },
+    /// Run Redis's test suite against `synod`. Needs Tcl and the source of Redis.
+    RedisSuite(launch::Forwarded),
+    /// Simulate one cluster per seed under faults, and check every guarantee.
+    Sim(launch::Forwarded),
+    /// Check the project rules that rustfmt and clippy do not know.
     Tidy,
 }
 
-/// Which bugs.
-#[derive(clap::Args)]
-#[command(after_help = "Examples:\n  \
-    cargo xtask planted-jobs                 every bug of crates/synod-jobs/planted\n  \
-    cargo xtask planted-jobs --only winners  those that have this in their name")]
-struct PlantedJobs {
-    /// Only those whose name contains this.
-    #[arg(long, value_name = "NAME")]
-    only: Option<String>,
-    /// Features to build with: those of the last `cargo test`, and little is built again.
-    #[arg(long, value_name = "FEATURES", default_value = "")]
-    features: String,
-}
-
 fn main() -> ExitCode {
-    let result = match Arguments::parse().command {
-        Command::Bench(arguments) => bench::bench(&arguments),
-        Command::ByHand(arguments) => bench::mapreduce::handwritten::run(&arguments),
+    let result = match Command::parse() {
+        Command::Bench(arguments) => launch::bench(&arguments),
         Command::Check(arguments) => check::check(&arguments),
-        Command::EtcdSuite(arguments) => etcd_suite::etcd_suite(&arguments),
         Command::Fix => check::fix(),
-        Command::NoStore(arguments) => bench::no_store::run(&arguments),
-        Command::PlantedJobs(PlantedJobs { only, features }) => {
-            planted::planted(planted::Noticing::JobTests { features: &features }, only.as_deref())
-        }
-        Command::RedisSuite(arguments) => redis_suite::redis_suite(&arguments),
-        Command::Sim(arguments) => sim::sim(&arguments),
+        Command::Planted { only } => planted::planted(only.as_deref()),
+        Command::RedisSuite(arguments) => launch::redis_suite(&arguments),
+        Command::Sim(arguments) => launch::sim(&arguments),
         Command::Tidy => tidy::tidy(&step::root()),
     };
     match result {

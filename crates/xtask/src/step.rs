@@ -19,6 +19,21 @@ pub fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
+/// Cargo's target directory.
+pub fn target() -> PathBuf {
+    root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()))
+}
+
+/// Builds these binaries with the features of the whole workspace, as `cargo test` does.
+pub fn build(binaries: &[&str]) -> Result<()> {
+    let mut build = cargo(&["build"]);
+    build.args(binaries.iter().map(|name| format!("--bin={name}")));
+    if !build.status().context("cannot run cargo")?.success() {
+        bail!("cannot build {}; see the errors above", binaries.join(" and "));
+    }
+    Ok(())
+}
+
 /// Runs a program to its end; its output goes where ours goes.
 pub fn run(name: &str, command: &mut Command) -> Result<()> {
     println!("xtask: {name}");

@@ -57,11 +57,11 @@ fn collect(top: &Path, folder: &Path, found: &mut BTreeSet<String>) -> Result<()
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::step::root;
+    use crate::step::{root, target};
 
     #[test]
     fn a_mirror_follows_its_original() {
-        let folder = root().join(format!("target/planted/mirror-test-{}", std::process::id()));
+        let folder = target().join(format!("planted/mirror-test-{}", std::process::id()));
         let copy = folder.join("copy");
         fs::create_dir_all(copy.join("old")).unwrap();
         fs::write(copy.join("old/file"), "left over").unwrap();

@@ -5,9 +5,8 @@
 //! if synod_base::planted("two-winners") { .. }
 //! ```
 //!
-//! All of a folder are planted in one copy of the workspace, which is built once, and run with one of them
-//! switched on at a time. First it is run with none: whoever would find something there finds nothing out
-//! about the bugs.
+//! All bugs are planted in one copy of the workspace, which is built once and run with one bug switched on
+//! at a time. A control run with no bug comes first: a failure there would say nothing about the bugs.
 
 mod jobs;
 mod mirror;
@@ -15,89 +14,84 @@ mod patch;
 mod simulator;
 mod switch;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::step::root;
+use crate::step::{self, root, target};
 use patch::Patch;
 
-/// Who is to notice.
-#[derive(Clone, Copy)]
-pub enum Noticing<'a> {
-    /// The simulator, the bugs of `crates/synod-sim/planted`.
+/// What must detect a bug.
+#[derive(Clone, Copy, PartialEq)]
+enum Detector {
     Simulator,
-    /// The tests of jobs, the bugs of `crates/synod-jobs/planted`.
-    JobTests {
-        /// That all is built with.
-        features: &'a str,
-    },
+    JobTests,
 }
 
-impl Noticing<'_> {
-    fn folder(self) -> &'static str {
-        match self {
-            Noticing::Simulator => "crates/synod-sim/planted",
-            Noticing::JobTests { .. } => "crates/synod-jobs/planted",
-        }
+impl Detector {
+    const ALL: [Detector; 2] = [Detector::Simulator, Detector::JobTests];
+
+    fn patches(self) -> Result<Vec<Patch>> {
+        Patch::all(&root().join(match self {
+            Detector::Simulator => "crates/synod-sim/planted",
+            Detector::JobTests => "crates/synod-jobs/planted",
+        }))
     }
 
-    /// Fails if anything is noticed in the copy while no bug is switched on.
+    /// Fails if anything is detected in the copy while no bug is switched on.
     fn control(self, copy: &Path, patches: &[&Patch]) -> Result<()> {
         match self {
-            Noticing::Simulator => simulator::control(copy),
-            Noticing::JobTests { features } => jobs::control((copy, features), patches),
+            Detector::Simulator => simulator::control(copy),
+            Detector::JobTests => jobs::control(copy, patches),
         }
     }
 
-    /// What is noticed of this bug.
+    /// Describes how the bug was detected, or fails.
     fn judge(self, copy: &Path, patch: &Patch) -> Result<String> {
         match self {
-            Noticing::Simulator => simulator::judge_bug(copy, patch),
-            Noticing::JobTests { features } => jobs::judge_bug((copy, features), patch),
+            Detector::Simulator => simulator::judge_bug(copy, patch),
+            Detector::JobTests => jobs::judge_bug(copy, patch),
         }
     }
 }
 
-/// Plants the bugs, switches on every one whose name contains `only`, and prints a table of what was found.
-pub fn planted(noticing: Noticing<'_>, only: Option<&str>) -> Result<()> {
-    let patches = Patch::all(&root().join(noticing.folder()))?;
-    let is_wanted = |patch: &&Patch| only.is_none_or(|only| patch.name.contains(only));
-    let wanted: Vec<&Patch> = patches.iter().filter(is_wanted).collect();
-    if wanted.is_empty() {
-        bail!("no patch in {} has such a name", noticing.folder());
-    }
-    println!("xtask: planting {} bugs, all switched off", patches.len());
-    let copy = plant(&root().join("target/planted"), &patches)?;
-    noticing.control(&copy, &wanted).context("with no bug switched on")?;
-    let mut table = Vec::new();
-    let mut missed = 0;
-    for patch in &wanted {
-        let name = &patch.name;
-        println!("xtask: switching on {name}");
-        let line = match noticing.judge(&copy, patch) {
-            Ok(found) => format!("{name:<36} found   {found}"),
-            Err(error) => {
-                missed += 1;
-                format!("{name:<36} MISSED  {error:#}")
+/// Plants all bugs, switches on each whose name contains `only`, and prints what was found.
+pub fn planted(only: Option<&str>) -> Result<()> {
+    let patches = [Detector::Simulator.patches()?, Detector::JobTests.patches()?];
+    let copy = plant(&target().join("planted"), patches.iter().flatten())?;
+    let (mut tried, mut missed) = (0, Vec::new());
+    for (detector, patches) in Detector::ALL.into_iter().zip(&patches) {
+        let is_wanted = |patch: &&Patch| only.is_none_or(|only| patch.name.contains(only));
+        let wanted: Vec<&Patch> = patches.iter().filter(is_wanted).collect();
+        if !wanted.is_empty() {
+            detector.control(&copy, &wanted).context("with no bug switched on")?;
+        }
+        for patch in wanted {
+            let name = &patch.name;
+            tried += 1;
+            match detector.judge(&copy, patch) {
+                Ok(found) => println!("{name:<36} found   {found}"),
+                Err(error) => {
+                    println!("{name:<36} MISSED  {error:#}");
+                    missed.push(name.as_str());
+                }
             }
-        };
-        println!("{line}");
-        table.push(line);
+        }
     }
-    println!("\nplanted bugs: {} of {} found", wanted.len() - missed, wanted.len());
-    table.iter().for_each(|line| println!("  {line}"));
-    if missed > 0 {
-        bail!("{missed} of {} planted bugs were not found", wanted.len());
+    if tried == 0 {
+        bail!("no planted bug has such a name");
+    }
+    println!("planted bugs: {} of {tried} found", tried - missed.len());
+    if !missed.is_empty() {
+        bail!("these planted bugs were not found: {}", missed.join(", "));
     }
     Ok(())
 }
 
 /// The folder's `src` becomes the workspace with all these bugs. They are planted beside it, so that what
 /// has not changed since the last time is not written, and not built, again.
-fn plant(folder: &Path, patches: &[Patch]) -> Result<PathBuf> {
+fn plant<'a>(folder: &Path, patches: impl IntoIterator<Item = &'a Patch>) -> Result<PathBuf> {
     let (patched, copy) = (folder.join("patched"), folder.join("src"));
     mirror::mirror(&root(), &mirror::tracked(&root())?, &patched)?;
     switch::install(&patched)?;
@@ -110,21 +104,11 @@ fn plant(folder: &Path, patches: &[Patch]) -> Result<PathBuf> {
 
 /// `cargo`, in the copy, with one bug or none switched on.
 fn cargo(copy: &Path, bug: Option<&str>) -> Command {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    // Our own target folder: the dependencies are built already. Our crates are told apart by a feature.
-    cargo.current_dir(copy).env("CARGO_TARGET_DIR", target_folder());
+    let mut cargo = step::cargo(&[]);
+    // The shared target directory has the dependencies already.
+    cargo.current_dir(copy).env("CARGO_TARGET_DIR", target());
     switch::turn(&mut cargo, bug);
-    // It is built for a few short runs: less of the compiler's time for our crates, with the same
-    // dependencies.
-    for own in fs::read_dir(copy.join("crates")).into_iter().flatten().flatten() {
-        let own = own.file_name().to_string_lossy().into_owned();
-        cargo.arg("--config").arg(format!("profile.release.package.{own}.opt-level=1"));
-    }
     cargo
-}
-
-fn target_folder() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
 #[cfg(test)]
@@ -134,19 +118,17 @@ mod tests {
     use super::*;
 
     fn folder(name: &str) -> PathBuf {
-        root().join(format!("target/planted/{name}-test-{}", std::process::id()))
+        target().join(format!("planted/{name}-test-{}", std::process::id()))
     }
 
     #[test]
     fn the_patches_apply_one_after_another() {
         let folder = folder("plant");
-        for noticing in [Noticing::Simulator, Noticing::JobTests { features: "" }] {
-            let patches = Patch::all(&root().join(noticing.folder())).unwrap();
-            let copy = plant(&folder, &patches).unwrap();
-            assert!(patches.len() > 5 && mirror::files(&copy).is_ok(), "{}", noticing.folder());
-            let base = fs::read_to_string(copy.join("crates/synod-base/src/lib.rs")).unwrap();
-            assert!(base.contains("pub fn planted("));
-        }
+        let patches = Detector::ALL.map(|detector| detector.patches().unwrap());
+        assert!(patches.iter().all(|patches| patches.len() > 5));
+        let copy = plant(&folder, patches.iter().flatten()).unwrap();
+        let base = fs::read_to_string(copy.join("crates/synod-base/src/lib.rs")).unwrap();
+        assert!(base.contains("pub fn planted("));
         fs::remove_dir_all(folder).unwrap();
     }
 

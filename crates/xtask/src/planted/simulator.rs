@@ -1,4 +1,4 @@
-//! `cargo xtask sim --planted`: would the simulator notice? A patch says which promises it may break, and
+//! Planted bugs that the simulator must detect. A patch says which guarantees it may violate, and
 //! within how many seeds:
 //!
 //! ```text
@@ -8,45 +8,59 @@
 //! ```
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
-use synod_sim::run::{Kind, run};
 
 use super::patch::Patch;
-use super::{cargo, switch, target_folder};
+use super::{cargo, switch};
+use crate::step::{self, target};
 
 /// With no bug switched on so many seeds of each kind run as they do in the product. Jobs take longer, and
 /// use all that keys do.
-const CONTROL: [(Kind, u64); 5] =
-    [(Kind::Keys, 20), (Kind::Jobs, 5), (Kind::Programs, 5), (Kind::Tables, 5), (Kind::Redis, 5)];
+const CONTROL: [(&str, u64); 5] =
+    [("keys", 20), ("jobs", 5), ("programs", 5), ("tables", 5), ("redis", 5)];
 
 /// What a patch says it breaks.
 #[derive(Debug, PartialEq)]
 struct Expectation {
     promises: Vec<String>,
     seeds: u64,
-    kind: Kind,
+    workload: &'static str,
 }
 
-/// With no bug switched on everything that happens is what happens in the simulator that is linked in here.
-/// It builds the one that [`judge_bug`] runs, too.
+/// Builds both simulators, and checks that with no bug switched on the planted one runs exactly as the real one.
 pub(super) fn control(copy: &Path) -> Result<()> {
-    build(copy)?;
-    for (kind, seeds) in CONTROL {
-        let simulated = simulate(copy, None, kind, seeds)?;
-        let ours = (1..=seeds).map(|seed| (seed, run(kind, seed).trace));
-        compare(&simulated, &ours.collect::<Vec<_>>())
-            .with_context(|| format!("{seeds} seeds of {kind:?}"))?;
+    let built = cargo(copy, None).args(["build", "--bin", "synod-sim"]).status();
+    if !built.context("cannot run cargo")?.success() {
+        bail!("the planted simulator does not compile");
+    }
+    // Both builds put their binary at the same path.
+    let real = target().join("debug/synod-sim");
+    fs::copy(&real, planted_simulator(copy)).context("cannot keep the planted simulator")?;
+    step::build(&["synod-sim"])?;
+    for (workload, seeds) in CONTROL {
+        let expected = simulate(&real, None, workload, seeds)?;
+        let traces: Vec<(u64, u32)> = expected.printed.lines().filter_map(trace).collect();
+        if traces.len() as u64 != seeds {
+            bail!("the real simulator failed on {workload}: {}", expected.printed);
+        }
+        compare(&simulate(&planted_simulator(copy), None, workload, seeds)?, &traces)
+            .with_context(|| format!("{seeds} seeds of {workload}"))?;
     }
     Ok(())
 }
 
 pub(super) fn judge_bug(copy: &Path, patch: &Patch) -> Result<String> {
     let expectation = parse(patch)?;
-    let Expectation { kind, seeds, .. } = expectation;
-    judge(&simulate(copy, Some(&patch.name), kind, seeds)?, &expectation)
+    let Expectation { workload, seeds, .. } = expectation;
+    judge(&simulate(&planted_simulator(copy), Some(&patch.name), workload, seeds)?, &expectation)
+}
+
+fn planted_simulator(copy: &Path) -> PathBuf {
+    copy.with_file_name("synod-sim")
 }
 
 /// The planted simulator's exit code and what it printed.
@@ -66,38 +80,17 @@ impl Simulated {
     }
 }
 
-fn simulate(copy: &Path, bug: Option<&str>, kind: Kind, seeds: u64) -> Result<Simulated> {
-    let users = match kind {
-        Kind::Keys => "keys",
-        Kind::Jobs => "jobs",
-        Kind::Programs => "programs",
-        Kind::Tables => "tables",
-        Kind::Redis => "redis",
-    };
-    let mut simulator = Command::new(copy.join(target_folder()).join("release/examples/sim"));
+fn simulate(binary: &Path, bug: Option<&str>, workload: &str, seeds: u64) -> Result<Simulated> {
+    let mut simulator = Command::new(binary);
     switch::turn(&mut simulator, bug);
     let output = simulator
-        .current_dir(copy)
-        .args([&seeds.to_string(), "1", users, "until-failure"])
+        .args(["--seeds", &seeds.to_string(), "--verbose", "--until-failure"])
+        .args((workload != "keys").then(|| format!("--{workload}")))
         .stderr(Stdio::inherit())
         .output()
-        .context("cannot run the planted simulator")?;
+        .with_context(|| format!("cannot run {}", binary.display()))?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     Ok(Simulated { code: output.status.code(), printed })
-}
-
-fn build(copy: &Path) -> Result<()> {
-    // With the package `synod`, of which nothing is built: its features decide on those of dependencies.
-    // `cargo run` takes one package only.
-    let built = cargo(copy, None)
-        .args(["build", "--quiet", "--release", "--package", "synod", "--package", "synod-sim"])
-        .args(["--example", "sim"])
-        .status()
-        .context("cannot run cargo")?;
-    if !built.success() {
-        bail!("the planted simulator does not compile");
-    }
-    Ok(())
 }
 
 /// `ours`: seeds, and the trace of each as it should be.
@@ -156,15 +149,10 @@ fn broken_promises(printed: &str) -> (BTreeSet<&str>, BTreeSet<&str>) {
 
 fn parse(patch: &Patch) -> Result<Expectation> {
     let seeds = patch.value("seeds")?.parse().context("'seeds:' is not a number")?;
-    let kind = match patch.value("users") {
-        Ok("jobs") => Kind::Jobs,
-        Ok("programs") => Kind::Programs,
-        Ok("tables") => Kind::Tables,
-        Ok("redis") => Kind::Redis,
-        Ok(other) => bail!("'users: {other}' is nobody"),
-        Err(_) => Kind::Keys,
-    };
-    Ok(Expectation { promises: patch.list("promise")?, seeds, kind })
+    let users = patch.value("users").unwrap_or("keys");
+    let known = CONTROL.into_iter().find(|(workload, _)| *workload == users);
+    let (workload, _) = known.with_context(|| format!("'users: {users}' is not a workload"))?;
+    Ok(Expectation { promises: patch.list("promise")?, seeds, workload })
 }
 
 #[cfg(test)]
@@ -177,7 +165,7 @@ mod tests {
 
     fn expected() -> Expectation {
         let promises = vec!["lost-write".into(), "stale-read".into()];
-        Expectation { promises, seeds: 9, kind: Kind::Keys }
+        Expectation { promises, seeds: 9, workload: "keys" }
     }
 
     #[test]
@@ -187,7 +175,7 @@ mod tests {
         let parse = |text: &str| parse(&Patch::new("late.patch".into(), text.to_owned()));
         let bad = |text| parse(text).is_err();
         assert_eq!(parse(patch).unwrap(), expected());
-        assert_eq!(parse("promise: x\nseeds: 1\nusers: jobs\n").unwrap().kind, Kind::Jobs);
+        assert_eq!(parse("promise: x\nseeds: 1\nusers: jobs\n").unwrap().workload, "jobs");
         assert!(bad("promise: x\nseeds: 1\nusers: all\n"));
         assert!(bad("promise: x\ndiff --git a/x b/x\nseeds: 9\n"));
         assert!(bad("promise: x\nseeds: many\n"));

@@ -1,11 +1,11 @@
 //! The switch of the planted bugs. The product has none: only the copy that they are planted in gets it.
 
-use std::fs::OpenOptions;
+use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 /// Names the one bug that is switched on, for a program of the copy.
 const VARIABLE: &str = "SYNOD_PLANTED";
@@ -23,20 +23,16 @@ pub fn planted(bug: &str) -> bool {
 }
 "#;
 
-/// Cargo tells the crates of two workspaces apart by their features, not by where they lie. Without one of
-/// its own for the ground floor, and so for what stands on it, what is built here could be taken for ours in
-/// the target folder that both have.
-const FEATURE: &str = "
-[features]
-default = [\"planted\"]
-planted = []
-";
-
-/// Gives a copy of the workspace `synod_base::planted`.
+/// Gives a copy of the workspace `synod_base::planted`, and a version of its own: cargo does not tell crates
+/// apart by their location, so the copy's builds would otherwise replace ours in the shared target directory.
 pub(super) fn install(copy: &Path) -> Result<()> {
-    let ground_floor = copy.join(GROUND_FLOOR);
-    append(&ground_floor.join("src/lib.rs"), SWITCH)?;
-    append(&ground_floor.join("Cargo.toml"), FEATURE)
+    let manifest = copy.join("Cargo.toml");
+    let text = fs::read_to_string(&manifest)?;
+    let version = env!("CARGO_PKG_VERSION");
+    let line = format!("\nversion = \"{version}\"\n");
+    ensure!(text.contains(&line), "the workspace's version is not in {}", manifest.display());
+    fs::write(manifest, text.replacen(&line, &format!("\nversion = \"{version}+planted\"\n"), 1))?;
+    append(&copy.join(GROUND_FLOOR).join("src/lib.rs"), SWITCH)
 }
 
 fn append(path: &Path, text: &str) -> Result<()> {

@@ -8,18 +8,25 @@ use toml::Table;
 
 /// Every floor, lowest first. Crates of one floor do not know each other.
 const FLOORS: &[&[&str]] = &[
+    &[FEATURES, "xtask"],
     &["synod-base", "synod-proto"],
     &["synod-request", "synod-resp", "synod-rdb"],
     &["synod-storage", "synod-consensus", "synod-lua"],
     &["synod-state", "synod-keyspace"],
     &["synod-node", "synod-backup"],
     &["synod-client"],
+    &["synod-testkit"],
     &["synod-jobs", "synod-tasks", "synod-registry", "synod-tables"],
     &["synod-api", "synod-rpc", "synod-alerts", "synod-redis"],
     &["synod-server", "synod-sim"],
-    &["synod"],
-    &["xtask"],
+    &["synod", "synod-bench"],
 ];
+
+/// The crate that gives all test builds the same third-party features.
+const FEATURES: &str = "synod-features";
+
+/// Crates whose tests do without it: they have none, or must build in seconds from nothing.
+const WITHOUT_FEATURES: [&str; 3] = [FEATURES, "synod-testkit", "xtask"];
 
 /// What a program links that only talks to a cluster: it must not compile a node's insides.
 const WITHOUT_A_NODE: [&str; 5] =
@@ -32,6 +39,12 @@ const INSIDES: [&str; 2] = ["synod-storage", "synod-consensus"];
 pub struct Manifest {
     pub folder: String,
     pub table: Table,
+}
+
+impl Manifest {
+    fn dependencies(&self, section: &str) -> impl Iterator<Item = (&String, &toml::Value)> {
+        self.table.get(section).and_then(|table| table.as_table()).into_iter().flatten()
+    }
 }
 
 /// Reads the manifest of every crate.
@@ -63,14 +76,43 @@ pub fn breaches(manifests: &[Manifest]) -> Vec<String> {
     found
 }
 
+/// Whatever would make `cargo test -p X` build a dependency with other features than `cargo test` does.
+pub fn feature_breaches(manifests: &[Manifest]) -> Vec<String> {
+    let unified = manifests.iter().find(|manifest| manifest.folder == FEATURES);
+    let mut found = Vec::new();
+    for manifest in manifests {
+        let folder = &manifest.folder;
+        let uses_it = manifest.dependencies("dev-dependencies").any(|(name, _)| name == FEATURES);
+        if !uses_it && !WITHOUT_FEATURES.contains(&folder.as_str()) {
+            found.push(format!("crates/{folder}: add {FEATURES} to [dev-dependencies]"));
+        }
+        for kind in ["dependencies", "dev-dependencies", "build-dependencies"] {
+            let section = kind.trim_start_matches("dev-");
+            for (name, spec) in manifest.dependencies(kind) {
+                let listed = unified.into_iter().flat_map(|unified| unified.dependencies(section));
+                let is_covered = listed.filter(|(other, _)| *other == name).any(|(_, other)| {
+                    spec.get("features").is_none_or(|own| other.get("features") == Some(own))
+                });
+                if !is_covered && !NOT_UNIFIED.iter().any(|prefix| name.starts_with(prefix)) {
+                    let what = format!("add {name}, with the features of {folder}, to [{section}]");
+                    found.push(format!("crates/{FEATURES}: {what}"));
+                }
+            }
+        }
+    }
+    found
+}
+
+/// Prefixes of the workspace's own packages, and of those that only the feature `wasm` needs.
+const NOT_UNIFIED: [&str; 4] = ["synod", "greeting-proto", "wasm", "wat"];
+
 /// Whether whoever links `from` compiles `to`. Arrows that do not point down are a breach of their own; they
 /// are not followed, so this ends.
 fn reaches(manifests: &[Manifest], from: &str, to: &str) -> bool {
     let Some(manifest) = manifests.iter().find(|manifest| manifest.folder == from) else {
         return false;
     };
-    let dependencies = manifest.table.get("dependencies").and_then(|table| table.as_table());
-    let below = dependencies.into_iter().flat_map(|table| table.keys());
+    let below = manifest.dependencies("dependencies").map(|(name, _)| name);
     below
         .filter(|next| floor(next).is_some() && floor(next) < floor(from))
         .any(|next| next == to || reaches(manifests, next, to))
@@ -81,10 +123,10 @@ fn of_crate(manifest: &Manifest) -> Vec<String> {
     let mut found = Vec::new();
     let name = table.get("package").and_then(|package| package.get("name"));
     if name.and_then(|name| name.as_str()) != Some(folder) {
-        found.push(format!("crates/{folder}: a crate is called as its folder"));
+        found.push(format!("crates/{folder}: the package name must equal the directory name"));
     }
     let Some(floor) = floor(folder) else {
-        found.push(format!("crates/{folder}: which floor is it on? Say so in tidy/arrows.rs"));
+        found.push(format!("crates/{folder}: add the crate to a layer in tidy/arrows.rs"));
         return found;
     };
     let inherits_lints = table.get("lints").and_then(|lints| lints.get("workspace"));
@@ -92,8 +134,7 @@ fn of_crate(manifest: &Manifest) -> Vec<String> {
         found.push(format!("crates/{folder}: '[lints] workspace = true' is missing"));
     }
     for kind in ["dependencies", "dev-dependencies", "build-dependencies"] {
-        let dependencies = table.get(kind).and_then(|dependencies| dependencies.as_table());
-        for (dependency, spec) in dependencies.into_iter().flatten() {
+        for (dependency, spec) in manifest.dependencies(kind) {
             if spec.get("workspace").and_then(|workspace| workspace.as_bool()) != Some(true) {
                 let what = "is not taken from the workspace";
                 found.push(format!("crates/{folder}: {dependency} {what}"));
@@ -101,8 +142,8 @@ fn of_crate(manifest: &Manifest) -> Vec<String> {
             let ours = dependency.starts_with("synod") || dependency == "xtask";
             // A crate's tests may use the crate itself, with other features.
             if ours && dependency != folder && self::floor(dependency) >= Some(floor) {
-                let what = "does not point down the floor plan";
-                found.push(format!("crates/{folder}: its arrow to {dependency} {what}"));
+                let what = "does not point to a lower layer";
+                found.push(format!("crates/{folder}: its dependency on {dependency} {what}"));
             }
         }
     }
@@ -128,9 +169,9 @@ mod tests {
         let down = "[dependencies]\nsynod-base.workspace = true\nbytes = { workspace = true }\n";
         assert_eq!(check("synod-state", down), [""; 0]);
         let up = "[dependencies]\nsynod-node.workspace = true\n";
-        assert!(check("synod-state", up)[0].contains("arrow to synod-node"));
+        assert!(check("synod-state", up)[0].contains("dependency on synod-node"));
         let beside = "[dev-dependencies]\nsynod-consensus.workspace = true\n";
-        assert!(check("synod-storage", beside)[0].contains("arrow to synod-consensus"));
+        assert!(check("synod-storage", beside)[0].contains("dependency on synod-consensus"));
     }
 
     #[test]
@@ -149,6 +190,26 @@ mod tests {
     }
 
     #[test]
+    fn test_builds_have_the_same_features() {
+        let check = |listed: &str, own: &str| {
+            let manifest = |folder: &str, text: String| Manifest {
+                folder: folder.into(),
+                table: text.parse().unwrap(),
+            };
+            feature_breaches(&[
+                manifest(FEATURES, format!("[dependencies]\n{listed}")),
+                manifest("synod-state", format!("[dev-dependencies]\n{own}")),
+            ])
+        };
+        let (uses, plain) = ("synod-features.workspace = true\n", "tokio.workspace = true\n");
+        let more = "tokio = { workspace = true, features = [\"test-util\"] }\n";
+        assert_eq!(check(more, &[uses, plain].concat()), [""; 0]);
+        assert!(check(plain, plain)[0].contains("add synod-features"));
+        assert!(check("", &[uses, plain].concat())[0].contains("add tokio"));
+        assert!(check(plain, &[uses, more].concat())[0].contains("add tokio"));
+    }
+
+    #[test]
     fn dependencies_come_from_the_workspace() {
         let own = "[build-dependencies]\nbytes = \"1\"\n";
         assert!(check("synod-state", own)[0].contains("bytes is not taken"));
@@ -156,10 +217,10 @@ mod tests {
 
     #[test]
     fn an_unknown_crate_and_a_wrong_name_are_seen() {
-        assert!(check("synod-attic", "")[0].contains("which floor"));
+        assert!(check("synod-attic", "")[0].contains("add the crate to a layer"));
         let text = "[package]\nname = \"other\"\n[lints]\nworkspace = true\n";
         let manifest = Manifest { folder: "synod-base".into(), table: text.parse().unwrap() };
-        assert!(breaches(&[manifest])[0].contains("called as its folder"));
+        assert!(breaches(&[manifest])[0].contains("directory name"));
     }
 
     #[test]

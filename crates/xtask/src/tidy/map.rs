@@ -11,7 +11,7 @@ fn breach(architecture: &str, name: &str) -> Option<String> {
     let rows = architecture.split("| must never |").skip(1).flat_map(str::lines);
     let has_row =
         rows.filter_map(|row| row.strip_prefix(&begin)).any(|rest| rest.len() > "|".len());
-    (!has_row).then(|| format!("ARCHITECTURE.md: what must {name} never know, or do?"))
+    (!has_row).then(|| format!("ARCHITECTURE.md: add a row for {name} to the table 'must never'"))
 }
 
 #[cfg(test)]
@@ -24,7 +24,7 @@ mod tests {
             "| `c` | is else |\n\n| crate | must never |\n|---|---|\n| `a` | know b |\n| `b` | |\n";
         assert_eq!(breaches(map, ["a"].into_iter()), [""; 0]);
         for without in ["b", "c", "d"] {
-            assert!(breaches(map, [without].into_iter())[0].contains("never know"), "{without}");
+            assert!(breaches(map, [without].into_iter())[0].contains("add a row"), "{without}");
         }
     }
 }

@@ -18,20 +18,21 @@ pub fn tidy(root: &Path) -> Result<()> {
     let mut breaches = rules::breaches(&files);
     let manifests = arrows::read_manifests(root)?;
     breaches.extend(arrows::breaches(&manifests));
+    breaches.extend(arrows::feature_breaches(&manifests));
     let architecture = std::fs::read_to_string(root.join("ARCHITECTURE.md"))?;
     let crates = manifests.iter().map(|manifest| manifest.folder.as_str());
     breaches.extend(map::breaches(&architecture, crates));
     for file in &files {
         let lines = file.code_lines();
         if lines > LONG_FILE {
-            println!("tidy: {} has {lines} lines of code; is there a wall missing?", file.path);
+            println!("tidy: {} has {lines} lines of code; consider splitting it", file.path);
         }
     }
     breaches.iter().for_each(|breach| eprintln!("tidy: {breach}"));
     if !breaches.is_empty() {
-        bail!("{} breaches of the house rules; see above", breaches.len());
+        bail!("{} violations of the project rules; see above", breaches.len());
     }
-    println!("xtask: tidy: {} files keep the house rules", files.len());
+    println!("xtask: tidy: {} files follow the project rules", files.len());
     Ok(())
 }
 

@@ -12,7 +12,7 @@ pub fn breaches(files: &[Source]) -> Vec<String> {
 fn of_file(file: &Source) -> Vec<String> {
     let mut found = Vec::new();
     if !file.is_test && !file.text.starts_with("//! ") {
-        found.push(format!("{}:1: a file begins with its name-plate, '//!'", file.path));
+        found.push(format!("{}:1: the file must start with a '//!' header", file.path));
     }
     for (number, line) in file.lines() {
         let width = line.chars().count();
@@ -23,7 +23,7 @@ fn of_file(file: &Source) -> Vec<String> {
             _ => WIDEST_CODE,
         };
         if width > widest {
-            found.push(format!("{}:{number}: {width} columns; {widest} fit", file.path));
+            found.push(format!("{}:{number}: {width} columns; the limit is {widest}", file.path));
         }
         for (word, why) in UNFINISHED {
             if line.contains(word) && !excused(file, word) {
@@ -71,7 +71,7 @@ const NOT_IN_PRODUCT: [(&str, &str); 2] = [
 ];
 
 /// The executor and what stands on it. The simulator stands beside it, on its own virtual world.
-const EXECUTOR: [&str; 3] = ["synod-server", "synod", "xtask"];
+const EXECUTOR: [&str; 4] = ["synod-server", "synod", "synod-bench", "xtask"];
 
 fn is_below_executor(path: &str) -> bool {
     let mut parts = path.split('/');
@@ -108,7 +108,7 @@ fn outside_world(file: &Source) -> Vec<String> {
             let touches = paths.iter().any(|path| has_path(&words, path))
                 || is_import && imported.iter().any(|word| has_word(&words, word));
             if touches && !excused(file, name) {
-                let what = "the outside world belongs to the executor (synod-server)";
+                let what = "only synod-server and the crates above it may use this; see EXCUSES";
                 found.push(format!("{}:{number}: {name}: {what}", file.path));
             }
         }
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn a_file_without_a_name_plate_is_refused() {
-        assert!(check(SERVER, "use x;\n")[0].contains("name-plate"));
+        assert!(check(SERVER, "use x;\n")[0].contains("header"));
     }
 
     #[test]

@@ -1,13 +1,10 @@
 //! Pings: none that etcd ends a connection for, and enough to find a dead one.
 
-#[path = "../../../tests/etcd/mod.rs"]
-mod etcd;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use etcd::Etcd;
+use crate::tests::etcd::Etcd;
 use synod_request::WatchSpec;
 use tokio::io::{self, AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};

@@ -188,7 +188,7 @@ async fn files_of_a_client_that_died_before_its_job_was_there_are_removed_by_a_l
 #[tokio::test]
 async fn a_module_is_sent_along_like_other_files_also_to_whoever_plans_the_job() {
     let mut bench = Bench::new(0).await;
-    let module = include_str!("../../../../synod-jobs/tests/wasm/guests/wordcount.wat");
+    let module = include_str!("../../../../synod-jobs/tests/api/wasm/guests/wordcount.wat");
     fs::write(bench.path("job.wat"), module).unwrap();
     fs::write(bench.path("in"), "b a\na\n").unwrap();
     let mut spec = JobSpec {

@@ -8,9 +8,11 @@ use synod_jobs::cluster::{JobId, TaskKind, View};
 use synod_jobs::{Counters, JobSpec, Progress, run_built_in};
 
 use super::bench::{Bench, Kind, parts, text};
+use super::shuffle::Gate;
+use crate::jobs::failpoints::Failpoint;
 
 /// Clusters that run at the same time: mostly they wait for a lease to run out.
-const AT_ONCE: usize = 5;
+const AT_ONCE: usize = 10;
 
 /// Lines in order, or words with their counts.
 fn spec(folder: &Path, job: &str, output: &str) -> JobSpec {
@@ -46,7 +48,19 @@ fn events(view: &View, id: &JobId) -> u32 {
 /// One job with this many workers at a time, kills and arrivals as the seed has it.
 async fn survive(workers: usize, seed: u64) {
     let mut rng = fastrand::Rng::with_seed(seed);
-    let mut bench = Bench::new(workers).await;
+    // No reduce starts before the first kill, so no job can finish without one.
+    let first_kill = Gate::default();
+    let gate = first_kill.clone();
+    let kind = Kind::acting(move |failpoint| {
+        if matches!(failpoint, Failpoint::AttemptBegins(held) if held.task.kind == TaskKind::Reduce)
+        {
+            gate.pass();
+        }
+    });
+    let mut bench = Bench::new(0).await;
+    for _ in 0..workers {
+        bench.add(kind.clone()).await;
+    }
     if seed.is_multiple_of(3) {
         // And the store's answers are lost on the way, now and then.
         bench.workers.iter().for_each(|worker| worker.link.lose_answers(10, seed));
@@ -55,7 +69,7 @@ async fn survive(workers: usize, seed: u64) {
     let job = if seed.is_multiple_of(2) { "sort" } else { "wordcount" };
     let local = run_built_in(&spec(bench.folder.path(), job, "local"), &Progress::new()).unwrap();
     let id = bench.submit(&spec(bench.folder.path(), job, "out")).await;
-    let mut next = 0;
+    let (mut next, mut kills) = (0, 0);
     for _ in 0..rng.u32(1..=4) {
         next += rng.u32(1..20);
         let reached = bench.wait("progress", |view| Some(events(view, &id)).filter(|e| *e >= next));
@@ -67,8 +81,11 @@ async fn survive(workers: usize, seed: u64) {
         let victim = living[rng.usize(..living.len())];
         // Mostly the store hears of it at once; sometimes the lease has to run out.
         bench.kill(victim, rng.u32(..4) > 0).await;
+        kills += u32::from(events(&bench.view().await, &id) != u32::MAX);
+        first_kill.open();
         bench.add(Kind { slots: rng.u32(1..=2), ..Kind::default() }).await;
     }
+    assert!(kills > 0, "seed {seed} with {workers} workers: no worker was killed during the job");
     let summary = bench.finish(&id).await.unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     let same = parts(&bench.path("out")) == parts(&bench.path("local"));
     assert!(same, "seed {seed} with {workers} workers gives another output");

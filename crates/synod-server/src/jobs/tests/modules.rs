@@ -19,9 +19,9 @@ use crate::jobs::failpoints::Failpoint;
 use crate::jobs::{Cancelling, cancel_job};
 
 /// Gives every record back, with its offset and its key: the tests of modules compare it with a job in Rust.
-const ECHO: &str = include_str!("../../../../synod-jobs/tests/wasm/guests/echo.wat");
+const ECHO: &str = include_str!("../../../../synod-jobs/tests/api/wasm/guests/echo.wat");
 /// Counts words; its values are counts that the engine adds up.
-const WORDCOUNT: &str = include_str!("../../../../synod-jobs/tests/wasm/guests/wordcount.wat");
+const WORDCOUNT: &str = include_str!("../../../../synod-jobs/tests/api/wasm/guests/wordcount.wat");
 
 /// Three nodes that run a task at a time each.
 async fn three() -> Bench {

@@ -141,7 +141,7 @@ async fn groups_a_reduce_function_fails_on_are_left_out_by_several_nodes_and_the
     let begun = Begun::default();
     let bench = three(&begun).await;
     // The word count of the module's tests; its reduce function fails on words that begin with `!`.
-    let module = include_str!("../../../../synod-jobs/tests/wasm/guests/wordcount.wat");
+    let module = include_str!("../../../../synod-jobs/tests/api/wasm/guests/wordcount.wat");
     let sign = "(local.set $at (i32.add (local.get $key) (local.get $key_length)))";
     assert_eq!(module.matches(sign).count(), 1);
     let check = "(if (i32.eq (i32.load8_u (local.get $key)) (i32.const 33)) (then unreachable))";

@@ -1,0 +1,164 @@
+//! `cargo xtask bench`: Synod beside what its users run today, under the same load on the same disk.
+//!
+//! `etcd` puts one generator's load on Synod and on a real etcd, in turns; `mapreduce` runs the built-in jobs
+//! beside programs written by hand, `mawk`, `sort`, DuckDB, polars and PySpark. Both compare pairs that ran
+//! one after the other, because a machine's speed drifts; what is compared and how durable each side is,
+//! docs/BENCHMARKS.md says.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail};
+use clap::{Parser, ValueEnum};
+use serde_json::{Map, Value};
+
+use crate::{apart, coordination, kills, kv, mapreduce, partitions, redis, services, workplace};
+
+/// What to compare, and how.
+#[derive(clap::Args)]
+#[command(args_conflicts_with_subcommands = true, disable_help_subcommand = true)]
+#[command(after_help = "Examples:\n  \
+    cargo xtask bench                                everything, about an hour\n  \
+    cargo xtask bench etcd --nodes 1 --seconds 60    beside one etcd, a minute per load\n  \
+    cargo xtask bench etcd --loads put --rounds 1    puts, held for the whole time\n  \
+    cargo xtask bench etcd --tls                     with clients and nodes that speak TLS\n  \
+    cargo xtask bench etcd --only synod --json FILE  Synod alone, figures to a file\n  \
+    cargo xtask bench pressure --keys 1000000 --value-bytes 64 --seconds 10\n  \
+    cargo xtask bench coordination                   counters, locks, ids and tasks\n  \
+    cargo xtask bench services                       10,000 instances, and who waits for them\n  \
+    cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
+    cargo xtask bench redis                          beside a Redis that syncs every write\n  \
+    cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
+    cargo xtask bench kills --kill-at phases         the coordinator's node, in each phase\n  \
+    cargo xtask bench apart                          a network between workers, as root\n  \
+    cargo xtask bench mapreduce --works sort --input-mb 1000 --runs 5 --python venv/bin/python")]
+pub struct Arguments {
+    /// Which part; all if left out.
+    what: Option<What>,
+    #[command(subcommand)]
+    part: Option<Part>,
+    #[command(flatten)]
+    kv: kv::LoadOptions,
+    #[command(flatten)]
+    coordination: coordination::CoordinationOptions,
+    #[command(flatten)]
+    partitions: partitions::PartitionOptions,
+    #[command(flatten)]
+    mapreduce: mapreduce::JobOptions,
+    #[command(flatten)]
+    kills: kills::KillOptions,
+    #[command(flatten)]
+    apart: apart::ApartOptions,
+    /// This program instead of building `synod` for release.
+    #[arg(long, global = true, value_name = "PATH")]
+    synod_bin: Option<PathBuf>,
+    /// Folder for all data, which decides the disk; a folder below it is made and removed.
+    #[arg(long, global = true, value_name = "DIR")]
+    data: Option<PathBuf>,
+    /// Also write every figure to this file.
+    #[arg(long, global = true, value_name = "FILE")]
+    json: Option<PathBuf>,
+}
+
+/// A part with flags of its own, whose names mean something else to the others.
+#[derive(clap::Subcommand)]
+enum Part {
+    /// Redis's protocol beside redis-server.
+    Redis(redis::RedisOptions),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum What {
+    /// The key-value store beside etcd.
+    #[value(alias = "kv")]
+    Etcd,
+    /// What small reads and writes take while others lean on the store.
+    Pressure,
+    /// Jobs beside programs written by hand.
+    Mapreduce,
+    /// Jobs of which a worker or the coordinator is killed, beside themselves.
+    Kills,
+    /// Counters, locks, ids and tasks, beside the recipes of etcd's Go client.
+    Coordination,
+    /// The registry at rest, and how soon a change is seen.
+    Services,
+    /// Tables over many groups: nodes that come and go, rest, puts, a split and a merge.
+    Partitions,
+    /// A sort by workers with a network between them; needs the right to make network namespaces.
+    Apart,
+}
+
+/// Measures, and prints the tables.
+pub fn bench(arguments: &Arguments) -> Result<()> {
+    if cfg!(debug_assertions) {
+        println!(
+            "bench: the load generator is not optimized, so the figures understate Synod's speed"
+        );
+    }
+    let work = workplace::Workplace::new(arguments.data.as_deref())?;
+    let synod = match &arguments.synod_bin {
+        None => workplace::build_synod()?,
+        Some(path) if path.is_file() => path.clone(),
+        Some(path) => bail!("{} is not a program", path.display()),
+    };
+    let mut figures = Map::new();
+    let wants_all = arguments.what.is_none() && arguments.part.is_none();
+    let wanted = |part| wants_all || arguments.what == Some(part);
+    if wanted(What::Etcd) {
+        figures.insert("kv".into(), kv::run(&arguments.kv, &synod, &work)?);
+    }
+    if wanted(What::Pressure) {
+        figures.insert("pressure".into(), kv::pressure::run(&arguments.kv, &synod, &work)?);
+    }
+    if wanted(What::Coordination) {
+        let measured = coordination::run(&arguments.coordination, &synod, &work)?;
+        figures.insert("coordination".into(), measured);
+    }
+    if wanted(What::Services) {
+        figures.insert("services".into(), services::run(&synod, &work)?);
+    }
+    if wanted(What::Partitions) {
+        figures.insert("partitions".into(), partitions::run(&arguments.partitions, &synod, &work)?);
+    }
+    match (&arguments.part, redis::impossible()) {
+        (Some(Part::Redis(_)), Some(why)) => bail!("{why}"),
+        (Some(Part::Redis(options)), None) => {
+            figures.insert("redis".into(), redis::run(options, &synod, &work)?);
+        }
+        (None, _) if !wants_all => {}
+        (None, Some(why)) => println!("bench: Redis's protocol is not measured: {why}"),
+        (None, None) => {
+            let options = redis::RedisOptions::parse_from(["redis"]);
+            figures.insert("redis".into(), redis::run(&options, &synod, &work)?);
+        }
+    }
+    if wanted(What::Mapreduce) {
+        figures.insert("mapreduce".into(), mapreduce::run(&arguments.mapreduce, &synod, &work)?);
+    }
+    if wanted(What::Kills) {
+        figures.insert("kills".into(), kills::run(&arguments.kills, &synod, &work)?);
+    }
+    if wanted(What::Apart) {
+        match apart::impossible() {
+            None => {
+                figures.insert("apart".into(), apart::run(&arguments.apart, &synod, &work)?);
+            }
+            Some(why) if arguments.what.is_some() => bail!("machines apart: {why}"),
+            Some(why) => println!("bench: machines apart are not measured: {why}"),
+        }
+    }
+    if let Some(path) = &arguments.json {
+        let text = serde_json::to_string_pretty(&Value::Object(figures))?;
+        std::fs::write(path, text + "\n").with_context(|| path.display().to_string())?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_is_sound() {
+        <Arguments as clap::Args>::augment_args(clap::Command::new("bench")).debug_assert();
+    }
+}

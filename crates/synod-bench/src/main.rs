@@ -1,0 +1,53 @@
+//! Benchmarks beside etcd, Redis and other engines, and the runner of Redis's test suite. Both start real
+//! `synod` processes. `cargo xtask bench` and `cargo xtask redis-suite` build and run this program.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+
+mod apart;
+mod bench;
+mod coordination;
+mod kills;
+mod kv;
+mod mapreduce;
+mod partitions;
+mod process;
+mod redis;
+mod redis_suite;
+mod services;
+mod statistics;
+mod table;
+mod targets;
+mod workplace;
+
+#[derive(Parser)]
+#[command(bin_name = "cargo xtask")]
+enum Command {
+    /// Benchmark Synod beside etcd, Redis and other engines under the same load.
+    Bench(Box<bench::Arguments>),
+    /// Run a hand-written job, the baseline of the built-in jobs.
+    #[command(hide = true)]
+    ByHand(mapreduce::handwritten::Arguments),
+    /// Run a gRPC server that stores nothing, the upper bound for the key-value store.
+    #[command(hide = true)]
+    NoStore(kv::no_store::Arguments),
+    /// Run Redis's test suite against `synod`. Needs Tcl and the source of Redis.
+    RedisSuite(redis_suite::Arguments),
+}
+
+fn main() -> ExitCode {
+    let result = match Command::parse() {
+        Command::Bench(arguments) => bench::bench(&arguments),
+        Command::ByHand(arguments) => mapreduce::handwritten::run(&arguments),
+        Command::NoStore(arguments) => kv::no_store::run(&arguments),
+        Command::RedisSuite(arguments) => redis_suite::redis_suite(&arguments),
+    };
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("synod-bench: {error:#}");
+            ExitCode::FAILURE
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! `cargo xtask redis-suite`: Redis's own tests judge Synod.
+//!
+//! The suite is `tests` of the source of Redis 7.0.15 that the developer names; nothing of it is kept here.
+//! Each unit gets a fresh server, as an external one. It is measured by what Redis itself passes with the
+//! same flags, so a case that is never reached has failed.
+
+mod known;
+mod outcome;
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::redis::servers::Servers;
+use crate::workplace::{Workplace, target};
+use known::Known;
+use outcome::Outcome;
+
+/// The core units, and how many of their cases redis-server 7.0.15 passes; `--port` counts them again.
+const UNITS: [(&str, usize); 26] = [
+    ("type/hash", 72),
+    ("type/incr", 23),
+    ("type/list", 220),
+    ("type/list-2", 2),
+    ("type/list-3", 11),
+    ("type/set", 95),
+    ("type/stream", 63),
+    ("type/stream-cgroups", 48),
+    // One more is there only for a server that allocates with jemalloc.
+    ("type/string", 74),
+    ("type/zset", 308),
+    ("keyspace", 52),
+    ("scan", 17),
+    ("expire", 58),
+    ("sort", 52),
+    ("multi", 35),
+    ("scripting", 186),
+    ("pubsub", 29),
+    // Redis runs none of these against an external server.
+    ("pubsubshard", 0),
+    ("bitops", 45),
+    ("bitfield", 16),
+    ("geo", 59),
+    ("hyperloglog", 16),
+    ("dump", 9),
+    ("protocol", 19),
+    ("quit", 3),
+    ("other", 15),
+];
+
+/// Cases that look into Redis's replication, files and memory.
+const TAGS: &str = "-needs:repl -needs:debug -needs:pfdebug -needs:save -needs:config-maxmemory";
+
+/// Of all units together.
+const TARGET_PERCENT: usize = 99;
+
+/// Which source, which units, against whom.
+#[derive(clap::Args)]
+#[command(after_help = "Examples:\n  \
+    .ci/run redis-source                                  once: Debian's source of Redis\n  \
+    cargo xtask redis-suite --source target/redis-7.0.15  all core units\n  \
+    cargo xtask redis-suite --source target/redis-7.0.15 --unit type/zset --nodes 3")]
+pub struct Arguments {
+    /// The source of Redis 7.0.15.
+    #[arg(long, value_name = "DIR")]
+    source: PathBuf,
+    /// Only this unit; then the share that passes is not judged.
+    #[arg(long, value_parser = UNITS.map(|(unit, _)| unit))]
+    unit: Vec<String>,
+    /// Size of the cluster. Of several nodes the suite talks to one that does not lead.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
+    nodes: u8,
+    /// The binary to test, instead of the `synod` that was built with this program.
+    #[arg(long, value_name = "PATH")]
+    synod_bin: Option<PathBuf>,
+    /// A server that runs already on 127.0.0.1. All its keys are deleted.
+    #[arg(long, conflicts_with_all = ["nodes", "synod_bin"])]
+    port: Option<u16>,
+    /// A unit is given up when one case takes this long.
+    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
+    timeout: u32,
+}
+
+/// Runs the units, and compares what failed with the list.
+pub fn redis_suite(arguments: &Arguments) -> Result<()> {
+    let source = &arguments.source;
+    ensure!(
+        source.join(RUNNER).is_file(),
+        "{} has no {RUNNER}; is it Redis's source?",
+        source.display()
+    );
+    let list =
+        fs::read_to_string(crate::workplace::root().join(known::FILE)).context(known::FILE)?;
+    let known = known::parse(&list)?;
+    let tested = match (arguments.port, &arguments.synod_bin) {
+        (Some(port), _) => Tested::Running(port),
+        (None, Some(path)) => Tested::Synod(path.clone()),
+        (None, None) => Tested::Synod(std::env::current_exe()?.with_file_name("synod")),
+    };
+    let work = Workplace::new(Some(&target().join("redis-suite")))?;
+    let is_whole = arguments.unit.is_empty();
+    let (mut all, mut all_due, mut surprises) = (Outcome::default(), 0, 0);
+    for (unit, due) in UNITS {
+        if !is_whole && !arguments.unit.iter().any(|wanted| wanted == unit) {
+            continue;
+        }
+        let known: Vec<&Known> = known.iter().filter(|known| known.unit == unit).collect();
+        let began = Instant::now();
+        let outcome = tested.run(unit, &known, arguments, &work)?;
+        println!(
+            "{unit:20} {:3} of {due:3} pass {:4} s",
+            outcome.passed,
+            began.elapsed().as_secs()
+        );
+        for Known { name, reason, .. } in &known {
+            if outcome.failed.iter().any(|failed| failed == name) {
+                println!("  known: {name}: {reason}");
+            } else {
+                println!("  listed, but did not fail: {name}");
+            }
+        }
+        for surprise in outcome.surprises(due, &known) {
+            println!("  FAILED: {surprise}");
+            surprises += 1;
+        }
+        all_due += due;
+        all.passed += outcome.passed;
+        all.cases_left_out += outcome.cases_left_out;
+        all.groups_left_out += outcome.groups_left_out;
+    }
+    let Outcome { passed, cases_left_out, groups_left_out, .. } = all;
+    let percent = 100.0 * passed as f64 / all_due as f64;
+    println!("redis-suite: {passed} of the {all_due} cases that Redis passes: {percent:.2} %");
+    println!(
+        "redis-suite: tags leave out {cases_left_out} cases and {groups_left_out} whole groups"
+    );
+    ensure!(
+        surprises == 0,
+        "{surprises} failures are not in {}; see {}",
+        known::FILE,
+        work.kept.display()
+    );
+    if is_whole {
+        let is_met = 100 * passed >= TARGET_PERCENT * all_due;
+        let verdict = if is_met { "met" } else { "NOT MET" };
+        println!("redis-suite: target {TARGET_PERCENT} %: {verdict}");
+        ensure!(is_met, "less than {TARGET_PERCENT} % pass");
+    }
+    Ok(())
+}
+
+enum Tested {
+    Running(u16),
+    Synod(PathBuf),
+}
+
+impl Tested {
+    fn run(
+        &self,
+        unit: &str,
+        known: &[&Known],
+        arguments: &Arguments,
+        work: &Workplace,
+    ) -> Result<Outcome> {
+        let log = work.kept.join(format!("{}.log", unit.replace('/', "-")));
+        match self {
+            Tested::Running(port) => run_tcl(unit, known, *port, arguments, &log),
+            Tested::Synod(synod) => {
+                let mut servers = Servers::synod(synod, arguments.nodes.into(), work)?;
+                let port = servers.port_beside_leader()?;
+                let mut outcome = run_tcl(unit, known, port, arguments, &log)?;
+                outcome.accidents.extend(servers.check().err().map(|error| error.to_string()));
+                Ok(outcome)
+            }
+        }
+    }
+}
+
+const RUNNER: &str = "tests/test_helper.tcl";
+
+fn run_tcl(
+    unit: &str,
+    known: &[&Known],
+    port: u16,
+    arguments: &Arguments,
+    log: &Path,
+) -> Result<Outcome> {
+    let mut tcl = Command::new("tclsh");
+    tcl.current_dir(&arguments.source).env("TERM", "dumb").arg(RUNNER);
+    tcl.args(["--host", "127.0.0.1", "--port", &port.to_string(), "--tags", TAGS]);
+    tcl.args(["--durable", "--ignore-encoding", "--ignore-digest"]);
+    tcl.args(["--single", &format!("unit/{unit}"), "--timeout", &arguments.timeout.to_string()]);
+    for known in known.iter().filter(|known| known.is_skipped) {
+        tcl.args(["--skiptest", known.name]);
+    }
+    let file = File::create(log).with_context(|| log.display().to_string())?;
+    tcl.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
+    // Its exit code does not tell known failures from new ones.
+    tcl.status().context("cannot start tclsh (Debian package tcl)")?;
+    Ok(Outcome::read(&String::from_utf8_lossy(&fs::read(log)?)))
+}

@@ -1,0 +1,134 @@
+//! [`Partition`]: a leader whose patches are committed at once, and go the whole way into an engine.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use crate::{Answered, Cells, Leader};
+use bytes::Bytes;
+use synod_base::{LogIndex, LogStart, NodeId, ProposalId, Term, Wire};
+use synod_resp::partition::{Answer, Ask, Batch, Call, Listen, Mark, Topic};
+use synod_resp::{Protocol, Reply};
+use synod_storage::engine::{Engine, MemoryEngine, Space, WriteBatch};
+
+use crate::tests::{EVENT_CHANNELS, EVENT_CLASSES};
+
+const NODE: NodeId = NodeId(1);
+const PIECE_BYTES: usize = 16 * 1024;
+
+pub struct Partition {
+    /// Commands go in one like this.
+    pub batch: Batch,
+    pub wall: u64,
+    /// Channels and texts.
+    pub events: Vec<[Bytes; 2]>,
+    engine: Arc<dyn Engine>,
+    leader: Leader,
+    cells: Cells,
+    position: LogStart,
+    calls: u64,
+    mailbox: Option<(Mark, u64)>,
+}
+
+impl Partition {
+    pub fn new(protocol: Protocol, wall: u64) -> Self {
+        let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
+        let position = LogStart { index: LogIndex(0), term: Term(1) };
+        let mut partition = Partition {
+            batch: Batch { protocol, ..Batch::default() },
+            wall,
+            events: Vec::new(),
+            leader: Leader::new(engine.clone(), NODE, 1, 1, wall).unwrap(),
+            cells: Cells::load(engine.clone(), position, 1).unwrap(),
+            engine,
+            position,
+            calls: 0,
+            mailbox: None,
+        };
+        partition.ask(Ask::Facts(vec![("notify-keyspace-events".into(), EVENT_CLASSES.into())]));
+        partition
+    }
+
+    pub fn run(&mut self, words: &[Bytes]) -> Reply {
+        self.batch.ticket.number += 1;
+        let mut ask = Ask::Run(Batch { commands: vec![words.to_vec()], ..self.batch.clone() });
+        let mut bytes = Vec::new();
+        loop {
+            let Answer::Ran(ran) = self.ask(ask) else { panic!("{words:?} has not run") };
+            bytes.extend_from_slice(&ran.replies);
+            if !ran.has_more {
+                return Reply::decode(&bytes).unwrap().unwrap().0;
+            }
+            ask = Ask::More { ticket: self.batch.ticket, from: bytes.len() as u64 };
+        }
+    }
+
+    /// The new one has only what is in the engine.
+    pub fn change_leader(&mut self) {
+        self.write(true);
+        self.position.term.0 += 1;
+        let term = self.position.term.0;
+        self.cells = Cells::load(self.engine.clone(), self.position, term).unwrap();
+        self.leader = Leader::new(self.engine.clone(), NODE, term, term, self.wall).unwrap();
+        self.mailbox = None;
+        self.ask(Ask::Facts(Vec::new()));
+    }
+
+    /// What the engine has when the sweep is through, and what the cells say that they have.
+    pub fn bytes_at_rest(&mut self) -> (usize, u64) {
+        for _ in 0..2000 {
+            self.wall += 100;
+            self.turn();
+        }
+        self.write(true);
+        let mut bytes = 0;
+        let mut count = |key: &[u8], cell: &[u8]| {
+            bytes += key.len() + cell.len();
+            ControlFlow::Continue(())
+        };
+        self.engine.scan(Space::Data, &[], None, &mut count).unwrap();
+        (bytes, self.cells.size().1)
+    }
+
+    pub fn ask(&mut self, ask: Ask) -> Answer {
+        let topic = self.mailbox.is_none().then(|| (Topic::Pattern(EVENT_CHANNELS.into()), 1));
+        let (number, mailbox, topics) = (self.calls, self.mailbox, Vec::from_iter(topic));
+        for ask in [Ask::Listen(Listen { number, mailbox, was_in: None, topics }), ask] {
+            self.calls += 1;
+            let id = ProposalId { node: NODE, start_number: 1, counter: self.calls };
+            assert!(self.leader.take(id, Call { place: 0, partitions: 1, ask }.to_bytes()));
+        }
+        self.turn().expect("it is answered in one turn")
+    }
+
+    /// Gives the answer to the last call.
+    fn turn(&mut self) -> Option<Answer> {
+        let output = self.leader.turn(self.wall, false, PIECE_BYTES).unwrap();
+        for piece in output.patch {
+            self.position.index.0 += 1;
+            self.cells.apply(self.position, &piece).unwrap();
+        }
+        if self.cells.tick() {
+            self.write(false);
+        }
+        let mut last = None;
+        for Answered { id, bytes, .. } in output.answers {
+            match Answer::from_bytes(bytes).unwrap() {
+                Answer::Mail { mailbox, messages, .. } => {
+                    self.mailbox = Some(mailbox);
+                    self.events.extend(messages.into_iter().map(|one| [one.channel, one.text]));
+                }
+                answer if id.counter == self.calls => last = Some(answer),
+                _ => {}
+            }
+        }
+        last
+    }
+
+    fn write(&mut self, all: bool) {
+        let mut batch = WriteBatch::default();
+        self.cells.write(all, &mut batch);
+        self.engine.write(batch).unwrap();
+        self.engine.persist().unwrap();
+        self.leader.on_stored(self.cells.stored_patches());
+    }
+}

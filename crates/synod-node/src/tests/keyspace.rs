@@ -1,0 +1,140 @@
+//! A partition of Redis's data: whom its leader speaks to when it is busy, and whose clock counts.
+
+use std::time::Duration;
+
+use crate::{Request, RequestToken, Response};
+use bytes::Bytes;
+use synod_base::NodeId;
+use synod_base::Wire;
+use synod_base::disk::Crash;
+use synod_request::groups::{Call, Duty, Outcome};
+use synod_resp::partition::{self, Answer, Ask, Batch, Ticket};
+
+use crate::tests::groups::{ALL, FIRST};
+use crate::tests::seconds;
+use crate::tests::world::World;
+
+struct Client {
+    world: World,
+    leader: NodeId,
+    number: u64,
+}
+
+impl Client {
+    fn new() -> Self {
+        let mut client = Client { world: World::new(3).with_groups(1), leader: ALL[0], number: 0 };
+        // The first call opens the keyspace, and is to be made again.
+        client.send("dbsize");
+        client.world.advance(seconds(1));
+        client
+    }
+
+    fn send(&mut self, command: &'static str) -> RequestToken {
+        self.number += 1;
+        let ticket = Ticket { lane: 0, number: self.number };
+        let commands = vec![command.split(' ').map(Bytes::from).collect()];
+        let ask = Ask::Run(Batch { ticket, commands, ..Batch::default() });
+        let duty = Duty::Serve(partition::Call { place: 0, partitions: 1, ask }.to_bytes());
+        let call = Call::Leader { group: FIRST, duty };
+        self.world.request(self.leader, Request::Groups { node: self.leader, call })
+    }
+
+    fn ask(&mut self, command: &'static str) -> String {
+        let token = self.send(command);
+        let Ok((_, Response::Groups(Ok(Outcome::Answer(bytes))))) = self.world.wait_for(token)
+        else {
+            panic!("{command}: {:?}", self.world.reply(token))
+        };
+        let Ok(Answer::Ran(ran)) = Answer::from_bytes(bytes) else {
+            panic!("{command} did not run")
+        };
+        String::from_utf8_lossy(&ran.replies).trim_end().to_owned()
+    }
+
+    /// Counts to twenty in no time. The follower that was spoken to, and the one that was spared.
+    fn rush(&mut self) -> [NodeId; 2] {
+        let began = self.world.now;
+        for count in 1..=20 {
+            self.world.record_frames = count > 2;
+            assert_eq!(self.ask("incr n"), format!(":{count}"));
+        }
+        assert_eq!(self.world.now, began);
+        match [ALL[1], ALL[2]].map(|node| self.world.sent.iter().any(|sent| sent.1 == node)) {
+            [true, false] => [ALL[1], ALL[2]],
+            [false, true] => [ALL[2], ALL[1]],
+            other => panic!("spoken to: {other:?}"),
+        }
+    }
+
+    fn lose_leader(&mut self) {
+        self.world.crash(self.leader, Crash::LoseUnsynced);
+        self.world.advance(seconds(6));
+        self.leader = *ALL[1..].iter().find(|node| self.world.replicas(**node)[0].leads).unwrap();
+    }
+
+    fn set_clock(&mut self, node: NodeId, since_1970: u64) {
+        self.world.node_mut(node).on_wall_clock(seconds(since_1970));
+    }
+}
+
+#[test]
+fn a_spared_follower_has_everything_ten_milliseconds_later() {
+    let mut client = Client::new();
+    let ([_, spared], world) = (client.rush(), &mut client.world);
+    let deadline = world.node(ALL[0]).next_deadline();
+    assert!(deadline <= world.now + Duration::from_millis(10));
+    world.now = deadline;
+    world.settle();
+    // It has heard of each commit with the entry behind it.
+    let [own, leaders] = [spared, ALL[0]].map(|node| world.replicas(node)[0].applied.index);
+    assert_eq!(own.0 + 1, leaders.0);
+}
+
+#[test]
+fn followers_hear_of_the_last_commit_by_a_heartbeat_and_then_rest() {
+    let mut client = Client::new();
+    assert_eq!(client.ask("incr n"), ":1");
+    let world = &mut client.world;
+    let last = world.replicas(ALL[0])[0].applied;
+    assert!(ALL[1..].iter().all(|node| world.replicas(*node)[0].applied != last));
+    world.advance(seconds(1));
+    for node in ALL {
+        let report = &world.replicas(node)[0];
+        assert_eq!((report.applied, report.rests), (last, true));
+    }
+}
+
+#[test]
+fn a_spared_follower_takes_the_place_of_one_that_dies_within_a_tick() {
+    for (command, reply) in [("incr n", ":21"), ("exists n", ":1")] {
+        let mut client = Client::new();
+        let ([needed, _], began) = (client.rush(), client.world.now);
+        client.world.crash(needed, Crash::LoseUnsynced);
+        assert_eq!(client.ask(command), reply);
+        (0..10).for_each(|_| _ = client.ask(command));
+        assert_eq!(client.world.now, began + Duration::from_millis(20));
+    }
+}
+
+#[test]
+fn what_a_dead_leader_has_held_back_is_not_lost() {
+    let mut client = Client::new();
+    client.rush();
+    client.lose_leader();
+    assert_eq!(client.ask("incr n"), ":21");
+}
+
+#[test]
+fn a_key_that_a_wrong_clock_has_ended_stays_gone_and_later_ones_expire_in_time() {
+    let mut client = Client::new();
+    ALL.into_iter().for_each(|node| client.set_clock(node, 1000));
+    assert_eq!(client.ask("set lock first ex 30"), "+OK");
+    client.set_clock(ALL[0], 90_000);
+    assert_eq!(client.ask("exists lock"), ":0");
+    client.lose_leader();
+    assert_eq!(client.ask("set lock second nx ex 30"), "+OK");
+    for (time, left) in [(1020, ":10"), (1015, ":10"), (1031, ":-2")] {
+        client.set_clock(client.leader, time);
+        assert_eq!(client.ask("ttl lock"), left);
+    }
+}

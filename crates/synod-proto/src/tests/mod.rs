@@ -1,0 +1,4 @@
+//! The generated code: its schema and its wire format.
+
+mod schema;
+mod wire;

@@ -1,0 +1,12 @@
+//! The public API of the server, with real sockets and disks.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod cluster;
+mod common;
+mod etcd_metrics;
+mod key_outputs;
+mod key_ranges;
+mod single_node;
+mod unread;
+mod users;

@@ -1,0 +1,65 @@
+//! The simulator's command line. `cargo xtask sim` builds and runs it.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use synod_sim::cli::{SimArgs, run_seeds};
+use synod_sim::run::Kind;
+
+/// Simulate one cluster per seed under faults, and check every guarantee.
+///
+/// Without a workload flag, clients use the key-value API.
+#[derive(Parser)]
+#[command(
+    bin_name = "cargo xtask sim",
+    after_help = "Examples:\n  \
+    cargo xtask sim --seeds 200                     simulate 200 clusters\n  \
+    cargo xtask sim --redis --seeds 200             the same with Redis clients\n  \
+    cargo xtask sim --seeds 1 --first 42 --verbose  replay seed 42"
+)]
+struct Arguments {
+    /// Number of seeds.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    seeds: u64,
+    /// The first seed.
+    #[arg(long, default_value_t = 1)]
+    first: u64,
+    /// Workload: MapReduce workers and jobs.
+    #[arg(long, group = "workload")]
+    jobs: bool,
+    /// Workload: programs that use locks, counters, channels, ids, tasks and services.
+    #[arg(long, group = "workload")]
+    programs: bool,
+    /// Workload: transactions on tables whose partitions move, split and merge.
+    #[arg(long, group = "workload")]
+    tables: bool,
+    /// Workload: Redis clients with registers, counters, a queue, transfers and a lock.
+    #[arg(long, group = "workload")]
+    redis: bool,
+    /// Print one line per seed.
+    #[arg(long)]
+    verbose: bool,
+    /// Stop after the first seed that violates a guarantee.
+    #[arg(long)]
+    until_failure: bool,
+}
+
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    let kind = match arguments {
+        Arguments { jobs: true, .. } => Kind::Jobs,
+        Arguments { programs: true, .. } => Kind::Programs,
+        Arguments { tables: true, .. } => Kind::Tables,
+        Arguments { redis: true, .. } => Kind::Redis,
+        _ => Kind::Keys,
+    };
+    let Arguments { seeds, first, verbose, until_failure, .. } = arguments;
+    if first.checked_add(seeds).is_none() {
+        eprintln!("sim: --first {first} plus {seeds} seeds overflows; use a smaller first seed");
+        return ExitCode::from(2);
+    }
+    match run_seeds(&SimArgs { kind, seeds, first, verbose, until_failure }) {
+        0 => ExitCode::SUCCESS,
+        _ => ExitCode::FAILURE,
+    }
+}

@@ -1,0 +1,237 @@
+//! What the tests of Redis's protocol share: nodes with that port open, a real `redis-server`, and a
+//! small blocking client.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::Path;
+use std::process::Command;
+
+use synod_resp::{Reply, encode_request};
+use tempfile::TempDir;
+
+use crate::cluster::Node;
+use crate::port::Ports;
+use crate::process::Process;
+use crate::{PATIENCE, leave_out, succeed, wait_for};
+
+/// Nodes of Synod that speak Redis's protocol, numbered from 0.
+#[derive(Debug)]
+pub struct Nodes {
+    pub nodes: Vec<Node>,
+    ports: Ports,
+    /// Last, so that it goes after the processes that write to it.
+    folder: TempDir,
+}
+
+impl Nodes {
+    /// Founds a cluster of this many nodes, and waits until all serve. No command is sent.
+    pub fn start(count: usize) -> Nodes {
+        Nodes::start_with(count, &[])
+    }
+
+    /// The same with more arguments.
+    pub fn start_with(count: usize, arguments: &[&str]) -> Nodes {
+        let folder = TempDir::new().expect("a folder can be made");
+        let ports = Ports::claim(u16::try_from(count).expect("nodes are few"));
+        let mut nodes: Vec<Node> =
+            (1..=count).map(|number| Node::new(&format!("n{number}"), folder.path())).collect();
+        let members: Vec<String> =
+            nodes.iter().map(|node| format!("{}={}", node.name, node.peer())).collect();
+        for (node, number) in nodes.iter_mut().zip(0..) {
+            let (members, address) = (members.join(","), ports.address(number));
+            let own = ["--initial-cluster", &members, "--listen-redis", &address];
+            node.arguments = own.iter().chain(arguments).map(|&word| word.to_owned()).collect();
+            node.start();
+        }
+        nodes.iter_mut().for_each(Node::wait_ready);
+        Nodes { nodes, ports, folder }
+    }
+
+    /// Makes the table with this many partitions. Before the first command, which makes it with one.
+    pub fn create_table(&self, partitions: usize) {
+        let (slots, endpoints) = (partitions.to_string(), self.endpoints());
+        succeed(&["table", "create", "redis", "--slots", &slots, "--endpoints", &endpoints]);
+    }
+
+    /// A node's port for Redis's clients.
+    pub fn port(&self, node: usize) -> u16 {
+        self.ports.number(u16::try_from(node).expect("nodes are few"))
+    }
+
+    /// The same as `host:port`.
+    pub fn address(&self, node: usize) -> String {
+        format!("127.0.0.1:{}", self.port(node))
+    }
+
+    /// What `--endpoints` of Synod's own commands takes.
+    pub fn endpoints(&self) -> String {
+        self.nodes.iter().map(Node::client).collect::<Vec<_>>().join(",")
+    }
+
+    /// A folder for files of the test.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// A new connection to a node.
+    pub fn client(&self, node: usize) -> Client {
+        Client::connect(self.port(node))
+    }
+
+    /// `kill -9`.
+    pub fn kill(&mut self, node: usize) {
+        self.nodes[node].kill();
+    }
+
+    /// Starts a killed node on its data, and waits until it serves.
+    pub fn restart(&mut self, node: usize) {
+        self.nodes[node].start();
+        self.nodes[node].wait_ready();
+    }
+
+    /// The node that leads the partition of slot 0.
+    pub fn leader(&self) -> usize {
+        self.leader_of(0)
+    }
+
+    /// The node that leads the partition of this slot, once all that run name the same one of them.
+    pub fn leader_of(&self, slot: u16) -> usize {
+        wait_for("a leader in CLUSTER SLOTS", PATIENCE, || {
+            let ask = |node| Some((node, Client::try_connect(self.port(node)).ok()?.leader(slot)));
+            let views: Vec<_> = (0..self.nodes.len()).filter_map(ask).collect();
+            let is_named = |node: &usize| views.iter().all(|view| view.1 == Some(self.port(*node)));
+            views.iter().map(|view| view.0).find(is_named)
+        })
+    }
+}
+
+/// A real `redis-server` that saves only when told to.
+#[derive(Debug)]
+pub struct RealRedis {
+    pub process: Process,
+    ports: Ports,
+    folder: TempDir,
+}
+
+impl RealRedis {
+    /// Starts one with these further arguments. Where there is none, the test is left out.
+    pub fn start(arguments: &[&str]) -> Option<RealRedis> {
+        if Command::new("redis-server").arg("--version").output().is_err() {
+            leave_out("redis-server (`.ci/run packages`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+            return None;
+        }
+        let (ports, folder) = (Ports::claim(1), TempDir::new().expect("a folder can be made"));
+        let mut command = Command::new("redis-server");
+        command.args(["--bind", "127.0.0.1", "--port", &ports.number(0).to_string()]);
+        command.args(["--save", "", "--dir"]).arg(folder.path()).args(arguments);
+        let mut process = Process::start("redis-server", &mut command, folder.path());
+        process.wait_for_output(|output| output.contains("Ready to accept connections"));
+        Some(RealRedis { process, ports, folder })
+    }
+
+    /// Where it listens.
+    pub fn port(&self) -> u16 {
+        self.ports.number(0)
+    }
+
+    /// The same as `host:port`.
+    pub fn address(&self) -> String {
+        self.ports.address(0)
+    }
+
+    /// Where `SAVE` puts `dump.rdb`.
+    pub fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    /// A new connection.
+    pub fn client(&self) -> Client {
+        Client::connect(self.port())
+    }
+}
+
+/// A connection. What is not called `try_` fails the test if the connection does.
+#[derive(Debug)]
+pub struct Client {
+    pub stream: TcpStream,
+    unread: Vec<u8>,
+}
+
+impl Client {
+    /// To this port of 127.0.0.1.
+    pub fn connect(port: u16) -> Client {
+        Client::try_connect(port).expect("the server listens")
+    }
+
+    /// The same, where nobody may listen.
+    pub fn try_connect(port: u16) -> io::Result<Client> {
+        let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_write_timeout(Some(PATIENCE))?;
+        Ok(Client { stream, unread: Vec::new() })
+    }
+
+    /// The reply to a command whose words have spaces between them and none within.
+    pub fn ask(&mut self, line: &str) -> Reply {
+        self.call(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// The reply to a command.
+    pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Reply {
+        self.try_call(words).expect("the server answers")
+    }
+
+    /// The same, where the server may be gone.
+    pub fn try_call(&mut self, words: &[impl AsRef<[u8]>]) -> io::Result<Reply> {
+        self.try_send(words)?;
+        self.try_receive()
+    }
+
+    /// Sends a command and does not wait.
+    pub fn send(&mut self, words: &[impl AsRef<[u8]>]) {
+        self.try_send(words).expect("the server reads");
+    }
+
+    /// The same, where the server may be gone.
+    pub fn try_send(&mut self, words: &[impl AsRef<[u8]>]) -> io::Result<()> {
+        let mut request = Vec::new();
+        encode_request(words, &mut request);
+        self.stream.write_all(&request)
+    }
+
+    /// The next reply or message.
+    pub fn receive(&mut self) -> Reply {
+        self.try_receive().expect("the server answers")
+    }
+
+    /// The same; `UnexpectedEof` if the server has closed the connection.
+    pub fn try_receive(&mut self) -> io::Result<Reply> {
+        loop {
+            if let Some((reply, length)) = Reply::decode(&self.unread).expect("replies are RESP") {
+                self.unread.drain(..length);
+                return Ok(reply);
+            }
+            let mut more = vec![0; 1 << 16];
+            match self.stream.read(&mut more) {
+                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(length) => self.unread.extend_from_slice(&more[..length]),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The port of the node that leads this slot, as far as this server knows.
+    fn leader(&mut self, slot: u16) -> Option<u16> {
+        let Reply::Array(ranges) = self.try_call(&["CLUSTER", "SLOTS"]).ok()? else { return None };
+        ranges.iter().find_map(|range| {
+            let Reply::Array(range) = range else { return None };
+            let [Reply::Int(first), Reply::Int(last), Reply::Array(node), ..] = &range[..] else {
+                return None;
+            };
+            let Reply::Int(port) = node.get(1)? else { return None };
+            u16::try_from(*port).ok().filter(|_| (*first..=*last).contains(&i64::from(slot)))
+        })
+    }
+}

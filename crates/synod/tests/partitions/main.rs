@@ -1,0 +1,11 @@
+//! Partitioned data through the real binary: tables and the Redis protocol.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod redis;
+mod redis_access;
+mod redis_clients;
+mod redis_import;
+mod redis_objects;
+mod table_api;
+mod tables;

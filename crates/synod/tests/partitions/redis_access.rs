@@ -1,0 +1,236 @@
+//! How Redis's clients get in: ports, addresses, TLS, users and their rights.
+
+use std::process::Command;
+
+use synod_resp::Reply;
+use synod_testkit::certificates::Authority;
+use synod_testkit::etcdctl::Etcdctl;
+use synod_testkit::port::Ports;
+use synod_testkit::process::Process;
+use synod_testkit::redis::{Client, Nodes};
+use synod_testkit::{PATIENCE, http, leave_out, refused, succeed, synod, wait_for};
+use tempfile::TempDir;
+
+fn text(reply: &Reply) -> String {
+    match reply {
+        Reply::Int(number) => number.to_string(),
+        Reply::Bulk(text) | Reply::Error(text) | Reply::Status(text) => {
+            String::from_utf8_lossy(text).into_owned()
+        }
+        Reply::Array(items) => items.iter().map(text).collect::<Vec<_>>().join(" "),
+        other => format!("{other:?}"),
+    }
+}
+
+/// Each line is a command, an arrow, and how its reply begins.
+#[track_caller]
+fn talk(client: &mut Client, lines: &str) {
+    for line in lines.lines() {
+        let (command, wanted) = line.trim().split_once(" -> ").unwrap();
+        let said = text(&client.ask(command));
+        assert!(said.starts_with(wanted), "{command}: {said}");
+    }
+}
+
+/// Through etcd's API, as the operator does.
+fn ask_for_users(nodes: &Nodes) -> Client {
+    let mut root = nodes.client(0);
+    talk(&mut root, "ACL SETUSER root on >r +@all -> OK");
+    for (path, body) in [("user/grant", r#"{"user":"root","role":"root"}"#), ("enable", "{}")] {
+        let answer =
+            http::send(&nodes.nodes[0].client(), "POST", &format!("/v3/auth/{path}"), body);
+        assert_eq!(answer.unwrap().0, 200);
+    }
+    talk(&mut root, "GET a -> NOAUTH\nAUTH root r -> OK");
+    root
+}
+
+#[test]
+fn up_opens_a_port_for_each_node_and_the_first_map_names_them_all() {
+    let (folder, ports) = (TempDir::new().unwrap(), Ports::claim(25));
+    let up = |nodes: &str, first: u16| {
+        let mut up = synod(&["up", "--nodes", nodes, "--consul-port", "0", "--dns-port", "0"]);
+        up.args(["--data", nodes, "--client-port", &ports.number(first).to_string()]);
+        up.args(["--redis-port", &ports.number(2).to_string()]);
+        Process::start("up", up.current_dir(folder.path()), folder.path())
+    };
+    let mut three = up("3", 0);
+    three.wait_for_output(|said| said.matches("Redis's protocol at").count() == 3);
+    assert_eq!(succeed(&["get", "synod/", "--prefix", "--endpoints", &ports.address(0)]), "");
+    let mut client = Client::connect(ports.number(12));
+    let map = text(&client.ask("CLUSTER SLOTS"));
+    for place in [2, 12, 22] {
+        assert!(map.contains(&format!("127.0.0.1 {}", ports.number(place))), "{map}");
+    }
+    let (_, metrics) = http::get(&ports.address(10), "/metrics").unwrap();
+    assert!(metrics.contains("synod_redis_connections 1\n"));
+    up("1", 23).wait_for_output(|said| said.contains("Redis's protocol not at"));
+    assert!(three.interrupt().success());
+}
+
+#[test]
+fn addresses_beyond_loopback_must_be_asked_for() {
+    let folder = TempDir::new().unwrap();
+    let (file, data) = (folder.path().join("n1.toml"), folder.path().join("data"));
+    for (setting, reason) in [
+        ("listen_redis = ['0.0.0.0:0']", "has no TLS"),
+        ("listen_redis = ['redis://0.0.0.0:0']\nauto_tls = true", "has no TLS"),
+        ("listen_redis = ['rediss://127.0.0.1:0']", "certificate"),
+        ("advertise_redis = 'localhost'", "host:port"),
+    ] {
+        let own = "listen_client = ['127.0.0.1:0']\nlisten_peer = ['127.0.0.1:0']";
+        std::fs::write(&file, format!("data = {data:?}\n{own}\n{setting}")).unwrap();
+        let said = refused(&["server", "--config", file.to_str().unwrap()], 2);
+        assert!(said.contains(reason), "{said}");
+    }
+}
+
+#[test]
+fn clients_and_operators_are_told_the_same_slots() {
+    let nodes = Nodes::start_with(1, &["--advertise-redis", "cache.invalid:7"]);
+    let at = nodes.endpoints();
+    nodes.create_table(4);
+    talk(&mut nodes.client(0), "CLUSTER SLOTS -> 0 4095 cache.invalid 7");
+    let said = succeed(&["locate", "redis", "foo", "--endpoints", &at]);
+    assert!(said.contains("2, by slot: 12182, among the slots 8192 to 12287"), "{said}");
+    let (_, said) = http::get(&at, "/synod/v1/tables/redis/locate/foo").unwrap();
+    assert!(said.contains(r#""slot":12182"#) && said.contains("[8192,12287]"), "{said}");
+}
+
+#[test]
+fn without_users_it_is_a_redis_without_a_password() {
+    talk(
+        &mut Nodes::start(1).client(0),
+        "AUTH x -> ERR AUTH <password> called without any password
+         AUTH ann x -> WRONGPASS
+         AUTH default x -> OK
+         ACL WHOAMI -> default
+         ACL LIST -> user default on nopass ~* &* +@all
+         ACL SETUSER default >secret -> ERR
+         SET a 1 -> OK",
+    );
+}
+
+#[test]
+fn a_user_has_its_keys_and_no_others_and_changes_reach_open_connections() {
+    let nodes = Nodes::start(1);
+    let (root, ann) = (&mut ask_for_users(&nodes), &mut nodes.client(0));
+    talk(root, "ACL SETUSER ann on >a ~cart:* %R~price %W~log +@all -> OK\nSET secret 42 -> OK");
+    talk(
+        ann,
+        "SYNOD.ID -> NOAUTH
+         AUTH ann a -> OK
+         AUTH root a -> WRONGPASS
+         ACL WHOAMI -> ann
+         SET cart:1 x -> OK
+         GET price -> Nil
+         SET price 1 -> NOPERM
+         APPEND log x -> 1
+         GET log -> NOPERM
+         GET secret -> NOPERM
+         FLUSHALL -> NOPERM
+         PUBLISH cart:news x -> 0
+         PUBLISH price x -> NOPERM
+         SUBSCRIBE secret -> NOPERM
+         EVAL return(redis.call('get','cart:1')) 0 -> x
+         SYNOD.LOCK door 5 -> NOPERM
+         SYNOD.ADD seats 1 -> NOPERM
+         SYNOD.SUBMIT mails x -> NOPERM
+         ACL LIST -> NOPERM
+         ACL SETUSER ann allkeys -> NOPERM",
+    );
+    for call in ["'get','secret'", "'set','secret',1"] {
+        let reply = ann.ask(&format!("EVAL return(redis.call({call})) 0"));
+        assert!(matches!(reply, Reply::Error(_)), "{reply:?}");
+    }
+    talk(root, "ACL SETUSER ann resetkeys ~secret -> OK");
+    talk(ann, "GET secret -> 42\nGET cart:1 -> NOPERM");
+    talk(root, "ACL SETUSER ann resetpass >b -> OK");
+    talk(ann, "GET secret -> NOAUTH\nAUTH ann a -> WRONGPASS\nAUTH ann b -> OK");
+    talk(root, "ACL DELUSER ann ann nobody -> 1\nACL SETUSER ann on >b +@all -> OK");
+    talk(ann, "GET secret -> NOAUTH\nAUTH ann b -> OK\nGET secret -> NOPERM");
+    talk(root, "ACL SETUSER default on >d allkeys allchannels +@all -> OK");
+    talk(ann, "RESET -> RESET\nGET secret -> NOAUTH\nAUTH d -> OK\nGET secret -> 42");
+}
+
+#[test]
+fn a_rule_that_roles_cannot_express_changes_nothing() {
+    let nodes = Nodes::start(1);
+    let root = &mut ask_for_users(&nodes);
+    for _ in 0..2 {
+        talk(root, r"ACL SETUSER ann on >a %R~a* %W~a* %R~b\* +@all -> OK");
+    }
+    let rules =
+        "off nopass >second resetpass reset +get -@dangerous ~a*b ~? &* resetchannels (~a) x";
+    for rule in rules.split(' ') {
+        talk(root, &format!("ACL SETUSER ann ~more {rule} -> ERR Error in ACL SETUSER"));
+    }
+    talk(
+        root,
+        r"ACL SETUSER bob on >b ~* -> ERR
+          ACL SETUSER bob >b ~* +@all -> ERR
+          ACL SETUSER root resetkeys -> ERR
+          ACL DELUSER ann root -> ERR
+          ACL USERS -> ann root
+          ACL GETUSER bob -> Nil
+          ACL GETUSER ann -> flags on passwords  commands +@all keys ~a* %R~b\* channels
+          ACL LIST -> user ann on ~a* %R~b\* &a* %R&b\* +@all user root on ~* &* +@all",
+    );
+}
+
+#[test]
+fn a_node_that_has_missed_that_users_are_asked_for_lets_nobody_in() {
+    let mut nodes = Nodes::start(3);
+    nodes.kill(2);
+    let mut first = nodes.client(0);
+    wait_for("a leader", PATIENCE, || (text(&first.ask("ACL USERS")) == "default").then_some(()));
+    ask_for_users(&nodes);
+    nodes.kill(0);
+    nodes.kill(1);
+    nodes.nodes[2].start();
+    let mut early = wait_for("the port", PATIENCE, || Client::try_connect(nodes.port(2)).ok());
+    talk(&mut early, "GET a -> LOADING");
+    nodes.restart(0);
+    nodes.nodes[2].wait_ready();
+    talk(&mut nodes.client(2), "GET a -> NOAUTH");
+}
+
+#[test]
+fn redis_cli_speaks_tls_and_is_who_its_certificate_says() {
+    if Command::new("redis-cli").arg("--version").output().is_err() {
+        return leave_out("redis-cli (`.ci/run packages`)", "SYNOD_TEST_REQUIRE_CLIENTS");
+    }
+    let folder = TempDir::new().unwrap();
+    let authority = Authority::new("authority", folder.path());
+    let (own, ann) = (authority.sign("server", &["127.0.0.1"]), authority.sign("ann", &[]));
+    let tls = ["--cert", &own.certificate, "--key", &own.key, "--client-ca", &authority.file];
+    let nodes = Nodes::start_with(1, &tls);
+    let certified = ["--cacert", &authority.file, "--cert", &ann.certificate, "--key", &ann.key];
+    let cli = |files: &[&str], line: &str| {
+        let mut cli = Command::new("redis-cli");
+        cli.args(["--tls", "-h", "127.0.0.1", "-p", &nodes.port(0).to_string()]).args(files);
+        String::from_utf8(cli.args(line.split(' ')).output().unwrap().stdout).unwrap()
+    };
+    assert_eq!(cli(&certified, "MSET b 1 c 2"), "OK\n");
+    assert_eq!(cli(&certified[..2], "GET b"), "");
+    // More than TLS holds back at once.
+    assert_eq!(cli(&certified, "SETRANGE large 499999 x"), "500000\n");
+    assert_eq!(cli(&certified, "GET large").len(), 500_001);
+
+    let Some(etcdctl) = Etcdctl::find(&format!("https://{}", nodes.endpoints())) else { return };
+    for line in [
+        "user add root:r",
+        "user grant-role root root",
+        "user add ann --no-password",
+        "role add some",
+        "role grant-permission some read synod/redis/a synod/redis/c",
+        "user grant-role ann some",
+        "auth enable",
+    ] {
+        etcdctl.run(&Vec::from_iter(certified.into_iter().chain(line.split(' '))));
+    }
+    assert_eq!(cli(&certified, "ACL WHOAMI"), "ann\n");
+    assert_eq!(cli(&certified, "GET b"), "1\n");
+    assert!(cli(&certified, "GET c").starts_with("NOPERM"));
+    assert!(cli(&certified, "--user root --pass r ACL LIST").starts_with("user ann on %R~[a,c) "));
+}

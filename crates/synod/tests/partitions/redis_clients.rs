@@ -1,0 +1,218 @@
+//! Everyday programs of Redis's clients, in `clients/`: side by side on one cluster, while nodes are killed.
+//!
+//! Each is called with `PORT CLIENT WORK STOP_FILE`. CLIENT is `plain` or `cluster`. It works in rounds,
+//! prints `round` after each, and once the file is there counts what it has done and prints `all held`.
+//! Its work is `exact`: no error, no retry, nothing lost or doubled. Or, where its connection is to break,
+//! `acknowledged`: errors are let pass, and what was answered must have stayed.
+//!
+//! The libraries are where `.ci/run packages python clients` puts them. A program that lacks its own is
+//! left out aloud, unless SYNOD_TEST_REQUIRE_CLIENTS=1.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::LazyLock;
+
+use Program::{BullMq, Celery, GoRedis, Ioredis, RedisCli, RedisPy, Redsync};
+use synod_resp::Reply;
+use synod_testkit::clients::{libraries, program};
+use synod_testkit::process::Process;
+use synod_testkit::redis::{Nodes, RealRedis};
+use synod_testkit::{PATIENCE, leave_out};
+use tempfile::TempDir;
+
+const ALL: [Program; 7] = [RedisCli, GoRedis, Redsync, RedisPy, Celery, Ioredis, BullMq];
+
+/// Those that are no more than a client; only they have the work `acknowledged`.
+const BARE: [Program; 3] = [GoRedis, RedisPy, Ioredis];
+
+#[test]
+fn the_programs_demand_nothing_that_redis_does_not_do() {
+    let Some(redis) = RealRedis::start(&[]) else { return };
+    Running::start(&ALL, redis.port(), "plain", "exact").finish();
+}
+
+#[test]
+fn everyday_programs_run_on_one_node() {
+    let nodes = Nodes::start(1);
+    Running::start(&ALL, nodes.port(0), "plain", "exact").finish();
+    Running::start(&BARE, nodes.port(0), "cluster", "exact").finish();
+}
+
+#[test]
+fn clients_of_a_survivor_notice_nothing_when_the_leader_is_killed() {
+    over_the_death_of_a_leader(|| Nodes::start(3), &ALL);
+}
+
+#[test]
+fn clients_of_a_survivor_notice_nothing_when_a_leader_of_four_partitions_is_killed() {
+    over_the_death_of_a_leader(four_partitions, &[GoRedis, BullMq]);
+}
+
+#[test]
+fn cluster_clients_work_on_four_partitions() {
+    let nodes = four_partitions();
+    let programs = [GoRedis, Redsync, RedisPy, Ioredis, BullMq];
+    Running::start(&programs, nodes.port(0), "cluster", "exact").finish();
+}
+
+#[test]
+fn nothing_acknowledged_is_lost_when_the_clients_own_node_is_killed() {
+    for count in [1, 3] {
+        let mut nodes = Nodes::start(count);
+        let own = leader(&nodes);
+        let running = Running::start(&BARE, nodes.port(own), "plain", "acknowledged");
+        nodes.kill(own);
+        nodes.restart(own);
+        running.finish();
+    }
+}
+
+/// Cluster clients talk to the leader itself, so their connections break with it.
+fn over_the_death_of_a_leader(start: fn() -> Nodes, programs: &[Program]) {
+    for _ in 0..3 {
+        let mut nodes = start();
+        let survivor = (leader(&nodes) + 1) % 3;
+        let plain = Running::start(programs, nodes.port(survivor), "plain", "exact");
+        let cluster = Running::start(&BARE, nodes.port(survivor), "cluster", "acknowledged");
+        // On a busy machine the lead may have gone to the survivor meanwhile.
+        let victim = Some(leader(&nodes)).filter(|&leader| leader != survivor);
+        if let Some(victim) = victim {
+            nodes.kill(victim);
+        }
+        plain.finish();
+        cluster.finish();
+        if victim.is_some() {
+            return;
+        }
+    }
+    panic!("each time the node that was to survive became the leader");
+}
+
+fn four_partitions() -> Nodes {
+    let nodes = Nodes::start(3);
+    nodes.create_table(4);
+    nodes
+}
+
+/// Who leads the partition of BullMQ's keys. The write makes the table if there is none.
+fn leader(nodes: &Nodes) -> usize {
+    let mut client = nodes.client(0);
+    assert_eq!(client.ask("SET {bull}first 1"), Reply::Status("OK".into()));
+    let Reply::Int(slot) = client.ask("CLUSTER KEYSLOT {bull}") else { panic!("no slot") };
+    nodes.leader_of(u16::try_from(slot).unwrap())
+}
+
+/// Programs that are under way.
+struct Running {
+    processes: Vec<Process>,
+    folder: TempDir,
+}
+
+impl Running {
+    fn start(programs: &[Program], port: u16, client: &str, work: &str) -> Running {
+        let folder = TempDir::new().unwrap();
+        let mut processes = Vec::new();
+        // None is to load the machine while another is still being built.
+        let commands: Vec<_> = programs.iter().map(|program| program.command()).collect();
+        for (program, command) in programs.iter().zip(commands) {
+            let name = format!("{program:?}-{client}-{work}");
+            let Some(mut command) = command else {
+                let what = format!("{name} (`.ci/run packages python clients`)");
+                leave_out(&what, "SYNOD_TEST_REQUIRE_CLIENTS");
+                continue;
+            };
+            command.args([&port.to_string(), client, work]).arg(folder.path().join("stop"));
+            processes.push(Process::start(&name, &mut command, folder.path()));
+        }
+        for process in &mut processes {
+            process.wait_for_output(|output| rounds(output) > 0);
+        }
+        Running { processes, folder }
+    }
+
+    /// Lets each end the round that it is in, do a whole one, and count.
+    fn finish(mut self) {
+        let done: Vec<_> = self.processes.iter().map(|process| rounds(&process.stdout())).collect();
+        for (process, done) in self.processes.iter_mut().zip(done) {
+            process.wait_for_output(|output| rounds(output) >= done + 2);
+        }
+        std::fs::write(self.folder.path().join("stop"), "").unwrap();
+        for process in &mut self.processes {
+            process.wait_for_output(|output| output.contains("all held"));
+            assert!(process.wait(PATIENCE).success(), "{process:?}");
+        }
+    }
+}
+
+fn rounds(output: &str) -> usize {
+    output.matches("round ").count()
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Program {
+    RedisCli,
+    GoRedis,
+    Redsync,
+    RedisPy,
+    Celery,
+    Ioredis,
+    BullMq,
+}
+
+impl Program {
+    /// What runs it, if its library is there.
+    fn command(self) -> Option<Command> {
+        match self {
+            RedisCli => works("redis-cli", &["--version"]).then(|| script("bash", "redis-cli.sh")),
+            GoRedis => go("go-redis"),
+            Redsync => go("redsync"),
+            RedisPy => python("redis", "python/redis_client.py"),
+            Celery => python("celery", "python/celery_tasks.py"),
+            Ioredis => node("ioredis", "node/redis_client.js"),
+            BullMq => node("bullmq", "node/bullmq_jobs.js"),
+        }
+    }
+}
+
+fn go(library: &str) -> Option<Command> {
+    // Not `go run`, which would leave the program behind when it is killed.
+    static BUILT: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+        let folder = libraries("go");
+        folder.join("pkg/mod/github.com/go-redsync").exists().then(|| {
+            let built = Path::new(env!("CARGO_TARGET_TMPDIR")).join("redis-go");
+            let mut go = Command::new(folder.join("bin/go"));
+            go.env("GOPATH", &folder).envs([("GOPROXY", "off"), ("CGO_ENABLED", "0")]);
+            go.current_dir(program("redis-go"))
+                .args(["build", "-buildvcs=false", "-o"])
+                .arg(&built);
+            assert!(go.status().unwrap().success(), "{go:?}");
+            built
+        })
+    });
+    let mut command = Command::new(BUILT.as_ref()?);
+    command.arg(library);
+    Some(command)
+}
+
+fn python(library: &str, path: &str) -> Option<Command> {
+    let python = std::env::var("SYNOD_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let look = format!("import importlib.util as u; assert u.find_spec('{library}')");
+    works(&python, &["-c", &look]).then(|| script(&python, path))
+}
+
+fn node(library: &str, path: &str) -> Option<Command> {
+    let modules = libraries("node").join("node_modules");
+    let mut node = script("node", path);
+    node.env("NODE_PATH", &modules);
+    (modules.join(library).exists() && works("node", &["--version"])).then_some(node)
+}
+
+fn script(interpreter: &str, path: &str) -> Command {
+    let mut command = Command::new(interpreter);
+    command.arg(program(path));
+    command
+}
+
+fn works(program: &str, arguments: &[&str]) -> bool {
+    Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
+}

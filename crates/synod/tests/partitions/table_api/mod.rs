@@ -1,0 +1,9 @@
+//! Tables on real nodes as programs and browsers meet them: the SDK, HTTP, rights, the console, restarts.
+
+mod console;
+mod failover;
+mod http;
+mod patient;
+mod restarts;
+mod rights;
+mod sdk;

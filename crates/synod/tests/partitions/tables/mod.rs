@@ -1,0 +1,7 @@
+//! Tables from the command line: rows, ranges that split and merge, nodes that come and go.
+
+mod commands;
+mod members;
+mod operator;
+mod ranges;
+mod writers;

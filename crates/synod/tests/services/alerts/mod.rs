@@ -1,0 +1,7 @@
+//! Alerts and `synod doctor`, with real processes and a webhook of the test's own.
+
+mod doctor;
+mod failures;
+mod operator;
+mod receiver;
+mod rules;

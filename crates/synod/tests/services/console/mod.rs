@@ -1,0 +1,11 @@
+//! The console of real nodes: over plain HTTP, by following its own links and forms, and in a real browser.
+
+mod alerts;
+mod bench;
+mod browser;
+mod chromium;
+mod guards;
+mod keys;
+mod nodes;
+mod services;
+mod work;

@@ -1,0 +1,88 @@
+//! Locks, tasks and jobs.
+
+use serde_json::json;
+use synod::client::lock;
+use synod::tasks::{NewTask, Queue};
+
+use super::bench::Bench;
+use synod_testkit::cluster::Cluster;
+use synod_testkit::process::Process;
+use synod_testkit::{PATIENCE, synod};
+
+#[test]
+fn a_broken_lock_goes_to_the_next_and_an_old_page_breaks_no_later_holder() {
+    let bench = Bench::new();
+    let first = bench.lease();
+    let held = bench.run(lock::lock(&bench.kv, b"deploy", first));
+    let second = bench.line_up("deploy", "");
+    bench.line_up("synod/routers/web", "");
+    let list = bench.visitor.get("/console/locks").lacks("routers").says(&first.to_string());
+    let list = list.says(&format!("'Token'><div>{}<", held.revision));
+    list.follow("deploy").row(&second.to_string()).says("waits").lacks("Break");
+    let asked = list.follow("Break");
+    asked.press("Break lock", &[]).row(&second.to_string()).says("holds");
+    let next = bench.run(lock::try_lock(&bench.kv, b"deploy", second)).unwrap();
+    bench.run(lock::release(&bench.kv, &next));
+    bench.run(lock::lock(&bench.kv, b"deploy", first));
+    asked.press("Break lock", &[]).is(409);
+    assert!(bench.get(held.key).is_some());
+}
+
+#[test]
+fn readers_hold_together_until_a_writer_stands_between() {
+    let bench = Bench::new();
+    let leases = ["read", "read", "", "read"].map(|value| bench.line_up("table", value));
+    for (lease, state) in leases.iter().zip(["shared", "shared", "waits", "waits"]) {
+        bench.visitor.get("/console/locks/view?name=table").row(&lease.to_string()).says(state);
+    }
+}
+
+#[test]
+fn dead_letters_are_retried_and_tasks_are_cancelled() {
+    let bench = Bench::new();
+    bench.dead_letter("mails", "one", "no such mailbox");
+    bench.dead_letter("mails", "two", "spam");
+    let queue = Queue::new(&bench.kv, "mails").unwrap();
+    bench.run(queue.submit_all((0..70).map(|number| NewTask::new(format!("mail {number}")))));
+    bench.visitor.get("/console/tasks").row(">mails<").says("'Ready'><div>70<");
+    let dead =
+        bench.visitor.get("/").follow("Queue mails has 2 dead letters").row("no such mailbox");
+    let page = dead.press("Retry", &[]).says("in the queue again");
+    dead.press("Retry", &[]).is(409);
+    let page = page.row("spam").follow("Cancel").press("Cancel task", &[]);
+    let asked = page.follow("71 ready").follow("Next page").row("mail 60").follow("Cancel");
+    asked.press("Cancel task", &[]).says("is cancelled");
+    asked.press("Cancel task", &[]).is(409);
+    let counts = bench.run(queue.counts());
+    assert_eq!((counts.ready, counts.dead), (70, 0));
+}
+
+#[test]
+fn a_running_job_is_cancelled_and_its_page_leads_back() {
+    let bench = Bench::on(Cluster::start(1));
+    let folder = bench.cluster.folder();
+    std::fs::write(folder.join("in"), "a\n").unwrap();
+    let mut job =
+        synod(&["streaming", "--endpoints", &bench.visitor.address, "-mapper", "sleep 120"]);
+    job.arg("-input").arg(folder.join("in")).arg("-output").arg(folder.join("out"));
+    let mut job = Process::start("the job", &mut job, folder);
+    let list = bench.visitor.wait_for("/console/jobs", ">running<");
+    let own = list.all("href").find(|to| to.starts_with("/jobs/")).unwrap();
+    bench.visitor.get(&own).is(200).follow("Overview").says("1 active");
+    let asked = list.follow("Cancel");
+    asked.press("Cancel job", &[]).says("told to stop");
+    assert!(!job.wait(PATIENCE).success());
+    bench.visitor.wait_for("/console/jobs", ">cancelled<").lacks(">Cancel<");
+    asked.press("Cancel job", &[]).is(409);
+}
+
+#[test]
+fn queues_that_the_overview_has_not_read_are_not_called_well() {
+    let bench = Bench::new();
+    for number in 0..200 {
+        bench.json("POST", &format!("/synod/v1/tasks/q{number}"), &json!({ "payload": "p" }));
+    }
+    bench.visitor.wait_for("/", "All is well");
+    bench.dead_letter("unseen", "one", "spam");
+    bench.visitor.wait_for("/", "All that was read is well").says("the first 200 queues");
+}

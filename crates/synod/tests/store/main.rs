@@ -1,0 +1,27 @@
+//! The key-value store through the real binary: etcd's API and clients, the command line, TLS, users,
+//! backups, coordination, bad input, and what released versions stored.
+
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
+mod backups;
+mod bad_input;
+mod cli;
+mod commands;
+mod coordination;
+mod credentials;
+mod etcd_clients;
+mod etcdctl;
+mod examples;
+mod growth;
+mod ids;
+mod json_api;
+mod kv_conformance;
+mod operators;
+mod patroni;
+mod released;
+mod tasks;
+mod tls;
+mod tls_cluster;
+mod tutorial;
+mod up;
+mod users;

@@ -1,0 +1,42 @@
+//! Commands that are binaries of their own: builds one, and replaces this process with it.
+
+use std::ffi::OsString;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::step::{build, cargo, run, target};
+
+/// Arguments that the launched binary parses, `--help` included.
+#[derive(clap::Args)]
+#[command(disable_help_flag = true)]
+pub struct Forwarded {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+    arguments: Vec<OsString>,
+}
+
+/// The simulator, in the profile of the tests, so with overflow checks.
+pub fn sim(forwarded: &Forwarded) -> Result<()> {
+    build(&["synod-sim"])?;
+    exec("debug/synod-sim", &[], forwarded)
+}
+
+/// Redis's suite, in the profile of the tests.
+pub fn redis_suite(forwarded: &Forwarded) -> Result<()> {
+    build(&["synod", "synod-bench"])?;
+    exec("debug/synod-bench", &["redis-suite"], forwarded)
+}
+
+/// The benchmarks, optimized. Naming the packages keeps the features of tests out of `synod`.
+pub fn bench(forwarded: &Forwarded) -> Result<()> {
+    let arguments = ["build", "--release", "-p", "synod", "-p", "synod-bench"];
+    run("optimized build", cargo(&arguments).args(["--bin", "synod-bench"]))?;
+    exec("release/synod-bench", &["bench"], forwarded)
+}
+
+fn exec(binary: &str, subcommand: &[&str], forwarded: &Forwarded) -> Result<()> {
+    let path = target().join(binary);
+    let error = Command::new(&path).args(subcommand).args(&forwarded.arguments).exec();
+    Err(error).with_context(|| format!("cannot run {}", path.display()))
+}
