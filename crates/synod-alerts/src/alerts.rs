@@ -31,7 +31,9 @@ impl<K: Kv> Alerts<K> {
         let settings = Settings::load(header.revision, found.kvs);
         // Two who add the last one at a time both succeed; `Settings::faults` says so then.
         if settings.rules().filter(|(other, _)| *other != name).count() >= MOST_RULES {
-            return Err(invalid(format!("there are {MOST_RULES} rules at most; remove one")));
+            return Err(invalid(format!(
+                "the limit of {MOST_RULES} alert rules is reached; remove a rule first"
+            )));
         }
         self.make(Change::new().put(format!("{RULES}{name}"), rule.to_string())).await
     }

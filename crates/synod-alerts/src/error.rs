@@ -17,7 +17,7 @@ pub enum AlertError {
         reason: String,
     },
     /// No rule has this name.
-    #[error("there is no rule `{name}`")]
+    #[error("alert rule `{name}` not found")]
     UnknownRule {
         /// Which.
         name: String,

@@ -66,9 +66,9 @@ impl Meter {
 
 fn disk_full(page: &Page) -> Reading {
     if page.says("synod_disk_full") {
-        Reading::Holds("the disk is full, and writes are refused".into())
+        Reading::Holds("the disk is full, and writes are rejected".into())
     } else if page.quota().is_some_and(|(stored, quota)| stored > quota) {
-        Reading::Holds("the store is over its quota, and writes are refused".into())
+        Reading::Holds("the key-value store is over its quota, and writes are rejected".into())
     } else {
         Reading::Fine
     }
@@ -77,7 +77,7 @@ fn disk_full(page: &Page) -> Reading {
 fn disk(page: &Page, least_of: impl Fn(f64) -> f64) -> Reading {
     match page.disk() {
         Some((free, all)) if free < least_of(all) => {
-            Reading::Holds(format!("{} of {} are free", size(free as u64), size(all as u64)))
+            Reading::Holds(format!("{} of {} free", size(free as u64), size(all as u64)))
         }
         Some(_) => Reading::Fine,
         None => Reading::NoMetric,
@@ -140,9 +140,9 @@ fn of_keys() -> Vec<Selector> {
 fn in_words(measure: &Measure, value: f64) -> String {
     match measure {
         Measure::Value(selector) => format!("{selector} is {value}"),
-        Measure::Rate(selector) => format!("{selector} grows by {value:.2} a second"),
+        Measure::Rate(selector) => format!("{selector} is increasing by {value:.2} per second"),
         Measure::Percentile(percent, _) if value.is_infinite() => {
-            format!("p{percent} is beyond the highest bucket")
+            format!("p{percent} exceeds the highest histogram bucket")
         }
         Measure::Percentile(percent, Some(of)) => format!("p{percent} of {of} is {value:.4}"),
         Measure::Percentile(percent, None) => {

@@ -110,8 +110,8 @@ impl FromStr for Selector {
         match labels(rest) {
             Some((labels, "")) if is_name(name) => Ok(Selector { name: name.to_owned(), labels }),
             _ => Err(invalid(format!(
-                "`{text}` is not a metric; write NAME or NAME{{LABEL=\"VALUE\"}} as on /metrics, \
-                with `rate of` before a counter or `p99 of` before a histogram"
+                "invalid metric `{text}`; use NAME or NAME{{LABEL=\"VALUE\"}} as shown on \
+                 /metrics, with `rate of` before a counter or `p99 of` before a histogram"
             ))),
         }
     }

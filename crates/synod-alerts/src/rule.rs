@@ -71,7 +71,7 @@ impl FromStr for Rule {
         let text = words.join(" ");
         if text.len() > MOST_BYTES || text.contains(char::is_control) {
             let reason =
-                format!("a rule has {MOST_BYTES} bytes at most, and no control characters");
+                format!("a rule must not exceed {MOST_BYTES} bytes or contain control characters");
             return Err(invalid(reason));
         }
         let (words, hold) = match &words[..] {
@@ -84,8 +84,9 @@ impl FromStr for Rule {
 
 fn hold(time: &str) -> Result<Duration, AlertError> {
     let held = seconds(time).filter(|held| *held <= LONGEST_HOLD_SECONDS);
-    held.map(Duration::from_secs_f64)
-        .ok_or_else(|| invalid(format!("`{time}` is not a time up to 30d; write 30s, 5m or 1h")))
+    held.map(Duration::from_secs_f64).ok_or_else(|| {
+        invalid(format!("invalid duration `{time}`; use a value such as 30s, 5m or 1h, up to 30d"))
+    })
 }
 
 fn condition(words: &[&str]) -> Result<Condition, AlertError> {
@@ -104,12 +105,13 @@ fn condition(words: &[&str]) -> Result<Condition, AlertError> {
                 Measure::Percentile(_, None) => (seconds(bound), "50ms or 1s"),
                 _ => (number(bound).or(seconds(bound)).or(bytes(bound)), "100, 50ms or 2G"),
             };
-            let bound =
-                read.ok_or_else(|| invalid(format!("`{bound}` is not a bound; write {wanted}")))?;
+            let bound = read.ok_or_else(|| {
+                invalid(format!("invalid threshold `{bound}`; use a value such as {wanted}"))
+            })?;
             let side = if *side == "over" { NodeCondition::Over } else { NodeCondition::Under };
             Condition::OfNode(side(measure, bound))
         }
-        _ => return Err(invalid(format!("`{}` is not a rule; write {FORMS}", words.join(" ")))),
+        _ => return Err(invalid(format!("invalid rule `{}`; use {FORMS}", words.join(" ")))),
     })
 }
 
@@ -117,14 +119,18 @@ fn disk_under(room: &str) -> Result<NodeCondition, AlertError> {
     let percent = room.strip_suffix('%').and_then(number).filter(|n| *n > 0.0 && *n <= 100.0);
     let size = bytes(room).filter(|size| *size > 0.0);
     (percent.map(NodeCondition::DiskUnderPercent).or(size.map(NodeCondition::DiskUnderBytes)))
-        .ok_or_else(|| invalid(format!("`{room}` is not an amount of room; write 10% or 5G")))
+        .ok_or_else(|| {
+            invalid(format!("invalid amount of disk space `{room}`; use a value such as 10% or 5G"))
+        })
 }
 
 fn measure(words: &[&str]) -> Result<Measure, AlertError> {
     let percent = words.first().and_then(|word| word.strip_prefix('p')).and_then(number);
     Ok(match (percent, words) {
         (Some(percent), _) if percent <= 0.0 || percent >= 100.0 => {
-            return Err(invalid("a percentile is between 0 and 100; write p50, p99 or p99.9"));
+            return Err(invalid(
+                "a percentile must be between 0 and 100, such as p50, p99 or p99.9",
+            ));
         }
         (Some(percent), [_]) => Measure::Percentile(percent, None),
         (Some(percent), [_, "of", metric @ ..]) => {
@@ -160,7 +166,8 @@ pub(crate) fn validate_name(name: &str) -> Result<(), AlertError> {
         return Ok(());
     }
     Err(invalid(format!(
-        "a rule's name has 1 to {MOST_NAME_BYTES} of a-z, A-Z, 0-9, `-`, `_`, `.`"
+        "a rule name must be 1 to {MOST_NAME_BYTES} characters from a-z, A-Z, 0-9, `-`, `_` and \
+         `.`"
     )))
 }
 
@@ -168,9 +175,9 @@ fn fits_name(c: char) -> bool {
     c.is_ascii_alphanumeric() || "-_.".contains(c)
 }
 
-const FORMS: &str = "`no leader`, `member down`, `instance critical`, `instance of SERVICE critical`, \
-    `disk full`, `disk under 10%`, `p99 over 50ms`, `METRIC over 5` or `rate of METRIC over 5`, \
-    and behind it `for 1m` if it must last";
+const FORMS: &str = "`no leader`, `member down`, `instance critical`, `instance of SERVICE \
+    critical`, `disk full`, `disk under 10%`, `p99 over 50ms`, `METRIC over 5` or `rate of METRIC \
+    over 5`, optionally followed by a minimum duration such as `for 1m`";
 const MOST_BYTES: usize = 640;
 const MOST_NAME_BYTES: usize = 100;
 const LONGEST_HOLD_SECONDS: f64 = 30.0 * 86_400.0;

@@ -56,8 +56,11 @@ impl Settings {
         let unreadable = self.unreadable.iter().take(MOST_RULES);
         let unreadable = unreadable.map(|(key, why)| format!("{key:.200} is ignored: {why}"));
         let beyond = self.rules.keys().nth(MOST_RULES);
-        let beyond = beyond
-            .map(|name| format!("rules from `{name}` on are ignored: {MOST_RULES} count at most"));
+        let beyond = beyond.map(|name| {
+            format!(
+                "rule `{name}` and all rules after it are ignored: the limit is {MOST_RULES} rules"
+            )
+        });
         unreadable.chain(beyond).collect()
     }
 
@@ -70,14 +73,15 @@ impl Settings {
         } else if let Some(name) = key.strip_prefix(keys::SILENCES) {
             self.silences.remove(name);
             let Some(value) = value else { return Ok(()) };
-            let until = value.parse().map_err(|_| invalid("it is not a number"))?;
+            let until = value.parse().map_err(|_| invalid("the value is not a number"))?;
             self.silences.insert(name.to_owned(), until);
         } else if key == keys::WEBHOOK {
             self.webhook = None;
             let Some(value) = value else { return Ok(()) };
             // The parser's words could quote a secret.
             let read = serde_json::from_str(value);
-            let webhook: Webhook = read.map_err(|_| invalid("it is not JSON with a `url`"))?;
+            let webhook: Webhook =
+                read.map_err(|_| invalid("the value is not a JSON object with a `url` field"))?;
             webhook.validate()?;
             self.webhook = Some(webhook);
         }

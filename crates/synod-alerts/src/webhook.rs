@@ -25,25 +25,33 @@ impl Webhook {
     pub fn validate(&self) -> Result<(), AlertError> {
         let (scheme, host, _) = self.parts();
         if host.contains('@') {
-            return Err(invalid("give name and password as authorization, not in the URL"));
+            return Err(invalid(
+                "the webhook URL must not contain a user name or password; pass credentials as the \
+                 authorization value instead",
+            ));
         }
         let fits = |byte: u8| byte.is_ascii_graphic() && !b"\"<>`#\\".contains(&byte);
         if !matches!(scheme, "http" | "https")
             || !self.url.bytes().all(fits)
             || address::check(&self.endpoint()).is_err()
         {
-            return Err(invalid("that is no URL of a webhook; write http(s)://HOST[:PORT]/PATH"));
+            return Err(invalid("invalid webhook URL; use http(s)://HOST[:PORT]/PATH"));
         }
         let authorization = self.authorization.as_deref().unwrap_or_default();
         if !authorization.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ') {
-            return Err(invalid("an authorization is one line of ASCII, like `Bearer TOKEN`"));
+            return Err(invalid(
+                "the authorization value must be a single line of ASCII, such as `Bearer TOKEN`",
+            ));
         }
         let pem_bytes = self.authorities.as_ref().map_or(0, String::len);
         if self.url.len() + authorization.len() + pem_bytes > MOST_BYTES {
-            return Err(invalid(format!("a webhook has {MOST_BYTES} bytes at most, all in all")));
+            return Err(invalid(format!(
+                "the webhook's URL, authorization value and CA certificates together exceed the \
+                 limit of {MOST_BYTES} bytes"
+            )));
         }
         if scheme == "http" && self.authorities.is_some() {
-            return Err(invalid("authorities are for a URL that begins with https://"));
+            return Err(invalid("CA certificates can be used only with an https:// URL"));
         }
         self.trust().map(drop)
     }
@@ -71,7 +79,7 @@ impl Webhook {
     pub fn trust(&self) -> Result<Trust, AlertError> {
         let Some(pem) = &self.authorities else { return Ok(Trust::System) };
         let read = authorities(pem.as_bytes()).map(Trust::Authorities);
-        read.map_err(|error| invalid(format!("cannot use the webhook's authorities: {error}")))
+        read.map_err(|error| invalid(format!("cannot use the webhook's CA certificates: {error}")))
     }
 
     fn parts(&self) -> (&str, &str, &str) {

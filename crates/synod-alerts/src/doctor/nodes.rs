@@ -20,7 +20,7 @@ pub(super) fn findings(nodes: &[Examined]) -> Vec<Finding> {
             Ok(pages @ [_, page]) => {
                 let name = name(node);
                 if has_leader && !node.has_leader() {
-                    let what = format!("{name} runs, but is cut off from the leader.");
+                    let what = format!("{name} is running but cannot reach the leader.");
                     found.push(problem(what, PEER_PORTS));
                 } else if let Some([earlier, _]) = leader {
                     found.extend(lag(&name, page, earlier));
@@ -36,40 +36,47 @@ pub(super) fn findings(nodes: &[Examined]) -> Vec<Finding> {
 }
 
 fn no_leader(nodes: &[Examined]) -> Finding {
-    let what = "There is no leader: the cluster takes no writes.";
+    let what = "The cluster has no leader and cannot accept writes.";
     let (all, up) = (voters(nodes).count(), voters(nodes).filter(|n| n.pages.is_ok()).count());
     let needed = all / 2 + 1;
-    let start = "Start the members that are down. If most are lost for good, take `synod snapshot \
-        save` from one that runs, and found a new cluster with `synod restore`.";
+    let start = "Start the members that are down. If a majority is permanently lost, run `synod \
+        snapshot save` against a running member and create a new cluster with `synod restore`.";
     match all {
         0 => problem(what, start),
-        _ if up >= needed => problem(format!("{what} Enough voters run to elect one."), PEER_PORTS),
-        _ => problem(format!("{what} It needs {needed} of its {all} voters and has {up}."), start),
+        _ if up >= needed => {
+            problem(format!("{what} Enough voters are running to elect a leader."), PEER_PORTS)
+        }
+        _ => problem(
+            format!("{what} It needs {needed} of its {all} voters but has {up} running."),
+            start,
+        ),
     }
 }
 
 fn down(node: &Examined, reason: &str) -> Finding {
     let (name, endpoint) = (name(node), &node.endpoint);
     let Some(member) = &node.member else {
-        let advice = "Start it (`synod up` starts a node here), or name another with --endpoints. \
-            If it speaks TLS, see --cacert, --cert and --key.";
-        return problem(format!("{endpoint} does not answer: {reason}."), advice);
+        let advice = "Start the node (`synod up` starts one on this machine), or specify another \
+            with --endpoints. If it uses TLS, see --cacert, --cert and --key.";
+        return problem(format!("{endpoint} is unreachable: {reason}."), advice);
     };
     let what = match endpoint.as_str() {
-        "" => format!("Member {name} was added, but has never started."),
-        _ => format!("{name} does not answer at {endpoint}: {reason}."),
+        "" => format!("Member {name} was added but has never started."),
+        _ => format!("{name} is unreachable at {endpoint}: {reason}."),
     };
-    let remove = format!("If it is gone for good: `synod member remove {}`.", member.id);
-    problem(what, format!("Start it, or read in its log why it stopped. {remove}"))
+    let remove = format!("If it is permanently lost, run `synod member remove {}`.", member.id);
+    problem(what, format!("Start it, or check its log to see why it stopped. {remove}"))
 }
 
 fn lag(name: &str, page: &Page, leader_earlier: &Page) -> Option<Finding> {
     let committed = leader_earlier.value("etcd_server_proposals_committed_total")?;
     let behind = committed - page.value("etcd_server_proposals_applied_total")?;
     let entries = count(behind as u64);
-    let what = format!("{name} lags by more than a second; entries that it lacks: {entries}.");
-    let advice =
-        "After a start that passes. If it stays, look at its disk, its load and its network.";
+    let what = format!(
+        "{name} is more than a second behind the leader (entries not yet applied: {entries})."
+    );
+    let advice = "This is normal shortly after a start. If it persists, check the node's disk, \
+        load and network.";
     (behind > 0.0).then(|| problem(what, advice))
 }
 
@@ -81,19 +88,22 @@ fn room(name: &str, page: &Page) -> impl Iterator<Item = Finding> {
 }
 
 fn disk(name: &str, page: &Page) -> Option<Finding> {
-    let advice = format!("Make room on that disk. {}", forget_history(page));
+    let advice = format!("Free up space on that disk. {}", forget_history(page));
     if page.says("synod_disk_full") {
-        return Some(problem(format!("The disk of {name} is full: it refuses writes."), advice));
+        return Some(problem(
+            format!("The disk of {name} is full, so the node rejects writes."),
+            advice,
+        ));
     }
     let (free, all) = page.disk()?;
-    let room = format!("{} of {} are free", size(free as u64), size(all as u64));
+    let room = format!("{} of {} free", size(free as u64), size(all as u64));
     let what = format!("The disk of {name} is nearly full: {room}.");
     (free < all * LEAST_FREE).then_some(Finding { is_problem: free < AMPLE_BYTES, what, advice })
 }
 
 fn quota(name: &str, page: &Page) -> Option<Finding> {
     let (stored, quota) = page.quota().filter(|(stored, quota)| *stored > quota * MOST_OF_QUOTA)?;
-    let how = if stored > quota { "over its quota and refuses writes" } else { "near its quota" };
+    let how = if stored > quota { "over its quota and rejects writes" } else { "near its quota" };
     let what = format!("{name} is {how}: {} of {}.", size(stored as u64), size(quota as u64));
     Some(problem(what, format!("Delete keys, or raise --quota-bytes. {}", forget_history(page))))
 }
@@ -102,25 +112,29 @@ fn slow_log(name: &str, [earlier, page]: &[Page; 2]) -> Option<Finding> {
     let log = [Selector::all("etcd_disk_wal_fsync_duration_seconds")];
     let ever = page.buckets(&log)?;
     let lately = ever.since(&earlier.buckets(&log)?);
-    let advice =
-        "Every write waits for that. Give it a faster disk, or one that nothing else uses.";
+    let advice = "Every write waits for the WAL. Use a faster disk, or one that nothing else uses.";
     let slow = format!("more than {} ms", SLOW_SECONDS * 1e3);
     if lately.count() >= FEW_WRITES && lately.percentile(50.0)? > SLOW_SECONDS {
         return Some(problem(
-            format!("{name} writes its log slowly: most writes take {slow}."),
+            format!("{name} has slow write-ahead log (WAL) writes: most take {slow}."),
             advice,
         ));
     }
-    let what = format!("Since {name} started, over 1% of the writes to its log took {slow}.");
+    let what =
+        format!("Since {name} started, over 1% of its write-ahead log (WAL) writes took {slow}.");
     (ever.count() >= MANY_WRITES && ever.percentile(99.0)? > SLOW_SECONDS)
         .then(|| note(what, advice))
 }
 
 fn even_voters(voters: usize) -> Option<Finding> {
     let fewer = voters.checked_sub(1).filter(|_| voters.is_multiple_of(2))?;
-    let what =
-        format!("There are {voters} voters, which outlive no more failures than {fewer} would.");
-    Some(problem(what, "Make it an odd number: `synod member add`, or `synod member remove`."))
+    let what = format!(
+        "The cluster has {voters} voters, which tolerate no more failures than {fewer} would."
+    );
+    Some(problem(
+        what,
+        "Use an odd number of voters: run `synod member add` or `synod member remove`.",
+    ))
 }
 
 fn history(page: &Page) -> Option<Finding> {
@@ -128,14 +142,19 @@ fn history(page: &Page) -> Option<Finding> {
     // Keys that were written once have no history to forget.
     let is_long = revision - page.value("synod_keys")? > LONG_HISTORY;
     let kept = count(revision as u64);
-    let what = format!("History was never compacted: all {kept} revisions take memory and disk.");
-    let advice = format!("{} With --keep-history 1h the nodes do that.", forget_history(page));
+    let what = format!(
+        "History has never been compacted: all {kept} revisions use memory and disk space."
+    );
+    let advice = format!(
+        "{} With --keep-history 1h, the nodes compact automatically.",
+        forget_history(page)
+    );
     (first <= 1.0 && is_long).then(|| problem(what, advice))
 }
 
 fn forget_history(page: &Page) -> String {
     let revision = page.value("synod_revision").map_or("REVISION".into(), |n| n.to_string());
-    format!("`synod compact {revision}` forgets the old values of keys.")
+    format!("`synod compact {revision}` discards old revisions of keys.")
 }
 
 fn voters(nodes: &[Examined]) -> impl Iterator<Item = &Examined> {
@@ -150,8 +169,8 @@ fn name(node: &Examined) -> String {
     }
 }
 
-const PEER_PORTS: &str =
-    "Check that the members reach each other's peer ports; their logs say why not.";
+const PEER_PORTS: &str = "Check that the members can reach each other's peer ports. Their logs \
+    show the connection errors.";
 /// Of a disk. Less is only worth a note while it is ample.
 const LEAST_FREE: f64 = 0.1;
 const AMPLE_BYTES: f64 = (2_u64 << 30) as f64;

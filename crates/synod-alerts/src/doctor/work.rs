@@ -11,26 +11,31 @@ use crate::board::Board;
 pub(super) fn findings(all: &Examination) -> Vec<Finding> {
     let mut found = some(all.services.iter().filter_map(|(name, one)| service(name, one)));
     found.extend(some(all.drains.iter().map(|(id, users)| {
-        let what = format!("The drain of {id} hangs: it is still used by {}.", users.join(", "));
-        problem(what, "Wait for their open calls, or restart the clients that do not let go.")
+        let what =
+            format!("Draining {id} has not finished: it is still used by {}.", users.join(", "));
+        problem(
+            what,
+            "Wait for their in-flight requests to finish, or restart the clients that keep using \
+             it.",
+        )
     })));
     found.extend(some(all.routers.iter().flat_map(|router| {
-        let advice =
-            "Its clients may route by an old state. Fix what it names; their logs say more.";
+        let advice = "Its clients may have stale routes. Fix the reported problem; see their logs.";
         let name = &router.name;
-        router.complaints.iter().map(move |one| problem(format!("{name} complains: {one}"), advice))
+        router.complaints.iter().map(move |one| problem(format!("{name} reports: {one}"), advice))
     })));
     found.extend(some(all.dead_tasks.iter().map(|(queue, dead)| {
-        let what = format!("Queue {queue} has tasks that failed for good: {}.", count(*dead));
-        let list = format!("`synod tasks list {queue} --state dead` says why");
-        problem(what, format!("{list}; then `synod tasks retry {queue}`, or cancel them."))
+        let what = format!("Queue {queue} has permanently failed tasks: {}.", count(*dead));
+        let list = format!("Run `synod tasks list {queue} --state dead` to see the errors");
+        problem(what, format!("{list}, then run `synod tasks retry {queue}` or cancel the tasks."))
     })));
     found.extend(alerts(&all.board));
     let mut unseen: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     all.unseen.iter().for_each(|(what, why)| unseen.entry(why).or_default().push(what));
     found.extend(unseen.into_iter().map(|(why, what)| {
-        let advice = "Ask again when there is a leader, as a user who may read `synod/` (--user).";
-        problem(format!("Could not look at {}: {why}.", what.join(", ")), advice)
+        let advice = "Retry when the cluster has a leader, as a user with permission to read \
+            `synod/` (--user).";
+        problem(format!("Could not check {}: {why}.", what.join(", ")), advice)
     }));
     found
 }
@@ -39,7 +44,8 @@ fn service(name: &str, service: &Service) -> Option<Finding> {
     let all = service.instances.len();
     let staying = || service.instances.values().filter(|listed| listed.draining.is_none());
     let critical = staying().filter(|listed| listed.status() == Status::Critical).count();
-    let advice = format!("`synod services list {name}` shows them. Repair one, or start another.");
+    let advice =
+        format!("`synod services list {name}` lists the instances. Repair one, or start another.");
     if service.taking_calls().next().is_none() {
         let why = format!("{critical} critical, {} drained", all - staying().count());
         return Some(problem(format!("Service {name} has no healthy instance: {why}."), advice));
@@ -52,31 +58,40 @@ fn alerts(board: &Board) -> Vec<Finding> {
     let mut found = some(board.firing().map(|alert| {
         let (name, summary) = (&alert.name, &alert.summary);
         if alert.silenced {
-            let advice = format!("`synod alerts silence {name} --end` ends the silence.");
-            return note(format!("Alert {name} fires, silenced: {summary}."), advice);
+            let advice = format!("To end the silence, run `synod alerts silence {name} --end`.");
+            return note(format!("Alert {name} is firing (silenced): {summary}."), advice);
         }
-        let advice = format!("Remove its cause; meanwhile `synod alerts silence {name} --for 1h`.");
-        problem(format!("Alert {name} fires: {summary}."), advice)
+        let advice = format!(
+            "Fix the cause. To silence it until then, run `synod alerts silence {name} --for 1h`."
+        );
+        problem(format!("Alert {name} is firing: {summary}."), advice)
     }));
     let set = "`synod alerts webhook set URL`";
     match (&board.webhook, &board.webhook_error) {
         (Some(at), Some(error)) => found.push(problem(
-            format!("The webhook at {at} fails: {error}. Alerts that wait: {}.", board.unsent),
-            format!("Repair the receiver, or name another with {set}. They are sent then."),
+            format!(
+                "Delivery to the webhook at {at} is failing: {error}. Unsent alerts: {}.",
+                board.unsent
+            ),
+            format!(
+                "Fix the receiver, or set another with {set}. The unsent alerts are then \
+                 delivered."
+            ),
         )),
         (None, _) if !board.rules.is_empty() => {
             found.push(note(
-                "Nobody is told of alerts: there is no webhook.",
+                "No webhook is configured, so alert notifications are not sent.",
                 format!("Run {set}."),
             ));
         }
         _ => {}
     }
-    let advice = "Set it anew with `synod alerts`, or remove it.";
+    let advice = "Set it again with `synod alerts`, or remove it.";
     found.extend(some(board.faults.iter().map(|fault| problem(format!("{fault}."), advice))));
     found.extend(some(board.without_metric.iter().map(|name| {
-        let advice = "Compare it with /metrics. Some series appear only with their first event.";
-        note(format!("Rule {name} names a metric that no node has."), advice)
+        let advice = "Check the metric name against /metrics. Some series appear only after their \
+            first event.";
+        note(format!("Rule {name} refers to a metric that no node exports."), advice)
     })));
     found
 }
@@ -88,7 +103,7 @@ fn some(findings: impl Iterator<Item = Finding>) -> Vec<Finding> {
     let more = findings.len().saturating_sub(MOST_OF_A_KIND);
     findings.truncate(MOST_OF_A_KIND);
     if let Some(last) = findings.last_mut().filter(|_| more > 0) {
-        last.what.push_str(&format!(" (And {more} more of this kind.)"));
+        last.what.push_str(&format!(" ({more} more of this kind not shown.)"));
     }
     findings
 }

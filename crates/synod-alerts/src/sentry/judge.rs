@@ -137,7 +137,8 @@ impl Case {
         let mut begins: Vec<_> = fit.map(|(labels, text)| (labels.clone(), text.clone())).collect();
         if due.next().is_some() && !overflows {
             let all = self.sight.holds.len();
-            let summary = format!("the rule holds {all} times; {MOST_FIRING} are told one by one");
+            let summary =
+                format!("the rule has {all} matches; only {MOST_FIRING} are reported individually");
             begins.push((overflow, summary));
         }
         begins
@@ -154,7 +155,7 @@ impl Sight {
             Condition::MemberDown if roll.leader().is_none() => sight.is_blind = true,
             Condition::MemberDown => {
                 for member in roll.members().filter(|member| member.missed > 0) {
-                    let down = format!("{} does not answer its peers", member.name);
+                    let down = format!("{} is not responding to its peers", member.name);
                     sight.note(&member.name, member.is_down().then_some(down));
                 }
             }
@@ -198,10 +199,10 @@ impl Sight {
 fn no_leader(roll: &Roll) -> String {
     let silent = roll.members().filter(|member| member.missed > 0);
     let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
-    let summary = format!("{} finds no leader and takes no writes", roll.name(roll.node()));
+    let summary = format!("{} has no leader and cannot accept writes", roll.name(roll.node()));
     match silent.is_empty() {
         true => summary,
-        false => format!("{summary}; no answer from {}", silent.join(", ")),
+        false => format!("{summary}; no response from {}", silent.join(", ")),
     }
 }
 
@@ -212,7 +213,8 @@ fn critical(listed: &Listed) -> Option<(Labels, String)> {
         instance.checks.iter().find(|check| listed.state_of(check).0 == Status::Critical)?;
     let (id, service, output) = (&instance.id, &instance.service, listed.state_of(check).1);
     let colon = if output.is_empty() { "" } else { ": " };
-    let mut summary = format!("{id} of {service} fails its check {}{colon}{output}", check.id);
+    let mut summary =
+        format!("instance {id} of {service} is failing health check {}{colon}{output}", check.id);
     summary.truncate(summary.floor_char_boundary(MOST_SUMMARY_BYTES));
     let labels = [("service".into(), service.clone()), ("instance".into(), id.clone())];
     Some((labels.into(), summary))

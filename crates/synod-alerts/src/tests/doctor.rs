@@ -22,7 +22,7 @@ fn each_trouble_is_named_from_its_bound_on() {
     for (page, well, ill, words) in [
         (lag, 9, 8, "n1 lags"),
         (quota, 80, 81, "near its quota"),
-        (history, 7, 0, "never compacted"),
+        (history, 7, 0, "never been compacted"),
         ("synod_disk_size_bytes 100\nsynod_disk_free_bytes", 10, 9, "nearly full"),
     ] {
         assert_eq!(problems([&format!("{page} {well}"); 2].map(String::as_str)), "");
@@ -37,7 +37,7 @@ fn a_log_is_a_problem_while_it_is_slow_and_not_afterwards() {
             |(le, n)| format!("etcd_disk_wal_fsync_duration_seconds_bucket{{le=\"{le}\"}} {n}\n");
         [("0.064", fast), ("0.128", all), ("+Inf", all)].map(line).concat()
     };
-    assert!(problems([&log(900, 900), &log(901, 909)]).contains("writes its log slowly"));
+    assert!(problems([&log(900, 900), &log(901, 909)]).contains("has slow write-ahead log"));
     assert_eq!(problems([&log(0, 900), &log(9, 909)]), "");
 }
 

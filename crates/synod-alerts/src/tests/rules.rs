@@ -32,7 +32,7 @@ fn room_is_a_share_or_a_size() {
     let page = [(0, "synod_disk_free_bytes 4294967296\nsynod_disk_size_bytes 53687091200\n")];
     for (fires, rests) in [("disk under 10%", "disk under 8%"), ("disk under 5G", "disk under 4G")]
     {
-        assert_eq!(reading(fires, &page), holds("4.0 GiB of 50.0 GiB are free"));
+        assert_eq!(reading(fires, &page), holds("4.0 GiB of 50.0 GiB free"));
         assert_eq!(reading(rests, &page), Some(Reading::Fine));
     }
 }
@@ -41,7 +41,10 @@ fn room_is_a_share_or_a_size() {
 fn rates_and_percentiles_are_of_the_last_minute() {
     let counts = [(0, "c 1000"), (10, "c 1100"), (70, "c 1130")];
     assert_eq!(reading("rate of c over 1", &counts[..1]), None);
-    assert_eq!(reading("rate of c over 1", &counts[..2]), holds("c grows by 10.00 a second"));
+    assert_eq!(
+        reading("rate of c over 1", &counts[..2]),
+        holds("c is increasing by 10.00 per second")
+    );
     assert_eq!(reading("rate of c over 1", &counts), Some(Reading::Fine));
     let page = |fast: u32, all: u32| {
         let line =
