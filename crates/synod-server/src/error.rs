@@ -13,16 +13,16 @@ use crate::tls::TlsError;
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OptionsError {
     /// The keys for tokens do not work.
-    #[error("tokens cannot be signed: {0}")]
+    #[error("cannot sign authentication tokens: {0}")]
     BadTokenKey(String),
     /// An empty name.
-    #[error("a member needs a name")]
+    #[error("the member name must not be empty")]
     NoName,
     /// Nowhere to listen.
-    #[error("a server needs at least one address for clients and one for peers")]
+    #[error("a server requires at least one client address and one peer address")]
     NoListenAddress,
     /// The initial cluster does not name this member.
-    #[error("the initial cluster ({}) has no member '{name}'; add it, or correct the name",
+    #[error("member '{name}' is not in the initial cluster ({}); add it, or correct the name",
         names.join(", "))]
     NotInInitialCluster {
         /// This member.
@@ -31,15 +31,16 @@ pub enum OptionsError {
         names: Vec<String>,
     },
     /// Two members cannot share an address.
-    #[error("the initial cluster names peer address {url} twice")]
+    #[error("peer address {url} appears twice in the initial cluster")]
     PeerUrlTwice {
         /// Which.
         url: String,
     },
     /// Less memory for jobs than their tasks need.
     #[error(
-        "{given_bytes} bytes of memory are too little for {slots} tasks of jobs at a time: give them \
-        {least_bytes} (--job-memory), or run fewer (--job-slots, --slots of a worker)"
+        "{given_bytes} bytes of memory is not enough for {slots} concurrent job tasks; set \
+         --job-memory to at least {least_bytes}, or run fewer tasks (--job-slots, or --slots on a \
+         worker)"
     )]
     TooLittleJobMemory {
         /// As given.
@@ -59,7 +60,8 @@ pub enum OptionsError {
     },
     /// TLS without a certificate.
     #[error(
-        "{address} needs a certificate and its key, or one that the node makes itself (--auto-tls)"
+        "{address} requires a certificate and its key; provide them, or use --auto-tls to generate \
+         a self-signed certificate"
     )]
     NoCertificate {
         /// As given.
@@ -73,8 +75,9 @@ pub enum OptionsError {
     },
     /// Open to other machines.
     #[error(
-        "{address} can be reached from other machines, but nothing is encrypted or authenticated; \
-         give the node a certificate, listen on 127.0.0.1, or accept the risk with --insecure"
+        "{address} is reachable from other machines, but traffic is not encrypted or \
+         authenticated; configure a certificate, listen on 127.0.0.1, or accept the risk with \
+         --insecure"
     )]
     InsecureAddress {
         /// As given.
@@ -86,7 +89,7 @@ pub enum OptionsError {
 #[derive(Debug, Error)]
 pub enum FolderError {
     /// The operating system refused.
-    #[error("cannot use data folder {path}: {source}; {}", advice_on_folder(source))]
+    #[error("cannot use data directory {path}: {source}; {}", advice_on_folder(source))]
     Unusable {
         /// The folder, or the file in it.
         path: PathBuf,
@@ -94,7 +97,8 @@ pub enum FolderError {
         source: io::Error,
     },
     /// Another process has it.
-    #[error("data folder {path} is used by another process{}; stop it, or choose another folder",
+    #[error("data directory {path} is in use by another process{}; stop that process, or choose \
+        another directory",
         pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default())]
     Locked {
         /// Which folder.
@@ -104,8 +108,7 @@ pub enum FolderError {
     },
     /// Its identity file does not say what it should.
     #[error(
-        "{path} is damaged: {why}; put a copy of that file back, or give the \
-        member up: {ANEW}"
+        "{path} is corrupt: {why}; restore that file from a copy, or replace the member. {ANEW}"
     )]
     DamagedIdentity {
         /// The file.
@@ -114,15 +117,16 @@ pub enum FolderError {
         why: String,
     },
     /// It is to be made anew, but there is something.
-    #[error("data folder {path} is not empty; empty it, or choose another folder")]
+    #[error("data directory {path} is not empty; empty it, or choose another directory")]
     NotEmpty {
         /// Which folder.
         path: PathBuf,
     },
     /// There is data, but nobody knows whose.
     #[error(
-        "data folder {path} holds data but no identity.toml; if a restore was interrupted, empty the \
-        folder and restore again; else put a copy of that file back, or give the member up: {ANEW}"
+        "data directory {path} contains data but no identity.toml; if a restore was interrupted, \
+         empty the directory and restore again; otherwise restore that file from a copy, or \
+         replace the member. {ANEW}"
     )]
     LostIdentity {
         /// Which folder.
@@ -130,8 +134,8 @@ pub enum FolderError {
     },
     /// Written by a newer Synod.
     #[error(
-        "data folder {path} has format version {found}, this program knows up to {known}; use \
-        a newer program"
+        "data directory {path} has format version {found}, but this release supports only up to \
+         version {known}; use a newer release of Synod"
     )]
     NewerFormat {
         /// Which folder.
@@ -143,8 +147,8 @@ pub enum FolderError {
     },
     /// It belongs to another member.
     #[error(
-        "data folder {path} belongs to member '{stored}', not '{given}'; start it with that \
-        name, or choose another folder"
+        "data directory {path} belongs to member '{stored}', not '{given}'; start the node with \
+         the original name, or choose another directory"
     )]
     OtherName {
         /// Which folder.
@@ -156,8 +160,8 @@ pub enum FolderError {
     },
     /// It belongs to another cluster.
     #[error(
-        "data folder {path} belongs to cluster '{stored}', not '{given}'; start it with that \
-        cluster token, or choose another folder"
+        "data directory {path} belongs to cluster '{stored}', not '{given}'; start the node with \
+         the original cluster token, or choose another directory"
     )]
     OtherCluster {
         /// Which folder.
@@ -173,11 +177,11 @@ pub enum FolderError {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum JoinError {
     /// Nobody to ask.
-    #[error("a member that joins needs at least one other member in the initial cluster")]
+    #[error("to join a cluster, the initial cluster must list at least one other member")]
     NobodyToAsk,
     /// Nobody knew it in time.
     #[error(
-        "no running member knows {urls} as a peer address yet ({last}); run `member add` first"
+        "no running member lists {urls} as a peer address yet ({last}); run `member add` first"
     )]
     NotFound {
         /// The addresses it looked for.
@@ -187,8 +191,9 @@ pub enum JoinError {
     },
     /// It took part before, and its folder no longer says how.
     #[error(
-        "{peer} knows this member ({member}) as one that has run before, but its data folder is new: \
-        what it acknowledged and voted is lost, so it must not take part under its old id. {ANEW}"
+        "{peer} reports that this member ({member}) has run before, but its data directory is new: \
+         its acknowledged writes and votes are lost, so it must not rejoin under its old ID. \
+         {ANEW}"
     )]
     RanBefore {
         /// Who said so.
@@ -198,8 +203,8 @@ pub enum JoinError {
     },
     /// The cluster went on without it.
     #[error(
-        "{peer} runs the cluster that this member ({member}) is to found, and no longer lists it: it \
-        was removed. {ANEW}"
+        "this member ({member}) was removed from the cluster that it is configured to bootstrap: \
+         {peer} is running that cluster and no longer lists it. {ANEW}"
     )]
     Removed {
         /// Who said so.
@@ -210,8 +215,9 @@ pub enum JoinError {
 }
 
 /// How a member that lost what it had becomes one again.
-const ANEW: &str = "Remove it with `member remove` if it is still listed, add it anew with `member add`, \
-    and start it with an empty data folder and --initial-cluster-state existing";
+const ANEW: &str = "Remove the member with `member remove` if it is still listed, add it again \
+    with `member add`, and start it with an empty data directory and --initial-cluster-state \
+    existing";
 
 /// Why a server does not start, or stopped.
 #[derive(Debug, Error)]
@@ -223,7 +229,10 @@ pub enum ServerError {
     #[error(transparent)]
     Folder(#[from] FolderError),
     /// The port is taken.
-    #[error("address {address} is already in use; stop what uses it, or choose another port")]
+    #[error(
+        "address {address} is already in use; stop the process that is using it, or choose another \
+         port"
+    )]
     AddressInUse {
         /// Which.
         address: String,
@@ -243,10 +252,10 @@ pub enum ServerError {
     #[error(transparent)]
     Join(#[from] JoinError),
     /// The store cannot be opened.
-    #[error("cannot open the store: {0}")]
+    #[error("cannot open the key-value store: {0}")]
     Engine(#[from] synod_storage::engine::EngineError),
     /// What the folder holds does not fit together.
-    #[error("cannot start from what the data folder holds: {0}")]
+    #[error("cannot start from the contents of the data directory: {0}")]
     Boot(#[from] synod_node::BootError),
     /// The log failed while it ran. What was not synced was not acknowledged.
     #[error("the write-ahead log failed, stopping: {0}")]
@@ -255,32 +264,36 @@ pub enum ServerError {
     #[error("the node stopped: {0}")]
     Stopped(#[from] StopReason),
     /// No threads, timers or signals to be had.
-    #[error("the operating system refused: {0}")]
+    #[error("operating system error: {0}")]
     Runtime(#[source] io::Error),
     /// A bug. What was not acknowledged may be lost, nothing else.
-    #[error("the server's thread panicked; its log says where")]
+    #[error("the server thread panicked; see the log for details")]
     Panicked,
 }
 
 fn advice_on_folder(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            "give this user the right to read and write it, or choose another folder"
+            "give this user read and write permission on it, or choose another directory"
         }
-        io::ErrorKind::StorageFull => "make room on its disk, or choose another folder",
-        io::ErrorKind::ReadOnlyFilesystem => "its disk is read-only, choose another folder",
+        io::ErrorKind::StorageFull => "free up space on its disk, or choose another directory",
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "the file system is read-only, so choose another directory"
+        }
         io::ErrorKind::NotADirectory | io::ErrorKind::AlreadyExists => {
-            "a file is in its place, choose another folder"
+            "a file exists at that path, so choose another directory"
         }
-        _ => "see to that, or choose another folder",
+        _ => "fix the error, or choose another directory",
     }
 }
 
 fn advice_on_address(error: &io::Error) -> &'static str {
     match error.kind() {
-        io::ErrorKind::PermissionDenied => "ports below 1024 are for root, choose a higher one",
+        io::ErrorKind::PermissionDenied => {
+            "ports below 1024 require root privileges, so choose a higher port"
+        }
         io::ErrorKind::AddrNotAvailable => {
-            "this machine has no such address, choose one of its own or 127.0.0.1"
+            "the address is not assigned to this machine, so use a local address or 127.0.0.1"
         }
         _ => "choose another address",
     }

@@ -73,8 +73,9 @@ impl Listeners {
         let mut sockets = self.client.iter().chain(&self.consul).chain(&self.redis);
         if let Some(url) = sockets.find(is_open).map(Bound::url) {
             tracing::warn!(
-                "whoever reaches {url} may read and write everything, as long as there are no users with \
-                 passwords: name the authority of the certificates that clients must have"
+                "anyone who can reach {url} can read and write all data unless password \
+                 authentication is enabled; configure a trusted CA to require client \
+                 certificates"
             );
         }
     }
@@ -201,7 +202,8 @@ pub(crate) fn bind_all(
         let is_tls = tls.is_for(&url);
         if tls.is_on() && !is_tls && wanted != Protection::None {
             tracing::warn!(
-                "{url} stays without TLS although there is a certificate; https:// has it"
+                "{url} does not use TLS although a certificate is configured; use https:// to \
+                 enable it"
             );
         }
         let may_be_open = match wanted {
@@ -236,7 +238,7 @@ fn bind_free<S>(
 fn bind_dns(url: &str, may_be_open: bool) -> Result<Vec<DnsPort>, ServerError> {
     let bad = |why: &str| OptionsError::BadAddress { address: url.to_owned(), why: why.to_owned() };
     if address::scheme(url) != Ok(None) {
-        return Err(bad("write host:port for DNS").into());
+        return Err(bad("a DNS address must have the form host:port").into());
     }
     let addresses = listen_addresses(url, may_be_open).map_err(|error| match error {
         OptionsError::InsecureAddress { .. } => bad(DNS_IS_OPEN),
@@ -246,8 +248,8 @@ fn bind_dns(url: &str, may_be_open: bool) -> Result<Vec<DnsPort>, ServerError> {
     addresses.into_iter().map(bind).collect()
 }
 
-const DNS_IS_OPEN: &str = "other machines can reach it, and DNS tells whoever asks where services are; \
-    listen on 127.0.0.1, or allow that with --open-dns";
+const DNS_IS_OPEN: &str = "it is reachable from other machines, and DNS reveals service addresses \
+    without authentication; listen on 127.0.0.1, or allow this with --open-dns";
 
 fn not_bound(address: SocketAddr, source: io::Error) -> ServerError {
     match source.kind() {

@@ -93,10 +93,15 @@ impl Metrics {
         let failed = Family::<KindLabel, Counter>::default();
         registry.register(
             "synod_request_seconds",
-            "Time from the node's inbox to the answer, by kind of request",
+            "Time from when the node queues a request until it responds, in seconds, by kind of \
+             request",
             seconds.clone(),
         );
-        registry.register("synod_requests_failed", "Requests answered by an error", failed.clone());
+        registry.register(
+            "synod_requests_failed",
+            "Requests that returned an error",
+            failed.clone(),
+        );
         let requests = RequestKind::ALL
             .iter()
             .map(|kind| KindLabel { kind: kind.name() })
@@ -108,7 +113,7 @@ impl Metrics {
         let log_write_seconds = Histogram::new(LATENCIES);
         registry.register(
             "synod_log_write_seconds",
-            "Append and sync of one group of log records",
+            "Time to append and sync one batch of WAL records, in seconds",
             log_write_seconds.clone(),
         );
         let mut counter = |name: &str, help: &str| {
@@ -116,20 +121,34 @@ impl Metrics {
             registry.register(name, help, counter.clone());
             counter
         };
-        let log_records = counter("synod_log_records", "Records written to the log");
-        let turns = counter("synod_loop_turns", "Turns of the node's loop");
+        let log_records =
+            counter("synod_log_records", "Records written to the write-ahead log (WAL)");
+        let turns = counter("synod_loop_turns", "Iterations of the node's event loop");
         let proposals = counter("synod_proposals", "Requests that change state");
-        let peer_frames_received = counter("synod_peer_frames_received", "Frames from peers");
-        let peer_frames_sent = counter("synod_peer_frames_sent", "Frames to peers");
-        let peer_frames_dropped =
-            counter("synod_peer_frames_dropped", "Frames to peers that found no room");
+        let peer_frames_received =
+            counter("synod_peer_frames_received", "Frames received from peers");
+        let peer_frames_sent = counter("synod_peer_frames_sent", "Frames sent to peers");
+        let peer_frames_dropped = counter(
+            "synod_peer_frames_dropped",
+            "Frames to peers that were dropped instead of queued for sending",
+        );
         let leader_changes = counter("synod_leader_changes", "Leader changes seen");
-        let connections_refused =
-            counter("synod_client_connections_refused", "Connections beyond the limit");
+        let connections_refused = counter(
+            "synod_client_connections_refused",
+            "Client connections refused because the connection limit was reached",
+        );
         let connections = Gauge::default();
-        registry.register("synod_client_connections", "Client connections", connections.clone());
+        registry.register(
+            "synod_client_connections",
+            "Open client connections",
+            connections.clone(),
+        );
         let requests_waiting = Gauge::default();
-        registry.register("synod_requests_waiting", "Unanswered", requests_waiting.clone());
+        registry.register(
+            "synod_requests_waiting",
+            "Requests waiting for a response",
+            requests_waiting.clone(),
+        );
         let watch_streams = Gauge::default();
         registry.register("synod_watch_streams", "Open watch streams", watch_streams.clone());
         let gauges = NodeGauges::register(&mut registry);
@@ -197,17 +216,33 @@ impl NodeGauges {
     fn register(registry: &mut Registry) -> Self {
         let gauges = NodeGauges::default();
         let all: [(&str, &str, &Gauge); 11] = [
-            ("synod_revision", "Revision of the store", &gauges.revision),
-            ("synod_compact_revision", "First readable revision", &gauges.compact_revision),
-            ("synod_term", "Term", &gauges.term),
-            ("synod_commit_index", "Highest committed position", &gauges.commit_index),
-            ("synod_applied_index", "Highest applied position", &gauges.applied_index),
-            ("synod_keys", "Keys alive now", &gauges.keys),
-            ("synod_disk_bytes", "Bytes of state and log on disk", &gauges.disk_bytes),
-            ("synod_disk_full", "1 while writes are refused for lack of room", &gauges.disk_full),
+            ("synod_revision", "Current revision of the key-value store", &gauges.revision),
+            (
+                "synod_compact_revision",
+                "Oldest revision that can still be read",
+                &gauges.compact_revision,
+            ),
+            ("synod_term", "Current Raft term", &gauges.term),
+            ("synod_commit_index", "Highest committed Raft log index", &gauges.commit_index),
+            ("synod_applied_index", "Highest applied Raft log index", &gauges.applied_index),
+            ("synod_keys", "Current number of keys", &gauges.keys),
+            (
+                "synod_disk_bytes",
+                "Disk space used by the stored state and the WAL, in bytes",
+                &gauges.disk_bytes,
+            ),
+            (
+                "synod_disk_full",
+                "1 while writes are rejected because the disk is full",
+                &gauges.disk_full,
+            ),
             ("synod_has_leader", "1 if a leader is known", &gauges.has_leader),
-            ("synod_is_leader", "1 if this node leads", &gauges.is_leader),
-            ("process_resident_memory_bytes", "Memory in use", &gauges.memory_bytes),
+            ("synod_is_leader", "1 if this node is the leader", &gauges.is_leader),
+            (
+                "process_resident_memory_bytes",
+                "Resident memory size, in bytes",
+                &gauges.memory_bytes,
+            ),
         ];
         for (name, help, gauge) in all {
             registry.register(name, help, gauge.clone());

@@ -208,7 +208,7 @@ impl Running {
         }
         let consul = faces::consul::face(&context, node_loop.has_leader());
         faces.spawn(consul.task);
-        let only_consul = PortOptions { name: "Consul's port", needs_leader: None, ..port.clone() };
+        let only_consul = PortOptions { name: "Consul port", needs_leader: None, ..port.clone() };
         let agent = ClientPort::new(consul.routes.clone(), only_consul, end.clone());
         for Bound { socket, is_tls } in consul_sockets {
             faces.spawn(agent.clone().run(socket, greeter_of(&client_tls, is_tls)));

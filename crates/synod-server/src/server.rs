@@ -167,20 +167,20 @@ impl Drop for Server {
         if let Some(thread) = self.thread.take()
             && let Err(error) = join(thread)
         {
-            tracing::error!("server ended: {error}");
+            tracing::error!("server stopped with an error: {error}");
         }
     }
 }
 
 /// The process is a node and nothing else: who supervises it starts it again, and the log has everything.
 fn exit_stuck() {
-    tracing::error!("{STUCK}; ending the process, so that it can be started again");
+    tracing::error!("{STUCK}; exiting so that the process can be restarted");
     std::process::exit(1);
 }
 
 /// The process is somebody else's.
 fn tell_stuck() {
-    tracing::error!("{STUCK}; the process should be started again");
+    tracing::error!("{STUCK}; restart the process");
 }
 
 fn join(thread: JoinHandle<Result<(), ServerError>>) -> Result<(), ServerError> {
@@ -217,8 +217,8 @@ fn stop_on_signals(stop: watch::Sender<bool>) -> std::io::Result<()> {
     Ok(())
 }
 
-const STUCK: &str = "the store has been in one write for more than a minute and does not come back (its \
-    background threads may have stopped over an error of the disk)";
+const STUCK: &str = "a write to the storage engine has been stuck for more than a minute (its \
+    background threads may have stopped after a disk error)";
 
 /// Threads for what blocks: persists of the store, name look-ups, and snapshots, which must not take the
 /// places of the others. Passwords have more of their own.

@@ -115,7 +115,7 @@ mod tests {
     fn a_file_that_is_no_key_is_named() {
         let folder = tempfile::tempdir().unwrap();
         let refused = keys(folder.path(), "RS256", b"not a key").err().unwrap();
-        assert!(refused.contains("key is no PEM file"), "{refused}");
+        assert!(refused.contains("key is not a valid PEM file"), "{refused}");
         assert!(keys(folder.path(), "none", b"").err().unwrap().contains("HS256"));
     }
 }

@@ -98,7 +98,10 @@ impl Keys {
     ) -> Result<Self, String> {
         let Some(Method { name, kind }) = METHODS.iter().find(|known| known.name == method) else {
             let names: Vec<_> = METHODS.iter().map(|known| known.name).collect();
-            return Err(format!("`{method}` is no method to sign tokens: {}", names.join(", ")));
+            return Err(format!(
+                "unknown token signing method `{method}`; supported methods: {}",
+                names.join(", ")
+            ));
         };
         let read = |path: &Path| {
             std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
@@ -109,7 +112,7 @@ impl Keys {
                     let key = hmac::Key::new(*algorithm, &read(path)?);
                     return Ok(Keys { method: name, signer: Signer::Hmac(key), checker: None });
                 }
-                (Kind::Hmac(_), None) => return Err(format!("{name} needs a private key")),
+                (Kind::Hmac(_), None) => return Err(format!("{name} requires a private key")),
                 (Kind::Rsa(encoding, check), Some(path)) => {
                     let pair = rsa_pair(path, &read(path)?)?;
                     let own = pair.public_key().as_ref().to_vec();
@@ -136,10 +139,10 @@ impl Keys {
         };
         let public = match (own, given) {
             (Some(own), Some(given)) if own != given => {
-                return Err("the private and the public key do not belong together".to_owned());
+                return Err("the private key does not match the public key".to_owned());
             }
             (Some(key), _) | (None, Some(key)) => key,
-            (None, None) => return Err(format!("{name} needs a private or a public key")),
+            (None, None) => return Err(format!("{name} requires a private key or a public key")),
         };
         let checker = Some(UnparsedPublicKey::new(check, public));
         Ok(Keys { method: name, signer, checker })
@@ -189,7 +192,8 @@ fn ecdsa_pair(
         (SectionKind::EcPrivateKey, _) => {
             let name = path.display();
             return Err(format!(
-                "{name} is in a form of EC keys alone: openssl pkcs8 -topk8 -nocrypt -in {name}"
+                "{name} is an EC key in SEC1 format; convert it to PKCS#8 with: openssl pkcs8 \
+                 -topk8 -nocrypt -in {name}"
             ));
         }
         (_, der) => EcdsaKeyPair::from_pkcs8(algorithm, &der, &dice),
@@ -204,16 +208,16 @@ fn public_key(path: &Path, file: &[u8]) -> Result<Vec<u8>, String> {
         SectionKind::Certificate => key_in_certificate(&der),
         _ => key_bits(&der),
     };
-    key.ok_or_else(|| format!("{}: there is no public key in it", path.display()))
+    key.ok_or_else(|| format!("{}: no public key found in the file", path.display()))
 }
 
 fn section(path: &Path, file: &[u8]) -> Result<(SectionKind, Vec<u8>), String> {
     <(SectionKind, Vec<u8>)>::from_pem_slice(file)
-        .map_err(|error| format!("{} is no PEM file: {error}", path.display()))
+        .map_err(|error| format!("{} is not a valid PEM file: {error}", path.display()))
 }
 
 fn no_key(path: &Path, error: &ring::error::KeyRejected) -> String {
-    format!("{}: no private key for this method: {error}", path.display())
+    format!("{}: not a valid private key for this signing method: {error}", path.display())
 }
 
 fn key_in_certificate(certificate: &[u8]) -> Option<Vec<u8>> {

@@ -53,7 +53,7 @@ impl Passwords {
         match done.await {
             Ok(Ok(done)) => Ok(done),
             Ok(Err(error)) => {
-                tracing::warn!("a password could not be hashed: {error}");
+                tracing::warn!("cannot hash a password: {error}");
                 Err(AuthRefusal::Failed.into())
             }
             Err(_) => Err(RequestError::Stopped),

@@ -21,7 +21,10 @@ pub enum SnapshotError {
         source: io::Error,
     },
     /// It is a folder.
-    #[error("{path} is a folder; an etcd's database is the file member/snap/db in its data folder")]
+    #[error(
+        "{path} is a directory; to read an etcd database, specify the file member/snap/db in its \
+         data directory"
+    )]
     Folder {
         /// The folder.
         path: PathBuf,

@@ -74,10 +74,10 @@ pub enum RestoreFailure {
         source: synod_backup::RestoreError,
     },
     /// The store does not take it.
-    #[error("cannot write the store: {0}")]
+    #[error("cannot write the key-value store: {0}")]
     Engine(#[from] EngineError),
     /// A node would not start on it.
-    #[error("cannot start from what was restored: {0}")]
+    #[error("cannot start from the restored data: {0}")]
     Boot(#[from] synod_node::BootError),
 }
 

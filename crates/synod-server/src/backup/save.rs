@@ -26,7 +26,7 @@ pub enum SaveError {
         source: io::Error,
     },
     /// What came is no whole snapshot.
-    #[error("what the server sent is no whole snapshot: {0}")]
+    #[error("the server sent an incomplete or invalid snapshot: {0}")]
     NotWhole(#[from] SnapshotError),
 }
 

@@ -52,7 +52,9 @@ enum SendingError {
     State(#[from] OpenError),
     #[error(transparent)]
     Export(#[from] ExportError),
-    #[error("this member's state is being replaced by another's; ask again later")]
+    #[error(
+        "this member's state is being replaced with a snapshot from another member; retry later"
+    )]
     MovingIn,
 }
 
@@ -70,7 +72,7 @@ impl Snapshots {
             linearizable: true,
         };
         if let Err(error) = self.node.request(request).await {
-            tracing::warn!("a snapshot may lack the newest writes: {error}");
+            tracing::warn!("the snapshot may not include the latest writes: {error}");
         }
     }
 
@@ -115,7 +117,7 @@ impl SnapshotSource for Snapshots {
             snapshots.catch_up().await;
             tokio::task::spawn_blocking(move || {
                 if let Err(error) = snapshots.send(sender) {
-                    tracing::warn!("a snapshot has ended early: {error}");
+                    tracing::warn!("snapshot transfer aborted: {error}");
                 }
                 drop(place);
             });
@@ -159,7 +161,7 @@ impl Pieces {
         match self.runtime.block_on(sending) {
             Ok(Ok(())) => Ok(()),
             Ok(Err(SendError(_))) => Err(gone()),
-            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the client takes nothing")),
+            Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "the client stopped reading")),
         }
     }
 }
@@ -184,5 +186,5 @@ impl Write for Pieces {
 }
 
 fn gone() -> io::Error {
-    io::Error::new(io::ErrorKind::BrokenPipe, "the client has gone")
+    io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected")
 }

@@ -52,7 +52,9 @@ pub(super) fn import(from: &records::Auth, engine: &dyn Engine) -> Result<(), En
             Ok(_) | Err(AuthRefusal::RoleExists | AuthRefusal::UserExists) => continue,
             Err(refusal) => refusal,
         };
-        return Err(EngineError::Damaged(format!("users and roles of the snapshot: {what}")));
+        return Err(EngineError::Damaged(format!(
+            "cannot restore the snapshot's users and roles: {what}"
+        )));
     }
     engine.write(batch)
 }

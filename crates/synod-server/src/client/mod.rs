@@ -91,7 +91,7 @@ impl ClientPort {
         let stopped = async move { drop(stop.wait_for(|stop| *stop).await) };
         let on_refused = |refused| match refused {
             Refused::CannotAccept(error) => {
-                tracing::warn!("{}: cannot accept: {error}", shared.options.name);
+                tracing::warn!("{}: cannot accept a connection: {error}", shared.options.name);
             }
             Refused::TooMany => {
                 shared.options.connections_refused.inc();

@@ -80,7 +80,7 @@ impl Identity {
             toml::from_str(&text).map_err(|e| damaged(e.message().to_owned()))?;
         let id = |what: &str, hex: &str| match u64::from_str_radix(hex, 16) {
             Ok(id) if id != 0 => Ok(id),
-            _ => Err(damaged(format!("{what} is not an id: {hex:?}"))),
+            _ => Err(damaged(format!("invalid ID for {what}: {hex:?}"))),
         };
         Ok(Some(Identity {
             cluster: ClusterId(id("cluster_id", &file.cluster_id)?),

@@ -50,7 +50,9 @@ async fn compact(node: NodeHandle, keep: KeepHistory) {
         let command = Command::Compact { revision };
         if let Err(error) = node.request(Request::Write(command)).await {
             // Leadership has gone, or there is no quorum: the next look comes anyway.
-            tracing::info!("history up to revision {revision} stays for now: {error}");
+            tracing::info!(
+                "automatic compaction to revision {revision} failed and will be retried: {error}"
+            );
         }
     }
 }

@@ -48,11 +48,13 @@ pub(super) fn face(context: &Context<'_>) -> Option<Face> {
 
 async fn answer(services: Router, call: Arc<Call>, request: Request) -> Response {
     if is_from_another_site(&request) {
-        return refused(&Status::permission_denied("pages of other sites may not ask here"));
+        return refused(&Status::permission_denied("cross-site requests are not allowed"));
     }
     let sender = sender(request.extensions());
     let Ok(body) = to_bytes(request.into_body(), MAX_JSON_BYTES).await else {
-        let what = format!("the request has more than {MAX_JSON_BYTES} bytes, or broke off");
+        let what = format!(
+            "the request body exceeds the limit of {MAX_JSON_BYTES} bytes or is incomplete"
+        );
         return refused(&Status::resource_exhausted(what));
     };
     let reader = call.clone();
@@ -75,7 +77,7 @@ async fn answer(services: Router, call: Arc<Call>, request: Request) -> Response
     }
     match answers.next().await {
         Ok(Some(text)) => respond(StatusCode::OK, JSON, text),
-        Ok(None) => refused(&Status::internal("the call has no answer")),
+        Ok(None) => refused(&Status::internal("the call returned no response")),
         Err(status) => refused(&status),
     }
 }

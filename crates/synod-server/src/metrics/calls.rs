@@ -42,9 +42,13 @@ impl CallMetrics {
         let handled = Family::<Labels<4>, Counter>::default();
         let seconds =
             Family::<Labels<3>, Histogram>::new_with_constructor(|| Histogram::new(SECONDS));
-        registry.register("grpc_server_started", "Calls begun", started.clone());
-        registry.register("grpc_server_handled", "Calls ended, by code", handled.clone());
-        let help = "Time from a call's begin to its end";
+        registry.register("grpc_server_started", "gRPC calls started", started.clone());
+        registry.register(
+            "grpc_server_handled",
+            "gRPC calls completed, by status code",
+            handled.clone(),
+        );
+        let help = "Duration of gRPC calls, in seconds";
         registry.register("grpc_server_handling_seconds", help, seconds.clone());
         let method = |method: &schema::Method| {
             let labels = labels(method);

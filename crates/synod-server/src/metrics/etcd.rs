@@ -89,19 +89,23 @@ impl EtcdMetrics {
         }
         let counters = [
             ("etcd_server_leader_changes_seen", "Leader changes seen", leader_changes),
-            ("etcd_server_proposals_failed", "Proposals given up", &metrics.proposals_failed),
+            ("etcd_server_proposals_failed", "Failed proposals", &metrics.proposals_failed),
             (
                 "etcd_network_client_grpc_received_bytes",
-                "Bytes from clients",
+                "Bytes received from clients",
                 &metrics.client_bytes.received,
             ),
-            ("etcd_network_client_grpc_sent_bytes", "Bytes to clients", &metrics.client_bytes.sent),
+            (
+                "etcd_network_client_grpc_sent_bytes",
+                "Bytes sent to clients",
+                &metrics.client_bytes.sent,
+            ),
         ];
         for (name, help, counter) in counters {
             registry.register(name, help, counter.clone());
         }
         let pending = metrics.proposals_pending.clone();
-        registry.register("etcd_server_proposals_pending", "Proposals under way", pending);
+        registry.register("etcd_server_proposals_pending", "Pending proposals", pending);
         metrics
     }
 
@@ -161,12 +165,12 @@ impl PeerFamilies {
         let mut counter = |name: &str, help: &str, family: &Family<Labels, Counter>| {
             registry.register(name, help, family.clone());
         };
-        counter("etcd_network_peer_sent_bytes", "Bytes to a peer", sent_bytes);
-        counter("etcd_network_peer_received_bytes", "Bytes from a peer", received_bytes);
-        counter("etcd_network_peer_sent_failures", "Losses on the way to a peer", sent_failures);
+        counter("etcd_network_peer_sent_bytes", "Bytes sent to a peer", sent_bytes);
+        counter("etcd_network_peer_received_bytes", "Bytes received from a peer", received_bytes);
+        counter("etcd_network_peer_sent_failures", "Failed sends to a peer", sent_failures);
         registry.register(
             "etcd_network_peer_round_trip_time_seconds",
-            "From a leader's heartbeat to its answer",
+            "Round-trip time of the leader's heartbeats to a peer, in seconds",
             round_trip_seconds.clone(),
         );
         families
@@ -178,14 +182,22 @@ impl Gauges {
         let gauges = Gauges::default();
         let all: [(&str, &str, &Gauge); 9] = [
             ("etcd_server_has_leader", "1 if a leader is known", &gauges.has_leader),
-            ("etcd_server_is_leader", "1 if this node leads", &gauges.is_leader),
-            ("etcd_server_is_learner", "1 if this node has no vote", &gauges.is_learner),
-            ("etcd_server_proposals_committed_total", "Committed position", &gauges.committed),
-            ("etcd_server_proposals_applied_total", "Applied position", &gauges.applied),
+            ("etcd_server_is_leader", "1 if this node is the leader", &gauges.is_leader),
+            ("etcd_server_is_learner", "1 if this node is a learner", &gauges.is_learner),
+            (
+                "etcd_server_proposals_committed_total",
+                "Highest committed Raft log index",
+                &gauges.committed,
+            ),
+            (
+                "etcd_server_proposals_applied_total",
+                "Highest applied Raft log index",
+                &gauges.applied,
+            ),
             ("etcd_mvcc_db_total_size_in_bytes", DATABASE, &gauges.database_bytes),
             ("etcd_mvcc_db_total_size_in_use_in_bytes", DATABASE, &gauges.database_bytes_in_use),
             ("etcd_server_quota_backend_bytes", QUOTA, &gauges.quota_bytes),
-            ("etcd_debugging_mvcc_keys_total", "Keys alive now", &gauges.keys),
+            ("etcd_debugging_mvcc_keys_total", "Current number of keys", &gauges.keys),
         ];
         for (name, help, gauge) in all {
             registry.register(name, help, gauge.clone());
@@ -194,7 +206,8 @@ impl Gauges {
     }
 }
 
-const LOG_WRITE: &str = "Append and sync of one group of log records";
-const COMMIT: &str = "One write to the store";
-const DATABASE: &str = "Keys, values and their history, as the quota counts them";
-const QUOTA: &str = "What they may grow to: the quota, or what the disk has room for";
+const LOG_WRITE: &str = "Time to append and sync one batch of WAL records, in seconds";
+const COMMIT: &str = "Duration of one write to the storage engine, in seconds";
+const DATABASE: &str =
+    "Size of keys, values and their history as counted against the quota, in bytes";
+const QUOTA: &str = "Storage limit in bytes: the quota, or what the disk has space for";

@@ -17,7 +17,7 @@ impl NodeLoop {
     pub(super) async fn hand_over(&mut self) -> Result<(), ServerError> {
         self.leave_groups().await?;
         let Some(heir) = self.heir() else { return Ok(()) };
-        tracing::info!(%heir, "handing leadership over");
+        tracing::info!(%heir, "transferring leadership");
         let (reply, mut moved) = oneshot::channel();
         self.on_inbound(Inbound::Request(Request::MoveLeader { to: heir }, reply));
         let patience = Instant::now() + HAND_OVER_TIMEOUT;

@@ -304,7 +304,8 @@ impl NodeLoop {
                 self.traffic.received(from, &body);
                 if let Err(error) = self.node.on_frame(self.clock.now(), from, body) {
                     if let Some(suppressed) = self.bad_frames.pass() {
-                        tracing::warn!(%from, suppressed, "malformed frame, closing: {error}");
+                        tracing::warn!(%from, suppressed, "malformed frame, closing the \
+                            connection: {error}");
                     }
                     connection.close();
                 }
@@ -324,7 +325,7 @@ impl NodeLoop {
         match persisted.result {
             Ok(()) => self.node.on_engine_persisted(persisted.ticket),
             Err(EngineError::NoSpace(why)) => {
-                tracing::warn!("the store found no room: {why}");
+                tracing::warn!("the storage engine ran out of disk space: {why}");
                 self.room.retry_persist(persisted.ticket);
             }
             Err(error) => return Err(error.into()),
@@ -488,9 +489,9 @@ impl NodeLoop {
     fn tell_room(&mut self) {
         let full = self.room.is_full();
         if full {
-            tracing::warn!("the disk is full: writes are refused until there is room");
+            tracing::warn!("the disk is full: writes are rejected until space is freed");
         } else {
-            tracing::info!("the disk has room again: writes are taken");
+            tracing::info!("disk space is available again: writes are accepted");
         }
         self.node.on_disk_full(full);
     }

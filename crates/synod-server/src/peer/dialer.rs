@@ -44,7 +44,7 @@ impl Dialer {
             (_, false) => None,
             (Some(tls), true) => Some(tls.clone()),
             (None, true) => {
-                return Err("it speaks TLS, and this node has no certificate for its peers".into());
+                return Err("the peer uses TLS, but this node has no peer certificate".into());
             }
         };
         let stream = TcpStream::connect(host_and_port).await.map_err(text)?;

@@ -19,7 +19,7 @@ const MIN_READ_BYTES: usize = 4 * 1024;
 #[derive(Debug, Error)]
 pub(super) enum FrameReadError {
     /// More than a frame may have.
-    #[error("a frame declares {declared} bytes, allowed are {allowed}")]
+    #[error("frame size of {declared} bytes exceeds the limit of {allowed}")]
     TooLong {
         /// What the header says.
         declared: usize,
@@ -27,13 +27,13 @@ pub(super) enum FrameReadError {
         allowed: usize,
     },
     /// The body is not what was sent.
-    #[error("a frame's checksum does not match")]
+    #[error("frame checksum mismatch")]
     Checksum,
     /// The connection ended inside a frame.
-    #[error("the connection ended inside a frame")]
+    #[error("the connection closed in the middle of a frame")]
     Torn,
     /// The connection broke.
-    #[error("the connection broke: {0}")]
+    #[error("the connection failed: {0}")]
     Io(#[from] std::io::Error),
 }
 

@@ -76,25 +76,27 @@ pub(crate) struct JoinAnswer {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub(super) enum HelloRefusal {
     /// Another program, or another version of this one.
-    #[error("it speaks peer protocol version {0}, this node speaks {PROTOCOL_VERSION}")]
+    #[error(
+        "the peer uses peer protocol version {0}, but this node uses version {PROTOCOL_VERSION}"
+    )]
     Version(u32),
     /// Members of two clusters were pointed at each other.
     #[error(
-        "it belongs to cluster {0}: the two nodes were started with different initial clusters \
-        or tokens"
+        "the peer belongs to cluster {0}: the two nodes were started with different initial \
+         clusters or tokens"
     )]
     OtherCluster(ClusterId),
     /// The address leads to another node than the dialler thinks.
-    #[error("it is node {0}")]
+    #[error("the address belongs to a different node, {0}")]
     OtherNode(NodeId),
     /// Not a hello at all.
-    #[error("it did not understand the greeting")]
+    #[error("the peer could not parse the handshake")]
     Malformed,
     /// Too many connections.
-    #[error("it has too many peer connections")]
+    #[error("the peer has too many peer connections")]
     TooMany,
     /// There is no node yet.
-    #[error("it is starting for the first time itself")]
+    #[error("the peer is still starting for the first time")]
     Starting,
 }
 

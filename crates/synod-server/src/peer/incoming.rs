@@ -96,7 +96,9 @@ impl Listener {
     pub(crate) async fn run(self, socket: TcpListener, greeter: Option<Greeter>) {
         let shared = self.shared;
         let on_refused = |refused| match refused {
-            Refused::CannotAccept(error) => shared.complain(&format!("cannot accept: {error}")),
+            Refused::CannotAccept(error) => {
+                shared.complain(&format!("cannot accept a connection: {error}"))
+            }
             Refused::TooMany => shared.complain("too many peer connections"),
         };
         let serve = |stream: TcpStream| {
@@ -138,7 +140,7 @@ impl Shared {
         let mut reader = FrameReader::new(stream, MAX_HELLO_BYTES);
         let greeted = timeout(self.hello_timeout, self.greet(&mut reader)).await;
         let connection = match greeted {
-            Err(_) => return Err("no greeting in time".into()),
+            Err(_) => return Err("timed out waiting for the handshake".into()),
             Ok(Err(why)) => return Err(why),
             Ok(Ok(Greeted::Done)) => return Ok(()),
             Ok(Ok(Greeted::ForNotes(topic))) => return self.notes(topic).serve(reader).await,
@@ -247,12 +249,12 @@ impl Shared {
 /// The same refusals, seen from the side that refuses.
 fn describe(refusal: &HelloRefusal) -> &'static str {
     match refusal {
-        HelloRefusal::Version(_) => "it speaks another version of the peer protocol",
+        HelloRefusal::Version(_) => "the sender uses a different version of the peer protocol",
         HelloRefusal::OtherCluster(_) => {
-            "it belongs to another cluster (other initial members or another token)"
+            "the sender belongs to another cluster (different initial members or cluster token)"
         }
-        HelloRefusal::OtherNode(_) => "it looks for another node",
-        HelloRefusal::Malformed => "it does not speak the peer protocol",
+        HelloRefusal::OtherNode(_) => "the sender is trying to reach a different node",
+        HelloRefusal::Malformed => "the sender does not use the peer protocol",
         HelloRefusal::TooMany => "too many connections",
         HelloRefusal::Starting => "this node is starting for the first time",
     }

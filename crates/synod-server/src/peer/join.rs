@@ -54,7 +54,9 @@ pub(crate) async fn join_cluster(
                 Ok(answer) => match find(&answer.members, own_urls) {
                     Some(member) if has_run(&member) => ran.push((other, member.id)),
                     Some(member) => fresh.push((answer, member)),
-                    None => (last, all_list_it) = (format!("{other} does not list it"), false),
+                    None => {
+                        (last, all_list_it) = (format!("{other} does not list this member"), false)
+                    }
                 },
                 Err(why) => (last, all_list_it) = (format!("{other}: {why}"), false),
             }
@@ -126,7 +128,7 @@ async fn ask(dialer: &Dialer, url: &str) -> Result<JoinAnswer, String> {
     match exchange(&mut stream, &Hello::Join).await? {
         HelloAnswer::Members(answer) => Ok(answer),
         HelloAnswer::Refused(refusal) => Err(format!("refused: {refusal}")),
-        HelloAnswer::Welcome => Err("it answered another question".into()),
+        HelloAnswer::Welcome => Err("unexpected response to the join request".into()),
     }
 }
 
@@ -140,7 +142,7 @@ fn has_run(member: &Member) -> bool {
 }
 
 /// Why there is no answer, if nothing else is known.
-const SILENT: &str = "no answer in time";
+const SILENT: &str = "timed out waiting for a response";
 
 /// How long one member may take to answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);

@@ -166,7 +166,7 @@ impl Link {
         for attempt in 0_u64.. {
             let address = self.state().address_at(attempt);
             let why = match timeout(CONNECT_TIMEOUT, self.connect(&address, local)).await {
-                Err(_) => "no answer in time".to_owned(),
+                Err(_) => "connection timed out".to_owned(),
                 Ok(Err(why)) => why,
                 Ok(Ok(wire)) => {
                     tracing::info!(peer = %self.peer, %address, "connected to peer");
@@ -180,7 +180,10 @@ impl Link {
                         complaints.reset();
                         failures = 0;
                     }
-                    ended.err().map_or_else(|| "the peer closed it".to_owned(), |e| e.to_string())
+                    ended.err().map_or_else(
+                        || "the peer closed the connection".to_owned(),
+                        |e| e.to_string(),
+                    )
                 }
             };
             self.detach();
@@ -210,7 +213,7 @@ impl Link {
         match exchange(&mut stream, &hello).await? {
             HelloAnswer::Welcome => Wire::new(stream).map_err(|e| e.to_string()),
             HelloAnswer::Refused(refusal) => Err(format!("refused: {refusal}")),
-            HelloAnswer::Members(_) => Err("it answered another question".into()),
+            HelloAnswer::Members(_) => Err("unexpected response to the handshake".into()),
         }
     }
 
@@ -281,9 +284,9 @@ where
     let mut reader = FrameReader::new(&mut *stream, MAX_HELLO_ANSWER_BYTES);
     let body = timeout(HELLO_TIMEOUT, reader.next())
         .await
-        .map_err(|_| "no answer to the greeting".to_owned())?
+        .map_err(|_| "timed out waiting for the handshake response".to_owned())?
         .map_err(describe)?
-        .ok_or("it closed the connection at the greeting")?;
+        .ok_or("the peer closed the connection during the handshake")?;
     reader.into_stream().map_err(|e| e.to_string())?;
     HelloAnswer::decode(body).map_err(|e| format!("not a Synod peer port: {e}"))
 }

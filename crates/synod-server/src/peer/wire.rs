@@ -35,9 +35,9 @@ impl Wire {
                     let (socket, session) = stream.into_inner();
                     Ok(Wire { socket: Arc::new(socket), tls: Some(Box::new(session)) })
                 }
-                tokio_rustls::TlsStream::Server(_) => {
-                    Err(io::Error::other("the peer has dialled this connection"))
-                }
+                tokio_rustls::TlsStream::Server(_) => Err(io::Error::other(
+                    "expected an outgoing connection, but the peer opened this one",
+                )),
             },
         }
     }
@@ -71,7 +71,7 @@ impl Wire {
 
     /// Reads what has come, when something has.
     pub(super) fn hear(&mut self) -> io::Result<Heard> {
-        let unasked = || io::Error::other("it sent bytes it may not send");
+        let unasked = || io::Error::other("the peer sent unexpected data");
         let read = match &mut self.tls {
             None => self.socket.try_read(&mut [0; 64]),
             Some(tls) => tls.read_tls(&mut Socket(&self.socket)),

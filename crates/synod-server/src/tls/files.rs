@@ -52,10 +52,13 @@ impl<T> FromFiles<T> {
             match (self.make)() {
                 Ok(value) => {
                     made.value = Arc::new(value);
-                    tracing::info!("certificates have changed and were read anew");
+                    tracing::info!("certificates changed and were reloaded");
                 }
                 Err(error) => {
-                    tracing::warn!("certificates have changed, the old ones stay in use: {error}");
+                    tracing::warn!(
+                        "cannot reload the changed certificates, so the previous ones remain in \
+                         use: {error}"
+                    );
                 }
             }
         }

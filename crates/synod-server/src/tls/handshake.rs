@@ -47,10 +47,10 @@ pub(crate) struct Accepted {
 #[derive(Debug, Error)]
 pub(crate) enum GreetingError {
     /// It has gone without a word, as those do who only want to know whether somebody listens.
-    #[error("it has said nothing")]
+    #[error("the client sent no data")]
     Silent,
     /// It began and did not go on.
-    #[error("the TLS handshake took too long")]
+    #[error("the TLS handshake timed out")]
     TooSlow,
     /// The connection broke.
     #[error("{0}")]

@@ -44,7 +44,7 @@ pub enum TlsError {
         what: String,
     },
     /// A certificate of its own cannot be made.
-    #[error("cannot make a certificate in {path}: {what}", path = path.display())]
+    #[error("cannot generate a certificate in {path}: {what}", path = path.display())]
     NotMade {
         /// Its folder.
         path: std::path::PathBuf,

@@ -103,16 +103,16 @@ impl TlsOptions {
     pub(crate) fn check(&self) -> Result<(), TlsError> {
         let refused = |what: &str| Err(TlsError::Options(what.to_owned()));
         if !self.is_on() && (self.authorities.is_some() || self.revocations.is_some()) {
-            return refused("to demand certificates takes one of the node's own, with its key");
+            return refused(
+                "cannot verify client certificates unless the node has its own certificate and key",
+            );
         }
         if self.authorities.is_none() {
             if self.revocations.is_some() {
-                return refused("a list of revoked certificates is of use only with an authority");
+                return refused("a certificate revocation list requires a trusted CA");
             }
             if self.allowed != AllowedNames::Any {
-                return refused(
-                    "names can be allowed only in certificates of an authority; name it",
-                );
+                return refused("a list of allowed certificate names requires a trusted CA");
             }
         }
         Ok(())

@@ -42,7 +42,7 @@ pub(crate) fn self_signed(
     }
     make(&folder, &files, addresses, years)
         .map_err(|what| TlsError::NotMade { path: folder, what })?;
-    tracing::info!("made a certificate: {}", files.certificate.display());
+    tracing::info!("generated a self-signed certificate: {}", files.certificate.display());
     Ok(files)
 }
 

@@ -17,7 +17,7 @@ impl FromStr for TlsVersion {
         match text {
             "TLS1.2" => Ok(TlsVersion::Tls12),
             "TLS1.3" => Ok(TlsVersion::Tls13),
-            _ => Err(format!("`{text}` is no version that is spoken here; write TLS1.2 or TLS1.3")),
+            _ => Err(format!("unsupported TLS version `{text}`; use TLS1.2 or TLS1.3")),
         }
     }
 }
@@ -36,7 +36,9 @@ impl TlsRules {
             all.into_iter().filter(|(version, _)| (self.least..=self.most).contains(version));
         let versions: Vec<_> = spoken.map(|(_, version)| version).collect();
         match versions.is_empty() {
-            true => Err(TlsError::Options("the least version of TLS is above the highest".into())),
+            true => {
+                Err(TlsError::Options("the minimum TLS version is higher than the maximum".into()))
+            }
             false => Ok(versions),
         }
     }
@@ -48,7 +50,8 @@ impl TlsRules {
             return Ok(provider());
         }
         if self.least == TlsVersion::Tls13 {
-            let what = "cipher suites can be chosen for TLS 1.2 only, which is not spoken here";
+            let what = "cipher suites can be configured only for TLS 1.2, but the minimum version \
+                is TLS 1.3";
             return Err(TlsError::Options(what.into()));
         }
         let all = &provider().cipher_suites;
@@ -70,7 +73,7 @@ fn unknown(name: &str) -> TlsError {
         known.cipher_suites.iter().filter_map(|suite| names_of(suite.suite()).first().copied());
     let known: Vec<&str> = known.collect();
     TlsError::Options(format!(
-        "cipher suite {name} is not supported; there are {}",
+        "cipher suite {name} is not supported; supported suites: {}",
         known.join(", ")
     ))
 }

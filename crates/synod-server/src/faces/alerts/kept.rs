@@ -63,7 +63,9 @@ impl Keeper {
         match &written {
             Ok(()) => (self.writes, self.on_disk) = (self.writes + 1, kept),
             Err(_) if self.has_failed => {}
-            Err(error) => tracing::warn!("alerts cannot be kept over a restart for now: {error}"),
+            Err(error) => {
+                tracing::warn!("cannot save the alert state, so a restart may lose it: {error}")
+            }
         }
         self.has_failed = written.is_err();
     }

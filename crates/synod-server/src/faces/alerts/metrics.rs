@@ -18,9 +18,21 @@ pub(super) struct AlertMetrics {
 impl AlertMetrics {
     pub fn register(registry: &mut Registry, data: &Path) -> Self {
         let all = AlertMetrics::default();
-        registry.register("synod_alerts_firing", "Alerts that fire now", all.firing.clone());
-        registry.register("synod_alerts_sent", "Messages that the webhook took", all.sent.clone());
-        registry.register("synod_alerts_failed", "Tries that it did not take", all.failed.clone());
+        registry.register(
+            "synod_alerts_firing",
+            "Number of alerts currently firing",
+            all.firing.clone(),
+        );
+        registry.register(
+            "synod_alerts_sent",
+            "Alert notifications accepted by the webhook",
+            all.sent.clone(),
+        );
+        registry.register(
+            "synod_alerts_failed",
+            "Failed attempts to deliver an alert notification to the webhook",
+            all.failed.clone(),
+        );
         registry.register_collector(Box::new(Disk(data.to_owned())));
         all
     }
@@ -34,8 +46,16 @@ impl Collector for Disk {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let Ok(stat) = rustix::fs::statvfs(&self.0) else { return Ok(()) };
         for (name, help, blocks) in [
-            ("synod_disk_free_bytes", "Room on the disk of the data folder.", stat.f_bavail),
-            ("synod_disk_size_bytes", "Size of that disk.", stat.f_blocks),
+            (
+                "synod_disk_free_bytes",
+                "Free space on the disk that holds the data directory, in bytes.",
+                stat.f_bavail,
+            ),
+            (
+                "synod_disk_size_bytes",
+                "Size of the disk that holds the data directory, in bytes.",
+                stat.f_blocks,
+            ),
         ] {
             let bytes = i64::try_from(blocks.saturating_mul(stat.f_frsize));
             let gauge = ConstGauge::new(bytes.unwrap_or(i64::MAX));

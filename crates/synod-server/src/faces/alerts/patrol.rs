@@ -42,7 +42,7 @@ pub(super) fn when_needed(context: &Context<'_>) -> impl Future<Output = ()> + u
                     // A name may still be looked up.
                     runtime.shutdown_background();
                 }
-                Err(error) => tracing::error!("this node takes no part in alerts: {error}"),
+                Err(error) => tracing::error!("cannot start alerting on this node: {error}"),
             }
         });
         drop(stop.wait_for(|stop| *stop).await);
@@ -132,7 +132,9 @@ impl Patrol {
         for note in self.lookout.notes.take() {
             match serde_json::from_slice::<Ledger>(&note) {
                 Ok(ledger) => self.sentry.on_ledger(&ledger),
-                Err(error) => tracing::warn!("the alerts of a peer cannot be read: {error}"),
+                Err(error) => {
+                    tracing::warn!("cannot decode the alert state received from a peer: {error}")
+                }
             }
         }
     }
@@ -155,7 +157,7 @@ impl Patrol {
         match &outcome {
             Ok(()) => self.metrics.sent.inc(),
             Err(reason) => {
-                tracing::warn!("the webhook of alerts fails, and is tried again: {reason}");
+                tracing::warn!("alert webhook delivery failed and will be retried: {reason}");
                 self.metrics.failed.inc()
             }
         };

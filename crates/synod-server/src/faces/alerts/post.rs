@@ -17,9 +17,9 @@ use synod_client::tls::Tls;
 pub(super) async fn post(webhook: Webhook, body: Vec<u8>) -> Result<(), String> {
     match tokio::time::timeout(PATIENCE, send(&webhook, body)).await {
         Ok(Ok(status)) if status.is_success() => Ok(()),
-        Ok(Ok(status)) => Err(format!("it answers {status}")),
+        Ok(Ok(status)) => Err(format!("received HTTP status {status}")),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {PATIENCE:?}")),
+        Err(_) => Err(format!("no response within {PATIENCE:?}")),
     }
 }
 

@@ -24,7 +24,9 @@ impl Fields {
             let mut next = || decoded(halves.next().unwrap_or_default());
             fields.insert(next()?, next()?);
             if fields.len() > MOST_FIELDS {
-                return Err(Refused::wrong(format!("A form has {MOST_FIELDS} fields at most.")));
+                return Err(Refused::wrong(format!(
+                    "The form exceeds the limit of {MOST_FIELDS} fields."
+                )));
             }
         }
         Ok(Fields(fields))
@@ -47,14 +49,14 @@ impl Fields {
     }
 
     pub(super) fn revision(&self, name: &str) -> Result<Revision, Refused> {
-        let wrong = |_| Refused::wrong(format!("The field “{name}” takes a number."));
+        let wrong = |_| Refused::wrong(format!("The field “{name}” must be a number."));
         self.given(name)?.parse().map(Revision).map_err(wrong)
     }
 
     /// With which row of a list the page begins.
     pub(super) fn position(&self) -> Result<usize, Refused> {
         let from = self.0.get("from").map_or(Ok(0), |from| from.parse());
-        from.map_err(|_| Refused::wrong("The field “from” takes a number."))
+        from.map_err(|_| Refused::wrong("The field “from” must be a number."))
     }
 
     /// The rows of the page that is asked for, and where the next one begins.
@@ -68,7 +70,7 @@ impl Fields {
 fn decoded(written: &[u8]) -> Result<String, Refused> {
     let written: Vec<u8> = written.iter().map(|c| if *c == b'+' { b' ' } else { *c }).collect();
     String::from_utf8(percent_decode(&written).collect())
-        .map_err(|_| Refused::wrong("A field is not UTF-8."))
+        .map_err(|_| Refused::wrong("A field is not valid UTF-8."))
 }
 
 /// An address on this node. Users' text gets into its query only, so it leads nowhere else.

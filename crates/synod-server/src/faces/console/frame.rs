@@ -66,13 +66,14 @@ fn banners(visit: &Visit) -> Html {
     }
     if !visit.is_current {
         banners += html!(
-            "<p class='banner warn'>No leader answers this node. It shows what it last knew.</p>"
+            "<p class='banner warn'>This node cannot reach a leader. The data shown may be \
+             stale.</p>"
         );
     }
     if visit.store.was_cut() {
         banners += html!(
-            "<p class='banner warn'>There is more than one page may read: counts are lower bounds, \
-             and lists may lack entries.</p>"
+            "<p class='banner warn'>The data exceeds the read limit for one page: counts are lower \
+             bounds, and lists may be incomplete.</p>"
         );
     }
     banners

@@ -44,15 +44,21 @@ async fn ask(visit: &Visit, member: &Member) -> io::Result<Vitals> {
             disk_bytes: status.disk_bytes,
         });
     }
-    let url = member.client_urls.first().ok_or_else(|| io::Error::other("it was never started"))?;
+    let url = member
+        .client_urls
+        .first()
+        .ok_or_else(|| io::Error::other("the member has never started"))?;
     if visit.console.client_urls.contains(url) {
         // `localhost` of another machine, say: this node would answer in its place.
-        return Err(io::Error::other("it advertises this node's client URL"));
+        return Err(io::Error::other("the member advertises the same client URL as this node"));
     }
     let metrics = timeout(PATIENCE, metrics(url, &visit.console.access)).await??;
     let gauge = |name: &str| {
         let value = |line: &str| line.strip_prefix(name)?.strip_prefix(' ')?.parse::<u64>().ok();
-        metrics.lines().find_map(value).ok_or_else(|| io::Error::other("no Synod answers there"))
+        metrics
+            .lines()
+            .find_map(value)
+            .ok_or_else(|| io::Error::other("the server at that address is not a Synod node"))
     };
     let is_over_quota =
         gauge("etcd_mvcc_db_total_size_in_bytes")? > gauge("etcd_server_quota_backend_bytes")?;

@@ -38,7 +38,7 @@ impl Refused {
     }
 
     pub(super) fn denied() -> Self {
-        Refused::new(StatusCode::FORBIDDEN, "Your roles do not allow this.")
+        Refused::new(StatusCode::FORBIDDEN, "Your roles do not have permission for this action.")
     }
 
     pub(super) fn offering(self, offer: Html) -> Self {
@@ -48,11 +48,11 @@ impl Refused {
     pub(super) fn page(self) -> Page {
         let title = match self.status {
             StatusCode::UNAUTHORIZED => "Log in",
-            StatusCode::FORBIDDEN => "Not allowed",
+            StatusCode::FORBIDDEN => "Permission denied",
             StatusCode::NOT_FOUND => "Not found",
-            StatusCode::SERVICE_UNAVAILABLE => "Not available now",
+            StatusCode::SERVICE_UNAVAILABLE => "Temporarily unavailable",
             StatusCode::GATEWAY_TIMEOUT => "Outcome unknown",
-            _ => "Not done",
+            _ => "Request failed",
         };
         let body = html!("<p class='banner bad' role='alert'>{}</p>{}", self.reason, self.offer);
         Page::Shown { status: self.status, title: title.to_owned(), body }
@@ -64,17 +64,17 @@ impl From<RequestError> for Refused {
         use RequestError as E;
         let (status, reason) = match error {
             E::Forbidden(AuthRefusal::PermissionDenied) => return Refused::denied(),
-            E::Forbidden(_) => (StatusCode::UNAUTHORIZED, "Give a user's name and password."),
-            E::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "That is more than a request may hold."),
+            E::Forbidden(_) => (StatusCode::UNAUTHORIZED, "Enter a user name and password."),
+            E::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "The request exceeds the size limit."),
             E::NoLeader => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "This node has no leader, so nothing can be changed and no password checked. Start \
-                 the members that are down, or ask another node.",
+                "This node has no leader, so it cannot make changes or verify passwords. Start the \
+                 members that are down, or use another node.",
             ),
-            E::NotEnoughMembers => (StatusCode::CONFLICT, "Too few running members would be left."),
+            E::NotEnoughMembers => (StatusCode::CONFLICT, "Too few running members would remain."),
             E::Unsteady => (
                 StatusCode::CONFLICT,
-                "Too few members have been connected for long enough. Try again in some seconds.",
+                "Too few members have been connected for long enough. Try again in a few seconds.",
             ),
             E::LearnerNotReady => (StatusCode::CONFLICT, "The learner has not caught up yet."),
             error => return by_advice(&error.into()),
@@ -94,20 +94,21 @@ impl From<ClientError> for Refused {
 
 fn by_advice(error: &ClientError) -> Refused {
     let (status, advice) = match (error.happened(), error.advice()) {
-        (Happened::Unknown, _) => {
-            (StatusCode::GATEWAY_TIMEOUT, "It may have happened: look before you try again.")
-        }
+        (Happened::Unknown, _) => (
+            StatusCode::GATEWAY_TIMEOUT,
+            "The change may have been applied. Check before you try again.",
+        ),
         (_, Advice::Fix) => (StatusCode::BAD_REQUEST, "Nothing was changed."),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "Nothing was changed; try again."),
     };
-    Refused::new(status, format!("The node says: {error}. {advice}"))
+    Refused::new(status, format!("Node error: {error}. {advice}"))
 }
 
 impl From<RegistryError> for Refused {
     fn from(error: RegistryError) -> Self {
         match error {
             RegistryError::Client(error) => error.into(),
-            error => Refused::conflict(format!("The registry says: {error}.")),
+            error => Refused::conflict(format!("Service registry error: {error}.")),
         }
     }
 }
@@ -116,7 +117,7 @@ impl From<AlertError> for Refused {
     fn from(error: AlertError) -> Self {
         match error {
             AlertError::Client(error) => error.into(),
-            AlertError::UnknownRule { .. } => Refused::absent("There is no such rule."),
+            AlertError::UnknownRule { .. } => Refused::absent("Rule not found."),
             error => Refused::wrong(error.to_string()),
         }
     }
@@ -125,8 +126,8 @@ impl From<AlertError> for Refused {
 impl From<TableError> for Refused {
     fn from(error: TableError) -> Self {
         match error {
-            TableError::NoSuchTable(_) => Refused::absent("There is no such table."),
-            _ => Refused::new(StatusCode::SERVICE_UNAVAILABLE, format!("The node says: {error}.")),
+            TableError::NoSuchTable(_) => Refused::absent("Table not found."),
+            _ => Refused::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {error}.")),
         }
     }
 }
@@ -136,7 +137,7 @@ impl From<TaskError> for Refused {
         match error {
             TaskError::Client(error) => error.into(),
             TaskError::BadName { .. } => Refused::wrong(error.to_string()),
-            error => Refused::conflict(format!("The queue says: {error}.")),
+            error => Refused::conflict(format!("Task queue error: {error}.")),
         }
     }
 }
@@ -145,7 +146,7 @@ impl From<OwnershipError> for Refused {
     fn from(error: OwnershipError) -> Self {
         match error {
             OwnershipError::Client(error) => error.into(),
-            _ => Refused::conflict("That holder has gone meanwhile. Nothing was changed."),
+            _ => Refused::conflict("That holder no longer holds the lock. Nothing was changed."),
         }
     }
 }

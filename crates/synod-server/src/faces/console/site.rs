@@ -14,8 +14,9 @@ use crate::faces::json::is_address;
 /// Refuses what a page of another site may have sent.
 pub(super) fn check(request: &Parts, client_urls: &[String]) -> Result<(), Refused> {
     if !is_rightly_named(request, client_urls) {
-        let reason = "Without TLS the console does not answer to this name, since another site could pose \
-                      as it. Use the node's IP address, or TLS, or a name in --advertise-client.";
+        let reason = "Without TLS, the console rejects this host name because another site could \
+            impersonate it. Use the node's IP address, TLS, or a name listed in \
+            --advertise-client.";
         return Err(Refused::new(StatusCode::FORBIDDEN, reason));
     }
     let is_tls = request.extensions.get::<WithinTls>().is_some();
@@ -27,7 +28,7 @@ pub(super) fn check(request: &Parts, client_urls: &[String]) -> Result<(), Refus
         (None, None) => true,
     };
     if request.method == Method::POST && !is_from_here {
-        return Err(Refused::new(StatusCode::FORBIDDEN, "Pages of other sites may not act here."));
+        return Err(Refused::new(StatusCode::FORBIDDEN, "Cross-site requests are not allowed."));
     }
     Ok(())
 }

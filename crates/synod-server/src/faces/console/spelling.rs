@@ -46,7 +46,7 @@ pub(super) fn read(text: &str) -> Result<Bytes, Refused> {
         key.push(byte);
         rest = behind;
     }
-    Err(Refused::wrong(format!("The console takes keys of {MOST_KEY_BYTES} bytes at most.")))
+    Err(Refused::wrong(format!("The key exceeds the console's limit of {MOST_KEY_BYTES} bytes.")))
 }
 
 /// As much of a key as a link holds.

@@ -95,7 +95,7 @@ async fn status(node: &NodeHandle) -> Result<NodeStatus, RequestError> {
     }
 }
 
-const RESTARTED: &str = "This node has no leader, and has not caught up since it started: it can \
-    show nothing yet. Start the members that are down; `synod doctor` tells more.";
+const RESTARTED: &str = "This node has no leader and has not caught up since it started, so it has \
+    no data to show yet. Start the members that are down, or run `synod doctor` for details.";
 /// Then the page is made of what this node has.
 const LEADER_PATIENCE: Duration = Duration::from_secs(3);

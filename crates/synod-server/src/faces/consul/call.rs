@@ -42,12 +42,15 @@ impl Call {
         request: Request,
     ) -> Result<Call, Failure> {
         if is_from_another_site(&request) {
-            return Err(Failure::new(403, "Pages of other sites may not ask here"));
+            return Err(Failure::new(403, "Cross-site requests are not allowed"));
         }
         let (mut parts, body) = request.into_parts();
         if is_of_a_browser(&parts) && !is_rightly_named(&parts, &consul.client_urls) {
-            let advice = "use the node's IP address, or TLS, or a name in --advertise-client";
-            return Err(Failure::new(403, format!("Browsers may not ask by this name; {advice}")));
+            let advice = "use the node's IP address, TLS, or a name listed in --advertise-client";
+            return Err(Failure::new(
+                403,
+                format!("Browser requests to this host name are not allowed; {advice}"),
+            ));
         }
         let query = Query::parse(parts.uri.query().unwrap_or_default())?;
         let written = password_as_token(&parts, &query);
@@ -68,7 +71,7 @@ impl Call {
             _ => MOST_DEFINITION_BYTES,
         };
         let body = timeout(BODY_TIMEOUT, to_bytes(body, most)).await;
-        let body = body.map_err(|_| Failure::new(408, "The body has not come in time"))?;
+        let body = body.map_err(|_| Failure::new(408, "Timed out reading the request body"))?;
         let body =
             body.map_err(|_| Failure::new(413, format!("Body exceeds {most} byte limit")))?;
         let (caller, path) = (parts.extensions.get().copied(), parts.uri.path().to_owned());

@@ -41,7 +41,9 @@ impl Consul {
             for id in ids {
                 let name = format!("{LOCKS}{}", URL_SAFE_NO_PAD.encode(id));
                 let held = lock::lock(&self.kv, name.as_bytes(), lease).await;
-                held.map_err(|why| Failure::new(500, format!("Cannot claim {id:?}: {why}")))?;
+                held.map_err(|why| {
+                    Failure::new(500, format!("Cannot reserve check ID {id:?}: {why}"))
+                })?;
             }
             self.settle_services(Freshness::Consistent).await?;
             self.new_ids(checks, owner)?;
@@ -65,8 +67,9 @@ impl Consul {
             let found =
                 self.directory.services.read(|all| locked(&self.checks).find(all, AGENT, id));
             if found.as_ref().is_some_and(|twin| twin.id != owner.id) {
-                let why = "the whole cluster is one agent, so give each instance its own";
-                return Err(Failure::new(409, format!("Check ID {id:?} is taken; {why}")));
+                let why =
+                    "the whole cluster acts as one agent, so give each instance a unique check ID";
+                return Err(Failure::new(409, format!("Check ID {id:?} is already in use; {why}")));
             }
             new.extend(found.is_none().then_some(id));
         }

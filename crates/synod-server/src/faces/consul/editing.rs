@@ -194,7 +194,10 @@ impl Editor<'_> {
             return self.remove_check(&place).await;
         }
         if node == AGENT {
-            return Err(Failure::bad("That node is the whole cluster; name a ServiceID"));
+            return Err(Failure::bad(
+                "That node represents the whole cluster and cannot be deregistered; specify a \
+                 ServiceID",
+            ));
         }
         for listed in self.instances_on(node) {
             self.remove(&listed.instance).await?;

@@ -72,7 +72,7 @@ impl Consul {
             sleep(Duration::from_millis(fastrand::u64(..=round))).await;
             self.settle_ledger(Freshness::Consistent).await?;
         }
-        Err(Failure::new(429, "Too many change these keys at a time; nothing was done"))
+        Err(Failure::new(429, "Too many concurrent updates to these keys; nothing was changed"))
     }
 
     /// Returns when a read of this may be answered.

@@ -63,7 +63,9 @@ impl Consul {
     async fn create(&self, definition: SessionDefinition) -> Result<Reply, Failure> {
         self.settle_services(Freshness::Consistent).await?;
         let bits = generate(&SystemRandom::new());
-        let bits = bits.map_err(|_| Failure::new(500, "The system gives no random numbers"))?;
+        let bits = bits.map_err(|_| {
+            Failure::new(500, "Cannot get random numbers from the operating system")
+        })?;
         let id = uuid(u128::from_be_bytes(bits.expose()));
         let define = |all: &Catalog| definition.session(id, all, &mut locked(&self.checks));
         let session = self.directory.services.read(define)?;

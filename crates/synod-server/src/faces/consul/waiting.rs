@@ -68,7 +68,12 @@ impl<T: Topic> Waiting<T> {
 
     /// For changes from now on.
     pub(super) fn begin<'a>(&'a self, topic: &'a T, query: &Query) -> Result<Wait<'a, T>, Failure> {
-        let full = |_| Failure::new(429, format!("{MOST_WAITS} blocking queries wait already"));
+        let full = |_| {
+            Failure::new(
+                429,
+                format!("The limit of {MOST_WAITS} concurrent blocking queries is reached"),
+            )
+        };
         let _place = self.places.try_acquire().map_err(full)?;
         // Those who began together are not to come back together.
         let deadline = Instant::now() + query.wait()?.mul_f64(1.0 + fastrand::f64() / 16.0);

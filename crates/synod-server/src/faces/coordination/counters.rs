@@ -78,7 +78,7 @@ async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, Refu
             Some(request) if at_least.is_none() && at_most.is_none() => {
                 Some(counter.add_once(&request, delta).await?)
             }
-            Some(_) => return Err(wrong("`once` goes without bounds")),
+            Some(_) => return Err(wrong("`once` cannot be combined with `at_least` or `at_most`")),
             None => {
                 let bounds = at_least.unwrap_or(i64::MIN)..=at_most.unwrap_or(i64::MAX);
                 counter.add_within(delta, bounds).await?
@@ -87,11 +87,14 @@ async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, Refu
         (None, Some(expected), Some(number)) => {
             counter.replace(expected, number).await?.then_some(number)
         }
-        _ => return Err(wrong("say `add`, or `replace` and `with`")),
+        _ => return Err(wrong("specify either `add`, or both `replace` and `with`")),
     };
     match changed {
         Some(value) => Ok(json!({ "value": value })),
-        None => Err(Refused::conflict(format!("not changed: it is {}", counter.value().await?))),
+        None => Err(Refused::conflict(format!(
+            "counter not changed: its current value is {}",
+            counter.value().await?
+        ))),
     }
 }
 

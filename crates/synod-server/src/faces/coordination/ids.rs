@@ -74,7 +74,7 @@ impl Sources {
         count: usize,
     ) -> Result<Vec<String>, Refused> {
         if count > MOST {
-            let reason = format!("at most {MOST} ids at once");
+            let reason = format!("the count exceeds the limit of {MOST} IDs per request");
             return Err(Refused::new(StatusCode::BAD_REQUEST, reason));
         }
         let mut ids = Vec::with_capacity(count);

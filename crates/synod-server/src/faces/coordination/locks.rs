@@ -54,7 +54,8 @@ pub(super) async fn take(State(door): State<Door>, request: Request) -> Response
         let session = Session::open(&asked.kv, asked.body.ttl).await?;
         let lease = session.lease();
         let held = hold(&asked.kv, session, asked.name().as_bytes(), &asked.body).await?;
-        let (held, ttl) = held.ok_or_else(|| Refused::conflict("somebody else holds it"))?;
+        let (held, ttl) =
+            held.ok_or_else(|| Refused::conflict("the lock is held by another client"))?;
         let key = String::from_utf8_lossy(&held.key).into_owned();
         let token = held.revision.0;
         Ok(json!({ "key": key, "token": token, "lease": lease.to_string(), "ttl": ttl }))

@@ -77,10 +77,7 @@ impl Door {
     /// Reads a request; an empty body says nothing, as `{}` does.
     async fn read<B: DeserializeOwned>(&self, request: Request) -> Result<Asked<B>, Refused> {
         if is_from_another_site(&request) {
-            return Err(Refused::new(
-                StatusCode::FORBIDDEN,
-                "pages of other sites may not ask here",
-            ));
+            return Err(Refused::new(StatusCode::FORBIDDEN, "cross-site requests are not allowed"));
         }
         // Noted only where users are asked for. Ids are given by the node itself, which may do everything.
         if request.extensions().get() == Some(&Sender(Ok(Identity::Nobody))) {
@@ -99,8 +96,9 @@ impl Door {
         };
         let names = names.into_iter().map(|(_, name)| name).collect();
         let body = to_bytes(body, LARGEST_REQUEST_BYTES).await;
-        let mut body =
-            body.map_err(|_| Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too large"))?;
+        let mut body = body.map_err(|_| {
+            Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large")
+        })?;
         if body.trim_ascii().is_empty() {
             body = "{}".into();
         }

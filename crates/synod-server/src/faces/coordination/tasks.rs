@@ -98,7 +98,7 @@ pub(super) async fn end(State(door): State<Door>, request: Request) -> Response 
         let id = asked.names.get(1).map_or("", String::as_str);
         match queue.end(id, lease, asked.body.error.map_or(Ok(()), Err)).await? {
             true => Ok(json!({})),
-            false => Err(Refused::conflict("it is not yours any more")),
+            false => Err(Refused::conflict("the task is no longer held by this lease")),
         }
     };
     say(ended.await)

@@ -86,7 +86,10 @@ async fn set(door: &Door, who: &Identity, known: &Known, mut words: Words<'_>) -
         return Err(Reply::error("ERR Usernames can't contain spaces or null characters"));
     }
     if is_everybody(known, name) {
-        return Err(refusal("everybody may do everything until 'etcdctl auth enable'"));
+        return Err(refusal(
+            "authentication is disabled, so the default user has full access until you run \
+             'etcdctl auth enable'",
+        ));
     }
     let user = known.users.get(name);
     let rules = Rules::read(words.0, user.is_none())?;
@@ -114,7 +117,12 @@ async fn password_step(
         (None, None) => return Ok(Some(AuthCommand::UserAdd { name, password: None })),
         (None, Some(true)) if rules.resets_password => return Err(refusal(ONE_PASSWORD)),
         (None, _) => return Ok(None),
-        (_, Some(false)) => return Err(refusal("this user was made for certificates alone")),
+        (_, Some(false)) => {
+            return Err(refusal(
+                "this user was created without a password and can authenticate only with a \
+                 certificate",
+            ));
+        }
         // Redis would keep the old one beside it, which is the same only if they are equal.
         (Some(password), Some(true)) if !rules.resets_password => {
             return match door.logins.log_in(name, password).await {
@@ -126,7 +134,7 @@ async fn password_step(
         (Some(password), _) => password,
     };
     let password = door.passwords.hash(password).await.map_err(|error| match error {
-        Rejection::PasswordTooLong => refusal("a password has at most 72 bytes"),
+        Rejection::PasswordTooLong => refusal("the password exceeds the limit of 72 bytes"),
         _ => refusal("the password could not be hashed"),
     })?;
     Ok(Some(match user {
@@ -148,7 +156,7 @@ fn key_steps(known: &Known, name: &str, rules: &Rules) -> Answer<[Vec<AuthComman
         return Ok([taking, giving]);
     }
     if is_shared(known, name) {
-        return Err(refusal(&format!("other users have the role {role}, too")));
+        return Err(refusal(&format!("the role {role} is also granted to other users")));
     }
     if !has_role {
         // What an earlier user of this name has left is not inherited.
@@ -176,7 +184,8 @@ fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer
     if rules.resets_keys {
         if rights::merged(others) != Rights::default() {
             return Err(refusal(
-                "this user has keys by other roles: take those with 'etcdctl user revoke-role'",
+                "this user has key permissions from other roles; revoke them with 'etcdctl user \
+                 revoke-role'",
             ));
         }
         after.retain(|old| rights::span(&old.range).is_none());
@@ -221,8 +230,10 @@ async fn make(door: &Door, who: &Identity, steps: Vec<AuthCommand>) -> Answer<()
             Err(RequestError::Forbidden(why))
                 if done > 0 || why != AuthRefusal::PermissionDenied =>
             {
-                let code = if done == 0 { "ERR" } else { "UNKNOWN done in part:" };
-                return Err(Reply::error(format!("{code} users were changed meanwhile ({why})")));
+                let code = if done == 0 { "ERR" } else { "UNKNOWN partially applied:" };
+                return Err(Reply::error(format!(
+                    "{code} users were modified concurrently ({why})"
+                )));
             }
             Err(error) if done == 0 => return Err(failed(error)),
             Err(error) => return Err(maybe_done(error)),

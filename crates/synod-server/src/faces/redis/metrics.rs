@@ -21,15 +21,19 @@ impl Collector for Counted {
         let Some(front) = self.0.upgrade() else { return Ok(()) };
         let Counts { connections, blocked, commands, unavailable } = front.counts();
         for (name, help, now) in [
-            ("synod_redis_connections", "Connections of Redis's clients.", connections),
-            ("synod_redis_blocked", "Those that wait for a key.", blocked),
+            ("synod_redis_connections", "Number of open Redis client connections.", connections),
+            ("synod_redis_blocked", "Number of Redis clients blocked waiting for a key.", blocked),
         ] {
             let gauge = ConstGauge::new(now as i64);
             gauge.encode(encoder.encode_descriptor(name, help, None, gauge.metric_type())?)?;
         }
         for (name, help, total) in [
-            ("synod_redis_commands", "Commands of Redis's clients.", commands),
-            ("synod_redis_unavailable", "Those answered TRYAGAIN or UNKNOWN.", unavailable),
+            ("synod_redis_commands", "Commands received from Redis clients.", commands),
+            (
+                "synod_redis_unavailable",
+                "Redis commands that returned TRYAGAIN or UNKNOWN.",
+                unavailable,
+            ),
         ] {
             let counter = ConstCounter::new(total);
             counter.encode(encoder.encode_descriptor(

@@ -105,7 +105,9 @@ impl Door {
         stop: watch::Receiver<bool>,
     ) {
         let on_refused = |refused| match refused {
-            Refused::CannotAccept(error) => self.complain(&format!("cannot accept: {error}")),
+            Refused::CannotAccept(error) => {
+                self.complain(&format!("cannot accept a connection: {error}"))
+            }
             Refused::TooMany => self.complain("too many connections"),
         };
         let serve = |socket| self.clone().serve(socket, is_tls);
@@ -154,7 +156,7 @@ impl Door {
     fn complain(&self, what: &str) {
         let passed = self.complaints.lock().unwrap_or_else(PoisonError::into_inner).pass();
         if let Some(suppressed) = passed {
-            tracing::warn!(suppressed, "Redis's port: {what}");
+            tracing::warn!(suppressed, "Redis port: {what}");
         }
     }
 }

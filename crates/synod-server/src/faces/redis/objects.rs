@@ -133,7 +133,7 @@ async fn add(counter: &Counter<Embedded>, mut words: Words<'_>) -> Answer {
         (Some(request), i64::MIN, i64::MAX) => {
             Ok(counter.add_once(request, delta).await.map_err(maybe_done)?.into())
         }
-        _ => Err(Reply::error("ERR ONCE goes without MIN and MAX")),
+        _ => Err(Reply::error("ERR ONCE cannot be combined with MIN or MAX")),
     }
 }
 

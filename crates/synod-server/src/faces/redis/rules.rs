@@ -25,7 +25,7 @@ impl Rules {
     /// As in Redis a new user is off and has no commands, unless the rules say else. Here they must.
     pub fn read(words: &[Bytes], is_new: bool) -> Answer<Rules> {
         if words.len() > MOST_RULES {
-            return Err(refusal(&format!("at most {MOST_RULES} rules at once")));
+            return Err(refusal(&format!("the command exceeds the limit of {MOST_RULES} rules")));
         }
         let mut rules = Rules { is_on: !is_new, has_commands: !is_new, ..Rules::default() };
         for word in words {
@@ -38,9 +38,9 @@ impl Rules {
         }
         match rules.is_on && rules.has_commands {
             true => Ok(rules),
-            false => {
-                Err(refusal("Synod's users are on and have all commands: say 'on' and '+@all'"))
-            }
+            false => Err(refusal(
+                "Synod users must be enabled and allowed all commands; specify 'on' and '+@all'",
+            )),
         }
     }
 
@@ -67,16 +67,16 @@ impl Rules {
             [b'&', ..] => self.channels.push(range(&word[1..])?),
             [b'>', _, ..] if self.password.is_none() => {
                 let password =
-                    str::from_utf8(&word[1..]).map_err(|_| "a password is text in UTF-8")?;
+                    str::from_utf8(&word[1..]).map_err(|_| "the password must be valid UTF-8")?;
                 self.password = Some(password.to_owned());
             }
             b"nopass" | [b'>' | b'<' | b'#' | b'!', ..] => return Err(ONE_PASSWORD),
-            b"off" => return Err("Synod's users cannot be switched off: use ACL DELUSER"),
+            b"off" => return Err("Synod users cannot be disabled; use ACL DELUSER"),
             b"resetchannels" => return Err(CHANNELS),
             b"nocommands" | [b'+' | b'-', ..] => {
-                return Err("Synod's roles limit keys, not commands: use +@all with %R~ or %W~");
+                return Err("Synod roles restrict keys, not commands; use +@all with %R~ or %W~");
             }
-            [b'(', ..] => return Err("Synod has no selectors"),
+            [b'(', ..] => return Err("Synod does not support selectors"),
             _ => return Err("Syntax error"),
         }
         Ok(())
@@ -94,7 +94,9 @@ fn range(mut pattern: &[u8]) -> Result<KeyRange, &'static str> {
         match pattern {
             [] => return Ok(KeyRange::one(key)),
             [b'*'] => return Ok(KeyRange::prefix(key)),
-            [b'*' | b'?' | b'[', ..] => return Err("a pattern is one name, or a prefix and *"),
+            [b'*' | b'?' | b'[', ..] => {
+                return Err("a pattern must be an exact name, or a prefix followed by *");
+            }
             [b'\\', byte, rest @ ..] | [byte, rest @ ..] => {
                 key.push(*byte);
                 pattern = rest;
@@ -142,8 +144,9 @@ fn pattern(span @ (from, to): &Span) -> Vec<u8> {
 }
 
 pub(super) const ONE_PASSWORD: &str =
-    "a user of Synod has one password: replace it by 'resetpass >password'";
-pub(super) const CHANNELS: &str = "a user of Synod has the channels that are named like its keys";
+    "a Synod user has exactly one password; replace it with 'resetpass >password'";
+pub(super) const CHANNELS: &str =
+    "a Synod user's channel permissions are always the same as its key permissions";
 
 /// Each may be a write of its own.
 const MOST_RULES: usize = 256;

@@ -24,7 +24,7 @@ impl<'a> Words<'a> {
     }
 
     pub fn text(&mut self) -> Answer<&'a str> {
-        str::from_utf8(self.bytes()?).map_err(|_| Reply::error("ERR value is not text in UTF-8"))
+        str::from_utf8(self.bytes()?).map_err(|_| Reply::error("ERR value is not valid UTF-8"))
     }
 
     pub fn number<N: FromStr>(&mut self) -> Answer<N> {

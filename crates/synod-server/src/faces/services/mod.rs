@@ -67,10 +67,12 @@ async fn check(registry: &Registry<Embedded>, view: &View, probes: Probes) {
             runtime.shutdown_background();
         };
         let why = match std::thread::Builder::new().name("synod-checks".into()).spawn(body) {
-            Ok(_) => ended.await.unwrap_or_else(|_| "it has panicked".to_owned()),
+            Ok(_) => ended.await.unwrap_or_else(|_| "the health check thread panicked".to_owned()),
             Err(error) => error.to_string(),
         };
-        tracing::warn!("this node checks no services for a while: {why}");
+        tracing::warn!(
+            "service health checks are paused on this node and will be restarted: {why}"
+        );
         tokio::time::sleep(REST).await;
     }
 }

@@ -60,8 +60,12 @@ impl Probes {
                 grpc(address, service, &self.access(*tls, *skip_verify)?).await
             }
             Probe::Exec { command } if self.runs_commands => exec(command).await,
-            Probe::Exec { .. } => Err("programs are run only with --check-commands".into()),
-            Probe::Ttl { .. } | Probe::Told => Err("this check is reported, not probed".into()),
+            Probe::Exec { .. } => {
+                Err("command checks are disabled; start the node with --check-commands".into())
+            }
+            Probe::Ttl { .. } | Probe::Told => {
+                Err("this check cannot be probed; its status must be reported".into())
+            }
         }
     }
 
@@ -134,7 +138,7 @@ async fn over<T>(connection: impl Future, answer: impl Future<Output = T>) -> T 
 }
 
 async fn exec(words: &[String]) -> Found {
-    let (program, arguments) = words.split_first().ok_or("no program is named")?;
+    let (program, arguments) = words.split_first().ok_or("the check's command is empty")?;
     let (writer, mut said) = tokio::net::unix::pipe::pipe()?;
     let writer = writer.into_blocking_fd()?;
     let started = Command::new(program)

@@ -25,8 +25,16 @@ use crate::faces::Context;
 pub(super) fn routes(context: &Context<'_>, routes: Arc<NodeRoutes>) -> Router {
     let (streams, rejections) = (Gauge::default(), Counter::default());
     context.metrics.with(|registry| {
-        registry.register("synod_xds_streams", "Clients of xDS", streams.clone());
-        registry.register("synod_xds_rejections", "Answers that they rejected", rejections.clone());
+        registry.register(
+            "synod_xds_streams",
+            "Number of open xDS client streams",
+            streams.clone(),
+        );
+        registry.register(
+            "synod_xds_rejections",
+            "xDS responses rejected by clients",
+            rejections.clone(),
+        );
     });
     let discovery = Discovery {
         node: context.node.clone(),

@@ -24,9 +24,9 @@ impl Counted {
             Histogram::new(exponential_buckets(0.000_25, 4.0, 8))
         });
         let failed = Family::<Labels, Counter>::default();
-        let help = "Time to answer a request about tables";
+        let help = "Latency of table requests, in seconds";
         registry.register("synod_table_request_seconds", help, seconds.clone());
-        let help = "Requests about tables that ended with an error";
+        let help = "Table requests that returned an error";
         registry.register("synod_table_requests_failed", help, failed.clone());
         let kinds = ["read", "write", "scan", "catalog"].map(|kind| {
             let labels = [("kind", kind)];

@@ -38,7 +38,8 @@ async fn ask(door: &Door, mut request: Request) -> Result<Result<Reply, TableErr
     let who = rights::asker(request.extensions_mut().remove())?;
     let body = to_bytes(request.into_body(), PREFIX_BYTES + MAX_ASK_BYTES).await;
     let Some(ask) = body.ok().as_ref().and_then(read) else {
-        let why = format!("this is no request of at most {MAX_ASK_BYTES} bytes that is known here");
+        let why =
+            format!("the request is malformed, unsupported, or larger than {MAX_ASK_BYTES} bytes");
         return Ok(Err(TableError::Invalid(why)));
     };
     rights::check(&door.node, who.as_ref(), &ask).await?;

@@ -39,9 +39,12 @@ pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
 
 /// Why somebody may not be told.
 fn faults(board: &Board) -> impl Iterator<Item = String> {
-    let webhook = board.webhook_error.iter().map(|error| format!("The webhook fails: {error}"));
-    let blind =
-        board.without_metric.iter().map(|name| format!("No node has the metric of rule {name}"));
+    let webhook =
+        board.webhook_error.iter().map(|error| format!("Webhook delivery is failing: {error}"));
+    let blind = board
+        .without_metric
+        .iter()
+        .map(|name| format!("Rule {name} refers to a metric that no node exports"));
     webhook.chain(blind).chain(board.faults.iter().cloned())
 }
 
@@ -50,15 +53,20 @@ pub(in crate::faces::console) async fn list(visit: &Visit) -> Result<Page, Refus
     let banner = |fault: String| html!("<p class='banner warn'>{}</p>", cut(&fault, MOST_CHARS));
     let mut body: Html = faults(&board).map(banner).collect();
     let (shown, next) = visit.fields.page_of(&board.alerts)?;
-    let mut alerts =
-        table(["Alert", "State", "What", "Since"], shown.iter().map(alert_row), "Nothing fires.");
+    let mut alerts = table(
+        ["Alert", "State", "Summary", "Since"],
+        shown.iter().map(alert_row),
+        "No alerts are firing.",
+    );
     alerts += next_page(Section::Alerts.into(), next);
     body += card("", alerts);
     let rows = board.rules.iter().map(|rule| rule_row(rule, may_change));
     let mut rules = table(["Name", "Rule", "Silence", ""], rows, "There are no rules.");
     rules += aside(match &board.webhook {
-        Some(webhook) => html!("Sent to {}; {} not sent yet.", webhook, board.unsent),
-        None => html!("Nobody is told: set a webhook with <code>synod alerts</code>."),
+        Some(webhook) => {
+            html!("Notifications are sent to {}; {} not sent yet.", webhook, board.unsent)
+        }
+        None => html!("Notifications are not sent. Set a webhook with <code>synod alerts</code>."),
     });
     body += card("Rules", rules);
     body += rule_form("", "").only_if(may_change);
@@ -111,8 +119,13 @@ pub(in crate::faces::console) async fn add(visit: &Visit) -> Result<Link, Refuse
 }
 
 pub(in crate::faces::console) async fn ask_remove(visit: &Visit) -> Result<Page, Refused> {
-    ask(visit, REMOVE, "Remove rule", html!("<p>What fires by it will count as resolved.</p>"))
-        .await
+    ask(
+        visit,
+        REMOVE,
+        "Remove rule",
+        html!("<p>Alerts that are firing for this rule will be marked as resolved.</p>"),
+    )
+    .await
 }
 
 pub(in crate::faces::console) async fn remove(visit: &Visit) -> Result<Link, Refused> {
@@ -128,13 +141,13 @@ pub(in crate::faces::console) async fn ask_silence(visit: &Visit) -> Result<Page
         ("1440", "1 day"),
         ("10080", "1 week"),
     ];
-    let choice = select("The webhook is not told that it fires for", "minutes", &times, "60");
+    let choice = select("Suppress webhook notifications for", "minutes", &times, "60");
     ask(visit, SILENCE, "Silence rule", choice).await
 }
 
 pub(in crate::faces::console) async fn silence(visit: &Visit) -> Result<Link, Refused> {
     let Ok(minutes @ 1..=MOST_MINUTES) = visit.fields.given("minutes")?.parse::<u64>() else {
-        return Err(Refused::wrong(format!("A silence lasts 1 to {MOST_MINUTES} minutes.")));
+        return Err(Refused::wrong(format!("A silence must last 1 to {MOST_MINUTES} minutes.")));
     };
     let until_ms = (since_1970() + Duration::from_mins(minutes)).as_millis() as u64;
     Alerts::new(&visit.kv).silence(visit.fields.given("name")?, until_ms).await?;
@@ -149,7 +162,7 @@ pub(in crate::faces::console) async fn unsilence(visit: &Visit) -> Result<Link, 
 async fn ask(visit: &Visit, path: &'static str, verb: &str, more: Html) -> Result<Page, Refused> {
     let name = visit.fields.given("name")?;
     let rule = board(visit).await?.rules.into_iter().find(|rule| rule.name == name);
-    let rule = rule.ok_or_else(|| Refused::absent("There is no such rule."))?;
+    let rule = rule.ok_or_else(|| Refused::absent("Rule not found."))?;
     let what = html!("<p><b>{}</b>: {}</p>{}", name, code(&rule.rule), more);
     Ok(confirmation(verb, what, about(path, name), Section::Alerts.into()))
 }

@@ -73,8 +73,8 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
         let (status, output) = listed.state_of(check);
         [text(&check.id), chip(status), text(how(&check.probe)), text(cut(output, MOST_CHARS))]
     });
-    let none = "It has no checks, so it counts as passing.";
-    body += card("Checks", table(["Check", "State", "How", "Output"], rows, none));
+    let none = "This instance has no health checks, so it counts as passing.";
+    body += card("Checks", table(["Check", "State", "Probe", "Output"], rows, none));
     Ok(Page::new(format!("Instance {}", one.id), body))
 }
 
@@ -82,9 +82,11 @@ async fn users(visit: &Visit, listed: &Listed) -> Html {
     let one = &listed.instance;
     match Registry::new(&visit.store).users_of(&one.service, &one.id).await {
         Ok(users) if !users.is_empty() => text(cut(&users.join(", "), MOST_CHARS)),
-        Ok(_) if visit.is_current && !visit.store.was_cut() => text("Nobody: it can be stopped."),
-        Ok(_) => text("Not known now."),
-        Err(error) => html!("Not known. {}", Refused::from(error).reason),
+        Ok(_) if visit.is_current && !visit.store.was_cut() => {
+            text("No clients. The instance can be stopped.")
+        }
+        Ok(_) => text("Currently unknown."),
+        Err(error) => html!("Unknown. {}", Refused::from(error).reason),
     }
 }
 
@@ -94,14 +96,14 @@ fn how(probe: &Probe) -> String {
         Probe::Http { method, url, .. } => format!("{method} {url}"),
         Probe::Tcp { address } => format!("TCP {address}"),
         Probe::Grpc { address, service, .. } => format!("gRPC {address} {service}"),
-        Probe::Exec { command } => format!("runs {}", command.join(" ")),
-        Probe::Ttl { seconds } => format!("reports within {seconds} s"),
-        Probe::Told => "as last reported".to_owned(),
+        Probe::Exec { command } => format!("Command: {}", command.join(" ")),
+        Probe::Ttl { seconds } => format!("TTL {seconds} s"),
+        Probe::Told => "Last reported status".to_owned(),
     }
 }
 
 pub(in crate::faces::console) async fn ask_drain(visit: &Visit) -> Result<Page, Refused> {
-    let what = "will get no new calls until it is resumed.";
+    let what = "will receive no new requests until it is resumed.";
     ask(visit, DRAIN, "Drain instance", what, input("Reason (optional)", "reason", "")).await
 }
 
@@ -119,7 +121,8 @@ pub(in crate::faces::console) async fn resume(visit: &Visit) -> Result<Link, Ref
 
 pub(in crate::faces::console) async fn ask_deregister(visit: &Visit) -> Result<Page, Refused> {
     removable(visit)?;
-    let what = "will be removed at once. If it still runs it may register again: drain it instead.";
+    let what = "will be removed immediately. If it is still running, it may register again; in \
+        that case, drain it instead.";
     ask(visit, DEREGISTER, "Deregister instance", what, Html::default()).await
 }
 
@@ -139,7 +142,7 @@ async fn ask(
     inputs: Html,
 ) -> Result<Page, Refused> {
     let ((service, id), (_, is_last)) = (named(visit)?, chosen(visit).await?);
-    let last = html!("<p class='banner warn'>It is the last instance that takes calls.</p>");
+    let last = html!("<p class='banner warn'>This is the last instance that accepts requests.</p>");
     let what =
         html!("<p><b>{}</b> of {} {}</p>{}{}", id, service, what, last.only_if(is_last), inputs);
     Ok(confirmation(verb, what, about(path, service, id), about(VIEW, service, id)))
@@ -148,7 +151,9 @@ async fn ask(
 /// A node of Consul's would leave its instances behind.
 fn removable(visit: &Visit) -> Result<(&str, &str), Refused> {
     match named(visit)? {
-        (NODES, _) => Err(Refused::conflict("Remove a node with Consul's /v1/catalog/deregister.")),
+        (NODES, _) => {
+            Err(Refused::conflict("To remove a node, use the Consul API: /v1/catalog/deregister."))
+        }
         named => Ok(named),
     }
 }
@@ -165,5 +170,5 @@ async fn chosen(visit: &Visit) -> Result<(Arc<Listed>, bool), Refused> {
     Ok((listed.clone(), service.taking_calls().eq([listed])))
 }
 
-const ABSENT: &str = "There is no such instance.";
+const ABSENT: &str = "Instance not found.";
 const MOST_CHARS: usize = 4_096;

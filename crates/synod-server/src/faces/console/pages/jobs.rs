@@ -69,14 +69,15 @@ pub(in crate::faces::console) async fn ask_cancel(visit: &Visit) -> Result<Page,
     let id = named(visit)?;
     let view = read_job(&visit.store, &id).await?;
     let job = view.jobs.get(&id).and_then(|job| JobRow::of(&id, job, None)).ok_or_else(absent)?;
-    let what = html!("<p><b>{}</b> ({}) will stop and leave no output.</p>", job.name, id);
+    let what =
+        html!("<p><b>{}</b> ({}) will be stopped and will produce no output.</p>", job.name, id);
     Ok(confirmation("Cancel job", what, Link::to(CANCEL).with("id", id), Section::Jobs.into()))
 }
 
 pub(in crate::faces::console) async fn cancel(visit: &Visit) -> Result<Link, Refused> {
     match cancel_job(&visit.kv, &named(visit)?).await? {
         Cancelling::Asked => Ok(Section::Jobs.into()),
-        Cancelling::Ended => Err(Refused::conflict("The job has ended already.")),
+        Cancelling::Ended => Err(Refused::conflict("The job has already finished.")),
         Cancelling::Unknown => Err(absent()),
     }
 }
@@ -86,5 +87,5 @@ fn named(visit: &Visit) -> Result<JobId, Refused> {
 }
 
 fn absent() -> Refused {
-    Refused::absent("There is no such job.")
+    Refused::absent("Job not found.")
 }

@@ -36,7 +36,7 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     let mut about = shown(value);
     about += facts([
         ("Size", text(size(value.len() as u64))),
-        ("Changed", html!("at revision {}", mod_revision)),
+        ("Modified", html!("at revision {}", mod_revision)),
         ("Created", html!("at revision {}", found.create_revision)),
         ("Version", text(found.version)),
         ("Lease", code(found.lease).only_if(found.lease != LeaseId::NONE)),
@@ -48,7 +48,8 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     let form = |value: &str, format| editor(&spell(key), *mod_revision, value, format);
     let edit = match as_text(value) {
         _ if value.len() > MOST_EDITED_BYTES => html!(
-            "<details class='card'><summary>Too large to edit: replace it</summary>{}</details>",
+            "<details class='card'><summary>Too large to edit: replace the \
+             value</summary>{}</details>",
             form("", "text")
         ),
         Some(value) if !value.contains('\r') => card("Edit", form(value, "text")),
@@ -76,7 +77,10 @@ fn shown(value: &[u8]) -> Html {
         }
     };
     let binary = html!("<p class='quiet'>Binary, shown in hexadecimal.</p>");
-    let rest = html!("<p class='quiet'>The first {}; download it for all.</p>", size(end as u64));
+    let rest = html!(
+        "<p class='quiet'>Showing the first {}. Download the value to see all of it.</p>",
+        size(end as u64)
+    );
     let notes = [binary.only_if(as_text(value).is_none()), rest.only_if(end < value.len())];
     html!("{}<pre>\n{}</pre>", Html::from_iter(notes), lines)
 }
@@ -96,7 +100,7 @@ fn editor(key: &str, seen: Revision, value: &str, format: &str) -> Html {
         action,
         name,
         value,
-        select("Written as", "format", &[("text", "Text"), ("base64", "Base64")], format),
+        select("Format", "format", &[("text", "Text"), ("base64", "Base64")], format),
     )
 }
 
@@ -122,15 +126,15 @@ pub(in crate::faces::console) async fn put(visit: &Visit) -> Result<Link, Refuse
     }
     let now = visit.kv.get(key).await.map_err(|error| Refused::from(error).offering(again(seen)));
     Err(match now?.1 {
-        Some(now) => {
-            Refused::conflict("Somebody has written this key. Save again to replace that.")
-                .offering(html!(
-                    "{}{}",
-                    card("Its value now", shown(&now.value)),
-                    again(now.mod_revision)
-                ))
-        }
-        None => Refused::conflict("Somebody has deleted this key. Save again to create it.")
+        Some(now) => Refused::conflict(
+            "Another client has modified this key. Save again to overwrite its value.",
+        )
+        .offering(html!(
+            "{}{}",
+            card("Current value", shown(&now.value)),
+            again(now.mod_revision)
+        )),
+        None => Refused::conflict("Another client has deleted this key. Save again to create it.")
             .offering(again(Revision(0))),
     })
 }
@@ -147,8 +151,8 @@ async fn write(
         "" | "text" => typed.as_bytes().to_vec(),
         "base64" => STANDARD
             .decode(typed.split_whitespace().collect::<String>())
-            .map_err(|_| Refused::wrong("The value is not Base64."))?,
-        _ => return Err(Refused::wrong("A value is written as text or as base64.")),
+            .map_err(|_| Refused::wrong("The value is not valid Base64."))?,
+        _ => return Err(Refused::wrong("The format must be text or base64.")),
     };
     let change = Change::new().if_unchanged(key.clone(), seen);
     let change = match seen {
@@ -169,15 +173,15 @@ pub(in crate::faces::console) async fn delete(visit: &Visit) -> Result<Link, Ref
     let (key, seen) = (visit.fields.key("key")?, visit.fields.revision("revision")?);
     let change = Change::new().if_unchanged(key.clone(), seen).delete(key.clone());
     if !visit.kv.txn(change.into_txn()).await?.1.succeeded {
-        let refused = Refused::conflict("The key has changed since you saw it.");
-        return Err(refused.offering(offer(page_of(&key), "Look again")));
+        let refused = Refused::conflict("The key has changed since you loaded it.");
+        return Err(refused.offering(offer(page_of(&key), "Reload")));
     }
     Ok(below(folder_of(&key)))
 }
 
 async fn chosen(visit: &Visit) -> Result<KeyValue, Refused> {
     let (_, found) = visit.store.get(visit.fields.key("key")?).await?;
-    found.ok_or_else(|| Refused::absent("There is no such key."))
+    found.ok_or_else(|| Refused::absent("Key not found."))
 }
 
 const MOST_EDITED_BYTES: usize = 128 << 10;

@@ -22,7 +22,9 @@ pub(super) fn summary(visit: &Visit) -> Summary {
     let detail = format!("{} of {} used", size(stored), size(quota));
     let finding = (stored > quota / 100 * NEARLY_FULL_PERCENT).then(|| Finding {
         tone: Tone::Warn,
-        what: format!("The store has {detail}: compact its history, or give it room"),
+        what: format!(
+            "The key-value store is nearly full ({detail}): compact its history or add capacity"
+        ),
         page: Section::Nodes.into(),
     });
     Summary { figure: count(visit.status.key_count), detail, findings: Vec::from_iter(finding) }
@@ -42,10 +44,17 @@ pub(in crate::faces::console) async fn list(visit: &Visit) -> Result<Page, Refus
     for child in children {
         rows.push(match child {
             Child::Folder(all) => [link(below(&all), name(&all)), none(), none(), none()],
-            Child::Long(all) => [name(&all), aside("keys too long to open here"), none(), none()],
+            Child::Long(all) => {
+                [name(&all), aside("keys too long to open in the console"), none(), none()]
+            }
             Child::Key(found) => {
                 let title = link(key::page_of(&found.key), name(&found.key));
-                let mut row = [title, aside("open it to see"), none(), text(found.mod_revision)];
+                let mut row = [
+                    title,
+                    aside("open the key to view its value"),
+                    none(),
+                    text(found.mod_revision),
+                ];
                 if read_bytes < MOST_PREVIEWED_BYTES
                     && let (_, Some(found)) = visit.store.get(found.key).await?
                 {
@@ -59,7 +68,7 @@ pub(in crate::faces::console) async fn list(visit: &Visit) -> Result<Page, Refus
     }
     let new = offer(Link::to(key::PUT).with_key("key", &prefix), "New key");
     let mut list = trail(&prefix).only_if(!prefix.is_empty());
-    list += table(["Key", "Value", "Size", "Revision"], rows, "There are no keys here.");
+    list += table(["Key", "Value", "Size", "Revision"], rows, "No keys found.");
     list += next_page(below(&prefix), next.map(|next| spell(&next)));
     Ok(Page::new("Keys", html!("<div class='bar'>{}{}</div>{}", form, new, card("", list))))
 }

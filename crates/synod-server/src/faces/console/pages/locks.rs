@@ -59,11 +59,14 @@ pub(in crate::faces::console) async fn list(visit: &Visit) -> Result<Page, Refus
     }
     let none = match next {
         Some(_) => {
-            format!("None among these {} keys. Go on, or give a prefix.", count(keys.len() as u64))
+            format!(
+                "No locks found in these {} keys. Go to the next page, or enter a prefix.",
+                count(keys.len() as u64)
+            )
         }
-        None => "No lock is held here.".to_owned(),
+        None => "No locks found.".to_owned(),
     };
-    let mut list = table(["Lock", "Holder's lease", "Token", "Others in line", ""], rows, none);
+    let mut list = table(["Lock", "Holder's lease", "Token", "Others in queue", ""], rows, none);
     let next = next.map(|next| spell(linkable(&next.key)));
     list += next_page(Link::from(Section::Locks).with_key("prefix", &prefix), next);
     Ok(Page::new("Locks", html!("{}{}", form, card("", list))))
@@ -78,11 +81,11 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
         all_read &= value == "read";
         all_count &= !value.is_empty() && value.iter().all(u8::is_ascii_digit);
         let (tone, state) = match index {
-            _ if all_read => (Tone::Good, "holds, shared"),
-            0 => (Tone::Good, "holds"),
+            _ if all_read => (Tone::Good, "held (shared)"),
+            0 => (Tone::Good, "held"),
             // How many permits a semaphore has is known only to those who use it.
-            _ if all_count => (Tone::Warn, "holds if permits suffice"),
-            _ => (Tone::Plain, "waits"),
+            _ if all_count => (Tone::Warn, "held if permits allow"),
+            _ => (Tone::Plain, "waiting"),
         };
         rows.push([
             code(place.lease),
@@ -93,10 +96,10 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
             offers(place).only_if(may_change && tone != Tone::Plain),
         ]);
     }
-    let headings = ["Lease", "State", "Token", "Value", "Lease ends", ""];
-    let mut list = table(headings, rows, "Nobody holds it.");
+    let headings = ["Lease", "State", "Token", "Value", "Lease expires", ""];
+    let mut list = table(headings, rows, "The lock is not held.");
     if line.len() > ROWS {
-        list += aside(format!("and {} more in line", line.len() - ROWS));
+        list += aside(format!("and {} more in the queue", line.len() - ROWS));
     }
     Ok(Page::new(format!("Lock {}", spell(&name)), card("", list)))
 }
@@ -114,8 +117,9 @@ async fn time_left(visit: &Visit, lease: LeaseId) -> Html {
 pub(in crate::faces::console) async fn ask_break(visit: &Visit) -> Result<Page, Refused> {
     let (name, place) = chosen(visit).await?;
     let what = html!(
-        "<p><b>{}</b> will be taken from lease {} (token {}) and go to the next in line.</p>\
-         <p>The holder may go on working without knowing. Only its fenced writes are refused.</p>",
+        "<p><b>{}</b> will be revoked from lease {} (token {}) and granted to the next \
+         waiter.</p><p>The holder may keep working, unaware that it lost the lock. Only its fenced \
+         writes are rejected.</p>",
         spell(&name),
         code(place.lease),
         place.create_revision,

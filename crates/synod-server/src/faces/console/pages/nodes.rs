@@ -31,16 +31,16 @@ pub(super) async fn summary(visit: &Visit) -> Summary {
     let up = all.iter().filter(|(_, vitals)| vitals.is_ok()).count();
     Summary {
         figure: format!("{up} of {} up", all.len()),
-        detail: leader(visit).map_or("no leader".into(), |one| format!("{} leads", name(one))),
+        detail: leader(visit).map_or("no leader".into(), |one| format!("leader: {}", name(one))),
         findings: all.iter().filter_map(finding).collect(),
     }
 }
 
 fn trouble(vitals: &io::Result<Vitals>) -> Option<(Tone, &'static str)> {
     match vitals {
-        Err(_) => Some((Tone::Warn, "does not answer")),
+        Err(_) => Some((Tone::Warn, "is unreachable")),
         Ok(vitals) if !vitals.has_leader => Some((Tone::Bad, "has no leader")),
-        Ok(vitals) if vitals.is_full => Some((Tone::Bad, "has no room for writes")),
+        Ok(vitals) if vitals.is_full => Some((Tone::Bad, "is out of storage space")),
         Ok(_) => None,
     }
 }
@@ -48,14 +48,17 @@ fn trouble(vitals: &io::Result<Vitals>) -> Option<(Tone, &'static str)> {
 pub(in crate::faces::console) async fn list(visit: &Visit) -> Result<Page, Refused> {
     let (all, is_root) = (ask_all(visit).await, visit.is_root().await);
     let rows = all.iter().map(|(member, vitals)| row(visit, member, vitals, is_root));
-    let headings = ["Member", "Role", "State", "Addresses", "Revision", "On disk", ""];
-    let mut body = card("", table(headings, rows, "This node knows no members yet."));
+    let headings = ["Member", "Role", "State", "Addresses", "Revision", "Disk usage", ""];
+    let mut body = card("", table(headings, rows, "This node does not know of any members yet."));
     let status = &visit.status;
     let own = facts([
         ("Version", text(env!("CARGO_PKG_VERSION"))),
         ("Cluster", code(visit.header.cluster)),
         ("Term", text(status.term)),
-        ("Log", html!("{} applied of {} committed", status.applied_index, status.commit_index)),
+        (
+            "Raft log",
+            html!("{} applied of {} committed", status.applied_index, status.commit_index),
+        ),
         ("History", html!("from revision {}", status.compact_revision.0.max(1))),
         ("Stored", html!("{} of {}", size(status.stored_bytes), size(status.quota_bytes))),
     ]);
@@ -88,9 +91,12 @@ fn row(visit: &Visit, member: &Member, vitals: &io::Result<Vitals>, is_root: boo
 pub(in crate::faces::console) async fn ask_lead(visit: &Visit) -> Result<Page, Refused> {
     if visit.status.leader != visit.header.member {
         let way = way_to_leader(visit, chosen(visit)?)?;
-        return Ok(Page::new("Move leadership?", card("", html!("<p>{}</p>{}", ONLY_LEADER, way))));
+        return Ok(Page::new(
+            "Transfer leadership?",
+            card("", html!("<p>{}</p>{}", ONLY_LEADER, way)),
+        ));
     }
-    ask(visit, LEAD, "Move leadership", "will lead. Writes pause for a moment.")
+    ask(visit, LEAD, "Transfer leadership", "will become the leader. Writes will pause briefly.")
 }
 
 pub(in crate::faces::console) async fn lead(visit: &Visit) -> Result<Link, Refused> {
@@ -115,7 +121,12 @@ fn way_to_leader(visit: &Visit, to: &Member) -> Result<Html, Refused> {
 }
 
 pub(in crate::faces::console) async fn ask_promote(visit: &Visit) -> Result<Page, Refused> {
-    ask(visit, PROMOTE, "Promote member", "will vote. A voter cannot become a learner again.")
+    ask(
+        visit,
+        PROMOTE,
+        "Promote member",
+        "will become a voter. A voter cannot become a learner again.",
+    )
 }
 
 pub(in crate::faces::console) async fn promote(visit: &Visit) -> Result<Link, Refused> {
@@ -124,8 +135,8 @@ pub(in crate::faces::console) async fn promote(visit: &Visit) -> Result<Link, Re
 }
 
 pub(in crate::faces::console) async fn ask_remove(visit: &Visit) -> Result<Page, Refused> {
-    let what = "will leave the cluster and stop, and its console with it. It can come back only as \
-                a new member, with an empty data folder.";
+    let what = "will leave the cluster and stop, along with its console. It can rejoin only as a \
+        new member, with an empty data directory.";
     ask(visit, REMOVE, "Remove member", what)
 }
 
@@ -149,7 +160,7 @@ fn ask(visit: &Visit, path: &'static str, verb: &str, what: &str) -> Result<Page
 fn chosen(visit: &Visit) -> Result<&Member, Refused> {
     let id = visit.fields.given("id")?;
     let member = visit.members.iter().find(|member| member.id.to_string() == id);
-    member.ok_or_else(|| Refused::absent("There is no such member."))
+    member.ok_or_else(|| Refused::absent("Member not found."))
 }
 
 fn leader(visit: &Visit) -> Option<&Member> {
@@ -165,4 +176,5 @@ fn name(member: &Member) -> String {
     if member.name.is_empty() { member.id.to_string() } else { member.name.clone() }
 }
 
-const ONLY_LEADER: &str = "Only the leader can hand over, and this node does not lead.";
+const ONLY_LEADER: &str =
+    "Only the leader can transfer leadership, and this node is not the leader.";

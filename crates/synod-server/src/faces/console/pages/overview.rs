@@ -31,20 +31,20 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
             }
             Err(refused) if refused.status == StatusCode::FORBIDDEN => {
                 sees_all = false;
-                tiles += tile(section, Tone::Plain, "–", "not open to your roles");
+                tiles += tile(section, Tone::Plain, "–", "permission denied");
             }
             Err(Refused { reason, .. }) => {
-                tiles += tile(section, Tone::Warn, "–", "cannot be read now");
+                tiles += tile(section, Tone::Warn, "–", "currently unavailable");
                 findings.push(Finding { tone: Tone::Warn, what: reason, page: section.into() });
             }
         }
     }
     let title = match findings.len() {
-        0 if visit.store.was_cut() => "All that was read is well".to_owned(),
-        0 if sees_all => "All is well".to_owned(),
-        0 => "All that you may see is well".to_owned(),
-        1 => "1 thing needs attention".to_owned(),
-        many => format!("{} need attention", several(many, "thing")),
+        0 if visit.store.was_cut() => "No problems found in the data that was read".to_owned(),
+        0 if sees_all => "No problems found".to_owned(),
+        0 => "No problems found in the data you can access".to_owned(),
+        1 => "1 problem needs attention".to_owned(),
+        many => format!("{} need attention", several(many, "problem")),
     };
     Ok(Page::new(title, html!("{}<div class='tiles'>{}</div>", worst_first(findings), tiles)))
 }

@@ -53,7 +53,7 @@ impl Tally {
 
     fn trouble(&self) -> Option<(Tone, String)> {
         match (self.taking_calls(), self.critical, self.warning) {
-            (0, ..) => Some((Tone::Bad, "no instance that takes calls".into())),
+            (0, ..) => Some((Tone::Bad, "no available instances".into())),
             (_, 0, 0) => None,
             (_, 0, some) => Some((Tone::Warn, several(some, "instance") + " with a warning")),
             (_, some, _) => Some((Tone::Warn, several(some, "critical instance"))),
@@ -88,7 +88,7 @@ pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
         let what = format!("{router}: {complaint}");
         findings.push(Finding { tone: Tone::Warn, what, page: Section::Services.into() });
     }
-    let detail = format!("{}, {taking} taking calls", several(instances, "instance"));
+    let detail = format!("{}, {taking} available", several(instances, "instance"));
     Ok(Summary { figure: several(all.len(), "service"), detail, findings })
 }
 
@@ -108,12 +108,12 @@ pub(in crate::faces::console) async fn list(visit: &Visit) -> Result<Page, Refus
             text(cut(&tags.join(", "), TAG_CHARS)),
         ]
     });
-    let none = html!("No services here. Add one with <code>synod services register</code>.");
-    let mut list = table(["Service", "Taking calls", "Instances", "Tags"], rows, none);
+    let none = html!("No services found. Register one with <code>synod services register</code>.");
+    let mut list = table(["Service", "Available", "Instances", "Tags"], rows, none);
     list += next_page(Link::from(Section::Services).with("find", wanted), next);
     let complaints = complaints(visit).await?;
     let rows = complaints.iter().map(|(router, complaint)| [text(router), text(complaint)]);
-    let mut body = card("Rejected by xDS clients", table(["Reported by", "Complaint"], rows, ""))
+    let mut body = card("Rejected by xDS clients", table(["Reported by", "Error"], rows, ""))
         .only_if(!complaints.is_empty());
     body += search(Section::Services.into(), input("Name or tag", "find", wanted));
     body += card("", list);
@@ -142,9 +142,9 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
         ]
     });
     let headings = ["Instance", "State", "Address", "Zone", "Weight", ""];
-    let mut list = table(headings, rows, "No instances here.");
+    let mut list = table(headings, rows, "No instances found.");
     list += next_page(page_of(name).with("find", wanted), next);
-    let inputs = html!("{}{}", hidden("service", name), input("Id or address", "find", wanted));
+    let inputs = html!("{}{}", hidden("service", name), input("ID or address", "find", wanted));
     let (chips, form) = (Tally::of(&service).chips(), search(Link::to(VIEW), inputs));
     Ok(Page::new(format!("Service {name}"), html!("<p>{}</p>{}{}", chips, form, card("", list))))
 }

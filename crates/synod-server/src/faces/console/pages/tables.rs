@@ -25,8 +25,8 @@ pub(in crate::faces::console) async fn list(visit: &Visit) -> Result<Page, Refus
     let Some(overview) = overview(visit).await? else { return Ok(leaderless()) };
     let look = Look::at(&overview);
     let (tables, next) = visit.fields.page_of(&overview.catalog.tables)?;
-    let headings = ["Table", "Divided by", "Partitions", "Rows", "Size", "State"];
-    let none = html!("There are no tables. <code>synod table create</code> makes one.");
+    let headings = ["Table", "Partitioning", "Partitions", "Rows", "Size", "State"];
+    let none = html!("There are no tables. Create one with <code>synod table create</code>.");
     let mut body = card("", table(headings, tables.iter().map(|own| look.table_row(own)), none));
     body += next_page(Section::Tables.into(), next);
     let nodes = overview.members.iter().map(|member| look.node_row(member));
@@ -40,15 +40,15 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     let (look, own) = (Look::at(&overview), overview.catalog.table(visit.fields.given("name")?)?);
     let [_, scheme, partitions, rows, bytes, state] = look.table_row(own);
     let splits = match own.settings.scheme {
-        Scheme::Range(at) => html!("{}, or {} requests a second", size(at.bytes), count(at.rate)),
+        Scheme::Range(at) => html!("{}, or {} requests per second", size(at.bytes), count(at.rate)),
         Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => Html::default(),
     };
-    let across = if own.settings.cross_partition { "atomic" } else { "refused" };
+    let across = if own.settings.cross_partition { "atomic" } else { "rejected" };
     let about = facts([
-        ("Divided by", scheme),
-        ("Split above", splits),
+        ("Partitioning", scheme),
+        ("Split threshold", splits),
         ("Partitions", partitions),
-        ("Replicas wanted", text(own.settings.replicas)),
+        ("Replication factor", text(own.settings.replicas)),
         ("Transactions", html!("{} across partitions", across)),
         ("Rows", rows),
         ("Size", bytes),
@@ -59,7 +59,7 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     let rows = places.iter().map(|place| look.partition_row(own, *place));
     let headings = ["Partition", "Leader", "Replicas", "Rows", "Size", "State"];
     let mut body = card("", about);
-    body += card("Partitions", table(headings, rows, "There are no more."));
+    body += card("Partitions", table(headings, rows, "No more partitions."));
     body += next_page(Link::to(VIEW).with("name", &own.name), next);
     Ok(Page::new(format!("Table {}", own.name), body))
 }
@@ -69,7 +69,7 @@ pub(super) async fn in_the_way(visit: &Visit, member: &Member) -> Option<Refused
     let overview = overview(visit).await.ok()??;
     let held = overview.survey(member.id)?.replicas.len();
     let reason = format!(
-        "{} still holds replicas of {}. Drain it first, so that they move to other nodes.",
+        "{} still holds replicas of {}. Drain it first to move them to other nodes.",
         member.name,
         several(held, "partition")
     );
@@ -86,7 +86,13 @@ async fn overview(visit: &Visit) -> Result<Option<Overview>, Refused> {
 }
 
 fn leaderless() -> Page {
-    Page::new("Tables", card("", html!("<p class='empty'>The map of tables needs a leader.</p>")))
+    Page::new(
+        "Tables",
+        card(
+            "",
+            html!("<p class='empty'>Tables cannot be listed while this node has no leader.</p>"),
+        ),
+    )
 }
 
 struct Look<'a> {
@@ -154,8 +160,8 @@ impl<'a> Look<'a> {
         let survey = self.overview.survey(member.id);
         let is_drained = site.drained == Some(member.id);
         let state = match survey {
-            None => Tone::Warn.chip("does not answer"),
-            Some(survey) if survey.is_full => Tone::Bad.chip("has no room"),
+            None => Tone::Warn.chip("unreachable"),
+            Some(survey) if survey.is_full => Tone::Bad.chip("out of space"),
             Some(_) if !is_drained => Tone::Good.chip("up"),
             Some(_) if self.overview.held_by(member.id) == 0 => Tone::Plain.chip("drained"),
             Some(_) => Tone::Plain.chip("draining"),
@@ -176,14 +182,14 @@ impl<'a> Look<'a> {
             return (Tone::Plain, "starting");
         }
         let Some(standing) = self.standings.get(&partition.group) else {
-            return (Tone::Bad, "without a majority");
+            return (Tone::Bad, "without a quorum");
         };
         let voters = &standing.report.voters;
         let up = voters.iter().filter(|node| self.overview.survey(**node).is_some()).count();
         match own.handover.as_ref().filter(|handover| handover.giver == partition.group) {
-            _ if 2 * up <= voters.len() => (Tone::Bad, "without a majority"),
+            _ if 2 * up <= voters.len() => (Tone::Bad, "without a quorum"),
             _ if !standing.report.leads => (Tone::Warn, "without a leader"),
-            _ if up < voters.len() => (Tone::Warn, "short of a replica"),
+            _ if up < voters.len() => (Tone::Warn, "under-replicated"),
             Some(handover) if handover.is_split() => (Tone::Plain, "splitting"),
             Some(_) => (Tone::Plain, "merging"),
             None if is_moving(partition, standing) => (Tone::Plain, "moving"),

@@ -30,7 +30,7 @@ pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
     let with_dead = all.iter().filter(|(_, counts)| counts.dead > 0);
     let findings = with_dead.map(|(name, counts)| Finding {
         tone: Tone::Warn,
-        what: format!("Queue {name} has {}", several(counts.dead as usize, "dead letter")),
+        what: format!("Queue {name} has {}", several(counts.dead as usize, "dead task")),
         page: page_of(name),
     });
     let sum = |of: fn(&TaskCounts) -> u64| count(all.iter().map(|(_, counts)| of(counts)).sum());
@@ -110,7 +110,7 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     let tasks = queue.list(state, most).await?;
     let (shown, next) = visit.fields.page_of(&tasks)?;
     let rows = shown.iter().map(|task| row(name, task, state, may_change));
-    let mut list = table(["Task", "Payload", "Tried", "Due", "Last error", ""], rows, "None.");
+    let mut list = table(["Task", "Payload", "Attempts", "Due", "Last error", ""], rows, "None.");
     list += next_page(page_of(name).with("state", chosen), next);
     if next.is_none() && total > tasks.len() as u64 {
         list += aside(format!("Only the first {} are listed.", count(tasks.len() as u64)));
@@ -146,13 +146,15 @@ pub(in crate::faces::console) async fn retry(visit: &Visit) -> Result<Link, Refu
     let (queue, id) = named(visit)?;
     match Queue::new(&visit.kv, queue)?.retry(id).await? {
         true => Ok(page_of(queue)),
-        false => Err(Refused::conflict("The task is not among the dead letters.")),
+        false => {
+            Err(Refused::conflict("The task is not in the dead state, so it cannot be retried."))
+        }
     }
 }
 
 pub(in crate::faces::console) async fn ask_cancel(visit: &Visit) -> Result<Page, Refused> {
     let (queue, id) = named(visit)?;
-    let what = html!("<p><b>{}</b> will be taken out of {}, with its payload.</p>", id, queue);
+    let what = html!("<p><b>{}</b> and its payload will be removed from queue {}.</p>", id, queue);
     Ok(confirmation("Cancel task", what, about(CANCEL, queue, id), page_of(queue)))
 }
 
@@ -161,10 +163,12 @@ pub(in crate::faces::console) async fn cancel(visit: &Visit) -> Result<Link, Ref
     // It searches the queue, so within the bounds of a page.
     match Queue::new(&visit.store, queue)?.cancel(id).await? {
         true => Ok(page_of(queue)),
-        false if visit.store.was_cut() => {
-            Err(Refused::conflict("The queue is too long to search here: use `synod tasks`."))
-        }
-        false => Err(Refused::conflict("The task has begun, ended or moved meanwhile.")),
+        false if visit.store.was_cut() => Err(Refused::conflict(
+            "The queue is too long to search in the console. Use `synod tasks` instead.",
+        )),
+        false => Err(Refused::conflict(
+            "The task has started, finished or changed state in the meantime.",
+        )),
     }
 }
 

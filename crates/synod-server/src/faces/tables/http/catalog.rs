@@ -41,9 +41,14 @@ impl Wanted {
                     .merge_after_seconds
                     .unwrap_or(splitting.merge_after_seconds),
             })),
-            ("range", ..) => Err("a table by range takes no `partitions`: it begins with one"),
-            ("hash" | "modulo" | "slots", ..) => Err("only a table by range is split and merged"),
-            _ => Err("`scheme` is hash, modulo or range, or slots for the table redis"),
+            ("range", ..) => {
+                Err("`partitions` cannot be set for a range-partitioned table, which starts with \
+                    one partition")
+            }
+            ("hash" | "modulo" | "slots", ..) => {
+                Err("split and merge settings apply only to range-partitioned tables")
+            }
+            _ => Err("`scheme` must be hash, modulo or range (or slots for the `redis` table)"),
         };
         Ok(Settings {
             scheme: scheme.map_err(Refused::invalid)?,

@@ -70,7 +70,7 @@ impl<B: DeserializeOwned> FromRequest<Arc<Door>> for Asked<B> {
 
     async fn from_request(request: Request, door: &Arc<Door>) -> Result<Self, Refused> {
         if is_from_another_site(&request) {
-            let reason = "pages of other sites may not ask here";
+            let reason = "cross-site requests are not allowed";
             return Err(Refused::new(StatusCode::FORBIDDEN, "forbidden", reason));
         }
         let (mut parts, body) = request.into_parts();
@@ -79,7 +79,7 @@ impl<B: DeserializeOwned> FromRequest<Arc<Door>> for Asked<B> {
         let names = Path::<Names>::from_request_parts(&mut parts, &()).await;
         let Path(Names { table, key }) = names.map_err(Refused::invalid)?;
         let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| {
-            let reason = format!("a body has at most {MAX_BODY_BYTES} bytes");
+            let reason = format!("the request body exceeds the limit of {MAX_BODY_BYTES} bytes");
             Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", reason)
         })?;
         let body = if body.trim_ascii().is_empty() { b"{}" } else { &body[..] };

@@ -42,7 +42,7 @@ struct Write {
 pub(super) async fn get(Asked(call, _): Asked) -> Answer {
     match run(&call, Txn::default().get(call.key.clone())).await?.values.pop().flatten() {
         Some(value) => Ok(say(&spelling::row(&call.key, &value))),
-        None => Err(Refused::new(StatusCode::NOT_FOUND, "no_such_row", "there is no such row")),
+        None => Err(Refused::new(StatusCode::NOT_FOUND, "no_such_row", "row not found")),
     }
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn transact(Asked(call, asked): Asked<Transaction>) -> Answer {
             (Some(true), None) => Expect::Present,
             (Some(false), None) => Expect::Absent,
             (None, Some(value)) => Expect::Value(value.0),
-            _ => return Err(Refused::invalid("a condition has either `exists` or `value`")),
+            _ => return Err(Refused::invalid("a condition must have either `exists` or `value`")),
         };
         txn = txn.when(key.0, expect);
     }
@@ -71,7 +71,11 @@ pub(super) async fn transact(Asked(call, asked): Asked<Transaction>) -> Answer {
         txn = match (put, value, delete) {
             (Some(key), Some(value), None) => txn.put(key.0, value.0),
             (None, None, Some(key)) => txn.delete(key.0),
-            _ => return Err(Refused::invalid("a write has either `put` and `value`, or `delete`")),
+            _ => {
+                return Err(Refused::invalid(
+                    "a write must have either `put` and `value`, or `delete`",
+                ));
+            }
         };
     }
     let TxnResult { succeeded, values } = run(&call, txn).await?;
@@ -89,10 +93,15 @@ pub(super) async fn scan(uri: Uri, Asked(call, _): Asked) -> Answer {
             ("from", key) => span.from = key.into(),
             ("to", key) => span.to = Some(key.into()),
             ("limit", rows) => {
-                limit =
-                    rows.parse().map_err(|_| Refused::invalid("`limit` is a number of rows"))?;
+                limit = rows
+                    .parse()
+                    .map_err(|_| Refused::invalid("`limit` must be a number of rows"))?;
             }
-            _ => return Err(Refused::invalid("a scan takes `from`, `to` and `limit`")),
+            _ => {
+                return Err(Refused::invalid(
+                    "a scan accepts only the parameters `from`, `to` and `limit`",
+                ));
+            }
         }
     }
     let table = call.table.clone();
