@@ -24,7 +24,7 @@ pub enum RestoreError {
     #[error(transparent)]
     Import(#[from] ImportError),
     /// There is no such revision.
-    #[error("raised by {0} the revision would be greater than any can be")]
+    #[error("bumping the revision by {0} would exceed the maximum revision")]
     TooHigh(u64),
 }
 
@@ -55,7 +55,7 @@ pub fn restore_keys(
             // All there is to it is the compacted revision.
             EventRecord::Revision(revision) if revision <= snapshot.compacted => {}
             EventRecord::Revision(revision) => {
-                let why = format!("revision {revision} holds nothing");
+                let why = format!("revision {revision} has an empty record");
                 return Err(RecordError { bucket: bucket::KEY, why }.into());
             }
         }

@@ -23,19 +23,21 @@ pub enum OpenError {
     #[error(transparent)]
     Record(#[from] RecordError),
     /// It is an etcd's log.
-    #[error("is an etcd's log, not its database: that is member/snap/db in its data folder")]
+    #[error(
+        "is an etcd write-ahead log, not a database; use member/snap/db in etcd's data directory"
+    )]
     Log,
     /// It has no hash behind it.
     #[error(
-        "has no hash at its end: it is cut short, or was copied from a data folder (then say \
-         --skip-hash-check)"
+        "has no checksum at its end: it is truncated, or was copied from a data directory (in \
+         that case, use --skip-hash-check)"
     )]
     NoHash,
     /// It has another hash than it says.
-    #[error("is damaged: its hash is another one than at its end")]
+    #[error("is corrupt: checksum mismatch")]
     WrongHash,
     /// It is a database, but no etcd's.
-    #[error("is a bbolt database, but no etcd's: it has no bucket {0:?}")]
+    #[error("is a bbolt database, but not an etcd database: bucket {0:?} not found")]
     NotEtcds(&'static str),
 }
 

@@ -211,14 +211,17 @@ fn files_that_are_no_whole_snapshot_are_told_apart() {
         let said = refused(bytes, HashCheck::Demanded);
         assert!(said.contains(part), "{said}");
     };
-    said(b"", "no bbolt database");
-    said(&vec![7; 100_000], "no bbolt database");
-    said(&whole[..whole.len() / 2], "cut short");
-    said(&whole[..whole.len() - 32], "no hash");
-    said(&[&[4, 0, 0, 0, 0, 0, 0, 0x84, 8, 4, 16, 0][..], &[0; 100]].concat(), "etcd's log");
+    said(b"", "not a bbolt database");
+    said(&vec![7; 100_000], "not a bbolt database");
+    said(&whole[..whole.len() / 2], "is truncated: it has");
+    said(&whole[..whole.len() - 32], "no checksum");
+    said(
+        &[&[4, 0, 0, 0, 0, 0, 0, 0x84, 8, 4, 16, 0][..], &[0; 100]].concat(),
+        "etcd write-ahead log",
+    );
     let mut damaged = whole.clone();
     damaged[30_000] ^= 1;
-    said(&damaged, "its hash is another one");
+    said(&damaged, "checksum mismatch");
     // Without the hash a stopped member's file is as good.
     assert!(Snapshot::open(&File(whole[..whole.len() - 32].to_vec()), HashCheck::Skipped).is_ok());
 }

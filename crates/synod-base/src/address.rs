@@ -10,7 +10,7 @@ use thiserror::Error;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum AddressError {
     /// Another scheme.
-    #[error("only http://, https:// or plain host:port is understood")]
+    #[error("unsupported scheme; use http://, https:// or plain host:port")]
     Scheme,
     /// No host, or no port, or a port that is none.
     #[error("expected host:port")]

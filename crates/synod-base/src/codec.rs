@@ -23,7 +23,7 @@ pub enum DecodeError {
         value: u64,
     },
     /// Bytes were left over after the last field.
-    #[error("{0} bytes left over after the value")]
+    #[error("{0} unexpected trailing bytes after the value")]
     TrailingBytes(usize),
 }
 

@@ -242,10 +242,10 @@ pub struct Output {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ProposeError {
     /// Another node leads, or none does.
-    #[error("this replica does not lead")]
+    #[error("this replica is not the leader")]
     NotLeader,
     /// Too much is un-committed already.
-    #[error("too much is waiting to be committed")]
+    #[error("too many proposals are waiting to be committed")]
     Overloaded,
     /// Leadership is being handed over.
     #[error("leadership is being transferred")]
@@ -256,7 +256,7 @@ pub enum ProposeError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ReadRefused {
     /// The leader has not yet committed an entry of its own term; ask again in the next turn.
-    #[error("the leader has not committed in its term yet")]
+    #[error("the leader has not committed an entry in its term yet")]
     NotYet,
     /// No leader is known.
     #[error("no leader is known")]
@@ -270,12 +270,13 @@ pub enum StepError {
     #[error("malformed consensus message: {0}")]
     Malformed(#[from] DecodeError),
     /// It is of a kind a peer must never send, or names another sender or receiver.
-    #[error("a peer may not send this: {0}")]
+    #[error("invalid message from a peer: {0}")]
     Forbidden(&'static str),
     /// The leader counts on entries that this replica no longer has: its log lost durable entries, and
     /// with them perhaps a vote. The replica must stop for good; its node comes back under a new id.
     #[error(
-        "the leader says {commit} is committed here but the log ends at {last}: it lost entries"
+        "the leader reports entry {commit} as committed on this replica, but the Raft log ends at \
+         {last}: entries were lost"
     )]
     LogLost {
         /// What the leader's heartbeat says this replica holds and has committed.
@@ -321,7 +322,9 @@ pub struct CoreTicks {
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum CoreStartError {
     /// The engine has applied more than the log holds: the log lost durable entries.
-    #[error("the engine has applied up to {applied} but the log ends at {last}")]
+    #[error(
+        "the storage engine has applied entries up to {applied}, but the Raft log ends at {last}"
+    )]
     LogLost {
         /// Engine's applied index.
         applied: LogIndex,
@@ -329,7 +332,7 @@ pub enum CoreStartError {
         last: LogIndex,
     },
     /// An entry that was noted as committed is not there: the log lost durable entries.
-    #[error("{committed} was committed but the log ends at {last}")]
+    #[error("entry {committed} was committed, but the Raft log ends at {last}")]
     CommitLost {
         /// The entry.
         committed: LogIndex,
@@ -337,7 +340,10 @@ pub enum CoreStartError {
         last: LogIndex,
     },
     /// The log begins after what the engine has applied.
-    #[error("the log begins after {start} but the engine has applied only up to {applied}")]
+    #[error(
+        "the Raft log starts after entry {start}, but the storage engine has applied entries only \
+         up to {applied}"
+    )]
     StateLost {
         /// Log's start.
         start: LogIndex,
@@ -345,13 +351,16 @@ pub enum CoreStartError {
         applied: LogIndex,
     },
     /// An entry is not where, or of no term, that the one before it allows.
-    #[error("the log is damaged at {index}")]
+    #[error("the Raft log is corrupt at entry {index}")]
     LogDamaged {
         /// The entry (or the start).
         index: LogIndex,
     },
     /// The log holds entries of a later term than the hard state: a vote was lost.
-    #[error("the log reaches term {last_term} but the hard state is at {term}: it lost a vote")]
+    #[error(
+        "the Raft log has entries of term {last_term}, but the hard state is at term {term}: a \
+         vote was lost"
+    )]
     VoteLost {
         /// The hard state's term.
         term: Term,

@@ -13,10 +13,10 @@ use crate::core::{MemberChange, Membership, MembershipChange};
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum MembershipError {
     /// A group without voters can decide nothing.
-    #[error("there is no voter")]
+    #[error("the membership has no voters")]
     NoVoter,
     /// The id 0 means "nobody".
-    #[error("{0} contains the id 0")]
+    #[error("{0} contains the reserved ID 0")]
     Nobody(&'static str),
     /// Lists are ascending, so that equal memberships have equal bytes.
     #[error("{0} is not strictly ascending")]
@@ -25,10 +25,10 @@ pub enum MembershipError {
     #[error("node {0} is both a voter and a learner")]
     VoterAndLearner(NodeId),
     /// Only an outgoing voter can be waiting to become a learner.
-    #[error("node {0} waits to become a learner but is no outgoing voter")]
+    #[error("node {0} is waiting to become a learner but is not an outgoing voter")]
     NotOutgoing(NodeId),
     /// Parts that only a joint configuration has.
-    #[error("it is not joint but says what to do on leaving")]
+    #[error("the membership is not joint but has settings for leaving a joint configuration")]
     NotJoint,
 }
 

@@ -149,20 +149,21 @@ pub enum BootError {
     State(#[from] OpenError),
     /// Log and engine do not fit together.
     #[error(
-        "{0}. This replica must not vote again: remove the member, empty its folder, add it anew"
+        "{0}. This replica must not vote again: remove the member, empty its data directory, and \
+         add it again"
     )]
     Consensus(#[from] CoreStartError),
     /// A restart without a log: it was there when the first start ended.
     #[error(
-        "the log is gone (the state has applied up to {applied}). This replica must not vote again: \
-         remove the member, empty its folder, add it anew"
+        "the write-ahead log is missing (entries up to {applied} were applied). This replica must \
+         not vote again: remove the member, empty its data directory, and add it again"
     )]
     LogGone {
         /// Engine's applied index.
         applied: LogIndex,
     },
     /// A bootstrap or join over existing state.
-    #[error("the folder already holds a member's state")]
+    #[error("the data directory already contains a member's state")]
     NotEmpty,
     /// This node is not among the first members.
     #[error("this node is not among the initial members")]

@@ -57,7 +57,7 @@ pub enum StopReason {
     #[error("storage failed: {0}")]
     Storage(String),
     /// The log holds what no replica may hold.
-    #[error("the replicated log does not decode: {0}")]
+    #[error("cannot decode the Raft log: {0}")]
     DamagedEntry(String),
     /// A leader knows of more of this replica than its log holds: it lost durable data.
     #[error("this replica has lost entries that it had acknowledged: {0}")]

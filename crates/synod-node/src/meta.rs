@@ -51,7 +51,7 @@ pub enum MetaError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// A record does not decode.
-    #[error("the engine's record {record} is damaged: {source}")]
+    #[error("the storage engine's record {record} is corrupt: {source}")]
     Damaged {
         /// Which.
         record: &'static str,

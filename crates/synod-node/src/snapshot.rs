@@ -167,7 +167,7 @@ pub struct Incoming {
 #[derive(Debug, thiserror::Error)]
 pub enum StageError {
     /// It does not decode.
-    #[error("malformed snapshot piece: {0}")]
+    #[error("malformed snapshot chunk: {0}")]
     Malformed(#[from] DecodeError),
     /// The engine failed.
     #[error(transparent)]

@@ -72,7 +72,7 @@ pub enum CallError {
     #[error("no replica was found")]
     NoReplica,
     /// It was not sent. Ask another node, or later.
-    #[error("its nodes cannot be reached")]
+    #[error("the partition's nodes are unreachable")]
     Unreachable,
     /// Ask later.
     #[error("too many requests")]
@@ -84,7 +84,7 @@ pub enum CallError {
     #[error("the request is malformed")]
     Malformed,
     /// It was sent, and no answer came.
-    #[error("no answer came in time")]
+    #[error("timed out waiting for a response")]
     Unknown,
 }
 

@@ -36,10 +36,10 @@ pub enum DatabaseError {
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
     /// It has no head, or none that is whole.
-    #[error("is no bbolt database: neither of its two head pages is whole")]
+    #[error("is not a bbolt database: neither of its two meta pages is valid")]
     NoHead,
     /// Its end is missing.
-    #[error("is cut short: {there} bytes are there, its head says {expected}")]
+    #[error("is truncated: it has {there} bytes, but its meta page specifies {expected}")]
     Short {
         /// Bytes that are there.
         there: u64,
@@ -47,7 +47,7 @@ pub enum DatabaseError {
         expected: u64,
     },
     /// A page is not what it should be.
-    #[error("is damaged: page {page} {why}")]
+    #[error("is corrupt: page {page} {why}")]
     Page {
         /// Its number.
         page: u64,
@@ -115,18 +115,18 @@ impl<'a> Database<'a> {
     pub(super) fn page(&self, id: PageId) -> Result<Page, DatabaseError> {
         let wrong = |why| DatabaseError::Page { page: id.0, why };
         if id.0 < 2 || id >= self.end {
-            return Err(wrong("is none of this database"));
+            return Err(wrong("is out of range"));
         }
         let offset = id.0 * self.page_bytes;
         let mut bytes = vec![0; self.page_bytes as usize];
         self.source.read_at(offset, &mut bytes)?;
         let header = PageHeader::decode(&bytes);
         if header.id != id {
-            return Err(wrong("has the number of another one"));
+            return Err(wrong("has the wrong page number in its header"));
         }
         let run_bytes = (u64::from(header.overflow) + 1) * self.page_bytes;
         if run_bytes > MAX_RUN_BYTES || offset + run_bytes > self.bytes() {
-            return Err(wrong("says that it is longer than can be"));
+            return Err(wrong("has an invalid length"));
         }
         if header.overflow > 0 {
             bytes.resize(run_bytes as usize, 0);
@@ -142,15 +142,15 @@ impl Page {
     pub fn new(id: PageId, bytes: Vec<u8>) -> Result<Self, DatabaseError> {
         let wrong = |why| DatabaseError::Page { page: id.0, why };
         if bytes.len() < HEADER_BYTES {
-            return Err(wrong("has no beginning"));
+            return Err(wrong("has a truncated header"));
         }
         let header = PageHeader::decode(&bytes);
         let kinds = [PageKind::Branch, PageKind::Leaf];
         let kind = kinds.into_iter().find(|kind| kind.flags() == header.flags);
-        let kind = kind.ok_or_else(|| wrong("holds no keys"))?;
+        let kind = kind.ok_or_else(|| wrong("is not a branch or leaf page"))?;
         let count = usize::from(header.count);
         if HEADER_BYTES + count * ELEMENT_BYTES > bytes.len() {
-            return Err(wrong("has more keys than room"));
+            return Err(wrong("has more keys than fit in the page"));
         }
         Ok(Page { id, kind, count, bytes })
     }
@@ -174,7 +174,10 @@ impl Page {
 
     fn part(&self, from: usize, length: u32) -> Result<&[u8], DatabaseError> {
         let part = self.bytes.get(from..from + length as usize);
-        part.ok_or(DatabaseError::Page { page: self.id.0, why: "points beyond its end" })
+        part.ok_or(DatabaseError::Page {
+            page: self.id.0,
+            why: "has an element that extends past the end of the page",
+        })
     }
 }
 

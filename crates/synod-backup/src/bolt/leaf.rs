@@ -40,7 +40,8 @@ impl Leaf {
 
     pub fn push(&mut self, kind: ValueKind, key: &[u8], value: &[u8]) -> io::Result<()> {
         let length = |bytes: &[u8]| {
-            u32::try_from(bytes.len()).map_err(|_| io::Error::other("4 GiB do not fit a page"))
+            u32::try_from(bytes.len())
+                .map_err(|_| io::Error::other("the data exceeds the bbolt page limit of 4 GiB"))
         };
         if self.elements.is_empty() {
             self.first_key.clear();
@@ -60,7 +61,8 @@ impl Leaf {
         for (number, (flags, key, value)) in self.elements.drain(..).enumerate() {
             // Where the key begins is counted from its element.
             let at = (count - number) * ELEMENT_BYTES + data_at;
-            let at = u32::try_from(at).map_err(|_| io::Error::other("4 GiB do not fit a page"))?;
+            let at = u32::try_from(at)
+                .map_err(|_| io::Error::other("the data exceeds the bbolt page limit of 4 GiB"))?;
             for field in [flags, at, key, value] {
                 heads.extend_from_slice(&field.to_le_bytes());
             }

@@ -91,7 +91,7 @@ impl<W: Write> PageWriter<W> {
         let bytes = HEADER_BYTES + parts.iter().map(|part| part.len()).sum::<usize>();
         let pages = bytes.div_ceil(PAGE_BYTES);
         let (Ok(count), Ok(overflow)) = (u16::try_from(count), u32::try_from(pages - 1)) else {
-            return Err(io::Error::other("more than a page can hold"));
+            return Err(io::Error::other("the data exceeds the capacity of a bbolt page"));
         };
         let header = PageHeader { id, flags: kind.flags(), count, overflow };
         self.out.write_all(&header.encode())?;

@@ -122,7 +122,7 @@ fn a_page_that_leads_back_to_itself_ends_the_reading() {
         file[below..below + 8].copy_from_slice(&root.0.to_le_bytes());
     }
     let refused = read(&file).map(drop).unwrap_err().to_string();
-    assert!(refused.contains("too deep") || refused.contains("circle"), "{refused}");
+    assert!(refused.contains("maximum tree depth") || refused.contains("cycle"), "{refused}");
 }
 
 proptest! {

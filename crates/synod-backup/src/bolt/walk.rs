@@ -26,7 +26,7 @@ impl Database<'_> {
         self.walk(&self.buckets_root(), &mut |key, is_bucket, value| {
             let page = self.buckets_root().page_number();
             if !is_bucket || value.len() < 16 || buckets.len() == MAX_BUCKETS {
-                return Err(DatabaseError::Page { page, why: "lists what is no bucket" });
+                return Err(DatabaseError::Page { page, why: "has an invalid bucket entry" });
             }
             let root = match u64_at(value, 0) {
                 0 => Root::Inline(value[16..].to_vec()),
@@ -47,7 +47,9 @@ impl Database<'_> {
         self.walk(bucket, &mut |key, is_bucket, value| {
             if is_bucket {
                 let page = bucket.page_number();
-                return Err(DatabaseError::Page { page, why: "has a bucket among its keys" }.into());
+                return Err(
+                    DatabaseError::Page { page, why: "has an unexpected nested bucket" }.into()
+                );
             }
             visit(key, value)
         })
@@ -75,16 +77,23 @@ impl Database<'_> {
             *next += 1;
             if page.kind == PageKind::Branch {
                 let (_, below) = page.branch(*next - 1)?;
-                pages_left = pages_left.checked_sub(1).ok_or_else(|| wrong("leads in a circle"))?;
+                pages_left =
+                    pages_left.checked_sub(1).ok_or_else(|| wrong("is part of a cycle"))?;
                 if path.len() == MAX_DEPTH {
-                    return Err(DatabaseError::Page { page: below.0, why: "lies too deep" }.into());
+                    return Err(DatabaseError::Page {
+                        page: below.0,
+                        why: "exceeds the maximum tree depth",
+                    }
+                    .into());
                 }
                 path.push((self.page(below)?, 0));
                 continue;
             }
             let (key, is_bucket, value) = page.leaf(*next - 1)?;
             match &mut last_key {
-                Some(last) if **last >= *key => return Err(wrong("is out of order").into()),
+                Some(last) if **last >= *key => {
+                    return Err(wrong("has keys that are out of order").into());
+                }
                 Some(last) => {
                     last.clear();
                     last.extend_from_slice(key);

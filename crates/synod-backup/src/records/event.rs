@@ -54,9 +54,10 @@ pub(crate) fn read_event(key: &[u8], value: &[u8]) -> Result<EventRecord, Record
     let (sub, kind) = match key.get(9..).and_then(|rest| rest.split_first_chunk()) {
         Some((sub, [])) => (u64::from_be_bytes(*sub), EventKind::Put),
         Some((sub, [DELETED])) => (u64::from_be_bytes(*sub), EventKind::Delete),
-        _ => return Err(wrong(format!("a key of {} bytes", key.len()))),
+        _ => return Err(wrong(format!("invalid key length: {} bytes", key.len()))),
     };
-    let sub = u32::try_from(sub).map_err(|_| wrong(format!("event {sub} of {revision}")))?;
+    let sub = u32::try_from(sub)
+        .map_err(|_| wrong(format!("invalid event number {sub} in revision {revision}")))?;
     if value.is_empty() {
         return Ok(EventRecord::Revision(revision));
     }
@@ -76,7 +77,8 @@ pub(crate) fn read_event(key: &[u8], value: &[u8]) -> Result<EventRecord, Record
         }
     };
     if kv.mod_revision != revision {
-        let why = format!("event {revision}.{sub} says that it is of {}", kv.mod_revision);
+        let why =
+            format!("event {revision}.{sub} has the mismatched mod revision {}", kv.mod_revision);
         return Err(wrong(why));
     }
     Ok(EventRecord::Event(sub, Event { kind, kv }))

@@ -39,7 +39,7 @@ pub(crate) mod meta_key {
 
 /// Why a record is not understood.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a record of its bucket {bucket} is damaged: {why}")]
+#[error("a record in bucket {bucket} is corrupt: {why}")]
 pub struct RecordError {
     /// Where it is.
     pub bucket: &'static str,

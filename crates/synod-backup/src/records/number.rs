@@ -6,7 +6,8 @@ use super::RecordError;
 
 /// A number that is there.
 pub(crate) fn read_number(bucket: &'static str, value: &[u8]) -> Result<u64, RecordError> {
-    let why = || RecordError { bucket, why: format!("a number of {} bytes", value.len()) };
+    let why =
+        || RecordError { bucket, why: format!("invalid number length: {} bytes", value.len()) };
     value.try_into().map(u64::from_be_bytes).map_err(|_| why())
 }
 
@@ -22,6 +23,7 @@ pub(crate) fn revision_value(revision: Revision) -> [u8; 17] {
 pub(crate) fn read_revision(bucket: &'static str, value: &[u8]) -> Result<Revision, RecordError> {
     let main = value.get(..8).filter(|_| value.get(8) == Some(&b'_'));
     let main = main.and_then(|main| main.try_into().ok()).map(i64::from_be_bytes);
-    let why = || RecordError { bucket, why: format!("a revision of {} bytes", value.len()) };
+    let why =
+        || RecordError { bucket, why: format!("invalid revision length: {} bytes", value.len()) };
     main.filter(|revision| *revision >= 0).map(Revision).ok_or_else(why)
 }

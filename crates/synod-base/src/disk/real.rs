@@ -34,7 +34,10 @@ impl Disk for RealDisk {
             let entry = entry?;
             if entry.file_type()?.is_file() {
                 let name = entry.file_name().into_string().map_err(|name| {
-                    io::Error::new(io::ErrorKind::InvalidData, format!("odd file name {name:?}"))
+                    io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        format!("file name {name:?} is not valid UTF-8"),
+                    )
                 })?;
                 names.push(name);
             }

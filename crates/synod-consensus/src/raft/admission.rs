@@ -28,13 +28,15 @@ pub(super) fn admit(
 ) -> Result<Admission, StepError> {
     let raft = &node.raft;
     if message.from != from.0 {
-        return Err(StepError::Forbidden("a message that names another sender"));
+        return Err(StepError::Forbidden(
+            "the sender ID does not match the peer that sent the message",
+        ));
     }
     if message.to != raft.id {
-        return Err(StepError::Forbidden("a message for another receiver"));
+        return Err(StepError::Forbidden("the message is addressed to another node"));
     }
     if message.from == raft.id {
-        return Err(StepError::Forbidden("a message from the receiver itself"));
+        return Err(StepError::Forbidden("the sender ID is the receiver's own ID"));
     }
     let last = raft.raft_log.last_index();
     match message.get_msg_type() {
@@ -46,18 +48,20 @@ pub(super) fn admit(
                 && raft.state == StateRole::Leader
                 && message.index > last =>
         {
-            Err(StepError::Forbidden("an acknowledgement of entries that were never sent"))
+            Err(StepError::Forbidden("the message acknowledges entries that were never sent"))
         }
         MessageType::MsgReadIndex => {
             if read_context(message)?.node != from {
-                return Err(StepError::Forbidden("a read in the name of another node"));
+                return Err(StepError::Forbidden(
+                    "the read request was made on behalf of another node",
+                ));
             }
             // A follower would pass it on in the sender's name, which the leader must refuse.
             let leads = raft.state == StateRole::Leader;
             Ok(if leads { Admission::Step } else { Admission::Drop })
         }
         MessageType::MsgReadIndexResp if read_context(message)?.node.0 != raft.id => {
-            Err(StepError::Forbidden("an answer to a read of another node"))
+            Err(StepError::Forbidden("the read response belongs to another node's request"))
         }
         MessageType::MsgTimeoutNow if !may_campaign(node) => Ok(Admission::Defer),
         _ => Ok(Admission::Step),

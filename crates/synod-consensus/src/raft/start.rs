@@ -91,7 +91,7 @@ fn settings(start: &CoreStart) -> Config {
 /// Whether log and engine fit together. The raft crate would panic on most of this.
 fn check(start: &CoreStart) -> Result<HardState, CoreStartError> {
     if start.node == NodeId::NONE {
-        return Err(CoreStartError::Settings("a node's id is not 0".to_owned()));
+        return Err(CoreStartError::Settings("the node ID must not be 0".to_owned()));
     }
     let (mut last, mut last_term) = (start.start.index, start.start.term);
     if (last.0 == 0) != (last_term == Term(0)) {
@@ -131,11 +131,15 @@ fn check_membership(start: &CoreStart) -> Result<(), CoreStartError> {
         return Ok(());
     }
     if membership.validate().is_err() {
-        return Err(CoreStartError::Membership("it is none that a group can have"));
+        return Err(CoreStartError::Membership(
+            "the voters and learners do not form a valid Raft configuration",
+        ));
     }
     if start.start.index.0 == 0 {
         // Newcomers would get the log from its first entry on and so never hear of the first voters.
-        return Err(CoreStartError::Membership("a log that starts at 0 has no members yet"));
+        return Err(CoreStartError::Membership(
+            "a Raft log that starts at index 0 must have an empty membership",
+        ));
     }
     Ok(())
 }

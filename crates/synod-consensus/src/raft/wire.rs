@@ -103,12 +103,12 @@ pub(super) fn decode(body: Bytes) -> Result<pb::Message, StepError> {
     message.from = input.u64("sender")?;
     message.term = position(&mut input, "term")?;
     if message.to == 0 || message.from == 0 {
-        return Err(StepError::Forbidden("a message from or to nobody"));
+        return Err(StepError::Forbidden("the sender or receiver ID is 0"));
     }
     // The raft crate takes a message without a term for one of its own.
     if (message.term == 0) != (kind == MessageType::MsgReadIndex) {
         return Err(StepError::Forbidden(
-            "a term where there is none, or none where there must be",
+            "the term is missing, or is set on a message type that has none",
         ));
     }
     decode_rest(kind, &mut input, &mut message)?;
@@ -137,7 +137,7 @@ fn message_kind(tag: u8) -> Result<MessageType, StepError> {
         return Ok(kind);
     }
     if tag <= M::MsgRequestPreVoteResponse as u8 {
-        return Err(StepError::Forbidden("a kind of message that a replica sends only to itself"));
+        return Err(StepError::Forbidden("the message type is for local use only"));
     }
     Err(DecodeError::Invalid { what: "message kind", value: u64::from(tag) }.into())
 }
@@ -159,7 +159,7 @@ fn decode_rest(
                 message.log_term = position(input, "log term")?;
                 if message.reject_hint > message.index {
                     return Err(StepError::Forbidden(
-                        "a rejection that hints past what it rejects",
+                        "the rejection hint is past the rejected index",
                     ));
                 }
             }
@@ -205,17 +205,19 @@ fn decode_append(input: &mut Decoder, message: &mut pb::Message) -> Result<(), S
     message.commit = position(input, "commit")?;
     // The raft crate answers "term 0" for positions that it does not have.
     if (message.log_term == 0) != (message.index == 0) {
-        return Err(StepError::Forbidden("an append after an entry without a term"));
+        return Err(StepError::Forbidden(
+            "the append's previous index and previous term are inconsistent",
+        ));
     }
     let (mut index, mut term) = (message.index, message.log_term);
     let mut entries = Vec::new();
     for _ in 0..input.count("entries")? {
         let entry = Entry::decode(input)?;
         if entry.index.0 != index + 1 || entry.index.0 > MAX_POSITION {
-            return Err(StepError::Forbidden("entries with a gap"));
+            return Err(StepError::Forbidden("the entries are not consecutive"));
         }
         if entry.term.0 < term.max(1) || entry.term.0 > message.term {
-            return Err(StepError::Forbidden("entries of a term that cannot be"));
+            return Err(StepError::Forbidden("an entry has an invalid term"));
         }
         (index, term) = (entry.index.0, entry.term.0);
         entries.push(convert::entry_to_raft(&entry));
@@ -228,11 +230,11 @@ fn decode_snapshot(input: &mut Decoder, message: &mut pb::Message) -> Result<(),
     let index = position(input, "snapshot index")?;
     let term = position(input, "snapshot term")?;
     if index == 0 || term == 0 || term > message.term {
-        return Err(StepError::Forbidden("a snapshot of a position that cannot be"));
+        return Err(StepError::Forbidden("the snapshot has an invalid index or term"));
     }
     let membership = Membership::decode(input)?;
     if membership.validate().is_err() {
-        return Err(StepError::Forbidden("a snapshot with a membership that cannot be"));
+        return Err(StepError::Forbidden("the snapshot has an invalid membership"));
     }
     let at = LogStart { index: LogIndex(index), term: Term(term) };
     message.set_snapshot(convert::snapshot_to_raft(at, &membership));

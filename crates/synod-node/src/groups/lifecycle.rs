@@ -49,7 +49,9 @@ impl<M: Hosted> Groups<M> {
             }
         }
         if let Some(group) = logs.keys().next() {
-            let what = format!("the log has group {group}, of which the state knows nothing");
+            let what = format!(
+                "the write-ahead log contains group {group}, which is missing from the stored state"
+            );
             return Err(EngineError::Damaged(what).into());
         }
         Shelf::load_marked(&*self.engine)?.into_iter().for_each(|shelf| self.discard(shelf));

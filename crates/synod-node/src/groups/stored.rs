@@ -114,7 +114,7 @@ fn load<T: Wire>(engine: &dyn Engine, kind: u8) -> Result<Vec<T>, EngineError> {
         ControlFlow::Continue(())
     })?;
     let all: Result<Vec<T>, _> = all.into_iter().collect();
-    all.map_err(|error| EngineError::Damaged(format!("a record of a group: {error}")))
+    all.map_err(|error| EngineError::Damaged(format!("cannot decode a Raft group record: {error}")))
 }
 
 const RECORDS: u8 = 0;

@@ -82,7 +82,7 @@ pub fn decode(key: &[u8], value: &[u8]) -> Result<Record, EngineError> {
     } else if let Some(name) = name(ROLE) {
         decode_role(&mut d).map(|role| Record::Role(name, role))
     } else {
-        return Err(damaged("it is of no known kind".to_owned()));
+        return Err(damaged("unknown record type".to_owned()));
     };
     let record = record.and_then(|record| d.finish().map(|()| record));
     record.map_err(|error| damaged(error.to_string()))

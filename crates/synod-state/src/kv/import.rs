@@ -24,10 +24,10 @@ pub enum ImportError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// There is a state already.
-    #[error("the engine already holds a state")]
+    #[error("the storage engine already contains data")]
     NotEmpty,
     /// It comes after one that is newer, or comes twice.
-    #[error("event {revision}.{sub} comes too late: events have an order")]
+    #[error("event {revision}.{sub} is out of order")]
     OutOfOrder {
         /// Its revision.
         revision: Revision,
@@ -35,7 +35,7 @@ pub enum ImportError {
         sub: u32,
     },
     /// No store gives an event such numbers.
-    #[error("event {revision}.{sub} is none that a store writes: {why}")]
+    #[error("invalid event {revision}.{sub}: {why}")]
     NoEvent {
         /// Its revision.
         revision: Revision,
@@ -45,7 +45,7 @@ pub enum ImportError {
         why: &'static str,
     },
     /// No store grants such a lease.
-    #[error("lease {id} of {ttl_seconds} seconds is none that a store grants")]
+    #[error("invalid lease {id} with a TTL of {ttl_seconds} seconds")]
     NoLease {
         /// Its id.
         id: LeaseId,
@@ -185,11 +185,11 @@ impl<'a> KvImport<'a> {
 fn oddity(event: &Event) -> Option<&'static str> {
     let kv = &event.kv;
     if kv.key.is_empty() {
-        return Some("its key is empty");
+        return Some("the key is empty");
     }
     let is_put = event.kind == EventKind::Put;
     let is_created = (1..=kv.mod_revision.0).contains(&kv.create_revision.0) && kv.version > 0;
-    (is_put && !is_created).then_some("its revisions do not fit together")
+    (is_put && !is_created).then_some("the revisions are inconsistent")
 }
 
 /// So much is written at a time.

@@ -83,13 +83,13 @@ pub(crate) fn record_value(ttl_seconds: i64) -> Bytes {
 /// A lease's id and granted seconds, from its record.
 pub(crate) fn decode_record(key: &[u8], value: &[u8]) -> Result<(LeaseId, i64), EngineError> {
     let Ok(id) = key.try_into().map(i64::from_be_bytes) else {
-        return Err(EngineError::Damaged(format!("lease key of {} bytes", key.len())));
+        return Err(EngineError::Damaged(format!("invalid lease key length: {} bytes", key.len())));
     };
     let mut d = Decoder::new(Bytes::copy_from_slice(value));
     let ttl = d.var_i64("lease ttl").and_then(|ttl| d.finish().map(|()| ttl));
     match ttl {
         Ok(ttl) if id != 0 && (1..=MAX_TTL_SECONDS).contains(&ttl) => Ok((LeaseId(id), ttl)),
-        _ => Err(EngineError::Damaged(format!("lease record {id:x}: {ttl:?}"))),
+        _ => Err(EngineError::Damaged(format!("invalid lease record {id:x}: {ttl:?}"))),
     }
 }
 

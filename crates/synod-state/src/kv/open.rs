@@ -34,7 +34,10 @@ const REACHED_KEY: &[u8] = b"kv/reached";
 #[derive(Debug, Error)]
 pub enum OpenError {
     /// Written by a newer Synod: run that one.
-    #[error("the key-value state has format {found}, this program reads up to {FORMAT_VERSION}")]
+    #[error(
+        "the key-value store has format {found}, but this release supports only formats up to \
+         {FORMAT_VERSION}; use a newer release"
+    )]
     NewerFormat {
         /// The format it has.
         found: u64,
@@ -59,7 +62,10 @@ pub(super) fn open(engine: Arc<dyn Engine>, window_bytes: usize) -> Result<Kv, O
     })?;
     revision = revision.max(read_reached(&*engine)?);
     if compacted > revision {
-        return Err(damaged(format!("compacted at {compacted}, written up to {revision}")).into());
+        return Err(damaged(format!(
+            "the compacted revision {compacted} is newer than the latest revision {revision}"
+        ))
+        .into());
     }
     let leases = read_leases(&*engine, &index)?;
     Ok(Kv {
@@ -118,7 +124,9 @@ fn check_format(engine: &dyn Engine) -> Result<(), OpenError> {
         return Ok(());
     }
     for space in [Space::History, Space::Lease] {
-        scan(engine, space, |_, _| Err(damaged("records without a format version")))?;
+        scan(engine, space, |_, _| {
+            Err(damaged("records exist, but the format version is missing"))
+        })?;
     }
     let mut batch = WriteBatch::default();
     put_format(&mut batch);
@@ -140,7 +148,10 @@ fn read_leases(engine: &dyn Engine, index: &KeyIndex) -> Result<Leases, EngineEr
     })?;
     for (key, live) in index.live_entries() {
         if live.lease != LeaseId::NONE && !leases.attach(live.lease, key.to_bytes()) {
-            return Err(damaged(format!("a key hangs on lease {}, which is missing", live.lease)));
+            return Err(damaged(format!(
+                "a key is attached to lease {}, which does not exist",
+                live.lease
+            )));
         }
     }
     Ok(leases)
@@ -171,7 +182,11 @@ fn read_number(engine: &dyn EngineRead, key: &[u8]) -> Result<Option<u64>, Engin
     let Some(value) = engine.get(Space::Meta, key)? else { return Ok(None) };
     match value[..].try_into() {
         Ok(bytes) => Ok(Some(u64::from_be_bytes(bytes))),
-        Err(_) => Err(damaged(format!("{} holds {} bytes", key.escape_ascii(), value.len()))),
+        Err(_) => Err(damaged(format!(
+            "record {} has an invalid length of {} bytes",
+            key.escape_ascii(),
+            value.len()
+        ))),
     }
 }
 

@@ -39,11 +39,16 @@ impl EventId {
     pub fn from_key(key: &[u8]) -> Result<Self, EngineError> {
         let (Some(revision), Some(sub), 12) = (key.first_chunk(), key.last_chunk(), key.len())
         else {
-            return Err(EngineError::Damaged(format!("history key of {} bytes", key.len())));
+            return Err(EngineError::Damaged(format!(
+                "invalid history key length: {} bytes",
+                key.len()
+            )));
         };
         let revision = i64::from_be_bytes(*revision);
         if revision < 0 {
-            return Err(EngineError::Damaged(format!("history key of revision {revision}")));
+            return Err(EngineError::Damaged(format!(
+                "invalid revision {revision} in a history key"
+            )));
         }
         Ok(EventId { revision: Revision(revision), sub: u32::from_be_bytes(*sub) })
     }

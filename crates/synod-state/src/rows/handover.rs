@@ -105,7 +105,11 @@ impl Rows {
                 let mut bytes = 0;
                 while at < journal && rows.len() < MAX_PAGE_ROWS && bytes < PAGE_BYTES {
                     let key = self.engine.get(Space::History, &at.to_be_bytes())?;
-                    let gap = || EngineError::Damaged("a handover's journal has a gap".into());
+                    let gap = || {
+                        EngineError::Damaged(
+                            "the journal of a partition split or merge has a gap".into(),
+                        )
+                    };
                     let key = Key::from_stored(&key.ok_or_else(gap)?);
                     let value = self.get(&key)?;
                     bytes += value.as_ref().map_or(0, |value| value.len());

@@ -244,7 +244,8 @@ impl Rows {
 }
 
 fn decode<T: Wire>(bytes: Bytes) -> Result<T, EngineError> {
-    T::from_bytes(bytes).map_err(|error| EngineError::Damaged(format!("a partition: {error}")))
+    T::from_bytes(bytes)
+        .map_err(|error| EngineError::Damaged(format!("cannot decode a partition record: {error}")))
 }
 
 /// In `Space::Meta`.

@@ -95,7 +95,7 @@ impl FjallEngine {
         if free < reserve + batch_bytes {
             self.unchecked_bytes.store(CHECK_EVERY_BYTES, Ordering::Relaxed);
             self.was_full.store(true, Ordering::Relaxed);
-            return Err(EngineError::NoSpace(format!("{free} bytes free, {reserve} kept back")));
+            return Err(EngineError::NoSpace(format!("{free} bytes free, {reserve} reserved")));
         }
         self.unchecked_bytes.store(0, Ordering::Relaxed);
         Ok(())
@@ -125,7 +125,7 @@ impl FjallEngine {
             }
             // A snapshot keeps the old database alive, and with it the lock on its files.
             if Arc::strong_count(&open.readers) > 1 {
-                return Err(EngineError::NoSpace("waiting for readers to end".to_owned()));
+                return Err(EngineError::NoSpace("waiting for open readers to finish".to_owned()));
             }
         }
         if let Some(closing) = open.take() {
@@ -137,7 +137,7 @@ impl FjallEngine {
         if has < had {
             self.failed.store(true, Ordering::Relaxed);
             return Err(EngineError::Io(format!(
-                "batches {has} to {} were gone when it was opened anew after an error",
+                "batches {has} to {} were missing when the engine was reopened after an error",
                 had - 1
             )));
         }
@@ -315,9 +315,9 @@ impl Open {
         match trees.newest_in_tables() {
             // Then one tree may be ahead of the other, and a batch is not whole.
             Some(newest) if in_journals.lacks(newest) => Err(EngineError::Damaged(format!(
-                "its tables hold batch {newest}, but its journals end {}",
+                "the tables contain batch {newest}, but the journals end {}",
                 in_journals.last.map_or_else(
-                    || "without a whole batch".to_owned(),
+                    || "without a complete batch".to_owned(),
                     |last| format!("with batch {last}")
                 )
             ))),
@@ -347,7 +347,7 @@ fn op_bytes(op: &WriteOp) -> u64 {
 }
 
 fn closed() -> EngineError {
-    EngineError::Io("the engine could not be opened anew after an error".to_owned())
+    EngineError::Io("the engine could not be reopened after an error".to_owned())
 }
 
 fn from_fjall(error: fjall::Error) -> EngineError {
@@ -355,9 +355,9 @@ fn from_fjall(error: fjall::Error) -> EngineError {
         fjall::Error::Io(e) | fjall::Error::Storage(fjall::LsmError::Io(e)) => from_io(&e),
         fjall::Error::Locked => EngineError::Io(journal::LOCKED.to_owned()),
         fjall::Error::Poisoned => EngineError::Io(STOPPED.to_owned()),
-        fjall::Error::InvalidVersion(version) => {
-            EngineError::Damaged(format!("made by another version: {version:?}"))
-        }
+        fjall::Error::InvalidVersion(version) => EngineError::Damaged(format!(
+            "the files were written by an incompatible version: {version:?}"
+        )),
         other => EngineError::Damaged(other.to_string()),
     }
 }
@@ -375,7 +375,7 @@ fn from_io(error: &std::io::Error) -> EngineError {
 }
 
 /// What it says once fjall has stopped for good.
-const STOPPED: &str = "it stopped after an error that was no full disk";
+const STOPPED: &str = "the engine stopped after an error other than a full disk";
 
 const MIB: u64 = 1024 * 1024;
 

@@ -94,13 +94,13 @@ impl WriteBatch {
 #[derive(Debug, Error)]
 pub enum EngineError {
     /// The disk is full. Nothing of the batch is visible.
-    #[error("no space left for the engine: {0}")]
+    #[error("no space left for the storage engine: {0}")]
     NoSpace(String),
     /// Stored bytes do not check out.
-    #[error("the engine's files are damaged: {0}")]
+    #[error("the storage engine's files are corrupt: {0}")]
     Damaged(String),
     /// The operating system refused.
-    #[error("the engine cannot reach its files: {0}")]
+    #[error("the storage engine cannot access its files: {0}")]
     Io(String),
 }
 

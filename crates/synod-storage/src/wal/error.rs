@@ -15,8 +15,9 @@ pub enum WalError {
     /// A record that had been made durable is gone or does not check out. Nothing was changed; this
     /// replica must neither vote nor lead until it was repaired from its peers.
     #[error(
-        "the write-ahead log is damaged: {reason}, in segment {segment} at byte {offset}, frame {frame}; \
-         this replica must not vote again: remove the member, empty its folder, add it anew"
+        "the write-ahead log is corrupt: {reason}, in segment {segment} at byte {offset}, frame \
+         {frame}; this replica must not vote again: remove the member, empty its data directory, \
+         and add it again"
     )]
     Damaged {
         /// Sequence number of the segment file.
@@ -31,8 +32,8 @@ pub enum WalError {
 
     /// The files belong to another cluster or another node.
     #[error(
-        "this log belongs to node {found_node} of cluster {found_cluster}, \
-         not to node {node} of cluster {cluster}"
+        "the write-ahead log belongs to node {found_node} of cluster {found_cluster}, not to node \
+         {node} of cluster {cluster}"
     )]
     OtherIdentity {
         /// Whose log was asked for.
@@ -46,7 +47,10 @@ pub enum WalError {
     },
 
     /// A newer release wrote the files: start that one.
-    #[error("this log has format {found}, and this release knows formats up to {known}")]
+    #[error(
+        "the write-ahead log has format {found}, but this release supports only formats up to \
+         {known}; use a newer release"
+    )]
     NewerFormat {
         /// Format version in the files.
         found: u32,

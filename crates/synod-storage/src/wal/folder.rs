@@ -128,14 +128,14 @@ impl Folder {
                 if spare.is_none() && is_no_space(&e) {
                     self.drop_part()?;
                 }
-                return Err(WalError::from_io("begin a segment", e));
+                return Err(WalError::from_io("create a segment", e));
             }
         };
         if spare.is_some() {
             self.spares.pop();
         }
         self.sync_names()?;
-        let len = file.len().map_err(|error| WalError::Io { action: "begin a segment", error })?;
+        let len = file.len().map_err(|error| WalError::Io { action: "create a segment", error })?;
         Ok((file, len))
     }
 
@@ -170,7 +170,7 @@ impl Folder {
         if !self.spares.is_empty() || self.max_spares == 0 {
             return Ok(true);
         }
-        let failed = |e| WalError::from_io("fill a spare file", e);
+        let failed = |e| WalError::from_io("preallocate a spare file", e);
         let (mut file, mut filled) = match self.filling.take() {
             Some(filling) => filling,
             None => (self.disk.open(&self.path(PART), OpenMode::CreateNew).map_err(failed)?, 0),
@@ -209,7 +209,7 @@ impl Folder {
         self.filling = None;
         match self.disk.remove(&self.path(PART)) {
             Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-                Err(WalError::from_io("remove an unfinished file", e))
+                Err(WalError::from_io("remove an incomplete file", e))
             }
             _ => Ok(()),
         }

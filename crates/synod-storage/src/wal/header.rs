@@ -65,14 +65,15 @@ impl SegmentHeader {
         identity: WalIdentity,
     ) -> Result<Self, WalError> {
         let damaged = |reason| WalError::Damaged { segment, offset: 0, frame: 0, reason };
-        let bytes = bytes.first_chunk().ok_or_else(|| damaged("the file ends in its header"))?;
+        let bytes =
+            bytes.first_chunk().ok_or_else(|| damaged("the segment header is truncated"))?;
         if bytes[..8] != MAGIC {
-            return Err(damaged("the file does not begin like a segment"));
+            return Err(damaged("the file does not start with a segment header"));
         }
         // The checksum stays in this place in every version, so that a flipped bit in the version is
         // not taken for a newer release.
         if u32_at(bytes, CRC_AT) != crc32c(&bytes[..CRC_AT]) {
-            return Err(damaged("the segment header's checksum is wrong"));
+            return Err(damaged("checksum mismatch in the segment header"));
         }
         let found = u32_at(bytes, 8);
         if found > FORMAT_VERSION {
@@ -97,7 +98,7 @@ impl SegmentHeader {
             });
         }
         if header.segment != segment {
-            return Err(damaged("the file's name is not that of its segment"));
+            return Err(damaged("the file name does not match the segment number"));
         }
         Ok(header)
     }

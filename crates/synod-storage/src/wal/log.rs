@@ -246,7 +246,7 @@ impl Wal {
     /// A part of a refused frame, or all but its padding, may be in the file. It must never be found
     /// there: the caller is told that it did not happen.
     fn wipe_refused_frame(&mut self) -> Result<(), WalError> {
-        let io = |error| WalError::Io { action: "take back a refused append", error };
+        let io = |error| WalError::Io { action: "roll back a failed append", error };
         let segment = &mut self.current;
         segment.filled = segment.filled.max(segment.file.len().map_err(io)?);
         if segment.filled <= segment.tail {
@@ -310,7 +310,7 @@ impl Wal {
         if segment.filled < self.limits.segment_bytes && self.limits.max_spares > 0 {
             let step = (max_bytes as u64).min(self.limits.segment_bytes - segment.filled);
             fill(&mut *segment.file, segment.filled, step)
-                .map_err(|e| WalError::from_io("fill a segment", e))?;
+                .map_err(|e| WalError::from_io("preallocate a segment", e))?;
             segment.filled += step;
             return Ok(segment.filled == self.limits.segment_bytes && self.folder.has_spare());
         }

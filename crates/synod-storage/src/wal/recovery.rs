@@ -165,19 +165,19 @@ impl Replay {
             (self.next_frame, self.previous) = (header.first_frame, header.previous);
         } else if (header.first_frame, header.previous) != (self.next_frame, self.previous) {
             // Reported where the frame should be: in the segment before.
-            return Err(self.damaged("a frame before the end of the segment does not check out"));
+            return Err(self.damaged("a frame before the end of the segment failed verification"));
         }
         (self.segment, self.at) = (segment, FIRST_FRAME_AT);
         if header.filled_bytes > bytes.len() as u64 {
-            return Err(self.damaged("the file has lost its end"));
+            return Err(self.damaged("the file is truncated"));
         }
         self.frames_at.clear();
         while let Some((frame, payload)) = self.next_good_frame(bytes) {
             let records = record::decode_all(Bytes::copy_from_slice(payload))
-                .map_err(|_| self.damaged("a frame that checks out does not decode"))?;
+                .map_err(|_| self.damaged("a frame with a valid checksum cannot be decoded"))?;
             let is_checkpoint = matches!(records.as_slice(), [StoredRecord::Checkpoint(_)]);
             if self.frames_at.is_empty() != is_checkpoint {
-                return Err(self.damaged("a checkpoint is not first in its segment"));
+                return Err(self.damaged("a checkpoint is not the first record in its segment"));
             }
             for record in records {
                 self.apply(record)?;
@@ -192,7 +192,7 @@ impl Replay {
             self.previous = frame.crc;
         }
         if self.frames_at.is_empty() {
-            return Err(self.damaged("the segment's checkpoint does not check out"));
+            return Err(self.damaged("the segment's checkpoint failed verification"));
         }
         Ok(())
     }
@@ -220,7 +220,7 @@ impl Replay {
                 let follows =
                     |first: &Entry| first.index > log.start.index && first.index <= log.last.next();
                 if !new.first().is_some_and(follows) {
-                    return Err(self.damaged("entries leave a gap"));
+                    return Err(self.damaged("there is a gap between entries"));
                 }
                 log.append(&new, self.segment);
                 let entries = self.entries.entry(group).or_default();
@@ -264,7 +264,7 @@ impl Replay {
                     && frame.synced_through >= self.next_frame
                     && frame.checks_out(&bytes[at..], self.seed).is_some()
                 {
-                    return Err(self.damaged("a frame that was durable does not check out"));
+                    return Err(self.damaged("a frame that was synced to disk failed verification"));
                 }
             }
             at += ALIGNMENT as usize;
@@ -278,7 +278,7 @@ impl Replay {
             let entries = self.entries.get(group).map_or(&[][..], Vec::as_slice);
             let first = entries.first().map_or(log.last.next(), |entry| entry.index);
             if first != log.start.index.next() {
-                return Err(self.damaged("a segment with entries that are needed is missing"));
+                return Err(self.damaged("a segment with required entries is missing"));
             }
         }
         Ok(())
@@ -297,7 +297,7 @@ fn settle_tail(
     replay: &Replay,
     torn: bool,
 ) -> Result<(), WalError> {
-    let io = |error| WalError::Io { action: "settle its end", error };
+    let io = |error| WalError::Io { action: "recover the end of its last segment", error };
     if torn {
         fill(file, replay.at, bytes.len() as u64 - replay.at).map_err(io)?;
     }

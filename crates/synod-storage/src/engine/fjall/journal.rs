@@ -49,7 +49,7 @@ impl Found {
 
 /// Cuts the torn tail off the journals in `folder`.
 pub(super) fn cut_torn_tail(folder: &Path) -> Result<Found, EngineError> {
-    let failed = |e: io::Error| EngineError::Io(format!("its journals cannot be read: {e}"));
+    let failed = |e: io::Error| EngineError::Io(format!("cannot read the journals: {e}"));
     // Never under the hands of one who writes them.
     let _held = hold(folder)?;
     let mut all = Found::default();
@@ -60,7 +60,7 @@ pub(super) fn cut_torn_tail(folder: &Path) -> Result<Found, EngineError> {
         if let (Some((path, at)), Some(_)) = (torn.first(), found.last) {
             let path = path.display();
             return Err(EngineError::Damaged(format!(
-                "{path} is damaged at byte {at}, and newer batches follow"
+                "{path} is corrupt at byte {at}, and newer batches follow"
             )));
         }
         all.last = all.last.max(found.last);
@@ -81,7 +81,7 @@ pub(super) fn cut_torn_tail(folder: &Path) -> Result<Found, EngineError> {
 
 /// fjall's own lock, if there is an engine yet; let go of before fjall takes it.
 fn hold(folder: &Path) -> Result<Option<File>, EngineError> {
-    let failed = |e: io::Error| EngineError::Io(format!("its lock cannot be taken: {e}"));
+    let failed = |e: io::Error| EngineError::Io(format!("cannot acquire the lock file: {e}"));
     let lock = match OpenOptions::new().read(true).write(true).open(folder.join("lock")) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
         lock => lock.map_err(failed)?,
@@ -251,7 +251,7 @@ const TAG_CLEAR: u8 = 4;
 const TRAILER: &[u8; 4] = b"FJL\x03";
 
 /// What another opener is told.
-pub(super) const LOCKED: &str = "another process has it open";
+pub(super) const LOCKED: &str = "the files are locked by another process";
 
 const BUFFER_BYTES: usize = 64 * 1024;
 const PIECE_BYTES: usize = 64 * 1024;

@@ -186,7 +186,7 @@ fn an_older_journal_that_is_damaged_is_an_error_and_left_as_it_is() {
         damaged[at..at + bytes].fill(0);
         let folder = image.with_journals(&[&damaged, newer]);
         match open(folder.path()).map(|_| ()) {
-            Err(EngineError::Damaged(why)) => assert!(why.contains("0.jnl is damaged"), "{why}"),
+            Err(EngineError::Damaged(why)) => assert!(why.contains("0.jnl is corrupt"), "{why}"),
             other => panic!("{at}: {other:?}"),
         }
         assert!(fs::read(folder.path().join("0.jnl")).unwrap() == damaged);
@@ -225,7 +225,7 @@ fn a_journal_that_lost_what_a_table_has_is_damage() {
         for _ in 0..2 {
             match open(folder.path()).map(|_| ()) {
                 Err(EngineError::Damaged(why)) => {
-                    assert!(why.contains("its tables hold batch"), "{why}")
+                    assert!(why.contains("the tables contain batch"), "{why}")
                 }
                 other => panic!("{other:?}"),
             }
