@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             let put = PutRequest { key, value, ..PutRequest::default() };
             match held.fence(&kv).put(put).await {
                 Err(OwnershipError::NotOwner) => {
-                    println!("with the token: the late write is refused")
+                    println!("with the token: the late write is rejected")
                 }
                 other => println!("with the token: {other:?}"),
             }
@@ -54,7 +54,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 async fn read(kv: &Embedded, key: &'static str) -> Result<i64, Box<dyn std::error::Error>> {
     let (_, found) = kv.get(key).await?;
-    Ok(std::str::from_utf8(&found.ok_or("it is not there")?.value)?.parse()?)
+    Ok(std::str::from_utf8(&found.ok_or("key not found")?.value)?.parse()?)
 }
 
 async fn write(kv: &Embedded, key: &'static str, number: i64) -> Result<(), ClientError> {

@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         sleep(Duration::from_millis(20)).await;
     }
     for (id, order) in &orders {
-        let parts = Layout::SONYFLAKE.decode(*id).ok_or("not one of ours")?;
+        let parts = Layout::SONYFLAKE.decode(*id).ok_or("not a valid Sonyflake ID")?;
         println!("{id}: order {order}, by machine {}", parts.machine);
     }
     assert!(orders.values().is_sorted());

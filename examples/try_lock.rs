@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             let mut in_vain = 0;
             loop {
                 if let Some(held) = session.try_lock(b"printer").await? {
-                    println!("{number} prints, after {in_vain} times in vain");
+                    println!("{number} prints, after {in_vain} failed attempts");
                     sleep(Duration::from_millis(20)).await;
                     lock::release(&kv, &held).await?;
                     return Ok(session.close().await?);
@@ -38,6 +38,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     while let Some(ended) = programs.join_next().await {
         ended?.map_err(|error: synod::client::OwnershipError| error)?;
     }
-    println!("all have printed");
+    println!("all clients have printed");
     Ok(server.stop()?)
 }

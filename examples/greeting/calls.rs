@@ -68,12 +68,12 @@ pub async fn load(registry: &Registry<Remote>, rate: NonZeroU16, stop: impl Futu
             Ok(_) => {}
             Err(status) => {
                 failed += 1;
-                println!("{method} fails: {}", status.message());
+                println!("{method} failed: {}", status.message());
             }
         }
     }
     let rate = f64::from(count) / began.elapsed().as_secs_f64();
-    println!("{count} calls, {rate:.0} a second, {failed} failed");
+    println!("{count} calls, {rate:.0} per second, {failed} failed");
     drop(calls);
     channel.close().await;
     Ok(())

@@ -24,7 +24,7 @@ async fn main() -> Outcome {
         ["serve", address] => server::serve(&registry, address, told_to_stop()?).await,
         ["call", name] => calls::each_kind(&registry, name).await,
         ["load", rate] => calls::load(&registry, rate.parse()?, told_to_stop()?).await,
-        _ => Err("say one of: serve HOST:PORT, call NAME, load CALLS_A_SECOND".into()),
+        _ => Err("expected one of: serve HOST:PORT, call NAME, load CALLS_PER_SECOND".into()),
     }
 }
 

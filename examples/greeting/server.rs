@@ -22,14 +22,14 @@ pub async fn serve(registry: &Registry<Remote>, address: &str, stop: impl Future
     let socket = TcpIncoming::bind(address.parse()?)?.with_nodelay(Some(true));
     let instance = Instance::new("greeting", &socket.local_addr()?.to_string())?;
     let announcement = registry.announce(&instance, 10).await?;
-    println!("{} serves at {}", instance.id, instance.address());
+    println!("{} is listening on {}", instance.id, instance.address());
 
     // The order is everything: first nobody sends calls any more, then the port closes.
     let (is_drained, was_drained) = tokio::sync::oneshot::channel::<()>();
     let drained = async {
         stop.await;
         if let Err(error) = announcement.leave(Duration::from_secs(30)).await {
-            eprintln!("ending all the same: {error}");
+            eprintln!("draining failed, shutting down anyway: {error}");
         }
         drop(is_drained);
     };
@@ -40,7 +40,7 @@ pub async fn serve(registry: &Registry<Remote>, address: &str, stop: impl Future
     let overdue = was_drained.then(|_| tokio::time::sleep(TIMEOUT));
     tokio::select! {
         served = serving => Ok(served?),
-        () = overdue => Err("streams were still open".into()),
+        () = overdue => Err("timed out waiting for open streams to finish".into()),
     }
 }
 

@@ -20,7 +20,7 @@ pub enum NumberError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The key holds something else than a decimal number.
-    #[error("key `{key}` does not hold a number")]
+    #[error("key `{key}` does not contain a number")]
     NotANumber {
         /// Which.
         key: String,
@@ -32,7 +32,7 @@ pub enum NumberError {
         key: String,
     },
     /// Others changed the key first, every time. Nothing happened; try later.
-    #[error("key `{key}` is changed by too many clients at once")]
+    #[error("too many concurrent updates to key `{key}`")]
     Contended {
         /// Which.
         key: String,

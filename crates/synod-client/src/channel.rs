@@ -30,7 +30,7 @@ pub enum ChannelError {
     #[error("the channel is closed")]
     Closed,
     /// The key holds something else.
-    #[error("key `{key}` does not hold a channel")]
+    #[error("key `{key}` does not contain a channel")]
     NotAChannel {
         /// Which.
         key: String,

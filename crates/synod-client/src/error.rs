@@ -28,7 +28,7 @@ pub enum ClientError {
         reason: String,
     },
     /// The server refused with a status that has no meaning of its own here.
-    #[error("server says {code}: {message}")]
+    #[error("server returned {code}: {message}")]
     Status {
         /// The gRPC code's name.
         code: String,
@@ -38,13 +38,13 @@ pub enum ClientError {
         happened: Happened,
     },
     /// The server's answer does not fit the request. Report it: one side has a bug.
-    #[error("unexpected answer to {request}")]
+    #[error("unexpected response to {request}")]
     UnexpectedAnswer {
         /// To which request.
         request: &'static str,
     },
     /// The server ended the watch.
-    #[error("watch ended by the server: {reason}")]
+    #[error("watch canceled by the server: {reason}")]
     WatchCanceled {
         /// Not 0: wanted events are compacted; read, then watch from here at the earliest.
         compact_revision: Revision,
@@ -52,9 +52,7 @@ pub enum ClientError {
         reason: String,
     },
     /// Not a usable endpoint address.
-    #[error(
-        "`{endpoint}` is not an endpoint; write host:port, http://host:port or https://host:port"
-    )]
+    #[error("invalid endpoint `{endpoint}`; use host:port, http://host:port or https://host:port")]
     BadEndpoint {
         /// As given.
         endpoint: String,

@@ -108,7 +108,9 @@ pub(crate) async fn take_place<K: Kv>(
     if taken.place.value == share.value() {
         return Ok(taken);
     }
-    let message = "this lease stands in the line already, for another share of it".to_owned();
+    let message = "this lease already holds or is waiting for this lock or semaphore, with a \
+                   different mode or number of permits"
+        .to_owned();
     let code = "FailedPrecondition".to_owned();
     Err(ClientError::Status { code, message, happened: Happened::No }.into())
 }

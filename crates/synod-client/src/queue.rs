@@ -34,10 +34,10 @@ pub enum OwnershipError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The lease has ended, and the contender's key went with it. Grant a new lease and start anew.
-    #[error("session lost: its lease has ended")]
+    #[error("session lost: its lease expired or was revoked")]
     SessionLost,
     /// The caller owned the name no longer when it asked. Stop acting as the owner.
-    #[error("not the owner any more")]
+    #[error("no longer the owner")]
     NotOwner,
 }
 

@@ -120,7 +120,7 @@ impl<K: Kv> Kept<K> {
         let (began, Instance { service, id, .. }) = (Instant::now(), &self.instance);
         let mark = |listed: &mut Listed| {
             if listed.lease == self.lease {
-                listed.draining.get_or_insert_with(|| "it is stopping".to_owned());
+                listed.draining.get_or_insert_with(|| "shutting down".to_owned());
             }
         };
         loop {

@@ -119,21 +119,24 @@ impl Check {
         let (holds, wanted) = match &self.probe {
             Probe::Http { url, .. } => (
                 url.starts_with("http://") || url.starts_with("https://"),
-                "a URL that begins with http:// or https://",
+                "a URL that starts with http:// or https://",
             ),
             Probe::Tcp { address } | Probe::Grpc { address, .. } => {
-                (address::check(address) == Ok(address), "an address, host:port")
+                (address::check(address) == Ok(address), "an address in the form host:port")
             }
-            Probe::Exec { command } => (!command.is_empty(), "a program"),
+            Probe::Exec { command } => (!command.is_empty(), "a command"),
             Probe::Ttl { seconds } => {
-                ((1..=366 * 86_400).contains(seconds), "a time to live from a second to a year")
+                ((1..=366 * 86_400).contains(seconds), "a TTL between 1 second and 1 year")
             }
             Probe::Told => (true, ""),
         };
-        demand(holds, || format!("the check `{}` needs {wanted}", self.id))?;
+        demand(holds, || format!("check `{}` requires {wanted}", self.id))?;
         let are_times = [self.interval_ms, self.timeout_ms].iter().all(|ms| TIMES_MS.contains(ms));
         demand(are_times || self.probe.is_reported(), || {
-            format!("the check `{}` needs an interval and a timeout from 100 ms to a day", self.id)
+            format!(
+                "check `{}` requires an interval and a timeout between 100 ms and 24 hours",
+                self.id
+            )
         })
     }
 }

@@ -146,7 +146,7 @@ impl<K: Kv, P: Prober> Checker<K, P> {
         let patience = Duration::from_millis(check.timeout_ms);
         let found = timeout(patience, self.prober.probe(&check.probe)).await;
         drop(slot);
-        let late = |_| Verdict::new(Status::Critical, &format!("no answer within {patience:?}"));
+        let late = |_| Verdict::new(Status::Critical, &format!("no response within {patience:?}"));
         let found = found.unwrap_or_else(late);
         let Instance { service, id, .. } = &listed.instance;
         let known =

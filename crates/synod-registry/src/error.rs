@@ -17,25 +17,25 @@ pub enum RegistryError {
         reason: String,
     },
     /// It is not registered.
-    #[error("no instance `{id}` is registered")]
+    #[error("instance `{id}` is not registered")]
     UnknownInstance {
         /// Which.
         id: String,
     },
     /// The instance has no such check, or none that is reported to.
-    #[error("there is no check `{id}` with a time to live")]
+    #[error("TTL check `{id}` not found")]
     UnknownCheck {
         /// Which.
         id: String,
     },
     /// Others were faster, again and again.
-    #[error("too many change the instance `{id}` at a time")]
+    #[error("too many concurrent updates to instance `{id}`")]
     Contended {
         /// Which.
         id: String,
     },
     /// It is not being drained, or not any more.
-    #[error("the instance `{id}` is not being drained")]
+    #[error("instance `{id}` is not being drained")]
     NotDraining {
         /// Which.
         id: String,

@@ -45,7 +45,7 @@ impl Instance {
     pub fn new(service: &str, address: &str) -> Result<Instance, RegistryError> {
         let parts = address.trim().rsplit_once(':');
         let Some((host, Ok(port))) = parts.map(|(host, port)| (host, port.parse())) else {
-            let reason = format!("`{address}` is not an address; write host:port");
+            let reason = format!("invalid address `{address}`; use host:port");
             return Err(RegistryError::Invalid { reason });
         };
         let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -66,21 +66,28 @@ impl Instance {
         validate_name("a service", &self.service)?;
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte);
         demand((1..=255).contains(&self.host.len()) && self.host.bytes().all(fits), || {
-            format!("{:?} is no host: write an IP address or a name, without a scheme", self.host)
+            format!(
+                "invalid host {:?}: use an IP address or a host name, without a scheme",
+                self.host
+            )
         })?;
         validate_name("an instance", &self.id)?;
-        demand(self.weight > 0, || "a weight is 1 at least; drain what is to get nothing".into())?;
+        demand(self.weight > 0, || {
+            "the weight must be at least 1; to stop traffic to an instance, drain it".into()
+        })?;
         demand(self.checks.len() <= MOST_CHECKS, || {
-            format!("an instance has {MOST_CHECKS} checks at most")
+            format!("the instance exceeds the limit of {MOST_CHECKS} checks")
         })?;
         let mut ids = BTreeSet::new();
         for check in &self.checks {
             validate_name("a check", &check.id)?;
-            demand(ids.insert(&check.id), || format!("two checks are called `{}`", check.id))?;
+            demand(ids.insert(&check.id), || format!("duplicate check ID `{}`", check.id))?;
             check.validate()?;
         }
         let bytes = serde_json::to_vec(self).map_or(0, |text| text.len());
-        demand(bytes <= MOST_BYTES, || format!("the instance has {bytes} bytes; at most 64 KiB"))
+        demand(bytes <= MOST_BYTES, || {
+            format!("the instance definition is {bytes} bytes, which exceeds the limit of 64 KiB")
+        })
     }
 }
 
@@ -104,7 +111,7 @@ impl Default for Instance {
 
 pub(crate) fn validate_name(of: &str, name: &str) -> Result<(), RegistryError> {
     demand((1..=512).contains(&name.len()) && !name.contains(char::is_control), || {
-        format!("the name of {of} has 1 to 512 bytes, and no control characters")
+        format!("the name of {of} must be 1 to 512 bytes long and contain no control characters")
     })
 }
 

@@ -56,7 +56,10 @@ impl<K: Kv> Registry<K> {
             let (seen, before) = self.read(service, id).await?;
             let is_announced = before.as_ref().is_some_and(|before| before.lease != LeaseId::NONE);
             demand(lease != LeaseId::NONE || !is_announced, || {
-                format!("`{id}` is kept by a process under a lease; end that, or take another id")
+                format!(
+                    "instance `{id}` is registered by a process that holds a lease; stop that \
+                     process or use a different ID"
+                )
             })?;
             let before = match before.filter(|before| before.lease == lease) {
                 Some(before) if before.instance == *instance => return Ok(()),
@@ -87,7 +90,9 @@ impl<K: Kv> Registry<K> {
             amend(&mut now);
             now.validate()?;
             let is_itself = now.service == service && now.id == id;
-            demand(is_itself, || "an instance keeps its service and its id".into())?;
+            demand(is_itself, || {
+                "the service name and ID of an instance cannot be changed".into()
+            })?;
             if known == Some(&now) || self.replace(seen, before.unwrap_or_default(), &now).await? {
                 return Ok(());
             }

@@ -78,5 +78,5 @@ impl Body for Answer {
 }
 
 pub(crate) fn too_late() -> Status {
-    Status::deadline_exceeded("the call's time is over")
+    Status::deadline_exceeded("the call's deadline was exceeded")
 }

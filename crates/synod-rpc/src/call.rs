@@ -73,7 +73,7 @@ impl Call {
             else {
                 return outcome.map_err(|Failure { may_have_begun, reason }| {
                     let fate = if may_have_begun { "may have been" } else { "was not" };
-                    Status::unavailable(format!("{reason}; the call {fate} done"))
+                    Status::unavailable(format!("{reason}; the call {fate} executed"))
                 });
             };
             drop(outcome);

@@ -130,7 +130,7 @@ impl Channel {
             .or_else(|| among(&|endpoint| !endpoint.is_shunned()))
             .or_else(|| among(&|_| true));
         place.map(|place| instances[place].1.begin()).ok_or_else(|| match instances.len() {
-            0 => Status::unavailable(format!("no instance of `{service}` takes calls")),
+            0 => Status::unavailable(format!("no instance of `{service}` is accepting calls")),
             _ => {
                 Status::resource_exhausted(format!("all instances of `{service}` are at capacity"))
             }

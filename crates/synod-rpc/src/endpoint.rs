@@ -99,7 +99,7 @@ impl Endpoint {
     /// A call was given up before any answer. The other end of the connection may be gone without a word.
     fn on_silence(&self) {
         if self.silences.fetch_add(1, Ordering::Relaxed) >= MOST_SILENCES {
-            self.shun("it does not answer");
+            self.shun("the instance is not responding");
             if let Ok(mut connection) = self.connection.try_lock() {
                 *connection = None;
             }
@@ -192,7 +192,7 @@ pub(crate) fn explained(error: &hyper::Error) -> String {
 }
 
 const MOST_SILENCES: u32 = 4;
-const LATE: &str = "no connection in time";
+const LATE: &str = "timed out while connecting";
 const FIRST_SHUNNED: Duration = Duration::from_millis(250);
 const LONGEST_SHUNNED: Duration = Duration::from_secs(10);
 /// While calls are open and nothing comes. Servers of gRPC send away who asks more often.

@@ -83,7 +83,7 @@ impl Body for Replay {
         let Replay { source, attempt, sent } = self.get_mut();
         let source = &mut *lock(source);
         if source.attempt != *attempt {
-            return Poll::Ready(Some(Err(Status::cancelled("the attempt was given up"))));
+            return Poll::Ready(Some(Err(Status::cancelled("the attempt was canceled"))));
         }
         if let Some(piece) = source.kept.as_ref().and_then(|kept| kept.get(*sent)) {
             *sent += 1;

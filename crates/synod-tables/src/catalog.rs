@@ -142,11 +142,17 @@ impl Catalog {
         site.weight = change.weight.unwrap_or(site.weight);
         if let Some(is_drained) = change.drained {
             let named: Vec<_> = members.iter().filter(|member| member.name == name).collect();
-            demand(named.len() == 1, || format!("{} members are called {name:?}", named.len()))?;
+            demand(named.len() == 1, || {
+                format!("expected exactly one member named {name:?}, found {}", named.len())
+            })?;
             site.drained = is_drained.then_some(named[0].id);
         }
-        demand((1..=255).contains(&name.len()), || "a node's name has 1 to 255 bytes".into())?;
-        demand(site.weight <= MAX_WEIGHT, || format!("a weight is 0 to {MAX_WEIGHT}"))?;
+        demand((1..=255).contains(&name.len()), || {
+            "a node name must be 1 to 255 bytes long".into()
+        })?;
+        demand(site.weight <= MAX_WEIGHT, || {
+            format!("the weight must be between 0 and {MAX_WEIGHT}")
+        })?;
         if !site.zone.is_empty() {
             check_name("zone", &site.zone)?;
         }
@@ -155,8 +161,8 @@ impl Catalog {
             self.ledger.sites.push(site);
         }
         let is_few = self.ledger.sites.len() <= MAX_SITES;
-        demand(is_few, || format!("at most {MAX_SITES} nodes have a zone or a weight"))?;
-        demand(!self.hosts(members).is_empty(), || "no node would be left for the data".into())
+        demand(is_few, || format!("at most {MAX_SITES} nodes can have a zone or a weight"))?;
+        demand(!self.hosts(members).is_empty(), || "no node would be left to store the data".into())
     }
 
     pub(crate) fn create(
@@ -170,26 +176,31 @@ impl Catalog {
             return Err(TableError::Exists(name.into()));
         };
         if self.ledger.removed.iter().any(|removed| removed.name == name) {
-            let why = format!("members that are down have yet to hear that {name} was removed");
+            let why = format!(
+                "table {name} was removed, but members that are down have not processed the \
+                 removal yet"
+            );
             return Err(TableError::Unavailable(why));
         }
         let count = match settings.scheme {
             Scheme::Hash(count) | Scheme::Modulo(count) => count,
             Scheme::Slots(count) => {
-                demand(name == REDIS_TABLE, || format!("only the table {REDIS_TABLE} has slots"))?;
+                demand(name == REDIS_TABLE, || {
+                    format!("only the table {REDIS_TABLE} can be partitioned by slots")
+                })?;
                 count
             }
             Scheme::Range(when) => {
                 let is_sane = when.bytes > 0 && when.rate > 0;
                 demand(is_sane, || {
-                    "ranges are split above a size and a rate of at least 1".into()
+                    "the size and rate thresholds for splitting a range must be at least 1".into()
                 })?;
                 1
             }
         };
-        demand(count > 0, || "a table has at least one partition".into())?;
+        demand(count > 0, || "a table must have at least one partition".into())?;
         let is_sane = (1..=MAX_REPLICAS).contains(&settings.replicas);
-        demand(is_sane, || format!("a partition has 1 to {MAX_REPLICAS} replicas"))?;
+        demand(is_sane, || format!("a partition must have 1 to {MAX_REPLICAS} replicas"))?;
         let partitions = self.new_partitions(count as usize, settings, members)?;
         let name = name.to_owned();
         let table = Table { name, settings, is_founded: false, partitions, handover: None };
@@ -242,7 +253,7 @@ impl Catalog {
         let number = u64::from(self.next_number());
         let table = &mut self.tables[place];
         let is_border = table.partitions[range].from == *at;
-        demand(is_border, || format!("no range of {name} begins at {:?}", at.to_string()))?;
+        demand(is_border, || format!("no range of table {name} starts at {:?}", at.to_string()))?;
         let (giver, taker) = (table.partitions[range].group, table.partitions[range - 1].clone());
         table.handover = Some(Handover { number, span: table.span(range), giver, taker });
         Ok(())
@@ -257,10 +268,12 @@ impl Catalog {
         let table = self.table(name)?;
         let is_by_range = matches!(table.settings.scheme, Scheme::Range(_));
         demand(is_by_range, || {
-            format!("{name} is not divided by range: its partitions are fixed")
+            format!("table {name} is not partitioned by range: its partitions are fixed")
         })?;
         if !table.is_settled() {
-            return Err(TableError::Unavailable(format!("{name} is being made, split or merged")));
+            return Err(TableError::Unavailable(format!(
+                "table {name} is being created, split or merged"
+            )));
         }
         Ok((self.place_of(name)?, table.locate(at)?))
     }
@@ -275,7 +288,7 @@ impl Catalog {
         let old = claims.len();
         self.check_room(count)?;
         if hosts.is_empty() {
-            return Err(TableError::Unavailable("no node takes replicas".into()));
+            return Err(TableError::Unavailable("no node is available to host replicas".into()));
         }
         for _ in 0..count {
             let (group, replicas) = (GroupId(self.next_number()), settings.replicas as usize);
@@ -289,10 +302,15 @@ impl Catalog {
     fn check_room(&self, count: usize) -> Result<(), TableError> {
         let old = self.tables.iter().flat_map(Table::all_partitions).count();
         demand(old + count <= MAX_PARTITIONS, || {
-            format!("a cluster has at most {MAX_PARTITIONS} partitions, and {old} are there")
+            format!(
+                "the cluster would exceed the limit of {MAX_PARTITIONS} partitions; it already \
+                 has {old}"
+            )
         })?;
         demand(self.ledger.retired.len() <= MAX_RETIRED, || {
-            "a member has missed the end of too many partitions: start it, or remove it".into()
+            "a member that is down has too many pending partition removals; start or remove that \
+             member"
+                .into()
         })
     }
 
@@ -311,7 +329,7 @@ impl Catalog {
 pub(crate) fn check_name(of: &str, name: &str) -> Result<(), TableError> {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     demand(is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()), || {
-        format!("the name of a {of} is 1 to {MAX_NAME_BYTES} of a-z, A-Z, 0-9, - and _")
+        format!("a {of} name must be 1 to {MAX_NAME_BYTES} characters from a-z, A-Z, 0-9, - and _")
     })
 }
 

@@ -144,11 +144,17 @@ async fn see_through(tables: &impl Tables, name: &str, ask: Ask) -> Result<Table
                 }
             }
             Err(TableError::Unavailable(_)) => {}
-            Err(error) => return Err(TableError::Unknown(format!("it has begun, but {error}"))),
+            Err(error) => {
+                return Err(TableError::Unknown(format!(
+                    "the operation started, but checking its progress failed: {error}"
+                )));
+            }
         }
         tokio::time::sleep(LEAST_PAUSE + began.elapsed() / 10).await;
     }
-    Err(TableError::Unknown("it has begun, and goes on whenever its nodes are up".into()))
+    Err(TableError::Unknown(
+        "the operation started and will continue when the table's nodes are up".into(),
+    ))
 }
 
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -13,25 +13,28 @@ pub enum TableError {
     #[error("{0}")]
     Invalid(String),
     /// Create it first.
-    #[error("there is no table {0:?}")]
+    #[error("table {0:?} does not exist")]
     NoSuchTable(String),
     /// Choose another name.
-    #[error("there is a table {0:?} already")]
+    #[error("table {0:?} already exists")]
     Exists(String),
     /// Keep the keys in one partition, or use a table that allows it.
-    #[error("cross-partition transaction refused: the table {0:?} takes none")]
+    #[error(
+        "cross-partition transaction rejected: table {0:?} does not allow cross-partition \
+         transactions"
+    )]
     CrossPartition(String),
     /// Say who you are, or ask for the right.
     #[error("{0}")]
     Forbidden(String),
     /// Make room.
-    #[error("there is no room: a disk is full, or the store is over its quota")]
+    #[error("out of space: a disk is full, or the key-value store has exceeded its quota")]
     NoRoom,
     /// Try again.
-    #[error("not done, try again: {0}")]
+    #[error("the request was not applied, try again: {0}")]
     Unavailable(String),
     /// Read before you try again.
-    #[error("it is not known whether it was done: {0}")]
+    #[error("the request may or may not have been applied: {0}")]
     Unknown(String),
 }
 
@@ -52,11 +55,11 @@ impl TableError {
     }
 
     pub(crate) fn no_rows() -> Self {
-        TableError::Invalid("this table has no rows: it is for the clients of Redis".into())
+        TableError::Invalid("this table stores Redis keys, not rows; use a Redis client".into())
     }
 
     pub(crate) fn unexpected() -> Self {
-        TableError::Unknown("an answer does not fit its request".into())
+        TableError::Unknown("the response does not match the request".into())
     }
 }
 

@@ -20,7 +20,7 @@ impl Tables for Remote {
     async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
         let (message, only_reads) = (ask.to_bytes(), ask.only_reads());
         demand(message.len() <= MAX_ASK_BYTES, || {
-            format!("the request is too large: a transaction has at most {MAX_TXN_BYTES} bytes")
+            format!("the request is too large: a transaction is limited to {MAX_TXN_BYTES} bytes")
         })?;
         match self.call_unary(ASK_PATH, message, only_reads, read).await {
             Ok(result) => result,
@@ -38,14 +38,14 @@ fn read(answer: Bytes) -> Result<Result<Reply, TableError>, ClientError> {
         Ok(Err(TableError::Unavailable(why))) => Err(failed(why, Happened::No)),
         Ok(Err(TableError::Unknown(why))) => Err(failed(why, Happened::Unknown)),
         Ok(result) => Ok(result),
-        Err(_) => Err(ClientError::UnexpectedAnswer { request: "a request about tables" }),
+        Err(_) => Err(ClientError::UnexpectedAnswer { request: "a table request" }),
     }
 }
 
 fn explain(error: ClientError) -> TableError {
     match error {
         ClientError::Status { code, .. } if code == "Unimplemented" => TableError::Invalid(
-            "this server has no tables: it is an etcd, or an older Synod".into(),
+            "this server does not support tables: it is etcd or an older version of Synod".into(),
         ),
         ClientError::Status { code, message, happened } if code == PASSING => match happened {
             Happened::No => TableError::Unavailable(message),

@@ -116,7 +116,7 @@ impl Table {
     /// The place in `partitions` of the one that has this key.
     pub fn locate(&self, key: &Key) -> Result<usize, TableError> {
         demand(key.is_well_formed() && key.stored().len() <= 1 + MAX_KEY_BYTES, || {
-            format!("a key is an id, or a text of 1 to {MAX_KEY_BYTES} bytes")
+            format!("a key must be a numeric ID or a string of 1 to {MAX_KEY_BYTES} bytes")
         })?;
         let number = match self.settings.scheme {
             Scheme::Range(_) => return Ok(self.range_of(key)),
@@ -124,7 +124,9 @@ impl Table {
             Scheme::Hash(_) => hash_of(key),
             Scheme::Modulo(count) => key.id().ok_or_else(|| {
                 let (name, key) = (&self.name, key.to_string());
-                TableError::Invalid(format!("{name} is divided by id % {count}; {key:?} is no id"))
+                TableError::Invalid(format!(
+                    "table {name} is partitioned by id % {count}, but {key:?} is not a numeric ID"
+                ))
             })?,
         };
         Ok((number % self.partitions.len() as u64) as usize)

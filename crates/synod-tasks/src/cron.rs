@@ -34,7 +34,7 @@ fn next(pattern: &str, now: u64) -> Result<u64, TaskError> {
     let wrong = |reason: String| TaskError::BadPattern { pattern: pattern.to_owned(), reason };
     let cron: Cron = pattern.parse().map_err(|error| wrong(format!("{error}")))?;
     let from = DateTime::<Utc>::from_timestamp_millis(now as i64);
-    let from = from.ok_or_else(|| wrong("this machine's clock is wrong".to_owned()))?;
+    let from = from.ok_or_else(|| wrong("the system clock is out of range".to_owned()))?;
     let next = cron.find_next_occurrence(&from, false);
     let next = next.map_err(|error| wrong(format!("{error}")))?;
     Ok(next.timestamp_millis() as u64)

@@ -25,27 +25,33 @@ pub enum TaskError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// Such a name cannot stand in a key.
-    #[error("`{name}` is no name for a queue or a task: 1 to 200 of a-z A-Z 0-9 - _ . : @")]
+    #[error(
+        "invalid queue or task name `{name}`: use 1 to 200 characters from a-z A-Z 0-9 - _ . : @"
+    )]
     BadName {
         /// Which.
         name: String,
     },
     /// A task has 1 MiB at most, as it stands in JSON.
-    #[error("the task has {bytes} bytes; at most 1 MiB: put the data elsewhere and say where")]
+    #[error(
+        "the task is {bytes} bytes, which exceeds the limit of 1 MiB; store the data elsewhere \
+         and pass a reference to it"
+    )]
     TooLarge {
         /// How many.
         bytes: usize,
     },
     /// It would be waited for in vain.
     #[error(
-        "there is no task `{name}`; only one that was given this name, within a day, can be waited for"
+        "task `{name}` not found; you can only wait for a task that was given this name within \
+         the last 24 hours"
     )]
     Unknown {
         /// Which.
         name: String,
     },
     /// Not a pattern of cron's.
-    #[error("`{pattern}` is no time for cron: {reason}")]
+    #[error("invalid cron expression `{pattern}`: {reason}")]
     BadPattern {
         /// As given.
         pattern: String,

@@ -190,7 +190,8 @@ impl<K: Kv> Shift<'_, K> {
                 let soon = pause.filter(|pause| *pause < UPKEEP);
                 self.retries.extend(soon.map(|pause| Instant::now() + pause));
             }
-            Err(_) => self.begin(&|_| std::future::ready(Err("it panicked".to_owned())), held),
+            Err(_) => self
+                .begin(&|_| std::future::ready(Err("the task handler panicked".to_owned())), held),
         }
     }
 

@@ -55,7 +55,7 @@ impl From<RequestError> for Failure {
             }
             RequestError::Overloaded => Failure::new(429, error.to_string()),
             _ if error.happened() == Happened::Unknown => {
-                Failure::new(500, format!("{error}; a write may have happened"))
+                Failure::new(500, format!("{error}; a write may have been applied"))
             }
             _ => Failure::new(500, error.to_string()),
         }

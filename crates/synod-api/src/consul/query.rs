@@ -30,7 +30,9 @@ impl Query {
         };
         let pairs = text.split('&').filter(|pair| !pair.is_empty());
         if pairs.clone().count() > MOST_PARAMETERS {
-            return Err(Failure::bad(format!("More than {MOST_PARAMETERS} parameters")));
+            return Err(Failure::bad(format!(
+                "Request exceeds the limit of {MOST_PARAMETERS} parameters"
+            )));
         }
         let query = Query(pairs.map(pair).collect::<Result<_, Failure>>()?);
         demand_datacenter(query.text("dc"))?;

@@ -29,7 +29,7 @@ pub enum Rejection {
     #[error("invalid alarm request")]
     InvalidAlarm,
     /// A try to clear NOSPACE while the disk is full. etcd lets an operator do that.
-    #[error("NOSPACE stands as long as the disk is full")]
+    #[error("the NOSPACE alarm stays active while the disk is full")]
     AlarmStands,
     /// A downgrade to this version, which is none that there is a way to.
     #[error("invalid downgrade target version")]
@@ -59,7 +59,7 @@ pub enum Rejection {
     #[error("watch ended: {0}")]
     WatchEnded(String),
     /// The node's answer does not fit the request: a bug here.
-    #[error("the node's answer does not fit the request")]
+    #[error("the node's response does not match the request")]
     UnexpectedAnswer,
 }
 
@@ -116,7 +116,8 @@ impl Rejection {
             Rejection::InvalidAlarm => (Code::InvalidArgument, "etcdserver: invalid alarm request"),
             Rejection::AlarmStands => (
                 Code::FailedPrecondition,
-                "synod: NOSPACE stands as long as the disk is full, and ends by itself: make room",
+                "synod: the NOSPACE alarm stays active while the disk is full and clears \
+                 automatically; free up disk space",
             ),
             Rejection::DowngradeTarget => {
                 (Code::InvalidArgument, "etcdserver: invalid downgrade target version")
@@ -135,7 +136,7 @@ impl Rejection {
             Rejection::Unsupported(what) => (Code::Unimplemented, what),
             Rejection::WatchEnded(reason) => (Code::Unavailable, reason),
             Rejection::UnexpectedAnswer => {
-                (Code::Internal, "synod: the node's answer does not fit the request")
+                (Code::Internal, "synod: the node's response does not match the request")
             }
         }
     }

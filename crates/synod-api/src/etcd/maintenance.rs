@@ -15,16 +15,19 @@ use super::error::{Rejection, unexpected};
 use super::header::header;
 
 /// The refusals of what this server does not do.
-pub const SNAPSHOT_UNSUPPORTED: Rejection =
-    Rejection::Unsupported("synod: Snapshot is not supported, this node has no store on disk");
+pub const SNAPSHOT_UNSUPPORTED: Rejection = Rejection::Unsupported(
+    "synod: Snapshot is not supported because this node does not store its data on disk",
+);
 /// See [`SNAPSHOT_UNSUPPORTED`].
 pub const ALARM_ACTIVATE_UNSUPPORTED: Rejection = Rejection::Unsupported(
-    "synod: alarms cannot be raised by hand, NOSPACE follows the state of the disk",
+    "synod: alarms cannot be activated manually; NOSPACE is raised and cleared automatically \
+     based on disk space",
 );
 
 /// See [`SNAPSHOT_UNSUPPORTED`].
 pub const ALARM_ELSEWHERE_UNSUPPORTED: Rejection = Rejection::Unsupported(
-    "synod: a member knows only its own alarms; send this to the member that it is about",
+    "synod: each member manages only its own alarms; send this request to the member that raised \
+     the alarm",
 );
 
 /// The request behind Status, Alarm and Defragment, and behind a health check.

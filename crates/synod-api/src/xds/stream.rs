@@ -52,7 +52,7 @@ pub struct Update {
 
 /// The stream is to be ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("a stream may ask for {MOST_NAMES} services at most")]
+#[error("the stream exceeds the limit of {MOST_NAMES} services")]
 pub struct TooManyNames;
 
 impl Stream {
@@ -115,7 +115,7 @@ impl Stream {
         self.subscriptions.iter().filter_map(|(kind, subscription)| {
             let (name, _) = subscription.names.iter().find(|(_, known)| known.is_rejected)?;
             let (client, name, why) = (&self.client, shortened(name), &subscription.rejection);
-            Some(format!("xDS client `{client}` rejects the {kind:?} of `{name}`: {why}"))
+            Some(format!("xDS client `{client}` rejected the {kind:?} of `{name}`: {why}"))
         })
     }
 
@@ -131,7 +131,7 @@ impl Stream {
         let one = instances.find(|instance| socket_of(instance).is_none())?;
         let (id, address) = (&one.id, one.address());
         Some(format!(
-            "xDS leaves out `{id}` at {address}: register it with an IP address and a port"
+            "xDS skipped instance `{id}` at {address}: register it with an IP address and a port"
         ))
     }
 }

@@ -34,22 +34,22 @@ pub enum IdError {
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The clock shows a time for which the layout has no bits.
-    #[error("this machine's clock is outside of what ids of this kind can tell; set it")]
+    #[error("the system clock is outside the time range of this ID layout; correct the clock")]
     Clock,
     /// This very number was asked for.
-    #[error("machine number {machine} is taken")]
+    #[error("machine number {machine} is already in use")]
     MachineTaken {
         /// Which.
         machine: u32,
     },
     /// All are.
-    #[error("all {machines} machine numbers are taken")]
+    #[error("all {machines} machine numbers are in use")]
     AllTaken {
         /// How many there are.
         machines: u32,
     },
     /// Somebody else uses these keys.
-    #[error("key `{key}` does not hold a record of machine numbers")]
+    #[error("key `{key}` does not contain a machine number record")]
     NotOurs {
         /// Which.
         key: String,

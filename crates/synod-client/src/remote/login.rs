@@ -48,7 +48,7 @@ impl Login {
             let mut server = AuthClient::new(server.clone());
             // All requests wait for this one.
             let answer = tokio::time::timeout(PATIENCE, server.authenticate(request)).await;
-            let late = || Status::unavailable("no answer to name and password");
+            let late = || Status::unavailable("the authentication request timed out");
             *token = match answer.unwrap_or_else(|_| Err(late())) {
                 Ok(answer) => Token::of(&answer.into_inner().token)?,
                 Err(status) if status.message() == NOT_ENABLED => Token::NotNeeded,
@@ -76,7 +76,9 @@ impl Login {
 impl Token {
     fn of(text: &str) -> Result<Token, Status> {
         let token = HeaderValue::from_str(text);
-        let mut token = token.map_err(|_| Status::internal("the server's token is no text"))?;
+        let mut token = token.map_err(|_| {
+            Status::internal("the server returned an auth token that is not valid text")
+        })?;
         // It is not printed, nor kept where headers are remembered.
         token.set_sensitive(true);
         Ok(Token::Given(token))

@@ -66,8 +66,9 @@ fn of_transport(endpoint: &str, source: &(dyn Error + 'static)) -> ClientError {
     let (endpoint, mut reason) = (endpoint.to_owned(), deepest.to_string());
     if reason.contains(NO_FRAME) && endpoint.starts_with("http://") {
         // The first bytes of TLS, read as HTTP/2.
-        reason =
-            format!("it does not answer in HTTP/2; if it speaks TLS, write https:// ({reason})");
+        reason = format!(
+            "the server did not respond with HTTP/2; if it uses TLS, use https:// ({reason})"
+        );
     }
     if connecting {
         ClientError::Unreachable { endpoint, reason }

@@ -14,25 +14,25 @@ use super::{Authorities, provider, reason};
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum PemError {
     /// Nothing between `-----BEGIN CERTIFICATE-----` and its end.
-    #[error("it holds no certificate in PEM form")]
+    #[error("no certificate in PEM format was found")]
     NoCertificate,
     /// One of them cannot be read.
-    #[error("a certificate in it cannot be read: {0}")]
+    #[error("a certificate in the file cannot be parsed: {0}")]
     BadCertificate(String),
     /// No key without a password.
-    #[error("it holds no private key in PEM form, or one that needs a password")]
+    #[error("no private key in PEM format was found, or the key is password-protected")]
     NoKey,
     /// Of a kind that is not supported.
-    #[error("its key cannot be used: {0}")]
+    #[error("the private key cannot be used: {0}")]
     BadKey(String),
     /// They do not belong together.
-    #[error("it is not the key of the certificate")]
+    #[error("the private key does not match the certificate")]
     OtherKey,
     /// Not a list of revoked certificates.
-    #[error("it is no list of revoked certificates")]
+    #[error("not a valid certificate revocation list")]
     NoRevocations,
     /// This machine trusts nobody.
-    #[error("this system has no certificates of authorities; name those to trust")]
+    #[error("no system CA certificates were found; specify the CA certificates to trust")]
     NoSystemAuthorities,
 }
 

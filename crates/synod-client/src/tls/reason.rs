@@ -12,20 +12,20 @@ pub fn reason(error: &Error) -> String {
         Error::InvalidCertificate(error) => of_certificate(error),
         Error::AlertReceived(alert) => of_alert(*alert),
         Error::NoCertificatesPresented => {
-            "it has shown no certificate, and one is demanded here".into()
+            "the peer presented no certificate, but one is required".into()
         }
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "it does not speak TLS (http:// in the place of https://?)".into()
+            "the peer does not use TLS (check for http:// instead of https://)".into()
         }
         Error::PeerIncompatible(PeerIncompatible::NoCipherSuitesInCommon) => {
-            "it knows none of the cipher suites that are allowed here".into()
+            "the peer supports none of the allowed cipher suites".into()
         }
         Error::PeerIncompatible(
             PeerIncompatible::Tls12NotOffered
             | PeerIncompatible::Tls12NotOfferedOrEnabled
             | PeerIncompatible::Tls13RequiredForQuic
             | PeerIncompatible::SupportedVersionsExtensionRequired,
-        ) => "it speaks no version of TLS that is allowed here".into(),
+        ) => "the peer supports none of the allowed TLS versions".into(),
         other => other.to_string(),
     }
 }
@@ -38,36 +38,45 @@ pub fn reason_of_io(error: &io::Error) -> Option<String> {
 
 fn of_certificate(error: &CertificateError) -> String {
     match error {
-        CertificateError::Expired => "its certificate has expired".into(),
+        CertificateError::Expired => "the peer's certificate has expired".into(),
         CertificateError::ExpiredContext { time, not_after } => {
-            format!("its certificate expired {} ago", between(*not_after, *time))
+            format!("the peer's certificate expired {} ago", between(*not_after, *time))
         }
-        CertificateError::NotValidYet => "its certificate is not valid yet".into(),
+        CertificateError::NotValidYet => "the peer's certificate is not valid yet".into(),
         CertificateError::NotValidYetContext { time, not_before } => {
             let wait = between(*time, *not_before);
-            format!("its certificate is not valid before {wait} from now; are both clocks right?")
+            format!(
+                "the peer's certificate is not valid for another {wait}; check the clocks on both \
+                 machines"
+            )
         }
-        CertificateError::Revoked => "its certificate is revoked".into(),
+        CertificateError::Revoked => "the peer's certificate is revoked".into(),
         CertificateError::UnknownIssuer => {
-            "its certificate comes from an authority that is not trusted here".into()
+            "the peer's certificate is signed by an untrusted CA".into()
         }
-        CertificateError::NotValidForName => "its certificate is for another name".into(),
+        CertificateError::NotValidForName => {
+            "the peer's certificate is for a different name".into()
+        }
         CertificateError::NotValidForNameContext { expected, presented } => {
             let names: Vec<&str> = presented.iter().map(|name| name_in(name)).collect();
             let names = if names.is_empty() { "no name".to_owned() } else { names.join(", ") };
-            format!("its certificate is for {names}, not for {}", expected.to_str())
+            format!("the peer's certificate is for {names}, not for {}", expected.to_str())
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "its certificate is not made for this side of a connection (extended key usage)".into()
+            "the peer's certificate is not valid for this side of the connection (extended key \
+             usage)"
+                .into()
         }
         CertificateError::ApplicationVerificationFailure => {
-            "its certificate is good, but its name is not allowed here".into()
+            "the peer's certificate is valid, but its name is not allowed".into()
         }
         // Of the library that looks at certificates, of which only this one is met in practice.
         CertificateError::Other(error) if error.to_string().contains("CaUsedAsEndEntity") => {
-            "its certificate is that of an authority (CA:TRUE), which may only sign others".into()
+            "the peer's certificate is a CA certificate (CA:TRUE), which can only sign other \
+             certificates"
+                .into()
         }
-        other => format!("its certificate cannot be used: {other}"),
+        other => format!("the peer's certificate cannot be used: {other}"),
     }
 }
 
@@ -78,19 +87,20 @@ fn name_in(presented: &str) -> &str {
 
 fn of_alert(alert: AlertDescription) -> String {
     let what = match alert {
-        AlertDescription::CertificateRequired => "it demands a certificate",
-        AlertDescription::UnknownCA => "it does not trust the authority of our certificate",
-        AlertDescription::CertificateExpired => "it says that our certificate has expired",
-        AlertDescription::CertificateRevoked => "it says that our certificate is revoked",
+        AlertDescription::CertificateRequired => "the peer requires a certificate",
+        AlertDescription::UnknownCA => "the peer does not trust the CA of our certificate",
+        AlertDescription::CertificateExpired => "the peer reports that our certificate has expired",
+        AlertDescription::CertificateRevoked => "the peer reports that our certificate is revoked",
         AlertDescription::BadCertificate | AlertDescription::CertificateUnknown => {
-            "it does not accept our certificate"
+            "the peer does not accept our certificate"
         }
-        AlertDescription::AccessDenied => "it does not let the name in our certificate in",
-        AlertDescription::ProtocolVersion => "it allows other versions of TLS only",
+        AlertDescription::AccessDenied => "the peer does not allow the name in our certificate",
+        AlertDescription::ProtocolVersion => "the peer requires a different TLS version",
         AlertDescription::HandshakeFailure => {
-            "it refuses: it may demand a certificate, or other cipher suites"
+            "the peer rejected the handshake: it may require a certificate or different cipher \
+             suites"
         }
-        other => return format!("it refuses with TLS alert {other:?}"),
+        other => return format!("the peer rejected the connection with TLS alert {other:?}"),
     };
     what.into()
 }

@@ -128,7 +128,7 @@ async fn run(router: &Router, chore: Chore) -> Result<(), TableError> {
         Chore::Steer { table, group, voters } => {
             let (errand, duty) = (router.errand(&table), Duty::Steer(voters));
             while errand.lead(group, duty.clone(), false).await? == Some(Outcome::Underway) {
-                errand.pause("it is still moving").await?;
+                errand.pause("the replicas are still being moved").await?;
             }
             Ok(())
         }

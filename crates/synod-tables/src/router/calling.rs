@@ -33,7 +33,7 @@ impl Router {
     pub(crate) async fn roster(&self) -> Result<Roster, TableError> {
         match self.call(NodeId::NONE, Call::Roster).await {
             Ok(Outcome::Roster(roster)) => Ok(roster),
-            _ => Err(TableError::Unavailable("this node is stopping, or overloaded".into())),
+            _ => Err(TableError::Unavailable("this node is shutting down or overloaded".into())),
         }
     }
 }
@@ -57,7 +57,10 @@ impl Errand<'_> {
     pub(crate) async fn pause(self, why: &str) -> Result<(), TableError> {
         let spent = self.began.elapsed();
         if spent >= PATIENCE {
-            return Err(TableError::Unavailable(format!("a partition of {}: {why}", self.name)));
+            return Err(TableError::Unavailable(format!(
+                "a partition of table {}: {why}",
+                self.name
+            )));
         }
         sleep((spent / 4).clamp(LEAST_PAUSE, LONGEST_PAUSE)).await;
         Ok(())
@@ -145,7 +148,7 @@ impl Errand<'_> {
             if let Some(node) = nodes.into_iter().chain(members).find(|node| search.is_new(node)) {
                 return Ok(Some(node));
             }
-            self.pause("it has no leader that can be reached and is not overloaded").await?;
+            self.pause("its leader is missing, unreachable or overloaded").await?;
             search.tried.clear();
             // An election of coordination must not hold up that of a partition.
             if !std::mem::take(&mut search.met_replica) || self.began.elapsed() > PATIENCE / 2 {

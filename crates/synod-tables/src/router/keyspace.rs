@@ -19,7 +19,12 @@ impl Router {
         if anew || !is_theirs(&table) {
             table = Box::pin(self.refresh(REDIS_TABLE)).await?;
         }
-        let taken = || format!("the table {REDIS_TABLE} has rows; Redis's keys need its name");
+        let taken = || {
+            format!(
+                "the table name {REDIS_TABLE} is needed for Redis keys, but a regular table \
+                 already uses it"
+            )
+        };
         demand(is_theirs(&table), taken).map(|()| table)
     }
 

@@ -95,7 +95,7 @@ impl Router {
                 return Ok(new);
             }
         }
-        Err(TableError::Unavailable("others keep changing the catalog".into()))
+        Err(TableError::Unavailable("too many concurrent updates to the table catalog".into()))
     }
 
     pub(crate) async fn look(&self) -> Result<Overview, TableError> {
@@ -144,7 +144,7 @@ fn decode_table(record: &KeyValue) -> Result<Table, TableError> {
 
 fn foreign(record: &KeyValue) -> TableError {
     let key = String::from_utf8_lossy(&record.key);
-    TableError::Invalid(format!("the key {key:?} holds no record that this version has written"))
+    TableError::Invalid(format!("key {key:?} does not contain a record that this version can read"))
 }
 
 /// The first byte of every record.

@@ -76,7 +76,7 @@ impl Router {
         noted.await?;
         match unheard {
             0 => Ok(()),
-            _ => Err(TableError::Unavailable(format!("{unheard} members do not answer"))),
+            _ => Err(TableError::Unavailable(format!("{unheard} members are not responding"))),
         }
     }
 
@@ -111,7 +111,7 @@ impl Errand<'_> {
     /// A partition does not serve what the copy of the table says. The taker knows best whether a handover is
     /// over, so the catalog need not be written before requests go on.
     pub(super) async fn follow_handover(self) -> Result<(), TableError> {
-        self.pause("it is being made, split or merged").await?;
+        self.pause("it is being created, split or merged").await?;
         let table = self.router.refresh(self.name).await?;
         let Some(handover) = &table.handover else { return Ok(()) };
         let asked = async {

@@ -64,10 +64,10 @@ impl Errand<'_> {
     pub(super) async fn scan(self, mut span: Span, limit: u32) -> Result<Page, TableError> {
         let most = limit as usize;
         let is_sane = (1..=MAX_PAGE_ROWS).contains(&most);
-        demand(is_sane, || format!("a page has 1 to {MAX_PAGE_ROWS} rows"))?;
+        demand(is_sane, || format!("the page size must be 1 to {MAX_PAGE_ROWS} rows"))?;
         let is_short =
             span.to.iter().chain([&span.from]).all(|key| key.stored().len() <= 1 + MAX_KEY_BYTES);
-        demand(is_short, || format!("a key has at most {MAX_KEY_BYTES} bytes"))?;
+        demand(is_short, || format!("the key exceeds the limit of {MAX_KEY_BYTES} bytes"))?;
         let mut page = Page::default();
         loop {
             let table = self.table().await?;
@@ -137,7 +137,7 @@ impl Errand<'_> {
             if met.get_or_insert((holder, Instant::now())).1.elapsed() > LOCK_PATIENCE {
                 Box::pin(self.settle(group, holder)).await.map_err(TableError::harmless)?;
             }
-            self.pause("other transactions hold its keys").await?;
+            self.pause("the keys are locked by other transactions").await?;
         }
     }
 
@@ -145,9 +145,9 @@ impl Errand<'_> {
     async fn get_over(self, refusal: Answer) -> Result<(), TableError> {
         match refusal {
             Answer::Moved => self.follow_handover().await.map_err(TableError::harmless),
-            Answer::Again => self.pause("other transactions are in the way").await,
+            Answer::Again => self.pause("the transaction conflicts with other transactions").await,
             Answer::TooLarge => Err(TableError::Invalid(format!(
-                "a transaction reads at most {MAX_TXN_BYTES} bytes"
+                "the transaction exceeds the read limit of {MAX_TXN_BYTES} bytes"
             ))),
             _ => Err(TableError::unexpected()),
         }
@@ -156,14 +156,16 @@ impl Errand<'_> {
 
 fn check(txn: &Txn) -> Result<(), TableError> {
     demand(txn.keys().count() <= MAX_TXN_STEPS, || {
-        format!("a transaction has at most {MAX_TXN_STEPS} conditions, reads and writes")
+        format!("the transaction exceeds the limit of {MAX_TXN_STEPS} conditions, reads and writes")
     })?;
     demand(txn.values().all(|value| value.len() <= MAX_VALUE_BYTES), || {
-        format!("a value has at most {MAX_VALUE_BYTES} bytes")
+        format!("the value exceeds the limit of {MAX_VALUE_BYTES} bytes")
     })?;
     let bytes: usize =
         txn.keys().map(|key| key.stored()).chain(txn.values()).map(|b| b.len()).sum();
-    demand(bytes <= MAX_TXN_BYTES, || format!("a transaction has at most {MAX_TXN_BYTES} bytes"))
+    demand(bytes <= MAX_TXN_BYTES, || {
+        format!("the transaction exceeds the limit of {MAX_TXN_BYTES} bytes")
+    })
 }
 
 fn divide(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part>, TableError> {
@@ -184,7 +186,7 @@ fn divide(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part>, TableErro
         return Err(TableError::CrossPartition(table.name.clone()));
     }
     demand(parts.len() <= MAX_PARTS, || {
-        format!("a transaction spans at most {MAX_PARTS} partitions")
+        format!("the transaction exceeds the limit of {MAX_PARTS} partitions")
     })?;
     Ok(parts)
 }

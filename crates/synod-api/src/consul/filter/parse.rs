@@ -11,7 +11,7 @@ pub(super) fn expression(text: &str, sample: &Value) -> Result<Expression, Strin
     let expression = parser.any(0)?;
     match parser.rest.trim() {
         "" => Ok(expression),
-        _ => Err(parser.expected("`and`, `or` or the end")),
+        _ => Err(parser.expected("`and`, `or` or the end of the expression")),
     }
 }
 
@@ -41,7 +41,7 @@ impl Parser<'_> {
 
     fn one(&mut self, depth: usize) -> Result<Expression, String> {
         if depth > MOST_DEPTH {
-            return Err(format!("nested more than {MOST_DEPTH} deep"));
+            return Err(format!("nested more than {MOST_DEPTH} levels deep"));
         }
         if self.word("not") {
             return Ok(Expression::Not(Box::new(self.one(depth + 1)?)));
@@ -57,7 +57,9 @@ impl Parser<'_> {
         let (selector, test, wanted) = self.comparison()?;
         if !test.fits(self.sample, &selector) {
             let selector = selector.join(".");
-            return Err(format!("selector {selector:?} is unknown, or cannot be compared so"));
+            return Err(format!(
+                "selector {selector:?} is unknown or does not support this operator"
+            ));
         }
         Ok(Expression::Match { selector, test, wanted })
     }

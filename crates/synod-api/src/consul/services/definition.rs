@@ -143,7 +143,7 @@ impl ServiceDefinition {
             };
             let defined = definition.defined(&id, definition.probe(may_run_programs)?)?;
             if !ids.insert(defined.check.id.clone()) {
-                return Err(Failure::bad(format!("Two checks have the ID {:?}", defined.check.id)));
+                return Err(Failure::bad(format!("Duplicate check ID {:?}", defined.check.id)));
             }
             checks.push(defined);
         }
@@ -156,7 +156,7 @@ impl ServiceDefinition {
             return Err(Failure::unsupported("Consul's service mesh (Kind, Connect)"));
         }
         if !self.socket_path.is_empty() || !self.ports.is_empty() {
-            return Err(Failure::unsupported("SocketPath or Ports; give Address and Port"));
+            return Err(Failure::unsupported("SocketPath or Ports; use Address and Port"));
         }
         if matches!(self.address.as_str(), "0.0.0.0" | "::" | "[::]") {
             return Err(Failure::bad("Invalid service address"));
@@ -220,7 +220,7 @@ fn given<'a>(
     more: &'a [CheckDefinition],
 ) -> Result<Vec<&'a CheckDefinition>, Failure> {
     if more.len() > MOST_CHECKS {
-        return Err(Failure::bad(format!("A request has {MOST_CHECKS} checks at most")));
+        return Err(Failure::bad(format!("Request exceeds the limit of {MOST_CHECKS} checks")));
     }
     let none = CheckDefinition::default();
     Ok([one].into_iter().chain(more).filter(|check| **check != none).collect())

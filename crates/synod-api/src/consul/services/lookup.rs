@@ -24,7 +24,9 @@ pub fn instance_on(catalog: &Catalog, node: &str, id: &str) -> Result<Arc<Listed
     match (found.iter().find(|one| is_by_consul(&one.instance)), &found[..]) {
         (Some(one), _) | (None, [one]) => Ok(Arc::clone(one)),
         (None, []) => Err(Failure::unknown("service", id)),
-        (None, _) => Err(Failure::new(409, format!("Several services have an instance {id:?}"))),
+        (None, _) => {
+            Err(Failure::new(409, format!("Multiple services have an instance with ID {id:?}")))
+        }
     }
 }
 

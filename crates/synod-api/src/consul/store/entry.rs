@@ -95,7 +95,7 @@ impl Found {
     pub(super) fn push(&mut self, entry: Entry) -> Result<(), Failure> {
         self.bytes += entry.bytes();
         if self.bytes > MOST_ANSWER_BYTES {
-            let reason = "The answer would be larger than 64 MiB; ask for a longer prefix";
+            let reason = "Response would exceed the limit of 64 MiB; use a longer prefix";
             return Err(Failure::new(413, reason));
         }
         self.entries.push(entry);

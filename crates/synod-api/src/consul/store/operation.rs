@@ -79,7 +79,8 @@ impl Operation {
             return Err(Failure::new(413, reason));
         }
         let operation = |Step { kv }| {
-            let kv = kv.ok_or_else(|| Failure::unsupported("other operations than KV here"))?;
+            let kv =
+                kv.ok_or_else(|| Failure::unsupported("transaction operations other than KV"))?;
             demand_default(&[&kv.namespace, &kv.partition])?;
             let Written { verb, key, value, flags, index, session, .. } = kv;
             let verb = verb.ok_or_else(|| Failure::bad("Missing Verb"))?;

@@ -53,7 +53,9 @@ impl Plan {
                 visited += below(&ledger.values, &operation.key).take(MOST_VISITED + 1).count();
             }
             if visited > MOST_VISITED {
-                let reason = format!("The trees of a transaction have {MOST_VISITED} keys at most");
+                let reason = format!(
+                    "Tree operations in the transaction exceed the limit of {MOST_VISITED} keys"
+                );
                 return Err(Failure::new(413, reason));
             }
             guarded.extend((walks || !is_tree).then_some(operation));

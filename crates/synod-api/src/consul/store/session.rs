@@ -92,7 +92,7 @@ impl SessionDefinition {
         }
         let ids = session.node_checks.iter().chain(session.service_checks.iter().map(|c| &c.id));
         if ids.clone().count() > MOST_CHECKS {
-            return Err(Failure::bad(format!("A session has {MOST_CHECKS} checks at most")));
+            return Err(Failure::bad(format!("Session exceeds the limit of {MOST_CHECKS} checks")));
         }
         for id in ids.filter(|id| session.node != AGENT || *id != SERF_HEALTH) {
             let missing = || Failure::new(500, format!("Missing check '{id}' registration"));
@@ -107,7 +107,9 @@ impl SessionDefinition {
 
     fn validate(&self) -> Result<(), Failure> {
         if self.name.len() + self.ttl.len() > MOST_NAME_BYTES {
-            return Err(Failure::bad(format!("A name has {MOST_NAME_BYTES} bytes at most")));
+            return Err(Failure::bad(format!(
+                "Session name exceeds the limit of {MOST_NAME_BYTES} bytes"
+            )));
         }
         if !matches!(self.behavior.as_str(), "" | "release" | "delete") {
             return Err(Failure::bad(format!("Invalid Behavior setting '{}'", self.behavior)));

@@ -73,9 +73,9 @@ fn frames(answer: LargeAnswer) -> impl Stream<Item = Result<Frame<Bytes>, Status
                 let next = match (rest, bytes_left) {
                     (Some(rest), Some(bytes_left)) => Next::Keys { answer, rest, bytes_left },
                     (None, Some(0)) => Next::End(answer),
-                    _ => {
-                        Next::Trailers(Status::internal("the answer has another length than told"))
-                    }
+                    _ => Next::Trailers(Status::internal(
+                        "the response length does not match the announced length",
+                    )),
                 };
                 (Ok(Frame::data(data)), Some(next))
             }
@@ -104,7 +104,9 @@ fn begin(answer: &LargeAnswer) -> Result<Bytes, Status> {
 
 /// The refusal of an answer whose length gRPC cannot tell.
 pub(super) fn too_long() -> Status {
-    Status::resource_exhausted("the answer has more than 4 GiB: ask for less at a time")
+    Status::resource_exhausted(
+        "the response exceeds the limit of 4 GiB; request a smaller range or set a limit",
+    )
 }
 
 /// The next keys, and those behind them.

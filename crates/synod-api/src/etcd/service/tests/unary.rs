@@ -241,7 +241,10 @@ fn the_space_alarm_is_listed_and_cannot_be_cleared_while_the_disk_is_full() {
         assert_eq!(listed.alarms, [pb::AlarmMember { member_id: 1, alarm: 1 }]);
         let (code, words) = seen(full.alarm(clear).await);
         assert_eq!(code, Code::FailedPrecondition);
-        assert!(words.contains("NOSPACE stands") && words.contains("make room"), "{words}");
+        assert!(
+            words.contains("NOSPACE alarm stays active") && words.contains("free up disk space"),
+            "{words}"
+        );
         let mut roomy = MaintenanceClient::new(serve(TestNode::default()));
         assert_eq!(roomy.alarm(clear).await.unwrap().into_inner().alarms, []);
     });
