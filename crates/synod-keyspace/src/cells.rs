@@ -245,13 +245,13 @@ pub(crate) fn read(
     key: &[u8],
 ) -> Result<Option<(Bytes, LogIndex)>, EngineError> {
     let Some(mut cell) = engine.get(Space::Data, key)? else { return Ok(None) };
-    let as_of = *cell.last_chunk().ok_or_else(|| damaged("a cell is too short"))?;
+    let as_of = *cell.last_chunk().ok_or_else(|| damaged("a stored record is too short"))?;
     cell.truncate(cell.len() - size_of::<u64>());
     Ok(Some((cell, LogIndex(u64::from_le_bytes(as_of)))))
 }
 
 fn misfit(index: LogIndex) -> EngineError {
-    damaged(format!("entry {index} does not fit its cells"))
+    damaged(format!("log entry {index} does not match the stored records"))
 }
 
 fn size_in(head: &Head) -> (u64, u64) {

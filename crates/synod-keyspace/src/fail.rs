@@ -54,7 +54,7 @@ pub(crate) fn demand(holds: bool, fail: impl Into<Fail>) -> Result<()> {
 }
 
 pub(crate) fn damaged(what: impl std::fmt::Display) -> EngineError {
-    EngineError::Damaged(format!("Redis's keyspace: {what}"))
+    EngineError::Damaged(format!("Redis keyspace: {what}"))
 }
 
 impl From<&'static str> for Fail {

@@ -86,7 +86,7 @@ impl Engine {
         inner.set("runs_scripts", kind == Kind::Scripts)?;
         let ask = |_: &Lua, question| match ASK.is_set() {
             true => ASK.with(|ask| ask(question)),
-            false => Err(mlua::Error::runtime("no command can be called here")),
+            false => Err(mlua::Error::runtime("Redis commands cannot be called in this context")),
         };
         inner.set("ask", lua.create_function(ask)?)?;
         for source in SANDBOX {

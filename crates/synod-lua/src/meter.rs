@@ -37,10 +37,12 @@ pub const FRACTION: usize = 600;
 pub const COMMAND: usize = 1000;
 
 pub const OUT_OF_STEPS: Halt = Halt::Exceeded(
-    "ERR Script exceeded the limit on work (about 0.4 seconds); nothing was changed. Do less in one call",
+    "ERR Script exceeded the limit on work (about 0.4 seconds); nothing was changed. Split the \
+     work into smaller calls",
 );
 pub const OUT_OF_MEMORY: Halt = Halt::Exceeded(
-    "ERR Script exceeded the limit on memory (256 MiB); nothing was changed. Do less in one call",
+    "ERR Script exceeded the limit on memory (256 MiB); nothing was changed. Split the work into \
+     smaller calls",
 );
 const OUT_OF_TIME: Halt =
     Halt::Exceeded("ERR Script exceeded the limit on time (10 seconds); nothing was changed");

@@ -75,11 +75,14 @@ impl Decoder {
             Value::Set(members) => distinct(members.iter())?,
             Value::Hash(fields) => {
                 let is_sound = fields.iter().all(|field| field.expires_at <= Some(MAX_FIELD_TIME));
-                ensure(is_sound, "a field's time is out of range")?;
+                ensure(is_sound, "a hash field's expiration time is out of range")?;
                 distinct(fields.iter().map(|field| &field.name))?;
             }
             Value::SortedSet(members) => {
-                ensure(members.iter().all(|(_, score)| !score.is_nan()), "a score is no number")?;
+                ensure(
+                    members.iter().all(|(_, score)| !score.is_nan()),
+                    "a score is not a number",
+                )?;
                 distinct(members.iter().map(|(member, _)| member))?;
             }
             Value::Stream(stream) if self.is_done() => self.seen.tail(self.form, input, stream)?,
@@ -94,7 +97,7 @@ impl Decoder {
             LIST_OF_LISTPACKS => match input.number()? {
                 1 => items.push(input.string()?),
                 2 => items.extend(self.unpack(input)?),
-                _ => return Err(RdbError::Damaged("a node of a list has no known form")),
+                _ => return Err(RdbError::Damaged("a list node has an unknown encoding")),
             },
             _ => items.extend(self.unpack(input)?),
         }
@@ -164,13 +167,13 @@ fn score_as_text(input: &mut Input<impl Read>) -> Result<f64> {
 
 fn parse<T: FromStr>(text: &[u8]) -> Result<T> {
     let number = str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-    number.ok_or(RdbError::Damaged("a score or a time is no number"))
+    number.ok_or(RdbError::Damaged("a score or an expiration time is not a number"))
 }
 
 pub fn distinct<'a>(names: impl Iterator<Item = &'a Bytes>) -> Result<()> {
     let mut names: Vec<&Bytes> = names.collect();
     names.sort_unstable();
-    ensure(names.is_sorted_by(|a, b| a != b), "a name is twice in one collection")
+    ensure(names.is_sorted_by(|a, b| a != b), "a collection has a duplicate member or field")
 }
 
 /// Passes over what a module wrote; the name of its type.
@@ -185,7 +188,7 @@ pub fn skip_module(input: &mut Input<impl Read>) -> Result<String> {
             3 => _ = input.array::<4>()?,
             4 => _ = input.array::<8>()?,
             5 => _ = input.string()?,
-            _ => return Err(RdbError::Damaged("a module's data has no known form")),
+            _ => return Err(RdbError::Damaged("module data has an unknown encoding")),
         }
     }
 }
@@ -199,7 +202,7 @@ fn skip_array(input: &mut Input<impl Read>) -> Result<()> {
         match input.number()? {
             0 | 3 => _ = input.string()?,
             1 | 2 => _ = input.array::<8>()?,
-            _ => return Err(RdbError::Damaged("an element of an array has no known form")),
+            _ => return Err(RdbError::Damaged("an array element has an unknown encoding")),
         }
     }
     Ok(())

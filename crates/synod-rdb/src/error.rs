@@ -6,28 +6,28 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum RdbError {
     /// It does not begin as a snapshot does.
-    #[error("it is not an RDB file")]
+    #[error("not an RDB file")]
     NotRdb,
     /// Of a version whose types may mean anything.
-    #[error("it is of RDB version {0}, which is not known")]
+    #[error("unsupported RDB version {0}")]
     Version(u16),
     /// The bytes are not those that were written.
-    #[error("it is damaged: its checksum is wrong")]
+    #[error("the data is corrupt: checksum mismatch")]
     Checksum,
     /// The bytes end before the data does.
-    #[error("it is cut off")]
+    #[error("the data is truncated")]
     CutOff,
     /// No Redis writes this.
-    #[error("it is damaged: {0}")]
+    #[error("the data is corrupt: {0}")]
     Damaged(&'static str),
     /// Nothing says how long a record is, so what follows it cannot be read either.
-    #[error("it has a record of the unknown type {0}: it is damaged, or of a newer server")]
+    #[error("unknown record type {0}: the data is corrupt or was written by a newer server")]
     UnknownType(u8),
     /// A sound value of another kind, such as a module's. With the name of its type.
-    #[error("it holds a value of the type {0}")]
+    #[error("unsupported value type {0}")]
     Foreign(String),
     /// It would take more memory than is allowed.
-    #[error("it has a value that is too large to unpack")]
+    #[error("a value is too large to decode within the memory limit")]
     TooLarge,
     /// The reader failed.
     #[error("{0}")]

@@ -81,7 +81,7 @@ impl<R: Read> Input<R> {
             0x40..0x80 => u16::from_be_bytes([first & 0x3f, self.byte()?]).into(),
             0x80 => u32::from_be_bytes(self.array()?).into(),
             0x81 => u64::from_be_bytes(self.array()?),
-            _ => return Err(RdbError::Damaged("a length has no known form")),
+            _ => return Err(RdbError::Damaged("a length has an unknown encoding")),
         })
     }
 
@@ -96,7 +96,8 @@ impl<R: Read> Input<R> {
                 self.budget.charge(length)?;
                 let length = usize::try_from(length).map_err(|_| RdbError::TooLarge)?;
                 let bytes = lzf::expand(&self.bytes(packed)?, length).map(Bytes::from);
-                return bytes.ok_or(RdbError::Damaged("a compressed string does not unpack"));
+                return bytes
+                    .ok_or(RdbError::Damaged("a compressed string cannot be decompressed"));
             }
             first => {
                 let length = self.number_from(first)?;

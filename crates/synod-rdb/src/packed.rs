@@ -12,7 +12,7 @@ pub const END: u8 = 0xff;
 /// In place of a count that two bytes do not hold.
 pub const UNCOUNTED: usize = 0xffff;
 
-pub const MALFORMED: &str = "a packed collection is malformed";
+pub const MALFORMED: &str = "a collection in a compact encoding is malformed";
 
 /// What is left of a packed string.
 pub struct Cursor(pub Bytes);

@@ -25,7 +25,7 @@ pub fn restore(payload: &[u8]) -> Result<Value> {
     let mut input = Input::new(body, MAX_RESTORED_BYTES);
     let value = Decoder::begin(input.byte()?, version, &mut input)?.piece(&mut input, u64::MAX)?;
     ensure(!value.is_nothing(), "a collection is empty")?;
-    ensure(input.source.is_empty(), "bytes follow the value")?;
+    ensure(input.source.is_empty(), "unexpected trailing bytes after the value")?;
     Ok(value)
 }
 

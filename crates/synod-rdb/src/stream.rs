@@ -12,8 +12,9 @@ use crate::input::{Budget, Input};
 use crate::listpack::Listpack;
 use crate::{Consumer, Group, Pending, Stream, StreamEntry, StreamId};
 
-const BAD_NODE: &str = "a node of a stream is malformed";
-const BAD_PENDING: &str = "a group and its consumers disagree on what is pending";
+const BAD_NODE: &str = "a stream node is malformed";
+const BAD_PENDING: &str =
+    "the pending entries of a consumer group do not match those of its consumers";
 
 /// What is remembered of the entries so far.
 #[derive(Default)]
@@ -36,7 +37,7 @@ impl Seen {
                 deleted += 1;
                 continue;
             };
-            ensure(entry.id > self.last, "the ids of a stream do not ascend")?;
+            ensure(entry.id > self.last, "stream IDs are not in ascending order")?;
             self.first.get_or_insert(entry.id);
             self.last = entry.id;
             self.count += 1;
@@ -57,7 +58,7 @@ impl Seen {
         let agree = length == self.count
             && stream.last_id >= self.last
             && (length..=i64::MAX as u64).contains(&stream.entries_added);
-        ensure(agree, "the counters of a stream disagree with its entries")?;
+        ensure(agree, "the counters of a stream do not match its entries")?;
         for _ in 0..input.number()? {
             let (name, last_id) = (input.string()?, id(input)?);
             input.budget.charge(size_of::<Group>() as u64)?;

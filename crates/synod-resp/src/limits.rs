@@ -21,8 +21,9 @@ pub const MAX_CROSS_BYTES: usize = 8 * MIB;
 /// What is said to more.
 #[must_use]
 pub fn too_large_to_cross() -> String {
-    let limit = format!("keys of several partitions have at most {} MiB", MAX_CROSS_BYTES / MIB);
-    format!("CROSSSLOT {limit} in one command; give them a common {{tag}}")
+    let limit =
+        format!("keys in different partitions exceed the limit of {} MiB", MAX_CROSS_BYTES / MIB);
+    format!("CROSSSLOT {limit} per command; give them a common {{tag}}")
 }
 
 /// Databases that `SELECT` chooses from.

@@ -30,7 +30,7 @@ impl From<ProtocolError> for Reply {
         Reply::error(match error {
             ProtocolError::Broken(why) => format!("ERR Protocol error: {why}"),
             ProtocolError::TooLarge => {
-                format!("ERR a command or a transaction has at most {MAX_COMMAND_BYTES} bytes")
+                format!("ERR command or transaction exceeds the limit of {MAX_COMMAND_BYTES} bytes")
             }
         })
     }

@@ -90,7 +90,9 @@ fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
         false => "ERR Bad data format",
     })?;
     if largest_element(&value).is_some_and(|bytes| bytes > MAX_COMMAND_BYTES) {
-        return Err(format!("ERR an element has at most {} MiB", MAX_COMMAND_BYTES >> 20).into());
+        return Err(
+            format!("ERR element exceeds the limit of {} MiB", MAX_COMMAND_BYTES >> 20).into()
+        );
     }
     if let Value::Hash(fields) = &mut value {
         fields.retain(|field| field.expires_at.is_none_or(|at| at >= db.now()));

@@ -75,7 +75,8 @@ fn copy(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     demand((from, db.caller.db) != (to, target), SAME)?;
     let is_free = db.within(target, |db| db.find(to))?.is_none() || replaces;
     let Some(object) = db.find(from)?.filter(|_| is_free) else { return Ok(false.into()) };
-    let too_large = || format!("ERR a copy has at most {} MiB", MAX_CHANGE_BYTES >> 20);
+    let too_large =
+        || format!("ERR value to copy exceeds the limit of {} MiB", MAX_CHANGE_BYTES >> 20);
     let parcel = db.pack(from, object, MAX_CHANGE_BYTES)?.ok_or_else(too_large)?;
     db.within(target, |db| {
         db.notify(to, Class::New, "new");
@@ -90,7 +91,7 @@ fn encoding(object: Object) -> &'static str {
 }
 
 fn untracked(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let refusal = "ERR Synod evicts no keys, and does not track when or how often they are used";
+    let refusal = "ERR Synod does not evict keys and does not track their access time or frequency";
     demand(db.find(args.word()?)?.is_none(), refusal).map(|()| Reply::Nil)
 }
 
@@ -114,7 +115,7 @@ fn fence(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, owner) = (args.word()?, args.word().ok());
     args.end()?;
     let Some(object) = db.find(name)? else { return Ok(Reply::Nil) };
-    demand(db.borrowed.is_empty(), "CROSSSLOT a token is not told across partitions")?;
+    demand(db.borrowed.is_empty(), "CROSSSLOT fencing tokens cannot be read across partitions")?;
     let is_held = match owner {
         Some(owner) => object.kind == Kind::String && db.string(name)?.is_some_and(|v| v == *owner),
         None => true,

@@ -26,7 +26,7 @@ pub(super) const COMMANDS: Family = &[
 fn publish(db: &mut Db, args: &mut Args<'_>, is_shard: bool) -> Result<Reply> {
     let (channel, text) = (args.word()?.clone(), args.word()?.clone());
     if channel.len() > MAX_KEY_BYTES {
-        return Err(format!("ERR the name of a channel has at most {MAX_KEY_BYTES} bytes").into());
+        return Err(format!("ERR channel name exceeds the limit of {MAX_KEY_BYTES} bytes").into());
     }
     db.spend(ELEMENT_COST + channel.len() + text.len())?;
     let mut steps = 0;

@@ -108,7 +108,7 @@ fn may_write(db: &Db, flags: u16) -> Result<()> {
 }
 
 const NOT_EVERYWHERE: &str =
-    "ERR this command is about all partitions, and cannot be in a script or a transaction";
+    "ERR this command affects all partitions and is not allowed in a script or a transaction";
 
 #[cfg(test)]
 mod tests {

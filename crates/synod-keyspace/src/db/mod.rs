@@ -222,7 +222,7 @@ impl Db {
     /// Fails unless this command can have that key.
     pub fn reach(&mut self, name: &Bytes) -> Result<()> {
         if name.len() > MAX_KEY_BYTES {
-            return Err(format!("ERR the name of a key has at most {MAX_KEY_BYTES} bytes").into());
+            return Err(format!("ERR key name exceeds the limit of {MAX_KEY_BYTES} bytes").into());
         } else if self.partitions == 1 && self.lent.is_empty() {
             return Ok(());
         }
@@ -326,7 +326,7 @@ impl Db {
 const MAX_PREFETCHED_BYTES: usize = 128;
 
 fn decode(cell: &[u8]) -> Result<(Object, &[u8])> {
-    Ok(Object::read(cell).ok_or_else(|| damaged("a key does not decode"))?)
+    Ok(Object::read(cell).ok_or_else(|| damaged("cannot decode a key"))?)
 }
 
 impl Deref for Db {

@@ -163,7 +163,7 @@ pub(super) fn as_one(db: &mut Db, batch: &Batch) -> Result<Vec<u8>> {
     for words in commands {
         commands::run(db, words, EVERYWHERE)?.encode(batch.protocol, &mut reply);
         if reply.len() > MAX_READ_BYTES {
-            return Err(exceeded("answer", MAX_READ_BYTES));
+            return Err(exceeded("return", MAX_READ_BYTES));
         }
     }
     Ok(reply)

@@ -270,7 +270,7 @@ fn fatal(fail: Fail) -> EngineError {
     refusal(fail).map_or_else(|error| error, |answer| damaged(format!("{answer:?}")))
 }
 
-const MALFORMED: &str = "ERR the partition's leader does not understand this node";
+const MALFORMED: &str = "ERR the partition leader cannot decode the request from this node";
 
 const MAX_SKEW_MS: u64 = 10_000;
 const SWEEP_EVERY_MS: u64 = 10;

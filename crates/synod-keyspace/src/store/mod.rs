@@ -81,7 +81,7 @@ impl Store {
             (Edit::Delete, None) => return Ok(()),
             (Edit::Splice(span, bytes), cell) => {
                 let old = cell.and_then(|cell| cell.get(span.clone()));
-                let old = old.ok_or_else(|| damaged("a cell is shorter than it should be"))?;
+                let old = old.ok_or_else(|| damaged("a stored record is shorter than expected"))?;
                 Edit::Splice(span.start..span.start + bytes.len(), old)
             }
             (_, cell) => cell.map_or(Edit::Delete, Edit::Put),
@@ -105,7 +105,7 @@ impl Store {
     /// Counts work, or memory, against what one command may take. Trees and strings count what they give.
     pub fn spend(&mut self, bytes: usize) -> Result<()> {
         if bytes > MAX_READ_BYTES || self.spent - self.began.0 + bytes > MAX_READ_BYTES {
-            return Err(exceeded("go through", MAX_READ_BYTES));
+            return Err(exceeded("process", MAX_READ_BYTES));
         }
         self.spent += bytes;
         Ok(())
@@ -175,8 +175,8 @@ impl Store {
 }
 
 pub(crate) fn exceeded(what: &str, bytes: usize) -> Fail {
-    let limit = format!("a command, script or transaction may {what} {} MiB", bytes >> 20);
-    Halt::Exceeded(format!("ERR {limit}, and this is more; nothing was changed")).into()
+    let limit = format!("a command, script or transaction may {what} at most {} MiB", bytes >> 20);
+    Halt::Exceeded(format!("ERR limit exceeded: {limit}; nothing was changed")).into()
 }
 
 /// What a look at a cell is worth, and an element that a command is given, in bytes.

@@ -57,10 +57,7 @@ impl Tree {
 
     /// Gives the value that the key had.
     pub fn put(self, store: &mut Store, key: &[u8], value: &[u8]) -> Result<Option<Bytes>> {
-        demand(
-            key.len() <= MAX_KEY_BYTES,
-            "ERR a member or the name of a field has at most 1 MiB",
-        )?;
+        demand(key.len() <= MAX_KEY_BYTES, "ERR member or field name exceeds the limit of 1 MiB")?;
         let path = self.find(store, Seek::Key(key))?;
         let old = path.value(store)?;
         if old.as_deref() != Some(value) {

@@ -54,7 +54,10 @@ impl Courier {
                 other => return Ok(other),
             }
         }
-        Err(Trouble::NotDone("its keys could not be gathered; give them a common {tag}".into()))
+        Err(Trouble::NotDone(
+            "the keys could not be collected from their partitions; give them a common {tag}"
+                .into(),
+        ))
     }
 
     /// `Locked`: somebody has taken it for abandoned.
@@ -109,7 +112,7 @@ impl Courier {
     ) -> Result<(), Trouble> {
         let spent = obstacle.began.elapsed();
         if spent > PATIENCE {
-            return Err(Trouble::NotDone("commands over several partitions hold its keys".into()));
+            return Err(Trouble::NotDone("the keys are locked by cross-partition commands".into()));
         }
         obstacle.holder.take_if(|(known, _)| *known != holder);
         if obstacle.holder.get_or_insert((holder, Instant::now())).1.elapsed() > LOCK_PATIENCE {

@@ -90,7 +90,7 @@ impl Courier {
             }
         };
         let until = (began + PATIENCE).max(Instant::now() + LAST_CHANCE);
-        let unheard = |_| Trouble::Unknown("no leader of its partition has answered".into());
+        let unheard = |_| Trouble::Unknown("the partition leader did not respond".into());
         timeout_at(until, tries).await.map_err(unheard)?
     }
 
@@ -270,11 +270,11 @@ impl Obstacle {
 
 impl Trouble {
     pub fn unexpected() -> Self {
-        Trouble::Unknown("an answer does not fit its request".into())
+        Trouble::Unknown("the response does not match the request".into())
     }
 
     fn reply_lost() -> Self {
-        Trouble::Unknown("its reply was lost with a leader".into())
+        Trouble::Unknown("the reply was lost in a leader change".into())
     }
 
     /// The same, where an earlier try may have been done.
@@ -318,8 +318,12 @@ impl From<&'static str> for Trouble {
 impl From<Trouble> for Reply {
     fn from(trouble: Trouble) -> Self {
         match trouble {
-            Trouble::NotDone(why) => Reply::error(format!("TRYAGAIN it was not done: {why}")),
-            Trouble::Unknown(why) => Reply::error(format!("UNKNOWN it may have been done: {why}")),
+            Trouble::NotDone(why) => {
+                Reply::error(format!("TRYAGAIN the command was not executed: {why}"))
+            }
+            Trouble::Unknown(why) => {
+                Reply::error(format!("UNKNOWN the command may have been executed: {why}"))
+            }
             Trouble::Refused(words) => Reply::Error(words),
         }
     }

@@ -16,7 +16,7 @@ pub(super) fn command(sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
             Reply::array(names.iter().map(|name| commands::named(name).map(describe)))
         }
         // To an error redis-cli shows the hints that it has itself.
-        ("docs", _) => return Err("ERR Synod has no texts about commands".into()),
+        ("docs", _) => return Err("ERR Synod does not provide command documentation".into()),
         ("getkeys", words) => {
             let spec = commands::find(words).map_err(|_| "ERR Invalid command specified")?;
             if spec.keys == Keys::None {

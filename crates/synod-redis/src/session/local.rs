@@ -102,7 +102,7 @@ impl Session<'_> {
             () = killed, if spec.is(BLOCKS) => {}
         }
         self.is_closing = true;
-        Trouble::Unknown("the connection ends".into()).into()
+        Trouble::Unknown("the connection is closing".into()).into()
     }
 
     async fn log_in(&mut self, args: &[Bytes]) -> Result<Reply, Trouble> {

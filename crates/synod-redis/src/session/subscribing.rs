@@ -33,12 +33,14 @@ impl Session<'_> {
         };
         if names.iter().any(|name| name.len() > MAX_KEY_BYTES) {
             return Err(
-                format!("ERR the name of a channel has at most {MAX_KEY_BYTES} bytes").into()
+                format!("ERR channel name exceeds the limit of {MAX_KEY_BYTES} bytes").into()
             );
         }
         let (joins, courier) = (!command.ends_with("unsubscribe"), self.courier().await?);
         if joins && self.topics[kind].len() + names.len() > MAX_TOPICS {
-            return Err(format!("ERR a connection has at most {MAX_TOPICS} subscriptions").into());
+            return Err(
+                format!("ERR connection exceeds the limit of {MAX_TOPICS} subscriptions").into()
+            );
         }
         let topics: Vec<Topic> = match names {
             [] => self.topics[kind].iter().cloned().collect(),

@@ -52,7 +52,9 @@ impl Session<'_> {
     async fn mark(&mut self, names: &[Bytes]) -> Result<Reply, Trouble> {
         let all = self.watched.iter().map(|one| &one.key.1).chain(names);
         if all.map(|name| name.len() + 16).sum::<usize>() > MAX_WATCHED_BYTES {
-            return Err(format!("ERR watched keys have at most {MAX_WATCHED_BYTES} bytes").into());
+            return Err(
+                format!("ERR watched keys exceed the limit of {MAX_WATCHED_BYTES} bytes").into()
+            );
         }
         let (courier, mut parts) = (self.courier().await?, BTreeMap::new());
         for name in names {
@@ -102,7 +104,8 @@ impl Session<'_> {
             {
                 refusal.encode(self.protocol, out);
             } else if out.len() > replies.len() + MAX_COMMAND_BYTES && !is_sent(spec) {
-                Reply::error("ERR the replies are too long").encode(self.protocol, out);
+                Reply::error("ERR the transaction's replies are too large")
+                    .encode(self.protocol, out);
             } else if let Err(trouble) = self.local(spec, &words, out).await {
                 // The transaction was done, and must not be sent again.
                 let is_theirs = matches!(trouble, Trouble::Refused(_));

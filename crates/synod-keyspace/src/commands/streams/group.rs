@@ -199,9 +199,9 @@ impl Group {
         {
             let id = Id::of_key(&item.key);
             let delivery = match consumer {
-                Some(_) => {
-                    self.delivery(db, id)?.ok_or_else(|| damaged("a delivery is missing"))?
-                }
+                Some(_) => self
+                    .delivery(db, id)?
+                    .ok_or_else(|| damaged("a pending stream entry is missing"))?,
                 None => Delivery::from_bytes(item.value)?,
             };
             if delivery.idle(db) >= idle {

@@ -105,7 +105,9 @@ impl Entry {
         while !rest.is_empty() {
             db.spend(ELEMENT_COST)?;
             let word = take_number(&mut rest).and_then(|length| rest.split_off(..length as usize));
-            words.push(value.slice_ref(word.ok_or_else(|| damaged("an entry does not decode"))?));
+            words.push(
+                value.slice_ref(word.ok_or_else(|| damaged("cannot decode a stream entry"))?),
+            );
         }
         Ok(Entry { id, words })
     }
