@@ -164,9 +164,8 @@ fn secure(
     address: &str,
     tls: Option<&Tls>,
 ) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
-    let tls = tls.ok_or_else(|| {
-        io::Error::other("it speaks TLS, and this worker has no certificate of its own")
-    })?;
+    let tls = tls
+        .ok_or_else(|| io::Error::other("the peer uses TLS, but this worker has no certificate"))?;
     let name = server_name(address).map_err(io::Error::other)?;
     let session = ClientConnection::new(tls.config(&[]), name).map_err(io::Error::other)?;
     Ok(StreamOwned::new(session, stream))
@@ -207,7 +206,7 @@ fn get(
     }
     if head.content_length != Some(bytes) {
         let found = head.content_length.unwrap_or_default();
-        return Err(TryError::Lasting(format!("it has {found} bytes instead of {bytes}")));
+        return Err(TryError::Lasting(format!("the response has {found} bytes, expected {bytes}")));
     }
     let mut left = bytes;
     while left > 0 {
@@ -218,7 +217,7 @@ fn get(
         let piece = read.map_err(|error| {
             TryError::Spoilt(match is_lack(&error) {
                 true => FetchError::Local(error),
-                false => FetchError::Unreadable(format!("it broke off: {error}")),
+                false => FetchError::Unreadable(format!("the transfer was interrupted: {error}")),
             })
         })?;
         let take = piece.len().min(usize::try_from(left).unwrap_or(usize::MAX));
@@ -243,7 +242,7 @@ fn read_head(connection: &mut Connection) -> io::Result<Head> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     let status = line.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3)?.parse().ok());
-    let status = status.ok_or_else(|| odd("not an HTTP/1.1 answer"))?;
+    let status = status.ok_or_else(|| odd("not an HTTP/1.1 response"))?;
     let mut content_length = None;
     loop {
         line.clear();
@@ -254,7 +253,7 @@ fn read_head(connection: &mut Connection) -> io::Result<Head> {
             }
             Some(_) => {}
             None if line == "\r\n" => return Ok(Head { status, content_length }),
-            None => return Err(odd("its headers do not end")),
+            None => return Err(odd("the response headers are too long or incomplete")),
         }
     }
 }
@@ -318,9 +317,9 @@ mod tests {
         assert_eq!(fetched(vec![busy, good]), Ok(b"hello".to_vec()));
         for (answer, why) in [
             ("HTTP/1.1 404 no\r\ncontent-length: 0\r\n\r\n", "404"),
-            ("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nhell", "instead of 5"),
-            ("HTTP/1.1 200 OK\r\n\r\nhello", "instead of 5"),
-            ("HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhel", "broke off"),
+            ("HTTP/1.1 200 OK\r\ncontent-length: 4\r\n\r\nhell", "expected 5"),
+            ("HTTP/1.1 200 OK\r\n\r\nhello", "expected 5"),
+            ("HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhel", "was interrupted"),
         ] {
             let error = fetched(vec![answer]).unwrap_err();
             assert!(error.contains(why), "{answer}: {error}");

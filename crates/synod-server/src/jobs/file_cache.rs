@@ -107,14 +107,17 @@ impl FileCache {
                 ReadError::Client(error) => failed(io::Error::other(format!("{key}: {error}"))),
                 ReadError::Stopping => JobError::Cancelled,
             })?;
-            let missing = || failed(io::Error::other(format!("the store has no key {key}")));
+            let missing =
+                || failed(io::Error::other(format!("key {key} not found in the key-value store")));
             let piece = piece.ok_or_else(missing)?;
             check.add(&piece);
             file.write_all(&piece).map_err(failed)?;
         }
         if !check.is(&self.sent) {
-            let what =
-                format!("what is under {} is not what was sent", self.sent.job.files_prefix());
+            let what = format!(
+                "the data under {} does not match the submitted files",
+                self.sent.job.files_prefix()
+            );
             return Err(failed(io::Error::new(io::ErrorKind::InvalidData, what)));
         }
         Ok(())

@@ -118,8 +118,8 @@ impl<'a, K: Kv> Following<'a, K> {
         }
         let id = &self.id;
         let message = format!(
-            "no worker is left: start nodes or workers that take jobs, and job {id} goes on; or end it \
-             with `synod jobs cancel {id}`"
+            "no workers are left: start nodes or workers that accept jobs and job {id} will \
+             continue, or cancel it with `synod jobs cancel {id}`"
         );
         Err(JobError::OnCluster { message }.into())
     }
@@ -132,8 +132,8 @@ impl<'a, K: Kv> Following<'a, K> {
         }
         let (id, seconds) = (&self.id, since.elapsed().as_secs());
         let message = format!(
-            "the cluster has not answered for {seconds} s ({error}); job {id} goes on once it does: see \
-             `synod jobs show {id}`"
+            "the cluster has not responded for {seconds} s ({error}); job {id} will continue when \
+             the cluster recovers: see `synod jobs show {id}`"
         );
         Err(JobError::OnCluster { message }.into())
     }
@@ -185,7 +185,8 @@ impl<'a, K: Kv> Following<'a, K> {
             Some(asked) if asked.elapsed() < PATIENCE => Ok(()),
             Some(_) => {
                 let id = &self.id;
-                let message = format!("job {id} was told to stop, but nobody has confirmed it");
+                let message =
+                    format!("cancellation of job {id} was requested but has not been confirmed");
                 Err(JobError::OnCluster { message }.into())
             }
         }
@@ -198,8 +199,8 @@ impl<'a, K: Kv> Following<'a, K> {
         }
         let id = &self.id;
         let message = format!(
-            "no node has taken job {id}: start nodes or workers that take jobs, and it goes on; or end it \
-             with `synod jobs cancel {id}`"
+            "no node has accepted job {id}: start nodes or workers that accept jobs and it will \
+             run, or cancel it with `synod jobs cancel {id}`"
         );
         Err(JobError::OnCluster { message }.into())
     }
@@ -211,7 +212,9 @@ impl<'a, K: Kv> Following<'a, K> {
         match apply(self.kv, change).await {
             Applied::Yes(_) => {
                 let message =
-                    "no node took the job: start nodes that take jobs; nothing was done".to_owned();
+                    "no node accepted the job, so it was withdrawn without running: start nodes \
+                     that accept jobs"
+                        .to_owned();
                 Err(JobError::OnCluster { message }.into())
             }
             // Somebody has just begun, or nobody knows: look again.

@@ -31,7 +31,8 @@ pub(super) fn within(spec: &JobSpec, own_bytes: Option<u64>) -> (JobSpec, Option
     let asked = spec.memory_bytes;
     let Some(own) = own_bytes.filter(|own| *own < asked) else { return (spec.clone(), None) };
     let why = format!(
-        "this node gives jobs {} MiB of memory, this one asks for {}: it runs with less (--job-memory)",
+        "this node limits jobs to {} MiB of memory (--job-memory), but the job requests {} MiB: \
+         it runs with the lower limit",
         own >> 20,
         asked >> 20
     );

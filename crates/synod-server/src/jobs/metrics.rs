@@ -73,12 +73,28 @@ impl JobMetrics {
         let tasks = Family::<TaskLabel, Gauge>::default();
         let bytes = Family::<BytesLabel, Gauge>::default();
         let (workers, slots) = (Gauge::default(), Gauge::default());
-        registry.register("synod_jobs", "Jobs in the records, by state", jobs.clone());
-        registry.register("synod_jobs_ended", "Jobs whose end this node has seen", ended.clone());
-        registry.register("synod_job_tasks", "Tasks of jobs that have not ended", tasks.clone());
-        registry.register("synod_job_bytes", "Bytes of jobs that have not ended", bytes.clone());
-        registry.register("synod_job_workers", "Workers that are registered", workers.clone());
-        registry.register("synod_job_slots", "Tasks that they run at a time", slots.clone());
+        registry.register("synod_jobs", "Number of recorded jobs, by state", jobs.clone());
+        registry.register(
+            "synod_jobs_ended",
+            "Jobs that this node has seen finish, by result",
+            ended.clone(),
+        );
+        registry.register(
+            "synod_job_tasks",
+            "Tasks of active jobs, by kind and state",
+            tasks.clone(),
+        );
+        registry.register(
+            "synod_job_bytes",
+            "Input size and bytes read, spilled and written by active jobs",
+            bytes.clone(),
+        );
+        registry.register("synod_job_workers", "Number of registered workers", workers.clone());
+        registry.register(
+            "synod_job_slots",
+            "Number of tasks that the registered workers can run concurrently",
+            slots.clone(),
+        );
         let tasks_of = |kind| {
             let gauge = |state| tasks.get_or_create(&TaskLabel { kind, state }).clone();
             Tasks {

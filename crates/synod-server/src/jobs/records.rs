@@ -29,11 +29,13 @@ pub(super) async fn apply<K: Kv>(kv: &K, change: Change) -> Applied {
         Ok((header, result)) if result.succeeded => Applied::Yes(header.revision),
         Ok(_) => Applied::No,
         Err(ClientError::Request(RequestError::TooLarge)) => {
-            tracing::warn!("jobs: the store refuses a change of records: it is too large");
+            tracing::warn!(
+                "jobs: the key-value store rejected an update of the job records: it is too large"
+            );
             Applied::TooLarge
         }
         Err(error) => {
-            tracing::debug!("jobs: a change of records has no answer: {error}");
+            tracing::debug!("jobs: no response to an update of the job records: {error}");
             if error.happened() == Happened::No { Applied::No } else { Applied::Unknown }
         }
     }

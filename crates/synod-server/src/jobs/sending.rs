@@ -67,7 +67,10 @@ pub(super) async fn remove<K: Kv>(kv: &K, id: &JobId) {
         .if_created_at(id.key(JobKey::Record), Revision(0))
         .delete_prefix(id.files_prefix());
     if let Err(error) = kv.txn(change.into_txn()).await {
-        tracing::debug!("jobs: files of job {id}, which will not be, stay for a day: {error}");
+        tracing::debug!(
+            "jobs: cannot remove the files of unsubmitted job {id}; they are kept for a day: \
+             {error}"
+        );
     }
 }
 
@@ -121,7 +124,10 @@ async fn first_of<K: Kv>(kv: &K, sent: &FilePack) -> Result<(String, Revision), 
 
 /// The files of a job are not as they were stored.
 pub(super) fn gone(id: &JobId) -> JobError {
-    let what = format!("the files that came with job {id} are gone from the store: submit it anew");
+    let what = format!(
+        "the files submitted with job {id} are no longer in the key-value store: submit the job \
+         again"
+    );
     JobError::BadSpec { what }
 }
 

@@ -120,7 +120,7 @@ async fn serve<K: Kv>(
     let only_here = are_loopback(&sockets);
     let none = || OptionsError::BadAddress {
         address: options.listen.clone(),
-        why: "it names no address of this machine".into(),
+        why: "it does not resolve to an address of this machine".into(),
     };
     let first = sockets.first().ok_or_else(none)?;
     let (address, url) = (first.socket.local_addr().map_err(ServerError::Runtime)?, first.url());
@@ -188,7 +188,7 @@ fn halt_on_signals(
             }
         };
         next().await;
-        tracing::info!("leaving as soon as nobody needs this worker's outputs");
+        tracing::info!("draining: this worker will exit when its outputs are no longer needed");
         drain.send_replace(true);
         // Either way it is time to go.
         drop(tokio::time::timeout(limit, next()).await);

@@ -121,7 +121,7 @@ async fn create_job<K: Kv>(
         totals: Totals::default(),
     };
     let value = encode(&record).map_err(|error| JobError::BadSpec {
-        what: format!("it cannot be sent to a cluster: {error}"),
+        what: format!("the job cannot be submitted to a cluster: {error}"),
     })?;
     let written = match value.len() {
         bytes if bytes > MAX_SPEC_BYTES => Err(too_large(bytes)),
@@ -135,8 +135,8 @@ async fn create_job<K: Kv>(
 
 fn too_large(bytes: usize) -> SubmitError {
     let what = format!(
-        "its inputs and options take {bytes} bytes, at most {MAX_SPEC_BYTES} can be sent to a cluster: name \
-         folders or patterns instead of single files"
+        "its inputs and options take {bytes} bytes, which exceeds the limit of {MAX_SPEC_BYTES} \
+         for a cluster: specify directories or patterns instead of individual files"
     );
     JobError::BadSpec { what }.into()
 }
@@ -201,9 +201,10 @@ pub async fn retry_job<K: Kv>(kv: &K, id: &JobId) -> Result<JobId, SubmitError> 
 pub async fn retry_job_with<K: Kv>(kv: &K, id: &JobId, jobs: &Jobs) -> Result<JobId, SubmitError> {
     let refused = |what: &str| JobError::BadSpec { what: format!("job {id} {what}") };
     let (_, found) = kv.get(id.key(JobKey::Record)).await?;
-    let found = found.ok_or_else(|| refused("is not known: see `synod jobs list`"))?;
+    let found = found.ok_or_else(|| refused("not found: see `synod jobs list`"))?;
     let record: Option<JobRecord> = decode(&found.value);
-    let record = record.ok_or_else(|| refused("was written by another version of this program"))?;
+    let record =
+        record.ok_or_else(|| refused("was submitted by a different version of this program"))?;
     match record.state {
         JobState::Failed(_) | JobState::Cancelled => {
             match submit_job_with(kv, &record.spec, jobs).await {
@@ -216,14 +217,15 @@ pub async fn retry_job_with<K: Kv>(kv: &K, id: &JobId, jobs: &Jobs) -> Result<Jo
         JobState::Done(manifest) => {
             let Counters { maps_given_up, reduces_given_up, .. } = manifest.counters;
             Err(match maps_given_up + reduces_given_up {
-                0 => refused("is done: there is nothing to try again"),
+                0 => refused("succeeded: there is nothing to retry"),
                 lost => refused(&format!(
-                    "is done, although without {lost} of its tasks: to have all, run it with another output"
+                    "completed without {lost} of its tasks: for a complete result, run it again \
+                     with a different output"
                 )),
             }
             .into())
         }
-        _ => Err(refused("has not ended: cancel it first, or wait").into()),
+        _ => Err(refused("is still active: cancel it first, or wait for it to finish").into()),
     }
 }
 

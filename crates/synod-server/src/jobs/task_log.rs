@@ -123,7 +123,7 @@ pub(super) fn read_log(folder: &Path, task: TaskId, attempt: u32) -> io::Result<
     let left_out = pieces.first().copied().unwrap_or(0);
     if left_out > 0 {
         let bytes = left_out * PIECE_BYTES as u64;
-        log.extend_from_slice(format!("\n... {bytes} bytes are left out here ...\n").as_bytes());
+        log.extend_from_slice(format!("\n... {bytes} bytes omitted ...\n").as_bytes());
     }
     for number in pieces {
         match fs::read(piece_of(&head, number)) {
@@ -175,7 +175,7 @@ mod tests {
         let (_, rest) = read.split_once("\n... ").unwrap();
         let left_out: usize = rest.split_once(' ').unwrap().0.parse().unwrap();
         let said = 13 * all as usize;
-        let notice = format!("\n... {left_out} bytes are left out here ...\n");
+        let notice = format!("\n... {left_out} bytes omitted ...\n");
         assert_eq!(read.len() - notice.len() + left_out, said);
     }
 

@@ -60,9 +60,10 @@ impl EndedAttempt {
     pub(super) fn untellable(self) -> Self {
         let error = match self.result {
             Ok(_) => JobError::Task {
-                message: "the store does not take what the task has to tell: it has too many side \
-                          files or counters"
-                    .to_owned(),
+                message:
+                    "the key-value store rejected the task's result: it has too many side files \
+                     or counters"
+                        .to_owned(),
                 permanent: true,
                 bad_record: None,
             },
@@ -148,7 +149,7 @@ impl StoredPlan {
 
     fn get(&self) -> Result<&JobPlan, JobError> {
         let parsed = self.parsed.get_or_init(|| decode(&self.pieces.concat()));
-        let what = || "its stored plan does not parse: submit it again".to_owned();
+        let what = || "its stored plan cannot be parsed: submit the job again".to_owned();
         parsed.as_ref().ok_or_else(|| JobError::BadSpec { what: what() })
     }
 }
@@ -181,7 +182,7 @@ impl AttemptTask {
         let began = Instant::now();
         pool.run(move || {
             let result = catch_unwind(AssertUnwindSafe(|| self.run())).unwrap_or_else(|_| {
-                let error = std::io::Error::other("it panicked; the log says where");
+                let error = std::io::Error::other("the task panicked; see the log for details");
                 Err(JobError::io("run a task in", &self.folder, error).into())
             });
             self.failpoints.attempt_ended(&self.held);
@@ -211,7 +212,7 @@ impl AttemptTask {
                 log.line(why.as_bytes());
             }
             Err(AttemptError::AheadUnreadable(map)) => {
-                let why = format!("what was fetched of task {map} ahead is unreadable: once more");
+                let why = format!("the prefetched output of task {map} is unreadable; retrying");
                 log.line(why.as_bytes());
             }
         }
@@ -289,7 +290,10 @@ impl CoordinatorTask {
                 result
             });
             let result = catch_unwind(done).unwrap_or_else(|_| {
-                WorkResult::failed(work, "it panicked; the coordinator's log says where")
+                WorkResult::failed(
+                    work,
+                    "the thread panicked; see the coordinator's log for details",
+                )
             });
             drop(results.blocking_send(ThreadResult::Work(self.id, self.number, result)));
         })
@@ -356,7 +360,10 @@ impl CoordinatorTask {
         let _first: Result<(), _> = self.published.set(manifest.clone());
         self.failpoints.published();
         if let Err(left) = destination.tidy(&self.progress) {
-            tracing::warn!("jobs: the output of job {} is complete, but {left}", self.id);
+            tracing::warn!(
+                "jobs: the output of job {} is complete, but cleanup failed: {left}",
+                self.id
+            );
         }
     }
 }
@@ -367,7 +374,9 @@ pub(super) fn remove_late_output(spec: JobSpec, id: JobId, stores: Stores) {
         let destination = Destination::of(&spec, &id, &stores);
         let cleaned = destination.and_then(|destination| destination.clean(&Progress::new()));
         if let Err(error) = cleaned {
-            tracing::warn!("jobs: what was made too late for job {id} stays: {error}");
+            tracing::warn!(
+                "jobs: cannot remove the output that was created after job {id} ended: {error}"
+            );
         }
     }));
 }

@@ -169,7 +169,9 @@ impl Ahead {
             let began = Instant::now();
             let fetched = catch_unwind(AssertUnwindSafe(|| order.fetch(&connections)));
             let fetched = fetched.unwrap_or_else(|_| {
-                Err(FetchError::Unreadable("it panicked; the log says where".to_owned()))
+                Err(FetchError::Unreadable(
+                    "the prefetch panicked; see the log for details".to_owned(),
+                ))
             });
             self.shared.ended(order, fetched, began.elapsed());
         }
@@ -383,12 +385,12 @@ impl Shared {
                     Found::Here { partitions: piece.partitions.clone(), offset: piece.offset }
                 }
                 Err(FetchError::Unreadable(why)) => {
-                    tracing::debug!("jobs: {} gives nothing ahead: {why}", piece.address);
+                    tracing::debug!("jobs: cannot prefetch from {}: {why}", piece.address);
                     leave_alone = true;
                     Found::Missing
                 }
                 Err(FetchError::Local(error)) => {
-                    tracing::debug!("jobs: no more is fetched ahead for job {job}: {error}");
+                    tracing::debug!("jobs: prefetching stopped for job {job}: {error}");
                     of_job.stopped.store(true, Relaxed);
                     Found::Missing
                 }

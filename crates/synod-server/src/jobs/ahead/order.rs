@@ -53,7 +53,7 @@ impl Order {
     pub(super) fn fetch(&self, connections: &Connections) -> Result<(), FetchError> {
         let Piece { map, attempt, address, partitions, bytes, .. } = &self.piece;
         if self.stopped.load(Relaxed) {
-            return Err(FetchError::Unreadable("it is not wanted any more".to_owned()));
+            return Err(FetchError::Unreadable("the prefetch is no longer needed".to_owned()));
         }
         let coming = self.coming();
         let file = BufWriter::new(File::create(&coming).map_err(FetchError::Local)?);
@@ -93,7 +93,7 @@ impl Write for Arriving<'_> {
         if stopped.load(Relaxed) || since.0.elapsed() > time {
             return Err(io::Error::new(
                 io::ErrorKind::TimedOut,
-                "too slow, or not wanted any more",
+                "the prefetch is too slow or no longer needed",
             ));
         }
         let written = self.file.write(bytes)?;

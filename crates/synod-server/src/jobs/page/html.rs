@@ -46,7 +46,7 @@ pub(super) fn list(list: &List<'_>, menu: &Html) -> Bytes {
         page.raw("</tbody></table></div>");
     }
     if list.jobs_left_out > 0 {
-        page.element("p", &format!("and {} older ones", list.jobs_left_out));
+        page.element("p", &format!("and {} older jobs", list.jobs_left_out));
     }
     page.end()
 }
@@ -80,7 +80,7 @@ pub(super) fn job(one: &One<'_>, menu: &Html) -> Bytes {
         ("Reduces", format!("{} of {}", progress.reduces_done, progress.reduces_total)),
         ("Input", size(progress.bytes_total)),
         ("Written", size(progress.bytes_written)),
-        ("Time", row.millis(one.now_ms).map_or_else(|| "not begun".to_owned(), time_of)),
+        ("Time", row.millis(one.now_ms).map_or_else(|| "not started".to_owned(), time_of)),
         ("Failed attempts", progress.attempts_failed.to_string()),
     ] {
         page.element("dt", name);

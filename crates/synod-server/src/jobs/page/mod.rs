@@ -90,7 +90,7 @@ async fn only_get(request: Request, next: Next) -> Response {
     if request.method() == Method::GET {
         return next.run(request).await;
     }
-    let refused = respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET\n");
+    let refused = respond(StatusCode::METHOD_NOT_ALLOWED, TEXT, "method not allowed: use GET\n");
     ([(ALLOW, HeaderValue::from_static("GET"))], refused).into_response()
 }
 
@@ -127,9 +127,9 @@ impl JobsPage {
     async fn answer(&self, wanted: Wanted, content_type: &'static str) -> Response {
         match tokio::time::timeout(PATIENCE, self.ask(wanted)).await {
             Ok(Ok(Some(body))) => respond(StatusCode::OK, content_type, body),
-            Ok(Ok(None)) => respond(StatusCode::NOT_FOUND, TEXT, "there is no such job\n"),
+            Ok(Ok(None)) => respond(StatusCode::NOT_FOUND, TEXT, "job not found\n"),
             Ok(Err(Busy)) | Err(_) => {
-                let why = "the records of jobs cannot be read now; try again\n";
+                let why = "the job records are temporarily unavailable; try again\n";
                 let refused = respond(StatusCode::SERVICE_UNAVAILABLE, TEXT, why);
                 ([(RETRY_AFTER, HeaderValue::from_static("5"))], refused).into_response()
             }

@@ -96,11 +96,11 @@ impl<K: Kv> StatusView<K> {
         while self.asked.elapsed() < IDLE {
             match self.follow().await {
                 Ok((view, watcher)) => match self.serve(view, watcher, &mut questions).await {
-                    Some(error) => tracing::debug!("jobs: the page's watch has ended: {error}"),
+                    Some(error) => tracing::debug!("jobs: the status page's watch ended: {error}"),
                     None => return,
                 },
                 Err(error) => {
-                    tracing::debug!("jobs: the page cannot read the records: {error}");
+                    tracing::debug!("jobs: the status page cannot read the job records: {error}");
                     // Who asks is told so at once.
                     while questions.try_recv().is_ok() {
                         self.asked = Instant::now();

@@ -32,8 +32,8 @@ impl<K: Kv> JobService<K> {
                     let result = match working.published().get() {
                         Some(manifest) => {
                             tracing::warn!(
-                                "jobs: the output of job {id} is complete, but what is left beside it \
-                                 cannot be removed: the file system does not answer"
+                                "jobs: the output of job {id} is complete, but its temporary \
+                                 files cannot be removed: the file system is not responding"
                             );
                             let manifest = Box::new(manifest.clone());
                             match working.work {
@@ -138,12 +138,12 @@ impl<K: Kv> JobService<K> {
             (Some(Stop::Stalled), Some(work)) => {
                 let limit = self.options.limits.stall.as_secs();
                 let what = match work {
-                    Work::Check => "looking at the output",
+                    Work::Check => "checking the output",
                     Work::Plan => "planning",
                     Work::Commit => "publishing the output",
                     Work::Clean => "removing the output",
                 };
-                WorkResult::failed(work, &format!("{what} did not move for {limit} s"))
+                WorkResult::failed(work, &format!("{what} made no progress for {limit} s"))
             }
             _ => result,
         };
@@ -241,14 +241,16 @@ impl<K: Kv> JobService<K> {
             WorkResult::Committed(Err(why)) => coordinator.not_committed(id, job, why),
             WorkResult::CommitCancelled => coordinator.commit_cancelled(id, job),
             WorkResult::Cleaned(Ok(Some(manifest))) => {
-                tracing::warn!("jobs: job {id} was to end, but its output was complete before");
+                tracing::warn!(
+                    "jobs: job {id} was being aborted, but its output was already complete"
+                );
                 coordinator.committed(id, view, job, *manifest)
             }
             WorkResult::Cleaned(result) => coordinator.cleaned(id, view, job, result.err()),
             // The wish ends the job.
             WorkResult::Unanswered(Work::Plan) if job_view.cancel => return Vec::new(),
             WorkResult::Unanswered(work) => {
-                let why = "the file system does not answer the coordinator's node".to_owned();
+                let why = "the file system is not responding on the coordinator's node".to_owned();
                 match work {
                     Work::Check => coordinator.checked(id, job, Some(why)),
                     Work::Plan => coordinator.not_planned(id, job, why),

@@ -122,12 +122,14 @@ async fn end_lease<K: Kv>(kv: &K, neighbour: &Neighbour) {
                 if ended {
                     let node = &neighbour.node;
                     tracing::warn!(
-                        "jobs: the process of worker {node} has ended; its tasks go to others"
+                        "jobs: the process of worker {node} exited; its tasks will be reassigned"
                     );
                 }
                 return;
             }
-            Err(error) => tracing::debug!("jobs: cannot end the lease of a dead worker: {error}"),
+            Err(error) => {
+                tracing::debug!("jobs: cannot revoke the lease of a dead worker: {error}")
+            }
         }
         tokio::time::sleep(PAUSE).await;
     }

@@ -42,7 +42,7 @@ impl<K: Kv> JobService<K> {
             if !idle && !draining {
                 match self.join().await {
                     Ok(member) => self.member = Some(member),
-                    Err(error) => tracing::debug!("jobs: cannot register: {error}"),
+                    Err(error) => tracing::debug!("jobs: cannot register the worker: {error}"),
                 }
             }
             return;
@@ -51,7 +51,7 @@ impl<K: Kv> JobService<K> {
             || self.records.view.workers.contains_key(&self.id);
         // The registration goes with the lease, and is missed before the next keep-alive.
         if member.session.is_lost() || !is_known {
-            tracing::warn!("jobs: the worker's lease was lost; its tasks go to others");
+            tracing::warn!("jobs: the worker's lease was lost; its tasks will be reassigned");
             self.member = None;
             for running in self.tasks.running.values() {
                 running.progress.cancel();
@@ -164,7 +164,7 @@ impl<K: Kv> JobService<K> {
                 member.coordinator = None;
                 self.coordination.stood_aside = Some(Instant::now());
             }
-            Err(error) => tracing::debug!("jobs: cannot give up the coordination: {error}"),
+            Err(error) => tracing::debug!("jobs: cannot resign as coordinator: {error}"),
         }
     }
 }
@@ -193,7 +193,7 @@ async fn stand_for_election<K: Kv>(
                     elected.send_replace(None);
                 }
             }
-            Err(error) => tracing::debug!("jobs: no election: {error}"),
+            Err(error) => tracing::debug!("jobs: the coordinator election failed: {error}"),
         }
         tokio::time::sleep(FOLLOW_PAUSE).await;
     }

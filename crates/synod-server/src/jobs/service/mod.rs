@@ -262,7 +262,7 @@ impl<K: Kv> JobService<K> {
                     }
                     match self.act_on_changes(watcher).await {
                         Some(error) => {
-                            tracing::debug!("jobs: the watch of the records has ended: {error}");
+                            tracing::debug!("jobs: the watch on the job records ended: {error}");
                         }
                         None => return,
                     }
@@ -285,11 +285,11 @@ impl<K: Kv> JobService<K> {
 
     /// A person hears of it when it has gone on for a while, once.
     fn cannot_follow(&mut self, error: &ClientError) {
-        tracing::debug!("jobs: cannot read the records: {error}");
+        tracing::debug!("jobs: cannot read the job records: {error}");
         let (since, told) =
             self.records.unreadable_since.get_or_insert_with(|| (Instant::now(), false));
         if since.elapsed() >= UNREADABLE_PATIENCE && !std::mem::replace(told, true) {
-            tracing::warn!("jobs: cannot read the records, trying on: {error}");
+            tracing::warn!("jobs: cannot read the job records, retrying: {error}");
         }
     }
 

@@ -169,5 +169,5 @@ async fn a_person_hears_once_for_each_job_that_it_has_less_memory_than_it_asks_f
     it.serve_until("the end", |service| is_over(service, &id)).await;
     drop(listening);
     let said = String::from_utf8(said.0.lock().unwrap().clone()).unwrap();
-    assert_eq!(said.matches("it runs with less").count(), 1, "{said}");
+    assert_eq!(said.matches("it runs with the lower limit").count(), 1, "{said}");
 }

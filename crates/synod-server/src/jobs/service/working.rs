@@ -90,7 +90,7 @@ impl<K: Kv> JobService<K> {
             Err(AttemptError::AheadUnreadable(map)) => {
                 let job = &held.job;
                 tracing::warn!(
-                    "jobs: what was fetched ahead of task {map} of job {job} is unreadable"
+                    "jobs: the prefetched output of task {map} of job {job} is unreadable"
                 );
                 worker::given_back(held, now)
             }
@@ -164,7 +164,7 @@ impl<K: Kv> JobService<K> {
             if its.is_empty() || its == ours || !self.tasks.warned.insert(id.clone()) {
                 continue;
             }
-            let what = format!("jobs: job {id} is for program {its}, this node runs {ours}");
+            let what = format!("jobs: job {id} requires program {its}, but this node runs {ours}");
             // A job of another program's own is none of this one's business.
             match self.options.known.is_known(&job.record.spec) {
                 true => tracing::warn!("{what}"),
@@ -199,7 +199,9 @@ impl<K: Kv> JobService<K> {
             busy.insert((claim.job.clone(), claim.task));
             let Some(maps) = self.maps_for(&claim) else {
                 let Claim { job, task, .. } = &claim;
-                tracing::error!("jobs: task {task} of job {job} is not begun: a map output lacks");
+                tracing::error!(
+                    "jobs: cannot start task {task} of job {job}: a map output is missing"
+                );
                 continue;
             };
             let Applied::Yes(revision) = self.change(claim.change).await else { continue };

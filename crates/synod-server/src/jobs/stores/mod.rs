@@ -39,8 +39,8 @@ pub fn local_stores_with(endpoints: &[String], access: Access) -> Stores {
     let open = move |name: &Path| {
         let bad = |what: String| JobError::BadSpec { what: format!("{}: {what}", name.display()) };
         if endpoints.is_empty() {
-            let what = "nobody has said which store: name it by --store HOST:PORT, or run the job \
-                        on its cluster by --endpoints HOST:PORT";
+            let what = "no key-value store is specified: pass --store HOST:PORT, or run the job \
+                        on the store's cluster with --endpoints HOST:PORT";
             return Err(bad(what.to_owned()));
         }
         let runtime = background::runtime().map_err(|error| JobError::io("read", name, error))?;

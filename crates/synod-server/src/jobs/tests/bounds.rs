@@ -79,6 +79,6 @@ async fn a_job_whose_inputs_alone_are_too_much_for_its_record_is_refused_before_
     let inputs = (0..10_000).map(|number| format!("/{number:0>80}"));
     let spec = JobSpec::new("sort", inputs, bench.path("out"));
     let why = submit_job(&bench.kv, &spec).await.unwrap_err().to_string();
-    assert!(why.contains("name folders or patterns"), "{why}");
+    assert!(why.contains("specify directories or patterns"), "{why}");
     assert!(bench.view().await.jobs.is_empty() && fs::read_dir(bench.path("out")).is_err());
 }

@@ -233,7 +233,7 @@ async fn what_is_left_is_removed_only_when_the_last_commit_has_ended() {
     let (bench, id) = with_job(&store, &passing).await;
     let state = end_of(&bench, &id).await;
     let JobState::Failed(why) = state else { panic!("{state:?}") };
-    assert_eq!(why, "publishing the output did not move for 60 s");
+    assert_eq!(why, "publishing the output made no progress for 60 s");
     assert_eq!(store.counts(), (3, 1));
 }
 

@@ -138,7 +138,7 @@ async fn files_that_cannot_be_fetched_fail_an_attempt_and_not_the_job() {
         view.jobs.get(&id)?.tasks.get(&task)?.record.failures.first().cloned()
     });
     let failure = failure.await;
-    assert!(failure.message.contains("is not what was sent"), "{}", failure.message);
+    assert!(failure.message.contains("does not match the submitted files"), "{}", failure.message);
     assert!(!failure.permanent);
     put(&bench, &first, &found.unwrap().value).await;
     gate.open();

@@ -155,7 +155,7 @@ async fn whoever_waits_for_a_job_that_no_worker_is_left_for_is_told_so() {
     let mut following = Following::new(&bench.kv, id.clone(), &progress);
     following.patience_without_workers = Duration::from_millis(100);
     let why = following.follow().await.unwrap_err().to_string();
-    assert!(why.contains("no worker is left") && why.contains(&id.to_string()), "{why}");
+    assert!(why.contains("no workers are left") && why.contains(&id.to_string()), "{why}");
     // The job is still there, and goes on with the next worker.
     bench.add(Kind::default()).await;
     bench.finish(&id).await.unwrap();
@@ -171,11 +171,11 @@ async fn a_job_that_nobody_takes_is_taken_back_by_its_owner_and_not_by_those_who
     let mut looking_on = Following::new(&bench.kv, left.clone(), &progress).looking_on();
     looking_on.patience_until_taken = Duration::from_millis(100);
     let why = looking_on.follow().await.unwrap_err().to_string();
-    assert!(why.contains("no node has taken job") && why.contains(&left.to_string()), "{why}");
+    assert!(why.contains("no node has accepted job") && why.contains(&left.to_string()), "{why}");
     let mut owner = Following::new(&bench.kv, own.clone(), &progress);
     owner.patience_until_taken = Duration::from_millis(100);
     let why = owner.follow().await.unwrap_err().to_string();
-    assert!(why.contains("nothing was done"), "{why}");
+    assert!(why.contains("withdrawn without running"), "{why}");
     assert!(!bench.view().await.jobs.contains_key(&own));
     bench.add(Kind::default()).await;
     wait_for_job(&bench.kv, left, &progress).await.unwrap();
@@ -198,6 +198,6 @@ async fn whoever_waits_for_a_job_of_a_cluster_that_is_gone_is_told_so() {
     };
     let (followed, ()) = tokio::join!(following.follow(), goes);
     let why = followed.unwrap_err().to_string();
-    assert!(why.contains("has not answered") && why.contains(&id.to_string()), "{why}");
+    assert!(why.contains("has not responded") && why.contains(&id.to_string()), "{why}");
     bench.finish(&id).await.unwrap();
 }

@@ -285,9 +285,9 @@ async fn a_failed_job_can_be_tried_again_and_others_cannot() {
     bench.finish(&again).await.unwrap();
     assert_eq!(parts(&bench.path("out"))["part-00000"], b"a\nb\n");
     let done = retry_job(&bench.kv, &again).await.unwrap_err().to_string();
-    assert!(done.contains("is done"), "{done}");
+    assert!(done.contains("succeeded"), "{done}");
     let nobody = retry_job(&bench.kv, &"99".parse().unwrap()).await.unwrap_err().to_string();
-    assert!(nobody.contains("is not known"), "{nobody}");
+    assert!(nobody.contains("not found"), "{nobody}");
 }
 
 #[tokio::test]

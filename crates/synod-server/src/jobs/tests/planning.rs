@@ -100,7 +100,7 @@ async fn planning_that_stands_still_fails_the_job_and_leaves_nothing() {
     let (bench, id, _) = with_job(&passing, looking).await;
     let state = end_of(&bench, &id).await;
     let JobState::Failed(why) = state else { panic!("{state:?}") };
-    assert_eq!(why, "planning did not move for 60 s");
+    assert_eq!(why, "planning made no progress for 60 s");
     assert!(!bench.path("out").exists());
 }
 

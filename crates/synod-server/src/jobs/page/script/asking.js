@@ -30,18 +30,18 @@ async function look() {
   try {
     answer = await ask();
   } catch {
-    return say("no answer; what is shown may be old", true);
+    return say("no response; the data shown may be out of date", true);
   }
   if (answer === "gone") {
     busy = false;
-    return say("this job is no longer kept", true);
+    return say("this job's record has been removed", true);
   }
   try {
     show(answer);
     say(busy ? "live" : "", false);
   } catch (error) {
     console.error(error);
-    say("this page has a fault; the browser's console says which", true);
+    say("page error; see the browser console for details", true);
   }
 }
 function say(text, isLost) {

@@ -73,10 +73,10 @@ function figuresCard(row) {
     ["Failed attempts", r.failed_attempts],
     ["Backup attempts", r.backup_attempts],
     ["Lost map outputs", r.lost_outputs],
-    ["Bad records left out", c.bad_records_skipped],
-    ["Too long records left out", c.long_records_skipped],
+    ["Bad records skipped", c.bad_records_skipped],
+    ["Oversized records skipped", c.long_records_skipped],
   ].filter(([, number]) => number > 0);
-  return el("section", { class: "card", "aria-label": "Figures" }, el("dl", { class: "figures" },
+  return el("section", { class: "card", "aria-label": "Statistics" }, el("dl", { class: "figures" },
     figures.map(([name, value, more]) => el("div", {}, el("dt", {}, name),
       el("dd", {}, value, more && el("span", { class: "small quiet" }, more)))),
     trouble.map(([name, value]) => el("div", {}, el("dt", {}, name),

@@ -6,7 +6,7 @@ function showList(answer) {
   part("head", main, [answer.workers, answer.slots, answer.jobs.length], () => {
     const busy = answer.workers.reduce((sum, w) => sum + w.running, 0);
     const workers = answer.workers.length === 0
-      ? "No worker is registered, which is so while there is nothing to do."
+      ? "No workers are registered. Workers register only while there are jobs to run."
       : answer.workers.length + (answer.workers.length === 1 ? " worker, " : " workers, ") +
         busy + " of " + answer.slots + " slots busy";
     return [el("h1", {}, "Jobs"), el("p", { class: "quiet" }, workers)];
@@ -16,9 +16,9 @@ function showList(answer) {
   part("active", main, [active, active.length ? now : 0], () => active.length > 0 &&
     el("section", { class: "card" }, el("h2", {}, "Running"), activeTable(active, now)));
   part("ended", main, [ended, Math.floor(now / 10000)], () => ended.length > 0 &&
-    el("section", { class: "card" }, el("h2", {}, "Ended"), endedTable(ended, now),
+    el("section", { class: "card" }, el("h2", {}, "Finished"), endedTable(ended, now),
       answer.jobs_left_out > 0 &&
-        el("p", { class: "quiet" }, "and " + count(answer.jobs_left_out) + " older ones")));
+        el("p", { class: "quiet" }, "and " + count(answer.jobs_left_out) + " older jobs")));
   part("none", main, answer.jobs.length === 0, () => answer.jobs.length === 0 &&
     el("div", { class: "card empty" }, el("p", {}, "There are no jobs yet."),
       el("p", {}, el("code", {},
@@ -38,7 +38,7 @@ function named(row) {
 }
 function activeTable(rows, now) {
   const headings = [column("Job", "name"), column("State", "keep"), column("Progress", ""),
-    column("Tasks", "num wide"), column("Rate", "num"), column("Left", "num"),
+    column("Tasks", "num wide"), column("Rate", "num"), column("Time left", "num"),
     column("Time", "num wide")];
   return table(headings, rows.map((row) => {
     const reducing = row.phase === "reduce";

@@ -7,10 +7,10 @@ function skew(row) {
     const found = row.report.skew;
     if (!found || reduces.length < 2) return null;
     const times = found.median_pairs > 0
-      ? (found.largest_pairs / found.median_pairs).toFixed(1) + " times the middle one" : "the others have none";
+      ? (found.largest_pairs / found.median_pairs).toFixed(1) + " times the median" : "at least half of the partitions are empty";
     const text = "Partition " + found.largest + " is the largest: " + count(found.largest_pairs) +
       " pairs, " + times + " (" + count(found.median_pairs) + ").";
-    return el("section", { class: "card" }, el("h2", {}, "How even the partitions are"),
+    return el("section", { class: "card" }, el("h2", {}, "Partition skew"),
       el("p", { class: "quiet" }, text), el("div", { class: "chart" }, columns(reduces, found)));
   });
 }

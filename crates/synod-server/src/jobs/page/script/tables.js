@@ -21,7 +21,7 @@ function failuresCard(row) {
   const failures = row.report.failures;
   if (failures.length === 0) return null;
   const left = row.report.failed_attempts - failures.length;
-  const headings = [...NAMES, column("Record at", "num wide"), column("Error", "text"), column("Log", "")];
+  const headings = [...NAMES, column("Bad record", "num wide"), column("Error", "text"), column("Log", "")];
   return el("section", { class: "card" }, el("h2", {}, "Failed attempts"),
     table(headings, failures.map((f) => [
       f.task, f.attempt, f.node || "?",
@@ -36,7 +36,7 @@ function givenUpCard(row) {
   const shown = tasks.slice(0, 100);
   const left = row.maps_given_up + row.reduces_given_up - shown.length;
   return el("section", { class: "card" }, el("h2", {}, "Tasks given up"),
-    el("p", {}, "They failed as often as they may, and the job goes on without them: nothing of them is in the output."),
+    el("p", {}, "These tasks reached the retry limit. The job continues without them, so the output omits their results."),
     table([column("Task", "keep mono"), column("Error", "text")], shown.map((t) => [t.task, t.error || "–"])),
     left > 0 && el("p", { class: "quiet" }, "and " + count(left) + " more"));
 }
@@ -62,16 +62,16 @@ function countersCard(row) {
 }
 function settingsCard(row) {
   const s = row.spec;
-  const facts = [["Runs", row.job], ["Output", row.output],
+  const facts = [["Job type", row.job], ["Output", row.output],
     ["Inputs", s.inputs.join("\n") + (s.inputs_left_out ? "\nand " + count(s.inputs_left_out) + " more" : "")],
     ["Priority", row.priority], ["Memory", size(s.memory_bytes) + " per node"]];
   for (const [name, value] of Object.entries(s.options)) facts.push(["Option", name + "=" + value]);
-  if (s.after.length > 0) facts.push(["After", s.after.join(" ")]);
-  if (s.skip_bad_records > 0) facts.push(["Bad records", "up to " + count(s.skip_bad_records) + " are left out"]);
+  if (s.after.length > 0) facts.push(["Depends on", s.after.join(" ")]);
+  if (s.skip_bad_records > 0) facts.push(["Bad records", "up to " + count(s.skip_bad_records) + " are skipped"]);
   for (const [name, percent] of [["Maps", s.failed_maps_percent], ["Reduces", s.failed_reduces_percent]])
     if (percent > 0) facts.push([name, "up to " + percent + " % may fail and be given up"]);
   if (s.build) facts.push(["Program", s.build]);
-  return el("section", { class: "card" }, el("h2", {}, "What was asked for"),
+  return el("section", { class: "card" }, el("h2", {}, "Configuration"),
     el("dl", { class: "facts" }, facts.map(([name, value]) => [el("dt", {}, name),
       el("dd", {}, value.split("\n").map((line, i) => [i > 0 && el("br"), line]).flat())])));
 }

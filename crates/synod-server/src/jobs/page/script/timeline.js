@@ -68,9 +68,9 @@ function timeline(answer, ended) {
     chart.box = null;
     if (!any) return null;
     chart.box = el("div", { class: "chart", tabindex: 0, role: "group", "data-focus": "timeline",
-      "aria-label": "Timeline of tasks; the arrow keys go from one to the next" });
+      "aria-label": "Task timeline; use the arrow keys to move between tasks" });
     chart.detail = el("p", { class: "detail hint", role: "status" },
-      "Point at a task, or focus the timeline and use the arrow keys.");
+      "Hover over a task, or focus the timeline and use the arrow keys.");
     chart.legend = el("div", { class: "legend" });
     chart.note = el("p", { class: "quiet small" });
     listen();
@@ -81,8 +81,8 @@ function timeline(answer, ended) {
   chart.answer = answer;
   const left = row.report.tasks_left_out + row.running_left_out;
   chart.note.textContent = left > 0
-    ? "The " + count(row.report.tasks.length) + " tasks that took longest are shown; " +
-      count(left) + " are not." : "";
+    ? "The " + count(row.report.tasks.length) + " slowest tasks are shown; " +
+      count(left) + " more are omitted." : "";
   const key = JSON.stringify([row.report.tasks.length, row.report.failures.length, row.running,
     ended ? 0 : answer.now_ms, chart.box.clientWidth]);
   if (key === chart.drawn) return;

@@ -97,15 +97,17 @@ impl<K: Kv> Place<'_, K> {
             let theirs = &found.key[MARKS.len()..];
             let place = match theirs == &self.prefix[..] {
                 true => "it".to_owned(),
-                false => format!("{}, which has keys in common with it,", name_of_prefix(theirs)),
+                false => format!("{}, which overlaps it,", name_of_prefix(theirs)),
             };
             let if_dead = match mark.job.starts_with(LOCAL) {
-                true => format!(" (if that was killed: in {OWNER_SECONDS} s)"),
+                true => format!(
+                    " (if the job was killed, the prefix is released within {OWNER_SECONDS} s)"
+                ),
                 false => String::new(),
             };
             return Err(self.failed(format!(
-                "{place} is being written by job {}: take another prefix, or wait until that has ended\
-                 {if_dead}",
+                "{place} is being written by job {}: choose another prefix, or wait for that job \
+                 to finish{if_dead}",
                 mark.job
             )));
         }
@@ -122,7 +124,8 @@ impl<K: Kv> Place<'_, K> {
         match self.get(key.clone())? {
             Some(found) => Ok(Some((key, found.create_revision))),
             None => Err(self.failed(format!(
-                "the store was not reached for {OWNER_SECONDS} s, and others may have taken the output since"
+                "the key-value store was unreachable for {OWNER_SECONDS} s, and another job may \
+                 have claimed the output since"
             ))),
         }
     }

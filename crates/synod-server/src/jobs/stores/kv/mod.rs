@@ -87,7 +87,10 @@ impl<K: Kv> InputStore for KeyRanges<K> {
         assert_eq!(range.start, 0, "a key range is read from its beginning");
         let KeysName { range, revision } = KeysName::parse(&input.path)?;
         let revision = revision.ok_or_else(|| JobError::BadSpec {
-            what: format!("{}: a piece of a key range has a revision", input.path.display()),
+            what: format!(
+                "{}: a split of a key range must specify a revision",
+                input.path.display()
+            ),
         })?;
         let store = self.store(&input.path)?;
         Ok(Box::new(reading::PairReader::new(store, input.path.clone(), range, revision)))
@@ -134,16 +137,23 @@ fn told(name: &Path, error: &ClientError) -> JobError {
     let (what, permanent) = match error {
         ClientError::Request(RequestError::Refused(Refusal::Compacted { compacted })) => (
             format!(
-                "the store has forgotten the revision that is read, and all before {}: keep history \
-                 for as long as the job takes, or leave the revision out",
+                "the requested revision was compacted, as were all revisions before {}: retain \
+                 history for the duration of the job, or omit the revision",
                 compacted.0
             ),
             true,
         ),
-        ClientError::Request(RequestError::Refused(Refusal::FutureRevision { current })) => {
-            (format!("the store is at revision {} only", current.0), true)
-        }
-        error => (format!("the store cannot be read: {error}"), error.advice() == Advice::Fix),
+        ClientError::Request(RequestError::Refused(Refusal::FutureRevision { current })) => (
+            format!(
+                "the requested revision is in the future: the key-value store is at revision {}",
+                current.0
+            ),
+            true,
+        ),
+        error => (
+            format!("cannot read from the key-value store: {error}"),
+            error.advice() == Advice::Fix,
+        ),
     };
     JobError::Store { name: name.to_owned(), what, permanent }
 }

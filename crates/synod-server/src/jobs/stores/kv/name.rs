@@ -36,10 +36,12 @@ impl KeysName {
     /// Reads a name.
     pub(super) fn parse(name: &Path) -> Result<KeysName, JobError> {
         let bad = |what: &str| JobError::BadSpec { what: format!("{}: {what}", name.display()) };
-        let text = name.to_str().ok_or_else(|| bad("it is not UTF-8"))?;
-        let rest = text.strip_prefix("kv://").ok_or_else(|| bad("it does not begin with kv://"))?;
+        let text = name.to_str().ok_or_else(|| bad("the name is not valid UTF-8"))?;
+        let rest =
+            text.strip_prefix("kv://").ok_or_else(|| bad("the name must start with kv://"))?;
         let (key, settings) = rest.split_once('?').unwrap_or((rest, ""));
-        let key = unescape(key).ok_or_else(|| bad("after % come two hexadecimal digits"))?;
+        let key =
+            unescape(key).ok_or_else(|| bad("% must be followed by two hexadecimal digits"))?;
         let mut range = KeyRange::prefix(key.clone());
         let mut revision = None;
         for setting in settings.split('&').filter(|setting| !setting.is_empty()) {
@@ -47,19 +49,22 @@ impl KeysName {
             match what {
                 "end" => {
                     let end = unescape(value)
-                        .ok_or_else(|| bad("after % come two hexadecimal digits"))?;
+                        .ok_or_else(|| bad("% must be followed by two hexadecimal digits"))?;
                     if !end.is_empty() && end <= key {
-                        return Err(bad("its end is not behind its beginning"));
+                        return Err(bad("the end of the range must be greater than its start"));
                     }
                     let key = if key.is_empty() { Bytes::from_static(&[0]) } else { key.clone() };
                     range = KeyRange { key, range_end: or_zero(end) };
                 }
                 "revision" => {
                     let number = value.parse().ok().filter(|&number: &i64| number > 0);
-                    revision =
-                        Some(Revision(number.ok_or_else(|| bad("a revision is a number from 1"))?));
+                    revision = Some(Revision(
+                        number.ok_or_else(|| bad("the revision must be a positive integer"))?,
+                    ));
                 }
-                _ => return Err(bad("the settings of a key range are `end` and `revision`")),
+                _ => {
+                    return Err(bad("unknown parameter: a key range accepts `end` and `revision`"));
+                }
             }
         }
         Ok(KeysName { range, revision })
@@ -69,7 +74,8 @@ impl KeysName {
     pub(super) fn output_prefix(name: &Path) -> Result<Bytes, JobError> {
         let text = name.to_str().unwrap_or_default();
         if text.contains('?') {
-            let what = format!("{}: an output is a prefix and nothing else", name.display());
+            let what =
+                format!("{}: an output must be a key prefix without parameters", name.display());
             return Err(JobError::BadSpec { what });
         }
         let KeysName { range, .. } = KeysName::parse(name)?;

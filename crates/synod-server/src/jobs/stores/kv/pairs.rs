@@ -32,7 +32,10 @@ impl<'a> Pairs<'a> {
         let mut pairs = Pairs { files, at: Position { pairs: 0, ..at }, open: None };
         while pairs.at.pairs < at.pairs {
             if pairs.next()?.is_none() {
-                return Err(failed(files.output, "its part files are not those of before".into()));
+                return Err(failed(
+                    files.output,
+                    "its part files changed while the output was being published".into(),
+                ));
             }
         }
         Ok(pairs)
@@ -73,7 +76,10 @@ fn tab_in(line: &[u8]) -> usize {
 pub(super) fn check(files: &Publication<'_>, progress: &Progress) -> Result<u64, JobError> {
     let Manifest { parts, side_files, .. } = files.manifest;
     if let Some(side) = side_files.first() {
-        let what = format!("a task has written {}: files beside part files are no keys", side.name);
+        let what = format!(
+            "a task wrote the side file {}: side files cannot be stored as keys",
+            side.name
+        );
         return Err(failed(files.output, what));
     }
     let mut found = vec![0_u64; parts.len()];
@@ -89,7 +95,8 @@ pub(super) fn check(files: &Publication<'_>, progress: &Progress) -> Result<u64,
         if part.records != *found {
             let (name, records) = (&part.name, part.records);
             let what = format!(
-                "{name} has {found} lines for {records} records: a record of several lines is no key and value"
+                "{name} has {found} lines for {records} records: a multi-line record cannot be \
+                 stored as a key-value pair"
             );
             return Err(failed(files.output, what));
         }

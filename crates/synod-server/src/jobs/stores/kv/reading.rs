@@ -58,7 +58,7 @@ impl PairReader {
 
     /// Waits for the next page.
     fn turn(&mut self, next: JoinHandle<Result<Fetched, ClientError>>) -> io::Result<()> {
-        let gone = |_| io::Error::other("the process is about to stop");
+        let gone = |_| io::Error::other("the process is shutting down");
         let fetched = self.runtime.block_on(next).map_err(gone)?;
         let fetched = fetched.map_err(|error| told(&self.name, &error).into_io())?;
         self.next = fetched.next.map(&self.fetch);

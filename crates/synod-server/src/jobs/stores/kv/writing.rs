@@ -60,16 +60,16 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
             |what: &str| JobError::BadSpec { what: format!("{}: {what}", spec.output.display()) };
         if prefix.starts_with(RESERVED) || RESERVED.starts_with(&prefix) {
             return Err(bad(
-                "an output needs a prefix, and keys that begin with synod/ are Synod's own",
+                "the output needs a prefix that does not overlap synod/, which is reserved",
             ));
         }
         if spec.output_codec.is_some() {
-            return Err(bad("keys and values are not compressed: leave the codec out"));
+            return Err(bad("output to the key-value store cannot be compressed: omit the codec"));
         }
         if spec.skip_bad_records > 0 {
             return Err(bad(
-                "bad records that are left out are kept in files beside part files, and those are no \
-                 keys: write to a folder",
+                "skipped bad records are saved in side files, which cannot be stored as keys: \
+                 write the output to a directory",
             ));
         }
         Ok(())
@@ -99,7 +99,8 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
         let place = self.place(files.output)?;
         let manifest = text(files.manifest);
         if manifest.len() > MOST_MANIFEST_BYTES {
-            return Err(place.failed("it has too many part files: take fewer reduces".to_owned()));
+            return Err(place
+                .failed("the output has too many part files: use fewer reduce tasks".to_owned()));
         }
         pairs::check(files, progress)?;
         let mut began = Instant::now();
@@ -108,14 +109,16 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
             let (mark, revision) = place.mark()?;
             let ours = mark.filter(|mark| mark.job == files.mark);
             let Some(mark) = ours else {
-                return Err(place.failed("somebody else has taken this output".to_owned()));
+                return Err(place.failed("another job has claimed this output".to_owned()));
             };
             if mark.manifest.is_some() {
                 self.end_local(&place, files.mark);
                 return Ok(());
             }
             if mark.ended {
-                return Err(place.failed("the job was ended by another coordinator".to_owned()));
+                return Err(
+                    place.failed("the job was terminated by another coordinator".to_owned())
+                );
             }
             progress.check_cancelled()?;
             let moved = last.replace(revision) != Some(revision);
@@ -248,7 +251,7 @@ impl<K: Kv> Place<'_, K> {
     pub(super) fn read_mark(&self, found: &KeyValue) -> Result<Mark, JobError> {
         serde_json::from_slice(&found.value).map_err(|_| {
             let key = found.key.escape_ascii();
-            self.failed(format!("the key {key} is no mark of an output"))
+            self.failed(format!("the key {key} is not a valid output marker"))
         })
     }
 
@@ -328,12 +331,13 @@ impl<K: Kv> Place<'_, K> {
     fn not_new(&self, key: &[u8]) -> JobError {
         let key = key.escape_ascii();
         self.failed(format!(
-            "the key {key} is there already: two records have it, or somebody else writes under this prefix"
+            "the key {key} already exists: two records have the same key, or another client is \
+             writing under this prefix"
         ))
     }
 
     fn not_written(&self, error: &ClientError) -> JobError {
-        let what = format!("the store cannot be written: {error}");
+        let what = format!("cannot write to the key-value store: {error}");
         let permanent = error.advice() == Advice::Fix;
         JobError::Store { name: self.output.to_owned(), what, permanent }
     }

@@ -103,21 +103,21 @@ impl Bucket {
     /// What a person should read.
     pub(super) fn told(&self, name: &Path, error: &Error) -> JobError {
         let text = error.to_string();
-        let denied = "access is denied: look at AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and at \
-                      what that key may do";
+        let denied = "access denied: check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the \
+                      permissions of that access key";
         let (what, permanent) = match error {
-            _ if text.contains("NoSuchBucket") => ("there is no such bucket".to_owned(), true),
+            _ if text.contains("NoSuchBucket") => ("the bucket does not exist".to_owned(), true),
             _ if is_denied(error) => (denied.to_owned(), true),
             Error::Precondition { .. } => {
-                let what = "its ETag is another one".to_owned();
+                let what = "its ETag changed".to_owned();
                 return JobError::InputChanged { path: name.to_owned(), what };
             }
             // Without a key the client asks the machine it runs on, as those that are rented have one.
             _ if !self.has_key => {
-                let hint = "neither AWS_ACCESS_KEY_ID is set nor can this machine get a key";
-                (format!("the store cannot be used ({hint}): {text}"), false)
+                let hint = "AWS_ACCESS_KEY_ID is not set and no instance credentials are available";
+                (format!("the object store request failed ({hint}): {text}"), false)
             }
-            _ => (format!("the store cannot be used: {text}"), false),
+            _ => (format!("the object store request failed: {text}"), false),
         };
         JobError::Store { name: name.to_owned(), what, permanent }
     }

@@ -173,7 +173,7 @@ async fn whole(mut body: Incoming, limit: Duration) -> Result<Bytes, HttpError> 
     let mut bytes = BytesMut::with_capacity(usize::try_from(length).unwrap_or_default());
     loop {
         let next = tokio::time::timeout(limit, body.frame()).await.map_err(|_| {
-            let what = format!("its answer stopped: nothing came for {} s", limit.as_secs());
+            let what = format!("the response stalled: no data received for {} s", limit.as_secs());
             HttpError::new(HttpErrorKind::Timeout, Unanswered(what))
         })?;
         let Some(frame) = next else { return Ok(bytes.freeze()) };
@@ -197,8 +197,8 @@ fn failed(error: Error) -> HttpError {
     let kind = match error.is_connect() {
         // No try will make it trusted.
         true if text.contains("certificate") => {
-            text += "; trusted is who this machine trusts, or the file that SSL_CERT_FILE names \
-                     (AWS_CA_BUNDLE is not read)";
+            text += "; certificates are verified against the system's CAs, or the file in \
+                     SSL_CERT_FILE (AWS_CA_BUNDLE is ignored)";
             HttpErrorKind::Unknown
         }
         true => HttpErrorKind::Connect,

@@ -25,12 +25,13 @@ impl ObjectName {
     /// Reads a name.
     pub(super) fn parse(name: &Path) -> Result<ObjectName, JobError> {
         let bad = |what: &str| bad(name, what);
-        let text = name.to_str().ok_or_else(|| bad("it is not UTF-8"))?;
-        let rest = text.strip_prefix("s3://").ok_or_else(|| bad("it does not begin with s3://"))?;
+        let text = name.to_str().ok_or_else(|| bad("the name is not valid UTF-8"))?;
+        let rest =
+            text.strip_prefix("s3://").ok_or_else(|| bad("the name must start with s3://"))?;
         let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
         let sound = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_');
         if bucket.is_empty() || !bucket.bytes().all(sound) {
-            return Err(bad("after s3:// comes the name of a bucket"));
+            return Err(bad("expected a valid bucket name after s3://"));
         }
         Ok(ObjectName { bucket: bucket.to_owned(), key: key.to_owned() })
     }
@@ -44,7 +45,7 @@ impl ObjectName {
         let key = found.key.strip_suffix('/').unwrap_or(&found.key);
         // The client's keys would lose a slash at either end.
         if key.split('/').any(str::is_empty) {
-            let what = "between two slashes, and behind the bucket's, there must be a name";
+            let what = "the key must not contain an empty path segment (two consecutive slashes)";
             return Err(bad(name, what));
         }
         Key::parse(key).map_err(|error| bad(name, &error.to_string()))?;
@@ -66,7 +67,7 @@ impl ObjectName {
     pub(super) fn beneath(&self, name: &str) -> Result<Key, JobError> {
         Key::parse(format!("{}{name}", self.folder())).map_err(|_| JobError::Store {
             name: self.path(),
-            what: format!("no object can be named `{}`", name.escape_debug()),
+            what: format!("invalid object name `{}`", name.escape_debug()),
             permanent: true,
         })
     }

@@ -85,7 +85,7 @@ impl Read for ObjectReader {
                 self.ask();
             }
             let Some(next) = self.next.take() else { return Ok(0) };
-            let gone = |_| io::Error::other("the process is about to stop");
+            let gone = |_| io::Error::other("the process is shutting down");
             self.piece = self.runtime.block_on(next).map_err(gone)?.map_err(JobError::into_io)?;
             self.ask();
         }
@@ -116,16 +116,16 @@ impl Source {
             let meta = found.meta.clone();
             Ok::<_, Error>(Some((meta, found.bytes().await?)))
         };
-        let late = |_| self.failed(format!("nothing came for {} s", PIECE_LIMIT.as_secs()));
+        let late = |_| self.failed(format!("no data received for {} s", PIECE_LIMIT.as_secs()));
         let (meta, bytes) = match tokio::time::timeout(PIECE_LIMIT, read).await.map_err(late)? {
             Ok(Some(found)) => found,
-            Ok(None) => return Err(self.changed("it is gone")),
-            Err(Error::Precondition { .. }) => return Err(self.changed("its ETag is another one")),
+            Ok(None) => return Err(self.changed("the object was deleted")),
+            Err(Error::Precondition { .. }) => return Err(self.changed("its ETag changed")),
             Err(error) => return Err(not_here(self.bucket.told(&self.name, &error))),
         };
         self.compare(&meta)?;
         if bytes.len() as u64 != wanted {
-            return Err(self.failed(format!("{} bytes came instead of {wanted}", bytes.len())));
+            return Err(self.failed(format!("received {} bytes, expected {wanted}", bytes.len())));
         }
         Ok(bytes)
     }
@@ -133,13 +133,14 @@ impl Source {
     /// For stores that do not look at conditions, or have no ETags.
     fn compare(&self, meta: &ObjectMeta) -> Result<(), JobError> {
         if meta.size != self.bytes {
-            return Err(self.changed(&format!("it had {} bytes and has {}", self.bytes, meta.size)));
+            return Err(self
+                .changed(&format!("its size changed from {} to {} bytes", self.bytes, meta.size)));
         }
         if meta.e_tag != self.e_tag {
-            return Err(self.changed("its ETag is another one"));
+            return Err(self.changed("its ETag changed"));
         }
         if self.e_tag.is_none() && meta.last_modified.timestamp() != self.modified.0 {
-            return Err(self.changed("its modification time moved"));
+            return Err(self.changed("its modification time changed"));
         }
         Ok(())
     }

@@ -46,11 +46,11 @@ pub(super) fn client(variables: &Variables, bucket: &str) -> Result<AmazonS3Buil
         Some("http") if allows_http => {}
         Some("http") => {
             return Err(format!(
-                "{name} begins with http://: if keys and data may go there without TLS, set \
-                 AWS_ALLOW_HTTP=true"
+                "{name} starts with http://: to allow sending credentials and data without TLS, \
+                 set AWS_ALLOW_HTTP=true"
             ));
         }
-        _ => return Err(format!("{name} is `{endpoint}`: it must begin with https:// or http://")),
+        _ => return Err(format!("{name} is `{endpoint}`: it must start with https:// or http://")),
     }
     Ok(client.with_endpoint(endpoint))
 }
@@ -75,7 +75,7 @@ fn default_endpoint(
     let region = region.unwrap_or_else(|| "us-east-1".to_owned());
     if is_true(variables, "AWS_USE_FIPS_ENDPOINT") {
         return Err(format!(
-            "AWS_USE_FIPS_ENDPOINT is set: say which one, by \
+            "AWS_USE_FIPS_ENDPOINT is set: specify the endpoint with \
              AWS_ENDPOINT_URL_S3=https://s3-fips.{region}.amazonaws.com"
         ));
     }
@@ -105,14 +105,14 @@ fn check_identity(variables: &Variables) -> Result<(), String> {
     }
     if let Some(name) = ELSEWHERE.into_iter().find(|name| has(name)) {
         return Err(format!(
-            "{name} is set, and what it points to is not read here: set AWS_ACCESS_KEY_ID and \
-             AWS_SECRET_ACCESS_KEY (`aws configure export-credentials --format env` prints them), \
-             or remove it if this machine's own role is meant"
+            "{name} is set, but this credential source is not supported: set AWS_ACCESS_KEY_ID \
+             and AWS_SECRET_ACCESS_KEY (`aws configure export-credentials --format env` prints \
+             them), or unset it to use this machine's instance role"
         ));
     }
     if is_true(variables, "AWS_EC2_METADATA_DISABLED") {
-        let what = "AWS_ACCESS_KEY_ID is not set, and AWS_EC2_METADATA_DISABLED forbids to ask this \
-                    machine for a key";
+        let what = "AWS_ACCESS_KEY_ID is not set, and AWS_EC2_METADATA_DISABLED prevents fetching \
+                    instance credentials";
         return Err(what.to_owned());
     }
     Ok(())
@@ -155,7 +155,7 @@ mod tests {
             assert_eq!(endpoint_of(&[(name, "http://a"), allowed]), found("http://a"));
             assert_eq!(endpoint_of(&[(name, "https://a")]), found("https://a"));
             let error = endpoint_of(&[(name, "http://a")]).unwrap_err();
-            assert!(error.starts_with(&format!("{name} begins with http://")), "{error}");
+            assert!(error.starts_with(&format!("{name} starts with http://")), "{error}");
             let error = endpoint_of(&[(name, "a:9000"), allowed]).unwrap_err();
             assert!(error.starts_with(name) && error.contains("a:9000"), "{error}");
         }
@@ -196,6 +196,6 @@ mod tests {
             assert_eq!(client(&key), Ok(()));
         }
         let error = client(&[("AWS_EC2_METADATA_DISABLED", "true")]).unwrap_err();
-        assert!(error.contains("AWS_EC2_METADATA_DISABLED forbids"), "{error}");
+        assert!(error.contains("AWS_EC2_METADATA_DISABLED prevents"), "{error}");
     }
 }

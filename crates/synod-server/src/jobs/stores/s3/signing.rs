@@ -17,7 +17,7 @@ static TOKEN: HeaderName = HeaderName::from_static("x-amz-security-token");
 
 /// Why a request cannot be signed.
 #[derive(Debug, thiserror::Error)]
-#[error("this store takes no such key: requests to it are signed in another way")]
+#[error("these credentials are not supported: the object store uses another signing method")]
 pub(super) struct Unsignable;
 
 /// Gives a signed request the signature of its present address. One without signature needs none.

@@ -60,7 +60,7 @@ impl Place<'_> {
         let mut input = File::open(file).map_err(read)?;
         let found = input.metadata().map_err(read)?.len();
         if found != bytes {
-            let what = format!("{} has {found} bytes and not {bytes}", file.display());
+            let what = format!("{} has {found} bytes, expected {bytes}", file.display());
             return Err(self.failed(what));
         }
         let attributes = Attributes::from_iter([(IDENTITY, identity.clone())]);
@@ -98,7 +98,7 @@ impl Place<'_> {
         let mut sent = Vec::new();
         let mut wait = |part: JoinHandle<Result<PartId, Error>>| -> Result<(), JobError> {
             let ended = self.runtime.block_on(part);
-            let gone = |_| self.failed("the process is about to stop".to_owned());
+            let gone = |_| self.failed("the process is shutting down".to_owned());
             sent.push(ended.map_err(gone)?.map_err(|error| self.told(&error))?);
             progress.note_move();
             Ok(())

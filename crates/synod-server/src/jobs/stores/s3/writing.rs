@@ -97,7 +97,7 @@ impl OutputStore for Buckets {
             // The output is complete, and readers leave out such names.
             Err(error) if is_denied(&error) => {
                 let output = files.output.display();
-                tracing::warn!("jobs: {output}/{TEMPORARY} may not be removed and stays");
+                tracing::warn!("jobs: cannot remove {output}/{TEMPORARY}: access denied");
                 Ok(())
             }
             deleted => deleted.map_err(|error| place.told(&error)),
@@ -194,9 +194,9 @@ impl Place<'_> {
                 Err(error) => return Err(self.told(&error)),
                 Ok(Some(_)) => {
                     return Err(self.failed(format!(
-                        "it lies within {}, the output of another job that is being written, or \
-                         was when that was killed: take another one, or remove {} if nobody writes \
-                         there any more",
+                        "it is inside {}, the output of another job that is still running or was \
+                         killed: choose another output, or remove {} if that job is no longer \
+                         running",
                         above.path().display(),
                         above.name_of(key.as_ref()).display()
                     )));
@@ -216,7 +216,8 @@ impl Place<'_> {
         if self.mark()?.as_deref() == Some(mark) {
             return Ok(());
         }
-        let what = "its _temporary is gone or another job's: somebody else has used this output";
+        let what = "its _temporary marker is missing or belongs to another job: another writer \
+                    has used this output";
         Err(self.failed(what.to_owned()))
     }
 

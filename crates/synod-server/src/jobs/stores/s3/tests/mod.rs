@@ -127,7 +127,7 @@ fn a_key_with_rights_for_one_folder_alone_reads_and_writes_there() {
             inputs(&buckets, "s3://bucket/other/x").unwrap_err(),
             write(&buckets, "s3://bucket/other/out", &Files::small()).unwrap_err(),
         ] {
-            assert!(denied.to_string().contains("access is denied"), "{denied}");
+            assert!(denied.to_string().contains("access denied"), "{denied}");
         }
         let error = inputs(&buckets, &format!("{output}/none")).unwrap_err();
         assert!(matches!(error, JobError::InputMissing { .. }), "{error}");
