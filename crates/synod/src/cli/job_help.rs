@@ -5,7 +5,7 @@ use synod::jobs::{BUILT_IN, JobInfo};
 
 /// The jobs with their options, then examples.
 pub fn text() -> String {
-    let mut text = "Jobs, with what --set takes:\n".to_owned();
+    let mut text = "Built-in jobs and their --set options:\n".to_owned();
     for job in BUILT_IN.iter().filter(|job| job.is_shown) {
         add(&mut text, job);
     }
@@ -24,9 +24,9 @@ fn add(text: &mut String, job: &JobInfo) {
 const NAME_WIDTH: usize = 16;
 
 const EXAMPLES: &str = r"
-A value may hold \t, \n, \r, \0, \\ and \xHH where it stands for bytes.
+Options that take bytes accept the escapes \t, \n, \r, \0, \\ and \xHH.
 
-Ctrl-C cancels the job, removes what it has written and ends with exit code 130.
+Ctrl-C cancels the job, removes its output and exits with code 130.
 
 Examples:
   synod run wordcount books/*.txt --output counts

@@ -21,20 +21,20 @@ use super::running_job::{AtStop, CLUSTER_RATE_WINDOW, Here, NODE_TIMEOUT, RATE_W
 use super::store_flags::StoreFlags;
 use super::summary::{Done, warn_of_given_up};
 
-/// Run jobs one after the other, each on what earlier ones have written
+/// Run a sequence of jobs, each of which can read the output of earlier ones
 ///
-/// The jobs stand in a TOML file in their order. If one fails those behind it do not run, and what is there
-/// stays, so that it can be seen why.
+/// The jobs are listed in order in a TOML file. If a job fails, the remaining jobs do not run, and existing
+/// outputs are kept for troubleshooting.
 #[derive(Args, Debug)]
 #[command(after_help = "Example:
   synod pipeline counts.toml
 
-The file:
+File format:
   [[job]]
   job = \"wordcount\"
   inputs = [\"books/*.txt\"]
   output = \"counts\"
-  temporary = true              # removed when the last job is done
+  temporary = true              # removed after the last job succeeds
 
   [[job]]
   job = \"top-k\"
@@ -43,18 +43,18 @@ The file:
   reduces = 1
   set = { k = \"10\" }
 
-Any job may also have, as synod run has flags of these names:
+Each job also accepts these fields, which correspond to flags of synod run:
   allow_failed_maps = 1         # percent
   allow_failed_reduces = 0      # percent
   priority = \"high\"             # on a cluster")]
 pub struct Pipeline {
-    /// The file
+    /// Pipeline file (TOML)
     file: PathBuf,
-    /// Run on the nodes of this cluster, which see the same files under the same paths
+    /// Run on this cluster; all nodes must see the same files at the same paths
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,..")]
     endpoints: Vec<String>,
-    /// Submit all jobs, each to run when the one before it is done, print their names and do not wait for
-    /// them; synod jobs wait does, later
+    /// Submit all jobs to run in sequence, print their IDs and exit; use synod jobs wait to wait for them
+    /// later
     #[arg(long, requires = "endpoints")]
     background: bool,
     #[command(flatten)]
@@ -68,8 +68,9 @@ impl Pipeline {
         let shown = self.file.display();
         let text = std::fs::read_to_string(&self.file)
             .map_err(|error| Failure::WrongUse(format!("cannot read {shown}: {error}")))?;
-        let stages: Stages = toml::from_str(&text)
-            .map_err(|error| Failure::WrongUse(format!("{shown} is no pipeline: {error}")))?;
+        let stages: Stages = toml::from_str(&text).map_err(|error| {
+            Failure::WrongUse(format!("invalid pipeline file {shown}: {error}"))
+        })?;
         let cluster =
             Cluster { endpoints: self.endpoints, timeout: NODE_TIMEOUT, access: self.access };
         let specs = stages.specs()?;
@@ -77,7 +78,7 @@ impl Pipeline {
             && stages.stages.iter().any(|stage| stage.priority.is_some())
         {
             // Of a job in this process there are no others that it could be before or after.
-            eprintln!("synod: fields that have no effect here: priority");
+            eprintln!("synod: fields ignored without a cluster: priority");
         }
         if self.background {
             return leave_all(&stages, specs, &cluster, &self.store);
@@ -118,8 +119,8 @@ fn leave_all(
     if let Some(output) = stages.temporary_outputs().next() {
         let output = output.display();
         return Err(Failure::WrongUse(format!(
-            "output {output} is temporary: it is removed by whoever waits for the last job, so wait for it, or \
-             have it stay"
+            "output {output} is temporary and can only be removed if this command waits for the \
+             last job: omit --background, or do not mark the output as temporary"
         )));
     }
     let only_pass = |spec: &JobSpec| only_pass(spec, &Progress::new());
@@ -134,7 +135,8 @@ fn leave_all(
     }
     if let Some(last) = before {
         eprintln!(
-            "synod: the jobs go on in the background, the last one as {last}: synod jobs wait {last}"
+            "synod: the jobs are running in the background; the last one is {last}: synod jobs \
+             wait {last}"
         );
     }
     Ok(())

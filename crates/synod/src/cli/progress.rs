@@ -161,7 +161,7 @@ fn what(now: &Snapshot, pace: &Pace) -> String {
     let rate = || pace.rate.map(|rate| format!("{}/s", output::size(rate as u64)));
     let left = || pace.left.map(|left| format!("{} left", output::about(left)));
     match now.phase {
-        Phase::Planning => parts.push("looking at the inputs".to_owned()),
+        Phase::Planning => parts.push("scanning the inputs".to_owned()),
         Phase::Map => {
             let (read, total) = (output::size(now.bytes_read), output::size(now.bytes_total));
             parts.push(percent());

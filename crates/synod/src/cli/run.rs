@@ -24,55 +24,55 @@ use super::store_flags::StoreFlags;
 use super::summary::{Done, warn_of_given_up, warn_of_left_out};
 use super::{Outcome, job_help};
 
-/// Run a MapReduce job over files, or over the keys of a store
+/// Run a MapReduce job over files or the keys of a key-value store
 #[derive(Args, Debug)]
 #[command(after_help = job_help::text())]
 pub struct Run {
-    /// Which job; they are listed below
+    /// Job to run; the built-in jobs are listed below
     job: String,
-    /// What to read: files, folders, patterns, kv://PREFIX for keys and values of a store,
+    /// Inputs: files, directories, glob patterns, kv://PREFIX for keys and values in a key-value store, or
     /// s3://BUCKET/KEY for objects
     #[arg(required = true, value_name = "INPUT")]
     inputs: Vec<PathBuf>,
-    /// Folder for the part files, or kv://PREFIX, or s3://BUCKET/KEY; must not exist yet
+    /// Output directory, kv://PREFIX or s3://BUCKET/KEY; must not exist yet
     #[arg(long, value_name = "DIR")]
     output: PathBuf,
-    /// Number of part files
+    /// Number of reduce tasks, and therefore of output part files
     #[arg(long, value_name = "R")]
     reduces: Option<u32>,
-    /// Input per map task, MiB
+    /// Input size per map task, in MiB
     #[arg(long, value_name = "MIB")]
     split_mib: Option<u64>,
-    /// The same as --memory, in MiB
+    /// Same as --memory, in MiB
     #[arg(long, value_name = "MIB", hide = true)]
     memory_mib: Option<u64>,
-    /// Tasks at a time; default: one per core
+    /// Number of concurrent tasks; default: one per core
     #[arg(long, value_name = "N")]
     slots: Option<u32>,
-    /// Longest record, MiB
+    /// Maximum record size, in MiB
     #[arg(long, value_name = "MIB")]
     max_record_mib: Option<u64>,
-    /// Leave out up to this many records and groups that the job fails on; they are kept beside the output
+    /// Skip up to this many records and groups that the job fails on; they are saved alongside the output
     #[arg(long, value_name = "N", default_value_t = 0)]
     skip_bad_records: u64,
-    /// An option of the job itself; may be given several times
+    /// Set a job-specific option; can be repeated
     #[arg(long = "set", alias = "option", value_name = "KEY=VALUE", value_parser = key_value)]
     options: Vec<(String, String)>,
-    /// Do not wait until the part files are on stable storage
+    /// Do not sync the output files to disk
     #[arg(long)]
     no_sync: bool,
     #[command(flatten)]
     flags: RunFlags,
-    /// Print nothing but errors
+    /// Print only errors
     #[arg(long, short)]
     quiet: bool,
-    /// Print what the job has done as JSON: the manifest of its output, and the report of its tasks
+    /// Print the result as JSON: the output manifest and the task report
     #[arg(long)]
     json: bool,
-    /// Run on the nodes of this cluster, which see the same files under the same paths
+    /// Run on this cluster; all nodes must see the same files at the same paths
     #[arg(long, value_delimiter = ',', value_name = "HOST:PORT,..")]
     endpoints: Vec<String>,
-    /// Submit the job, print its name and do not wait for it; synod jobs wait does, later
+    /// Submit the job, print its ID and exit; use synod jobs wait to wait for it later
     #[arg(long, requires = "endpoints")]
     background: bool,
     #[command(flatten)]
@@ -158,7 +158,7 @@ impl Run {
         self.flags.apply(&mut spec);
         for (key, value) in &self.options {
             if spec.options.insert(key.clone(), value.clone()).is_some() {
-                return Err(Failure::WrongUse(format!("--set {key} is given twice")));
+                return Err(Failure::WrongUse(format!("--set {key} is specified more than once")));
             }
         }
         spec.check()?;
@@ -208,13 +208,13 @@ pub fn failure_of(id: &JobId, error: SubmitError) -> Failure {
 }
 
 fn mib(mib: u64) -> Result<u64, Failure> {
-    let too_many = || Failure::WrongUse(format!("{mib} MiB is more than there can be"));
+    let too_many = || Failure::WrongUse(format!("{mib} MiB is too large"));
     mib.checked_mul(1 << 20).ok_or_else(too_many)
 }
 
 fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err(format!("`{text}` is not KEY=VALUE")),
+        _ => Err(format!("invalid option `{text}`: expected KEY=VALUE")),
     }
 }

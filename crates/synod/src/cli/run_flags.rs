@@ -11,48 +11,49 @@ use synod::jobs::{Framing, InputFormat, JobSpec, LongRecords, Priority};
 /// How a job reads and writes.
 #[derive(Args, Debug)]
 pub struct RunFlags {
-    /// What a record is: lines (LF alone ends one), any-lines (LF, CR or CRLF), delimiter:TEXT, fixed:BYTES,
-    /// prefixed (by a length of four bytes), pairs, whole (a file is one record). Without it any-lines with
+    /// Record format: lines (terminated by LF only), any-lines (LF, CR or CRLF), delimiter:TEXT, fixed:BYTES,
+    /// prefixed (four-byte length prefix), pairs, or whole (one record per file). Default: any-lines with
     /// --strip-bom
     #[arg(long, value_name = "FORMAT", value_parser = framing)]
     format: Option<Framing>,
-    /// Records per map task, in place of a size
+    /// Split the input by number of records per map task instead of by size
     #[arg(long, value_name = "N")]
     records_per_split: Option<u64>,
-    /// What becomes of records that are too long
+    /// How to handle records that exceed the maximum record size
     #[arg(long, value_name = "WHAT", default_value = "fail")]
     long_records: WithLong,
-    /// Read folders with all folders below them
+    /// Read input directories recursively
     #[arg(long)]
     recursive: bool,
-    /// Leave out a byte order mark at the beginning of a file, and read text as UTF-16 if it says so
+    /// Strip a byte order mark at the start of a file, and decode the text as UTF-16 if the mark indicates it
     #[arg(long)]
     strip_bom: bool,
-    /// Read compressed files as they are: .gz, .zst and .bz2, and those that are refused otherwise
+    /// Read compressed files without decompressing them: .gz, .zst, .bz2, and formats that are otherwise
+    /// rejected
     #[arg(long)]
     keep_compressed: bool,
-    /// Memory that the job may take, for example 512M or 4G, 1M at least; what does not fit goes to disk
+    /// Memory limit for the job, for example 512M or 4G, minimum 1M; data that does not fit is spilled to
+    /// disk
     #[arg(long, value_name = "SIZE", value_parser = parse_memory, conflicts_with = "memory_mib")]
     memory: Option<u64>,
-    /// Compress part files: gz, zst or bz2
+    /// Compress the output files: gz, zst or bz2
     #[arg(long, value_name = "CODEC", value_parser = codec)]
     compress: Option<Codec>,
-    /// Write no part files without records
+    /// Do not create empty output files
     #[arg(long)]
     lazy_output: bool,
-    /// Go on without up to this many of a hundred map tasks, if they have failed as often as a task may: what
-    /// is in their input is missing in the output, and the summary and the manifest say so
+    /// Let the job succeed even if up to this percentage of map tasks fail all their attempts. Their input is
+    /// missing from the output, which the summary and the manifest report
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = percent())]
     allow_failed_maps: u32,
-    /// The same for reduce tasks: their part files are missing
+    /// Like --allow-failed-maps, for reduce tasks; their part files are missing from the output
     #[arg(long, value_name = "PERCENT", default_value_t = 0, value_parser = percent())]
     allow_failed_reduces: u32,
-    /// On a cluster: whether its tasks are taken before or after those of other jobs: very-high, high,
-    /// normal, low or very-low
+    /// Scheduling priority relative to other jobs on the cluster: very-high, high, normal, low or very-low
     #[arg(long, value_name = "PRIORITY", requires = "endpoints")]
     priority: Option<Priority>,
-    /// Run only these map tasks, counted from 0, one after the other on one thread: to look at them
-    /// with a debugger. Their splits depend on --slots: say it as for the whole job
+    /// Run only these map tasks (numbered from 0), sequentially on one thread, for debugging. Splits depend
+    /// on --slots, so pass the same value as for the full job
     #[arg(long, value_name = "N,..", value_delimiter = ',', conflicts_with = "endpoints")]
     only_maps: Vec<u32>,
 }
@@ -105,11 +106,12 @@ fn framing(text: &str) -> Result<Framing, String> {
         "pairs" if argument.is_empty() => Framing::Pairs,
         "whole" if argument.is_empty() => Framing::Whole,
         "delimiter" => Framing::Delimiter(unescaped(argument)?),
-        "fixed" => Framing::Fixed(argument.parse().map_err(|_| "fixed:BYTES wants a number")?),
+        "fixed" => Framing::Fixed(argument.parse().map_err(|_| "fixed:BYTES requires a number")?),
         _ => {
-            return Err("it is lines, any-lines, delimiter:TEXT, fixed:BYTES, prefixed, pairs or \
-                        whole"
-                .to_owned());
+            return Err(
+                "expected lines, any-lines, delimiter:TEXT, fixed:BYTES, prefixed, pairs or whole"
+                    .to_owned(),
+            );
         }
     })
 }
@@ -124,7 +126,8 @@ fn unescaped(text: &str) -> Result<Vec<u8>, String> {
             bytes.push(first);
             continue;
         }
-        let (&letter, behind) = rest.split_first().ok_or("a backslash at its end")?;
+        let (&letter, behind) =
+            rest.split_first().ok_or("the delimiter ends with an unescaped backslash")?;
         rest = behind;
         bytes.push(match letter {
             b'n' => b'\n',
@@ -136,12 +139,13 @@ fn unescaped(text: &str) -> Result<Vec<u8>, String> {
                 let digits = rest.get(..2).and_then(|digits| std::str::from_utf8(digits).ok());
                 let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
                 rest = rest.get(2..).unwrap_or_default();
-                byte.ok_or("\\x wants two hexadecimal digits")?
+                byte.ok_or("\\x must be followed by two hexadecimal digits")?
             }
             _ => {
-                return Err(format!("\\{} is no escape: \\n, \\r, \\t, \\0, \\\\ or \\xHH are", {
-                    char::from(letter)
-                }));
+                return Err(format!(
+                    "invalid escape \\{}: use \\n, \\r, \\t, \\0, \\\\ or \\xHH",
+                    { char::from(letter) }
+                ));
             }
         });
     }
@@ -154,7 +158,7 @@ fn percent() -> clap::builder::RangedI64ValueParser<u32> {
 
 fn codec(text: &str) -> Result<Codec, String> {
     let found = Codec::ALL.into_iter().find(|codec| codec.extension() == text);
-    found.ok_or_else(|| "it is gz, zst or bz2".to_owned())
+    found.ok_or_else(|| "expected gz, zst or bz2".to_owned())
 }
 
 #[cfg(test)]

@@ -68,7 +68,11 @@ impl Done<'_> {
         print_failures(out, report)?;
         print_counters(out, counters, manifest.cut.counters)?;
         if !manifest.cut.is_nothing() {
-            row(out, "", "the records keep a part of this; _SUCCESS in the output has all")?;
+            row(
+                out,
+                "",
+                "this summary is truncated; see _SUCCESS in the output for the full data",
+            )?;
         }
         Ok(())
     }
@@ -109,7 +113,8 @@ pub fn facts(counted: &Counters, report: &JobReport, files: u64) -> Vec<(&'stati
             let times = skew.largest_pairs as f64 / skew.median_pairs as f64;
             let largest = skew.largest;
             text += &format!(
-                "; the largest partition, {largest}, has {times:.1} times the pairs of the middle one"
+                "; the largest partition, {largest}, has {times:.1} times the median number of \
+                 pairs"
             );
         }
         facts.push(("reduce", text));
@@ -141,10 +146,10 @@ fn trouble(counted: &Counters, report: &JobReport) -> Vec<String> {
         (counted.maps_given_up, "maps given up"),
         (counted.reduces_given_up, "reduces given up"),
         (u64::from(report.failed_attempts), "failed attempts"),
-        (u64::from(report.backup_attempts), "attempts beside slow ones"),
+        (u64::from(report.backup_attempts), "backup attempts"),
         (u64::from(report.lost_outputs), "lost map outputs"),
-        (counted.bad_records_skipped, "bad records left out"),
-        (counted.long_records_skipped, "too long records left out"),
+        (counted.bad_records_skipped, "bad records skipped"),
+        (counted.long_records_skipped, "oversized records skipped"),
     ];
     let there = all.into_iter().filter(|(number, _)| *number > 0);
     there.map(|(number, what)| format!("{} {what}", count(number))).collect()
@@ -303,9 +308,9 @@ mod tests {
             "  input     1,000 records",
             "  map       40,000 pairs, 1,000 after combining (2.5 %)",
             "  on disk   4.0 KiB of intermediate data in 3 runs",
-            "  reduce    77 groups; the largest partition, 1, has 2.5 times the pairs of the middle one",
+            "  reduce    77 groups; the largest partition, 1, has 2.5 times the median number of pairs",
             "  output    77 records, 900 B in 0 files",
-            "  trouble   5 failed attempts, 2 bad records left out",
+            "  trouble   5 failed attempts, 2 bad records skipped",
             "  slowest   m000019      1.9 s     2.0 KiB  n1",
             "            m000018      1.8 s     2.0 KiB  n1",
             "  counters  0 c0",

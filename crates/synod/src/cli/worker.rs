@@ -14,22 +14,22 @@ use super::server::{start_log, stop_when_stdin_ends};
 use super::{Outcome, parse};
 use crate::allocator;
 
-/// Take tasks of MapReduce jobs, without being a node
+/// Run MapReduce tasks as a standalone worker that is not a cluster node
 #[derive(Args, Debug)]
 #[command(after_help = "\
-The records of the jobs are in the cluster at --endpoints, which may be Synod's or etcd's. Inputs
-and outputs must have the same paths on all workers.
+Job records are stored in the Synod or etcd cluster at --endpoints. Inputs and outputs must have
+the same paths on all workers.
 
-The first Ctrl-C or SIGTERM lets it finish what it runs, and serve its results until no job needs
-them; the second one ends it.
+On the first Ctrl-C or SIGTERM, the worker finishes its running tasks and serves their results
+until no job needs them. A second signal stops it immediately.
 
 Examples:
-  synod worker                                          for the node at 127.0.0.1:2379
+  synod worker                                          use the node at 127.0.0.1:2379
   synod worker --endpoints 10.0.0.1:2379,10.0.0.2:2379 --listen 10.0.0.7:2400 \\
-    --cacert ca.pem --cert w7.pem --key w7.key      others show certificates of ca.pem, too
+    --cacert ca.pem --cert w7.pem --key w7.key      peers also need certificates signed by ca.pem
   synod run wordcount books/*.txt --output counts --endpoints 127.0.0.1:2379")]
 pub struct Worker {
-    /// The cluster that holds the jobs' records
+    /// Endpoints of the cluster that stores the job records
     #[arg(
         long,
         env = "SYNOD_ENDPOINTS",
@@ -38,42 +38,42 @@ pub struct Worker {
         default_value = "127.0.0.1:2379"
     )]
     endpoints: Vec<String>,
-    /// Where other workers fetch its results; port 0 is any free one
+    /// Address on which to serve results to other workers; port 0 picks a free port
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:0")]
     listen: String,
-    /// What other workers are told to connect to [default: where it listens]
+    /// Address to advertise to other workers [default: the listen address]
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<String>,
-    /// Folder for intermediate data, for this process alone
+    /// Directory for intermediate data; must not be shared with another process
     #[arg(long, value_name = "DIR", default_value = "synod-worker-data")]
     data: PathBuf,
-    /// What it is called [default: worker-PID]
+    /// Worker name [default: worker-PID]
     #[arg(long)]
     name: Option<String>,
-    /// Tasks at a time [default: one per core, which workers of one machine share]
+    /// Number of concurrent tasks [default: one per core, shared among the workers on a machine]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     slots: Option<u32>,
-    /// Memory that its tasks may take together, whatever a job asks for [default: a half of the machine's, or
-    /// of what this process may have of it]
+    /// Total memory limit for this worker's tasks, regardless of what jobs request [default: half of the
+    /// machine's memory, or half of this process's memory limit]
     #[arg(long, value_name = "SIZE", value_parser = parse_memory)]
     job_memory: Option<u64>,
-    /// Whether jobs may run programs with its rights [default: only if it listens on loopback]
+    /// Allow jobs to run commands with this worker's permissions [default: only if it listens on loopback]
     #[arg(long, value_name = "BOOL")]
     job_commands: Option<bool>,
-    /// How much of the free disk each job may fill with what its reduces will want of maps on other machines,
-    /// fetched while maps run; 0 fetches nothing before it is needed
+    /// Percentage of free disk space that each job may use to prefetch map outputs from other machines while
+    /// map tasks are still running; 0 disables prefetching
     #[arg(long, value_name = "PERCENT", default_value_t = JobsOptions::default().ahead_percent)]
     #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
     job_ahead_percent: u8,
-    /// How long it goes on serving results when it is told to stop
+    /// Maximum time to keep serving results after a stop signal
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse::duration)]
     drain_limit: Duration,
-    /// Listen beyond loopback although nothing is encrypted and nobody is asked who they are
+    /// Allow listening on non-loopback addresses without encryption or authentication
     #[arg(long)]
     insecure: bool,
     #[command(flatten)]
     access: AccessFlags,
-    /// Stop when standard input ends: the parent process is gone
+    /// Stop when standard input is closed, which means that the parent process has exited
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
 }
@@ -84,8 +84,9 @@ impl Worker {
         let is_closed = tls.is_for(&self.listen) && tls.demands_certificates();
         if parse::is_loopback(&self.listen) == Some(false) && !is_closed && !self.insecure {
             return Err(Failure::WrongUse(format!(
-                "{} can be reached from other machines, but without TLS and certificates (--cacert, --cert, \
-                 --key); listen on 127.0.0.1, or accept the risk with --insecure",
+                "{} is reachable from other machines, but TLS with client certificates is not \
+                 configured (--cacert, --cert, --key); listen on 127.0.0.1, or accept the risk \
+                 with --insecure",
                 self.listen
             )));
         }

@@ -44,7 +44,7 @@ pub async fn logs(
     let job = JobDetail::of(&wanted.job, &view, None).ok_or_else(|| unknown(&wanted.job))?;
     let attempts = attempts(&job, wanted);
     if attempts.is_empty() {
-        return Err(Failure::Failed(format!("no such attempt of job {} is known", wanted.job)));
+        return Err(Failure::Failed(format!("no matching attempt found for job {}", wanted.job)));
     }
     let addresses = addresses(&kv, &view, &job).await;
     let mut unreachable = BTreeSet::new();
@@ -71,10 +71,12 @@ pub async fn logs(
     out.flush()?;
     if !unreachable.is_empty() {
         let nodes = unreachable.into_iter().collect::<Vec<_>>().join(", ");
-        return Err(Failure::Failed(format!("the logs on {nodes} cannot be read: is it running?")));
+        return Err(Failure::Failed(format!(
+            "cannot read the logs on {nodes}: check that the workers are running"
+        )));
     }
     if !any && !as_json {
-        eprintln!("these attempts have said nothing");
+        eprintln!("these attempts have no log output");
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ use super::failure::Failure;
 use super::output::{self, plain};
 use super::{Outcome, parse};
 
-/// Look at the jobs of a cluster, end them, or start them again
+/// List, inspect, cancel and retry the jobs of a cluster
 #[derive(Args, Debug)]
 #[command(
     name = "jobs",
@@ -31,7 +31,7 @@ use super::{Outcome, parse};
   synod jobs logs 01937a5c2e10-9be2f314 m12
   synod jobs cancel 01937a5c2e10-9be2f314
 
-The same is to be seen in a browser: http://HOST:PORT/jobs on the client port of every node."
+Every node also shows the jobs in a browser, at http://HOST:PORT/jobs on its client port."
 )]
 pub struct Jobs {
     #[command(subcommand)]
@@ -46,53 +46,53 @@ enum Command {
         #[command(flatten)]
         how: How,
     },
-    /// Show a job: its tasks and running attempts, or what it has done
+    /// Show a job's tasks and running attempts, or its results
     #[command(after_help = "Example:\n  synod jobs show 01937a5c2e10-9be2f314")]
     Show {
-        /// Its name, see `synod jobs list`
+        /// Job ID, as shown by `synod jobs list`
         id: JobId,
         #[command(flatten)]
         how: How,
     },
-    /// Wait for the end of a job, and end as synod run would have; Ctrl-C ends the waiting, not the job
+    /// Wait for a job to finish and exit as synod run would; Ctrl-C stops waiting but does not cancel the job
     #[command(after_help = "Example:\n  synod jobs wait 01937a5c2e10-9be2f314")]
     Wait {
-        /// Its name, see `synod jobs list`
+        /// Job ID, as shown by `synod jobs list`
         id: JobId,
-        /// Print nothing but errors
+        /// Print only errors
         #[arg(long, short)]
         quiet: bool,
         #[command(flatten)]
         how: How,
     },
-    /// Print what the attempts of a job have said, as far as their workers are there
+    /// Print the logs of a job's task attempts; the workers that ran them must be reachable
     #[command(after_help = "Examples:
-  synod jobs logs 01937a5c2e10-9be2f314                    of all tasks
-  synod jobs logs 01937a5c2e10-9be2f314 m12 --attempt 0    of one attempt")]
+  synod jobs logs 01937a5c2e10-9be2f314                    logs of all tasks
+  synod jobs logs 01937a5c2e10-9be2f314 m12 --attempt 0    log of one attempt")]
     Logs {
-        /// The job's name
+        /// Job ID
         id: JobId,
-        /// One task: m12 is the map of split 12, r0 the reduce of partition 0
+        /// Show only this task: m12 is the map task for split 12, r0 the reduce task for partition 0
         #[arg(value_parser = parse::task_id)]
         task: Option<TaskId>,
-        /// One attempt of it, counted from 0
+        /// Show only this attempt of the task, numbered from 0
         #[arg(long, value_name = "N", requires = "task")]
         attempt: Option<u32>,
         #[command(flatten)]
         how: How,
     },
-    /// End a job; its output is removed
+    /// Cancel a job and remove its output
     #[command(after_help = "Example:\n  synod jobs cancel 01937a5c2e10-9be2f314")]
     Cancel {
-        /// Its name
+        /// Job ID
         id: JobId,
         #[command(flatten)]
         how: How,
     },
-    /// Submit a job that failed or was cancelled once more, as a new one
+    /// Resubmit a failed or canceled job as a new job
     #[command(after_help = "Example:\n  synod jobs retry 01937a5c2e10-9be2f314")]
     Retry {
-        /// Its name
+        /// Job ID
         id: JobId,
         #[command(flatten)]
         how: How,
@@ -133,7 +133,10 @@ impl Jobs {
                     if how.json {
                         print_json(&mut out, &json!({ "id": new, "retry_of": id }))?;
                     } else {
-                        writeln!(out, "job {new} is submitted; see it with synod jobs show {new}")?;
+                        writeln!(
+                            out,
+                            "job {new} submitted; check its status with synod jobs show {new}"
+                        )?;
                     }
                 }
             }
@@ -191,16 +194,19 @@ async fn cancel(out: &mut impl Write, kv: &Remote, id: &JobId, as_json: bool) ->
             Ok(print_json(out, &json!({ "id": id, "cancelling": true }))?)
         }
         Cancelling::Asked => {
-            writeln!(out, "job {id} is told to end; synod jobs show {id} says when it has")?;
+            writeln!(
+                out,
+                "cancellation of job {id} requested; check its status with synod jobs show {id}"
+            )?;
             Ok(())
         }
-        Cancelling::Ended => Err(Failure::Failed(format!("job {id} has ended before"))),
+        Cancelling::Ended => Err(Failure::Failed(format!("job {id} has already finished"))),
         Cancelling::Unknown => Err(unknown(id)),
     }
 }
 
 fn unknown(id: &JobId) -> Failure {
-    Failure::Failed(format!("there is no job {id}; see `synod jobs list`"))
+    Failure::Failed(format!("job {id} not found; see `synod jobs list`"))
 }
 
 fn failure(error: SubmitError) -> Failure {

@@ -34,7 +34,9 @@ pub async fn wait(
     let ended =
         while_showing(&progress, shown, AtStop::GoOn, ended).await.inspect_err(|stopped| {
             if matches!(stopped, Failure::Code(_)) {
-                eprintln!("synod: job {id} goes on; synod jobs cancel {id} ends it");
+                eprintln!(
+                    "synod: job {id} is still running; cancel it with synod jobs cancel {id}"
+                );
             }
         })?;
     let summary = ended.map_err(|error| {

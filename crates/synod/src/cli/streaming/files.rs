@@ -34,12 +34,12 @@ pub fn run(words: &[String]) -> Outcome {
         words = rest;
     }
     let Some((command, rest)) = words.split_first() else {
-        return Err(Failure::WrongUse(format!("fs: name a command: {KNOWN}")));
+        return Err(Failure::WrongUse(format!("fs: missing command: {KNOWN}")));
     };
     let Some(name) = command.strip_prefix('-') else {
-        return Err(Failure::WrongUse(format!("fs: `{command}` does not begin with a hyphen")));
+        return Err(Failure::WrongUse(format!("fs: command `{command}` must start with a hyphen")));
     };
-    let unknown = || Failure::WrongUse(format!("fs: -{name} is not known here: {KNOWN}"));
+    let unknown = || Failure::WrongUse(format!("fs: unsupported command -{name}: {KNOWN}"));
     let options = Options::read(name, rest).ok_or_else(unknown)?.map_err(Failure::WrongUse)?;
     let failed = std::cell::Cell::new(false);
     let shell = Shell { name, options, locations: locations(), failed };
@@ -74,8 +74,9 @@ pub fn run(words: &[String]) -> Outcome {
     }
 }
 
-const KNOWN: &str = "-ls, -lsr, -mkdir, -put, -copyFromLocal, -moveFromLocal, -get, -copyToLocal, \
-                     -getmerge, -cat, -text, -rm, -rmr, -test, -du, -dus, -touchz, -mv, -cp are";
+const KNOWN: &str = "supported commands are -ls, -lsr, -mkdir, -put, -copyFromLocal, \
+                     -moveFromLocal, -get, -copyToLocal, -getmerge, -cat, -text, -rm, -rmr, \
+                     -test, -du, -dus, -touchz, -mv, -cp";
 
 struct Shell<'a> {
     name: &'a str,
@@ -208,7 +209,7 @@ impl Shell<'_> {
                 let is_folder = item.path.symlink_metadata()?.is_dir();
                 let is_root = self.locations.hdfs_root.as_deref() == Some(item.path.as_path());
                 if is_root || item.path == Path::new("/") {
-                    self.complain(&item.shown, "the root is not removed");
+                    self.complain(&item.shown, "cannot remove the root directory");
                 } else if is_folder && !with_folders {
                     self.complain(&item.shown, "Is a directory");
                 } else if self.has("safely") && !may_remove(&item)? {

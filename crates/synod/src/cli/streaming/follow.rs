@@ -37,7 +37,7 @@ pub fn submit_only(spec: &JobSpec, endpoints: &str, style: Style) -> Result<(), 
     }
     writeln!(
         std::io::stdout().lock(),
-        "streaming: in the background as {id}: synod jobs show {id}"
+        "streaming: running in the background as {id}: synod jobs show {id}"
     )?;
     Ok(())
 }

@@ -18,7 +18,7 @@ const HADOOP_VERSION: &str = "3.4.1";
 /// `hadoop WORDS`.
 pub fn run(words: &[String]) -> Outcome {
     let Some((command, rest)) = words.split_first() else {
-        return Err(Failure::WrongUse(format!("name a command: {COMMANDS}")));
+        return Err(Failure::WrongUse(format!("missing command: {COMMANDS}")));
     };
     match command.as_str() {
         "jar" => jar(rest),
@@ -30,17 +30,19 @@ pub fn run(words: &[String]) -> Outcome {
             Ok(())
         }
         _ => Err(Failure::WrongUse(format!(
-            "`{command}` is not a command that works here: {COMMANDS}; see `synod hadoop --help`"
+            "unsupported command `{command}`: {COMMANDS}; see `synod hadoop --help`"
         ))),
     }
 }
 
-const COMMANDS: &str = "jar <streaming.jar>, streaming, fs, dfs and version do";
+const COMMANDS: &str = "supported commands are jar <streaming.jar>, streaming, fs, dfs and version";
 
 /// `hadoop jar FILE.jar ..`: the file need not exist, its name says what it is.
 fn jar(words: &[String]) -> Outcome {
     let Some((jar, rest)) = words.split_first() else {
-        return Err(Failure::WrongUse("jar: name a jar, hadoop-streaming.jar for example".into()));
+        return Err(Failure::WrongUse(
+            "jar: specify a JAR file, for example hadoop-streaming.jar".into(),
+        ));
     };
     let name = Path::new(jar).file_name().map(|name| name.to_string_lossy().to_lowercase());
     let name = name.unwrap_or_default();
@@ -51,7 +53,9 @@ fn jar(words: &[String]) -> Outcome {
     };
     if !streaming {
         // Launchers look for this line.
-        eprintln!("Not a valid JAR: {jar}: no Java runs here, only streaming jars are known");
+        eprintln!(
+            "Not a valid JAR: {jar}: Synod does not run Java and supports only streaming JARs"
+        );
         return Err(Failure::Code(255));
     }
     run::streaming(rest, Style::Hadoop)
@@ -60,6 +64,6 @@ fn jar(words: &[String]) -> Outcome {
 fn version() -> Outcome {
     let mut out = std::io::stdout().lock();
     writeln!(out, "Hadoop {HADOOP_VERSION}")?;
-    writeln!(out, "This is Synod {}, which answers in its place", env!("CARGO_PKG_VERSION"))?;
+    writeln!(out, "This is Synod {}, emulating Hadoop", env!("CARGO_PKG_VERSION"))?;
     Ok(())
 }

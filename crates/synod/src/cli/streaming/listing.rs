@@ -175,7 +175,7 @@ pub fn named(word: &str, locations: &Locations) -> Result<Vec<Item>, String> {
     let mut items = Vec::new();
     for pattern in unfold(word).map_err(|why| format!("`{word}`: {why}"))? {
         let path = locations.resolve(&pattern).map_err(|error| error.to_string())?;
-        let text = path.to_str().ok_or("the pattern is not UTF-8")?;
+        let text = path.to_str().ok_or("the pattern is not valid UTF-8")?;
         for path in paths_of(text).map_err(|error| error.to_string())? {
             let shown = shown_below(&pattern, &path);
             items.push(Item { path, shown });

@@ -19,11 +19,11 @@ use super::Outcome;
 use super::failure::Failure;
 use run::Style;
 
-/// Run a MapReduce job whose functions are programs, with Hadoop Streaming's own arguments
+/// Run a MapReduce job with external commands as mapper and reducer, using Hadoop Streaming's arguments
 #[derive(Args, Debug)]
 #[command(
     disable_help_flag = true,
-    after_help = "Options are Hadoop's: `synod streaming -help`, and more with -info.
+    after_help = "The options are the same as Hadoop's: see `synod streaming -help`, or -info for details.
 
 Examples:
   synod streaming -input logs -output counts -mapper 'cut -f 1' -reducer 'uniq -c'
@@ -45,7 +45,7 @@ impl Streaming {
     }
 }
 
-/// Answer as Hadoop's command `hadoop` (also when this binary is called `hadoop`, `mapred`, `hdfs`)
+/// Emulate the `hadoop` command (also used when this binary is invoked as `hadoop`, `mapred` or `hdfs`)
 #[derive(Args, Debug)]
 #[command(
     disable_help_flag = true,
@@ -54,7 +54,7 @@ impl Streaming {
   ln -s $(command -v synod) hadoop; ./hadoop fs -ls file:///tmp"
 )]
 pub struct Hadoop {
-    /// Arguments of `hadoop`
+    /// Arguments for `hadoop`
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGUMENT")]
     words: Vec<OsString>,
 }
@@ -87,7 +87,7 @@ fn texts(words: Vec<OsString>) -> Result<Vec<String>, Failure> {
         .into_iter()
         .map(|word| {
             word.into_string().map_err(|word| {
-                Failure::WrongUse(format!("the argument `{}` is not UTF-8", word.display()))
+                Failure::WrongUse(format!("the argument `{}` is not valid UTF-8", word.display()))
             })
         })
         .collect()

@@ -101,7 +101,7 @@ fn check(arguments: &Arguments, submission: &Submission) -> Result<(), Stop> {
         writeln!(out, "{line}")?;
     }
     if found.is_empty() {
-        writeln!(out, "nothing to say: this job should run the same way elsewhere")?;
+        writeln!(out, "no problems found: this job should run the same way elsewhere")?;
         return Ok(());
     }
     Err(Failure::Code(1).into())

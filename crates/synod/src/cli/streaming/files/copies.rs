@@ -18,7 +18,7 @@ impl Shell<'_> {
             Some((target, sources)) if !sources.is_empty() => {
                 Ok((self.resolve(target)?, target, sources))
             }
-            _ => Err(io::Error::other("name what to take and where to put it")),
+            _ => Err(io::Error::other("specify a source and a destination")),
         }
     }
 

@@ -139,10 +139,10 @@ impl Known {
         let names = [self.done, self.idle, self.idle_with_value].concat();
         let names: Vec<String> = names.iter().map(|name| format!("-{name}")).collect();
         let known = match names.is_empty() {
-            true => "it has no options".to_owned(),
-            false => format!("it has {}", names.join(", ")),
+            true => "this command has no options".to_owned(),
+            false => format!("supported options are {}", names.join(", ")),
         };
-        format!("fs -{command}: option {option} is not known here: {known}")
+        format!("fs -{command}: unsupported option {option}: {known}")
     }
 }
 
@@ -179,7 +179,10 @@ mod tests {
             ["ls -e a", "get -crc a b", "cp -pa a b", "cat -nl a", "rm -rx a", "touchz -c a"]
         {
             let option = line.split(' ').nth(1).unwrap();
-            assert!(read(line).unwrap_err().contains(&format!("option {option} is")), "{line}");
+            assert!(
+                read(line).unwrap_err().contains(&format!("unsupported option {option}:")),
+                "{line}"
+            );
         }
         assert!(Options::read("setfacl", &[]).is_none());
     }

@@ -10,21 +10,23 @@ use crate::cli::failure::Failure;
 const MAPRED: Wanted = Wanted {
     name: "mapred",
     home: "HADOOP_HOME",
-    advice: "install Hadoop 3 and set HADOOP_HOME to its folder",
+    advice: "install Hadoop 3 and set HADOOP_HOME to its directory",
 };
 
 /// Returns only if that could not be done.
 pub fn run(words: &[String]) -> Failure {
     if let Some(input) = words.iter().find(|word| word.starts_with("kv://")) {
-        return Failure::WrongUse(format!("{input}: only Synod reads keys; leave out --on hadoop"));
+        return Failure::WrongUse(format!(
+            "{input}: only Synod can read from a key-value store; omit --on hadoop"
+        ));
     }
     let program = match MAPRED.find(&[]) {
         Ok(program) => program,
         Err(failure) => return failure,
     };
-    eprintln!("synod: handing the job to {}", program.display());
+    eprintln!("synod: submitting the job with {}", program.display());
     let mut command = Command::new(&program);
     command.arg("streaming").args(words).env(HANDED_TO_VARIABLE, &program);
     let error = command.exec();
-    Failure::Failed(format!("{} cannot be started: {error}", program.display()))
+    Failure::Failed(format!("cannot start {}: {error}", program.display()))
 }

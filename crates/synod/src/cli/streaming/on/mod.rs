@@ -46,7 +46,7 @@ impl HandOver {
             "hadoop" => Err(hadoop::run(&words).into()),
             "spark" => spark::run(&words),
             other => {
-                let what = format!("--on {other}: hadoop and spark are known");
+                let what = format!("--on {other}: unknown engine, expected hadoop or spark");
                 Err(Failure::WrongUse(what).into())
             }
         }
@@ -57,7 +57,7 @@ impl HandOver {
         match options.find(|option| option.kind == OptionKind::Own) {
             None => Ok(()),
             Some(option) => Err(Failure::WrongUse(format!(
-                "--{} is for jobs that Synod runs: leave it out with --on {}",
+                "--{} applies only to jobs that Synod runs: omit it with --on {}",
                 option.name, self.engine
             ))),
         }

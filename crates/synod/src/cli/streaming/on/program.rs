@@ -59,7 +59,7 @@ impl Wanted {
         };
         let ours = ours.map(|file| format!(" ({} is Synod itself)", file.display()));
         Err(Failure::Failed(format!(
-            "there is no program `{}`, neither below {home} nor on PATH{}: {}",
+            "program `{}` not found under {home} or on PATH{}: {}",
             self.name,
             ours.unwrap_or_default(),
             self.advice
@@ -85,7 +85,7 @@ pub fn refuse_what_was_meant_for_another() -> Result<(), Failure> {
     match std::env::var_os(HANDED_TO_VARIABLE) {
         None => Ok(()),
         Some(program) => Err(Failure::Failed(format!(
-            "this job was handed to {}, which calls Synod again instead of its engine: set \
+            "this job was submitted with {}, which calls Synod again instead of the engine: set \
              HADOOP_HOME, or put the engine first on PATH ({HANDED_TO_VARIABLE} is set)",
             program.display()
         ))),

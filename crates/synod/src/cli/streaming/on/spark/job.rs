@@ -137,7 +137,9 @@ impl SparkJob {
             return wrong("required arguments: -input <path> and -output <path>".to_owned());
         };
         if let Some(input) = inputs.iter().find(|input| input.starts_with("kv://")) {
-            return wrong(format!("{input}: only Synod reads keys; leave out --on spark"));
+            return wrong(format!(
+                "{input}: only Synod can read from a key-value store; omit --on spark"
+            ));
         }
         // Names that Spark understands may mean nothing here.
         let mut rest = without(&without(words, "input"), "output");
@@ -238,7 +240,7 @@ impl SparkJob {
 }
 
 fn refuse<T>(what: &str) -> Result<T, Stop> {
-    wrong(format!("{what} is not handed to Spark: leave it out, or leave out --on spark"))
+    wrong(format!("{what} is not supported on Spark: omit it, or omit --on spark"))
 }
 
 fn wrong<T>(what: String) -> Result<T, Stop> {
@@ -271,7 +273,7 @@ fn refuse_formats(settings: &Settings) -> Result<(), String> {
     }
     if settings.mapper == Worker::Identity {
         return Err(
-            "-mapper IdentityMapper (which gives offsets; `-mapper cat` gives lines)".into()
+            "-mapper IdentityMapper (which emits offsets; `-mapper cat` emits lines)".into()
         );
     }
     if settings.reducer == Worker::Aggregate {
@@ -295,7 +297,10 @@ fn notices(arguments: &Arguments, properties: &Properties) -> Result<Vec<String>
         }
     }
     if !left.is_empty() {
-        notices.push(format!("left to Spark's own settings: {}", left.join(", ")));
+        notices.push(format!(
+            "properties ignored in favor of Spark's own settings: {}",
+            left.join(", ")
+        ));
     }
     if !unknown.is_empty() {
         notices.push(format!("properties not interpreted: {}", unknown.join(", ")));
@@ -312,7 +317,7 @@ fn stage(file: &JobFile, at: usize, folder: &Path) -> Result<Value, Failure> {
         Failure::Failed(format!("-files {}: {error}", file.path.display()))
     };
     if file.path.is_dir() {
-        return Err(wrong(&"folders are not handed to Spark"));
+        return Err(wrong(&"directories are not supported on Spark"));
     }
     let path = folder.join(format!("synod-file-{at}"));
     // Its mode comes with it.

@@ -29,7 +29,7 @@ use job::SparkJob;
 const SUBMIT: Wanted = Wanted {
     name: "spark-submit",
     home: "SPARK_HOME",
-    advice: "`pip install pyspark` in a Python environment brings it; or set SPARK_HOME",
+    advice: "run `pip install pyspark` in a Python environment, or set SPARK_HOME",
 };
 
 /// What runs the job.
@@ -51,7 +51,7 @@ pub fn run(words: &[String]) -> Result<(), Stop> {
     let folder = PrivateFolder::create()?;
     let driver = folder.write("driver.py", DRIVER.as_bytes())?;
     let described = folder.write("job.json", &job.describe(&folder.path)?)?;
-    eprintln!("synod: handing the job to {}", program.display());
+    eprintln!("synod: submitting the job with {}", program.display());
     let mut command = Command::new(&program);
     command.args(["--deploy-mode", "client", "--name", &job.name]);
     for (name, value) in &job.settings {
@@ -66,9 +66,8 @@ pub fn run(words: &[String]) -> Result<(), Stop> {
     wait_for(command)?;
     // Something else may have taken the place of Spark: then nobody has counted.
     if let Ok(counted) = std::fs::read(folder.path.join("counters.json")) {
-        let user = serde_json::from_slice(&counted).map_err(|error| {
-            Failure::Failed(format!("the job's counters cannot be read: {error}"))
-        })?;
+        let user = serde_json::from_slice(&counted)
+            .map_err(|error| Failure::Failed(format!("cannot read the job's counters: {error}")))?;
         let counted = Counters { user, ..Counters::default() };
         eprintln!("{}", log::counters_of_commands(&counted));
     }
@@ -104,7 +103,7 @@ fn wait_for(mut command: Command) -> Result<(), Failure> {
         let mut ended = signals::children()?;
         let mut child = command.spawn().map_err(|error| {
             let program = command.get_program().display().to_string();
-            Failure::Failed(format!("{program} cannot be started: {error}"))
+            Failure::Failed(format!("cannot start {program}: {error}"))
         })?;
         let status = loop {
             if let Some(status) = child.try_wait()? {
