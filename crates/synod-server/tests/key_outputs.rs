@@ -165,14 +165,17 @@ fn whoever_has_lost_the_output_writes_nothing_and_what_a_failed_job_wrote_goes()
     let second = store(&stores).claim(output, None).unwrap();
     assert_ne!(first, second);
     let error = bench.files.publish(&first, &Progress::new()).unwrap_err();
-    assert!(error.is_permanent() && error.to_string().contains("somebody else"), "{error}");
+    assert!(
+        error.is_permanent() && error.to_string().contains("another job has claimed"),
+        "{error}"
+    );
     assert_eq!(bench.pairs(), []);
 
     // A key that comes while the job runs is not overwritten, and not removed unless it is the output's.
     let put = PutRequest { key: "out/k00250".into(), value: "x".into(), ..PutRequest::default() };
     bench.runtime.block_on(bench.kv.put(put)).unwrap();
     let error = bench.files.publish(&second, &Progress::new()).unwrap_err();
-    assert!(error.to_string().contains("the key out/k00250 is there already"), "{error}");
+    assert!(error.to_string().contains("the key out/k00250 already exists"), "{error}");
     assert_eq!(bench.pairs().len(), 201, "all before that transaction, and the key");
     store(&stores).clean(output, &first, &Progress::new()).unwrap();
     assert_eq!(bench.pairs().len(), 201, "it is not the first one's any more");
@@ -198,8 +201,8 @@ fn an_output_that_a_living_job_has_claimed_is_not_taken_though_nothing_is_writte
     refused(&bench, OUTPUT, None, &format!("is being written by job {mark}"));
     refused(&bench, OUTPUT, Some(&job(1)), &format!("is being written by job {mark}"));
     // Neither what it lies in, nor what lies in it; what only looks like it is free.
-    refused(&bench, "kv://o", None, "kv://out/, which has keys in common with it, is being");
-    refused(&bench, "kv://out/sub/", None, "kv://out/, which has keys in common with it, is");
+    refused(&bench, "kv://o", None, "kv://out/, which overlaps it, is being");
+    refused(&bench, "kv://out/sub/", None, "kv://out/, which overlaps it, is");
     let beside = store(&stores).claim(Path::new("kv://out2/"), None).unwrap();
     store(&stores).clean(Path::new("kv://out2/"), &beside, &Progress::new()).unwrap();
     let (folder, manifest) = (bench.files.folder.path(), &bench.files.manifest);
@@ -238,9 +241,9 @@ fn a_job_of_one_process_that_was_taken_for_dead_writes_and_removes_nothing_any_m
     let before = bench.pairs();
     let publication = Publication { output, mark: &late, folder, manifest };
     let error = store(&stores).publish(&publication, &Progress::new()).unwrap_err();
-    assert!(error.to_string().contains("was not reached for 15 s"), "{error}");
+    assert!(error.to_string().contains("was unreachable for 15 s"), "{error}");
     let error = store(&stores).clean(output, &late, &Progress::new()).unwrap_err();
-    assert!(error.to_string().contains("was not reached for 15 s"), "{error}");
+    assert!(error.to_string().contains("was unreachable for 15 s"), "{error}");
     assert_eq!(bench.pairs(), before);
 }
 
@@ -298,7 +301,7 @@ fn a_job_that_may_leave_out_records_is_refused_for_they_have_no_place_among_keys
     store(&bench.files.stores()).check(&spec).unwrap();
     spec.skip_bad_records = 1;
     let error = store(&bench.files.stores()).check(&spec).unwrap_err();
-    assert!(error.is_permanent() && error.to_string().contains("write to a folder"), "{error}");
+    assert!(error.is_permanent() && error.to_string().contains("output to a directory"), "{error}");
 }
 
 #[test]

@@ -205,7 +205,7 @@ fn a_revision_that_is_compacted_during_the_job_fails_it_for_good() {
         let error = bench.pairs_of(&[name], "out").unwrap_err();
         assert!(error.is_permanent(), "{error}");
         let text = error.to_string();
-        assert!(text.contains("kv://in/") && text.contains("keep history"), "{text}");
+        assert!(text.contains("kv://in/") && text.contains("retain history"), "{text}");
     }
     let error = bench.pairs_of(&["kv://in/?revision=99999"], "out").unwrap_err();
     assert!(error.is_permanent() && error.to_string().contains("revision"), "{error}");
