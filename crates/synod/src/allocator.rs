@@ -60,7 +60,7 @@ mod limits {
         }
         let mut line = [0; 256];
         let mut rest = &mut line[..];
-        let _ = writeln!(rest, "synod: there is no more memory: {limit}");
+        let _ = writeln!(rest, "synod: out of memory: {limit}");
         let length = 256 - rest.len();
         let _ = rustix::io::write(rustix::stdio::stderr(), &line[..length]);
     }

@@ -13,22 +13,22 @@ use super::failure::Failure;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Access")]
 pub struct AccessFlags {
-    /// Speak TLS with nodes whose certificate comes from these authorities (PEM)
+    /// Connect with TLS and verify server certificates against this CA bundle (PEM)
     #[arg(long, env = "SYNOD_CACERT", value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// Own certificate, for nodes that demand one (PEM)
+    /// Client certificate, for nodes that require one (PEM)
     #[arg(long, env = "SYNOD_CERT", value_name = "FILE", requires = "own_key")]
     cert: Option<PathBuf>,
-    /// Its key
+    /// Private key for --cert
     #[arg(id = "own_key", long = "key", env = "SYNOD_KEY", value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// Speak TLS with whoever answers, whatever certificate it shows
+    /// Connect with TLS but do not verify the server certificate
     #[arg(long)]
     insecure_skip_tls_verify: bool,
-    /// User, and after a colon its password
+    /// User name, optionally followed by a colon and the password
     #[arg(long, env = "SYNOD_USER", value_name = "NAME[:PASSWORD]", hide_env_values = true)]
     user: Option<String>,
-    /// The user's password; then a colon in --user belongs to the name
+    /// Password for --user; if set, a colon in --user is treated as part of the name
     #[arg(long, env = "SYNOD_PASSWORD", value_name = "PASSWORD", hide_env_values = true)]
     #[arg(requires = "user")]
     password: Option<String>,
@@ -87,7 +87,7 @@ impl AccessFlags {
             _ => None,
         };
         let tls = Tls::new(&trust, identity);
-        tls.map(Some).map_err(|error| Failure::WrongUse(format!("{error} with --cacert")))
+        tls.map(Some).map_err(|error| Failure::WrongUse(format!("{error} (see --cacert)")))
     }
 
     fn credentials(&self) -> Result<Option<Credentials>, Failure> {
@@ -95,8 +95,8 @@ impl AccessFlags {
             (None, _) => return Ok(None),
             (Some(user), Some(password)) => (user.as_str(), password.as_str()),
             (Some(user), None) => user.split_once(':').ok_or_else(|| {
-                let what =
-                    "--user needs a password: --user NAME:PASSWORD, --password or SYNOD_PASSWORD";
+                let what = "--user requires a password: use --user NAME:PASSWORD, --password or \
+                            SYNOD_PASSWORD";
                 Failure::WrongUse(what.into())
             })?,
         };

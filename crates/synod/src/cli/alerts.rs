@@ -16,7 +16,7 @@ use super::failure::Failure;
 use super::output::{cut, plain, print_table};
 use super::{Outcome, http, parse};
 
-/// Have somebody told when something is wrong; alone: show what fires
+/// Manage alerts; without a subcommand, list firing alerts
 #[derive(Args, Debug)]
 #[command(name = "alerts", mut_args = |flag| flag.global(true), after_help = "Examples:
   synod alerts rules add no leader
@@ -31,31 +31,31 @@ pub struct AlertsCommand {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Show what fires, and what soon may
+    /// List firing and pending alerts
     #[command(after_help = "Example:\n  synod alerts list --json")]
     List {
-        /// All that GET /alerts says
+        /// Print the full response of GET /alerts as JSON
         #[arg(long)]
         json: bool,
     },
-    /// When an alert fires
+    /// Manage alert rules
     #[command(subcommand, after_help = "Example:\n  synod alerts rules add disk under 10%")]
     Rules(Rules),
-    /// Who is told, in the format of Alertmanager's webhooks
+    /// Manage the webhook that receives notifications in Alertmanager's format
     #[command(
         subcommand,
         after_help = "Example:\n  synod alerts webhook set http://pager:8080/hook"
     )]
     Webhook(Hook),
-    /// For a while do not tell that a rule fires
+    /// Silence the notifications of a rule for a period of time
     #[command(after_help = "Example:\n  synod alerts silence member-down --for 2h")]
     Silence {
-        /// The rule's name
+        /// Rule name
         name: String,
-        /// For how long
+        /// How long the silence lasts
         #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = parse::duration)]
         time: Duration,
-        /// End its silence now
+        /// Remove the silence now
         #[arg(long, conflicts_with = "time")]
         end: bool,
     },
@@ -63,7 +63,7 @@ enum Action {
 
 #[derive(Subcommand, Debug)]
 enum Rules {
-    /// Add a rule, or replace the one of that name; prints the name
+    /// Add a rule, or replace the rule with the same name, and print its name
     #[command(after_help = "Examples:
   synod alerts rules add no leader
   synod alerts rules add member down for 30s
@@ -74,17 +74,17 @@ enum Rules {
   synod alerts rules add process_resident_memory_bytes over 2G --name memory
   synod alerts rules add 'rate of synod_requests_failed_total{kind=\"put\"} over 5'")]
     Add {
-        /// The rule, in one argument or in several
+        /// Rule expression, as one argument or several
         #[arg(required = true)]
         rule: Vec<String>,
-        /// Its name; made of its words if left out
+        /// Rule name [default: derived from the expression]
         #[arg(long)]
         name: Option<String>,
     },
-    /// Remove a rule; what fires by it is resolved
+    /// Remove a rule and resolve its firing alerts
     #[command(after_help = "Example:\n  synod alerts rules remove no-leader")]
     Remove {
-        /// Its name
+        /// Rule name
         name: String,
     },
     /// List the rules
@@ -94,12 +94,12 @@ enum Rules {
 
 #[derive(Subcommand, Debug)]
 enum Hook {
-    /// Send alerts there from now on
+    /// Set the URL that alerts are sent to
     #[command(after_help = "Example:\n  synod alerts webhook set https://pager.example.org/hook")]
     Set {
-        /// http:// or https://; every node must reach it
+        /// An http:// or https:// URL that every node can reach
         url: String,
-        /// Sent as the header Authorization, like `Bearer TOKEN`
+        /// Value of the Authorization header, such as `Bearer TOKEN`
         #[arg(
             long,
             env = "SYNOD_WEBHOOK_AUTHORIZATION",
@@ -107,11 +107,12 @@ enum Hook {
             hide_env_values = true
         )]
         authorization: Option<String>,
-        /// Trust these authorities for it (PEM), not those of the nodes' systems
+        /// Verify the webhook's certificate against this CA bundle (PEM) instead of the nodes'
+        /// system CAs
         #[arg(long, value_name = "FILE")]
         webhook_ca: Option<PathBuf>,
     },
-    /// Send alerts nowhere
+    /// Remove the webhook and stop sending alerts
     #[command(after_help = "Example:\n  synod alerts webhook remove")]
     Remove,
 }
@@ -123,7 +124,10 @@ impl AlertsCommand {
             let (alerts, access) = (Alerts::new(&cluster.connect()?), cluster.access.read()?);
             let board = async {
                 let board = board(&cluster.endpoints, &access, cluster.timeout).await;
-                let none = || "that server has no alerts: it is an etcd, or an older Synod".into();
+                let none = || {
+                    "the server does not support alerts: it is etcd or an older version of Synod"
+                        .into()
+                };
                 board.and_then(|board| board.ok_or_else(none)).map_err(Failure::Failed)
             };
             let said = match command.unwrap_or(Action::List { json: false }) {
@@ -144,21 +148,21 @@ impl AlertsCommand {
                     let authorities = webhook_ca.map(read_file).transpose()?;
                     let webhook = Webhook { url, authorization, authorities };
                     alerts.set_webhook(&webhook).await?;
-                    format!("alerts go to {}", webhook.endpoint())
+                    format!("alerts will be sent to {}", webhook.endpoint())
                 }
                 Action::Webhook(Hook::Remove) => {
                     alerts.remove_webhook().await?;
-                    "alerts go nowhere".to_owned()
+                    "webhook removed; alerts will not be sent".to_owned()
                 }
                 Action::Silence { name, end: true, .. } => {
                     alerts.end_silence(&name).await?;
-                    format!("{name} is not silent")
+                    format!("{name} is no longer silenced")
                 }
                 Action::Silence { name, time, .. } => {
                     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
                     let until_ms = (now + time).as_millis() as u64;
                     alerts.silence(&name, until_ms).await?;
-                    format!("{name} is silent until {} UTC", date(until_ms))
+                    format!("{name} is silenced until {} UTC", date(until_ms))
                 }
             };
             Ok(writeln!(io::stdout(), "{said}")?)
@@ -177,10 +181,12 @@ pub async fn board(
         let user = access.credentials.as_ref();
         let asked = http::ask(&endpoint, "/alerts", access, user, MAX_BOARD_BYTES);
         let answer = tokio::time::timeout(patience, asked).await;
-        match answer.unwrap_or_else(|_| Err("no answer in time".into())) {
+        match answer.unwrap_or_else(|_| Err("request timed out".into())) {
             Ok((StatusCode::OK, body)) => {
                 let read = serde_json::from_slice(&body);
-                return read.map_err(|_| format!("{endpoint} does not answer as a Synod"));
+                return read.map_err(|_| {
+                    format!("unexpected response from {endpoint}; check that it is a Synod node")
+                });
             }
             Ok((StatusCode::NOT_FOUND, _)) => return Ok(None),
             Ok((status, body)) => {
@@ -209,8 +215,10 @@ fn print_alerts(board: &Board) -> io::Result<()> {
     rows.extend(board.alerts.iter().map(row));
     let mut out = io::stdout().lock();
     match (&board.alerts[..], &board.rules[..]) {
-        ([], []) => writeln!(out, "there are no rules; see `synod alerts rules add --help`")?,
-        ([], _) => writeln!(out, "nothing fires")?,
+        ([], []) => {
+            writeln!(out, "no alert rules are defined; see `synod alerts rules add --help`")?
+        }
+        ([], _) => writeln!(out, "no alerts are firing")?,
         _ => print_table(&mut out, &rows)?,
     }
     warn(board);
@@ -230,8 +238,12 @@ fn print_rules(board: &Board) -> io::Result<()> {
 
 /// Of all that keeps an alert from being told.
 fn warn(board: &Board) {
-    let webhook = board.webhook_error.iter().map(|error| format!("the webhook fails: {error}"));
-    let blind = board.without_metric.iter().map(|name| format!("no node has the metric of {name}"));
+    let webhook =
+        board.webhook_error.iter().map(|error| format!("webhook delivery failed: {error}"));
+    let blind = board
+        .without_metric
+        .iter()
+        .map(|name| format!("no node exports the metric used by rule {name}"));
     for line in webhook.chain(blind).chain(board.faults.iter().cloned()) {
         eprintln!("synod: {}", plain(&line));
     }

@@ -39,7 +39,7 @@ pub fn tell(id: &JobId, words: Words) -> Outcome {
     }
     out.flush()?;
     if words == Words::Usual {
-        eprintln!("synod: job {id} goes on in the background: synod jobs wait {id}");
+        eprintln!("synod: job {id} is running in the background; wait with: synod jobs wait {id}");
     }
     Ok(())
 }

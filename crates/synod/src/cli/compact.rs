@@ -8,15 +8,17 @@ use synod::Revision;
 use super::Outcome;
 use super::connect::{Cluster, block_on};
 
-/// Forget the history before a revision, so that it takes no more room
+/// Discard the key history before a revision to free space
 #[derive(Args, Debug)]
-#[command(after_help = "Reads and watches that begin before the revision are refused from then on;
-what the keys hold at the revision and later stays. Nothing is compacted unless somebody asks.
+#[command(
+    after_help = "After compaction, reads and watches at earlier revisions are rejected. Data at the given
+revision and later is kept. History is only compacted on request.
 
 Example:
-  synod compact 1000     `synod status` shows the present revision")]
+  synod compact 1000     `synod status` shows the current revision"
+)]
 pub struct Compact {
-    /// The first revision that stays readable
+    /// Oldest revision to keep
     #[arg(value_parser = clap::value_parser!(i64).range(1..))]
     revision: i64,
     #[command(flatten)]

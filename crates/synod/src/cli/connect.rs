@@ -13,7 +13,7 @@ use super::parse;
 /// Which cluster, and for how long to wait.
 #[derive(Args, Debug)]
 pub struct Cluster {
-    /// Nodes to ask, host:port or https://host:port; any node takes any request
+    /// Nodes to connect to, as host:port or https://host:port; any node can serve any request
     #[arg(
         long,
         env = "SYNOD_ENDPOINTS",
@@ -22,7 +22,7 @@ pub struct Cluster {
         default_value = "127.0.0.1:2379"
     )]
     pub endpoints: Vec<String>,
-    /// How long one node may take to answer
+    /// Timeout for a request to one node
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse::duration)]
     pub timeout: Duration,
     #[command(flatten)]

@@ -11,7 +11,7 @@ use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 use super::signals::StopSignals;
 
-/// Counters that are exact whatever fails
+/// Manage atomic counters that stay exact across failures
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod counter add visitors
@@ -23,51 +23,51 @@ pub struct CounterCommand {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Add to a counter; prints the sum
+    /// Add to a counter and print the new value
     #[command(after_help = "Examples:
   synod counter add visitors
-  synod counter add stock -3 --at-least 0       exit code 1 if less would be left
-  synod counter add orders --once order-17      counts once, however often it is repeated within an hour")]
+  synod counter add stock -3 --at-least 0       exit code 1 if the result would be negative
+  synod counter add orders --once order-17      repeats within an hour are not counted")]
     Add {
-        /// The key that holds it
+        /// Counter name (the key that stores it)
         name: String,
-        /// How much
+        /// Amount to add; may be negative
         #[arg(default_value_t = 1, allow_hyphen_values = true)]
         delta: i64,
-        /// Do not let the sum be less
+        /// Fail if the new value would be less than this
         #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
         at_least: Option<i64>,
-        /// Do not let the sum be more
+        /// Fail if the new value would be greater than this
         #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
         at_most: Option<i64>,
-        /// The request's own name
+        /// Request ID; requests with the same ID are deduplicated for an hour
         #[arg(long, value_name = "REQUEST", conflicts_with_all = ["at_least", "at_most"])]
         once: Option<String>,
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Print its value; 0 if there is none
+    /// Print the value of a counter, or 0 if it does not exist
     #[command(after_help = "Example:\n  synod counter get visitors")]
     Get {
-        /// The key that holds it
+        /// Counter name (the key that stores it)
         name: String,
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Print each of its values until Ctrl-C
+    /// Print the value of a counter each time it changes, until Ctrl-C
     #[command(after_help = "Example:\n  synod counter watch visitors")]
     Watch {
-        /// The key that holds it
+        /// Counter name (the key that stores it)
         name: String,
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Wait until it has this value or more
+    /// Wait until a counter reaches at least the given value
     #[command(after_help = "Example:\n  synod counter wait ready-nodes 3")]
     Wait {
-        /// The key that holds it
+        /// Counter name (the key that stores it)
         name: String,
-        /// The value
+        /// Value to wait for
         #[arg(allow_hyphen_values = true)]
         value: i64,
         #[command(flatten)]
@@ -90,7 +90,9 @@ impl CounterCommand {
                         Some(sum) => say(sum),
                         None => {
                             let value = counter.value().await?;
-                            Err(Failure::Failed(format!("not added: it is {value}")))
+                            Err(Failure::Failed(format!(
+                                "not added: the result would be out of bounds; the value is {value}"
+                            )))
                         }
                     }
                 }

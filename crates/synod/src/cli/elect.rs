@@ -10,21 +10,21 @@ use super::failure::Failure;
 use super::signals::StopSignals;
 use super::{Outcome, output};
 
-/// Take part in an election until Ctrl-C, or follow one
+/// Campaign in a leader election until Ctrl-C, or observe one
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
-  synod elect coordinator host-7       waits to lead, prints its key and value, leads until Ctrl-C
-  synod elect coordinator --listen     prints each leader's key and value")]
+  synod elect coordinator host-7       become leader, print key and value, lead until Ctrl-C
+  synod elect coordinator --listen     print each leader's key and value")]
 pub struct Elect {
-    /// The election's name
+    /// Election name
     name: String,
-    /// What to say as the leader
+    /// Value to publish while this process is the leader
     #[arg(required_unless_present = "listen", conflicts_with = "listen")]
     value: Option<String>,
-    /// Follow the leaders instead of taking part
+    /// Observe the election instead of campaigning
     #[arg(long)]
     listen: bool,
-    /// Seconds after which another leads if this process dies
+    /// Session TTL in seconds; if this process dies, another candidate takes over after this time
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     ttl: i64,
     #[command(flatten)]
@@ -60,7 +60,7 @@ async fn lead(
     let key = String::from_utf8_lossy(&leadership.key);
     writeln!(std::io::stdout(), "{key}\n{value}")?;
     tokio::select! {
-        () = session.lost() => Err(Failure::Failed("the leadership was lost; start anew".into())),
+        () = session.lost() => Err(Failure::Failed("leadership was lost; campaign again".into())),
         () = stop.next() => Ok(()),
     }
 }

@@ -75,12 +75,15 @@ impl From<ClientError> for Failure {
                 "; see --cacert, --cert and --key"
             }
             (ClientError::Unreachable { .. }, _) => {
-                "; start a node with `synod up`, or name another with --endpoints"
+                "; start a node with `synod up`, or specify another with --endpoints"
             }
-            (_, Advice::ReadFirst) => "; it may have happened: read before you try again",
-            (_, Advice::Retry | Advice::Wait) => "; nothing happened: try again",
+            (_, Advice::ReadFirst) => {
+                "; the request may have been applied, so check before retrying"
+            }
+            (_, Advice::Retry | Advice::Wait) => "; the request was not applied, try again",
             (_, Advice::GoElsewhere) => {
-                "; nothing happened: try again, or name another node with --endpoints"
+                "; the request was not applied, try again or specify another node with \
+                 --endpoints"
             }
             (ClientError::Request(error), Advice::Stop | Advice::Fix) => fix_of(error),
             (_, Advice::Stop | Advice::Fix) => "",
@@ -93,19 +96,21 @@ impl From<ClientError> for Failure {
 fn fix_of(error: &RequestError) -> &'static str {
     match error {
         RequestError::Refused(refusal) => match refusal {
-            Refusal::EmptyKey => "; name a key",
-            Refusal::Compacted { .. } => "; name a later revision",
-            Refusal::FutureRevision { .. } => "; name a revision that exists, see `synod status`",
-            Refusal::LeaseNotFound => "; it has ended, get a new one with `synod lease grant`",
-            Refusal::TooManyOps => "; split it",
-            Refusal::DuplicateKey => "; write each key once",
+            Refusal::EmptyKey => "; specify a key",
+            Refusal::Compacted { .. } => "; specify a later revision",
+            Refusal::FutureRevision { .. } => "; specify an existing revision, see `synod status`",
+            Refusal::LeaseNotFound => {
+                "; it may have expired or been revoked, create a new one with `synod lease grant`"
+            }
+            Refusal::TooManyOps => "; split it into smaller transactions",
+            Refusal::DuplicateKey => "; write each key only once per transaction",
             _ => "",
         },
-        RequestError::TooLarge => "; at most 1.5 MiB can be sent at once",
-        RequestError::DiskFull => "; make room on the servers' disks",
+        RequestError::TooLarge => "; the default request size limit is 1.5 MiB",
+        RequestError::DiskFull => "; free up disk space on the servers",
         RequestError::MemberNotFound => "; see `synod member list`",
-        RequestError::Unsteady => "; wait some seconds, see `synod status`",
-        RequestError::NotEnoughMembers => "; start the others first, see `synod status`",
+        RequestError::Unsteady => "; retry in a few seconds, see `synod status`",
+        RequestError::NotEnoughMembers => "; start the other members first, see `synod status`",
         _ => "",
     }
 }
@@ -115,7 +120,7 @@ impl From<TableError> for Failure {
         let hint = match error {
             TableError::NoSuchTable(_) => "; see `synod table list`",
             TableError::CrossPartition(_) => "; keep the keys in one partition, see `synod locate`",
-            TableError::Unknown(_) => "; read before you try again",
+            TableError::Unknown(_) => "; check whether it was applied before retrying",
             _ => "",
         };
         Failure::Failed(format!("{error}{hint}"))
@@ -126,7 +131,7 @@ impl From<OwnershipError> for Failure {
     fn from(error: OwnershipError) -> Self {
         match error {
             OwnershipError::Client(error) => error.into(),
-            other => Failure::Failed(format!("{other}; start anew")),
+            other => Failure::Failed(format!("{other}; run the command again")),
         }
     }
 }

@@ -14,12 +14,12 @@ use super::{Outcome, output};
 /// Which keys.
 #[derive(Args, Debug)]
 pub struct Keys {
-    /// The key; with --prefix, what the keys begin with
+    /// Key, or key prefix with --prefix
     key: String,
-    /// The first key that is not meant; then all keys from KEY up to it are
+    /// End of the key range (exclusive); selects all keys from KEY up to this one
     #[arg(conflicts_with = "prefix")]
     range_end: Option<String>,
-    /// All keys that begin with KEY; "" for every key
+    /// Select all keys that start with KEY; use "" to select every key
     #[arg(long)]
     prefix: bool,
 }
@@ -34,31 +34,31 @@ impl Keys {
     }
 }
 
-/// Read keys: a line with the key, a line with its value
+/// Read keys and print each key and its value on separate lines
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod get greeting
   synod get services/ --prefix --limit 10 --json
-  synod get greeting --rev 5           as it was at revision 5")]
+  synod get greeting --rev 5           read the value at revision 5")]
 pub struct Get {
     #[command(flatten)]
     keys: Keys,
-    /// As it was at this revision
+    /// Read at this revision instead of the latest
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     rev: i64,
-    /// At most this many keys
+    /// Maximum number of keys to return
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     limit: i64,
-    /// Leave the values out
+    /// Print only the keys
     #[arg(long)]
     keys_only: bool,
-    /// Leave the keys out
+    /// Print only the values
     #[arg(long, conflicts_with_all = ["keys_only", "json"])]
     values_only: bool,
-    /// A JSON object per key
+    /// Print one JSON object per key
     #[arg(long)]
     json: bool,
-    /// Answer from the asked node, perhaps with old data
+    /// Read from the contacted node's local copy, which may be stale
     #[arg(long)]
     serializable: bool,
     #[command(flatten)]
@@ -102,7 +102,7 @@ impl Get {
     }
 }
 
-/// Delete keys; prints how many went
+/// Delete keys and print the number deleted
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod del greeting
@@ -110,10 +110,10 @@ impl Get {
 pub struct Del {
     #[command(flatten)]
     keys: Keys,
-    /// Print the keys as they were
+    /// Also print the deleted keys and their values
     #[arg(long)]
     prev: bool,
-    /// Only as the owner of the lock under which `synod lock` runs this
+    /// Delete only if the lock of the enclosing `synod lock` command is still held
     #[arg(long)]
     fenced: bool,
     #[command(flatten)]

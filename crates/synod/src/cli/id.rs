@@ -11,11 +11,11 @@ use super::connect::{Cluster, block_on};
 use super::dates::Date;
 use super::failure::Failure;
 
-/// Ids that sort by time and that nobody else gets
+/// Generate and decode unique, time-ordered IDs
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
-  synod id next                        one, as Sonyflake makes them
-  synod id next -n 1000 --kind uuid    a thousand UUIDs; these need no server
+  synod id next                        one Sonyflake ID
+  synod id next -n 1000 --kind uuid    1,000 UUIDs (no server needed)
   synod id decode 659218398201020416")]
 pub struct Id {
     #[command(subcommand)]
@@ -24,41 +24,41 @@ pub struct Id {
 
 #[derive(Subcommand, Debug)]
 enum IdCommand {
-    /// Print new ids, a line each
+    /// Generate IDs and print one per line
     #[command(
-        after_help = "The cluster lends this process a machine number, and gets it back at the end.
+        after_help = "The process leases a machine ID from the cluster and releases it on exit.
 
 Example:
   synod id next -n 10 --kind snowflake"
     )]
     Next {
-        /// How many
+        /// Number of IDs to generate
         #[arg(short = 'n', long, value_name = "N", default_value_t = 1)]
         count: u64,
-        /// How they are made up
+        /// ID format
         #[arg(long, value_enum, default_value_t = Kind::Sonyflake)]
         kind: Kind,
-        /// The time that they count from, as seconds since 1970; for Sonyflake 2014-09-01
+        /// Epoch of the IDs, in seconds since 1970 [default for Sonyflake: 2014-09-01]
         #[arg(long, value_name = "SECONDS")]
         start_time: Option<u64>,
-        /// This machine number and no other
+        /// Use this machine ID instead of any free one
         #[arg(long, value_name = "NUMBER")]
         machine_id: Option<u32>,
-        /// Where the cluster keeps the machine numbers; each kind has its own
+        /// Key under which the cluster stores machine IDs; by default each format has its own
         #[arg(long, value_name = "KEY")]
         machines_at: Option<String>,
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Say when, by whom and as which an id was made
+    /// Print the timestamp, machine ID and sequence number of an ID
     #[command(after_help = "Example:\n  synod id decode 659218398201020416")]
     Decode {
-        /// The id
+        /// ID to decode
         id: i64,
-        /// How it is made up
+        /// ID format
         #[arg(long, value_enum, default_value_t = Kind::Sonyflake)]
         kind: Kind,
-        /// The time that it counts from, as seconds since 1970
+        /// Epoch of the ID, in seconds since 1970
         #[arg(long, value_name = "SECONDS")]
         start_time: Option<u64>,
     },
@@ -67,9 +67,9 @@ Example:
 /// What ids look like.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum Kind {
-    /// 39 bits of 10 ms, 8 of sequence, 16 of machine
+    /// 39-bit time in 10 ms units, 8-bit sequence, 16-bit machine ID
     Sonyflake,
-    /// 41 bits of milliseconds, 10 of machine, 12 of sequence
+    /// 41-bit time in milliseconds, 10-bit machine ID, 12-bit sequence
     Snowflake,
     /// UUID version 7
     Uuid,
@@ -114,8 +114,11 @@ impl Id {
                     let layout = kind.layout(start_time)?;
                     Some((layout, layout.decode(id)?))
                 };
-                let (layout, parts) =
-                    of_kind().ok_or_else(|| Failure::WrongUse(format!("{id} is no such id")))?;
+                let (layout, parts) = of_kind().ok_or_else(|| {
+                    Failure::WrongUse(format!(
+                        "cannot decode {id} as an ID of this format; check --kind"
+                    ))
+                })?;
                 let time =
                     Date::of(Duration::from_millis(layout.unix_ms(parts.time))).for_programs();
                 let (machine, sequence) = (parts.machine, parts.sequence);
@@ -131,8 +134,9 @@ fn print_uuids(count: u64) -> Outcome {
     let mut out = BufWriter::new(std::io::stdout().lock());
     for _ in 0..count {
         let uuid = uuids.next();
-        let uuid =
-            uuid.ok_or_else(|| Failure::Failed("this system has no random numbers".into()))?;
+        let uuid = uuid.ok_or_else(|| {
+            Failure::Failed("cannot get random numbers from the operating system".into())
+        })?;
         writeln!(out, "{uuid}")?;
     }
     Ok(out.flush()?)
@@ -143,7 +147,7 @@ impl From<IdError> for Failure {
         match error {
             IdError::Client(error) => error.into(),
             IdError::MachineTaken { .. } => {
-                Failure::Failed(format!("{error}; it is free 10 s after its owner has gone"))
+                Failure::Failed(format!("{error}; it is released 10 s after its owner exits"))
             }
             error => Failure::Failed(error.to_string()),
         }

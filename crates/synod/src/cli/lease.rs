@@ -11,7 +11,7 @@ use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 use super::{Outcome, parse};
 
-/// Leases: keys that go away unless somebody keeps them alive
+/// Manage leases, which delete their keys unless they are kept alive
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod lease grant 60                 then: synod put KEY VALUE --lease ID
@@ -23,18 +23,18 @@ pub struct Lease {
 
 #[derive(Subcommand, Debug)]
 enum LeaseCommand {
-    /// Grant a lease; prints its id
+    /// Create a lease and print its ID
     #[command(after_help = "Example:\n  synod lease grant 60")]
     Grant {
-        /// Time to live, seconds
+        /// Time to live (TTL) in seconds
         seconds: i64,
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// End a lease; its keys are deleted
+    /// Revoke a lease and delete its keys
     #[command(after_help = "Example:\n  synod lease revoke 694d8a1b2c3d4e5f")]
     Revoke {
-        /// Its id
+        /// Lease ID
         #[arg(value_parser = parse::lease_id)]
         id: LeaseId,
         #[command(flatten)]
@@ -43,25 +43,25 @@ enum LeaseCommand {
     /// Keep a lease alive until Ctrl-C
     #[command(after_help = "Example:\n  synod lease keep-alive 694d8a1b2c3d4e5f --once")]
     KeepAlive {
-        /// Its id
+        /// Lease ID
         #[arg(value_parser = parse::lease_id)]
         id: LeaseId,
-        /// Just once
+        /// Renew the lease once and exit
         #[arg(long)]
         once: bool,
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Show how long a lease has left
+    /// Show the remaining TTL of a lease
     #[command(
         name = "timetolive",
         after_help = "Example:\n  synod lease timetolive 694d8a1b2c3d4e5f --keys"
     )]
     TimeToLive {
-        /// Its id
+        /// Lease ID
         #[arg(value_parser = parse::lease_id)]
         id: LeaseId,
-        /// Also print its keys
+        /// Also print the keys attached to the lease
         #[arg(long)]
         keys: bool,
         #[command(flatten)]
@@ -138,5 +138,8 @@ async fn time_to_live(kv: &Remote, id: LeaseId, keys: bool) -> Outcome {
 }
 
 fn gone(id: LeaseId) -> Failure {
-    Failure::Failed(format!("there is no lease {id}; it has ended, grant a new one"))
+    Failure::Failed(format!(
+        "lease {id} not found; it may have expired or been revoked, create a new one with `synod \
+         lease grant`"
+    ))
 }

@@ -16,37 +16,41 @@ use super::signals::{self, INTERRUPTED, StopSignals};
 
 /// Hold a lock while a command runs, or until Ctrl-C
 #[derive(Args, Debug)]
-#[command(after_help = "The command finds its fencing token in SYNOD_LOCK_TOKEN and its key in
-SYNOD_LOCK_KEY. Its exit code becomes ours (128 and the signal's number if a signal ended it). If
-the lock is lost, it is told to end (SIGTERM), and our exit code is 1. Ctrl-C while we wait for the
-lock: 130. What it writes with `synod put --fenced` is refused once the lock is lost.
+#[command(
+    after_help = "The command receives the fencing token in SYNOD_LOCK_TOKEN and the lock key in
+SYNOD_LOCK_KEY. Writes that it makes with `synod put --fenced` are rejected once the lock is lost.
+
+Exits with the command's exit code, or 128 plus the signal number if a signal terminated it. If the
+lock is lost, the command is sent SIGTERM and the exit code is 1. Ctrl-C while waiting for the lock
+exits with 130.
 
 Examples:
   synod lock backup ./backup.sh --full
-  synod lock backup --try ./backup.sh  fails at once if somebody has it
-  synod lock tables --shared ./read.sh together with others that share it
-  synod lock crawl --permits 5 ./get.sh   no more than five at a time
-  synod lock backup                    prints its key and token, holds it until Ctrl-C")]
+  synod lock backup --try ./backup.sh     fail immediately if the lock is held
+  synod lock tables --shared ./read.sh    allow other shared holders
+  synod lock crawl --permits 5 ./get.sh   allow up to five holders at a time
+  synod lock backup                       print the key and token, hold until Ctrl-C"
+)]
 pub struct Lock {
-    /// The lock's name
+    /// Lock name
     name: String,
-    /// What to run while it is held
+    /// Command to run while the lock is held
     #[arg(trailing_var_arg = true, value_name = "CMD")]
     command: Vec<std::ffi::OsString>,
-    /// Do not wait if it is not free
+    /// Fail instead of waiting if the lock is not available
     #[arg(long = "try")]
     only_try: bool,
-    /// Hold it together with others that share it
+    /// Acquire a shared lock, which other shared holders can hold at the same time
     #[arg(long, conflicts_with = "permits")]
     shared: bool,
-    /// A semaphore: so many may hold it. All must name the same number
+    /// Use a semaphore with this many permits; all users must specify the same number
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     permits: Option<u32>,
-    /// How many of the permits to take
+    /// Number of permits to acquire
     #[arg(long, value_name = "N", default_value_t = 1, requires = "permits",
         value_parser = clap::value_parser!(u32).range(1..))]
     take: u32,
-    /// Seconds after which the lock is free if this process dies
+    /// Session TTL in seconds; if this process dies, the lock is released after this time
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     ttl: i64,
     #[command(flatten)]
@@ -93,7 +97,7 @@ impl Lock {
                 let key = String::from_utf8_lossy(&held.key);
                 writeln!(std::io::stdout(), "{key} token {}", held.revision)?;
                 tokio::select! {
-                    () = lost => Err(Failure::Failed("the lock was lost; take it anew".into())),
+                    () = lost => Err(Failure::Failed("the lock was lost; acquire it again".into())),
                     () = stop.next() => Ok(()),
                 }
             }
@@ -125,7 +129,9 @@ impl Lock {
             held = take => held?,
             () = session.lost() => return Err(OwnershipError::SessionLost.into()),
         };
-        held.ok_or_else(|| Failure::Failed(format!("`{}` is held by somebody else", self.name)))
+        held.ok_or_else(|| {
+            Failure::Failed(format!("lock `{}` is held by another client", self.name))
+        })
     }
 }
 
@@ -160,7 +166,7 @@ async fn run_while_held(
         }
     };
     if is_lost {
-        return Err(Failure::Failed("the lock was lost; the command was told to end".into()));
+        return Err(Failure::Failed("the lock was lost; the command was sent SIGTERM".into()));
     }
     match code_of(status) {
         0 => Ok(()),

@@ -10,13 +10,13 @@ use synod_base::address;
 use super::connect::{Cluster, block_on};
 use super::{Outcome, output, parse, partitions};
 
-/// Who belongs to the cluster
+/// Manage cluster members
 #[derive(Args, Debug)]
 #[command(
     name = "member",
     after_help = "Examples:
   synod member list
-  synod member add n2 127.0.0.1:2390       then start n2 as it says"
+  synod member add n2 127.0.0.1:2390       then start n2 with the printed command"
 )]
 pub struct MemberCommand {
     #[command(subcommand)]
@@ -31,15 +31,15 @@ enum Change {
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Add a member before it is started for the first time
+    /// Add a member to the cluster before starting it for the first time
     #[command(after_help = "Example:\n  synod member add n2 127.0.0.1:2390")]
     Add {
-        /// The name it will be started with
+        /// Name that the new member will be started with
         name: String,
-        /// Where it will listen for its peers
+        /// Addresses that the new member will listen on for peer traffic
         #[arg(required = true, value_name = "HOST:PORT")]
         peer_urls: Vec<String>,
-        /// It gets the data but does not vote, until it is promoted
+        /// Add it as a learner, which replicates data but does not vote until it is promoted
         #[arg(long)]
         learner: bool,
         #[command(flatten)]
@@ -48,10 +48,10 @@ enum Change {
     Remove(partitions::Remove),
     Place(partitions::Place),
     Drain(partitions::Drain),
-    /// Make a learner a voter
+    /// Promote a learner to a voting member
     #[command(after_help = "Example:\n  synod member promote 8e9e05c52164694d")]
     Promote {
-        /// Its id
+        /// Member ID
         #[arg(value_parser = parse::member_id)]
         id: NodeId,
         #[command(flatten)]
@@ -112,7 +112,11 @@ fn print_how_to_start(added: &Member, name: &str, members: &[Member]) -> std::io
     let mut out = std::io::stdout().lock();
     let voters = members.iter().filter(|member| !member.is_learner).count();
     let majority = voters / 2 + 1;
-    writeln!(out, "member {} added; {majority} of {voters} voters must run now", added.id)?;
+    writeln!(
+        out,
+        "member {} added; a quorum now requires {majority} of {voters} voters",
+        added.id
+    )?;
     writeln!(out, "start it with:")?;
     writeln!(
         out,

@@ -64,7 +64,8 @@ use failure::Failure;
 /// How a command ends.
 type Outcome = Result<(), Failure>;
 
-/// One binary for building distributed systems: agreed state, locks, ids, batch work.
+/// A toolkit for distributed systems in one binary: a replicated key-value store, locks, IDs and
+/// batch jobs.
 #[derive(Parser, Debug)]
 #[command(name = "synod", version, max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {
@@ -73,12 +74,12 @@ struct Cli {
 }
 
 const EXAMPLES: &str = "Examples:
-  synod up                                 one node here, data in ./synod-data
+  synod up                                 start a local node with data in ./synod-data
   synod put greeting hello                 then: synod get greeting
-  synod run wordcount *.txt --output out   count words, no server needed
+  synod run wordcount *.txt --output out   count words (no server needed)
 
-Exit codes: 0 done, 1 failed, 2 wrong use; 130 if Ctrl-C ended a run or the wait for a lock; a lock
-that ran a command ends with that command's code.";
+Exit codes: 0 success, 1 failure, 2 usage error; 130 if Ctrl-C interrupted a job or the wait for a
+lock. When `synod lock` runs a command, it exits with that command's exit code.";
 
 #[derive(Subcommand, Debug)]
 enum Command {

@@ -9,7 +9,8 @@ use synod_base::address;
 
 /// `250ms`, `10s`, `5m`, `24h`, `1h30m`; a bare number is seconds.
 pub fn duration(text: &str) -> Result<Duration, String> {
-    let bad = || format!("`{text}` is not a duration; write 250ms, 10s, 5m or 24h");
+    let bad =
+        || format!("invalid duration `{text}`; expected a value such as 250ms, 10s, 5m or 24h");
     let (mut rest, mut sum) = (text, Duration::ZERO);
     while !rest.is_empty() || text.is_empty() {
         let end = |text: &str, is: fn(char) -> bool| text.find(is).unwrap_or(text.len());
@@ -35,7 +36,8 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 
 /// `64MiB`, `500kB`, `1G`; a bare number is bytes, and a bare letter a power of 1024.
 pub fn size(text: &str) -> Result<u64, String> {
-    let bad = || format!("`{text}` is not a size; write 4096, 512KiB, 64MiB or 1GB");
+    let bad =
+        || format!("invalid size `{text}`; expected a value such as 4096, 512KiB, 64MiB or 1GB");
     let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let each: u64 = match text[end..].trim().to_ascii_lowercase().as_str() {
         "" | "b" => 1,
@@ -60,13 +62,14 @@ fn initial_member(part: &str) -> Result<(String, String), String> {
         Some((name, url)) if !name.is_empty() && !url.is_empty() => {
             Ok((name.to_owned(), url.to_owned()))
         }
-        _ => Err(format!("`{part}` is not a member; write name=host:port")),
+        _ => Err(format!("invalid member `{part}`; expected name=host:port")),
     }
 }
 
 /// `m12` or `m000012`: a map; `r0`: a reduce.
 pub fn task_id(text: &str) -> Result<TaskId, String> {
-    let bad = || format!("`{text}` is not a task; write m12 for a map, r0 for a reduce");
+    let bad =
+        || format!("invalid task ID `{text}`; expected an ID such as m12 (map) or r0 (reduce)");
     let (kind, digits) = text.split_at_checked(1).ok_or_else(bad)?;
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(bad());
@@ -84,7 +87,9 @@ pub fn lease_id(text: &str) -> Result<LeaseId, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     match i64::from_str_radix(digits, 16) {
         Ok(id) if id > 0 => Ok(LeaseId(id)),
-        _ => Err(format!("`{text}` is not a lease id; write it as `synod lease list` does")),
+        _ => Err(format!(
+            "invalid lease ID `{text}`; expected a hexadecimal ID from `synod lease list`"
+        )),
     }
 }
 
@@ -92,7 +97,9 @@ pub fn lease_id(text: &str) -> Result<LeaseId, String> {
 pub fn member_id(text: &str) -> Result<NodeId, String> {
     match u64::from_str_radix(text.strip_prefix("0x").unwrap_or(text), 16) {
         Ok(id) if id > 0 => Ok(NodeId(id)),
-        _ => Err(format!("`{text}` is not a member id; write it as `synod member list` does")),
+        _ => Err(format!(
+            "invalid member ID `{text}`; expected a hexadecimal ID from `synod member list`"
+        )),
     }
 }
 

@@ -17,20 +17,20 @@ use super::{Outcome, output, parse};
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod put greeting hello
-  synod put config - < config.json     the value comes from standard input
+  synod put config - < config.json     read the value from standard input
   synod lock config -- synod put config new --fenced")]
 pub struct Put {
-    /// The key
+    /// Key to write
     key: String,
-    /// Its value; `-` reads standard input
+    /// Value, or `-` to read it from standard input
     value: String,
-    /// The key goes when this lease ends
+    /// Attach the key to this lease; the key is deleted when the lease expires or is revoked
     #[arg(long, value_name = "ID", value_parser = parse::lease_id)]
     lease: Option<LeaseId>,
-    /// Print the key as it was before
+    /// Also print the previous key and value
     #[arg(long)]
     prev: bool,
-    /// Only as the owner of the lock under which `synod lock` runs this
+    /// Write only if the lock of the enclosing `synod lock` command is still held
     #[arg(long)]
     fenced: bool,
     #[command(flatten)]
@@ -69,7 +69,7 @@ pub fn fence(kv: &Remote) -> Result<Fenced<Remote>, Failure> {
     let key = variable("SYNOD_LOCK_KEY");
     let token = variable("SYNOD_LOCK_TOKEN").and_then(|token| token.parse().ok()).map(Revision);
     let (Some(key), Some(token)) = (key, token) else {
-        let line = "--fenced is for commands that `synod lock NAME -- COMMAND` runs";
+        let line = "--fenced can only be used in a command run by `synod lock NAME -- COMMAND`";
         return Err(Failure::WrongUse(line.into()));
     };
     Ok(Fenced::new(kv, key.into(), token))

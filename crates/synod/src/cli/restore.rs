@@ -13,11 +13,11 @@ use super::output::count;
 use super::server::{DEFAULT_DATA, DEFAULT_NAME, DEFAULT_PEER};
 use super::{Outcome, parse};
 
-/// Make the data folder of a new cluster's member out of a snapshot, Synod's or an etcd's
+/// Create the data directory for a member of a new cluster from a Synod or etcd snapshot
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Keys, revisions, history and leases are as in the snapshot; leases begin anew. Of a cluster
-of several run it once for each member, with the same file.
+    after_help = "Restores keys, revisions, history and leases; lease TTLs start over. For a cluster with
+several members, run this once per member with the same snapshot file.
 
 Examples:
   synod restore backup.db --data new       then: synod server --data new
@@ -26,35 +26,35 @@ Examples:
     --initial-cluster n1=10.0.0.1:2380,n2=10.0.0.2:2380,n3=10.0.0.3:2380"
 )]
 pub struct Restore {
-    /// The snapshot: of `synod snapshot save`, `etcdctl snapshot save`, or the database of a stopped etcd
+    /// File from `synod snapshot save` or `etcdctl snapshot save`, or the database of a stopped etcd
     #[arg(value_name = "SNAPSHOT")]
     snapshot: PathBuf,
-    /// Data folder to make; it must be empty, or missing
+    /// Data directory to create; it must be empty or not exist
     #[arg(long, value_name = "DIR", alias = "data-dir", default_value = DEFAULT_DATA)]
     data: PathBuf,
-    /// The member's name, as it will be started
+    /// Name that the member will be started with
     #[arg(long, default_value = DEFAULT_NAME)]
     name: String,
-    /// All members of the new cluster [default: this one]
+    /// All members of the new cluster [default: only this member]
     #[arg(long, value_name = "NAME=HOST:PORT,..")]
     initial_cluster: Option<String>,
-    /// Its token, as the member will be started
+    /// Cluster token that the member will be started with
     #[arg(long, value_name = "TOKEN", default_value = DEFAULT_CLUSTER_TOKEN)]
     initial_cluster_token: String,
-    /// Where the other members reach this one [default: as in the initial cluster, else 127.0.0.1:2380]
+    /// Peer addresses to advertise [default: from --initial-cluster, otherwise 127.0.0.1:2380]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     initial_advertise_peer_urls: Vec<String>,
-    /// Raise the revision by so much, so that no client that knows the old cluster sees it go back
+    /// Increase the revision by this amount, so that clients of the old cluster never see it decrease
     #[arg(long, value_name = "N", requires = "mark_compacted",
         value_parser = clap::value_parser!(u64).range(1..))]
     bump_revision: Option<u64>,
-    /// Compact all history below the raised revision, so that watches begin anew
+    /// Mark all history before the bumped revision as compacted, so that watchers resynchronize
     #[arg(long, requires = "bump_revision")]
     mark_compacted: bool,
-    /// Take a file without a hash at its end, or with a wrong one
+    /// Accept a file whose checksum is missing or wrong
     #[arg(long)]
     skip_hash_check: bool,
-    /// Leave out users and roles: everybody may read and write then
+    /// Do not restore users and roles; every client will have read and write access
     #[arg(long)]
     without_auth: bool,
 }
@@ -85,7 +85,8 @@ impl Restore {
         if restored.unleased_keys > 0 {
             let keys = count(restored.unleased_keys);
             eprintln!(
-                "synod: keys that hung on a lease which the snapshot lacks, and hang on none now: {keys}"
+                "synod: keys restored without a lease because their lease is missing from the \
+                 snapshot: {keys}"
             );
         }
         writeln!(

@@ -11,10 +11,11 @@ use super::connect::{Cluster, block_on};
 use super::output::size;
 use super::partitions::has_tables;
 
-/// Save a snapshot of a running cluster, or look into one
+/// Save a snapshot of a running cluster, or inspect a snapshot file
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The file is one that etcdctl and etcdutl take, too. `synod restore` makes a cluster of it.
+    after_help = "The file is compatible with etcdctl and etcdutl. Use `synod restore` to create a cluster
+from it.
 
 Examples:
   synod snapshot save backup.db
@@ -30,17 +31,17 @@ enum Command {
     /// Save all keys with their history and leases
     #[command(after_help = "Example:\n  synod snapshot save backup.db")]
     Save {
-        /// File to write; one of that name is replaced once the new one is whole
+        /// Output file; an existing file is replaced only after the new one is complete
         file: PathBuf,
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Check a snapshot, and say what is in it
+    /// Verify a snapshot and summarize its contents
     #[command(after_help = "Example:\n  synod snapshot status backup.db")]
     Status {
-        /// The file
+        /// Snapshot file
         file: PathBuf,
-        /// Take a file without a hash at its end, or with a wrong one
+        /// Accept a file whose checksum is missing or wrong
         #[arg(long)]
         skip_hash_check: bool,
     },
@@ -55,8 +56,14 @@ impl Snapshot {
                 let bytes = save_snapshot(snapshot, &file).await?;
                 writeln!(std::io::stdout(), "saved {} to {}", size(bytes), file.display())?;
                 if has_tables(&remote).await == Ok(true) {
-                    eprintln!("synod: the rows of tables are not in it; see `synod table export`");
-                    eprintln!("synod: nor are Redis's keys; `synod import redis` copies them");
+                    eprintln!(
+                        "synod: the snapshot does not include table rows; see `synod table \
+                         export`"
+                    );
+                    eprintln!(
+                        "synod: the snapshot does not include Redis keys; copy them with `synod \
+                         import redis`"
+                    );
                 }
                 Ok(())
             }),

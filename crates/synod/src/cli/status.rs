@@ -14,7 +14,7 @@ use super::{Outcome, http, output};
 /// Longest metrics page that is read, in bytes.
 const MAX_METRICS_BYTES: usize = 4 * 1024 * 1024;
 
-/// Show the nodes of a cluster, who leads, and what they use
+/// Show the nodes of a cluster with their roles and resource usage
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod status
@@ -70,7 +70,9 @@ impl Status {
         }
         match failure {
             Some(failure) => Err(failure),
-            None if !any => Err(Failure::Failed("no node answers; check that they run".into())),
+            None if !any => {
+                Err(Failure::Failed("no node responded; check that the nodes are running".into()))
+            }
             None => Ok(()),
         }
     }

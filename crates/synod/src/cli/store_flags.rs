@@ -15,11 +15,12 @@ pub const ENDPOINTS_VARIABLE: &str = "SYNOD_ENDPOINTS";
 /// Where the stores are.
 #[derive(Args, Debug)]
 pub struct StoreFlags {
-    /// The store that kv:// names mean if the job runs here; on a cluster it is the cluster's own
+    /// Key-value store for kv:// paths when the job runs locally; a job on a cluster uses that
+    /// cluster's store
     #[arg(long, env = ENDPOINTS_VARIABLE, value_delimiter = ',', value_name = "HOST:PORT,..")]
     store: Vec<String>,
-    /// Folder for part files until they are published, if the output is kv:// or s3://; on a cluster one
-    /// that all its nodes see
+    /// Directory that holds part files until they are published to a kv:// or s3:// output; on a
+    /// cluster, it must be shared by all nodes
     #[arg(long, value_name = "DIR")]
     pub staging: Option<PathBuf>,
 }

@@ -13,12 +13,12 @@ use super::failure::Failure;
 use super::output::{cut, plain, print_table};
 use super::{Outcome, parse};
 
-/// Tasks for later: put them into a queue, and look after it
+/// Submit background tasks and manage task queues
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod tasks submit mails ann@example.org --delay 10m
   synod tasks status mails
-  synod work mails -- ./send-mail.sh       does them")]
+  synod work mails -- ./send-mail.sh       run the tasks")]
 pub struct Tasks {
     #[command(subcommand)]
     command: Action,
@@ -28,94 +28,94 @@ pub struct Tasks {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Put a task into a queue; prints its name
+    /// Submit a task to a queue and print its ID
     #[command(after_help = "Examples:
   synod tasks submit mails ann@example.org
   synod tasks submit reports q3 --id report-q3 --after import-q3
-  synod tasks submit crawl - < urls.txt      one for each line")]
+  synod tasks submit crawl - < urls.txt      one task per line")]
     Submit {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// What the task is about; `-`: a task for each line of the standard input
+        /// Task payload, or `-` to submit one task per line of standard input
         payload: String,
-        /// Not before so long from now
+        /// Delay before the task can run
         #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse::duration)]
         delay: Duration,
-        /// Its own name; a second task of this name is not taken within a day
+        /// Custom task ID; task IDs are deduplicated for 24 hours
         #[arg(long, value_name = "NAME")]
         id: Option<String>,
-        /// Only once these tasks have succeeded
+        /// Run only after these tasks have succeeded
         #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
         after: Vec<String>,
         #[command(flatten)]
         how: How,
     },
-    /// Say how many tasks a queue has
+    /// Show the number of tasks in a queue by state
     #[command(after_help = "Example:\n  synod tasks status mails")]
     Status {
-        /// The queue
+        /// Queue name
         queue: String,
     },
-    /// List tasks, the next ones first
+    /// List tasks, starting with those that run next
     #[command(after_help = "Example:\n  synod tasks list mails --state dead")]
     List {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// Which
+        /// List tasks in this state
         #[arg(long, value_enum, default_value_t = State::Ready)]
         state: State,
-        /// At most so many
+        /// Maximum number of tasks to list
         #[arg(long, value_name = "N", default_value_t = 20)]
         limit: usize,
     },
-    /// Try dead tasks again
+    /// Retry dead tasks
     #[command(after_help = "Examples:
   synod tasks retry mails report-q3
-  synod tasks retry mails                    all of them")]
+  synod tasks retry mails                    retry all dead tasks")]
     Retry {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// The task; all if left out
+        /// Task ID [default: all dead tasks]
         id: Option<String>,
     },
-    /// Take a task away that is not being done
+    /// Cancel a task that is not running
     #[command(after_help = "Example:\n  synod tasks cancel mails report-q3")]
     Cancel {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// The task
+        /// Task ID
         id: String,
     },
-    /// Make a task again and again, at times as cron has them (in UTC)
+    /// Submit a task repeatedly on a cron schedule (in UTC)
     #[command(after_help = "Examples:
   synod tasks cron reports nightly '0 3 * * *' all
   synod tasks cron reports nightly --remove
-  synod tasks cron reports                   lists them")]
+  synod tasks cron reports                   list the schedules")]
     Cron {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// The entry's name
+        /// Schedule name
         name: Option<String>,
-        /// Minute, hour, day, month, day of the week
+        /// Cron expression: minute, hour, day of month, month, day of week
         #[arg(requires = "payload")]
         times: Option<String>,
-        /// What its tasks are about
+        /// Payload of the scheduled tasks
         payload: Option<String>,
-        /// Take the entry away
+        /// Remove the schedule
         #[arg(long, conflicts_with = "times", requires = "name")]
         remove: bool,
         #[command(flatten)]
         how: How,
     },
-    /// Limit how many tasks of a queue run at a time, and begin in a second; without numbers: no limits
+    /// Set the concurrency and rate limits of a queue; without options, remove the limits
     #[command(after_help = "Example:\n  synod tasks limit crawl --running 10 --per-second 2")]
     Limit {
-        /// The queue
+        /// Queue name
         queue: String,
-        /// At a time, on all workers together
+        /// Maximum number of tasks running at once, across all workers
         #[arg(long, value_name = "N")]
         running: Option<u32>,
-        /// In a second
+        /// Maximum number of tasks started per second
         #[arg(long, value_name = "N")]
         per_second: Option<u32>,
     },
@@ -123,13 +123,13 @@ enum Action {
 
 #[derive(Args, Debug)]
 struct How {
-    /// 0 to 9; lower ones are done first
+    /// Priority from 0 to 9; lower numbers run first
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(0..=9))]
     priority: u8,
-    /// How often it is tried
+    /// Maximum number of attempts
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     attempts: u32,
-    /// The pause behind the first failure; each further one is twice as long, up to an hour
+    /// Delay before the first retry; doubles with each further retry, up to an hour
     #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse::duration)]
     backoff: Duration,
 }
@@ -143,13 +143,13 @@ impl How {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum State {
-    /// Due, and not begun
+    /// Due but not started
     Ready,
     /// Not due yet
     Later,
     /// Waiting for other tasks
     Waiting,
-    /// Failed for good
+    /// Failed permanently
     Dead,
 }
 
@@ -237,7 +237,7 @@ impl Tasks {
 async fn submit_lines(queue: &Queue<Remote>, like: &NewTask) -> Outcome {
     if like.id.is_some() || !like.after.is_empty() {
         return Err(Failure::WrongUse(
-            "tasks of lines have no names, and wait for no others".into(),
+            "--id and --after cannot be used when tasks are read from standard input".into(),
         ));
     }
     let lines = std::io::stdin().lock().lines().collect::<Result<Vec<String>, _>>()?;
@@ -259,7 +259,7 @@ fn date(unix_ms: u64) -> String {
 }
 
 fn found(is_there: bool, name: &str) -> Outcome {
-    let missing = || Failure::Failed(format!("there is no `{name}`; see `synod tasks list`"));
+    let missing = || Failure::Failed(format!("`{name}` not found; see `synod tasks list`"));
     is_there.then_some(()).ok_or_else(missing)
 }
 

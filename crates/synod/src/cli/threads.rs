@@ -13,8 +13,8 @@ pub fn start<T: Send + 'static>(
     Builder::new().spawn(work).map_err(|error| {
         let advice = match MemoryLimit::of_this_process() {
             Some(limit) => limit.to_string(),
-            None => "see `ulimit -u`, or end other processes".to_owned(),
+            None => "check `ulimit -u`, or stop other processes".to_owned(),
         };
-        Failure::Failed(format!("no thread can be started: {error}; {advice}"))
+        Failure::Failed(format!("cannot start a thread: {error}; {advice}"))
     })
 }

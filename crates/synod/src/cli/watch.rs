@@ -11,18 +11,18 @@ use super::connect::{Cluster, block_on};
 use super::get::Keys;
 use super::{Outcome, output};
 
-/// Follow changes of keys until Ctrl-C: what happened, the key, its value
+/// Watch keys until Ctrl-C, printing the event type, key and value of each change
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod watch services/ --prefix
-  synod watch greeting --rev 1 --json      everything since the beginning")]
+  synod watch greeting --rev 1 --json      all changes since the first revision")]
 pub struct Watch {
     #[command(flatten)]
     keys: Keys,
-    /// Begin with this revision instead of the next one
+    /// Start at this revision instead of the next one
     #[arg(long, value_name = "REVISION", default_value_t = 0, hide_default_value = true)]
     rev: i64,
-    /// A JSON object per change
+    /// Print one JSON object per change
     #[arg(long)]
     json: bool,
     #[command(flatten)]

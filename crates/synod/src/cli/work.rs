@@ -12,28 +12,30 @@ use super::child::{code_of, terminate};
 use super::connect::{Cluster, block_on};
 use super::signals::{self, StopSignals};
 
-/// Do the tasks of a queue: each is a run of a command
+/// Process the tasks of a queue by running a command for each one
 #[derive(Args, Debug)]
 #[command(
-    after_help = "The command reads the task's payload on its standard input, and finds its name in
-SYNOD_TASK_ID and the number of this attempt in SYNOD_TASK_ATTEMPT. Exit code 0: the task is done.
-Any other: it is tried again later, up to its number of attempts. Ctrl-C: no further tasks are
-begun, and those that run may end. If this process dies, its tasks are begun anew elsewhere.
+    after_help = "The command receives the task payload on standard input, the task ID in SYNOD_TASK_ID and
+the attempt number in SYNOD_TASK_ATTEMPT. Exit code 0 completes the task. With any other exit code,
+the task is retried later, up to its maximum number of attempts.
+
+After Ctrl-C, no new tasks are started and running tasks are allowed to finish. If this process
+dies, its tasks are restarted on other workers.
 
 Examples:
   synod work mails -- ./send-mail.sh
   synod work images --slots 4 -- sh -c 'convert \"$(cat)\" -resize 800 small/'"
 )]
 pub struct Work {
-    /// The queue
+    /// Queue name
     queue: String,
-    /// What to run for each task
+    /// Command to run for each task
     #[arg(trailing_var_arg = true, required = true, value_name = "CMD")]
     command: Vec<std::ffi::OsString>,
-    /// How many tasks at a time
+    /// Number of tasks to run concurrently
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
     slots: u16,
-    /// Seconds after which its tasks are begun anew if this process dies
+    /// Lease TTL in seconds; if this process dies, its tasks are restarted after this time
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     ttl: i64,
     #[command(flatten)]

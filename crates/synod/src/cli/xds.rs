@@ -14,7 +14,7 @@ use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 use super::{Outcome, output};
 
-/// Let gRPC's own clients find services, as xds:///NAME
+/// Set up xDS service discovery, so that gRPC clients can resolve xds:///NAME
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod xds bootstrap --output xds.json && export GRPC_XDS_BOOTSTRAP=$PWD/xds.json
@@ -26,22 +26,23 @@ pub struct Xds {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Write the file that GRPC_XDS_BOOTSTRAP names, with these endpoints, certificates and user
+    /// Write a bootstrap file for GRPC_XDS_BOOTSTRAP with the given endpoints, certificates and user
     #[command(after_help = "Example:\n  synod xds bootstrap --zone a --output xds.json")]
     Bootstrap {
-        /// What the client is called when it rejects something
+        /// Client ID, shown when the client rejects a configuration
         #[arg(long, default_value = "grpc-client")]
         id: String,
-        /// The client's; instances there come first
+        /// Zone of the client; instances in this zone are preferred
         #[arg(long, default_value = "")]
         zone: String,
-        /// Where to [default: standard output]
+        /// Output file [default: standard output]
         #[arg(long, value_name = "FILE")]
         output: Option<PathBuf>,
         #[command(flatten)]
         cluster: Cluster,
     },
-    /// Show what clients reject, or cannot be told; exit code 1 if there is something
+    /// Show configuration that clients rejected or that cannot be sent to them; exits with 1 if
+    /// there is any
     #[command(after_help = "Example:\n  synod xds status")]
     Status(Cluster),
 }
@@ -63,8 +64,7 @@ impl Xds {
 fn bootstrap(cluster: &Cluster, id: &str, zone: &str) -> Result<Value, Failure> {
     let access = cluster.access.read()?;
     if cluster.access.trusts_anybody() {
-        let why =
-            "gRPC's clients always check the node's certificate; name its authority with --cacert";
+        let why = "gRPC clients always verify the server certificate; specify the CA with --cacert";
         return Err(Failure::WrongUse(why.into()));
     }
     let mut files = Map::new();
@@ -76,7 +76,7 @@ fn bootstrap(cluster: &Cluster, id: &str, zone: &str) -> Result<Value, Failure> 
     }
     let mut servers = Vec::new();
     for endpoint in address::endpoints(&cluster.endpoints) {
-        let wrong = |error| Failure::WrongUse(format!("`{endpoint}` is not an endpoint: {error}"));
+        let wrong = |error| Failure::WrongUse(format!("invalid endpoint `{endpoint}`: {error}"));
         let scheme = address::scheme(&endpoint).map_err(wrong)?;
         let secured = match scheme.map_or(access.tls.is_some(), |scheme| scheme == Scheme::Tls) {
             true => json!({ "type": "tls", "config": files }),
@@ -89,12 +89,12 @@ fn bootstrap(cluster: &Cluster, id: &str, zone: &str) -> Result<Value, Failure> 
         }));
     }
     if servers.is_empty() {
-        return Err(Failure::WrongUse("name a node with --endpoints".into()));
+        return Err(Failure::WrongUse("specify at least one node with --endpoints".into()));
     }
     if servers.len() > 1 {
         eprintln!(
-            "synod: note: a running client stays with its node, and hears of no change while that is down; \
-             one name that resolves to all nodes lets it move"
+            "synod: note: a running client stays with one node and receives no updates while \
+             that node is down; for failover, use a single DNS name that resolves to all nodes"
         );
     }
     let mut node = json!({ "id": id, "locality": { "zone": zone } });
@@ -120,7 +120,7 @@ fn save(path: &Path, file: &Value) -> io::Result<()> {
 async fn status(cluster: &Cluster) -> Outcome {
     let nodes = Registry::new(&cluster.connect()?).routers(None).await?;
     if nodes.iter().all(|node| node.complaints.is_empty()) {
-        return Ok(writeln!(io::stdout(), "no client rejects anything")?);
+        return Ok(writeln!(io::stdout(), "no client has rejected its configuration")?);
     }
     for node in &nodes {
         for complaint in &node.complaints {

@@ -16,16 +16,19 @@ use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 use super::output::plain;
 
-/// Say what is wrong with a cluster now, and what to do
+/// Diagnose problems in a cluster and suggest fixes
 #[derive(Args, Debug)]
 #[command(mut_arg("timeout", |flag| flag.default_value("3s")))]
-#[command(after_help = "It needs no rules and no leader. Exit code 0 if all is well, else 1.
+#[command(
+    after_help = "Works without alert rules and without a leader. Exits with 0 if no problems are found,
+and with 1 otherwise.
 
 Examples:
   synod doctor
-  synod doctor --endpoints 10.0.0.1:2379,10.0.0.2:2379 --json")]
+  synod doctor --endpoints 10.0.0.1:2379,10.0.0.2:2379 --json"
+)]
 pub struct Doctor {
-    /// One JSON object for each finding
+    /// Print one JSON object per finding
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -80,6 +83,6 @@ async fn within<T, E: ToString>(
 ) -> Result<T, String> {
     match tokio::time::timeout(patience, question).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_) => Err("no answer in time".to_owned()),
+        Err(_) => Err("request timed out".to_owned()),
     }
 }

@@ -61,7 +61,7 @@ async fn find(cluster: &Cluster) -> Result<(Vec<Place>, Option<String>), Failure
 async fn metrics(endpoint: &str, access: &Access) -> Result<Page, String> {
     match http::ask(endpoint, "/metrics", access, None, MAX_METRICS_BYTES).await? {
         (status, page) if status.is_success() => Ok(Page(String::from_utf8_lossy(&page).into())),
-        (status, _) => Err(format!("/metrics is {status}")),
+        (status, _) => Err(format!("GET /metrics returned {status}")),
     }
 }
 

@@ -40,15 +40,15 @@ fn findings(overview: &Overview) -> Vec<Finding> {
         let live = voters.iter().filter(|voter| overview.survey(**voter).is_some()).count();
         2 * live <= voters.len() || !standing.is_some_and(|standing| standing.report.leads)
     });
-    let advice =
-        "Their rows cannot be used. Start their nodes: `synod table show TABLE` names them.";
+    let advice = "Their rows are unavailable. Start the nodes that host them; `synod table show \
+                  TABLE` lists those nodes.";
     report(unled, "There is no leader for", advice.into());
     for member in overview.members.iter().filter(|member| overview.survey(member.id).is_none()) {
         let name = overview.name(member.id);
         report(
             those(overview, |partition, standing| voters(partition, standing).contains(&member.id)),
-            &format!("{name} is down, and has replicas of"),
-            format!("Start it, or have them replaced: `synod member drain {name}`."),
+            &format!("{name} is down and hosts replicas of"),
+            format!("Start the node, or replace its replicas with `synod member drain {name}`."),
         );
     }
     findings

@@ -90,7 +90,7 @@ async fn dead_tasks(kv: &Remote, patience: Duration) -> Result<Vec<(String, u64)
         }
         rest.key = KeyRange::prefix(queue).range_end;
     }
-    Err(format!("there are more than {MOST_QUEUES} queues"))
+    Err(format!("the number of queues exceeds the limit of {MOST_QUEUES} that can be checked"))
 }
 
 /// A drain that takes longer hangs.

@@ -18,12 +18,12 @@ pub fn judge(setting: &Setting) -> Result<(), Failure> {
         if setting.flag.starts_with(EXPERIMENTAL) {
             return Err(refused(setting, value));
         }
-        eprintln!("synod: {} is no setting of etcd, and does nothing", setting.written);
+        eprintln!("synod: ignoring {}: not a known etcd setting", setting.written);
         return Ok(());
     };
     match meaning {
         Meaning::InAnyCase => {}
-        Meaning::Nothing => eprintln!("synod: {} does nothing here", setting.written),
+        Meaning::Nothing => eprintln!("synod: {} has no effect in Synod", setting.written),
         Meaning::Always(as_it_is) if is_same(value, as_it_is) => {}
         Meaning::Missing if is_same(value, "false") => {}
         Meaning::Always(_) | Meaning::Missing => return Err(refused(setting, value)),
@@ -71,7 +71,7 @@ fn refused(setting: &Setting, value: &OsStr) -> Failure {
         None => setting.written.clone(),
     };
     Failure::WrongUse(format!(
-        "{written} is a setting of etcd that Synod does not have; take it away if the node may run \
+        "{written} is an etcd setting that Synod does not support; remove it if the node can run \
          without it; see `synod etcd --help`"
     ))
 }

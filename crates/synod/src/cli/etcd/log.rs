@@ -19,13 +19,13 @@ use tracing_subscriber::registry::LookupSpan;
 /// What is logged: this and worse.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub enum Level {
-    /// Everything
+    /// All messages
     Debug,
-    /// What happens to the node
+    /// Normal operational events
     Info,
-    /// What somebody should look at
+    /// Conditions that may need attention
     Warn,
-    /// What went wrong
+    /// Errors only
     #[value(aliases = ["dpanic", "panic", "fatal"])]
     Error,
 }
@@ -33,9 +33,9 @@ pub enum Level {
 /// How a line looks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Format {
-    /// As etcd's
+    /// JSON lines in etcd's format
     Json,
-    /// For people
+    /// Human-readable text
     Console,
 }
 
@@ -62,7 +62,7 @@ impl Outputs {
                 .append(true)
                 .open(path)
                 .map(Output::File)
-                .map_err(|error| format!("cannot log to {path}: {error}")),
+                .map_err(|error| format!("cannot open log file {path}: {error}")),
         };
         names.iter().map(open).collect::<Result<_, _>>().map(Outputs)
     }

@@ -31,24 +31,25 @@ const READY: &str = "ready to serve client requests";
 /// wait just so long.
 const STEADY_FOR: Duration = Duration::from_secs(4);
 
-/// Run one node with etcd's own flags; also when this binary is called `etcd`
+/// Run one node with etcd-compatible flags (the default when the binary is named `etcd`)
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Each flag may also come from the environment, as with etcd: ETCD_NAME, ETCD_DATA_DIR, ..
-Of its other flags those that do nothing here are named; those that a node would miss are refused.
+    after_help = "As in etcd, every flag can also be set in the environment: ETCD_NAME, ETCD_DATA_DIR, etc.
+Other etcd flags are ignored with a warning if they have no effect in Synod, and rejected if they
+require a feature that Synod does not have.
 
 Example:
   synod etcd --name infra0 --data-dir infra0.etcd --listen-client-urls http://127.0.0.1:2379 \\
     --advertise-client-urls http://127.0.0.1:2379"
 )]
 pub struct Etcd {
-    /// This member's name
+    /// Name of this member
     #[arg(long, default_value = "default")]
     name: String,
-    /// Data folder [default: NAME.etcd]
+    /// Data directory [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// Where clients connect
+    /// URLs to listen on for client traffic
     #[arg(
         long,
         value_name = "URL,..",
@@ -56,7 +57,7 @@ pub struct Etcd {
         default_value = "http://localhost:2379"
     )]
     listen_client_urls: Vec<String>,
-    /// What clients are told to connect to
+    /// Client URLs to advertise
     #[arg(
         long,
         value_name = "URL,..",
@@ -64,7 +65,7 @@ pub struct Etcd {
         default_value = "http://localhost:2379"
     )]
     advertise_client_urls: Vec<String>,
-    /// Where the other members connect
+    /// URLs to listen on for peer traffic
     #[arg(
         long,
         value_name = "URL,..",
@@ -72,7 +73,7 @@ pub struct Etcd {
         default_value = "http://localhost:2380"
     )]
     listen_peer_urls: Vec<String>,
-    /// What the other members are told to connect to
+    /// Peer URLs to advertise to the other members
     #[arg(
         long,
         value_name = "URL,..",
@@ -80,68 +81,70 @@ pub struct Etcd {
         default_value = "http://localhost:2380"
     )]
     initial_advertise_peer_urls: Vec<String>,
-    /// All first members [default: NAME=the peer URLs]
+    /// Initial members of the cluster [default: this member, with its advertised peer URLs]
     #[arg(long, value_name = "NAME=URL,..")]
     initial_cluster: Option<String>,
-    /// Found a cluster, or join one
+    /// Whether to create a new cluster or join an existing one
     #[arg(long, value_name = "STATE", default_value = "new")]
     initial_cluster_state: ClusterState,
-    /// Tells clusters apart that have the same names and addresses
+    /// Token that distinguishes clusters with the same member names and addresses
     #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
     initial_cluster_token: String,
-    /// What the next one counts: time, or revisions
+    /// Whether --auto-compaction-retention is a period of time or a number of revisions
     #[arg(long, value_name = "periodic|revision", default_value = "periodic")]
     auto_compaction_mode: CompactionMode,
-    /// How much history is kept: 30m, 24h, a bare number of hours, or of revisions; 0: all
+    /// How much history to keep: a duration (30m, 24h), or a number of hours (periodic mode) or
+    /// revisions (revision mode); 0 keeps all history
     #[arg(long, value_name = "N", default_value = "0")]
     auto_compaction_retention: String,
-    /// Time between heartbeats, ms [default: 100]
+    /// Time between heartbeats, in milliseconds [default: 100]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
     heartbeat_interval: Option<u64>,
-    /// Time without a heartbeat after which a member may want to lead, ms [default: 800]
+    /// Time without a heartbeat before a member starts an election, in milliseconds [default: 800]
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
     election_timeout: Option<u64>,
-    /// Change members only if all have been connected for some seconds
+    /// Reject membership changes unless all members have been connected for a few seconds
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = "true", default_missing_value = "true", value_parser = is_on)]
     strict_reconfig_check: bool,
-    /// Refuse writes while keys, values and their history have more bytes than this; 0: as the disk has room
+    /// Reject writes while keys, values and their history exceed this size; 0 means limited only by
+    /// disk space
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]
     quota_backend_bytes: i64,
-    /// Largest request, bytes
+    /// Maximum request size in bytes
     #[arg(long, value_name = "BYTES", default_value_t = MAX_REQUEST_BYTES)]
     #[arg(value_parser = at_most::<LARGEST_REQUEST_BYTES>)]
     max_request_bytes: usize,
-    /// Operations in a branch of a transaction
+    /// Maximum number of operations in each branch of a transaction
     #[arg(long, value_name = "N", default_value_t = MAX_TXN_OPS)]
     #[arg(value_parser = at_most::<LARGEST_TXN_OPS>)]
     max_txn_ops: usize,
-    /// How often a quiet watch is told how far it is, if its client wants that
+    /// Interval between progress notifications on idle watches that request them
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse::duration)]
     watch_progress_notify_interval: Duration,
-    /// From which level on it logs: debug, info, warn, error
+    /// Minimum log level: debug, info, warn or error
     #[arg(long, value_name = "LEVEL", default_value = "info")]
     log_level: log::Level,
-    /// A line of JSON for each event, or one for people
+    /// Log format: one JSON object per line, or human-readable text
     #[arg(long, value_name = "json|console", default_value = "json")]
     log_format: log::Format,
-    /// Where it logs: stderr, stdout, files
+    /// Log destinations: stderr, stdout or file paths
     #[arg(long, value_name = "WHERE,..", value_delimiter = ',', default_value = "default")]
     log_outputs: Vec<String>,
-    /// Where the metrics can be read besides, without the rest
+    /// Additional URLs that serve metrics without the client API
     #[arg(long, value_name = "URL,..", value_delimiter = ',')]
     listen_metrics_urls: Vec<String>,
-    /// Where clients connect besides (in etcd: for plain HTTP alone)
+    /// Additional URLs to listen on for client traffic (HTTP only in etcd)
     #[arg(long, value_name = "URL,..", value_delimiter = ',')]
     listen_client_http_urls: Vec<String>,
     #[command(flatten)]
     tls: Box<tls::TlsFlags>,
     #[command(flatten)]
     users: users::Users,
-    /// Not etcd's: listen beyond loopback although nothing is encrypted
+    /// Allow listening on non-loopback addresses without TLS (not an etcd flag)
     #[arg(long)]
     insecure: bool,
-    /// Print which etcd this node is to its clients, and end
+    /// Print the etcd version that this node reports to clients, and exit
     #[arg(long)]
     version: bool,
 }
@@ -205,8 +208,8 @@ fn timing(heartbeat: Option<u64>, election: Option<u64>) -> Result<Timing, Failu
     let (heartbeat, election) = (heartbeat.unwrap_or(100), election.unwrap_or(1_000));
     if election < 5 * heartbeat {
         return Err(Failure::WrongUse(format!(
-            "--election-timeout={election} is too short for --heartbeat-interval={heartbeat}: it takes \
-             five heartbeats at least"
+            "--election-timeout={election} is too short for --heartbeat-interval={heartbeat}: it \
+             must be at least five times the heartbeat interval"
         )));
     }
     // As fine as by default, relative to the heartbeat.
@@ -224,12 +227,12 @@ fn timing(heartbeat: Option<u64>, election: Option<u64>) -> Result<Timing, Failu
 fn at_most<const MOST: usize>(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(number) if (1..=MOST).contains(&number) => Ok(number),
-        _ => Err(format!("at most {MOST} here")),
+        _ => Err(format!("must be a number from 1 to {MOST}")),
     }
 }
 
 fn is_on(text: &str) -> Result<bool, String> {
-    settings::switch(text.as_ref()).ok_or_else(|| "write true or false".into())
+    settings::switch(text.as_ref()).ok_or_else(|| "expected true or false".into())
 }
 
 /// As in etcd none is the default, and less than a tenth of a second is that.
@@ -243,9 +246,9 @@ fn progress_interval(given: Duration) -> Duration {
 /// What `--auto-compaction-retention` counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 enum CompactionMode {
-    /// Time
+    /// Keep history for a period of time
     Periodic,
-    /// Revisions
+    /// Keep a number of revisions
     Revision,
 }
 
@@ -255,7 +258,9 @@ fn keep_history(mode: CompactionMode, retention: &str) -> Result<Option<KeepHist
         (_, Some(0)) => return Ok(None),
         (CompactionMode::Revision, Some(count)) => KeepHistory::Revisions(count.into()),
         (CompactionMode::Revision, None) => {
-            let what = format!("--auto-compaction-retention={retention} is no number of revisions");
+            let what = format!(
+                "invalid --auto-compaction-retention={retention}: expected a number of revisions"
+            );
             return Err(Failure::WrongUse(what));
         }
         (CompactionMode::Periodic, Some(hours)) => {

@@ -55,7 +55,10 @@ pub fn gather(
         // Our own flag is not etcd's to void.
         settings.retain(|setting| setting.flag == NOT_ETCDS);
         let read = settings_file::read(Path::new(&file)).map_err(Failure::WrongUse)?;
-        eprintln!("synod: {} alone counts, not flags or variables", file.to_string_lossy());
+        eprintln!(
+            "synod: using the configuration file {}; flags and environment variables are ignored",
+            file.to_string_lossy()
+        );
         settings.extend(read);
     } else {
         let given = settings.clone();
@@ -75,7 +78,7 @@ pub fn gather(
                 None | Some(Some(true)) => heeded.push(format!("--{}", setting.flag).into()),
                 Some(Some(false)) => {}
                 Some(None) => {
-                    let what = format!("{} is on or off: true or false", setting.written);
+                    let what = format!("{} must be true or false", setting.written);
                     return Err(Failure::WrongUse(what));
                 }
             },

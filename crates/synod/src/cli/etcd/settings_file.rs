@@ -37,10 +37,10 @@ fn entries<'a>(node: Option<&'a Yaml<'_>>) -> Result<Vec<(String, &'a Yaml<'a>)>
             .iter()
             .map(|(key, value)| match key {
                 Yaml::Value(Scalar::String(key)) => Ok((key.to_string(), value)),
-                other => Err(format!("{other:?} is no name of a setting")),
+                other => Err(format!("invalid setting name: {other:?}")),
             })
             .collect(),
-        Some(_) => Err("settings are `name: value`, a line for each".into()),
+        Some(_) => Err("expected one `name: value` setting per line".into()),
     }
 }
 
@@ -53,7 +53,9 @@ fn setting(flag: &str, key: &str, value: &Yaml<'_>, file: &str) -> Result<Option
         }
         other => scalar(other),
     };
-    let mut text = text.ok_or_else(|| format!("{key} has no value that can be read"))?;
+    let mut text = text.ok_or_else(|| {
+        format!("invalid value for {key}: expected a scalar or a list of scalars")
+    })?;
     if TIMES.contains(&flag) && !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
         // As Go writes a time down.
         text.push_str("ns");

@@ -12,81 +12,81 @@ use crate::cli::server::identity;
 #[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Certificates")]
 pub struct TlsFlags {
-    /// Certificate that clients are shown (PEM)
+    /// Server certificate for client connections (PEM)
     #[arg(long, value_name = "FILE")]
     cert_file: Option<PathBuf>,
-    /// Its key
+    /// Private key for --cert-file
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Another certificate, for where this node is the client
+    /// Separate certificate to present when this node acts as a client
     #[arg(long, value_name = "FILE")]
     client_cert_file: Option<PathBuf>,
-    /// Its key
+    /// Private key for --client-cert-file
     #[arg(long, value_name = "FILE")]
     client_key_file: Option<PathBuf>,
-    /// Let in only clients with a certificate of --trusted-ca-file, which alone says the same
+    /// Require client certificates (implied by --trusted-ca-file)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = "false", default_missing_value = "true", value_parser = is_on)]
     client_cert_auth: bool,
-    /// The authorities of clients' certificates (PEM)
+    /// CA bundle for verifying client certificates (PEM)
     #[arg(long, value_name = "FILE")]
     trusted_ca_file: Option<PathBuf>,
-    /// Clients' certificates that are revoked
+    /// Certificate revocation list (CRL) for client certificates
     #[arg(long, value_name = "FILE")]
     client_crl_file: Option<PathBuf>,
-    /// Let in only clients whose certificate is for one of these hosts
+    /// Accept only client certificates that are valid for one of these hosts
     #[arg(long, value_name = "HOST,..", value_delimiter = ',')]
     client_cert_allowed_hostname: Vec<String>,
-    /// Make a certificate for clients' connections if none is given
+    /// Generate a self-signed certificate for client connections if none is given
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = "false", default_missing_value = "true", value_parser = is_on)]
     auto_tls: bool,
-    /// Certificate that the other members are shown (PEM)
+    /// Certificate for peer connections (PEM)
     #[arg(long, value_name = "FILE")]
     peer_cert_file: Option<PathBuf>,
-    /// Its key
+    /// Private key for --peer-cert-file
     #[arg(long, value_name = "FILE")]
     peer_key_file: Option<PathBuf>,
-    /// Another certificate, for connections to the other members
+    /// Separate certificate for outgoing peer connections
     #[arg(long, value_name = "FILE")]
     peer_client_cert_file: Option<PathBuf>,
-    /// Its key
+    /// Private key for --peer-client-cert-file
     #[arg(long, value_name = "FILE")]
     peer_client_key_file: Option<PathBuf>,
-    /// Let in only members with a certificate of --peer-trusted-ca-file, which alone says the same
+    /// Require peer certificates (implied by --peer-trusted-ca-file)
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = "false", default_missing_value = "true", value_parser = is_on)]
     peer_client_cert_auth: bool,
-    /// The authorities of the members' certificates (PEM)
+    /// CA bundle for verifying peer certificates (PEM)
     #[arg(long, value_name = "FILE")]
     peer_trusted_ca_file: Option<PathBuf>,
-    /// Members' certificates that are revoked
+    /// Certificate revocation list (CRL) for peer certificates
     #[arg(long, value_name = "FILE")]
     peer_crl_file: Option<PathBuf>,
-    /// Take only certificates with one of these common names for those of members
+    /// Accept only peer certificates with one of these common names
     #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
     peer_cert_allowed_cn: Vec<String>,
-    /// Take only certificates for one of these hosts for those of members
+    /// Accept only peer certificates that are valid for one of these hosts
     #[arg(long, value_name = "HOST,..", value_delimiter = ',')]
     peer_cert_allowed_hostname: Vec<String>,
-    /// Holds in any case: where a member connects from is not compared with its certificate
+    /// Always in effect: a peer's source address is never checked against its certificate
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = "false", default_missing_value = "true", value_parser = is_on)]
     peer_skip_client_san_verification: bool,
-    /// Make a certificate for the other members if none is given; each member trusts all others
+    /// Generate a self-signed certificate for peer connections if none is given; peers are not verified
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = "false", default_missing_value = "true", value_parser = is_on)]
     peer_auto_tls: bool,
-    /// For how many years such a certificate is valid
+    /// Validity of generated self-signed certificates, in years
     #[arg(long, value_name = "YEARS", default_value_t = TlsRules::default().self_signed_years)]
     self_signed_cert_validity: u32,
-    /// Allowed cipher suites of TLS 1.2 [default: all that are safe]
+    /// Allowed TLS 1.2 cipher suites [default: all secure suites]
     #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
     cipher_suites: Vec<String>,
-    /// TLS1.2 or TLS1.3 [default: TLS1.2]
+    /// Minimum TLS version: TLS1.2 or TLS1.3 [default: TLS1.2]
     #[arg(long, value_name = "VERSION")]
     tls_min_version: Option<TlsVersion>,
-    /// TLS1.2 or TLS1.3 [default: TLS1.3]
+    /// Maximum TLS version: TLS1.2 or TLS1.3 [default: TLS1.3]
     #[arg(long, value_name = "VERSION")]
     tls_max_version: Option<TlsVersion>,
 }
@@ -139,7 +139,7 @@ fn needs_authority(port: &str, is_on: bool, file: Option<&PathBuf>) -> Result<()
     if !is_on || file.is_some() {
         return Ok(());
     }
-    let what = format!("--{port}client-cert-auth needs --{port}trusted-ca-file, their authority");
+    let what = format!("--{port}client-cert-auth requires a CA; set --{port}trusted-ca-file");
     Err(Failure::WrongUse(what))
 }
 
@@ -149,7 +149,8 @@ fn allowed(common_names: Vec<String>, hosts: Vec<String>) -> Result<AllowedNames
         (names, hosts) if hosts.is_empty() => Ok(AllowedNames::CommonNames(names)),
         (names, hosts) if names.is_empty() => Ok(AllowedNames::Hosts(hosts)),
         _ => {
-            let what = "--peer-cert-allowed-cn and --peer-cert-allowed-hostname exclude each other";
+            let what =
+                "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive";
             Err(Failure::WrongUse(what.into()))
         }
     }

@@ -10,13 +10,13 @@ use crate::cli::parse;
 /// How users prove who they are.
 #[derive(Args, Debug)]
 pub struct Users {
-    /// simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m
+    /// Auth token type: simple, or jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=5m
     #[arg(long, value_name = "KIND", default_value = "simple")]
     auth_token: String,
-    /// A simple token is good for so long after its last use, s
+    /// Seconds that a simple token stays valid after its last use
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     auth_token_ttl: u64,
-    /// How slowly passwords are hashed, from 4 to 31; each one more takes twice the time
+    /// Bcrypt cost for hashing passwords, from 4 to 31; each step doubles the hashing time
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u32).range(4..=31))]
     bcrypt_cost: u32,
 }
@@ -35,7 +35,11 @@ fn jwt(written: &str) -> Result<Option<JwtOptions>, String> {
     match kind {
         "simple" if parts.is_empty() => return Ok(None),
         "jwt" => {}
-        _ => return Err(format!("--auth-token={written} is neither simple nor jwt,..")),
+        _ => {
+            return Err(format!(
+                "invalid --auth-token={written}: expected `simple` or `jwt,OPTIONS`"
+            ));
+        }
     }
     let mut jwt = JwtOptions {
         sign_method: String::new(),
@@ -49,11 +53,16 @@ fn jwt(written: &str) -> Result<Option<JwtOptions>, String> {
             Some(("priv-key", file)) => jwt.private_key = Some(file.into()),
             Some(("pub-key", file)) => jwt.public_key = Some(file.into()),
             Some(("ttl", ttl)) => jwt.ttl = parse::duration(ttl)?,
-            _ => return Err(format!("--auth-token: `{part}` says nothing about a jwt")),
+            _ => {
+                return Err(format!(
+                    "--auth-token: unknown JWT option `{part}`; expected sign-method, priv-key, \
+                     pub-key or ttl"
+                ));
+            }
         }
     }
     if jwt.sign_method.is_empty() {
-        return Err("--auth-token=jwt needs a sign-method, such as RS256".to_owned());
+        return Err("--auth-token=jwt requires a sign-method, such as RS256".to_owned());
     }
     Ok(Some(jwt))
 }

@@ -31,12 +31,12 @@ impl Address {
         timeout: Duration,
     ) -> Result<Address, Failure> {
         let wrong = |what: &str| Failure::WrongUse(format!("the URL of the {role} {what}"));
-        let malformed = || wrong("must be like redis[s]://[[USER]:PASSWORD@]HOST[:PORT]");
+        let malformed = || wrong("must have the form redis[s]://[[USER]:PASSWORD@]HOST[:PORT]");
         let (scheme, rest) = url.split_once("://").unwrap_or(("redis", url));
         let tls = match (scheme, access.tls) {
             ("rediss", None) => Some(
                 Tls::new(&Trust::System, None)
-                    .map_err(|why| wrong(&format!("needs TLS: {why}")))?,
+                    .map_err(|why| wrong(&format!("requires TLS: {why}")))?,
             ),
             ("redis" | "rediss", tls) => tls,
             _ => return Err(malformed()),
@@ -45,7 +45,8 @@ impl Address {
         let place = place.trim_end_matches('/');
         if place.contains(['/', '?']) {
             return Err(wrong(
-                "must end with the port: all databases are copied, each to its number",
+                "must end with the port, without a database or options: all databases are copied \
+                 and keep their numbers",
             ));
         }
         let parts = place.rsplit_once(':').filter(|_| !place.ends_with(']'));

@@ -45,11 +45,11 @@ impl Link {
         let auth = [&[b"AUTH".to_vec()], &address.login[..]].concat();
         // What the server says here may repeat the password.
         if !address.login.is_empty() && link.call(&auth)? != Reply::OK {
-            return Err(link.failure("does not accept this user and password"));
+            return Err(link.failure("rejected the user name or password"));
         }
         match link.call(&["PING"])? {
             Reply::Error(why) if why.starts_with(b"NOAUTH") => {
-                Err(link.failure("wants a password: redis://[USER]:PASSWORD@HOST:PORT"))
+                Err(link.failure("requires a password; use redis://[USER]:PASSWORD@HOST:PORT"))
             }
             Reply::Error(why) if !why.starts_with(b"NOPERM") => {
                 Err(link.unexpected("PING", &Reply::Error(why)))
@@ -77,8 +77,10 @@ impl Link {
                     return Ok(reply);
                 }
                 Ok(None) if self.unread.len() < MAX_REPLY_BYTES => self.exchange()?,
-                Ok(None) => return Err(self.failure("sends a reply of more than 4 GiB")),
-                Err(_) => return Err(self.failure("does not speak Redis's protocol on this port")),
+                Ok(None) => {
+                    return Err(self.failure("sent a reply that exceeds the limit of 4 GiB"));
+                }
+                Err(_) => return Err(self.failure("does not use the Redis protocol on this port")),
             }
         }
     }
@@ -103,7 +105,7 @@ impl Link {
         self.unsent.clear();
         sent.map_err(|error| self.broken(&error))?;
         match self.socket.read(&mut chunk) {
-            Ok(0) => return Err(self.failure("has closed the connection")),
+            Ok(0) => return Err(self.failure("closed the connection")),
             Ok(length) => self.unread.extend_from_slice(&chunk[..length]),
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Err(error) => return Err(self.broken(&error)),
@@ -113,11 +115,11 @@ impl Link {
 
     fn broken(&self, error: &io::Error) -> Failure {
         match (reason_of_io(error), error.kind()) {
-            (Some(reason), _) => self.failure(format!("cannot be spoken to by TLS: {reason}")),
+            (Some(reason), _) => self.failure(format!("could not be reached over TLS: {reason}")),
             (_, ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                self.failure("was silent for longer than --timeout")
+                self.failure("did not respond within --timeout")
             }
-            _ => self.failure(format!("has broken the connection: {error}")),
+            _ => self.failure(format!("dropped the connection: {error}")),
         }
     }
 
@@ -129,14 +131,14 @@ impl Link {
     /// There is no going on after this reply.
     pub fn unexpected(&self, command: &str, reply: &Reply) -> Failure {
         match reply {
-            Reply::Error(why) => self.failure(format!("refuses {command}: {}", shown(why))),
-            _ => self.failure(format!("does not answer {command} as Redis does")),
+            Reply::Error(why) => self.failure(format!("rejected {command}: {}", shown(why))),
+            _ => self.failure(format!("sent an unexpected reply to {command}")),
         }
     }
 }
 
 fn connect(address: &Address) -> io::Result<Box<dyn Socket>> {
-    let mut socket = Err(io::Error::other("its name stands for no address"));
+    let mut socket = Err(io::Error::other("the host name does not resolve to any address"));
     for candidate in address.host_and_port.to_socket_addrs()? {
         socket = socket.or_else(|_| TcpStream::connect_timeout(&candidate, address.timeout));
     }

@@ -31,7 +31,7 @@ pub fn warn_of_cluster(from: &Address) -> Outcome {
 /// `None`, and says why, if the source gives none.
 pub fn sync(from: &Address) -> Result<Option<Snapshot>, Failure> {
     let mut link = Link::open(from)?;
-    eprintln!("asking {from} for a snapshot");
+    eprintln!("requesting a snapshot from {from}");
     let head = match ask_for_snapshot(&mut link) {
         // Some proxies hang up on what they do not know, so any failure is a refusal.
         Err(Failure::Failed(why)) => {
@@ -40,7 +40,7 @@ pub fn sync(from: &Address) -> Result<Option<Snapshot>, Failure> {
         }
         head => head?,
     };
-    eprintln!("copying by SYNC: all keys as they were at one moment");
+    eprintln!("copying with SYNC: a point-in-time snapshot of all keys");
     let mut spool = Spool::new(head.parse().ok())?;
     if let Some(mark) = head.strip_prefix("EOF:") {
         let mut tail = Vec::new();
@@ -79,13 +79,13 @@ fn ask_for_snapshot(link: &mut Link) -> Result<String, Failure> {
     }
     match line.strip_prefix(b"$") {
         Some(head) => Ok(String::from_utf8_lossy(head).trim().to_owned()),
-        None => Err(link.failure(format!("refuses SYNC: {}", shown(&line[1..])))),
+        None => Err(link.failure(format!("rejected SYNC: {}", shown(&line[1..])))),
     }
 }
 
 /// Gives the target every library, and every key that is there all the while.
 pub fn scan(from: &Address, target: &mut Target) -> Outcome {
-    eprintln!("copying by SCAN and DUMP: key by key, so writes meanwhile may be missed");
+    eprintln!("copying with SCAN and DUMP, one key at a time: concurrent writes may be missed");
     let link = &mut Link::open(from)?;
     libraries(link, target)?;
     let sizes: Option<Vec<(u64, u64)>> =
@@ -160,7 +160,7 @@ fn value(key: Key, payload: &[u8], target: &mut Target) -> Outcome {
 fn libraries(link: &mut Link, target: &mut Target) -> Outcome {
     let reply = link.call(&["FUNCTION", "LIST", "WITHCODE"])?;
     if let Reply::Error(why) = &reply {
-        eprintln!("note: if the source has functions, they are not copied: {}", shown(why));
+        eprintln!("note: cannot list the source's functions, so none are copied: {}", shown(why));
     }
     for pair in items(&reply).iter().flat_map(|library| items(library).chunks(2)) {
         if let [Reply::Bulk(name), Reply::Bulk(code)] = pair

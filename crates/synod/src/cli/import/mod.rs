@@ -25,7 +25,7 @@ use link::Link;
 use snapshot::Snapshot;
 use target::Target;
 
-/// Bring over the data of another system
+/// Import data from another system
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod import redis dump.rdb")]
 pub struct Import {
@@ -38,41 +38,42 @@ enum Command {
     Redis(Redis),
 }
 
-/// Copy the keys and functions of an RDB file or of a running Redis
+/// Import keys and functions from an RDB file or a running Redis server
 #[derive(Args, Debug)]
 #[command(
-    after_help = "A key appears whole or not at all: after an interruption, run it again. The exit code is 1 if
-anything was left out that had not expired and was not there already.
+    after_help = "Each key is imported atomically, so an interrupted import can be run again. The exit code
+is 1 if anything was skipped, other than keys that had expired and items that already existed.
 
 Examples:
   synod import redis dump.rdb
   synod import redis redis://:secret@old-host:6379 --to redis://new-host:6379 --replace"
 )]
 struct Redis {
-    /// An RDB file, also gzipped; - for standard input; or redis://USER:PASSWORD@HOST:PORT, rediss:// for TLS
+    /// RDB file (optionally gzipped), - for standard input, or redis://USER:PASSWORD@HOST:PORT
+    /// (rediss:// for TLS)
     source: PathBuf,
     /// Taken here because clap would repeat them, with any password in them.
     #[arg(hide = true)]
     surplus: Vec<PathBuf>,
-    /// A node's port for Redis's clients; the flags under Access are for it
+    /// Redis URL of the target node; the Access options apply to this connection
     #[arg(long, value_name = "URL", default_value = "redis://127.0.0.1:6379")]
     to: String,
-    /// Overwrite keys and libraries that are there already
+    /// Overwrite existing keys and function libraries
     #[arg(long)]
     replace: bool,
-    /// Copy key by key: the source need not fork, but the copy is not of one moment
+    /// Copy one key at a time; the source does not fork, but the copy is not a point-in-time snapshot
     #[arg(long)]
     scan: bool,
-    /// How long a server may be silent
+    /// How long to wait for a server to respond
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse::duration)]
     timeout: Duration,
-    /// Authorities of the source's certificate (PEM), if not the system's
+    /// CA bundle for verifying the source's certificate (PEM) [default: the system CAs]
     #[arg(long, value_name = "FILE")]
     source_cacert: Option<PathBuf>,
-    /// Own certificate, for a source that demands one (PEM)
+    /// Client certificate, for a source that requires one (PEM)
     #[arg(long, value_name = "FILE", requires = "source_key")]
     source_cert: Option<PathBuf>,
-    /// Its key
+    /// Private key for --source-cert
     #[arg(long, value_name = "FILE", requires = "source_cert")]
     source_key: Option<PathBuf>,
     #[command(flatten)]
@@ -90,7 +91,8 @@ impl Import {
 impl Redis {
     fn run(&self) -> Outcome {
         if !self.surplus.is_empty() {
-            let what = "name one source, and the target with --to; see `synod import redis --help`";
+            let what = "specify exactly one source, and set the target with --to; see `synod \
+                        import redis --help`";
             return Err(Failure::WrongUse(what.into()));
         }
         let to = Address::parse("target", &self.to, self.access.read()?, self.timeout)?;
@@ -102,7 +104,7 @@ impl Redis {
         let from = Address::parse("source", url, access, self.timeout)?;
         if from.host_and_port == to.host_and_port {
             return Err(Failure::WrongUse(format!(
-                "{from} is the target too; name another with --to"
+                "{from} is also the target; specify a different target with --to"
             )));
         }
         // A snapshot is work for the source: not for a target that is not there.
@@ -121,7 +123,7 @@ impl Redis {
         let printed = target.tally.print();
         match outcome {
             Err(Failure::Failed(why)) => Err(Failure::Failed(format!(
-                "{why}; the import is not complete, and can be run again"
+                "{why}; the import is incomplete and can be run again"
             ))),
             other => other.and(target.tally.verdict()).and(printed),
         }
@@ -132,7 +134,7 @@ impl Redis {
             let wrong = |error| format!("cannot use {}: {error}", path.display());
             std::fs::read(path).map_err(|error| Failure::WrongUse(wrong(error)))
         };
-        let wrong = |error| Failure::WrongUse(format!("cannot speak TLS with the source: {error}"));
+        let wrong = |error| Failure::WrongUse(format!("cannot set up TLS for the source: {error}"));
         let trust = match &self.source_cacert {
             Some(path) => Trust::Authorities(authorities(&read(path)?).map_err(wrong)?),
             None if self.source_cert.is_some() => Trust::System,

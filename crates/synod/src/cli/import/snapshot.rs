@@ -16,8 +16,8 @@ use crate::cli::output;
 
 const BUFFER_BYTES: usize = 64 * 1024;
 const GZIP: &[u8] = b"\x1f\x8b";
-const AOF: &str = "it is an append-only file (AOF), whose commands only a server can replay; start \
-    redis-server on it and import from there";
+const AOF: &str = "it is an append-only file (AOF), which only a server can replay; load it with \
+                   redis-server and import from that server";
 
 /// A sound RDB file, gzipped or not.
 pub struct Snapshot {
@@ -35,14 +35,14 @@ impl Snapshot {
         let file = File::open(path).map_err(|error| match name.rsplit_once('@') {
             // A URL that lacks its beginning still has its password.
             Some((_, end)) => {
-                refusal(&format!("..@{end}"), format!("{error}; a URL begins with redis://"))
+                refusal(&format!("..@{end}"), format!("{error}; a URL must start with redis://"))
             }
             None => refusal(&name, error),
         })?;
         match file.metadata()?.file_type() {
             kind if kind.is_file() => Snapshot::checked(name, file),
             kind if kind.is_dir() => {
-                Err(refusal(&name, "it is a folder; name a file like dump.rdb"))
+                Err(refusal(&name, "it is a directory; specify a file such as dump.rdb"))
             }
             _ => Snapshot::of_pipe(&name, file),
         }
@@ -73,7 +73,8 @@ impl Snapshot {
         })?;
         if is_base {
             eprintln!(
-                "note: this is the base of an AOF; the writes in the .incr.aof files are not in it"
+                "note: this is the base file of an AOF; it does not include the writes in the \
+                 .incr.aof files"
             );
         }
         Ok(snapshot)
@@ -87,7 +88,7 @@ impl Snapshot {
     fn read(&self, step: &'static str, mut take: impl FnMut(Record) -> Outcome) -> Outcome {
         let refuse = |error: RdbError| match error {
             RdbError::Io(error) if error.kind() == ErrorKind::InvalidInput => {
-                refusal(&self.name, format!("it is damaged: {error}"))
+                refusal(&self.name, format!("the file is corrupt: {error}"))
             }
             error => refusal(&self.name, error),
         };
@@ -126,9 +127,9 @@ fn other_kind(start: &[u8]) -> Option<&'static str> {
         _ if start.starts_with(b"REDIS") || start.starts_with(b"VALKEY") => return None,
         _ if is_aof(start) || start.starts_with(b"file appendonly") => AOF,
         _ if start.iter().all(is_text) => {
-            "it is text, not an RDB file; `redis-cli --rdb` makes one"
+            "it is a text file, not an RDB file; create one with `redis-cli --rdb`"
         }
-        _ => "it is not an RDB file, nor a gzipped one; `redis-cli --rdb` makes one",
+        _ => "it is not an RDB file or a gzipped RDB file; create one with `redis-cli --rdb`",
     })
 }
 
@@ -183,5 +184,7 @@ impl Spool {
 
 fn no_room(error: io::Error) -> Failure {
     let folder = std::env::temp_dir().display().to_string();
-    Failure::Failed(format!("cannot keep the snapshot in {folder}: {error}; set TMPDIR"))
+    Failure::Failed(format!(
+        "cannot store the snapshot in {folder}: {error}; set TMPDIR to another directory"
+    ))
 }

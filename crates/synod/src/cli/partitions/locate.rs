@@ -12,19 +12,19 @@ use crate::cli::Outcome;
 use crate::cli::connect::{Cluster, block_on};
 use crate::cli::output::print_table;
 
-/// Say which partition and which nodes have a key, and why
+/// Show which partition and nodes hold a key, and why
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod locate 42 --table users
-  synod locate redis cart:7         the table may also stand first
-  synod locate 42                   where it would lie in each table")]
+  synod locate redis cart:7         the table name can also come first
+  synod locate 42                   show the key's location in every table")]
 pub struct Locate {
-    /// An id or a text; there need not be such a row
+    /// Row key (an integer ID or a string); the row does not have to exist
     key: String,
-    /// The key, if the first word is a table
+    /// Row key, if the first argument is a table name
     #[arg(value_name = "KEY_IN_TABLE", conflicts_with = "table")]
     second: Option<String>,
-    /// In this table
+    /// Table to look in [default: all tables]
     #[arg(long)]
     table: Option<String>,
     #[command(flatten)]
@@ -49,7 +49,11 @@ impl Locate {
         }
         let all: Vec<_> = overview.members.iter().map(|member| member.id).collect();
         let all = names(&overview, &all);
-        writeln!(out, "A plain key (`synod put`) lives in coordination, on every member: {all}")?;
+        writeln!(
+            out,
+            "A key written with `synod put` is in the key-value store, which every member \
+             replicates: {all}"
+        )?;
         for table in &overview.catalog.tables {
             writeln!(out)?;
             match locate(table) {
@@ -74,7 +78,7 @@ fn explain(
         Scheme::Modulo(count) => format!("by modulo: {key} % {count} = {place}"),
         Scheme::Slots(_) => {
             let slot = synod_resp::slot::of_key(text.as_bytes());
-            format!("by slot: {slot}, among the {}", keys_of(table, place))
+            format!("by slot: {slot}, in {}", keys_of(table, place))
         }
         Scheme::Range(_) => format!("by range: {}", keys_of(table, place)),
     };
@@ -87,7 +91,10 @@ fn explain(
     writeln!(out, "table      {}\npartition  {place}, {why}", table.name)?;
     writeln!(out, "nodes      {has}{moving}\nleader     {}", names(overview, leader.as_slice()))?;
     let position = position_of(partition.group);
-    writeln!(out, "ring       the partition lies at {position:016x}, and meets in this order:")?;
+    writeln!(
+        out,
+        "ring       the partition is at {position:016x}; nodes are considered in this order:"
+    )?;
     print_table(out, &walk(overview, partition))
 }
 
@@ -106,12 +113,12 @@ fn walk(overview: &Overview, partition: &Partition) -> Vec<Vec<String>> {
             order[rank + 1..].iter().map(|h| &hosts[*h]).filter(is_chosen).collect();
         let spreads = |h: &&Host| h.zone != host.zone && in_zone(&h.zone) <= in_zone(&host.zone);
         let why = match is_chosen(&host) {
-            true if rank < partition.nodes.len() => "yes: among the first on the ring",
-            true => "yes: in place of one before it",
-            false if later.is_empty() => "no: enough come before it",
-            false if later.iter().all(spreads) => "no: its zone has a replica already",
-            false if load >= bound => "no: it is at its bound",
-            false => "no: loads were levelled, and what is placed stays",
+            true if rank < partition.nodes.len() => "yes: one of the first nodes on the ring",
+            true => "yes: replaces an earlier node",
+            false if later.is_empty() => "no: enough earlier nodes were chosen",
+            false if later.iter().all(spreads) => "no: its zone already has a replica",
+            false if load >= bound => "no: it has reached its load bound",
+            false => "no: skipped to balance load, and placed replicas are not moved",
         };
         let (load, bound) = (load.to_string(), bound.to_string());
         lines.push(vec![cell(&host.name), cell(&host.zone), load, bound, why.into()]);

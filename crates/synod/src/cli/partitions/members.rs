@@ -14,29 +14,29 @@ use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::{Outcome, parse};
 
-/// Give a node a zone or a weight, also before it joins; without either, show them
+/// Set a node's zone or weight, even before it joins; without options, show both
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod member place n4 --zone west --weight 2")]
 pub struct Place {
-    /// Its name
+    /// Node name
     name: String,
-    /// The replicas of a partition are spread over zones; "" for none
+    /// Zone of the node, or "" for none; the replicas of a partition are spread across zones
     #[arg(long)]
     zone: Option<String>,
-    /// Its share of replicas beside the others', 0 to 100; at first 1
+    /// Share of replicas relative to other nodes, from 0 to 100 (initially 1)
     #[arg(long, value_name = "N")]
     weight: Option<u32>,
     #[command(flatten)]
     cluster: Cluster,
 }
 
-/// Move all partitions off a member, and wait for that
+/// Move all partitions off a member and wait until they have moved
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  synod member drain n4\n  synod member drain n4 --undo")]
 pub struct Drain {
-    /// Its name
+    /// Node name
     name: String,
-    /// Let it take partitions again, and wait until it has its share
+    /// Allow partitions on the member again and wait until it has its share
     #[arg(long)]
     undo: bool,
     #[command(flatten)]
@@ -45,17 +45,17 @@ pub struct Drain {
     cluster: Cluster,
 }
 
-/// Remove a member; its data folder is of no use afterwards
+/// Remove a member; its data directory cannot be reused afterward
 #[derive(Args, Debug)]
-#[command(after_help = "If it runs and holds partitions of tables, it is drained first.
+#[command(after_help = "If the member is running and holds table partitions, it is drained first.
 
 Example:
   synod member remove 8e9e05c52164694d")]
 pub struct Remove {
-    /// Its id
+    /// Member ID
     #[arg(value_parser = parse::member_id)]
     id: NodeId,
-    /// Remove one that is down even if partitions lose their majority, and so their rows
+    /// Remove a member that is down even if partitions lose their quorum, and with it their rows
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -93,7 +93,7 @@ impl Drain {
             false => held_by(overview, id),
         };
         self.wait.until_none(&remote, left).await?;
-        let state = if self.undo { "takes partitions again" } else { "is drained" };
+        let state = if self.undo { "accepts partitions again" } else { "is drained" };
         Ok(writeln!(io::stdout(), "{} {state}", cell(&self.name))?)
     }
 }
@@ -130,15 +130,16 @@ impl Remove {
             let lost = stranded(&overview, self.id);
             if !lost.is_empty() && !self.force {
                 return Err(Failure::Failed(format!(
-                    "{shown} is down, and {} would be left without a live majority; start it \
-                     again, or give those rows up with --force",
+                    "{shown} is down, and removing it would leave {} without a quorum; restart \
+                     it, or use --force and lose those rows",
                     listed(&lost)
                 )));
             }
         } else if overview.held_by(self.id) > 0 {
             remote.change_site(name, drained(true)).await?;
             eprintln!(
-                "draining {shown} first; if it is to stay: synod member drain {shown} --undo"
+                "draining {shown} first; to keep the member instead, run: synod member drain \
+                 {shown} --undo"
             );
             self.wait.until_none(remote, |overview| held_by(overview, self.id)).await?;
         }

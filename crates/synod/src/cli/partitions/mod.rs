@@ -103,7 +103,7 @@ fn percent(part: f64, whole: f64) -> String {
 
 fn member_called(overview: &Overview, name: &str) -> Result<NodeId, Failure> {
     let found = overview.members.iter().find(|member| member.name == name);
-    let none = || Failure::Failed(format!("no member is called {name:?}; see `synod member list`"));
+    let none = || Failure::Failed(format!("member {name:?} not found; see `synod member list`"));
     found.map(|member| member.id).ok_or_else(none)
 }
 

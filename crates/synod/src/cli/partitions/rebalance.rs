@@ -15,21 +15,21 @@ use crate::cli::connect::{Cluster, block_on};
 use crate::cli::failure::Failure;
 use crate::cli::output::{print_table, size};
 
-/// Wait until all partitions are where they belong, or say what would move
+/// Wait for partition rebalancing to finish, or preview the moves
 #[derive(Args, Debug)]
-#[command(after_help = "Partitions move by themselves when members, zones or weights change.
+#[command(after_help = "Partitions move automatically when members, zones or weights change.
 
 Examples:
   synod rebalance
   synod rebalance --dry-run --add n4 --remove n1")]
 pub struct Rebalance {
-    /// Say what would move, and do not wait
+    /// Show which partitions would move, without waiting
     #[arg(long)]
     dry_run: bool,
-    /// As if a node of this name had joined
+    /// Simulate adding a node with this name
     #[arg(long, value_name = "NAME", requires = "dry_run", value_delimiter = ',')]
     add: Vec<String>,
-    /// As if this member were gone
+    /// Simulate removing this member
     #[arg(long, value_name = "NAME", requires = "dry_run", value_delimiter = ',')]
     remove: Vec<String>,
     #[command(flatten)]
@@ -63,13 +63,15 @@ impl Rebalance {
         let unused = (1..).map(NodeId).filter(|id| now.members.iter().all(|m| m.id != *id));
         for (name, id) in self.add.iter().cloned().zip(unused) {
             if name.is_empty() || member_called(&then, &name).is_ok() {
-                return Err(Failure::Failed(format!("--add needs a new name, not {name:?}")));
+                return Err(Failure::Failed(format!(
+                    "--add requires a name that no member uses, got {name:?}"
+                )));
             }
             let (peer_urls, client_urls) = (Vec::new(), Vec::new());
             then.members.push(Member { id, name, peer_urls, client_urls, is_learner: false });
         }
         if !self.remove.is_empty() && then.catalog.hosts(&then.members).is_empty() {
-            return Err(Failure::Failed("no node would be left for the data".into()));
+            return Err(Failure::Failed("no node would be left to hold the data".into()));
         }
         Ok(then)
     }

@@ -11,21 +11,21 @@ use super::{counted, heading, percent};
 use crate::cli::Outcome;
 use crate::cli::output::{count, print_table};
 
-/// Draw a hash ring, and count the keys that move when a node is added; needs no cluster
+/// Draw a hash ring and count the keys that move when a node is added (no cluster needed)
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod ring --nodes 4
-  synod ring --points 1       without virtual nodes the shares are uneven")]
+  synod ring --points 1       without virtual nodes, keys are spread unevenly")]
 pub struct RingCommand {
-    /// Nodes before one is added
+    /// Number of nodes before one is added
     #[arg(long, value_name = "N", default_value_t = 3)]
     #[arg(value_parser = value_parser!(u8).range(1..=MAX_NODES))]
     nodes: u8,
-    /// Points of each node on the ring: its virtual nodes
+    /// Number of points (virtual nodes) per node on the ring
     #[arg(long, value_name = "N", default_value_t = POINTS_PER_WEIGHT)]
     #[arg(value_parser = value_parser!(u32).range(1..=MAX_POINTS))]
     points: u32,
-    /// How many ids, from 0 on
+    /// Number of keys to simulate, numbered from 0
     #[arg(long, value_name = "N", default_value_t = 100_000)]
     #[arg(value_parser = value_parser!(u64).range(1..=MAX_KEYS))]
     keys: u64,
@@ -62,7 +62,7 @@ impl RingCommand {
         }
         writeln!(out)?;
         print_table(&mut out, &lines)?;
-        writeln!(out, "\nKeys that move when {new} is added, of {}:", count(self.keys))?;
+        writeln!(out, "\nKeys that move when {new} is added, out of {}:", count(self.keys))?;
         let even = self.keys / (nodes as u64 + 1);
         let ways =
             [("id % n", by_modulo), ("consistent hashing", by_ring), ("an even share", even)];

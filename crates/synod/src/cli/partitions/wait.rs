@@ -12,7 +12,7 @@ use crate::cli::parse;
 
 #[derive(Args, Debug)]
 pub struct Wait {
-    /// Stop waiting when no partition has moved for so long
+    /// Stop waiting if no partition has moved for this long
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse::duration)]
     patience: Duration,
 }
@@ -35,13 +35,13 @@ impl Wait {
                     if left < least {
                         (least, progress) = (left, Instant::now());
                     }
-                    format!("{} to go{}", counted(left, "partition"), obstacles(&overview))
+                    format!("{} remaining{}", counted(left, "partition"), obstacles(&overview))
                 }
                 Err(TableError::Unavailable(why)) => why,
                 Err(error) => return Err(error.into()),
             };
             if progress.elapsed() >= self.patience {
-                let advice = "the cluster keeps trying, see `synod doctor`";
+                let advice = "the cluster keeps retrying in the background, see `synod doctor`";
                 return Err(Failure::Failed(format!("stopped waiting: {state}; {advice}")));
             }
             if state != said {
@@ -55,7 +55,7 @@ impl Wait {
 
 fn obstacles(overview: &Overview) -> String {
     let mut text = String::new();
-    for (what, state) in [("no answer from", None), ("no room on", Some(true))] {
+    for (what, state) in [("no response from", None), ("no space left on", Some(true))] {
         let mut nodes: Vec<_> = overview.members.iter().map(|member| member.id).collect();
         nodes.retain(|node| overview.survey(*node).map(|own| own.is_full) == state);
         if !nodes.is_empty() {

@@ -28,13 +28,13 @@ pub const DEFAULT_NAME: &str = "n1";
 #[command(
     name = "server",
     after_help = "Examples:
-  synod server                                   alone, on 127.0.0.1:2379
+  synod server                                   a single node on 127.0.0.1:2379
   synod server --name n1 --listen-client 127.0.0.1:2379 --listen-peer 127.0.0.1:2380 \\
     --initial-cluster n1=127.0.0.1:2380,n2=127.0.0.1:2390,n3=127.0.0.1:2400
-  synod server --config n1.toml                  its keys are the flags' names with _ for -"
+  synod server --config n1.toml                  keys are flag names with _ instead of -"
 )]
 pub struct ServerCommand {
-    /// Settings file (TOML)
+    /// Configuration file (TOML)
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -50,86 +50,92 @@ pub struct ServerCommand {
 /// The settings, as flags; absent ones are left to the file and the defaults.
 #[derive(Args, Debug, Default)]
 pub struct Flags {
-    /// This node's name, unique in the cluster [default: n1]
+    /// Name of this node, unique in the cluster [default: n1]
     #[arg(long)]
     name: Option<String>,
-    /// Data folder [default: synod-data]
+    /// Data directory [default: synod-data]
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Where clients connect [default: 127.0.0.1:2379]
+    /// Addresses to listen on for client traffic [default: 127.0.0.1:2379]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_client: Option<Vec<String>>,
-    /// Where the other nodes connect [default: 127.0.0.1:2380]
+    /// Addresses to listen on for peer traffic [default: 127.0.0.1:2380]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_peer: Option<Vec<String>>,
-    /// A port for Consul's HTTP API alone, 127.0.0.1:8500 for example; the client port always has it
+    /// Addresses that serve only the Consul HTTP API, such as 127.0.0.1:8500; the client port
+    /// always serves it too
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_consul: Option<Vec<String>>,
-    /// Where Redis's clients connect, 127.0.0.1:6379 for example [default: nowhere]
+    /// Addresses to listen on for Redis clients, such as 127.0.0.1:6379 [default: disabled]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_redis: Option<Vec<String>>,
-    /// What Redis's cluster clients are told to connect to [default: where it listens]
+    /// Address to advertise to Redis Cluster clients [default: the listen address]
     #[arg(long, value_name = "HOST:PORT")]
     advertise_redis: Option<String>,
-    /// Where services are found by DNS, over UDP and TCP, 127.0.0.1:8600 for example [default: nowhere]
+    /// Addresses to serve DNS service discovery on, over UDP and TCP, such as 127.0.0.1:8600
+    /// [default: disabled]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_dns: Option<Vec<String>>,
-    /// Let DNS listen beyond loopback: it tells whoever reaches it where services are
+    /// Allow DNS to listen on non-loopback addresses; anyone who can reach it can look up services
     #[arg(long)]
     open_dns: bool,
-    /// What clients are told to connect to [default: where it listens]
+    /// Addresses to advertise to clients [default: the listen addresses]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     advertise_client: Option<Vec<String>>,
-    /// What the other nodes are told to connect to [default: as in the initial cluster]
+    /// Addresses to advertise to the other nodes [default: from --initial-cluster]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     advertise_peer: Option<Vec<String>>,
-    /// All first members, this one included; only the first start looks at it [default: this one]
+    /// Initial members of the cluster, including this node; used only on the first start [default:
+    /// only this node]
     #[arg(long, value_name = "NAME=HOST:PORT,..")]
     initial_cluster: Option<String>,
-    /// `existing` joins a running cluster, after `synod member add` [default: new]
+    /// Use `existing` to join a running cluster after `synod member add` [default: new]
     #[arg(long, value_name = "STATE")]
     initial_cluster_state: Option<ClusterState>,
-    /// Tells clusters apart that have the same names and addresses
+    /// Token that distinguishes clusters with the same member names and addresses
     #[arg(long, value_name = "TOKEN")]
     initial_cluster_token: Option<String>,
-    /// Refuse writes when the disk has less free than this, bytes
+    /// Reject writes when free disk space falls below this many bytes
     #[arg(long, value_name = "BYTES")]
     disk_reserve_bytes: Option<u64>,
-    /// Refuse writes while keys and values, history included, take more than this, bytes [default: as much
-    /// as the disk has room for]
+    /// Reject writes while keys, values and their history exceed this many bytes [default: limited
+    /// only by disk space]
     #[arg(long, value_name = "BYTES")]
     quota_bytes: Option<u64>,
-    /// Forget keys' history that is older than this, 24h for example [default: keep all]
+    /// Compact key history older than this, such as 24h [default: keep all history]
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     keep_history: Option<Duration>,
-    /// Client connections open at once
+    /// Maximum number of concurrent client connections
     #[arg(long, value_name = "N")]
     max_client_connections: Option<usize>,
-    /// How long a joining node looks for its cluster, ms
+    /// How long a joining node tries to reach its cluster, in milliseconds
     #[arg(long, value_name = "MS")]
     join_timeout_ms: Option<u64>,
-    /// Whether it takes part in MapReduce jobs, which read and write files with its rights [default:
-    /// true]
+    /// Whether this node runs MapReduce jobs, which read and write files with the node's
+    /// permissions [default: true]
     #[arg(long, value_name = "BOOL")]
     jobs: Option<bool>,
-    /// Tasks of jobs at a time [default: one per core, which workers of one machine share]
+    /// Maximum number of concurrent job tasks [default: one per core, shared by the workers on a
+    /// machine]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     job_slots: Option<u32>,
-    /// Memory that the tasks of jobs may take here together, whatever a job asks for [default: a half of the
-    /// machine's, or of what this process may have of it]
+    /// Total memory limit for job tasks on this node, regardless of what jobs request [default:
+    /// half of the machine's memory, or half of this process's memory limit]
     #[arg(long, value_name = "SIZE", value_parser = parse_memory)]
     job_memory: Option<u64>,
-    /// Whether jobs may run programs with its rights [default: only if it listens on loopback alone]
+    /// Whether jobs may run external commands with the node's permissions [default: only if the
+    /// node listens exclusively on loopback]
     #[arg(long, value_name = "BOOL")]
     job_commands: Option<bool>,
-    /// How much of the free disk each job may fill with what its reduces will want of maps on other machines,
-    /// fetched while maps run; 0 fetches nothing before it is needed [default: 10]
+    /// Percentage of free disk space that each job may use to prefetch map output from other
+    /// machines while maps are still running; 0 disables prefetching [default: 10]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     job_ahead_percent: Option<u8>,
-    /// Let checks of services run programs with its rights: whoever may register a service can then do that
+    /// Allow health checks to run commands with the node's permissions; anyone who can register a
+    /// service can then run commands
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     check_commands: Option<bool>,
-    /// Listen beyond loopback although nothing is encrypted and nobody is asked who they are
+    /// Allow listening on non-loopback addresses without encryption or authentication
     #[arg(long)]
     insecure: bool,
     #[command(flatten)]
@@ -140,7 +146,7 @@ pub struct Flags {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ClusterState {
-    /// All first members start together
+    /// Create a new cluster; all initial members start together
     New,
     /// Join a running cluster
     Existing,
@@ -213,7 +219,7 @@ fn print_port(ready: &ReadyInfo, what: &str, wanted: &[String], opened: &[Socket
     let opened: Vec<String> = opened.iter().map(ToString::to_string).collect();
     let place = match (wanted, &opened[..]) {
         ([], _) => return,
-        (wanted, []) => format!("not at {}, which is taken", wanted.join(",")),
+        (wanted, []) => format!("not at {} (address in use)", wanted.join(",")),
         (_, opened) => format!("at {}", opened.join(",")),
     };
     drop(writeln!(std::io::stdout(), "synod {}: {what} {place}", ready.name));
@@ -234,20 +240,18 @@ fn refuse_the_world(options: &ServerOptions) -> Outcome {
     let Some(open) = client.or(peer) else { return Ok(()) };
     if options.insecure {
         eprintln!(
-            "synod: WARNING: {open} can be reached from other machines; nothing is encrypted and \
-             nobody is asked who they are (--insecure)"
+            "synod: WARNING: {open} is reachable from other machines without encryption or \
+             authentication (--insecure)"
         );
         return Ok(());
     }
     let missing = match client {
-        Some(_) => "has no TLS; give the node a certificate",
-        None => {
-            "lets in who has no certificate; give the node TLS for its peers, and their authority"
-        }
+        Some(_) => "does not use TLS; configure a certificate",
+        None => "accepts peers without a certificate; configure peer TLS with a CA",
     };
     Err(Failure::WrongUse(format!(
-        "{open} can be reached from other machines, but {missing}, listen on 127.0.0.1, or accept the risk \
-         with --insecure"
+        "{open} is reachable from other machines but {missing}, listen on 127.0.0.1, or accept \
+         the risk with --insecure"
     )))
 }
 
@@ -334,14 +338,16 @@ impl Settings {
         }
         options.jobs.enabled = self.jobs.unwrap_or(true);
         if self.job_slots == Some(0) {
-            return Err(Failure::WrongUse("job_slots is 0; jobs = false takes none".into()));
+            return Err(Failure::WrongUse(
+                "job_slots must be at least 1; to disable jobs, set jobs = false".into(),
+            ));
         }
         options.jobs.slots = self.job_slots;
         options.jobs.memory_bytes = self.job_memory.map(|JobMemory(bytes)| bytes);
         options.jobs.commands = self.job_commands;
         if let Some(percent) = self.job_ahead_percent {
             if percent > 100 {
-                return Err(Failure::WrongUse("job_ahead_percent is more than 100".into()));
+                return Err(Failure::WrongUse("job_ahead_percent must be from 0 to 100".into()));
             }
             options.jobs.ahead_percent = percent;
         }

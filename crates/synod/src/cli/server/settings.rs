@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn memory_without_sense_is_refused_with_its_line() {
         let error = Settings::parse("name = \"a\"\njob_memory = \"12\"\n").unwrap_err();
-        assert!(error.starts_with("line 2: ") && error.contains("1M is the least"), "{error}");
+        assert!(error.starts_with("line 2: ") && error.contains("the minimum is 1M"), "{error}");
     }
 
     #[test]

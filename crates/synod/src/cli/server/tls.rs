@@ -12,28 +12,30 @@ use crate::cli::failure::Failure;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Certificates")]
 pub struct TlsFlags {
-    /// Certificate that clients are shown; with it the clients' port speaks TLS (PEM)
+    /// Server certificate (PEM); enables TLS on the client port
     #[arg(long, value_name = "FILE")]
     pub cert: Option<PathBuf>,
-    /// Its key
+    /// Private key for --cert
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// Let in only clients with a certificate of these authorities (PEM)
+    /// Require client certificates signed by a CA in this bundle (PEM)
     #[arg(long, value_name = "FILE")]
     pub client_ca: Option<PathBuf>,
-    /// Make a certificate for the clients' port if none is given, DATA/fixtures/client/cert.pem
+    /// Generate a self-signed certificate for the client port if none is given, stored as
+    /// DATA/fixtures/client/cert.pem
     #[arg(long)]
     pub auto_tls: bool,
-    /// Certificate that the other nodes are shown; with it the peers' port speaks TLS (PEM)
+    /// Peer certificate (PEM); enables TLS on the peer port
     #[arg(long, value_name = "FILE")]
     pub peer_cert: Option<PathBuf>,
-    /// Its key
+    /// Private key for --peer-cert
     #[arg(long, value_name = "FILE")]
     pub peer_key: Option<PathBuf>,
-    /// Let in, and connect to, only nodes with a certificate of these authorities (PEM)
+    /// Require peer certificates signed by a CA in this bundle (PEM), on incoming and outgoing
+    /// connections
     #[arg(long, value_name = "FILE")]
     pub peer_ca: Option<PathBuf>,
-    /// Make a certificate for the peers' port if none is given; each node trusts all others
+    /// Generate a self-signed certificate for the peer port if none is given; peers are not verified
     #[arg(long)]
     pub peer_auto_tls: bool,
 }
@@ -103,7 +105,7 @@ pub fn identity(
     match (certificate, key) {
         (None, None) => Ok(None),
         (Some(certificate), Some(key)) => Ok(Some(IdentityFiles { certificate, key })),
-        (Some(_), None) => Err(Failure::WrongUse(format!("{} needs {}", flags[0], flags[1]))),
-        (None, Some(_)) => Err(Failure::WrongUse(format!("{} needs {}", flags[1], flags[0]))),
+        (Some(_), None) => Err(Failure::WrongUse(format!("{} requires {}", flags[0], flags[1]))),
+        (None, Some(_)) => Err(Failure::WrongUse(format!("{} requires {}", flags[1], flags[0]))),
     }
 }

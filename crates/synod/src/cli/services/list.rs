@@ -15,15 +15,15 @@ use crate::cli::{Outcome, output};
 
 #[derive(Args, Debug)]
 pub struct Chosen {
-    /// Only this service
+    /// Show only this service
     service: Option<String>,
-    /// Only instances with this tag; may be repeated
+    /// Show only instances with this tag; may be repeated
     #[arg(long)]
     tag: Vec<String>,
-    /// Only instances that take calls
+    /// Show only instances that can receive requests
     #[arg(long)]
     healthy: bool,
-    /// One JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -14,7 +14,7 @@ use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 use super::{Outcome, output, parse};
 
-/// Register services, find them, and take instances out of use
+/// Register, discover and drain service instances
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod services register web 127.0.0.1:8080 --id web-1 --http /health
@@ -28,52 +28,53 @@ pub struct Services {
 
 #[derive(Subcommand, Debug)]
 enum Action {
-    /// Register an instance, or replace the one of its id
+    /// Register an instance, or replace the instance with the same ID
     Register(Box<register::Register>),
-    /// Show instances and how they are
+    /// List instances and their health
     #[command(after_help = "Example:\n  synod services list web --healthy")]
     List(list::Chosen),
-    /// The same, and then each change
+    /// List instances, then print each change
     #[command(after_help = "Example:\n  synod services watch web --json")]
     Watch(list::Chosen),
-    /// Send no new calls to an instance
+    /// Stop routing new requests to an instance
     #[command(after_help = "Example:\n  synod services drain web-1 --wait=30s --reason upgrade")]
     Drain {
-        /// Return when nobody routes there any more; fail if that takes longer than this
+        /// Wait until no client routes to the instance; fail if that takes longer than this
         #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
         #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "5m")]
         wait: Option<Duration>,
-        /// Why, for whoever looks
+        /// Reason for the drain, shown in listings
         #[arg(long, default_value = "")]
         reason: String,
         #[command(flatten)]
         which: Which,
     },
-    /// End a drain
+    /// Resume routing requests to a drained instance
     #[command(after_help = "Example:\n  synod services resume web-1")]
     Resume(Which),
-    /// Remove an instance at once
+    /// Remove an instance immediately
     #[command(after_help = "Example:\n  synod services deregister web-1")]
     Deregister(Which),
-    /// Say how an instance is that was registered with --ttl
+    /// Report the health of an instance that was registered with --ttl
     #[command(after_help = "Example:\n  synod services report web-1 --status warning")]
     Report {
-        /// How
+        /// Health status
         #[arg(long, value_parser = ["passing", "warning", "critical"], default_value = "passing")]
         status: String,
-        /// Why, for whoever looks
+        /// Output of the check, shown in listings
         #[arg(long, default_value = "")]
         output: String,
-        /// Of which check
+        /// ID of the check to update
         #[arg(long, default_value = "ttl")]
         check: String,
         #[command(flatten)]
         which: Which,
     },
-    /// Probe the instances of a registry in an etcd, until Ctrl-C; Synod's nodes do that themselves
+    /// Run the health checks of a registry stored in etcd, until Ctrl-C (Synod nodes run them
+    /// automatically)
     #[command(after_help = "Example:\n  synod services check --endpoints etcd:2379")]
     Check {
-        /// Run the programs of --exec checks, with this process's rights
+        /// Run the commands of --exec checks with this process's permissions
         #[arg(long)]
         check_commands: bool,
         #[command(flatten)]
@@ -84,9 +85,10 @@ enum Action {
 /// One instance.
 #[derive(Args, Debug)]
 struct Which {
-    /// The instance
+    /// Instance ID
     id: String,
-    /// Its service; without it all are searched, which takes the right to read all
+    /// Service of the instance; if omitted, all services are searched, which requires read
+    /// permission on all of them
     #[arg(long, value_name = "NAME")]
     service: Option<String>,
     #[command(flatten)]
@@ -155,9 +157,9 @@ fn service_of(view: &View, id: &str) -> Result<String, Failure> {
     let mut services: Vec<String> =
         view.read(|all| all.find(id).map(|listed| listed.instance.service.clone()).collect());
     if services.len() > 1 {
-        let services = services.join(" and of ");
+        let services = services.join(" and ");
         return Err(Failure::WrongUse(format!(
-            "`{id}` is of {services}; say which with --service"
+            "instance `{id}` exists in services {services}; choose one with --service"
         )));
     }
     Ok(services.pop().ok_or_else(|| RegistryError::UnknownInstance { id: id.to_owned() })?)
@@ -169,7 +171,9 @@ impl From<RegistryError> for Failure {
         match error {
             RegistryError::Client(error) => error.into(),
             RegistryError::Invalid { .. } => Failure::WrongUse(text),
-            RegistryError::StillInUse { .. } => Failure::Failed(text + "; the drain goes on"),
+            RegistryError::StillInUse { .. } => {
+                Failure::Failed(text + "; the instance is still draining")
+            }
             _ => Failure::Failed(text + "; see `synod services list`"),
         }
     }

@@ -14,62 +14,63 @@ use crate::cli::{Outcome, parse};
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("checks").multiple(true)))]
 #[command(
-    after_help = "It prints the instance's id. One with checks gets calls once they have passed.
+    after_help = "Prints the instance ID. An instance with health checks receives requests once they pass.
 
 Examples:
   synod services register db 10.0.0.5:5432 --tcp --zone a --tag primary
   synod services register web 10.0.0.7:80 --http /health --interval 2s --deregister-after 1h
-  synod services register cache 10.0.0.9:6379 --lease 10s    as long as this command runs"
+  synod services register cache 10.0.0.9:6379 --lease 10s    registered while this command runs"
 )]
 pub struct Register {
-    /// What it offers
+    /// Service name
     service: String,
-    /// Where
+    /// Address of the instance
     #[arg(value_name = "HOST:PORT")]
     address: String,
-    /// Its name [default: SERVICE-HOST-PORT]
+    /// Instance ID [default: SERVICE-HOST-PORT]
     #[arg(long)]
     id: Option<String>,
-    /// Callers in the same zone may prefer it
+    /// Zone of the instance; clients in the same zone may prefer it
     #[arg(long)]
     zone: Option<String>,
-    /// Its share of the calls beside others
+    /// Share of requests relative to other instances
     #[arg(long, value_name = "N", default_value_t = 1)]
     weight: u16,
-    /// Calls that one Rust channel may have open there [default: any number]
+    /// Maximum number of concurrent requests from one Rust client channel [default: unlimited]
     #[arg(long, value_name = "N")]
     capacity: Option<u32>,
-    /// A word to choose it by; may be repeated
+    /// Tag for filtering instances; may be repeated
     #[arg(long)]
     tag: Vec<String>,
-    /// Whatever else callers are to know; may be repeated
+    /// Metadata for clients; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     meta: Vec<(String, String)>,
-    /// Stay, and keep it registered: Ctrl-C drains and removes it, after a kill it goes within this time
+    /// Keep running and renew the registration; Ctrl-C drains and removes the instance, and if the
+    /// process is killed, the instance expires within this time
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     lease: Option<Duration>,
-    /// Check that a GET gives 2xx
+    /// Check that an HTTP GET returns a 2xx status
     #[arg(long, value_name = "PATH|URL", group = "checks")]
     http: Option<String>,
-    /// Check that it takes connections
+    /// Check that the instance accepts TCP connections
     #[arg(long, group = "checks")]
     tcp: bool,
-    /// Check by gRPC's health service
+    /// Check with the gRPC health checking protocol
     #[arg(long, group = "checks")]
     grpc: bool,
-    /// Check by a shell command on a node; nodes need --check-commands
+    /// Check by running a shell command on a node; the nodes must be started with --check-commands
     #[arg(long, value_name = "COMMAND", group = "checks")]
     exec: Option<String>,
-    /// Check that `synod services report` comes at least so often
+    /// Check that `synod services report` is called at least this often
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, group = "checks")]
     ttl: Option<Duration>,
-    /// From one probe to the next
+    /// Interval between health checks
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, default_value = "10s")]
     interval: Duration,
-    /// A probe without an answer by then has failed
+    /// Timeout after which a health check fails
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, default_value = "10s")]
     check_timeout: Duration,
-    /// Remove it when a check has been critical for so long
+    /// Deregister the instance after a check has been critical for this long
     #[arg(long, value_name = "DURATION", value_parser = parse::duration, requires = "checks")]
     deregister_after: Option<Duration>,
     #[command(flatten)]
@@ -141,7 +142,7 @@ fn whole_seconds(time: Duration) -> i64 {
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {
-    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }
 

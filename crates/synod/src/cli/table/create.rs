@@ -10,7 +10,7 @@ use super::{Named, show};
 use crate::cli::failure::Failure;
 use crate::cli::{Outcome, parse};
 
-/// Make a table; its settings cannot be changed afterwards
+/// Create a table; its settings cannot be changed later
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod table create users --by range --split-size 16MiB
@@ -18,29 +18,29 @@ use crate::cli::{Outcome, parse};
   synod table create redis --slots 8
   synod table create orders --by modulo --partitions 8 --no-cross-partition")]
 pub struct Create {
-    /// What decides a key's partition
+    /// Partitioning scheme
     #[arg(long, value_enum, default_value_t = By::Hash)]
     by: By,
-    /// How many partitions, by hash or modulo [default: 1]
+    /// Number of partitions, for hash or modulo partitioning [default: 1]
     #[arg(long, value_name = "N")]
     partitions: Option<u32>,
-    /// For the table `redis`: among how many partitions Redis's 16,384 slots are divided
+    /// Number of partitions to divide the 16,384 Redis hash slots among (for the `redis` table)
     #[arg(long, value_name = "N",
         conflicts_with_all = ["by", "partitions", "split_size", "split_rate", "merge_after"])]
     slots: Option<u32>,
-    /// Copies of each partition, as far as there are nodes
+    /// Number of replicas per partition, limited by the number of nodes
     #[arg(long, value_name = "N", default_value_t = Settings::default().replicas)]
     replicas: u32,
-    /// Split a range above this size [default: 64MiB]
+    /// Split a range when it exceeds this size [default: 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse::size)]
     split_size: Option<u64>,
-    /// Split a range above so many requests a second [default: 5000]
+    /// Split a range when it exceeds this many requests per second [default: 5000]
     #[arg(long, value_name = "N")]
     split_rate: Option<u64>,
-    /// Merge two ranges that were under a quarter of both limits for so long [default: 5m]
+    /// Merge two ranges after they stay below a quarter of both limits for this long [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse::duration)]
     merge_after: Option<Duration>,
-    /// Refuse transactions over several partitions
+    /// Reject transactions that span multiple partitions
     #[arg(long)]
     no_cross_partition: bool,
     #[command(flatten)]
@@ -73,7 +73,8 @@ impl Create {
         let seconds = self.merge_after.map(|time| time.as_secs_f64().ceil() as u64);
         match self.by {
             By::Range if self.partitions.is_some() => {
-                Err("a table by range begins with one partition; leave out --partitions")
+                Err("--partitions cannot be used with --by range: a range-partitioned table \
+                     starts with one partition")
             }
             By::Range => Ok(Scheme::Range(Splitting {
                 bytes: self.split_size.unwrap_or(usual.bytes),
@@ -81,7 +82,7 @@ impl Create {
                 merge_after_seconds: seconds.unwrap_or(usual.merge_after_seconds),
             })),
             _ if self.split_size.or(self.split_rate).or(seconds).is_some() => {
-                Err("--split-size, --split-rate and --merge-after need --by range")
+                Err("--split-size, --split-rate and --merge-after require --by range")
             }
             By::Hash => Ok(Scheme::Hash(self.partitions.unwrap_or(1))),
             By::Modulo => Ok(Scheme::Modulo(self.partitions.unwrap_or(1))),

@@ -22,19 +22,20 @@ use crate::cli::failure::Failure;
 use crate::cli::output::{cut, plain};
 use crate::cli::partitions::counted;
 
-/// Write the rows that `synod table export` has printed
+/// Import rows in the format of `synod table export`
 #[derive(Args, Debug)]
 #[command(
-    after_help = r#"A line is {"key": 42, "value": "text"}, or has "value_base64". The table must exist.
-Rows of the same keys are replaced, so an import that was cut off can be run again.
+    after_help = r#"Each line is a JSON object such as {"key": 42, "value": "text"}; use "value_base64" for
+binary values. The table must exist. Rows with the same key are overwritten, so an interrupted
+import can be run again.
 
 Example:
   synod table import users users.jsonl"#
 )]
 pub struct Import {
-    /// The table
+    /// Table name
     table: String,
-    /// The file; `-` reads standard input
+    /// Input file, or `-` for standard input
     #[arg(default_value = "-")]
     file: PathBuf,
     #[command(flatten)]
@@ -69,11 +70,13 @@ impl Import {
                     TableError::Unavailable(why) => why,
                     other => other.to_string(),
                 };
-                Failure::Failed(format!("{cause}; rows from line {first} on may be missing"))
+                Failure::Failed(format!(
+                    "{cause}; rows from line {first} onward may not have been imported"
+                ))
             })?;
             written += batch.len();
             let done = format!("{} imported", counted(written, "row"));
-            let bad = |why| format!("line {}: {why}; {done} before it", reader.number);
+            let bad = |why| format!("line {}: {why}; {done} before this line", reader.number);
             if !has_more.map_err(|why| Failure::Failed(bad(why)))? {
                 return Ok(writeln!(io::stdout(), "{done}")?);
             }
@@ -100,9 +103,9 @@ impl Reader {
             match input.read_until(b'\n', &mut line).map_err(|error| error.to_string())? {
                 0 => return Ok(false),
                 1..=MAX_LINE_BYTES => {}
-                _ => return Err(format!("a line has at most {MAX_LINE_BYTES} bytes")),
+                _ => return Err(format!("the line exceeds the limit of {MAX_LINE_BYTES} bytes")),
             }
-            let text = std::str::from_utf8(&line).map_err(|_| "it is not UTF-8")?;
+            let text = std::str::from_utf8(&line).map_err(|_| "invalid UTF-8")?;
             // Files that were joined have a mark of byte order each.
             let text = text.trim_start_matches('\u{feff}').trim_end();
             if !text.is_empty() {
@@ -118,22 +121,22 @@ impl Reader {
 
 fn row(text: &str) -> Result<(Key, Bytes), String> {
     if !text.trim_start().starts_with('{') {
-        return Err(r#"it is not a JSON object such as {"key": 42, "value": "text"}"#.into());
+        return Err(r#"expected a JSON object such as {"key": 42, "value": "text"}"#.into());
     }
     let line: Line = serde_json::from_str(text).map_err(|error| {
         plain(&cut(&error.to_string().replace(" at line 1 column", " at column"), MAX_CAUSE_CHARS))
     })?;
     let key = line.key.as_str().map(Key::from).or(line.key.as_u64().map(Key::from));
-    let key = key.ok_or("a key is a string, or a whole number from 0 to 2^64 - 1")?;
+    let key = key.ok_or("the key must be a string or an integer from 0 to 2^64 - 1")?;
     let value = match (line.value, line.value_base64) {
         (Some(text), None) => text.into_bytes(),
-        (None, Some(coded)) => {
-            BASE64_STANDARD.decode(coded).map_err(|_| "`value_base64` is not padded base64")?
-        }
-        _ => return Err("a row has either `value` or `value_base64`".into()),
+        (None, Some(coded)) => BASE64_STANDARD
+            .decode(coded)
+            .map_err(|_| "`value_base64` is not valid padded base64")?,
+        _ => return Err("a row must have exactly one of `value` and `value_base64`".into()),
     };
     if value.len() > MAX_VALUE_BYTES {
-        return Err(format!("a value has at most {MAX_VALUE_BYTES} bytes"));
+        return Err(format!("the value exceeds the limit of {MAX_VALUE_BYTES} bytes"));
     }
     Ok((key, value.into()))
 }
@@ -151,9 +154,9 @@ async fn write(remote: &Remote, name: &str, batch: &[(Key, Bytes)]) -> Result<()
     let ends: Vec<_> = writes.buffer_unordered(WRITES_AT_ONCE).collect().await;
     match ends.into_iter().find_map(Result::err) {
         None => Ok(()),
-        Some(TableError::CrossPartition(_)) => {
-            Err(TableError::Unavailable("ranges keep being split".into()))
-        }
+        Some(TableError::CrossPartition(_)) => Err(TableError::Unavailable(
+            "the table's ranges kept splitting during the write".into(),
+        )),
         // The same rows may be written twice.
         Some(error) => Err(error.harmless()),
     }

@@ -17,10 +17,10 @@ use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 
-/// Rows under keys, spread over the nodes
+/// Manage tables, whose rows are partitioned across the nodes
 #[derive(Args, Debug)]
 #[command(
-    after_help = "A key is an id, such as 42, or a text. Ids sort by number, before all texts.
+    after_help = "A key is an integer ID, such as 42, or a string. IDs sort numerically, before all strings.
 
 Examples:
   synod table create users --by range
@@ -37,34 +37,34 @@ enum Command {
     Create(create::Create),
     List(show::List),
     Show(show::Show),
-    /// Remove a table with all its rows
+    /// Remove a table and all its rows
     #[command(after_help = "Example:\n  synod table remove users")]
     Remove(Named),
     /// Write a row
     #[command(after_help = "Examples:
   synod table put users 42 ann@example.org
-  synod table put photos 42 - < ann.jpg     the value comes from standard input")]
+  synod table put photos 42 - < ann.jpg     read the value from standard input")]
     Put {
         #[command(flatten)]
         row: Row,
-        /// Its value; `-` reads standard input
+        /// Value, or `-` to read it from standard input
         #[arg(allow_negative_numbers = true, help_heading = None::<&str>)]
         value: String,
     },
     Get(read::Get),
-    /// Delete a row; prints how many went
+    /// Delete a row and print the number of rows deleted
     #[command(after_help = "Example:\n  synod table del users 42")]
     Del(Row),
     Scan(read::Scan),
     Txn(txn::Transact),
-    /// Let a range begin at a key, until it is merged by hand
+    /// Split a range at a key; the split remains until it is merged manually
     #[command(after_help = "Example:\n  synod table split users 1000")]
     Split(Row),
-    /// Join the range that begins at a key to the one before
+    /// Merge the range that starts at a key into the preceding range
     #[command(after_help = "Example:\n  synod table merge users 1000")]
     Merge(Row),
-    /// Print all rows, a JSON object each
-    #[command(after_help = "Rows that are written meanwhile may be in it or not.
+    /// Print all rows, one JSON object per line
+    #[command(after_help = "Rows written during the export may or may not be included.
 
 Example:
   synod table export users > users.jsonl")]
@@ -74,7 +74,7 @@ Example:
 
 #[derive(Args, Debug)]
 struct Named {
-    /// The table
+    /// Table name
     table: String,
     #[command(flatten)]
     cluster: Cluster,
@@ -82,9 +82,9 @@ struct Named {
 
 #[derive(Args, Debug)]
 struct Row {
-    /// The table
+    /// Table name
     table: String,
-    /// An id or a text
+    /// Row key (an integer ID or a string)
     key: String,
     #[command(flatten)]
     cluster: Cluster,
@@ -113,7 +113,7 @@ impl Command {
             }
             Command::Put { row: Row { table, key, cluster }, value } => {
                 let value = match value.as_str() {
-                    "-" => standard_input("a value", MAX_VALUE_BYTES)?,
+                    "-" => standard_input("the value", MAX_VALUE_BYTES)?,
                     _ => value.into_bytes(),
                 };
                 cluster.connect()?.put_row(&table, key, value).await?;
@@ -156,7 +156,7 @@ fn standard_input(what: &str, most: usize) -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
     std::io::stdin().lock().take(most as u64 + 1).read_to_end(&mut bytes)?;
     if bytes.len() > most {
-        return Err(Failure::Failed(format!("{what} has at most {most} bytes")));
+        return Err(Failure::Failed(format!("{what} exceeds the limit of {most} bytes")));
     }
     Ok(bytes)
 }

@@ -9,7 +9,7 @@ use synod::tables::{Key, MAX_PAGE_ROWS, Span, Tables};
 use super::{Named, Row, patiently};
 use crate::cli::{Outcome, output};
 
-/// Read a row: a line with the key, a line with its value; nothing if there is none
+/// Read a row and print its key and value on separate lines; prints nothing if it does not exist
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod table get users 42 --values-only")]
 pub struct Get {
@@ -19,17 +19,17 @@ pub struct Get {
     row: Row,
 }
 
-/// Read rows in the order of their keys
+/// Read rows in key order
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod table scan users --from 1000 --to 2000 --json")]
 pub struct Scan {
-    /// The first key that is meant
+    /// Start of the key range (inclusive)
     #[arg(long, value_name = "KEY")]
     from: Option<String>,
-    /// The first key that is not
+    /// End of the key range (exclusive)
     #[arg(long, value_name = "KEY")]
     to: Option<String>,
-    /// At most this many rows
+    /// Maximum number of rows to return
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     limit: usize,
     #[command(flatten)]
@@ -40,13 +40,13 @@ pub struct Scan {
 
 #[derive(Args, Debug, Default)]
 pub struct Form {
-    /// Leave the values out
+    /// Print only the keys
     #[arg(long)]
     keys_only: bool,
-    /// Leave the keys out
+    /// Print only the values
     #[arg(long, conflicts_with_all = ["keys_only", "json"])]
     values_only: bool,
-    /// A JSON object per row
+    /// Print one JSON object per row
     #[arg(long)]
     pub json: bool,
 }
@@ -86,7 +86,10 @@ impl Scan {
             let Some(next) = page.next else { return Ok(()) };
             span.from = next;
         }
-        eprintln!("synod: there may be more; go on with --from {:?}", span.from.to_string());
+        eprintln!(
+            "synod: there may be more rows; continue with --from {:?}",
+            span.from.to_string()
+        );
         Ok(())
     }
 }

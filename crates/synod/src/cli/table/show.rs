@@ -16,7 +16,7 @@ use crate::cli::partitions::{counted, heading, keys_of, names, voters};
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod table list")]
 pub struct List {
-    /// A JSON object per table
+    /// Print one JSON object per table
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -27,7 +27,7 @@ pub struct List {
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod table show users")]
 pub struct Show {
-    /// A JSON object per partition
+    /// Print one JSON object per partition
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -121,10 +121,10 @@ fn print_settings(out: &mut impl Write, table: &Table) -> std::io::Result<()> {
     writeln!(out, "{}; up to {} each", headline(table), counted(replicas as usize, "replica"))?;
     if let Scheme::Range(when) = scheme {
         let (size, rate, after) = (size(when.bytes), count(when.rate), when.merge_after_seconds);
-        writeln!(out, "split above {size} or {rate} requests a second; merged after {after} s")?;
+        writeln!(out, "split above {size} or {rate} requests per second; merged after {after} s")?;
     }
-    let are = if cross_partition { "atomic" } else { "refused" };
-    writeln!(out, "transactions over several partitions are {are}\n")
+    let are = if cross_partition { "atomic" } else { "rejected" };
+    writeln!(out, "cross-partition transactions are {are}\n")
 }
 
 fn by(settings: &Settings) -> &'static str {

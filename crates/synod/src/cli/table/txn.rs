@@ -11,12 +11,13 @@ use crate::cli::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::txn::word;
 
-/// Compare, read and write rows in one step; the transaction is read from standard input
+/// Atomically compare, read and write rows; reads the transaction from standard input
 #[derive(Args, Debug)]
 #[command(
-    after_help = r#"It writes only if every `if` holds, and prints SUCCESS or FAILURE, then the rows that it has read.
+    after_help = r#"Writes are applied only if every `if` condition is true. Prints SUCCESS or FAILURE,
+followed by the rows that were read.
   if KEY = VALUE     also: if KEY absent, if KEY present
-  get KEY            as it was before the writes
+  get KEY            reads the row as it was before the writes
   put KEY VALUE
   del KEY
 
@@ -36,7 +37,7 @@ pub struct Transact {
 
 impl Transact {
     pub async fn run(self) -> Outcome {
-        let text = standard_input("the text of a transaction", MAX_TEXT_BYTES)?;
+        let text = standard_input("the transaction text", MAX_TEXT_BYTES)?;
         let txn = transaction(&text).map_err(Failure::WrongUse)?;
         let reads = txn.reads.clone();
         let result = self.named.cluster.connect()?.transact(&self.named.table, txn).await?;
@@ -72,7 +73,7 @@ fn transaction(text: &[u8]) -> Result<Txn, String> {
 }
 
 fn step(txn: Txn, line: &[u8]) -> Result<Txn, String> {
-    let line = std::str::from_utf8(line).map_err(|_| "it is not UTF-8")?;
+    let line = std::str::from_utf8(line).map_err(|_| "invalid UTF-8")?;
     let (mut rest, mut words) = (line.trim_start_matches('\u{feff}').trim(), Vec::new());
     if rest.is_empty() || rest.starts_with('#') {
         return Ok(txn);
@@ -88,7 +89,11 @@ fn step(txn: Txn, line: &[u8]) -> Result<Txn, String> {
         ["get", key] => txn.get(key),
         ["put", key, value] => txn.put(key, value.to_owned()),
         ["del", key] => txn.delete(key),
-        _ => return Err(format!("write {STEPS}; a word with blanks or brackets needs quotes")),
+        _ => {
+            return Err(format!(
+                "expected {STEPS}; quote words that contain spaces or parentheses"
+            ));
+        }
     })
 }
 

@@ -25,7 +25,8 @@ pub fn transaction(text: &str) -> Result<TxnRequest, String> {
             (_, 0) => compare(line).map(|compare| request.compare.push(compare)),
             (_, 1) => operation(line).map(|op| request.success.push(op)),
             (_, 2) => operation(line).map(|op| request.failure.push(op)),
-            _ => Err("there are three parts only; remove the empty line before this".to_owned()),
+            _ => Err("a transaction has at most three sections; remove the extra empty line above"
+                .to_owned()),
         };
         read.map_err(|why| format!("line {}: {why}", number + 1))?;
     }
@@ -37,7 +38,8 @@ pub fn transaction(text: &str) -> Result<TxnRequest, String> {
 
 /// `target("key") operator "value"`.
 fn compare(line: &str) -> Result<Compare, String> {
-    let bad = || format!("`{line}` is not a compare; write for example version(\"key\") = \"0\"");
+    let bad =
+        || format!("invalid comparison `{line}`; expected a form such as version(\"key\") = \"0\"");
     let (target, rest) = line.split_once('(').ok_or_else(bad)?;
     let (key, rest) = word(rest).ok().flatten().ok_or_else(bad)?;
     let rest = rest.trim_start().strip_prefix(')').ok_or_else(bad)?.trim_start();
@@ -64,7 +66,7 @@ fn compare(line: &str) -> Result<Compare, String> {
         "lease" if value == "0" => CompareTarget::Lease(LeaseId::NONE),
         "lease" => CompareTarget::Lease(parse::lease_id(&value)?),
         other => {
-            let why = "compare value, version, create, mod or lease";
+            let why = "expected value, version, create, mod or lease";
             return Err(format!("cannot compare `{other}`; {why}"));
         }
     };
@@ -97,10 +99,10 @@ fn operation(line: &str) -> Result<TxnOp, String> {
         ("del", 2 | 3) => {
             TxnOp::DeleteRange(DeleteRangeRequest { range: words.range(), prev_kv: false })
         }
-        _ => return Err(format!("`{line}` is not an operation; write put, get or del")),
+        _ => return Err(format!("invalid operation `{line}`; expected put, get or del")),
     };
     match words.flags.first() {
-        Some((flag, _)) => Err(format!("`{name}` has no option {flag}")),
+        Some((flag, _)) => Err(format!("unknown option {flag} for `{name}`")),
         None => Ok(op),
     }
 }
@@ -140,7 +142,7 @@ impl Words {
             return Ok(None);
         };
         let (_, value) = self.flags.remove(at);
-        value.map(Some).ok_or_else(|| format!("{name} needs a value"))
+        value.map(Some).ok_or_else(|| format!("{name} requires a value"))
     }
 
     fn range(&mut self) -> KeyRange {
@@ -175,12 +177,12 @@ pub fn word(text: &str) -> Result<Option<(String, &str)>, String> {
                 Some((_, 'n')) => word.push('\n'),
                 Some((_, 't')) => word.push('\t'),
                 Some((_, plain @ ('"' | '\\'))) => word.push(plain),
-                _ => return Err(r#"after \ only ", \, n and t are known"#.to_owned()),
+                _ => return Err(r#"invalid escape sequence; expected \", \\, \n or \t"#.to_owned()),
             },
             plain => word.push(plain),
         }
     }
-    Err("a quoted text does not end".to_owned())
+    Err("unterminated quoted string".to_owned())
 }
 
 #[cfg(test)]

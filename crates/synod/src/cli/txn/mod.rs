@@ -15,10 +15,11 @@ use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 use super::{Outcome, output};
 
-/// Compare and write in one step; the transaction is read from standard input
+/// Atomically compare and write keys; reads the transaction from standard input
 #[derive(Args, Debug)]
 #[command(
-    after_help = r#"Three parts, an empty line between them: what must hold, what to do then, what to do else.
+    after_help = r#"A transaction has three sections separated by empty lines: the comparisons, the operations
+to run if they are all true, and the operations to run otherwise.
   value("KEY") = "TEXT"     also version, create, mod, lease; also !=, <, >
   put KEY VALUE [--lease ID]
   get KEY [END] [--prefix] [--limit N]

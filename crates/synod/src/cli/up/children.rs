@@ -111,16 +111,20 @@ impl Children {
             let Some(status) = node.child.try_wait()? else { continue };
             node.ended = Some(status);
             if starting {
-                let why = format!("node {} did not start ({status}); see above", node.name);
+                let why = format!(
+                    "node {} failed to start ({status}); see the messages above",
+                    node.name
+                );
                 return Err(Failure::Failed(why));
             }
             eprintln!(
-                "synod: node {} has ended ({status}); the others go on; start it again with: {}",
+                "synod: node {} exited ({status}); the other nodes keep running; restart it \
+                 with: {}",
                 node.name, node.command_line
             );
         }
         if self.nodes.iter().all(|node| node.ended.is_some()) {
-            return Err(Failure::Failed("all nodes have ended; see above".into()));
+            return Err(Failure::Failed("all nodes have exited; see the messages above".into()));
         }
         Ok(())
     }
@@ -147,7 +151,7 @@ impl Children {
                 () = tokio::time::sleep_until(deadline) => break,
             }
         }
-        Err(Failure::Failed("not all nodes stopped in time; they were killed".into()))
+        Err(Failure::Failed("some nodes did not stop in time and were killed".into()))
     }
 }
 

@@ -38,16 +38,16 @@ fn refuse_another_count(data: &Path, nodes: u16) -> Result<(), String> {
     let single = data.join(IDENTITY_FILE).exists();
     match (nodes, found) {
         (1, 0) => Ok(()),
-        (1, found) => {
-            Err(format!("{path} holds a cluster of {found} nodes; start it with --nodes {found}"))
-        }
+        (1, found) => Err(format!(
+            "{path} contains a cluster of {found} nodes; start it with --nodes {found}"
+        )),
         (_, _) if single => Err(format!(
-            "{path} holds a single node; start it with --nodes 1 and let it grow with \
-             `synod member add`, or choose another --data"
+            "{path} contains a single node; start it with --nodes 1 and add nodes with `synod \
+             member add`, or choose another --data"
         )),
         (nodes, found) if found != 0 && found != nodes => Err(format!(
-            "{path} holds a cluster of {found} nodes, not {nodes}; start it with \
-             --nodes {found} and let it grow with `synod member add`"
+            "{path} contains a cluster of {found} nodes, not {nodes}; start it with --nodes \
+             {found} and add nodes with `synod member add`"
         )),
         (_, _) => Ok(()),
     }

@@ -25,30 +25,31 @@ const PORT_STEP: u16 = 10;
 /// Where Consul's users expect it.
 const DNS_PORT: u16 = 8600;
 
-/// Start a node here, or a whole cluster on this machine, until Ctrl-C
+/// Run a node or a whole cluster on this machine until Ctrl-C
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod up                             one node, clients at 127.0.0.1:2379, data in ./synod-data
   synod up --nodes 3 --data ./three    three processes, clients at ports 2379, 2389 and 2399")]
 pub struct Up {
-    /// How many nodes; node i is at client port P+10*(i-1), its peer port one above
+    /// Number of nodes; node i uses client port P+10*(i-1) and the next port for peer traffic
     #[arg(long, value_name = "N", default_value_t = 1,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_NODES)))]
     nodes: u16,
-    /// Data folder
+    /// Data directory
     #[arg(long, value_name = "DIR", default_value = DEFAULT_DATA)]
     data: PathBuf,
     /// Client port of the first node
     #[arg(long, value_name = "P", default_value_t = 2379,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(HIGHEST_PORT)))]
     client_port: u16,
-    /// The first node's port for Consul's HTTP API, if it is free; 0 picks one that is
+    /// Consul HTTP API port of the first node, skipped if in use; 0 picks a free port
     #[arg(long, value_name = "PORT", default_value_t = 8500)]
     consul_port: u16,
-    /// The same for DNS [default: 8600; none with --client-ca, as DNS has no certificates]
+    /// DNS port of the first node, skipped if in use; 0 picks a free port [default: 8600; disabled
+    /// with --client-ca, because DNS cannot verify client certificates]
     #[arg(long, value_name = "PORT")]
     dns_port: Option<u16>,
-    /// The first node's port for Redis's clients, if it is free; the others follow by 10; 0 picks free ones
+    /// Redis port of the first node, skipped if in use; each further node adds 10; 0 picks free ports
     #[arg(long, value_name = "PORT", default_value_t = 6379,
         value_parser = clap::value_parser!(u16).range(..=i64::from(HIGHEST_PORT)))]
     redis_port: u16,
