@@ -131,7 +131,7 @@ impl OutputFolder {
         for file in tasks.iter().flat_map(|task| task.side.0) {
             file.check()?;
             if !names.insert(&file.name) {
-                let message = format!("two tasks have written a side file {}", file.name);
+                let message = format!("more than one task wrote the side file {}", file.name);
                 return Err(JobError::Task { message, permanent: true, bad_record: None });
             }
         }
@@ -297,14 +297,14 @@ mod tests {
     #[test]
     fn another_place_is_advised_only_where_it_would_help() {
         for (errno, said) in [
-            (Errno::ACCESS, "choose a place"),
-            (Errno::ROFS, "choose a place"),
+            (Errno::ACCESS, "choose a location"),
+            (Errno::ROFS, "choose a location"),
             (Errno::MFILE, "ulimit -n"),
             (Errno::IO, "cannot create"),
         ] {
             let error = JobError::output(Path::new("out"), errno.into()).to_string();
             assert!(error.contains(said), "{error}");
-            assert_eq!(error.contains("choose a place"), said == "choose a place", "{error}");
+            assert_eq!(error.contains("choose a location"), said == "choose a location", "{error}");
         }
     }
 

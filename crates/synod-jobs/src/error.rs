@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {
     /// The job description contradicts itself or a limit.
-    #[error("bad job description: {what}")]
+    #[error("invalid job configuration: {what}")]
     BadSpec {
         /// What is wrong and what would be right.
         what: String,
@@ -34,8 +34,8 @@ pub enum JobError {
     },
     /// Within a folder that is an input there is another folder.
     #[error(
-        "input {} is a folder within a folder: name its files, or have folders read with all below \
-         them",
+        "input {} is a nested directory: specify its files, or enable recursive reading of \
+         directories",
         .path.display()
     )]
     InputIsFolder {
@@ -43,14 +43,15 @@ pub enum JobError {
         path: PathBuf,
     },
     /// A link within a folder leads to another folder.
-    #[error("input {} is a link to a folder: name that folder itself", .path.display())]
+    #[error("input {} is a symbolic link to a directory: specify the target directory instead", .path.display())]
     InputIsLinkToFolder {
         /// The link.
         path: PathBuf,
     },
     /// A compressed input cannot be unpacked.
     #[error(
-        "input {} cannot be unpacked: {what}; make it anew, or have it read as it is (--keep-compressed)",
+        "input {} cannot be decompressed: {what}; recreate the file, or use --keep-compressed to \
+         read it without decompressing",
         .path.display()
     )]
     BadCompression {
@@ -95,8 +96,8 @@ pub enum JobError {
     },
     /// A name that is not UTF-8 would have to be kept in the records of a cluster.
     #[error(
-        "{path:?}: this name is not UTF-8, and a cluster keeps names as text: rename it, or run the job \
-         without a cluster"
+        "{path:?}: the name is not valid UTF-8, which a cluster requires: rename it, or run the \
+         job locally"
     )]
     NameNotUtf8 {
         /// The file or folder.
@@ -118,7 +119,8 @@ pub enum JobError {
     },
     /// An input is not what it was when the job was planned.
     #[error(
-        "input {} changed while the job ran ({what}): run the job again when nobody writes to it",
+        "input {} changed while the job was running ({what}): run the job again when nothing is \
+         writing to it",
         .path.display()
     )]
     InputChanged {
@@ -129,8 +131,8 @@ pub enum JobError {
     },
     /// A record is longer than the job allows.
     #[error(
-        "input {}: the record at offset {offset} is longer than {limit_bytes} bytes: \
-         raise the record limit (and the memory budget to at least four times that)",
+        "input {}: the record at offset {offset} exceeds the limit of {limit_bytes} bytes: raise \
+         the record limit (and the memory budget to at least four times that limit)",
         .path.display()
     )]
     RecordTooLong {
@@ -201,7 +203,8 @@ pub enum JobError {
     },
     /// The output folder is there already. Nothing was read or written.
     #[error(
-        "output {} exists: choose another folder or remove it first (nothing was done)",
+        "output {} already exists: choose another directory or remove it first (nothing was \
+         changed)",
         .path.display()
     )]
     OutputExists {
@@ -210,8 +213,8 @@ pub enum JobError {
     },
     /// The output folder cannot be made.
     #[error(
-        "output {} cannot be made: {source}; choose a place below a folder that whoever runs the job may \
-         write to",
+        "output {} cannot be created: {source}; choose a location in a directory that is writable \
+         by the user running the job",
         .path.display()
     )]
     OutputNotMade {
@@ -221,14 +224,14 @@ pub enum JobError {
         source: io::Error,
     },
     /// There is no room left where a file was being written.
-    #[error("no space left while writing {}: free some or use another disk", .path.display())]
+    #[error("no space left while writing {}: free up disk space or use another disk", .path.display())]
     DiskFull {
         /// The file.
         path: PathBuf,
     },
     /// A buffer could not be had, because of a limit on this process or of the machine.
     #[error(
-        "there is no memory for a buffer of {} KiB: {}",
+        "out of memory while allocating a buffer of {} KiB: {}",
         .bytes.div_ceil(1 << 10),
         memory_limit::advice()
     )]
@@ -248,7 +251,7 @@ pub enum JobError {
     },
     /// Intermediate data failed its checksum or does not parse. The map task that wrote it can
     /// run again; the data must not be used.
-    #[error("intermediate data {origin} is damaged: {what}; run its map task again")]
+    #[error("intermediate data {origin} is corrupt: {what}; run its map task again")]
     DamagedRun {
         /// The file or the remote source it came from.
         origin: String,
@@ -422,7 +425,7 @@ fn is_about_the_place(kind: io::ErrorKind) -> bool {
 /// What to do about an error of the file system, if that is not to be seen from it.
 fn advice(error: &io::Error) -> &'static str {
     match error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) {
-        true => "; raise the limit of open files (`ulimit -n`), or run fewer tasks at a time",
+        true => "; raise the open file limit (`ulimit -n`), or run fewer tasks at a time",
         false => "",
     }
 }
@@ -436,8 +439,8 @@ pub(crate) fn without_panic<T>(part: impl FnOnce() -> Result<T, JobError>) -> Re
 /// The error of a panic that no one record or group is to blame for.
 pub(crate) fn panicked_aside(payload: &(dyn std::any::Any + Send)) -> JobError {
     let message = format!(
-        "the task panicked on no one record: {}; look at what the job does to keys and values, as \
-         `partition`, `group` and its combiner",
+        "the task panicked, but not on a specific record: {}; check the job's code that handles \
+         keys and values, such as `partition`, `group` and the combiner",
         panic_message(payload)
     );
     JobError::Task { message, permanent: false, bad_record: None }

@@ -189,7 +189,7 @@ fn prefixed(bytes: &[u8], at: usize, last: bool) -> Result<Option<Found>, Malfor
         let end = start + u32::from_be_bytes(*length) as usize;
         (end <= bytes.len()).then_some(Found { key: start..start, content: start..end, next: end })
     });
-    if found.is_none() && last { Err("the last record is cut off") } else { Ok(found) }
+    if found.is_none() && last { Err("the last record is truncated") } else { Ok(found) }
 }
 
 fn pair(bytes: &[u8], at: usize, last: bool) -> Result<Option<Found>, Malformed> {
@@ -198,7 +198,7 @@ fn pair(bytes: &[u8], at: usize, last: bool) -> Result<Option<Found>, Malformed>
         next: pair.value.end,
         content: pair.value,
     });
-    if found.is_none() && last { Err("the last pair is cut off") } else { Ok(found) }
+    if found.is_none() && last { Err("the last key-value pair is truncated") } else { Ok(found) }
 }
 
 /// Appends a pair as [`Framing::Pairs`] reads it: both lengths in base 128, little-endian, key, value.

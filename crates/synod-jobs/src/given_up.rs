@@ -59,16 +59,18 @@ pub fn warning(counted: &Counters, tasks: &[GivenUp]) -> Option<String> {
     };
     let what = match (tasks_of(maps, TaskKind::Map), tasks_of(reduces, TaskKind::Reduce)) {
         _ if maps + reduces == 0 => return None,
-        (maps, _) if reduces == 0 => format!("{maps}: the output lacks what is in their input"),
-        (_, reduces) if maps == 0 => format!("{reduces}: the part files of these are missing"),
+        (maps, _) if reduces == 0 => {
+            format!("{maps}: the corresponding input is missing from the output")
+        }
+        (_, reduces) if maps == 0 => format!("{reduces}: the corresponding part files are missing"),
         (maps, reduces) => format!(
-            "{maps} and {reduces}: the output lacks what is in the input of the former, and the part \
-             files of the latter"
+            "{maps} and {reduces}: the input of those map tasks and the part files of those reduce \
+             tasks are missing from the output"
         ),
     };
     let first =
-        tasks.first().map(|first| format!(" (the first one, {}: {})", first.task, first.error));
-    Some(format!("the job went on without {what}{}", first.unwrap_or_default()))
+        tasks.first().map(|first| format!(" (first failed task, {}: {})", first.task, first.error));
+    Some(format!("the job continued without {what}{}", first.unwrap_or_default()))
 }
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ pub struct WorkerId(String);
 
 /// The text is not a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{0}` is not a name of a job, task or worker")]
+#[error("invalid job, task or worker name: `{0}`")]
 pub struct BadName(String);
 
 fn checked(text: &str) -> Result<String, BadName> {

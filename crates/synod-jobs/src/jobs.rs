@@ -57,12 +57,12 @@ impl Jobs {
     pub fn with<J: NamedJob + 'static>(mut self) -> Result<Jobs, JobError> {
         let name = J::NAME;
         let why = match () {
-            () if name.is_empty() => "a job needs a name: this one's is empty".to_owned(),
+            () if name.is_empty() => "the job name must not be empty".to_owned(),
             () if is_built_in(name) => {
-                format!("a built-in job is called `{name}`: take another name")
+                format!("`{name}` is the name of a built-in job: choose another name")
             }
             () if self.own.contains_key(name) => {
-                format!("another job of this program is called `{name}` already")
+                format!("a job named `{name}` is already registered in this application")
             }
             () => {
                 Arc::make_mut(&mut self.own).insert(name, Arc::new(Of::<J>(PhantomData)));
@@ -199,7 +199,7 @@ impl Jobs {
             JobError::UnknownJob { name, known } if !self.own.is_empty() => {
                 let shown = self.own().filter(|job| job.is_shown).map(|job| job.name);
                 let own = shown.collect::<Vec<_>>().join(", ");
-                let known = format!("{known}, and this program's own {own}");
+                let known = format!("{known}; the custom jobs are {own}");
                 JobError::UnknownJob { name, known }
             }
             error => error,
@@ -238,8 +238,8 @@ pub fn only_pass(spec: &JobSpec, progress: &Progress) -> Result<JobSpec, JobErro
         None => Ok(spec),
         Some(_) => {
             let what = format!(
-                "job `{}` takes several passes, and somebody has to wait for each before the next: it cannot \
-                 be left to itself in the background",
+                "job `{}` runs in multiple passes and cannot run in the background: the client \
+                 must wait for each pass before it starts the next",
                 spec.job
             );
             Err(JobError::BadSpec { what })
@@ -421,11 +421,11 @@ mod tests {
         called!(Empty, "");
         let jobs = || Jobs::built_in().with::<Marked>().unwrap();
         let why = |result: Result<Jobs, JobError>| result.unwrap_err().to_string();
-        assert!(why(jobs().with::<Sort>()).contains("a built-in job is called `sort`"));
-        assert!(why(jobs().with::<Wasm>()).contains("a built-in job is called `wasm`"));
-        assert!(why(jobs().with::<Empty>()).contains("needs a name"));
+        assert!(why(jobs().with::<Sort>()).contains("`sort` is the name of a built-in job"));
+        assert!(why(jobs().with::<Wasm>()).contains("`wasm` is the name of a built-in job"));
+        assert!(why(jobs().with::<Empty>()).contains("name must not be empty"));
         let twice = why(jobs().with::<Marked>());
-        assert!(twice.contains("another job of this program is called `marked`"), "{twice}");
+        assert!(twice.contains("a job named `marked` is already registered"), "{twice}");
         assert_eq!(jobs().own().map(|job| job.name).collect::<Vec<_>>(), ["marked"]);
     }
 
@@ -445,10 +445,10 @@ mod tests {
                 error.starts_with("unknown job `market`: ") && error.contains(known),
                 "{error}"
             );
-            assert!(error.ends_with(", and this program's own marked"), "{error}");
+            assert!(error.ends_with("; the custom jobs are marked"), "{error}");
         }
         let without = Jobs::built_in().check(&spec).unwrap_err().to_string();
-        assert!(without.contains(known) && !without.contains("program's"), "{without}");
+        assert!(without.contains(known) && !without.contains("custom"), "{without}");
     }
 
     #[test]
@@ -467,7 +467,7 @@ mod tests {
         lines.sort_unstable();
         assert_eq!(lines, ["> a", "> b"]);
         spec.options.insert("remark".into(), "?".into());
-        let refused = "job `marked` has no option `remark`: it has mark";
+        let refused = "unknown option `remark` for job `marked`: valid options are mark";
         for error in
             [jobs.check(&spec).unwrap_err(), jobs.run_local(&spec, &Progress::new()).unwrap_err()]
         {

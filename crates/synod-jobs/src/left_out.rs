@@ -138,23 +138,24 @@ pub fn warnings(counted: &Counters) -> Vec<String> {
         let lack = match Share::of(*without, all) {
             Share::Few => continue,
             Share::Many => {
-                format!("{without} of {all} lines{place} lack the field that the job goes by")
+                format!("{without} of {all} lines{place} do not have the selected field")
             }
             Share::All => {
-                format!("no line{place} has the field that the job goes by, {without} lack it")
+                format!("no line{place} has the selected field ({without} checked)")
             }
         };
-        warnings.push(format!("{lack}: look at its number and at the separator"));
+        warnings.push(format!("{lack}: check the field number and the separator"));
     }
 
     let (malformed, headers) = (count(MALFORMED), count(MALFORMED_FIRST));
     let lost = match Share::of(malformed, lines) {
-        Share::All => {
-            Some(format!("no line is of the form that the job reads, {malformed} were left out"))
-        }
+        Share::All => Some(format!(
+            "no line matches the format that the job expects; {malformed} were skipped"
+        )),
         _ if Share::of(malformed.saturating_sub(headers), lines) == Share::Few => None,
         _ => Some(format!(
-            "{malformed} of {lines} lines are not of the form that the job reads, and were left out"
+            "{malformed} of {lines} lines do not match the format that the job expects and were \
+             skipped"
         )),
     };
     warnings.extend(lost);
@@ -162,22 +163,26 @@ pub fn warnings(counted: &Counters) -> Vec<String> {
     let alone = count(WITHOUT_SEPARATOR);
     warnings.extend(match Share::of(alone, lines) {
         Share::Few => None,
-        Share::Many => {
-            Some(format!("{alone} of {lines} lines lack the separator, and are one field each"))
+        Share::Many => Some(format!(
+            "{alone} of {lines} lines do not contain the separator; each was treated as a single \
+             field"
+        )),
+        Share::All => {
+            Some("no line contains the separator; each was treated as a single field".to_owned())
         }
-        Share::All => Some("no line has the separator: each was taken as one field".to_owned()),
     });
     let open = count(OPEN_QUOTES);
     if Share::of(open, lines) != Share::Few {
         warnings.push(format!(
-            "{open} of {lines} lines have a field whose quotes do not end it: if it goes on on the next \
-             line, both were misread"
+            "{open} of {lines} lines have a field that does not end with its closing quote: if the \
+             field continues on the next line, both lines were parsed incorrectly"
         ));
     }
     let [joined, alone] = JOINED_KEYS.map(count);
     if joined == 0 && alone > 0 && left[0] > 0 && right[0] > 0 {
-        warnings
-            .push("no key is on both sides: look at the fields and at the separator".to_owned());
+        warnings.push(
+            "no key occurs on both sides: check the field numbers and the separator".to_owned(),
+        );
     }
     warnings
 }
@@ -248,30 +253,34 @@ mod tests {
         let counts = |malformed, first| [(MALFORMED, malformed), (MALFORMED_FIRST, first)];
         check(50, &counts(5, 5), &[]);
         check(50, &counts(6, 5), &[]);
-        check(50, &counts(7, 5), &["7 of 50 lines are not of the form"]);
-        check(5, &counts(5, 5), &["no line is of the form that the job reads, 5 were left out"]);
+        check(50, &counts(7, 5), &["7 of 50 lines do not match the format"]);
+        check(
+            5,
+            &counts(5, 5),
+            &["no line matches the format that the job expects; 5 were skipped"],
+        );
     }
 
     #[test]
     fn a_field_that_no_line_has_is_warned_of_on_each_side_of_a_join() {
         let ([left, no_left], [right, no_right]) = (LEFT_LINES, RIGHT_LINES);
         let without = (WITHOUT_FIELD, 5);
-        check(5, &[without], &["no line has the field that the job goes by, 5 lack it"]);
-        check(8, &[without], &["5 of 8 lines lack the field that the job goes by"]);
+        check(5, &[without], &["no line has the selected field (5 checked)"]);
+        check(8, &[without], &["5 of 8 lines do not have the selected field"]);
         check(
             12,
             &[without, (left, 3), (right, 4), (no_left, 5)],
-            &["5 of 8 lines on the left lack the field"],
+            &["5 of 8 lines on the left do not have the selected field"],
         );
         check(
             8,
             &[without, (left, 3), (no_right, 5)],
-            &["no line on the right has the field that the job goes by, 5"],
+            &["no line on the right has the selected field (5 checked)"],
         );
         check(
             8,
             &[without, (right, 3), (no_left, 4), (no_right, 1)],
-            &["no line on the left has the field that the job goes by, 4"],
+            &["no line on the left has the selected field (4 checked)"],
         );
         check(3, &[(right, 3)], &[]);
     }
@@ -279,7 +288,7 @@ mod tests {
     #[test]
     fn a_join_without_a_common_key_is_warned_of() {
         let ([left, _], [right, _], [both, one]) = (LEFT_LINES, RIGHT_LINES, JOINED_KEYS);
-        check(7, &[(left, 3), (right, 4), (one, 7)], &["no key is on both sides"]);
+        check(7, &[(left, 3), (right, 4), (one, 7)], &["no key occurs on both sides"]);
         check(7, &[(left, 3), (right, 4), (one, 5), (both, 1)], &[]);
         check(4, &[(right, 4), (one, 4)], &[]);
     }
@@ -287,6 +296,6 @@ mod tests {
     #[test]
     fn lines_of_the_input_are_those_of_the_first_pass() {
         check(3, &[(MALFORMED, 3), (INPUT_LINES, 1_000)], &[]);
-        check(3, &[(MALFORMED, 30), (INPUT_LINES, 1_000)], &["30 of 1000 lines are not"]);
+        check(3, &[(MALFORMED, 30), (INPUT_LINES, 1_000)], &["30 of 1000 lines do not match"]);
     }
 }

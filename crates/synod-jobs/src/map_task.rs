@@ -251,8 +251,8 @@ fn warn_of_what_is_missing<J: Job>(
     let plan = context.plan;
     let input = &plan.inputs[plan.splits[split].input];
     if lacks_its_packing(input, &plan.format) {
-        let what =
-            "has no bytes, though by its name it is compressed: read as a file without records";
+        let what = "has a compressed file extension but is 0 bytes long: treated as a file with no \
+                    records";
         context.task.log.line(format!("[{} {what}]", input.path.display()).as_bytes());
         emitter.count(EMPTY_PACKED, 1);
     }

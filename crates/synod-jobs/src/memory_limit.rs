@@ -43,8 +43,9 @@ impl fmt::Display for MemoryLimit {
 /// What to say of memory that could not be had.
 pub(crate) fn advice() -> String {
     match MemoryLimit::of_this_process() {
-        Some(limit) => format!("{limit}, or give the job less memory (--memory)"),
-        None => "give the job less memory (--memory), or a machine with more".to_owned(),
+        Some(limit) => format!("{limit}, or reduce the job's memory budget (--memory)"),
+        None => "reduce the job's memory budget (--memory), or use a machine with more memory"
+            .to_owned(),
     }
 }
 

@@ -113,9 +113,11 @@ impl<'s> Options<'s> {
                 let job = &spec.job;
                 let what = match options.names() {
                     names if names.is_empty() => {
-                        format!("job `{job}` has no option `{name}`: it has none")
+                        format!("unknown option `{name}` for job `{job}`: this job has no options")
                     }
-                    names => format!("job `{job}` has no option `{name}`: it has {names}"),
+                    names => format!(
+                        "unknown option `{name}` for job `{job}`: valid options are {names}"
+                    ),
                 };
                 Err(JobError::BadSpec { what })
             }
@@ -174,7 +176,8 @@ impl<'s> Options<'s> {
         let Some(text) = self.text(name) else { return Ok(None) };
         match unescape(text.as_bytes()) {
             Some(bytes) if !bytes.is_empty() => Ok(Some(bytes)),
-            _ => Err(self.bad(name, r"bytes, with \t, \n, \r, \0, \\ or \xHH for some")),
+            _ => Err(self
+                .bad(name, r"one or more bytes (supported escapes: \t, \n, \r, \0, \\ and \xHH)")),
         }
     }
 
@@ -183,10 +186,12 @@ impl<'s> Options<'s> {
     pub fn bad(&self, name: &str, wanted: &str) -> JobError {
         let (job, names) = (&self.spec.job, self.names());
         let what = match self.text(name) {
-            Some(text) => format!("option `{name}` of job `{job}` is `{text}`, not {wanted}"),
-            None => format!("job `{job}` needs option `{name}`: {wanted}"),
+            Some(text) => format!(
+                "invalid value `{text}` for option `{name}` of job `{job}`: expected {wanted}"
+            ),
+            None => format!("job `{job}` requires option `{name}`: {wanted}"),
         };
-        JobError::BadSpec { what: format!("{what} (its options are {names})") }
+        JobError::BadSpec { what: format!("{what} (valid options are {names})") }
     }
 }
 

@@ -84,15 +84,16 @@ pub(crate) fn run_each<E: From<JobError>>(
     if spec.failed_maps_percent > 0 || spec.failed_reduces_percent > 0 {
         let job = &spec.job;
         let what = format!(
-            "job `{job}` takes several passes: each reads all that the one before it was to write, so none \
-             of its tasks may fail for good"
+            "job `{job}` runs in multiple passes and cannot tolerate failed tasks: each pass needs \
+             the complete output of the previous one"
         );
         return Err(JobError::BadSpec { what }.into());
     }
     if spec.output_is_in_store() {
         let (job, output) = (&spec.job, spec.output.display());
-        let what =
-            format!("job `{job}` takes several passes: its output is a folder, not {output}");
+        let what = format!(
+            "job `{job}` runs in multiple passes: its output must be a directory, not {output}"
+        );
         return Err(JobError::BadSpec { what }.into());
     }
     if spec.output.symlink_metadata().is_ok() {

@@ -58,21 +58,21 @@ impl Pipeline {
     pub fn specs(&self) -> Result<Vec<JobSpec>, JobError> {
         let bad = |what: String| Err(JobError::BadSpec { what });
         if self.stages.is_empty() {
-            return bad("a pipeline without jobs: write [[job]] once for each".to_owned());
+            return bad("the pipeline has no jobs: add a [[job]] section for each job".to_owned());
         }
         let mut specs = Vec::with_capacity(self.stages.len());
         for (number, stage) in self.stages.iter().enumerate() {
             let shown = stage.output.display();
             if self.stages[..number].iter().any(|earlier| earlier.output == stage.output) {
-                return bad(format!("two jobs of the pipeline have the output {shown}"));
+                return bad(format!("two jobs in the pipeline have the same output {shown}"));
             }
             for input in &stage.inputs {
                 let mut later = self.stages[number..].iter().zip(number..);
                 if let Some((_, writer)) = later.find(|(w, _)| input.starts_with(&w.output)) {
                     let input = input.display();
                     return bad(format!(
-                        "job {number} of the pipeline reads {input}, which job {writer} writes only \
-                         later: put that one first"
+                        "job {number} of the pipeline reads {input} before job {writer} has \
+                         written it: put the job that writes it first"
                     ));
                 }
             }
@@ -92,7 +92,9 @@ impl Pipeline {
             spec.options = stage.set.clone();
             spec.check()?;
             if stage.temporary && spec.output_is_in_store() {
-                return bad(format!("output {shown} is no folder: only folders can be temporary"));
+                return bad(format!(
+                    "output {shown} is not a directory: only directories can be temporary"
+                ));
             }
             specs.push(spec);
         }
@@ -160,10 +162,10 @@ mod tests {
     #[test]
     fn jobs_that_do_not_fit_together_are_refused_before_any_runs() {
         for (stages, why) in [
-            (vec![], "without jobs"),
-            (vec![stage(&["in"], "out"), stage(&["in"], "out")], "have the output"),
-            (vec![stage(&["b"], "a"), stage(&["in"], "b")], "only later"),
-            (vec![stage(&["a"], "a")], "only later"),
+            (vec![], "has no jobs"),
+            (vec![stage(&["in"], "out"), stage(&["in"], "out")], "have the same output"),
+            (vec![stage(&["b"], "a"), stage(&["in"], "b")], "has written it"),
+            (vec![stage(&["a"], "a")], "has written it"),
             (vec![stage(&[], "a")], "no input"),
         ] {
             let error = Pipeline { stages }.specs().unwrap_err().to_string();
@@ -197,7 +199,7 @@ mod tests {
         for (field, kind) in [("allow_failed_maps", "map"), ("allow_failed_reduces", "reduce")] {
             let stages = read(&format!(r#", "{field}": 101"#)).unwrap();
             let error = stages.specs().unwrap_err().to_string();
-            let why = format!("101 percent of {kind} tasks that may fail: 0 to 100 are possible");
+            let why = format!("101 of {kind} tasks allowed to fail: must be between 0 and 100");
             assert!(error.contains(&why), "{error}");
         }
         for wrong in ["\"urgent\"", "-1", "[5]"] {

@@ -25,7 +25,8 @@ pub enum Priority {
 /// The text is no priority.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a priority is very-high, high, normal, low or very-low, or a number from 1 (very-low) to 5"
+    "the priority must be very-high, high, normal, low or very-low, or a number from 1 (very-low) \
+     to 5"
 )]
 pub struct NoPriority;
 

@@ -499,7 +499,10 @@ impl<'a> SplitReader<'a> {
         } else if read == 0 && room > 0 {
             return Err(JobError::InputChanged {
                 path: self.input.path.clone(),
-                what: format!("it ends at {at} and had {} bytes", self.input.bytes),
+                what: format!(
+                    "it ends at offset {at} but previously had {} bytes",
+                    self.input.bytes
+                ),
             });
         } else {
             self.at_eof = at + read as u64 == self.input.bytes;

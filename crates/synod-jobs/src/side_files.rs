@@ -20,9 +20,9 @@ pub struct SideFile {
 /// Why no task may leave a file of this name; `None` if it may.
 fn refused(name: &str) -> Option<&'static str> {
     if name.starts_with("part-") || name.starts_with('_') {
-        Some("names that begin with part- or _ are the job's own")
+        Some("names that start with part- or _ are reserved")
     } else if Path::new(name).file_name() != Some(name.as_ref()) {
-        Some("it is not the name of a file within the output folder")
+        Some("the name must refer to a file directly in the output directory")
     } else {
         None
     }
@@ -54,7 +54,8 @@ pub(crate) fn side_files(folder: &Path) -> Result<Vec<SideFile>, JobError> {
     for entry in entries {
         let entry = entry.map_err(|error| JobError::io("list", folder, error))?;
         let bad = |what: &str| bad(entry.path().display(), what);
-        let name = entry.file_name().into_string().map_err(|_| bad("its name is not UTF-8"))?;
+        let name =
+            entry.file_name().into_string().map_err(|_| bad("the name is not valid UTF-8"))?;
         if let Some(what) = refused(&name) {
             return Err(bad(what));
         }

@@ -6,7 +6,7 @@ pub const LEAST_MEMORY_BYTES: u64 = 1 << 20;
 
 /// A number of bytes: `1048576`, `1024K`, `1M`; K, M, G and T are powers of 1024.
 pub fn parse(text: &str) -> Result<u64, String> {
-    let wrong = || format!("`{text}` is not a size: 512M or 4G are");
+    let wrong = || format!("invalid size `{text}`: expected a value such as 512M or 4G");
     let digits = text.trim_end_matches(|letter: char| !letter.is_ascii_digit());
     let shift = match text[digits.len()..].to_ascii_uppercase().trim_end_matches("IB") {
         "" | "B" => 0,
@@ -24,7 +24,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
 pub fn parse_memory(text: &str) -> Result<u64, String> {
     match parse(text)? {
         bytes @ LEAST_MEMORY_BYTES.. => Ok(bytes),
-        _ => Err(format!("`{text}` is too little memory: 1M is the least")),
+        _ => Err(format!("memory size `{text}` is too small: the minimum is 1M")),
     }
 }
 
@@ -47,7 +47,7 @@ mod tests {
         assert_eq!([parse_memory("1M"), parse_memory("1024k")], [Ok(1 << 20), Ok(1 << 20)]);
         for little in ["0", "1", "1023K", "1048575"] {
             let said = parse_memory(little).unwrap_err();
-            assert!(said.contains("1M is the least"), "{said}");
+            assert!(said.contains("the minimum is 1M"), "{said}");
         }
     }
 }

@@ -235,43 +235,47 @@ impl JobSpec {
     pub fn check(&self) -> Result<(), JobError> {
         let bad = |what: String| Err(JobError::BadSpec { what });
         if self.inputs.is_empty() {
-            return bad("no input: name at least one file".to_owned());
+            return bad("no input: specify at least one file".to_owned());
         }
         if let Some(reduces) = self.reduces
             && reduces > MAX_REDUCES
         {
-            return bad(format!("{reduces} reduce tasks: 0 to {MAX_REDUCES} are possible"));
+            return bad(format!(
+                "invalid number of reduce tasks {reduces}: must be between 0 and {MAX_REDUCES}"
+            ));
         }
         let percents = [("map", self.failed_maps_percent), ("reduce", self.failed_reduces_percent)];
         if let Some((kind, percent)) = percents.into_iter().find(|(_, percent)| *percent > 100) {
             return bad(format!(
-                "{percent} percent of {kind} tasks that may fail: 0 to 100 are possible"
+                "invalid percentage {percent} of {kind} tasks allowed to fail: must be between 0 \
+                 and 100"
             ));
         }
         if self.split_bytes == Some(0) {
-            return bad("a split of 0 bytes: at least 1 is needed, 16 to 64 MiB are usual".into());
+            return bad("the split size must be at least 1 byte; 16 to 64 MiB is typical".into());
         }
         match &self.format.framing {
             Framing::Delimiter(bytes) if bytes.is_empty() => {
-                return bad("a delimiter of no bytes: at least one is needed".to_owned());
+                return bad("the record delimiter must not be empty".to_owned());
             }
-            Framing::Fixed(0) => return bad("records of 0 bytes: at least 1 is needed".to_owned()),
+            Framing::Fixed(0) => return bad("the record length must be at least 1 byte".to_owned()),
             _ => {}
         }
         if self.format.lines_per_split == Some(0) {
-            return bad("0 records per split: at least 1 is needed".to_owned());
+            return bad("the number of records per split must be at least 1".to_owned());
         }
         if self.slots == Some(0) {
-            return bad("0 slots: at least 1 task must run at a time".to_owned());
+            return bad("the number of slots (concurrent tasks) must be at least 1".to_owned());
         }
         if self.memory_bytes == 0 {
-            return bad("a memory budget of 0 bytes: give at least 1 MiB".to_owned());
+            return bad("the memory budget must not be 0 bytes: specify at least 1 MiB".to_owned());
         }
         if let Some(limit) = self.max_record_bytes
             && !(1..=LARGEST_MAX_RECORD_BYTES).contains(&limit)
         {
             return bad(format!(
-                "a record limit of {limit} bytes: 1 to {LARGEST_MAX_RECORD_BYTES} are possible"
+                "invalid record limit of {limit} bytes: must be between 1 and \
+                 {LARGEST_MAX_RECORD_BYTES}"
             ));
         }
         Ok(())

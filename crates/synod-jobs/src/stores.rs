@@ -54,7 +54,7 @@ impl Stores {
                     let known: String =
                         self.outputs.keys().map(|scheme| format!(", {scheme}://")).collect();
                     let what = format!(
-                        "output {} cannot be written here: outputs are folders{known}",
+                        "output {} is not supported here; supported outputs: directories{known}",
                         name.display()
                     );
                     Err(JobError::BadSpec { what })
@@ -73,7 +73,7 @@ impl Stores {
                     let known: String =
                         self.by_scheme.keys().map(|scheme| format!(", {scheme}://")).collect();
                     let what = format!(
-                        "input {} cannot be read here: inputs are files{known}",
+                        "input {} is not supported here; supported inputs: files{known}",
                         name.display()
                     );
                     Err(JobError::BadSpec { what })
@@ -110,7 +110,7 @@ impl Stores {
             let framing = self.of(input)?.framing();
             if index > 0 && framing != own {
                 let what = format!(
-                    "input {} has other records than {}: read them by two jobs",
+                    "input {} has a different record format than {}: read them in separate jobs",
                     input.display(),
                     inputs[0].display()
                 );
@@ -120,7 +120,10 @@ impl Stores {
         }
         if let Some(own) = own {
             if !format.framing.is_by_lines() && format.framing != own {
-                let what = format!("the records of {} need no format", inputs[0].display());
+                let what = format!(
+                    "input {} has its own record format: do not specify one",
+                    inputs[0].display()
+                );
                 return Err(JobError::BadSpec { what });
             }
             format.framing = own;

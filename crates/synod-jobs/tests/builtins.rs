@@ -346,8 +346,8 @@ fn a_join_whose_files_are_all_on_one_side_is_refused_before_anything_is_made() {
     let bench = Bench::new();
     let (users, orders) = (bench.file("users", b"1 a\n"), bench.file("orders", b"1 b\n"));
     for (left, why) in [
-        ("user", "`user`, which fits none of the 2 input files"),
-        ("*rs", "`*rs`, which fits all 2 input files"),
+        ("user", "`user`, which matches none of the 2 input files"),
+        ("*rs", "`*rs`, which matches all 2 input files"),
     ] {
         let spec = with(bench.spec("join", &[&users, &orders]), &[("left", left)]);
         let planned = Jobs::built_in().plan(&spec, 1, &Stores::local(), &Progress::new());
@@ -370,7 +370,7 @@ fn a_field_that_no_line_has_is_counted_in_what_the_last_pass_says() {
         let summary = run(&spec).unwrap();
         assert_eq!((user(&summary, "lines_without_field"), joined(&spec.output).len()), (2, 0));
         let said = warning(&summary.manifest.counters).unwrap();
-        assert!(said.starts_with("no line has the field"), "{job}: {said}");
+        assert!(said.starts_with("no line has the selected field"), "{job}: {said}");
     }
     let spec = with(bench.spec("fieldcount", &[&path]), &[("field", "2")]);
     assert_eq!(warning(&run(&spec).unwrap().manifest.counters), None);
@@ -404,20 +404,24 @@ fn what_a_job_cannot_do_is_refused_before_anything_is_read() {
     let bench = Bench::new();
     let path = bench.file("in", b"x");
     for (job, options, reason) in [
-        ("grep", &[][..], "needs option `pattern`"),
+        ("grep", &[][..], "requires option `pattern`"),
         ("grep", &[("pattern", "(")], "a regular expression"),
         ("grep", &[("pattern", "a"), ("invert", "yes")], "false or true"),
-        ("grep", &[("pattern", "a"), ("invert", "true"), ("only_matching", "true")], "together"),
+        (
+            "grep",
+            &[("pattern", "a"), ("invert", "true"), ("only_matching", "true")],
+            "when `invert` is set",
+        ),
         ("sort", &[("key", "0")], "a number from 1"),
         ("sort", &[("record", "0")], "a number from 1"),
         ("top-k", &[("k", "0")], "a number from 1"),
-        ("join", &[], "needs option `left`"),
+        ("join", &[], "requires option `left`"),
         ("join", &[("left", "a"), ("kind", "cross")], "inner or left or right or outer"),
-        ("k-means", &[], "needs option `k`"),
+        ("k-means", &[], "requires option `k`"),
         ("k-means", &[("k", "2"), ("epsilon", "-1")], "a number from 0"),
         ("k-means", &[("centres", "1,2;3")], "cannot be clustered together"),
-        ("k-means", &[("centres", "1;2"), ("k", "3")], "as many as centres"),
-        ("distinct", &[("felt", "1")], "no option `felt`"),
+        ("k-means", &[("centres", "1;2"), ("k", "3")], "number of points in `centres`"),
+        ("distinct", &[("felt", "1")], "unknown option `felt`"),
     ] {
         let spec = with(bench.spec(job, &[&path]), options);
         let error = run(&spec).unwrap_err();

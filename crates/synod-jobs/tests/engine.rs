@@ -459,7 +459,7 @@ fn bad_specs_and_unknown_jobs_are_refused_with_what_is_possible() {
     assert!(error.to_string().contains("wordcount, fieldcount, "), "{error}");
     let mut spec = bench.spec("wordcount", &[&path]);
     spec.options.insert("colour".into(), "red".into());
-    assert!(run(&spec).unwrap_err().to_string().contains("no option `colour`"));
+    assert!(run(&spec).unwrap_err().to_string().contains("unknown option `colour`"));
     let changes: [fn(&mut synod_jobs::JobSpec); 6] = [
         |spec| spec.reduces = Some(0),
         |spec| spec.reduces = Some(1_000_000),

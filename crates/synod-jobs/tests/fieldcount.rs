@@ -107,10 +107,10 @@ fn options_that_make_no_sense_are_refused_with_those_that_exist() {
         ("field", "0", "a number from 1"),
         ("field", "-1", "a number from 1"),
         ("field", "two", "a number from 1"),
-        ("separator", "", r"bytes, with \t"),
-        ("separator", r"\n", "without the line feed"),
-        ("separator", r"\q", r"bytes, with \t"),
-        ("feild", "1", "no option `feild`"),
+        ("separator", "", r"bytes (supported escapes: \t"),
+        ("separator", r"\n", "does not contain a line feed"),
+        ("separator", r"\q", r"bytes (supported escapes: \t"),
+        ("feild", "1", "unknown option `feild`"),
     ] {
         let mut spec = bench.spec("fieldcount", &[&path]);
         spec.options.insert(key.into(), value.into());

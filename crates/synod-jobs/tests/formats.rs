@@ -325,7 +325,7 @@ fn a_checksum_that_is_not_that_of_the_text_and_a_packing_that_is_not_known_are_r
     for extension in ["snappy", "lzo", "lz4", "xz"] {
         let path = bench.file(&format!("in.{extension}"), b"whatever");
         let said = run(&bench.spec("wordcount", &[&path])).unwrap_err().to_string();
-        assert!(said.contains(&format!("Synod does not unpack {extension}")), "{said}");
+        assert!(said.contains(&format!("Synod cannot decompress {extension}")), "{said}");
     }
 }
 
@@ -434,7 +434,7 @@ fn side_files_are_published_with_the_parts_and_no_two_may_have_one_name() {
     assert_eq!(fs::read(job.output.join("side-2")).unwrap(), b"2");
     assert!(!job.output.join("_temporary").exists());
     fs::remove_dir_all(&job.output).unwrap();
-    for (name, why) in [("same", "two tasks"), ("part-00000", "the job's own")] {
+    for (name, why) in [("same", "more than one task"), ("part-00000", "are reserved")] {
         let error = run_local(&job, &Beside { name: Some(name) }, &Progress::new()).unwrap_err();
         assert!(error.to_string().contains(why), "{error}");
         assert!(!job.output.exists(), "nothing of it is left");
@@ -456,7 +456,7 @@ fn chosen_map_tasks_run_alone_and_in_order_on_one_thread() {
     let only: BTreeSet<u32> = [4].into();
     let options = LocalOptions { only_maps: Some(&only), ..options };
     let error = run_local_with(&job, &Show, &Progress::new(), &options).unwrap_err();
-    assert!(error.to_string().contains("there is no map task 4"), "{error}");
+    assert!(error.to_string().contains("map task 4 does not exist"), "{error}");
 }
 
 #[test]
@@ -506,5 +506,5 @@ fn folders_and_patterns_stand_for_the_files_in_them() {
     run(&job).unwrap();
     let job = JobSpec { output: bench.path("s3"), ..bench.spec("sort", &[Path::new("s3://b/k")]) };
     let error = run(&job).unwrap_err();
-    assert!(error.to_string().contains("cannot be read here"), "{error}");
+    assert!(error.to_string().contains("is not supported here"), "{error}");
 }

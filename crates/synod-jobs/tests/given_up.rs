@@ -142,7 +142,7 @@ fn an_input_that_is_broken_is_given_up_and_what_all_tasks_share_is_not() {
     let manifest = support::run(&spec).unwrap().manifest;
     let errors: Vec<&str> = manifest.given_up.iter().map(|one| one.error.as_str()).collect();
     assert!(
-        errors[0].contains("offset 6 is longer") && errors[1].contains("torn.gz"),
+        errors[0].contains("offset 6 exceeds the limit") && errors[1].contains("torn.gz"),
         "{errors:?}"
     );
     assert_eq!(sorted_lines(&joined(&spec.output)), [&b"a\t1"[..], b"b\t1", b"c\t1"]);
@@ -170,7 +170,7 @@ fn a_job_of_several_passes_is_refused_before_it_begins() {
         let mut spec = bench.spec("top-k", &[&input]);
         (spec.failed_maps_percent, spec.failed_reduces_percent) = (maps, reduces);
         let said = support::run(&spec).unwrap_err().to_string();
-        assert!(said.contains("takes several passes"), "{said}");
+        assert!(said.contains("runs in multiple passes"), "{said}");
         assert_eq!(bench.names(), ["in"]);
         spec.reduces = Some(1);
         assert_eq!(support::run(&spec).unwrap().manifest.counters.map_records_in, 1);

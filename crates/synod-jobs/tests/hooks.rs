@@ -255,7 +255,10 @@ fn a_panic_between_map_and_reduce_fails_the_job_stops_no_other_thread_and_blames
             };
             let said = error.to_string();
             assert!(matches!(error, JobError::Task { bad_record: None, .. }), "{place:?}: {said}");
-            assert!(said.contains("on no one record: no place for this key"), "{place:?}: {said}");
+            assert!(
+                said.contains("not on a specific record: no place for this key"),
+                "{place:?}: {said}"
+            );
             assert!(!spec.output.exists());
         }
     }

@@ -322,8 +322,8 @@ fn an_output_is_made_with_the_folders_above_it_or_what_is_in_the_way_is_said() {
         run(&to(job, bench.path(&format!("{job}/new/folder")))).unwrap();
         for below in ["in/out", "in/deeper/out"] {
             let refused = run(&to(job, bench.path(below))).unwrap_err().to_string();
-            let names = refused.contains(&format!("{below} cannot be made: "));
-            assert!(names && refused.contains("; choose a place below"), "{refused}");
+            let names = refused.contains(&format!("{below} cannot be created: "));
+            assert!(names && refused.contains("; choose a location in"), "{refused}");
         }
     }
     let locked = bench.path("locked");

@@ -143,7 +143,7 @@ fn the_seed_decides_which_points_are_first_and_not_the_order_of_the_input() {
     assert_ne!(one, answer(&path, "2"));
     let too_many = spec(&bench, &path, &[("k", "502")]);
     let error = run(&too_many).unwrap_err();
-    assert!(error.to_string().contains("only 501 different points"), "{error}");
+    assert!(error.to_string().contains("only 501 distinct points"), "{error}");
     assert!(!too_many.output.exists());
 }
 

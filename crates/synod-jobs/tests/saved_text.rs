@@ -135,8 +135,8 @@ fn text_in_a_way_that_is_not_read_is_refused_by_name() {
     for (name, bytes, why) in [
         ("utf32", utf32("\u{feff}a\n"), "UTF-32"),
         ("unmarked", unmarked[..24].to_vec(), "UTF-16 without a byte order mark"),
-        ("odd", odd, "half a character"),
-        ("half", half, "offset 4: half a character"),
+        ("odd", odd, "incomplete character"),
+        ("half", half, "offset 4: incomplete character"),
     ] {
         for packing in [None, Some(Codec::Gz)] {
             let (name, bytes) = match packing {
@@ -205,12 +205,16 @@ fn what_is_packed_is_told_by_its_content_where_its_name_says_nothing() {
         ("data", &tar, "tar"),
         ("data.tgz", &packed(Codec::Gz, &tar), "tar"),
         ("data.tar.gz", &packed(Codec::Gz, &tar), "tar"),
-        ("data.gz", &packed(Codec::Gz, &packed(Codec::Gz, b"twice")), "gz within a packed file"),
+        (
+            "data.gz",
+            &packed(Codec::Gz, &packed(Codec::Gz, b"twice")),
+            "gz inside a compressed file",
+        ),
     ] {
         let path = bench.file(name, bytes);
         let error = output(&spec(&bench, "sort", &path)).unwrap_err();
         assert!(matches!(&error, JobError::BadCompression { path: named, .. } if *named == path));
-        let why = format!("Synod does not unpack {way}, only gz, zst and bz2");
+        let why = format!("Synod cannot decompress {way}; only gz, zst and bz2");
         assert!(error.to_string().contains(&why), "{error}");
     }
 }
@@ -222,7 +226,7 @@ fn a_name_of_something_packed_is_refused_unless_it_is_to_be_read_as_it_is() {
         let path = bench.file(&format!("in.{extension}"), b"whatever\n");
         let mut spec = spec(&bench, "sort", &path);
         let said = output(&spec).unwrap_err().to_string();
-        assert!(said.contains(&format!("Synod does not unpack {extension}")), "{said}");
+        assert!(said.contains(&format!("Synod cannot decompress {extension}")), "{said}");
         assert!(said.contains("--keep-compressed"), "{said}");
         spec.format.keep_compressed = true;
         assert_eq!(output(&spec).unwrap(), "whatever\n", "{extension}");

@@ -109,7 +109,7 @@ fn a_join_finds_keys_in_quotes_and_says_so_if_no_key_is_on_both_sides() {
     let options = [("left", "people.csv"), ("separator", ",")];
     let summary = check(&bench, ("join", inputs), &options, &[]);
     let said = told(&summary);
-    assert!(said.len() == 1 && said[0].starts_with("no key is on both sides"), "{said:?}");
+    assert!(said.len() == 1 && said[0].starts_with("no key occurs on both sides"), "{said:?}");
 }
 
 #[test]
@@ -177,7 +177,10 @@ fn a_value_that_goes_on_on_the_next_line_is_told_of_whichever_field_is_asked_for
     let lines = ["1\t5", "and milk\"\t5"];
     let summary = check(&bench, ("fieldcount", &[&many]), &options, &lines);
     let said = told(&summary).join("\n");
-    assert!(said.contains("5 of 10 lines have a field whose quotes do not end it"), "{said}");
+    assert!(
+        said.contains("5 of 10 lines have a field that does not end with its closing quote"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -188,7 +191,10 @@ fn a_separator_that_is_on_no_line_is_told_of() {
     for job in ["fieldcount", "top-k"] {
         let options = [("field", "1"), ("separator", ",")];
         let summary = check(&bench, (job, &[&path]), &options, &lines);
-        assert_eq!(told(&summary), ["no line has the separator: each was taken as one field"]);
+        assert_eq!(
+            told(&summary),
+            ["no line contains the separator; each was treated as a single field"]
+        );
     }
 }
 
@@ -200,7 +206,10 @@ fn many_lines_without_the_field_are_told_of_in_one_pass_and_in_two() {
     for job in ["fieldcount", "top-k"] {
         let summary = check(&bench, (job, &[&path]), &[("field", "2")], &["b\t100"]);
         let said = told(&summary);
-        assert!(said[0].starts_with("2 of 102 lines lack the field"), "{job}: {said:?}");
+        assert!(
+            said[0].starts_with("2 of 102 lines do not have the selected field"),
+            "{job}: {said:?}"
+        );
         let summary = check(&bench, (job, &[&few]), &[("field", "2")], &["b\t300"]);
         assert_eq!((user(&summary, "lines_without_field"), told(&summary)), (2, vec![]));
     }
@@ -218,7 +227,7 @@ fn lines_that_are_no_points_are_in_the_counters_of_the_whole_job() {
         assert_eq!(user(&summary, "malformed_lines"), 3, "{more:?}");
         assert_eq!(user(&summary, "malformed_first_lines"), 1, "{more:?}");
         let said = told(&summary);
-        assert!(said[0].starts_with("3 of 6 lines are not of the form"), "{said:?}");
+        assert!(said[0].starts_with("3 of 6 lines do not match the format"), "{said:?}");
         let marker = std::fs::read_to_string(spec.output.join("_SUCCESS")).unwrap();
         assert!(marker.contains("\"malformed_lines\": 3"), "{marker}");
     }
@@ -268,5 +277,5 @@ fn a_job_that_has_understood_nothing_says_so() {
         assert!(said.len() == 1 && said[0].starts_with("no line "), "{job} {options:?}: {said:?}");
     }
     let error = run(&with(bench.spec("k-means", &[&path]), &[("k", "2")])).unwrap_err();
-    assert!(error.to_string().contains("1 of 1 lines are no points"), "{error}");
+    assert!(error.to_string().contains("1 of 1 lines are not valid points"), "{error}");
 }

@@ -20,9 +20,9 @@ pub struct Distinct {
 
 impl NamedJob for Distinct {
     const NAME: &'static str = "distinct";
-    const ABOUT: &'static str = "the different lines, or values of a field";
+    const ABOUT: &'static str = "list the distinct lines, or the distinct values of a field";
     const OPTIONS: &'static [JobOption] = &[
-        JobOption::new("field", "N", "which field, counted from 1; default: the line"),
+        JobOption::new("field", "N", "field number, starting at 1; default: the whole line"),
         SEPARATOR,
     ];
 

@@ -38,7 +38,7 @@ enum Separator {
 
 /// The option of jobs that read fields.
 pub(crate) const SEPARATOR: JobOption =
-    JobOption::new("separator", "BYTES", "what separates fields; default: spaces and tabs");
+    JobOption::new("separator", "BYTES", "field separator; default: spaces and tabs");
 
 impl Field {
     /// The field that the option `name` tells.
@@ -156,7 +156,7 @@ impl Field {
 pub(crate) fn separator(options: &Options<'_>) -> Result<Option<Vec<u8>>, JobError> {
     match options.bytes(SEPARATOR.name)? {
         Some(bytes) if bytes.contains(&b'\n') => {
-            Err(options.bad(SEPARATOR.name, "bytes without the line feed"))
+            Err(options.bad(SEPARATOR.name, "a separator that does not contain a line feed"))
         }
         bytes => Ok(bytes),
     }

@@ -28,9 +28,9 @@ pub struct FieldCount {
 
 impl NamedJob for FieldCount {
     const NAME: &'static str = "fieldcount";
-    const ABOUT: &'static str = "how many lines have each value of a field: value, count";
+    const ABOUT: &'static str = "count the lines for each value of a field (output: value, count)";
     const OPTIONS: &'static [JobOption] =
-        &[JobOption::new("field", "N", "which field, counted from 1; default: 1"), SEPARATOR];
+        &[JobOption::new("field", "N", "field number, starting at 1; default: 1"), SEPARATOR];
 
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {
         Ok(FieldCount { field: Field::from_options(options, "field", 1)? })

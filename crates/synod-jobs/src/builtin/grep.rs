@@ -39,17 +39,18 @@ const PATTERN_BYTES: usize = 64 << 20;
 
 impl NamedJob for Grep {
     const NAME: &'static str = "grep";
-    const ABOUT: &'static str = "lines that a regular expression matches, in the input's order";
+    const ABOUT: &'static str = "find the lines that match a regular expression, in input order";
     const OPTIONS: &'static [JobOption] = &[
-        JobOption::new("pattern", "REGEX", "what to look for; needed"),
-        JobOption::new("ignore_case", "true", "capital and small letters are the same"),
-        JobOption::new("invert", "true", "the lines that do not match"),
-        JobOption::new("only_matching", "true", "the matches instead of their lines"),
+        JobOption::new("pattern", "REGEX", "regular expression to search for; required"),
+        JobOption::new("ignore_case", "true", "match case-insensitively"),
+        JobOption::new("invert", "true", "output the lines that do not match"),
+        JobOption::new("only_matching", "true", "output only the matches, not the whole lines"),
     ];
 
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {
         if options.spec().reduces != Some(0) {
-            let what = "job `grep` has no reduce tasks: leave their number out, or say 0";
+            let what =
+                "job `grep` has no reduce tasks: omit the number of reduce tasks, or set it to 0";
             return Err(JobError::BadSpec { what: what.to_owned() });
         }
         let text = options.text("pattern");
@@ -69,7 +70,7 @@ impl NamedJob for Grep {
         let finds_in_blocks = [r"\A", r"\z", "(?"].iter().all(|special| !text.contains(special));
         let (invert, only_matching) = (options.flag("invert")?, options.flag("only_matching")?);
         if invert && only_matching {
-            return Err(options.bad("only_matching", "together with `invert`"));
+            return Err(options.bad("only_matching", "false when `invert` is set"));
         }
         Ok(Grep { pattern, finds_in_blocks, invert, only_matching })
     }

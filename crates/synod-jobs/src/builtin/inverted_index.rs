@@ -26,10 +26,10 @@ pub struct InvertedIndex {
 
 impl NamedJob for InvertedIndex {
     const NAME: &'static str = "inverted-index";
-    const ABOUT: &'static str = "which files each word occurs in: word, files";
+    const ABOUT: &'static str = "list the files that each word occurs in (output: word, files)";
     const OPTIONS: &'static [JobOption] = &[
-        JobOption::new("counts", "true", "also how often, as file:count"),
-        JobOption::new("ignore_case", "true", "A to Z are taken for a to z"),
+        JobOption::new("counts", "true", "include the number of occurrences, as file:count"),
+        JobOption::new("ignore_case", "true", "convert A-Z to lowercase"),
     ];
 
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {

@@ -29,7 +29,7 @@ impl LogAnalysis {
 impl NamedJob for LogAnalysis {
     const NAME: &'static str = "loganalysis";
     const ABOUT: &'static str =
-        "per client address of a log: requests, bytes, distinct URLs, first, last";
+        "summarize an access log by client (requests, bytes, distinct URLs, first, last)";
 
     fn from_options(_: &Options<'_>) -> Result<Self, JobError> {
         Ok(LogAnalysis)

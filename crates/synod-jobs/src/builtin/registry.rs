@@ -103,7 +103,8 @@ pub fn is_planned_with_its_files(spec: &JobSpec) -> bool {
 
 fn unknown(spec: &JobSpec) -> JobError {
     if spec.job == WASM {
-        let what = "this program was built without WebAssembly: build it with --features wasm";
+        let what =
+            "this binary was built without WebAssembly support: rebuild it with --features wasm";
         return JobError::BadSpec { what: what.to_owned() };
     }
     let shown = BUILT_IN.iter().filter(|job| job.is_shown).map(|job| job.name);

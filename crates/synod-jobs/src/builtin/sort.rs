@@ -33,10 +33,10 @@ impl Default for Sort {
 
 impl NamedJob for Sort {
     const NAME: &'static str = "sort";
-    const ABOUT: &'static str = "lines or records in bytewise order over all part files";
+    const ABOUT: &'static str = "sort lines or records in byte order across all part files";
     const OPTIONS: &'static [JobOption] = &[
-        JobOption::new("key", "N", "order by the first N bytes; default: the whole record"),
-        JobOption::new("record", "N", "records of N bytes; default: lines"),
+        JobOption::new("key", "N", "sort by the first N bytes; default: the whole record"),
+        JobOption::new("record", "N", "read fixed-length records of N bytes; default: lines"),
     ];
 
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {
@@ -45,7 +45,7 @@ impl NamedJob for Sort {
         let framing = &options.spec().format.framing;
         match record {
             Some(bytes) if *framing != Framing::Fixed(bytes) => {
-                Err(options.bad("record", "the length of the records of the input's format"))
+                Err(options.bad("record", "the record length of the input format"))
             }
             _ => Ok(Sort { key, lines: !matches!(framing, Framing::Fixed(_)) }),
         }

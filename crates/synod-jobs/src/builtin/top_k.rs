@@ -29,8 +29,9 @@ use std::collections::BinaryHeap;
 /// Most values that can be asked for: they are held in memory.
 const MAX_K: usize = 10_000_000;
 const DEFAULT_K: usize = 10;
-const K: JobOption = JobOption::new("k", "N", "how many values; default: 10");
-const WITHOUT: JobOption = JobOption::new(WITHOUT_FIELD, "N", "as the first pass has counted");
+const K: JobOption = JobOption::new("k", "N", "number of values to output; default: 10");
+const WITHOUT: JobOption =
+    JobOption::new(WITHOUT_FIELD, "N", "number of lines without the field, from the first pass");
 
 /// The first pass, or the only one: the most frequent values of each partition.
 #[derive(Debug, Clone)]
@@ -41,10 +42,11 @@ pub struct TopK {
 
 impl NamedJob for TopK {
     const NAME: &'static str = "top-k";
-    const ABOUT: &'static str = "the most frequent lines, or values of a field: value, count";
+    const ABOUT: &'static str =
+        "find the most frequent lines or values of a field (output: value, count)";
     const OPTIONS: &'static [JobOption] = &[
         K,
-        JobOption::new("field", "N", "which field, counted from 1; default: the line"),
+        JobOption::new("field", "N", "field number, starting at 1; default: the whole line"),
         SEPARATOR,
     ];
 

@@ -22,7 +22,7 @@ pub struct WordCount;
 
 impl NamedJob for WordCount {
     const NAME: &'static str = "wordcount";
-    const ABOUT: &'static str = "how often each word occurs: word, count";
+    const ABOUT: &'static str = "count the occurrences of each word (output: word, count)";
 
     fn from_options(_: &Options<'_>) -> Result<Self, JobError> {
         Ok(WordCount)

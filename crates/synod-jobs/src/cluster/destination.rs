@@ -112,8 +112,8 @@ impl<'a> Destination<'a> {
 /// Why a job with an output in a store does not run on a cluster.
 pub fn no_staging_folder(spec: &JobSpec) -> JobError {
     let what = format!(
-        "output {}: on a cluster part files are staged in a folder that all its nodes see until they are \
-         published: name it by --staging DIR",
+        "output {} requires a staging directory on a cluster, to hold part files until they are \
+         published: use --staging DIR with a directory that all nodes can access",
         spec.output.display()
     );
     JobError::BadSpec { what }

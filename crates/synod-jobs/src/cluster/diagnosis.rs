@@ -116,20 +116,20 @@ fn most_begun(attempts: u32) -> u32 {
 /// Why there is nobody who could run a job's tasks.
 pub(super) fn no_worker(view: &View, job: &JobRecord) -> String {
     if view.workers.is_empty() {
-        return "no worker is alive: start nodes that take jobs".to_owned();
+        return "no workers are available: start nodes that accept jobs".to_owned();
     }
     let build = &job.build;
     let each = view.workers.values().map(|worker| {
         let WorkerRecord { node, build: its, draining, .. } = &worker.record;
         if *its != *build {
-            format!("{node} runs another program ({its}, not {build})")
+            format!("{node} runs a different build ({its}, expected {build})")
         } else if *draining {
-            format!("{node} is about to leave")
+            format!("{node} is draining")
         } else {
             format!("{node} does not run commands (start it with --job-commands true to allow it)")
         }
     });
-    format!("no worker can take the job: {}", each.collect::<Vec<_>>().join(", "))
+    format!("no worker can run the job: {}", each.collect::<Vec<_>>().join(", "))
 }
 
 /// What the jobs that must be done first mean for this one.
@@ -156,7 +156,7 @@ pub(super) fn precedence(view: &View, job: &JobRecord) -> Precedence {
                 all = Precedence::Pending;
                 continue;
             }
-            None => "is not known: it was never submitted, or is forgotten".to_owned(),
+            None => "was not found: it was never submitted, or its record was removed".to_owned(),
         };
         return Precedence::Never(format!("job {first}, which must be done first, {why}"));
     }
@@ -181,8 +181,8 @@ pub(super) fn output_in_use(view: &View, id: &JobId, job: &Stamped<JobRecord>) -
     Some(match job.record.spec.output == *theirs {
         true => format!("output {ours} is being written by job {other}"),
         false => format!(
-            "output {ours} and {shown}, which job {other} is writing, lie one within the other: choose one \
-             that is apart from it"
+            "output {ours} overlaps with {shown}, which job {other} is writing: choose an output \
+             that is not inside it and does not contain it"
         ),
     })
 }

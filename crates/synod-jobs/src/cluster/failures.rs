@@ -32,8 +32,8 @@ impl TaskRecord {
         }
         let (failures, skips) = (after.failures.len(), after.skips.len());
         let message = format!(
-            "its record cannot tell of more than {failures} failures and {skips} records left out; the \
-             last failure: {}",
+            "the task record reached its size limit at {failures} failures and {skips} skipped \
+             records; the last failure: {}",
             failure.message
         );
         let last = AttemptFailure { message: shortened(&message), permanent: true, ..failure };

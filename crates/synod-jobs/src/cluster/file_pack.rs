@@ -35,15 +35,17 @@ pub fn pack(files: &[OwnFile]) -> Result<Vec<u8>, JobError> {
             (true, Some(file)) if found.is_file() => {
                 packer.file(&format!("archives/{name}/{file}"), path, &found)?;
             }
-            (true, _) => return bad(path, "is no archive: it is not a regular file"),
+            (true, _) => {
+                return bad(path, "cannot be used as an archive: it is not a regular file");
+            }
             (false, _) => packer.any(&format!("files/{name}"), path, &found, 0)?,
         }
     }
-    packer.tar.into_inner().map_err(|error| JobError::io("pack", Path::new("files"), error))
+    packer.tar.into_inner().map_err(|error| JobError::io("archive", Path::new("files"), error))
 }
 
 fn bad<T>(path: &Path, what: &str) -> Result<T, JobError> {
-    Err(JobError::BadSpec { what: format!("the job's file {} {what}", path.display()) })
+    Err(JobError::BadSpec { what: format!("job file {} {what}", path.display()) })
 }
 
 fn look(path: &Path) -> Result<Metadata, JobError> {
@@ -70,10 +72,10 @@ impl Packer {
             return self.file(name, path, found);
         }
         if !found.is_dir() {
-            return bad(path, "is neither a regular file nor a folder");
+            return bad(path, "is neither a regular file nor a directory");
         }
         if depth >= MAX_DEPTH {
-            return bad(path, "is too deep in its folder: does a link lead in a circle?");
+            return bad(path, "is nested too deeply: check for a symbolic link loop");
         }
         self.add(name, path, tar::EntryType::Directory, 0o755, &[])?;
         let listed = |error| JobError::io("list", path, error);
@@ -83,7 +85,7 @@ impl Packer {
         paths.sort();
         for path in paths {
             let Some(own) = path.file_name().and_then(|name| name.to_str()) else {
-                return bad(&path, "has a name that is not UTF-8");
+                return bad(&path, "has a name that is not valid UTF-8");
             };
             self.any(&format!("{name}/{own}"), &path, &look(&path)?, depth + 1)?;
         }
@@ -119,7 +121,7 @@ impl Packer {
         header.set_mtime(0);
         header.set_size(content.len() as u64);
         let added = self.tar.append_data(&mut header, name, content);
-        added.map_err(|error| JobError::io("pack", path, error))?;
+        added.map_err(|error| JobError::io("archive", path, error))?;
         // Two blocks more end it.
         if self.tar.get_ref().len() as u64 + 1024 > MAX_PACK_BYTES {
             return Err(too_large(path));
@@ -131,8 +133,8 @@ impl Packer {
 fn too_large(path: &Path) -> JobError {
     JobError::BadSpec {
         what: format!(
-            "with {} the job's files are more than the {} MiB that are sent to a cluster: put large \
-             ones on a path that all nodes see and say -D {}=true",
+            "adding {} makes the job's files exceed the limit of {} MiB that can be sent to a \
+             cluster: put large files on a path that all nodes can access and set -D {}=true",
             path.display(),
             MAX_PACK_BYTES >> 20,
             crate::streaming::settings::FILES_IN_PLACE,
@@ -154,7 +156,7 @@ pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, Job
         if !path.is_dir() {
             // As a script needs no mode of its own, and no task can spoil it for others.
             let set = fs::set_permissions(&path, PermissionsExt::from_mode(0o555));
-            set.map_err(|error| JobError::io("set the mode of", &path, error))?;
+            set.map_err(|error| JobError::io("set permissions on", &path, error))?;
         }
         found.insert(name_of(&path), path);
     }
@@ -249,9 +251,9 @@ mod tests {
         fs::create_dir(path("round")).unwrap();
         symlink(path("round"), path("round/again")).unwrap();
         let round = refused(own(&path("round"), "r", false));
-        assert!(round.contains("in a circle"), "{round}");
+        assert!(round.contains("symbolic link loop"), "{round}");
         let archive = refused(own(&path("round"), "r", true));
-        assert!(archive.contains("is no archive"), "{archive}");
+        assert!(archive.contains("cannot be used as an archive"), "{archive}");
         let device = refused(own(Path::new("/dev/null"), "n", false));
         assert!(device.contains("neither"), "{device}");
     }

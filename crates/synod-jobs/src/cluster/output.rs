@@ -136,7 +136,7 @@ fn committed_before(
 ) -> Result<Manifest, JobError> {
     let marker = spec.output.join(SUCCESS);
     let text = fs::read(&marker).map_err(|error| JobError::io("read", &marker, error))?;
-    let other = || JobError::io("publish", &marker, io::Error::other("it is of another job"));
+    let other = || JobError::io("publish", &marker, io::Error::other("it belongs to another job"));
     let manifest: Manifest = serde_json::from_slice(&text).map_err(|_| other())?;
     let parts = winners.iter().filter_map(|winner| winner.part.as_ref());
     let parts = parts.filter(|part| !(naming.lazy && part.records == 0));
@@ -305,6 +305,6 @@ fn check_length(file: &Path, bytes: u64) -> Result<(), JobError> {
     if found == bytes {
         return Ok(());
     }
-    let what = format!("it has {found} bytes, its worker wrote {bytes}");
+    let what = format!("it has {found} bytes, but its worker wrote {bytes}");
     Err(JobError::io("publish", file, io::Error::other(what)))
 }

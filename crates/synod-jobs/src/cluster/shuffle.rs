@@ -253,7 +253,7 @@ impl LazySection {
         if found == wanted {
             return Ok(());
         }
-        Err(failed(io::Error::other(format!("it has {found} bytes, {wanted} were written"))))
+        Err(failed(io::Error::other(format!("it has {found} bytes, but {wanted} were written"))))
     }
 }
 

@@ -117,8 +117,8 @@ fn too_much(held: &Held, me: &Identity, record: &TaskRecord, bytes: usize) -> At
         node: me.node.clone(),
         span: record.done.as_ref().map(|done| done.span).unwrap_or_default(),
         message: format!(
-            "what the task has to tell takes {bytes} bytes, at most {MAX_TASK_BYTES} can be stored: it has \
-             left {files} side files and counted under {names} names; make fewer of them, or shorter names"
+            "the task result of {bytes} bytes exceeds the limit of {MAX_TASK_BYTES} bytes: it has \
+             {files} side files and {names} counters; use fewer of them, or shorter names"
         ),
         bad_record: None,
         permanent: true,

@@ -165,7 +165,7 @@ impl SplitBlocks {
                 self.finish();
                 return Ok(());
             }
-            let what = "what follows the end of a bzip2 stream is not another one";
+            let what = "unexpected data after the end of a bzip2 stream";
             return Err(io::Error::new(ErrorKind::InvalidData, what));
         }
         self.stream_crc = Some(0);
@@ -181,12 +181,14 @@ impl SplitBlocks {
                 if self.stream_crc.is_some_and(|stream| u64::from(stream) != crc) {
                     return Err(io::Error::new(
                         ErrorKind::InvalidData,
-                        "a stream's checksum is wrong",
+                        "bzip2 stream checksum mismatch",
                     ));
                 }
                 Next::Stream((bit + MARK_BITS + CRC_BITS).div_ceil(8))
             }
-            Some(_) => return Err(io::Error::new(ErrorKind::InvalidData, "there is no block")),
+            Some(_) => {
+                return Err(io::Error::new(ErrorKind::InvalidData, "expected a bzip2 block"));
+            }
             None => return Err(cut_off()),
         };
         self.window.forget(bit / 8);
@@ -364,7 +366,7 @@ impl Window {
                 return Ok((decoder, end));
             }
         }
-        let what = "what follows a bzip2 block is neither another one nor the stream's end";
+        let what = "a bzip2 block is not followed by another block or the end-of-stream marker";
         Err(io::Error::new(ErrorKind::InvalidData, what))
     }
 }
@@ -374,5 +376,5 @@ fn damaged(error: bzip2::Error) -> io::Error {
 }
 
 fn cut_off() -> io::Error {
-    io::Error::new(ErrorKind::UnexpectedEof, "a bzip2 stream ends before its end")
+    io::Error::new(ErrorKind::UnexpectedEof, "unexpected end of bzip2 stream")
 }

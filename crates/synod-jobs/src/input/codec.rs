@@ -52,7 +52,8 @@ pub fn codec_of(path: &Path, first: &[u8]) -> Result<Option<Codec>, JobError> {
     if first.starts_with(codec.magic()) || (codec == Codec::Zst && is_skippable_frame(first)) {
         return Ok(Some(codec));
     }
-    let what = format!("its name says {extension}, its first bytes do not");
+    let what =
+        format!("the file extension is {extension}, but the first bytes do not match that format");
     Err(JobError::BadCompression { path: path.to_owned(), what })
 }
 
@@ -101,7 +102,7 @@ fn extension_of(path: &Path) -> &str {
 
 /// Why a file is refused that is packed in this way.
 pub(crate) fn not_unpacked(path: &Path, way: &str) -> JobError {
-    let what = format!("Synod does not unpack {way}, only gz, zst and bz2");
+    let what = format!("Synod cannot decompress {way}; only gz, zst and bz2 are supported");
     JobError::BadCompression { path: path.to_owned(), what }
 }
 
@@ -157,7 +158,7 @@ impl Read for Capped {
         self.given += read as u64;
         let ratio = self.given / self.taken.load(Relaxed).max(1);
         if self.given > MAX_UNPACKED_BYTES || (self.given > RATIO_FROM_BYTES && ratio > MAX_RATIO) {
-            let what = format!("it unpacks to {ratio} times its size or more");
+            let what = format!("it expands to at least {ratio} times its compressed size");
             return Err(io::Error::new(io::ErrorKind::InvalidData, what));
         }
         Ok(read)

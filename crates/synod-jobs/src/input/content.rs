@@ -78,7 +78,7 @@ const MARKS: &[(&[u8], Content)] = &[
     (b"Obj\x01", Content::Foreign("Avro files")),
     (b"PAR1\x15", Content::Foreign("Parquet files")),
 ];
-const SEQUENCE_FILE: &str = "Hadoop's sequence files";
+const SEQUENCE_FILE: &str = "Hadoop sequence files";
 
 /// RFC 1952: deflate is the only method, and three flags are none.
 fn is_gzip(first: &[u8]) -> bool {

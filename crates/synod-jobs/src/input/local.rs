@@ -43,7 +43,7 @@ impl InputStore for LocalFiles {
             JobError::InputMissing { path } => gone(&path),
             // It was a file when the job was planned: no other worker finds another thing there.
             JobError::InputIsFolder { path } | JobError::InputNotRegular { path } => {
-                JobError::InputChanged { path, what: "it is no file any more".to_owned() }
+                JobError::InputChanged { path, what: "it is no longer a regular file".to_owned() }
             }
             other => other,
         })?;
@@ -99,16 +99,16 @@ fn freeze(path: &Path, format: &InputFormat) -> Result<InputFile, JobError> {
 }
 
 fn gone(path: &Path) -> JobError {
-    JobError::InputChanged { path: path.to_owned(), what: "it is gone".to_owned() }
+    JobError::InputChanged { path: path.to_owned(), what: "it no longer exists".to_owned() }
 }
 
 fn compare(input: &InputFile, metadata: &Metadata) -> Result<(), JobError> {
     let what = if metadata.len() != input.bytes {
-        format!("it had {} bytes and has {}", input.bytes, metadata.len())
+        format!("its size changed from {} to {} bytes", input.bytes, metadata.len())
     } else if times(metadata) != input.modified {
-        "its modification time moved".to_owned()
+        "its modification time changed".to_owned()
     } else if is_another(input, metadata) {
-        "another file stands in its place".to_owned()
+        "it was replaced by another file".to_owned()
     } else {
         return Ok(());
     };
@@ -227,7 +227,7 @@ mod tests {
             LocalFiles.open(&input, 0..8).map(drop).unwrap_err(),
         ];
         for error in errors {
-            assert!(error.to_string().contains("another file stands in its place"), "{error}");
+            assert!(error.to_string().contains("it was replaced by another file"), "{error}");
         }
     }
 

@@ -83,7 +83,7 @@ fn pass_over_zeros(packed: &mut impl BufRead) -> io::Result<bool> {
         };
         let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
         if zeros < bytes.len() {
-            let what = "something follows the zeros behind its end";
+            let what = "unexpected data after the trailing zero padding";
             let behind = any || zeros > 0;
             return if behind {
                 Err(io::Error::new(ErrorKind::InvalidData, what))

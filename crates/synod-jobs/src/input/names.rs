@@ -80,7 +80,7 @@ fn matches(pattern: &Path, progress: &Progress) -> Result<Vec<PathBuf>, JobError
     let bad = |why: String| JobError::BadSpec {
         what: format!("input pattern {}: {why}", pattern.display()),
     };
-    let text = pattern.to_str().ok_or_else(|| bad("it is not UTF-8".to_owned()))?;
+    let text = pattern.to_str().ok_or_else(|| bad("it is not valid UTF-8".to_owned()))?;
     let mut found = Vec::new();
     for alternative in unfold(text).map_err(&bad)? {
         let parts = parts_of(&alternative).map_err(&bad)?;
@@ -250,7 +250,7 @@ mod tests {
         assert!(error.to_string().contains("input pattern"), "{error}");
         let odd = folder.path().join(OsStr::from_bytes(b"\xff*"));
         let error = files_of(&odd, false, &Progress::new()).unwrap_err().to_string();
-        assert!(error.contains("it is not UTF-8"), "{error}");
+        assert!(error.contains("it is not valid UTF-8"), "{error}");
     }
 
     #[test]

@@ -72,12 +72,12 @@ pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
         }
     }
     let Some((open, end)) = braces else { return Ok(vec![pattern.to_owned()]) };
-    let end: usize = end.ok_or("a { has no }")?;
+    let end: usize = end.ok_or("unclosed {: missing }")?;
     let mut all = Vec::new();
     for choice in choices {
         all.extend(unfold(&format!("{}{choice}{}", &pattern[..open], &pattern[end..]))?);
         if all.len() > MAX_ALTERNATIVES {
-            return Err(format!("its braces stand for more than {MAX_ALTERNATIVES} patterns"));
+            return Err(format!("its braces expand to more than {MAX_ALTERNATIVES} patterns"));
         }
     }
     Ok(all)
@@ -113,9 +113,7 @@ impl Pattern {
         let mut rest = text.chars().peekable();
         while let Some(letter) = rest.next() {
             let piece = match letter {
-                '\\' => {
-                    Piece::Letter(rest.next().ok_or("nothing follows the backslash at its end")?)
-                }
+                '\\' => Piece::Letter(rest.next().ok_or("it ends with an unescaped backslash")?),
                 '?' => Piece::One,
                 '[' => one_of(&mut rest)?,
                 '*' if rest.next_if_eq(&'*').is_none() => Piece::Any,
@@ -125,7 +123,11 @@ impl Pattern {
                     match rest.next() {
                         None if begins => Piece::Rest,
                         Some('/') if begins => Piece::Folders,
-                        _ => return Err("** stands for whole folders, between slashes".to_owned()),
+                        _ => {
+                            return Err(
+                                "** must be a whole path component, between slashes".to_owned()
+                            );
+                        }
                     }
                 }
                 letter => Piece::Letter(letter),
@@ -215,7 +217,7 @@ impl Pattern {
 
 /// Reads what stands behind a `[`, with the `]`. One that is the first letter is one of those meant.
 fn one_of(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Piece, String> {
-    let unclosed = || "a [ has no ]".to_owned();
+    let unclosed = || "unclosed [: missing ]".to_owned();
     let negated = rest.next_if(|letter| matches!(letter, '!' | '^')).is_some();
     let mut ranges = Vec::new();
     loop {

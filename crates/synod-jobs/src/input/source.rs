@@ -110,16 +110,20 @@ impl<'a> Source<'a> {
         let content = Content::of(first);
         match content {
             Content::Packed(codec) if is_text && self.codec.is_some() => {
-                let way = format!("{} within a packed file", codec.extension());
+                let way = format!("{} inside a compressed file", codec.extension());
                 return Err(not_unpacked(path, &way));
             }
             Content::Foreign(way) if is_text => return Err(not_unpacked(path, way)),
             Content::Utf32 if format.decodes() => {
-                return malformed("its byte order mark says UTF-32: save it as UTF-8 or UTF-16");
+                return malformed(
+                    "the byte order mark indicates UTF-32, which is not supported: save the file \
+                     as UTF-8 or UTF-16",
+                );
             }
             Content::UnmarkedUtf16 if format.decodes() && format.framing.is_by_lines() => {
                 return malformed(
-                    "it looks like UTF-16 without a byte order mark: save it with one, or as UTF-8",
+                    "the file appears to be UTF-16 without a byte order mark: save it with a byte \
+                     order mark, or as UTF-8",
                 );
             }
             Content::Packed(_) if is_text => {}
@@ -128,8 +132,8 @@ impl<'a> Source<'a> {
         }
         if self.is_part {
             return malformed(
-                "it is packed or in UTF-16, and several tasks were to read it as if it were not: unpack it, or \
-                 save it as UTF-8",
+                "the file is compressed or UTF-16, but was split across several tasks as plain \
+                 text: decompress it, or save it as UTF-8",
             );
         }
         self.stream = Box::new(Cursor::new(first.to_vec()).chain(self.take_stream()));
@@ -155,7 +159,8 @@ impl<'a> Source<'a> {
     fn unpack(&mut self, codec: Codec) -> Result<(), JobError> {
         let taken = self.count();
         let unpacked = codec::unpack(codec, self.take_stream(), taken);
-        self.stream = unpacked.map_err(|error| JobError::io("unpack", &self.input.path, error))?;
+        self.stream =
+            unpacked.map_err(|error| JobError::io("decompress", &self.input.path, error))?;
         self.codec = Some(codec);
         Ok(())
     }
@@ -175,7 +180,7 @@ impl<'a> Source<'a> {
             && !of_store
             && matches!(error.kind(), InvalidData | InvalidInput | Other | UnexpectedEof)
         {
-            let what = format!("after {at} unpacked bytes: {error}");
+            let what = format!("after {at} decompressed bytes: {error}");
             return JobError::BadCompression { path: self.input.path.clone(), what };
         }
         JobError::io("read", &self.input.path, error)

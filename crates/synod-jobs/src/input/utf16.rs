@@ -69,7 +69,7 @@ impl<R: Read> FromUtf16<R> {
     /// Half a character at this unit of what is held.
     fn half(&self, at: usize) -> io::Error {
         let offset = self.offset + at as u64 * 2;
-        let what = "half a character, where its byte order mark says UTF-16";
+        let what = "incomplete character in a file whose byte order mark indicates UTF-16";
         JobError::Malformed { path: self.path.clone(), offset, what }.into_io()
     }
 }
@@ -134,7 +134,10 @@ mod tests {
         ] {
             for at_once in [1, 100] {
                 let error = decoded(&bytes, at_once, ByteOrder::Little).unwrap_err().to_string();
-                assert!(error.contains(&format!("input in at offset {offset}: half")), "{error}");
+                assert!(
+                    error.contains(&format!("input in at offset {offset}: incomplete character")),
+                    "{error}"
+                );
             }
         }
     }

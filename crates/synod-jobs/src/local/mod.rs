@@ -139,7 +139,7 @@ pub fn run_local_with<J: Job>(
     let naming = Naming::of(spec);
     let manifest = output.publish(&spec.job, naming, &tasks, &account, sync, progress)?;
     if let Err(left) = output.tidy() {
-        options.log.line(format!("the output is complete, but something stays: {left}").as_bytes());
+        options.log.line(format!("the output is complete, but cleanup failed: {left}").as_bytes());
     }
     claimed.publish(&manifest, progress)?;
     progress.enter(Phase::Done);
@@ -152,7 +152,7 @@ fn chosen_maps(plan: &JobPlan, options: &LocalOptions<'_>) -> Result<Vec<usize>,
     let Some(only) = options.only_maps else { return Ok((0..all).collect()) };
     match only.iter().find(|&&map| map as usize >= all) {
         Some(map) => {
-            let what = format!("there is no map task {map}: the job has {all}, counted from 0");
+            let what = format!("map task {map} does not exist: the job has {all}, numbered from 0");
             Err(JobError::BadSpec { what })
         }
         None => Ok(only.iter().map(|&map| map as usize).collect()),

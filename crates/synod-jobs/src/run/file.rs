@@ -40,7 +40,7 @@ impl<R: Read + Send> SectionSource<R> {
 
     fn read_exact(&mut self, into: &mut [u8]) -> Result<(), JobError> {
         self.reader.read_exact(into).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => self.damaged("it ends too early"),
+            io::ErrorKind::UnexpectedEof => self.damaged("unexpected end of data"),
             _ => JobError::io("read", Path::new(&self.origin), error),
         })
     }
@@ -62,7 +62,7 @@ pub fn open_section(path: &Path, section: Section) -> Result<FileSource, JobErro
 pub fn open_section_file(path: &Path, section: Section) -> Result<SectionFile, JobError> {
     let mut file = File::open(path).map_err(|error| JobError::io("open", path, error))?;
     file.seek(SeekFrom::Start(section.offset))
-        .map_err(|error| JobError::io("position", path, error))?;
+        .map_err(|error| JobError::io("seek in", path, error))?;
     let size = usize::try_from(section.bytes).unwrap_or(READ_BYTES).min(READ_BYTES);
     Ok(BufReader::with_capacity(size, file.take(section.bytes)))
 }
@@ -87,21 +87,23 @@ pub fn read_index(path: &Path) -> Result<RunIndex, JobError> {
     let io = |error| JobError::io("read", path, error);
     let mut file = File::open(path).map_err(|error| JobError::io("open", path, error))?;
     let file_bytes = file.metadata().map_err(io)?.len();
-    let body = file_bytes.checked_sub(FOOTER_BYTES as u64).ok_or(damaged("it has no footer"))?;
+    let body =
+        file_bytes.checked_sub(FOOTER_BYTES as u64).ok_or(damaged("the footer is missing"))?;
     file.seek(SeekFrom::Start(body)).map_err(io)?;
     let mut footer = [0; FOOTER_BYTES];
     file.read_exact(&mut footer).map_err(io)?;
     if footer[8..] != MAGIC {
-        return Err(damaged("its last bytes are not those of a run"));
+        return Err(damaged("invalid magic number in the footer"));
     }
     let partitions = u64::from(le_u32(&footer, 0));
     let index_bytes = partitions * SECTION_BYTES as u64;
-    let start = body.checked_sub(index_bytes).ok_or(damaged("its index is too long"))?;
+    let start =
+        body.checked_sub(index_bytes).ok_or(damaged("the index is larger than the file"))?;
     file.seek(SeekFrom::Start(start)).map_err(io)?;
     let mut index = Vec::new();
     file.take(index_bytes).read_to_end(&mut index).map_err(io)?;
     if index.len() as u64 != index_bytes || crc32c::crc32c(&index) != le_u32(&footer, 4) {
-        return Err(damaged("the checksum of its index does not fit"));
+        return Err(damaged("index checksum mismatch"));
     }
     let sections = index
         .chunks_exact(SECTION_BYTES)
@@ -124,7 +126,7 @@ impl<R: Read + Send> RunSource for SectionSource<R> {
         self.left = self
             .left
             .checked_sub(BLOCK_HEADER_BYTES as u64)
-            .ok_or_else(|| self.damaged("a block's header is cut"))?;
+            .ok_or_else(|| self.damaged("truncated block header"))?;
         self.read_exact(&mut header)?;
         let raw = u64::from(le_u32(&header, 0));
         let stored = u64::from(le_u32(&header, 4));
@@ -133,14 +135,14 @@ impl<R: Read + Send> RunSource for SectionSource<R> {
             .checked_sub(stored)
             .ok_or_else(|| self.damaged("a block is longer than its section"))?;
         if raw == 0 || raw < stored || raw > stored.saturating_mul(MAX_EXPANSION) {
-            return Err(self.damaged("a block declares an impossible length"));
+            return Err(self.damaged("invalid block length"));
         }
         let mut payload = std::mem::take(&mut self.stored);
         set_length(&mut payload, stored as usize)?;
         self.read_exact(&mut payload)?;
         let crc = crc32c::crc32c_append(crc32c::crc32c(&header[..8]), &payload);
         if crc != le_u32(&header, 8) {
-            return Err(self.damaged("a block's checksum does not fit"));
+            return Err(self.damaged("block checksum mismatch"));
         }
         if raw == stored {
             block.extend_from_slice(&payload);
@@ -148,7 +150,7 @@ impl<R: Read + Send> RunSource for SectionSource<R> {
             set_length(block, raw as usize)?;
             let unpacked = lz4_flex::block::decompress_into(&payload, block);
             if unpacked.ok() != Some(raw as usize) {
-                return Err(self.damaged("a block does not unpack to its length"));
+                return Err(self.damaged("a block does not decompress to its declared length"));
             }
         }
         self.stored = payload;

@@ -53,7 +53,7 @@ impl Cursor {
             next = 0;
         }
         let Some(pair) = record::read(&self.block, next) else {
-            let what = "a block does not hold whole pairs";
+            let what = "a block contains an incomplete key-value pair";
             let error = JobError::DamagedRun { origin: "of a map task".to_owned(), what };
             self.source.is_useless(&error);
             return Err(error);

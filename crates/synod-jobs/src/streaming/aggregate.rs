@@ -48,7 +48,8 @@ impl Aggregator {
     pub fn of_key(key: &[u8], most_unique: Option<usize>) -> Result<(Aggregator, &[u8]), String> {
         let Some(at) = memchr::memchr(b':', key) else {
             return Err(format!(
-                "the key `{}` has no aggregator: it must begin with LongValueSum:, for example",
+                "the key `{}` has no aggregator prefix: it must start with one, such as \
+                 LongValueSum:",
                 shown(key)
             ));
         };
@@ -66,9 +67,9 @@ impl Aggregator {
             b"valuehistogram" => Aggregator::Histogram(Distinct::default()),
             _ => {
                 return Err(format!(
-                    "`{}` is no aggregator: LongValueSum, LongValueMax, LongValueMin, \
-                     DoubleValueSum, StringValueMax, StringValueMin, UniqValueCount and \
-                     ValueHistogram are",
+                    "unknown aggregator `{}`: expected LongValueSum, LongValueMax, LongValueMin, \
+                     DoubleValueSum, StringValueMax, StringValueMin, UniqValueCount or \
+                     ValueHistogram",
                     shown(&key[..at])
                 ));
             }
@@ -141,8 +142,8 @@ impl Distinct {
         self.bytes += value.len();
         if self.bytes > MAX_DISTINCT_BYTES {
             return Err(format!(
-                "more than {MAX_DISTINCT_BYTES} bytes of distinct values for one key: limit them \
-                 by mapreduce.aggregate.max.num.unique.values"
+                "the distinct values of one key exceed the limit of {MAX_DISTINCT_BYTES} bytes: \
+                 set mapreduce.aggregate.max.num.unique.values to limit their number"
             ));
         }
         self.counts.insert(value.to_vec(), count);
@@ -183,7 +184,7 @@ fn keep(best: &mut Option<String>, value: &[u8], wanted: Ordering) {
 }
 
 fn long(value: &[u8]) -> Result<i64, String> {
-    java_text::parse_long(value).ok_or_else(|| format!("`{}` is not a whole number", shown(value)))
+    java_text::parse_long(value).ok_or_else(|| format!("`{}` is not an integer", shown(value)))
 }
 
 /// A key or value for an error: short, and without control characters.

@@ -84,9 +84,7 @@ fn short(name: &str) -> &str {
 }
 
 fn refused(option: &str, name: &str, instead: &str) -> JobError {
-    JobError::BadSpec {
-        what: format!("{option} {name}: this class has no counterpart here; {instead}"),
-    }
+    JobError::BadSpec { what: format!("{option} {name}: this class is not supported; {instead}") }
 }
 
 impl InputClass {
@@ -102,7 +100,7 @@ impl InputClass {
             _ => Err(refused(
                 "-inputformat",
                 name,
-                "TextInputFormat, KeyValueTextInputFormat and NLineInputFormat are known",
+                "use TextInputFormat, KeyValueTextInputFormat or NLineInputFormat",
             )),
         }
     }
@@ -125,11 +123,7 @@ impl OutputClass {
         match short(name) {
             "TextOutputFormat" => Ok(OutputClass::Text),
             "NullOutputFormat" => Ok(OutputClass::Null),
-            _ => Err(refused(
-                "-outputformat",
-                name,
-                "TextOutputFormat and NullOutputFormat are known",
-            )),
+            _ => Err(refused("-outputformat", name, "use TextOutputFormat or NullOutputFormat")),
         }
     }
 
@@ -152,7 +146,7 @@ impl PartitionerClass {
             _ => Err(refused(
                 "-partitioner",
                 name,
-                "HashPartitioner, KeyFieldBasedPartitioner and TotalOrderPartitioner are known",
+                "use HashPartitioner, KeyFieldBasedPartitioner or TotalOrderPartitioner",
             )),
         }
     }
@@ -176,7 +170,7 @@ impl ComparatorClass {
             _ => Err(refused(
                 "mapreduce.job.output.key.comparator.class",
                 name,
-                "KeyFieldBasedComparator is known",
+                "use KeyFieldBasedComparator",
             )),
         }
     }
@@ -198,7 +192,7 @@ impl Processor {
             _ if name.starts_with("org.apache.hadoop.") && !name.contains(' ') => Err(refused(
                 option,
                 name,
-                "name a program, IdentityMapper, IdentityReducer or aggregate",
+                "use a command, IdentityMapper, IdentityReducer or aggregate",
             )),
             _ => Ok(Processor::Command),
         }

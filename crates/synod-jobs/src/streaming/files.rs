@@ -40,7 +40,10 @@ impl JobFile {
             && !name.starts_with(RESERVED_PREFIX);
         if !plain {
             return Err(JobError::BadSpec {
-                what: format!("`{text}`: a task sees it under one plain name, not `{name}`"),
+                what: format!(
+                    "`{text}`: invalid name `{name}` for the task's working directory: use a plain \
+                     file name that is not reserved"
+                ),
             });
         }
         Ok(JobFile { path, name })
@@ -66,8 +69,7 @@ impl JobFile {
             None => Ok(()),
             Some(file) => Err(JobError::BadSpec {
                 what: format!(
-                    "two files of the job would be called `{}`: give one another name, \
-                     {}#other",
+                    "two job files have the same name `{}`: rename one with {}#other",
                     file.name,
                     file.path.display()
                 ),

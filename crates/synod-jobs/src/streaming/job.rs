@@ -60,9 +60,10 @@ impl Streaming {
         };
         if combines_to != settings.map_kinds() {
             return Err(JobError::BadSpec {
-                what: "the combiner prints another format than the mapper: stream.map.output and \
-                       stream.reduce.output must be equal with a combiner"
-                    .to_owned(),
+                what:
+                    "the combiner and the mapper have different output formats: stream.map.output \
+                     and stream.reduce.output must be equal when a combiner is used"
+                        .to_owned(),
             });
         }
         let drops = settings.output == OutputClass::Null;
@@ -208,7 +209,7 @@ impl Streaming {
 impl NamedJob for Streaming {
     const NAME: &'static str = "streaming";
     const ABOUT: &'static str =
-        "programs that map and reduce lines, as `synod streaming` sets them up";
+        "run external commands as mapper and reducer, as configured by `synod streaming`";
     const TAKES_ANY_OPTION: bool = true;
     const IS_SHOWN: bool = false;
 

@@ -56,8 +56,8 @@ impl KeyFields {
         };
         let bad = || JobError::BadSpec {
             what: format!(
-                "key options `{options}`: write -k pos1[,pos2], where a pos is field[.byte] \
-                 followed by n (numbers) or r (reverse)"
+                "invalid key options `{options}`: expected -k pos1[,pos2], where each pos is \
+                 field[.byte], optionally followed by n (numeric) or r (reverse)"
             ),
         };
         let (mut numeric, mut reverse) = (false, false);

@@ -40,29 +40,29 @@ impl Locations {
     pub fn resolve(&self, name: &str) -> Result<PathBuf, JobError> {
         let bad = |what: String| Err(JobError::BadSpec { what });
         if name.is_empty() {
-            return bad("an empty path: name a file".to_owned());
+            return bad("the path is empty: specify a file".to_owned());
         }
         match scheme_of(name) {
             None => Ok(PathBuf::from(name)),
             Some(("file", rest)) => match path_of(rest) {
                 Some(path) => Ok(PathBuf::from(path)),
-                None => bad(format!("`{name}` names no path: write file:///path")),
+                None => bad(format!("`{name}` does not contain a path: use file:///path")),
             },
             Some((scheme, rest)) if CLUSTER_SCHEMES.contains(&scheme) => {
                 let Some(root) = &self.hdfs_root else {
                     return bad(format!(
-                        "`{name}` is in a Hadoop file system, which is not here: set \
-                         {HDFS_ROOT_VARIABLE} (or -D {HDFS_ROOT}=..) to the folder that stands \
+                        "`{name}` is on a Hadoop file system, which Synod cannot access: set \
+                         {HDFS_ROOT_VARIABLE} (or -D {HDFS_ROOT}=..) to the local directory to use \
                          in its place"
                     ));
                 };
                 match path_of(rest).and_then(|path| below(root, path)) {
                     Some(path) => Ok(path),
-                    None => bad(format!("`{name}` names no path below the root")),
+                    None => bad(format!("`{name}` is not a path under the root directory")),
                 }
             }
             Some((scheme, _)) => {
-                bad(format!("`{name}`: no file system for `{scheme}:` is known here"))
+                bad(format!("`{name}`: unsupported file system scheme `{scheme}:`"))
             }
         }
     }

@@ -101,7 +101,7 @@ impl Reports {
             self.end_line(log);
         }
         if self.dropped_lines > 0 {
-            log(format!("[{} lines of stderr were dropped: too many]", self.dropped_lines)
+            log(format!("[{} lines of stderr were dropped: too much output]", self.dropped_lines)
                 .as_bytes());
             self.dropped_lines = 0;
         }
@@ -151,7 +151,7 @@ impl Reports {
             self.status = Some(shown(&decode(trim(status))));
             return self.reuse(line);
         } else {
-            Some("this report is neither a counter nor a status")
+            Some("this reporter line is neither a counter nor a status")
         };
         if !trim(&line).is_empty() {
             if self.tail.len() == TAIL_LINES {
@@ -165,7 +165,7 @@ impl Reports {
         } else {
             self.budget -= cost;
             if self.overlong {
-                line.extend_from_slice(b" [cut]");
+                line.extend_from_slice(b" [truncated]");
             }
             if let Some(problem) = problem {
                 log(format!("[{problem}:]").as_bytes());
@@ -188,11 +188,11 @@ impl Reports {
             fields.pop();
         }
         let [group, name, amount] = fields[..] else {
-            return Err("a counter is group,name,amount");
+            return Err("invalid counter: expected group,name,amount");
         };
-        let amount = parse_long(amount).ok_or("the amount of this counter is not a number")?;
+        let amount = parse_long(amount).ok_or("the counter amount is not a number")?;
         if group.len() > MAX_NAME_BYTES || name.len() > MAX_NAME_BYTES {
-            return Err("the name of this counter is too long");
+            return Err("the counter name is too long");
         }
         let key = (decode(group), decode(name));
         if let Some(value) = self.counters.get_mut(&key) {
@@ -200,7 +200,7 @@ impl Reports {
         } else if self.counters.len() < MAX_COUNTERS {
             self.counters.insert(key, amount);
         } else if !std::mem::replace(&mut self.counters_full, true) {
-            return Err("there are too many counters; this one and further ones are dropped");
+            return Err("too many counters; this one and any further new ones are dropped");
         }
         Ok(())
     }
@@ -348,6 +348,6 @@ mod tests {
         let text = vec![b'x'; 10 * MAX_LINE_BYTES];
         let (_, _, log) = take("reporter:", &text, 1000);
         assert_eq!(log.len(), 1);
-        assert_eq!(log[0].len(), MAX_LINE_BYTES + " [cut]".len());
+        assert_eq!(log[0].len(), MAX_LINE_BYTES + " [truncated]".len());
     }
 }

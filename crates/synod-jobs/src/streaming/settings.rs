@@ -228,7 +228,7 @@ impl Settings {
             return bad("KeyFieldBasedComparator compares text: the mapper's output must be text");
         }
         if self.reducer == Worker::Aggregate && self.map_kinds() != Wire::Text.kinds() {
-            return bad("-reducer aggregate adds up text: the mapper's output must be text");
+            return bad("-reducer aggregate only supports text: the mapper's output must be text");
         }
         Ok(self)
     }
@@ -273,13 +273,13 @@ fn worker(properties: &Properties, name: &str) -> Result<Option<Worker>, JobErro
     let Some(text) = properties.raw(name) else { return Ok(None) };
     let bad = |what: String| JobError::BadSpec { what };
     let line = command::decode(text)
-        .ok_or_else(|| bad(format!("property {name}: `{text}` is not an encoded command")))?;
+        .ok_or_else(|| bad(format!("property {name}: `{text}` is not a valid encoded command")))?;
     let arguments = command::split(&line);
     if arguments.is_empty() {
         return Err(bad(format!("property {name}: the command is empty")));
     }
     if arguments.iter().any(|argument| argument.contains('\0')) {
-        return Err(bad(format!("property {name}: no argument can hold a zero byte")));
+        return Err(bad(format!("property {name}: arguments must not contain a NUL byte")));
     }
     Ok(Some(Worker::Command(arguments)))
 }
@@ -325,16 +325,17 @@ fn marks(properties: &Properties, input: InputClass) -> Result<Option<Marks>, Jo
     // Hadoop's documents leave the end of the name out.
     let name = class.rsplit('.').next().unwrap_or_default();
     if !["StreamXmlRecordReader", "StreamXmlRecord"].contains(&name) {
-        return Err(bad(format!("-inputreader {class}: StreamXmlRecordReader is known")));
+        return Err(bad(format!("-inputreader {class}: only StreamXmlRecordReader is supported")));
     }
     if properties.flag("stream.recordreader.slowmatch", false) {
-        return Err(bad("-inputreader: slowmatch=true is not known here; begin and end are \
-                        searched as they are written"
-            .to_owned()));
+        return Err(bad(
+            "-inputreader: slowmatch=true is not supported; begin and end are matched literally"
+                .to_owned(),
+        ));
     }
     let mark = |name: &str| match properties.get(&format!("stream.recordreader.{name}")) {
         Some(mark) if !mark.is_empty() => Ok(mark.into_bytes()),
-        _ => Err(bad(format!("-inputreader StreamXmlRecordReader needs {name}=.."))),
+        _ => Err(bad(format!("-inputreader StreamXmlRecordReader requires {name}=.."))),
     };
     Ok(Some(Marks { begin: mark("begin")?, end: mark("end")? }))
 }

@@ -77,8 +77,8 @@ impl Held {
         if self.bytes.len() > MAX_HELD_BYTES {
             return Err(JobError::Task {
                 message: format!(
-                    "more than {MAX_HELD_BYTES} bytes of output for one window: bad records \
-                     cannot be skipped here"
+                    "cannot skip bad records: the output for one batch of records exceeds the \
+                     limit of {MAX_HELD_BYTES} bytes"
                 ),
                 permanent: true,
                 bad_record: None,
@@ -240,7 +240,7 @@ pub fn reduce(
         writer.put(key, value, &mut window.bytes);
         if window.bytes.len() > LARGEST_GROUP_BYTES {
             return Err(stage.located(JobError::Task {
-                message: "a group is too large for bad groups to be skipped".to_owned(),
+                message: "cannot skip bad groups: a group is too large".to_owned(),
                 permanent: true,
                 bad_record: None,
             }));
@@ -370,11 +370,11 @@ impl<'s, 'a> Search<'s, 'a> {
         failure: &JobError,
     ) -> Result<(), JobError> {
         self.skipped += (to - from) as u64;
-        self.task.log.line(format!("[left out after: {failure}]").as_bytes());
+        self.task.log.line(format!("[skipped after this failure: {failure}]").as_bytes());
         if self.skipped > self.limit {
             return Err(JobError::Task {
                 message: format!(
-                    "more than {} bad records in one task; the last: {failure}",
+                    "more than {} bad records in one task; the last failure: {failure}",
                     self.limit
                 ),
                 permanent: true,

@@ -55,7 +55,7 @@ impl<'a> Stage<'a> {
         let (environment, truncated) =
             environment::build(properties, settings, &told, std::env::vars_os());
         for name in truncated {
-            task.log.line(format!("[the variable {name} was cut]").as_bytes());
+            task.log.line(format!("[environment variable {name} was truncated]").as_bytes());
         }
         let launch = Launch { arguments: arguments.to_vec(), folder: work, environment };
         let reports = Reports::new(&settings.reporter_prefix, settings.compatible, Instant::now());
@@ -95,7 +95,7 @@ impl<'a> Stage<'a> {
         if outcome.code != 0 {
             let words = self.reports.last_words();
             let said = if words.is_empty() { String::new() } else { format!(": {words}") };
-            let message = format!("it failed with code {}{said}", outcome.code);
+            let message = format!("it failed with exit code {}{said}", outcome.code);
             if settings.exit_is_failure {
                 return Err(self.failed(&message));
             }
@@ -106,8 +106,8 @@ impl<'a> Stage<'a> {
         let closed = closed || outcome.left_input;
         if closed && offered > HADOOP_BUFFER_BYTES && settings.unread_is_failure && !enough {
             return Err(self.failed(&format!(
-                "it ended with code {} before it had read all its input, which counts as a \
-                 broken pipe; let it read to the end, or set {}=false",
+                "it exited with code {} before reading all its input, which is treated as a broken \
+                 pipe; make it read all input, or set {}=false",
                 outcome.code,
                 super::settings::UNREAD_INPUT_IS_FAILURE
             )));

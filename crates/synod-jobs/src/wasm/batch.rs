@@ -218,7 +218,7 @@ pub(super) fn record(bytes: &[u8], at: usize) -> Result<Range<usize>, Malformed>
 #[cold]
 fn cut_off(what: &str, bytes: &[u8], at: usize) -> Malformed {
     let left = bytes.len() - at;
-    format!("the {what} that it gave at address {at} is longer than the {left} bytes left there")
+    format!("the {what} that it returned at address {at} is longer than the remaining {left} bytes")
 }
 
 fn word(bytes: &[u8], at: usize) -> usize {

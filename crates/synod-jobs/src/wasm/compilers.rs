@@ -15,7 +15,7 @@ const STACK_BYTES: usize = 8 << 20;
 
 /// How often whoever waits looks whether it was told to end.
 const LOOK: Duration = Duration::from_millis(20);
-const NO_THREAD: &str = "there was no thread for its compiler";
+const NO_THREAD: &str = "cannot start the compiler thread";
 
 /// Why a module was not compiled.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,8 +64,8 @@ impl<T: Clone> Slot<T> {
             State::Done(done) => Ok(Some(done.clone().map_err(Fault::Module))),
             State::Idle => Ok(None),
             State::Busy => Err(Fault::Host(format!(
-                "it is not compiled within {} s: this machine is slow or busy, or the module needs \
-                 smaller functions with fewer loops",
+                "compilation did not finish within {} s: this machine is slow or busy, or the \
+                 module needs smaller functions with fewer loops",
                 patience.limit.as_secs()
             ))),
         }
@@ -204,7 +204,7 @@ impl Compilers {
             slot.set(State::Idle);
             let most = self.most;
             return Err(Fault::Host(format!(
-                "{most} other modules are being compiled, and none comes to an end"
+                "timed out waiting for one of {most} other modules to finish compiling"
             )));
         }
         *busy += 1;
@@ -239,7 +239,7 @@ impl<T> Drop for Place<T> {
     fn drop(&mut self) {
         self.slot.set(match (self.made.take(), self.began) {
             (Some(made), _) => State::Done(made),
-            (None, true) => State::Done(Err("the compiler has panicked over it".to_owned())),
+            (None, true) => State::Done(Err("the compiler panicked".to_owned())),
             (None, false) => State::Idle,
         });
         *self.compilers.lock() -= 1;
@@ -295,10 +295,10 @@ mod tests {
         let slot = Arc::new(Slot::default());
         let (end, compile) = slow();
         let why = host_fault(compilers.get(&slot, &idle(), compile));
-        assert!(why.contains("not compiled within"), "{why}");
+        assert!(why.contains("did not finish within"), "{why}");
         let again = || -> Result<u32, String> { panic!("it is being made") };
         let why = host_fault(compilers.get(&slot, &idle(), again));
-        assert!(why.contains("not compiled within"), "{why}");
+        assert!(why.contains("did not finish within"), "{why}");
         end.send(()).unwrap();
         until("it is made", || matches!(*slot.lock(), State::Done(_)));
         assert_eq!(compilers.get(&slot, &idle(), again), Ok(7));
@@ -336,7 +336,7 @@ mod tests {
                 scope.spawn(|| {
                     for _ in 0..50 {
                         let why = host_fault(without.get(&slot, &idle(), || Ok(1)));
-                        assert!(why.contains("thread for its compiler"), "{why}");
+                        assert!(why.contains("cannot start the compiler thread"), "{why}");
                     }
                 });
             }
@@ -367,7 +367,7 @@ mod tests {
         assert_eq!(kept.slots.len(), 2);
         let again = || -> Result<u32, String> { panic!("it is being made") };
         let why = host_fault(compilers.get(&kept.slot(hash(0)), &idle(), again));
-        assert!(why.contains("not compiled within"), "{why}");
+        assert!(why.contains("did not finish within"), "{why}");
         end.send(()).unwrap();
         until("its thread has ended", || first.strong_count() == 1);
         assert_eq!(compilers.get(&kept.slot(hash(0)), &idle(), again), Ok(7));
@@ -396,7 +396,7 @@ mod tests {
         let slot = Arc::new(Slot::<u32>::default());
         for _ in 0..2 {
             let got = compilers.get(&slot, &idle(), || panic!("as a compiler may"));
-            assert_eq!(got, Err(Fault::Module("the compiler has panicked over it".to_owned())));
+            assert_eq!(got, Err(Fault::Module("the compiler panicked".to_owned())));
         }
         assert_eq!(compilers.get(&Arc::new(Slot::default()), &idle(), || Ok(1)), Ok(1));
     }

@@ -90,7 +90,9 @@ impl Signature {
 
 fn limit(what: &str, has: u64, most: u64) -> Result<(), Refusal> {
     match has > most {
-        true => Err(Refusal::Limit(format!("it has {has} {what}: {most} are allowed"))),
+        true => {
+            Err(Refusal::Limit(format!("it has {has} {what}, which exceeds the limit of {most}")))
+        }
         false => Ok(()),
     }
 }
@@ -99,7 +101,7 @@ impl Module {
     fn section(&mut self, binary: &[u8], payload: Payload<'_>) -> Result<(), Refusal> {
         match payload {
             Payload::TypeSection(types) => {
-                limit("types of functions", types.count().into(), TYPES.into())?;
+                limit("function types", types.count().into(), TYPES.into())?;
                 for (index, ty) in types.into_iter_err_on_gc_types().enumerate() {
                     let ty = ty?;
                     let (parameters, results) =
@@ -136,7 +138,7 @@ impl Module {
                         ElementItems::Expressions(_, expressions) => expressions.count(),
                     };
                     self.elements = self.elements.saturating_add(count);
-                    limit("elements of tables", self.elements.into(), ELEMENTS.into())?;
+                    limit("table elements", self.elements.into(), ELEMENTS.into())?;
                 }
             }
             Payload::CodeSectionEntry(body) => self.function(binary, &body)?,
@@ -186,10 +188,10 @@ impl Module {
             function.operator(self, &operator)?;
         }
         has("loops", function.loops, LOOPS)?;
-        has("blocks and targets of branches", function.ways, WAYS)?;
-        has("units of work for the compiler", function.work(), FUNCTION_WORK)?;
+        has("blocks and branch targets", function.ways, WAYS)?;
+        has("units of compiler work", function.work(), FUNCTION_WORK)?;
         self.work += function.work() + function.time();
-        let most = format!("units of work for the compiler in functions 0 to {index}");
+        let most = format!("units of compiler work in functions 0 to {index}");
         limit(&most, self.work, WORK)
     }
 }

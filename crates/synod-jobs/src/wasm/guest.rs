@@ -101,7 +101,7 @@ impl Guest {
     ) -> Result<Guest, Fault> {
         let engine = engine().map_err(host_fault)?;
         let ticking = Ticking::begin(engine)
-            .map_err(|error| host_fault(format!("no thread for its clock: {error}")))?;
+            .map_err(|error| host_fault(format!("cannot start the timer thread: {error}")))?;
         let host = Host {
             limits: InstanceLimits::new(limits.memory_bytes),
             settings,
@@ -163,7 +163,9 @@ impl Guest {
             let version = self.call(&abi, ());
             let version = version.map_err(|error| self.fault(&error, "synod_abi"))?;
             if version != ABI {
-                let what = format!("it speaks version {version} of the interface, this is {ABI}");
+                let what = format!(
+                    "it uses interface version {version}, but Synod supports version {ABI}"
+                );
                 return Err(Fault::new(what));
             }
         }
@@ -178,20 +180,23 @@ impl Guest {
     pub fn run<E: From<Fault>>(&mut self, batch: &[u8], take: Take<'_, E>) -> Result<(), E> {
         self.store.data_mut().left = self.ticks;
         let length = u32::try_from(batch.len())
-            .map_err(|_| Fault::new(format!("a batch of {} bytes is too long", batch.len())))?;
+            .map_err(|_| Fault::new(format!("a batch of {} bytes is too large", batch.len())))?;
         let buffer = self.buffer.clone();
         let start = self.call(&buffer, length);
         let start = start.map_err(|error| self.fault(&error, "synod_buffer"))?;
         let memory = self.memory.data_mut(&mut self.store);
         if start == 0 {
             let what = format!(
-                "synod_buffer has no room for a batch of {length} bytes; its memory has {}",
+                "synod_buffer could not allocate a batch of {length} bytes; the module's memory is \
+                 {} bytes",
                 memory.len()
             );
             return Err(Fault::new(what).into());
         }
         let Some(room) = range(start, length, memory.len()) else {
-            let what = format!("synod_buffer gave {length} bytes at {start}, beyond its memory");
+            let what = format!(
+                "synod_buffer returned {length} bytes at {start}, outside the module's memory"
+            );
             return Err(Fault::new(what).into());
         };
         memory[room].copy_from_slice(batch);
@@ -221,12 +226,15 @@ impl Guest {
             let memory = self.memory.data(&self.store);
             let (start, length) = ((answer >> 32) as u32, (answer & (MORE - 1)) as u32);
             let Some(gift) = range(start, length, memory.len()) else {
-                let what = format!("{function} gave {length} bytes at {start}, beyond its memory");
+                let what = format!(
+                    "{function} returned {length} bytes at {start}, outside the module's memory"
+                );
                 return Err(Fault::new(what).into());
             };
             given += u64::from(length);
             if given > MAX_GIVEN_BYTES {
-                let what = format!("one batch gave more than {MAX_GIVEN_BYTES} bytes");
+                let what =
+                    format!("the output of one batch exceeds the limit of {MAX_GIVEN_BYTES} bytes");
                 return Err(Fault::new(what).into());
             }
             take(memory, gift)?;
@@ -234,7 +242,8 @@ impl Guest {
                 return Ok(());
             }
             let Some(more) = self.more.clone() else {
-                let what = format!("{function} says that there is more, but synod_more is missing");
+                let what =
+                    format!("{function} reported more output, but synod_more is not exported");
                 return Err(Fault::new(what).into());
             };
             function = "synod_more";
@@ -286,14 +295,14 @@ fn not_started(error: &wasmtime::Error, host: &Host) -> Fault {
         || error.is::<WasmBacktrace>()
         || host.limits.has_refused();
     match own {
-        true => fault(error, "its start", host),
-        false => host_fault(format!("there is no room for an instance: {error:#}")),
+        true => fault(error, "initialization", host),
+        false => host_fault(format!("not enough resources to create an instance: {error:#}")),
     }
 }
 
 /// The exports were checked, with their types, when the module was read.
 fn missing() -> Fault {
-    Fault::new("it does not export what this task needs")
+    Fault::new("it does not export the functions that this task needs")
 }
 
 /// The version of the interface.
@@ -302,18 +311,18 @@ const ABI: u32 = 1;
 /// A fault in words: what, in which of its functions, and the last thing it said.
 fn fault(error: &wasmtime::Error, function: &str, host: &Host) -> Fault {
     if host.is_cancelled() {
-        let what = format!("{function} was told to end");
+        let what = format!("{function} was cancelled");
         return Fault { what, cause: Cause::Cancelled };
     }
     if let Some(failure) = host.limits.failure() {
-        return host_fault(format!("there is no room for what {function} needs: {failure}"));
+        return host_fault(format!("not enough resources to run {function}: {failure}"));
     }
     let trap = error.downcast_ref::<Trap>();
     let mut cause = Cause::Module;
     let mut what = match trap {
         Some(Trap::Interrupt) => {
             cause = Cause::Time;
-            format!("{function} took longer than its time")
+            format!("{function} timed out")
         }
         Some(trap) => format!("{function} stopped with {trap}"),
         None => format!("{function} failed: {}", error.root_cause()),

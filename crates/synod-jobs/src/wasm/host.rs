@@ -97,12 +97,14 @@ fn lent<'c>(
     function: &str,
 ) -> wasmtime::Result<(Range<usize>, &'c mut [u8], &'c mut Host)> {
     let memory = caller.get_export("memory").and_then(|export| export.into_memory());
-    let Some(memory) = memory else { return Err(refused("no memory".to_owned())) };
+    let Some(memory) = memory else {
+        return Err(refused("the module does not export its memory".to_owned()));
+    };
     let (bytes, host) = memory.data_and_store_mut(caller);
     match range(start, length, bytes.len()) {
         Some(range) => Ok((range, bytes, host)),
         None => Err(refused(format!(
-            "{function} was given {length} bytes at {start}, beyond its memory"
+            "{function} was called with {length} bytes at {start}, outside the module's memory"
         ))),
     }
 }
@@ -116,14 +118,17 @@ fn count(
     let (name, bytes, host) = lent(&mut caller, (name, length), "count")?;
     if name.len() > MAX_NAME_BYTES {
         return Err(refused(format!(
-            "the name of a counter has {length} bytes, {MAX_NAME_BYTES} are allowed"
+            "a counter name of {length} bytes exceeds the limit of {MAX_NAME_BYTES} bytes"
         )));
     }
     let name = String::from_utf8_lossy(&bytes[name]);
     match u64::try_from(amount) {
         Ok(amount) => host.counters.count(&name, amount),
         Err(_) => {
-            let line = format!("counter {} cannot fall by {amount}: ignored", name.escape_debug());
+            let line = format!(
+                "counter {} cannot be decreased: ignored the amount {amount}",
+                name.escape_debug()
+            );
             host.log.add(line.as_bytes());
         }
     }
@@ -147,7 +152,8 @@ fn config(
     let (name, bytes, host) = lent(&mut caller, (name, length), "config")?;
     let Some(into) = range(into, room, bytes.len()) else {
         return Err(refused(format!(
-            "config was given room for {room} bytes at {into}, beyond its memory"
+            "config was called with a buffer of {room} bytes at {into}, outside the module's \
+             memory"
         )));
     };
     let value = str::from_utf8(&bytes[name]).ok().and_then(|name| host.settings.get(name));

@@ -26,8 +26,8 @@ pub(super) fn check(wants: &ResourcesRequired) -> Result<(), String> {
     let largest = wants.max_initial_table_size.unwrap_or(0);
     if wants.num_tables as usize > TABLES || largest > TABLE_ELEMENTS as u64 {
         return Err(format!(
-            "it has {} tables, the largest with {largest} elements: {TABLES} tables with \
-             {TABLE_ELEMENTS} elements together are allowed",
+            "it has {} tables, the largest with {largest} elements: the limit is {TABLES} tables \
+             with {TABLE_ELEMENTS} elements in total",
             wants.num_tables
         ));
     }

@@ -108,7 +108,7 @@ pub(super) fn load(
     if let Some(wanted) = wanted
         && !wanted.eq_ignore_ascii_case(&is)
     {
-        return Err(refused(path, &format!("its SHA-256 is {is}, the job wants {wanted}")));
+        return Err(refused(path, &format!("SHA-256 mismatch: found {is}, expected {wanted}")));
     }
     // Others may want another module meanwhile, so the list is not locked while one is compiled.
     let slot = slot_of(hash);
@@ -135,7 +135,10 @@ fn read(path: &Path) -> Result<Vec<u8>, JobError> {
     let mut bytes = Vec::new();
     file.take(MAX_MODULE_BYTES + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() as u64 > MAX_MODULE_BYTES {
-        return Err(refused(path, &format!("it is longer than {MAX_MODULE_BYTES} bytes")));
+        return Err(refused(
+            path,
+            &format!("it exceeds the size limit of {MAX_MODULE_BYTES} bytes"),
+        ));
     }
     Ok(bytes)
 }
@@ -168,7 +171,8 @@ pub(super) fn engine() -> Result<&'static Engine, String> {
             .wasm_tail_call(false)
             .max_wasm_stack(STACK_BYTES)
             .epoch_interruption(true);
-        Engine::new(&config).map_err(|error| format!("WebAssembly cannot run here: {error:#}"))
+        Engine::new(&config)
+            .map_err(|error| format!("WebAssembly cannot run on this machine: {error:#}"))
     });
     made.as_ref().map_err(Clone::clone)
 }
@@ -177,8 +181,9 @@ fn compile(bytes: &[u8], hash: [u8; 32]) -> Result<Compiled, String> {
     let binary = if bytes.starts_with(MAGIC) {
         bytes.into()
     } else {
-        wat::parse_bytes(bytes)
-            .map_err(|error| format!("it is neither WebAssembly nor its text: {error}"))?
+        wat::parse_bytes(bytes).map_err(|error| {
+            format!("it is not valid WebAssembly in binary or text format: {error}")
+        })?
     };
     check_cost(&binary)?;
     let module = Module::new(engine()?, &*binary).map_err(|error| format!("{error:#}"))?;
@@ -189,9 +194,10 @@ fn compile(bytes: &[u8], hash: [u8; 32]) -> Result<Compiled, String> {
     let instance = instance.map_err(|error| format!("{error:#}"))?;
     let compiled = Compiled { hash, instance };
     if compiled.adds() && compiled.combines() {
-        return Err("it exports synod_combine and synod_combine_add_u64; one of them is \
-                    enough"
-            .to_owned());
+        return Err(
+            "it exports both synod_combine and synod_combine_add_u64; export only one of them"
+                .to_owned(),
+        );
     }
     Ok(compiled)
 }
@@ -217,10 +223,13 @@ fn check_exports(module: &Module) -> Result<(), String> {
         match module.get_export(name) {
             Some(ExternType::Func(is)) if has_type(&is, parameters, results) => {}
             Some(_) => {
-                return Err(format!("export {name} is not {}", shown(parameters, results)));
+                return Err(format!("export {name} must be {}", shown(parameters, results)));
             }
             None if must => {
-                return Err(format!("export {name} is missing: {}", shown(parameters, results)));
+                return Err(format!(
+                    "export {name} is missing: expected {}",
+                    shown(parameters, results)
+                ));
             }
             None => {}
         }
@@ -230,7 +239,7 @@ fn check_exports(module: &Module) -> Result<(), String> {
         .map(|export| export.name())
         .find(|name| name.starts_with(PREFIX) && !EXPORTS.iter().any(|(known, ..)| known == name));
     match unknown {
-        Some(name) => Err(format!("export {name} has no meaning: see docs/formats/wasm.md")),
+        Some(name) => Err(format!("unknown export {name}: see docs/formats/wasm.md")),
         None => Ok(()),
     }
 }
@@ -242,12 +251,12 @@ fn check_imports(module: &Module) -> Result<(), String> {
         let Some((_, parameters, results)) = known else {
             let known = IMPORTS.map(|(known, ..)| known).join(", ");
             return Err(format!(
-                "it imports {from}.{name}: all that there is are {known} of {IMPORTS_FROM}"
+                "unknown import {from}.{name}: only {known} from {IMPORTS_FROM} are available"
             ));
         };
         let ty = import.ty();
         if !ty.func().is_some_and(|is| has_type(is, parameters, results)) {
-            return Err(format!("import {from}.{name} is {}", shown(parameters, results)));
+            return Err(format!("import {from}.{name} must be {}", shown(parameters, results)));
         }
     }
     Ok(())

@@ -34,15 +34,15 @@ pub struct Wasm<const ADDS: bool> {
 
 impl<const ADDS: bool> NamedJob for Wasm<ADDS> {
     const NAME: &'static str = "wasm";
-    const ABOUT: &'static str = "what a WebAssembly module says, in a sandbox";
+    const ABOUT: &'static str = "run a WebAssembly module in a sandbox";
     const OPTIONS: &'static [JobOption] = &[
-        JobOption::new(MODULE, "PATH", "the module, .wasm or .wat; a cluster gets a copy"),
-        JobOption::new(HASH, "HEX", "its SHA-256; default: what it is when submitted"),
+        JobOption::new(MODULE, "PATH", "module file, .wasm or .wat; copied to the cluster, if any"),
+        JobOption::new(HASH, "HEX", "expected SHA-256; default: the module's hash at submission"),
         JobOption::new(MEMORY, "N", "MiB of memory for each task; default: 64"),
-        JobOption::new(TIMEOUT, "N", "time for a batch of records; default: 10000"),
-        JobOption::new(GIVEN, "N", "MiB that a task may give; default: 4096, more for more input"),
-        JobOption::new(OUTPUT, "KIND", "lines, or bare: no line feeds; default: lines"),
-        JobOption::new("arg.NAME", "VALUE", "a setting that the module may read"),
+        JobOption::new(TIMEOUT, "N", "timeout per batch of records, in ms; default: 10000"),
+        JobOption::new(GIVEN, "N", "task output limit in MiB, more for big inputs; default: 4096"),
+        JobOption::new(OUTPUT, "KIND", "lines, or bare (no line feeds); default: lines"),
+        JobOption::new("arg.NAME", "VALUE", "a setting that the module can read"),
     ];
     const TAKES_ANY_OPTION: bool = true;
 
@@ -104,7 +104,7 @@ pub(crate) fn prepare_wasm_job(spec: &mut JobSpec, progress: &Progress) -> Resul
     let module = module::load(&path, spec.options.get(HASH).map(String::as_str), progress)?;
     spec.options.insert(HASH.to_owned(), module.hash());
     let Some(path) = path.to_str() else {
-        let what = format!("module {}: its folder's name is not UTF-8", path.display());
+        let what = format!("module {}: the directory name is not valid UTF-8", path.display());
         return Err(JobError::BadSpec { what });
     };
     spec.options.insert(MODULE.to_owned(), path.to_owned());

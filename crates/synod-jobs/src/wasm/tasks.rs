@@ -78,11 +78,17 @@ impl Given {
             return Ok(());
         }
         let what = format!(
-            "it has given {} bytes for the {} bytes that it was handed; a task may give {most}, or \
-             {GIVEN_TIMES} times what it is handed",
+            "it produced {} bytes of output for {} bytes of input; the limit per task is {most} \
+             bytes or {GIVEN_TIMES} times the input, whichever is larger",
             self.given, self.handed
         );
-        Err(Stop::Failed(failed(job, &Fault::new(what), "", "raise given_mb if it should", None)))
+        Err(Stop::Failed(failed(
+            job,
+            &Fault::new(what),
+            "",
+            "raise given_mb if this is expected",
+            None,
+        )))
     }
 }
 
@@ -118,7 +124,7 @@ impl<'w, const ADDS: bool> Work<'w, ADDS> {
             self.task.log.line(line);
         }
         if log.dropped > 0 {
-            let line = format!("{} more lines were dropped: too many for a batch", log.dropped);
+            let line = format!("{} more lines were dropped: too many for one batch", log.dropped);
             self.task.log.line(line.as_bytes());
         }
         for (name, amount) in &counters.user {
@@ -208,7 +214,7 @@ fn failed<const ADDS: bool>(
     let advice = match fault.cause {
         Cause::Module => advice,
         Cause::Time => "fix the module or raise timeout_ms",
-        Cause::Host => "run it where there is more room",
+        Cause::Host => "run it on a machine with more resources",
         Cause::Cancelled => return JobError::Cancelled,
     };
     JobError::Task {
@@ -232,7 +238,10 @@ fn pairs<const ADDS: bool>(
         at = found.value.end;
         let value = &given[found.value];
         if ADDS && value.len() != 8 {
-            let what = format!("it gave a value of {} bytes; a count has 8", value.len());
+            let what = format!(
+                "it returned a value of {} bytes, but a count must be 8 bytes",
+                value.len()
+            );
             return Err(what.into());
         }
         each(found.key, value)?;
@@ -342,8 +351,8 @@ fn blame_record<const ADDS: bool>(
         None => {
             let last = batch.records().last().map_or(batch.first, |(offset, _)| offset);
             let place = format!(
-                ", in the records at offsets {} to {last} of split {split}, input {file} (one by \
-                 one they do not fail)",
+                ", in the records at offsets {} to {last} of split {split}, input {file} (none of \
+                 them fails individually)",
                 batch.first
             );
             failed(work.job, &fault, &place, "fix the module", None)
@@ -434,7 +443,10 @@ pub(super) fn combine<const ADDS: bool>(
         pairs::<ADDS>(memory, gift, |key, value| {
             let key = &memory[key];
             if partition != Some(job.partition(key, task.reduces)) {
-                let what = format!("the combiner gave key `{}` of another partition", shown(key));
+                let what = format!(
+                    "the combiner returned key `{}`, which belongs to another partition",
+                    shown(key)
+                );
                 return Err(what.into());
             }
             out.push(key, value)?;

@@ -31,16 +31,19 @@ fn functions_with_too_much_of_something_are_refused_by_their_index_and_the_limit
         (format!("(func {})", "nop ".repeat(600_000)), "bytes of code in function 2"),
         (
             format!("(func (local {}))", i32s(10_001)),
-            "has 10001 local variables in function 2: 10000",
+            "has 10001 local variables in function 2, which exceeds the limit of 10000",
         ),
-        (format!("(func {})", "(loop)".repeat(1_001)), "has 1001 loops in function 2: 1000"),
+        (
+            format!("(func {})", "(loop)".repeat(1_001)),
+            "has 1001 loops in function 2, which exceeds the limit of 1000",
+        ),
         (
             format!("(func {}{})", "(loop ".repeat(1_001), ")".repeat(1_001)),
-            "has 1001 loops in function 2: 1000",
+            "has 1001 loops in function 2, which exceeds the limit of 1000",
         ),
         (
             format!("(func {})", "(block)".repeat(20_001)),
-            "has 20001 blocks and targets of branches in function 2: 20000",
+            "has 20001 blocks and branch targets in function 2, which exceeds the limit of 20000",
         ),
         (
             // A target that is there many times is one.
@@ -50,7 +53,7 @@ fn functions_with_too_much_of_something_are_refused_by_their_index_and_the_limit
                 (0..10_001).chain(0..10_001).map(|label| format!("{label} ")).collect::<String>(),
                 ")".repeat(10_001)
             ),
-            "has 20002 blocks and targets of branches in function 2: 20000",
+            "has 20002 blocks and branch targets in function 2, which exceeds the limit of 20000",
         ),
     ] {
         let said = refusal(&format!("{before}{function}"));
@@ -88,7 +91,7 @@ fn functions_whose_parts_are_few_but_cost_much_together_are_refused() {
         ),
     ] {
         let said = refusal(&function);
-        assert!(said.contains("units of work for the compiler in function 0"), "{said}");
+        assert!(said.contains("units of compiler work in function 0"), "{said}");
     }
 }
 
@@ -104,19 +107,22 @@ fn modules_with_too_much_of_something_are_refused() {
     };
     let import = r#"(import "synod" "log" (func (param i32 i32)))"#;
     for (parts, limit) in [
-        ("(func)".repeat(50_001), "functions: 50000 are allowed"),
-        (types(10_001), "types of functions: 10000 are allowed"),
+        ("(func)".repeat(50_001), "functions, which exceeds the limit of 50000"),
+        (types(10_001), "function types, which exceeds the limit of 10000"),
         (format!("(func (param {}))", i32s(129)), "129 parameters and results in type"),
-        (import.repeat(1_001), "it has 1001 imports: 1000"),
-        ("(global i32 (i32.const 0))".repeat(10_001), "it has 10001 global variables: 10000"),
+        (import.repeat(1_001), "it has 1001 imports, which exceeds the limit of 1000"),
+        (
+            "(global i32 (i32.const 0))".repeat(10_001),
+            "it has 10001 global variables, which exceeds the limit of 10000",
+        ),
         (
             format!("(table 1 funcref) (func $f) (elem func {})", "$f ".repeat(100_001)),
-            "it has 100001 elements of tables: 100000",
+            "it has 100001 table elements, which exceeds the limit of 100000",
         ),
         // Each of them is small enough.
         (
             format!("(func {})", "(loop)".repeat(900)).repeat(500),
-            "units of work for the compiler in functions 0 to",
+            "units of compiler work in functions 0 to",
         ),
         (
             format!(
@@ -125,7 +131,7 @@ fn modules_with_too_much_of_something_are_refused() {
                 "(if (local.get 0) (then (local.set 7 (i32.load (local.get 0)))))".repeat(2_000)
             )
             .repeat(25),
-            "units of work for the compiler in functions 0 to",
+            "units of compiler work in functions 0 to",
         ),
     ] {
         let said = refusal(&parts);

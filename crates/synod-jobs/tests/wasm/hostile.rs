@@ -59,7 +59,8 @@ fn answers_beyond_memory_are_refused() {
         (0x8000_0000, 1),
     ] {
         let said = failure(&answering(&format!("(i64.const {})", start << 32 | length)));
-        let what = format!("synod_map gave {length} bytes at {start}, beyond its memory");
+        let what =
+            format!("synod_map returned {length} bytes at {start}, outside the module's memory");
         assert_says(&said, &[&what, "on record 0", "offset 0"]);
     }
 }
@@ -77,7 +78,10 @@ fn lengths_that_lie_within_an_answer_are_refused() {
         vec![0; 7],
         [lengths(0, 0), vec![1]].concat(),
     ] {
-        assert_says(&failure(&giving(&bytes)), &["the pair that it gave at address", "bytes left"]);
+        assert_says(
+            &failure(&giving(&bytes)),
+            &["the pair that it returned at address", "is longer than the remaining"],
+        );
     }
     let (length, rest) = (
         "(i32.add (local.get $key_length) (local.get $value)))",
@@ -86,7 +90,7 @@ fn lengths_that_lie_within_an_answer_are_refused() {
     let longer = ECHO.replace(&format!("{length}{rest}"), &format!("(i32.const -1)){rest}"));
     assert_ne!(longer, ECHO);
     let said = failure(&longer);
-    assert_says(&said, &["the record that it gave at address", "on key `one`", "partition 0"]);
+    assert_says(&said, &["the record that it returned at address", "on key `one`", "partition 0"]);
 }
 
 #[test]
@@ -96,7 +100,7 @@ fn an_answer_may_overlap_the_batch_or_be_the_same_every_time() {
         "(i64.or (i64.shl (i64.extend_i32_u (local.get 0)) (i64.const 32))
             (i64.extend_i32_u (local.get 1)))",
     ));
-    assert_says(&said, &["the pair that it gave"]);
+    assert_says(&said, &["the pair that it returned"]);
     let bench = Bench::new();
     let path = bench.file("in", &b"x\n".repeat(30_000));
     let module = giving(&[&3_u32.to_le_bytes()[..], &0_u32.to_le_bytes(), b"key"].concat());
@@ -113,7 +117,7 @@ fn endless_loops_end_wherever_they_are() {
         (guest_that(forever), "synod_map"),
         (guest(&format!(r#"(func (export "synod_init") (param i32) {forever})"#)), "synod_init"),
         (guest(&format!(r#"(func (export "_initialize") {forever})"#)), "_initialize"),
-        (guest(&format!("(func $start {forever}) (start $start)")), "its start"),
+        (guest(&format!("(func $start {forever}) (start $start)")), "initialization"),
         (
             guest(&format!(
                 r#"(func (export "synod_abi") (result i32) {})"#,
@@ -144,7 +148,7 @@ fn endless_loops_end_wherever_they_are() {
         ),
     ] {
         let said = failure(&module);
-        assert_says(&said, &[&format!("{function} took longer than its time"), "timeout_ms"]);
+        assert_says(&said, &[&format!("{function} timed out"), "timeout_ms"]);
     }
 }
 
@@ -160,7 +164,7 @@ fn instructions_that_do_much_at_once_do_not_stretch_the_time() {
         ),
         &|spec| set(spec, "timeout_ms", "50"),
     );
-    assert_says(&said, &["synod_map took longer than its time"]);
+    assert_says(&said, &["synod_map timed out"]);
 }
 
 #[test]
@@ -179,10 +183,10 @@ fn memory_ends_at_the_limit_and_a_module_that_wants_more_at_once_does_not_start(
     // 128 pages are 8 MiB.
     assert_says(&said, &["the last line it logged: 8"]);
     let said = failure(&guest(r#"(memory (export "memory") 1025)"#));
-    assert_says(&said, &["its start failed", "memory"]);
+    assert_says(&said, &["initialization failed", "memory"]);
     // Two tables that are too large together are found out at the start, one before it.
     let said = failure(&guest("(table 60000 funcref) (table 60000 funcref)"));
-    assert_says(&said, &["its start failed", "table", "fix the module"]);
+    assert_says(&said, &["initialization failed", "table", "fix the module"]);
 }
 
 #[test]
@@ -202,7 +206,10 @@ fn a_machine_without_room_for_an_instance_is_to_blame_and_not_the_module() {
     let output = command.env(INSIDE, "1").output().unwrap();
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{said}");
-    assert_says(&said, &["permanent: false", "there is no room", "mmap", "run it where there is"]);
+    assert_says(
+        &said,
+        &["permanent: false", "not enough resources", "mmap", "run it on a machine with more"],
+    );
 }
 
 #[test]
@@ -238,7 +245,7 @@ fn deep_recursion_and_other_traps_are_named_with_their_function() {
         assert_says(&failure(&guest_that(body)), &["synod_map stopped with", what, "(in one)"]);
     }
     let start = guest("(func $bad unreachable) (start $bad)");
-    assert_says(&failure(&start), &["its start stopped with", "unreachable"]);
+    assert_says(&failure(&start), &["initialization stopped with", "unreachable"]);
 }
 
 #[test]
@@ -247,30 +254,33 @@ fn buffers_that_are_not_there_are_refused() {
         let said = failure(&guest(&format!(
             r#"(func (export "synod_buffer") (param i32) (result i32) (i32.const {start}))"#
         )));
-        assert_says(&said, &["synod_buffer gave", "beyond its memory"]);
+        assert_says(&said, &["synod_buffer returned", "outside the module's memory"]);
     }
     let said =
         failure(&guest(r#"(func (export "synod_buffer") (param i32) (result i32) (i32.const 0))"#));
-    assert_says(&said, &["synod_buffer has no room for a batch of 19 bytes", "on record 0"]);
+    assert_says(&said, &["synod_buffer could not allocate a batch of 19 bytes", "on record 0"]);
 }
 
 #[test]
 fn imports_do_not_reach_beyond_memory() {
     for (call, what) in [
-        ("(call $log (i32.const 0x3ffff) (i32.const 2))", "log was given 2 bytes at 262143"),
-        ("(call $log (i32.const -1) (i32.const -1))", "log was given"),
+        ("(call $log (i32.const 0x3ffff) (i32.const 2))", "log was called with 2 bytes at 262143"),
+        ("(call $log (i32.const -1) (i32.const -1))", "log was called with"),
         (
             "(call $count (i32.const 0x40001) (i32.const 0) (i64.const 1))",
-            "count was given 0 bytes",
+            "count was called with 0 bytes",
         ),
-        ("(call $count (i32.const 0) (i32.const 257) (i64.const 1))", "a counter has 257 bytes"),
+        (
+            "(call $count (i32.const 0) (i32.const 257) (i64.const 1))",
+            "a counter name of 257 bytes",
+        ),
         (
             "(drop (call $config (i32.const -1) (i32.const 1) (i32.const 0) (i32.const 0)))",
-            "config was given 1 bytes",
+            "config was called with 1 bytes",
         ),
         (
             "(drop (call $config (i32.const 0) (i32.const 1) (i32.const 0x3ffff) (i32.const 2)))",
-            "config was given room for 2 bytes at 262143",
+            "config was called with a buffer of 2 bytes at 262143",
         ),
     ] {
         let said = failure(&guest(&format!(
@@ -286,7 +296,7 @@ fn imports_do_not_reach_beyond_memory() {
 #[test]
 fn more_is_asked_for_only_where_it_can_be_had_and_only_up_to_a_limit() {
     let said = failure(&answering("(i64.const 0x80000000)"));
-    assert_says(&said, &["says that there is more, but synod_more is missing"]);
+    assert_says(&said, &["reported more output, but synod_more is not exported"]);
     // A pair of 16 MiB, again and again.
     let endless = guest(
         r#"(data (i32.const 0x20000) "\00\00\00\00\00\00\00\01")
@@ -300,7 +310,7 @@ fn more_is_asked_for_only_where_it_can_be_had_and_only_up_to_a_limit() {
         spec.memory_bytes = 64 << 20;
         set(spec, "timeout_ms", "60000");
     });
-    assert_says(&said, &["one batch gave more than"]);
+    assert_says(&said, &["the output of one batch exceeds the limit"]);
 }
 
 #[test]
@@ -350,8 +360,8 @@ fn a_task_gives_no_more_than_its_limit_or_many_times_what_it_is_handed() {
     assert_says(
         &said,
         &[
-            "it has given 1114112 bytes for the 59 bytes that it was handed",
-            "a task may give 1048576, or 16 times",
+            "it produced 1114112 bytes of output for 59 bytes of input",
+            "the limit per task is 1048576 bytes or 16 times",
             "given_mb",
         ],
     );
@@ -363,7 +373,7 @@ fn another_version_of_the_interface_is_refused() {
         let said = failure(&guest(&format!(
             r#"(func (export "synod_abi") (result i32) (i32.const {version}))"#
         )));
-        assert_says(&said, &["of the interface, this is 1"]);
+        assert_says(&said, &["but Synod supports version 1"]);
     }
 }
 
@@ -378,11 +388,14 @@ fn counts_that_are_not_eight_bytes_and_combiners_that_change_keys_are_refused() 
     for length in [0, 7, 9] {
         let module = giving(&pair(length)).replacen("(module", &format!("(module {marker}"), 1);
         let said = failure(&module);
-        assert_says(&said, &[&format!("a value of {length} bytes; a count has 8"), "on record 0"]);
+        assert_says(
+            &said,
+            &[&format!("a value of {length} bytes, but a count must be 8"), "on record 0"],
+        );
     }
     let combiner = r#"(data (i32.const 16) "\05\00\00\00\00\00\00\00other")
         (func (export "synod_combine") (param i32 i32) (result i64) (i64.const 0x100000000d))"#;
     let module = ECHO.replacen("(module", &format!("(module {combiner}"), 1);
     let said = failure_with(&module, &|spec| spec.reduces = Some(1_000));
-    assert_says(&said, &["the combiner gave key `other` of another partition"]);
+    assert_says(&said, &["the combiner returned key `other`, which belongs to another partition"]);
 }

@@ -173,7 +173,7 @@ fn a_record_that_has_no_room_in_the_module_is_named_and_can_be_skipped() {
     set(&mut spec, "memory_mb", "2");
     let error = run(&spec).unwrap_err();
     assert!(matches!(error, JobError::Task { bad_record: Some(6), .. }), "{error}");
-    assert!(error.to_string().contains("synod_buffer has no room for a batch of 31"), "{error}");
+    assert!(error.to_string().contains("synod_buffer could not allocate a batch of 31"), "{error}");
     spec.skip_bad_records = 1;
     let counters = run(&spec).unwrap().manifest.counters;
     assert_eq!((counters.bad_records_skipped, counters.reduce_records_out), (1, 2));

@@ -55,7 +55,7 @@ fn counters_add_up_saturate_and_do_not_fall() {
     assert_eq!(user["huge"], u64::MAX);
     assert_eq!(user["\u{fffd}\u{fffd}"], 1_000, "{user:?}");
     assert_eq!(lines.len(), 1_000);
-    assert_eq!(lines[0], "counter seen cannot fall by -5: ignored");
+    assert_eq!(lines[0], "counter seen cannot be decreased: ignored the amount -5");
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn a_flood_of_log_lines_is_cut_and_the_job_is_not_disturbed() {
     assert_eq!(lines[1].len(), 4_096);
     assert!(lines.len() < 100_000, "{}", lines.len());
     let last = lines.last().unwrap();
-    assert!(last.ends_with("more lines were dropped: too many for a batch"), "{last}");
+    assert!(last.ends_with("more lines were dropped: too many for one batch"), "{last}");
 }
 
 #[test]

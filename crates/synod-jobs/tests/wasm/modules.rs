@@ -23,19 +23,19 @@ fn a_module_that_does_not_speak_the_interface_is_refused_by_the_name_of_what_is_
     );
     for (module, named) in [
         ("(module)".to_owned(), "memory"),
-        ("(mod".to_owned(), "neither WebAssembly nor its text"),
+        ("(mod".to_owned(), "not valid WebAssembly in binary or text format"),
         (r#"(module (memory (export "memory") 1))"#.to_owned(), "synod_abi is missing"),
         (ECHO.replace("synod_map", "map"), "synod_map is missing"),
         (ECHO.replace("synod_reduce", "reduce"), "does not export synod_reduce"),
-        (guest(r#"(func (export "synod_redcue"))"#), "export synod_redcue has no meaning"),
-        (guest(r#"(func (export "synod_finish"))"#), "synod_finish is not a function () -> (i64)"),
-        (guest(r#"(global (export "synod_init") i32 (i32.const 0))"#), "synod_init is not"),
+        (guest(r#"(func (export "synod_redcue"))"#), "unknown export synod_redcue"),
+        (guest(r#"(func (export "synod_finish"))"#), "synod_finish must be a function () -> (i64)"),
+        (guest(r#"(global (export "synod_init") i32 (i32.const 0))"#), "synod_init must be"),
         (
             guest(
                 r#"(func (export "synod_combine_add_u64"))
                 (func (export "synod_combine") (param i32 i32) (result i64) (i64.const 0))"#,
             ),
-            "one of them is enough",
+            "export only one of them",
         ),
         (memory64, "memory64"),
         (shared, "threads"),
@@ -51,12 +51,15 @@ fn a_module_that_does_not_speak_the_interface_is_refused_by_the_name_of_what_is_
         (guest(&"(table 1 funcref)".repeat(17)), "it has 17 tables"),
         (
             guest(r#"(import "wasi_snapshot_preview1" "fd_write" (func))"#),
-            "it imports wasi_snapshot_preview1.fd_write",
+            "unknown import wasi_snapshot_preview1.fd_write",
         ),
-        (guest(r#"(import "env" "log" (func (param i32 i32)))"#), "it imports env.log"),
-        (guest(r#"(import "synod" "now" (func (result i64)))"#), "it imports synod.now"),
-        (guest(r#"(import "synod" "log" (func (param i32)))"#), "import synod.log is a function"),
-        (guest(r#"(import "synod" "log" (global i32))"#), "import synod.log is a function"),
+        (guest(r#"(import "env" "log" (func (param i32 i32)))"#), "unknown import env.log"),
+        (guest(r#"(import "synod" "now" (func (result i64)))"#), "unknown import synod.now"),
+        (
+            guest(r#"(import "synod" "log" (func (param i32)))"#),
+            "import synod.log must be a function",
+        ),
+        (guest(r#"(import "synod" "log" (global i32))"#), "import synod.log must be a function"),
     ] {
         let said = refusal(&wasm(&bench, &module, &[&path]));
         assert!(said.contains(named), "{named}: {said}");
@@ -90,7 +93,7 @@ fn options_are_checked_and_a_module_that_is_not_there_is_named() {
         ("output", "json", "lines or bare"),
         ("argument", "x", "module, hash, memory_mb"),
         ("given_mb", "0", "a number from 1 to 1048576"),
-        ("hash", "00", "its SHA-256 is"),
+        ("hash", "00", "SHA-256 mismatch"),
     ] {
         let mut spec = wasm(&bench, ECHO, &[&path]);
         set(&mut spec, option, value);
@@ -99,7 +102,7 @@ fn options_are_checked_and_a_module_that_is_not_there_is_named() {
     }
     let mut spec = wasm(&bench, ECHO, &[&path]);
     spec.options.remove("module");
-    assert!(refusal(&spec).contains("needs option `module`"));
+    assert!(refusal(&spec).contains("requires option `module`"));
     set(&mut spec, "module", bench.path("").to_str().unwrap());
     assert!(refusal(&spec).contains("not a regular file"));
     // Nobody writes to this one: whoever opened it would wait.
@@ -108,7 +111,7 @@ fn options_are_checked_and_a_module_that_is_not_there_is_named() {
     set(&mut spec, "module", pipe.to_str().unwrap());
     assert!(refusal(&spec).contains("not a regular file"));
     set(&mut spec, "module", bench.file("long", &vec![0; (16 << 20) + 1]).to_str().unwrap());
-    assert!(refusal(&spec).contains("longer than 16777216 bytes"));
+    assert!(refusal(&spec).contains("exceeds the size limit of 16777216 bytes"));
     set(&mut spec, "module", "/nowhere/x.wasm");
     let error = run(&spec).unwrap_err().to_string();
     assert!(error.contains("read module /nowhere/x.wasm"), "{error}");
@@ -124,5 +127,5 @@ fn a_submitted_job_is_held_to_the_module_that_was_there() {
     bench.file("out-1.wat", guest("").as_bytes());
     spec.output = bench.path("out-after");
     let said = refusal(&spec);
-    assert!(said.contains("its SHA-256 is") && said.contains(&spec.options["hash"]), "{said}");
+    assert!(said.contains("SHA-256 mismatch") && said.contains(&spec.options["hash"]), "{said}");
 }

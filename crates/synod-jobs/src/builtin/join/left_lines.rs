@@ -136,11 +136,9 @@ impl OnDisk {
     /// No map task is to blame for what this one has written.
     fn unreadable(&self, error: JobError) -> JobError {
         match error {
-            JobError::DamagedRun { what, .. } => JobError::io(
-                "read again",
-                &self.path,
-                io::Error::new(io::ErrorKind::InvalidData, what),
-            ),
+            JobError::DamagedRun { what, .. } => {
+                JobError::io("reread", &self.path, io::Error::new(io::ErrorKind::InvalidData, what))
+            }
             other => other,
         }
     }
@@ -227,7 +225,7 @@ mod tests {
             damaged[bytes.len() / 2] ^= 1;
             std::fs::write(file, damaged).unwrap();
             let error = lines.each(|_| ()).unwrap_err().to_string();
-            assert!(error.contains("cannot read again") && error.contains("checksum"), "{error}");
+            assert!(error.contains("cannot reread") && error.contains("checksum"), "{error}");
             std::fs::write(file, bytes).unwrap();
             progress.cancel();
             assert!(matches!(lines.each(|_| ()), Err(JobError::Cancelled)));

@@ -45,21 +45,22 @@ pub struct Join {
 
 impl NamedJob for Join {
     const NAME: &'static str = "join";
-    const ABOUT: &'static str = "lines of two inputs with the same key field: key, left, right";
+    const ABOUT: &'static str =
+        "join the lines of two inputs on a key field (output: key, left, right)";
     const OPTIONS: &'static [JobOption] = &[
         JobOption::new(
             "left",
             "PATTERN",
-            "the left side's files (fewer lines per key); others: right",
+            "left-side files, with fewer lines per key; others are right",
         ),
-        JobOption::new("left_field", "N", "the key's field on the left; default: 1"),
-        JobOption::new("right_field", "N", "the key's field on the right; default: 1"),
+        JobOption::new("left_field", "N", "key field number on the left side; default: 1"),
+        JobOption::new("right_field", "N", "key field number on the right side; default: 1"),
         SEPARATOR,
         JobOption::new("kind", "KIND", "inner, left, right or outer; default: inner"),
     ];
 
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {
-        let wanted = "a pattern that fits the files on the left";
+        let wanted = "a pattern that matches the files of the left side";
         let text = options.text("left").ok_or_else(|| options.bad("left", wanted))?;
         let left = Pattern::new(text).map_err(|_| options.bad("left", wanted))?;
         let kinds = [
@@ -112,13 +113,16 @@ impl Job for Join {
         let (left, all) = (self.left.as_str(), inputs.len());
         let Some(InputFile { path: first, .. }) = inputs.first() else { return Ok(()) };
         let why = match on_left {
-            0 => format!("fits none of the {all} input files, so nothing is on the left"),
-            fit if fit == all => format!("fits all {all} input files, so nothing is on the right"),
+            0 => format!("matches none of the {all} input files, so the left side is empty"),
+            fit if fit == all => {
+                format!("matches all {all} input files, so the right side is empty")
+            }
             _ => return Ok(()),
         };
         let what = format!(
-            "option `left` of job `join` is `{left}`, which {why}: it must fit the path of each file on the \
-             left, or the end of it from a name on, and of no other (the first file is {})",
+            "option `left` of job `join` is `{left}`, which {why}: it must match the full path or \
+             the trailing path components of each left file, and of no other file (the first file \
+             is {})",
             first.display()
         );
         Err(JobError::BadSpec { what })

@@ -15,7 +15,7 @@ use crate::reduce_input::{ReduceInput, Values};
 use crate::sink::Sink;
 use crate::task::TaskContext;
 
-const DONE: JobOption = JobOption::new(ITERATIONS, "N", "how many passes there were");
+const DONE: JobOption = JobOption::new(ITERATIONS, "N", "number of completed passes");
 
 fn done(options: &Options<'_>) -> Result<u64, JobError> {
     Ok(options.number(DONE.name, 0..=u64::MAX)?.unwrap_or(0))

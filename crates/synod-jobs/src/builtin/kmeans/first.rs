@@ -34,7 +34,7 @@ impl NamedJob for KMeansStart {
 
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {
         let k = options.number(K.name, 1..=MAX_K)?;
-        let k = k.ok_or_else(|| options.bad(K.name, "how many clusters"))?;
+        let k = k.ok_or_else(|| options.bad(K.name, "the number of clusters"))?;
         let seed = options.number(SEED.name, 0..=u64::MAX)?.unwrap_or(0);
         Ok(KMeansStart { k, seed, columns: Columns::from_options(options)? })
     }

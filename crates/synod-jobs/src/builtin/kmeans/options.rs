@@ -6,9 +6,13 @@ use crate::named_job::JobOption;
 pub(super) const ITERATIONS: &str = "iterations";
 
 pub(super) const K: JobOption =
-    JobOption::new("k", "N", "how many clusters; needed without centres");
+    JobOption::new("k", "N", "number of clusters; required unless `centres` is set");
 pub(super) const SEED: JobOption =
-    JobOption::new("seed", "N", "draws the first centres; default: 0");
-pub(super) const SEPARATOR: JobOption =
-    JobOption::new("separator", "BYTES", "what separates numbers; default: ; or , or blanks");
-pub(super) const CENTRES: JobOption = JobOption::new("centres", "1,2;3,4", "the first centres");
+    JobOption::new("seed", "N", "random seed for choosing the initial centers; default: 0");
+pub(super) const SEPARATOR: JobOption = JobOption::new(
+    "separator",
+    "BYTES",
+    "separator between numbers; default: ; or , or whitespace",
+);
+pub(super) const CENTRES: JobOption =
+    JobOption::new("centres", "1,2;3,4", "initial cluster centers");

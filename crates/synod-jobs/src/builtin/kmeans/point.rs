@@ -50,7 +50,7 @@ pub(super) struct Centres {
 impl Centres {
     /// Those of the option of that name.
     pub(super) fn from_options(options: &Options<'_>) -> Result<Centres, JobError> {
-        let wanted = "points of as many numbers each, as in 1,2;3,4";
+        let wanted = "points with the same number of coordinates, such as 1,2;3,4";
         let bad = || options.bad(CENTRES.name, wanted);
         let text = options.text(CENTRES.name).ok_or_else(bad)?;
         let points: Option<Vec<Vec<f64>>> = text.split(';').map(read).collect();
@@ -62,14 +62,15 @@ impl Centres {
         let dimensions = points.first().map_or(0, Vec::len);
         if let Some(other) = points.iter().find(|point| point.len() != dimensions) {
             return Err(format!(
-                "points of {dimensions} and of {} numbers cannot be clustered together",
+                "points with {dimensions} and {} coordinates cannot be clustered together",
                 other.len()
             ));
         }
         let numbers = points.concat();
         if numbers.len() > MAX_NUMBERS {
             return Err(format!(
-                "{} centres of {dimensions} numbers: all together may have {MAX_NUMBERS}",
+                "{} centers with {dimensions} coordinates each exceed the limit of {MAX_NUMBERS} \
+                 coordinates in total",
                 points.len()
             ));
         }

@@ -38,9 +38,12 @@ impl Rounds {
         let given = options.text(CENTRES.name).is_some();
         let given = given.then(|| Centres::from_options(&options)).transpose()?;
         let k = match (options.number(K.name, 1..=MAX_K)?, &given) {
-            (None, None) => return Err(options.bad(K.name, "how many clusters")),
+            (None, None) => return Err(options.bad(K.name, "the number of clusters")),
             (Some(k), Some(given)) if k != given.count() => {
-                return Err(options.bad(K.name, &format!("{}, as many as centres", given.count())));
+                return Err(options.bad(
+                    K.name,
+                    &format!("{}, the number of points in `centres`", given.count()),
+                ));
             }
             (k, given) => given.as_ref().map_or(k.unwrap_or(0), Centres::count),
         };
@@ -100,8 +103,9 @@ impl Rounds {
             let counted = &before.summary.manifest.counters;
             let malformed = counted.user.get(MALFORMED).copied().unwrap_or(0);
             let what = format!(
-                "{} clusters of only {} different points: ask for fewer, or look at the separator and at \
-                 how numbers are written ({malformed} of {} lines are no points)",
+                "cannot form {} clusters from only {} distinct points: request fewer clusters, or \
+                 check the separator and the number format ({malformed} of {} lines are not valid \
+                 points)",
                 self.k,
                 lines.len(),
                 counted.map_records_in
@@ -163,15 +167,15 @@ impl Passes for Rounds {
 impl NamedJob for KMeans {
     const NAME: &'static str = "k-means";
     const ABOUT: &'static str =
-        "clusters of points, a line of numbers each: cluster, points, centre";
+        "cluster points, one line of numbers each (output: cluster, points, center)";
     const OPTIONS: &'static [JobOption] = &[
         K,
         SEED,
         CENTRES,
         SEPARATOR,
-        JobOption::new("iterations", "N", "passes at most; default: 20"),
-        JobOption::new("epsilon", "X", "enough if no centre moves further; default: 0"),
-        JobOption::new("assign", "true", "cluster and line of each point, centres in a file"),
+        JobOption::new("iterations", "N", "maximum number of passes; default: 20"),
+        JobOption::new("epsilon", "X", "stop when no center moves further than X; default: 0"),
+        JobOption::new("assign", "true", "output each line with its cluster; centers go to a file"),
     ];
 
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {

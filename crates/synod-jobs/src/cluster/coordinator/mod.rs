@@ -268,7 +268,7 @@ impl Coordinator {
             still.1 = now;
         }
         (now.saturating_sub(still.1) >= limit).then(|| {
-            format!("nothing has happened for {} s: no worker takes a task", limit.as_secs())
+            format!("the job has been idle for {} s: no worker is accepting tasks", limit.as_secs())
         })
     }
 
@@ -305,8 +305,8 @@ impl Coordinator {
     pub fn commit_unanswered(&self, id: &JobId, view: &View, job: &Stamped<JobRecord>) -> Change {
         let output = job.record.spec.output.display();
         let why = format!(
-            "publishing the output neither moves nor ends, and may still go on: look at {output} and \
-             remove it before another job writes there"
+            "publishing the output has stalled and may still be running: check {output} and remove \
+             it before another job writes there"
         );
         self.finished(id, view, job, JobState::Failed(why))
     }

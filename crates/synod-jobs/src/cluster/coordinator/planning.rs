@@ -65,16 +65,16 @@ impl Coordinator {
         if maps * u64::from(plan.reduces) > MAX_SECTIONS {
             let reduces = plan.reduces;
             return Err(format!(
-                "{maps} splits times {reduces} reduce tasks are more than {MAX_SECTIONS} pieces \
-                 for a cluster: use larger splits or fewer reduce tasks"
+                "{maps} splits times {reduces} reduce tasks exceeds the limit of {MAX_SECTIONS} \
+                 map output sections on a cluster: use larger splits or fewer reduce tasks"
             ));
         }
         let text = encode(plan).map_err(|error| format!("the plan cannot be stored: {error}"))?;
         if text.len() > MAX_PLAN_BYTES {
             let bytes = text.len();
             return Err(format!(
-                "the plan takes {bytes} bytes, at most {MAX_PLAN_BYTES} can be stored: name fewer \
-                 inputs, or use larger splits"
+                "the job plan of {bytes} bytes exceeds the limit of {MAX_PLAN_BYTES} bytes: \
+                 specify fewer inputs, or use larger splits"
             ));
         }
         let text = Bytes::from(text);

@@ -138,7 +138,7 @@ fn an_attempt_with_more_to_tell_than_its_record_can_hold_fails_for_good_and_says
     assert!(!desk.job().is_claimed(held.task));
     assert_eq!(desk.settle(), Some(Work::Clean));
     let why = desk.ended_why();
-    assert!(why.contains("10000 side files and counted under 3 names"), "{why}");
+    assert!(why.contains("10000 side files and 3 counters"), "{why}");
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn a_task_with_more_failures_than_its_record_can_hold_ends_the_job() {
     let after = full.failed(failure, true);
     assert!(encode(&after).unwrap().len() <= MAX_TASK_BYTES);
     let why = &after.fatal_failure(MANY).unwrap().message;
-    assert!(why.contains("60000 records left out") && why.ends_with("it broke"), "{why}");
+    assert!(why.contains("60000 skipped records") && why.ends_with("it broke"), "{why}");
 }
 
 /// More than any task is tried here.

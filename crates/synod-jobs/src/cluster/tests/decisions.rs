@@ -87,7 +87,7 @@ fn workers_with_another_program_are_left_out_and_named() {
     assert_eq!(desk.settle(), None);
     desk.now += limits().no_worker;
     assert_eq!(desk.settle(), Some(Work::Clean));
-    assert!(desk.ended_why().contains("n3 runs another program (2-cd, not 1-ab)"));
+    assert!(desk.ended_why().contains("n3 runs a different build (2-cd, expected 1-ab)"));
 }
 
 #[test]

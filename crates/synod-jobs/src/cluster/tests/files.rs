@@ -367,7 +367,11 @@ fn a_block_with_a_good_checksum_and_no_whole_pairs_is_the_fault_of_its_map_outpu
                 Ok(_) => assert_eq!(fetch.0, good.0),
                 Err(AttemptError::Unreadable(map, report)) => {
                     assert_eq!((map, fetch.0), (TaskId::map(0), bad.0));
-                    assert!(report.message.contains("whole pairs"), "{}", report.message);
+                    assert!(
+                        report.message.contains("incomplete key-value pair"),
+                        "{}",
+                        report.message
+                    );
                 }
                 other => panic!("{other:?}"),
             }

@@ -119,7 +119,7 @@ fn a_job_of_another_program_is_planned_by_that_one_and_ends_if_nobody_runs_it() 
     desk.now += limits().no_worker;
     let Planner::Nobody(Some(end)) = planner(&mut desk, BUILD) else { panic!("it ends") };
     assert!(desk.store.apply(end));
-    let why = "no worker can take the job: n1 runs another program (1-ab, not other)";
+    let why = "no worker can run the job: n1 runs a different build (1-ab, expected other)";
     assert_eq!(desk.ended_why(), why);
     assert_eq!(desk.settle(), Some(Work::Clean));
 }
@@ -376,7 +376,7 @@ fn a_job_may_wait_behind_another_for_any_time_but_not_for_workers_that_have_room
     assert_eq!(desk.settle(), None, "there was room for five minutes");
     desk.now += limits().stall * 2;
     desk.settle();
-    assert!(desk.ended_why().contains("no worker takes a task"), "{}", desk.ended_why());
+    assert!(desk.ended_why().contains("no worker is accepting tasks"), "{}", desk.ended_why());
 }
 
 /// Two jobs with these outputs, as far as both can be before either knows of the other.

@@ -76,7 +76,7 @@ impl Arguments {
             };
             match (option.kind, seen_specific) {
                 (OptionKind::Generic, Some(specific)) => arguments.warnings.push(format!(
-                    "-{} stands behind -{specific}: Hadoop wants generic options first",
+                    "-{} comes after -{specific}: Hadoop requires generic options to come first",
                     option.name
                 )),
                 (OptionKind::Streaming, None) => seen_specific = Some(option.name),

@@ -36,8 +36,10 @@ pub fn notices(arguments: &Arguments, properties: &Properties) -> Vec<String> {
     }
     notices.extend(about_debug_scripts(arguments, properties));
     if arguments.has("libjars") {
-        notices
-            .push("-libjars: tasks find these files as those of -files; no Java runs here".into());
+        notices.push(
+            "-libjars: these files are shipped to tasks as with -files; Synod does not run Java"
+                .into(),
+        );
     }
     let mut without_effect = without_effect(properties);
     without_effect.retain(|name| !DEBUG_PROPERTIES.contains(name));
@@ -46,7 +48,7 @@ pub fn notices(arguments: &Arguments, properties: &Properties) -> Vec<String> {
     }
     let named = [
         ("properties that have no effect here", without_effect),
-        ("properties not interpreted", not_interpreted(properties)),
+        ("properties that Synod does not interpret", not_interpreted(properties)),
     ];
     for (what, names) in named {
         if !names.is_empty() {
@@ -63,14 +65,14 @@ fn about_debug_scripts(arguments: &Arguments, properties: &Properties) -> Option
     let set = DEBUG_PROPERTIES.iter().filter(|name| properties.raw(name).is_some());
     let asked: Vec<String> = asked.chain(set.map(|name| (*name).to_owned())).collect();
     let how = if arguments.has("endpoints") {
-        "`synod jobs logs` has the lines of failed attempts"
+        "`synod jobs logs` shows the logs of failed attempts"
     } else {
-        "--only-maps runs a map task alone, for a debugger"
+        "--only-maps runs a single map task for debugging"
     };
     (!asked.is_empty()).then(|| {
         format!(
-            "no debug script is run ({}): the error of a failed task ends with the last lines of its \
-             stderr, and {how}",
+            "debug scripts are not run ({}): the error message of a failed task includes the last \
+             lines of its stderr, and {how}",
             asked.join(", ")
         )
     })
@@ -114,12 +116,14 @@ mod tests {
             of(line, &pairs),
             [
                 "options that have no effect here: -fs, -background",
-                "no debug script is run (-mapdebug): the error of a failed task ends with the last \
-                 lines of its stderr, and --only-maps runs a map task alone, for a debugger",
-                "-libjars: tasks find these files as those of -files; no Java runs here",
+                "debug scripts are not run (-mapdebug): the error message of a failed task \
+                 includes the last lines of its stderr, and --only-maps runs a single map task for \
+                 debugging",
+                "-libjars: these files are shipped to tasks as with -files; Synod does not run \
+                 Java",
                 "properties that have no effect here: mapreduce.task.io.sort.factor, mapreduce.task.io.sort.mb, \
                  mapreduce.job.priority",
-                "properties not interpreted: my.own",
+                "properties that Synod does not interpret: my.own",
             ]
         );
         let pairs = [("mapreduce.job.priority", "HIGH")];

@@ -68,13 +68,18 @@ pub(super) fn only_maps(arguments: &Arguments) -> Result<Option<BTreeSet<u32>>, 
     for list in arguments.values("only-maps") {
         for number in list.split(',') {
             let Ok(number) = number.trim().parse() else {
-                return bad(format!("--only-maps {list}: write numbers of map tasks, from 0"));
+                return bad(format!(
+                    "--only-maps {list}: expected map task numbers, starting at 0"
+                ));
             };
             wanted.insert(number);
         }
     }
     if !wanted.is_empty() && arguments.has("endpoints") {
-        return bad("--only-maps runs map tasks in this process: leave --endpoints out".to_owned());
+        return bad(
+            "--only-maps runs map tasks in this process and cannot be used with --endpoints"
+                .to_owned(),
+        );
     }
     Ok((!wanted.is_empty()).then_some(wanted))
 }
@@ -84,12 +89,14 @@ fn memory(arguments: &Arguments) -> Result<Option<u64>, JobError> {
     let bad = |what: String| Err(JobError::BadSpec { what });
     let in_mib = number_of::<u64>(arguments, "memory-mib")?;
     match (arguments.value("memory"), in_mib) {
-        (Some(_), Some(_)) => bad("--memory and --memory-mib are the same: give one".to_owned()),
+        (Some(_), Some(_)) => {
+            bad("--memory and --memory-mib set the same limit: specify only one".to_owned())
+        }
         (Some(size), None) => match parse_memory(size) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(why) => bad(format!("--memory: {why}")),
         },
-        (None, Some(0)) => bad("--memory-mib 0: 1 is the least".to_owned()),
+        (None, Some(0)) => bad("--memory-mib 0: the minimum is 1".to_owned()),
         (None, Some(mib)) => Ok(Some(mib.saturating_mul(1 << 20))),
         (None, None) => Ok(None),
     }
@@ -102,7 +109,7 @@ fn number_of<T: std::str::FromStr>(
     let Some(text) = arguments.value(name) else { return Ok(None) };
     match text.parse() {
         Ok(number) => Ok(Some(number)),
-        Err(_) => Err(JobError::BadSpec { what: format!("--{name} {text}: write a number") }),
+        Err(_) => Err(JobError::BadSpec { what: format!("--{name} {text}: expected a number") }),
     }
 }
 
@@ -118,9 +125,9 @@ fn priority(properties: &Properties) -> Result<Priority, JobError> {
 fn percent(properties: &Properties, name: &str) -> Result<u32, JobError> {
     match properties.number::<i32>(name)?.unwrap_or(0) {
         percent @ 0.. => Ok(percent.min(100).unsigned_abs()),
-        percent => {
-            Err(JobError::BadSpec { what: format!("property {name}: {percent} is no percentage") })
-        }
+        percent => Err(JobError::BadSpec {
+            what: format!("property {name}: invalid percentage {percent}"),
+        }),
     }
 }
 
@@ -176,7 +183,9 @@ fn long_records(properties: &Properties) -> Result<Option<LongRecords>, JobError
         "skip" => Ok(Some(LongRecords::Skip)),
         "truncate" => Ok(Some(LongRecords::Truncate)),
         other => Err(JobError::BadSpec {
-            what: format!("property {LONG_RECORDS}: it is fail, skip or truncate, not `{other}`"),
+            what: format!(
+                "property {LONG_RECORDS}: expected fail, skip or truncate, not `{other}`"
+            ),
         }),
     }
 }
@@ -194,7 +203,7 @@ fn codec(properties: &Properties) -> Result<Option<Codec>, JobError> {
         "BZip2Codec" | "bzip2" => Ok(Some(Codec::Bz2)),
         "ZStandardCodec" | "zstandard" => Ok(Some(Codec::Zst)),
         _ => Err(JobError::BadSpec {
-            what: format!("codec {name}: GzipCodec, BZip2Codec and ZStandardCodec are known"),
+            what: format!("unsupported codec {name}: use GzipCodec, BZip2Codec or ZStandardCodec"),
         }),
     }
 }

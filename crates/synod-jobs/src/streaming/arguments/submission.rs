@@ -109,7 +109,7 @@ fn given_properties(arguments: &Arguments, outside: &Outside<'_>) -> Result<Prop
     for pair in arguments.values("jobconf") {
         match pair.split_once('=') {
             Some((name, value)) => properties.set(name, value),
-            None => return bad(format!("-jobconf {pair}: write name=value")),
+            None => return bad(format!("-jobconf {pair}: expected name=value")),
         }
     }
     properties.drop_empty();
@@ -291,7 +291,9 @@ impl Builder<'_> {
             if self.properties.get(class).is_some()
                 || self.properties.raw("stream.recordreader.class").is_some()
             {
-                return bad("-input kv://..: keys and values need no -inputformat".to_owned());
+                return bad("-input kv://..: key-value input cannot be used with -inputformat or \
+                            -inputreader"
+                    .to_owned());
             }
             self.properties.set(class, InputClass::Pairs.full_name());
         }

@@ -7,15 +7,15 @@ use super::options::{OPTIONS, OptionKind};
 pub fn text(help: Help) -> String {
     let mut text = String::from(
         "Usage: synod streaming [generic options] [options]\n\
-         Takes the argument list of Hadoop Streaming as it is.\n\nOptions:\n",
+         Accepts the same arguments as Hadoop Streaming.\n\nOptions:\n",
     );
     list(&mut text, OptionKind::Streaming);
     text.push_str("\nGeneric options:\n");
     list(&mut text, OptionKind::Generic);
-    text.push_str("\nOptions that Hadoop does not have:\n");
+    text.push_str("\nSynod-specific options:\n");
     list(&mut text, OptionKind::Own);
     match help {
-        Help::Short => text.push_str("\nMore with -info.\n"),
+        Help::Short => text.push_str("\nUse -info for more details.\n"),
         Help::Long => text.push_str(DETAILS),
     }
     text
@@ -34,39 +34,40 @@ fn list(text: &mut String, kind: OptionKind) {
 }
 
 const DETAILS: &str = "
-What a command reads and prints:
-  A mapper reads the lines of its part of the input. Of each line that it prints, what stands
-  before the first tab is the key. A reducer reads key, tab and value on a line for each pair,
-  keys in order; what it prints is written to part-00000 and so on. A line without a tab gets
-  one at its end.
-  Commands are split at blanks, with ' and \" as quotes; no shell runs, so there are no pipes.
-  `reporter:counter:group,name,1` and `reporter:status:text` on stderr count and tell.
+Command input and output:
+  A mapper reads the lines of its input split. In each line that it prints, the text before the
+  first tab is the key. A reducer reads one line per pair (key, tab, value), sorted by key; its
+  output is written to part-00000 and so on. A tab is appended to a line that has none.
+  Commands are split at spaces, with ' and \" as quotes. No shell is used, so pipes do not work.
+  Print `reporter:counter:group,name,1` to stderr to increment a counter, and
+  `reporter:status:text` to set the task status.
 
-Properties that are often set (-D name=value; old names are known, too):
+Common properties (-D name=value; deprecated names are also accepted):
   mapreduce.job.reduces=10                        number of part files
-  mapreduce.job.name=..                           what people call the job
-  mapreduce.task.timeout=600000                   milliseconds without progress; 0: for ever
-  stream.num.map.output.key.fields=2              the key is what stands before the second tab
-  stream.map.output.field.separator=,             another separator than a tab
+  mapreduce.job.name=..                           display name of the job
+  mapreduce.task.timeout=600000                   milliseconds without progress; 0: no timeout
+  stream.num.map.output.key.fields=2              the key is the text before the second tab
+  stream.map.output.field.separator=,             field separator to use instead of a tab
   mapreduce.partition.keypartitioner.options=-k1,1      with KeyFieldBasedPartitioner
   mapreduce.partition.keycomparator.options=-k2,2nr     with KeyFieldBasedComparator, set by
   mapreduce.job.output.key.comparator.class=KeyFieldBasedComparator
-  textinputformat.record.delimiter=..             what ends a record of the input
+  textinputformat.record.delimiter=..             delimiter of input records
   mapreduce.output.fileoutputformat.compress=true       with ..compress.codec=GzipCodec
-  stream.non.zero.exit.is.failure=false           any exit code is fine
-  mapreduce.input.linerecordreader.line.maxlength=9999  longer lines are left out
-  synod.streaming.long.records=truncate           ..or cut (truncate), or fail the job (fail)
-  mapreduce.map.skip.maxrecords=1                 leave out records that the mapper fails on
-  synod.streaming.unread.input.is.failure=false   a command may stop reading early
-  synod.streaming.compatible=false                no carriage returns or byte order marks are cut,
-                                                  and a reducer without input may print
+  stream.non.zero.exit.is.failure=false           accept any exit code
+  mapreduce.input.linerecordreader.line.maxlength=9999  skip longer lines
+  synod.streaming.long.records=truncate           truncate them instead, or fail the job (fail)
+  mapreduce.map.skip.maxrecords=1                 skip records that the mapper fails on
+  synod.streaming.unread.input.is.failure=false   allow a command to stop reading early
+  synod.streaming.compatible=false                keep carriage returns, byte order marks and
+                                                  the output of a reducer that had no input
 
-Files: -files a.py,words.txt#w puts a.py and w into the working folder of each task, which is first
-  on the search path. hdfs:// paths are below the folder that SYNOD_HDFS_ROOT names.
+Files: -files a.py,words.txt#w puts a.py and w in each task's working directory, which is first on
+  the search path. hdfs:// paths are resolved under the directory set in SYNOD_HDFS_ROOT.
 
-On an engine of yours: --on hadoop starts Hadoop's own `mapred streaming` (of HADOOP_HOME, or PATH)
-  with the same words; --on spark starts `spark-submit` (of SPARK_HOME, PATH, or a Python
-  environment) with a program that does the same. What would change the answer is refused by name.
+Other engines: --on hadoop runs Hadoop's `mapred streaming` (from HADOOP_HOME or PATH) with the
+  same arguments. --on spark runs `spark-submit` (from SPARK_HOME, PATH or a Python environment)
+  with an equivalent program. Settings that would change the result are rejected with an error
+  that names them.
 
 Example:
   synod streaming -files wc.py -input logs/*.gz -output counts \\

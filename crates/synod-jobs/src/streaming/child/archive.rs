@@ -36,10 +36,10 @@ impl Default for Limits {
 pub fn unpack(path: &Path, folder: &Path, limits: &Limits) -> Result<(), JobError> {
     let bad = |error: io::Error| {
         if is_of_this_machine(&error) {
-            return JobError::io("unpack", path, error);
+            return JobError::io("extract", path, error);
         }
         JobError::Task {
-            message: format!("archive {} cannot be unpacked: {error}", path.display()),
+            message: format!("archive {} cannot be extracted: {error}", path.display()),
             permanent: true,
             bad_record: None,
         }
@@ -69,7 +69,9 @@ pub fn unpack(path: &Path, folder: &Path, limits: &Limits) -> Result<(), JobErro
     } else if ends(&[".tzst", ".tar.zst"]) {
         zstd::Decoder::with_buffer(buffered).and_then(|tar| unpack_tar(tar, &mut target))
     } else {
-        Err(wrong("its name ends with none of .zip, .jar, .tar, .tgz, .tar.gz, .tar.bz2, .tar.zst"))
+        Err(wrong(
+            "the file name must end with .zip, .jar, .tar, .tgz, .tar.gz, .tar.bz2 or .tar.zst",
+        ))
     };
     unpacked.and_then(|()| target.make_links()).map_err(bad)
 }
@@ -98,21 +100,21 @@ fn unpack_tar(reader: impl Read, target: &mut Target) -> io::Result<()> {
     for entry in archive.entries()? {
         let mut entry = entry?;
         let name = String::from_utf8(entry.path_bytes().into_owned())
-            .map_err(|_| wrong("a name in it is not UTF-8"))?;
+            .map_err(|_| wrong("an entry name is not valid UTF-8"))?;
         let kind = entry.header().entry_type();
         let mode = entry.header().mode().ok();
         if kind.is_dir() {
             target.folder(&name)?;
         } else if kind.is_symlink() {
-            let leads_to = entry.link_name()?.ok_or_else(|| wrong("a link without a target"))?;
+            let leads_to = entry.link_name()?.ok_or_else(|| wrong("a link has no target"))?;
             target.link(&name, &leads_to)?;
         } else if kind.is_hard_link() {
-            let leads_to = entry.link_name()?.ok_or_else(|| wrong("a link without a target"))?;
+            let leads_to = entry.link_name()?.ok_or_else(|| wrong("a link has no target"))?;
             target.same_file(&name, &leads_to)?;
         } else if kind.is_file() || kind.is_contiguous() || kind.is_gnu_sparse() {
             target.file(&name, mode, &mut entry)?;
         } else if !kind.is_pax_global_extensions() {
-            return Err(wrong(&format!("`{name}` in it is no file, folder or link")));
+            return Err(wrong(&format!("entry `{name}` is not a file, directory or link")));
         }
     }
     Ok(())
@@ -146,7 +148,7 @@ impl Target {
                 Ok(_) => {
                     return Err(io::Error::new(
                         io::ErrorKind::AlreadyExists,
-                        "an entry in it lies below one that is no folder but exists",
+                        "the parent of an entry already exists and is not a directory",
                     ));
                 }
                 Err(_) => std::fs::create_dir(&made)?,
@@ -162,14 +164,15 @@ impl Target {
         let copied = io::copy(&mut content.take(allowed + 1), &mut file)?;
         self.bytes += copied;
         if copied > allowed {
-            return Err(wrong("it unpacks to too much"));
+            return Err(wrong("the extracted data exceeds the size limit"));
         }
         Ok(())
     }
 
     /// A hard link within the archive becomes a copy.
     fn same_file(&mut self, name: &str, leads_to: &Path) -> io::Result<()> {
-        let leads_to = leads_to.to_str().ok_or_else(|| wrong("a name in it is not UTF-8"))?;
+        let leads_to =
+            leads_to.to_str().ok_or_else(|| wrong("an entry name is not valid UTF-8"))?;
         let source = self.place(leads_to)?;
         let mode = std::fs::symlink_metadata(&source)?.permissions().mode();
         self.file(name, Some(mode), &mut File::open(&source)?)
@@ -188,7 +191,7 @@ impl Target {
                 Component::RootDir | Component::Prefix(_) => i64::MIN / 2,
             };
             if depth < 0 {
-                return Err(wrong(&format!("the link `{name}` in it leads out of it")));
+                return Err(wrong(&format!("link `{name}` points outside the archive")));
             }
         }
         self.links.push((place, leads_to.to_owned()));
@@ -208,7 +211,7 @@ impl Target {
         for (place, _) in &self.links {
             match place.canonicalize() {
                 Ok(real) if real.starts_with(&root) => {}
-                Ok(_) => return Err(wrong("a link in it leads out of it")),
+                Ok(_) => return Err(wrong("a link points outside the archive")),
                 // It leads nowhere, or in a circle.
                 Err(_) => {}
             }
@@ -235,11 +238,11 @@ impl Target {
             match component {
                 Component::Normal(part) => path.push(part),
                 Component::CurDir => {}
-                _ => return Err(wrong(&format!("`{name}` in it leads out of it"))),
+                _ => return Err(wrong(&format!("entry `{name}` points outside the archive"))),
             }
         }
         if name.contains('\0') || (path.components().count() == before && !name.ends_with('/')) {
-            return Err(wrong(&format!("`{}` in it is no name", name.escape_debug())));
+            return Err(wrong(&format!("invalid entry name `{}`", name.escape_debug())));
         }
         Ok(path)
     }

@@ -64,7 +64,7 @@ impl JobFolder {
         let metadata = source.metadata().map_err(|error| match error.kind() {
             // Another machine may have it.
             io::ErrorKind::NotFound => JobError::Task {
-                message: format!("the job's file {} does not exist", source.display()),
+                message: format!("job file {} does not exist", source.display()),
                 permanent: false,
                 bad_record: None,
             },
@@ -78,7 +78,7 @@ impl JobFolder {
         let target = folder.join(&file.name);
         std::fs::copy(&source, &target).map_err(|error| JobError::io("copy", &source, error))?;
         std::fs::set_permissions(&target, PermissionsExt::from_mode(0o555))
-            .map_err(|error| JobError::io("set the mode of", &target, error))?;
+            .map_err(|error| JobError::io("set permissions on", &target, error))?;
         Ok(target)
     }
 

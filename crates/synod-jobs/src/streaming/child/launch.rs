@@ -134,8 +134,8 @@ fn make_executable(file: &Path) {
 pub enum LaunchError {
     /// There is no such program.
     #[error(
-        "there is no program `{name}`, neither in the task's folder nor on PATH: ship it by \
-         -files {name}, or give its whole path"
+        "program `{name}` was not found in the task's working directory or on PATH: ship it with \
+         -files {name}, or specify its full path"
     )]
     NotFound {
         /// As it was named.
@@ -156,8 +156,12 @@ fn advice(error: &io::Error) -> &'static str {
         io::ErrorKind::ArgumentListTooLong => {
             "; the properties in its environment are too long: set stream.jobconf.truncate.limit"
         }
-        io::ErrorKind::NotFound => "; does the first line of the script name an interpreter here?",
-        io::ErrorKind::PermissionDenied => "; is it executable, on a file system that allows it?",
+        io::ErrorKind::NotFound => {
+            "; check that the interpreter in the script's #! line is installed"
+        }
+        io::ErrorKind::PermissionDenied => {
+            "; check that it is executable and that its file system allows execution"
+        }
         _ if is_no_program(error) => "; a script needs a first line like #!/bin/sh",
         _ => "",
     }

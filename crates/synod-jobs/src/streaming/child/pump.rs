@@ -181,7 +181,9 @@ impl<'a> Command<'a> {
             if self.most_for_children().is_none_or(|most| silence < most) {
                 return;
             }
-            self.task.log.line(b"[a child of the command held its input; it was ended]");
+            self.task
+                .log
+                .line(b"[a child process of the command kept its input open and was terminated]");
             // First, lest it take the end of the pipe for that of the input, and print nonsense.
             let _ = self.group.end();
         }
@@ -240,7 +242,7 @@ impl<'a> Command<'a> {
             self.pass_idle(TICK)?;
         }
         let status = self.group.end().map_err(|error| JobError::Task {
-            message: format!("the command's end was not seen: {error}"),
+            message: format!("cannot get the exit status of the command: {error}"),
             permanent: false,
             bad_record: None,
         })?;
@@ -263,7 +265,9 @@ impl<'a> Command<'a> {
             let most = self.most_for_children();
             let left = most.map_or(TICK, |most| most.saturating_sub(since_end));
             if left.is_zero() {
-                self.task.log.line(b"[a child of the command held its output; it was ended]");
+                self.task.log.line(
+                    b"[a child process of the command kept its output open and was terminated]",
+                );
                 return Ok(());
             }
             let waited = self.turn_and_measure(false, TICK.min(left), take)?;
@@ -368,15 +372,16 @@ impl<'a> Command<'a> {
     fn without_progress(&self, seconds: f64) -> String {
         if self.group.ended_with().is_none() {
             return format!(
-                "the command made no progress for {seconds} s and was ended: let it print or report \
-                 something, or raise mapreduce.task.timeout"
+                "the command made no progress for {seconds} s and was terminated: make it print \
+                 output or report its status, or raise mapreduce.task.timeout"
             );
         }
         let pipes = [self.stdout.as_ref().map(AsFd::as_fd), self.stderr.as_ref().map(AsFd::as_fd)];
         format!(
-            "the command has ended, but {} held its output and printed nothing for {seconds} s: let \
-             the command wait for it or start it with >/dev/null 2>&1, raise \
-             mapreduce.task.timeout, or say by stream.joindelay.milli how long such output is waited for",
+            "the command has exited, but {} kept its output open and printed nothing for {seconds} \
+             s: make the command wait for that process or start it with >/dev/null 2>&1, raise \
+             mapreduce.task.timeout, or set stream.joindelay.milli to limit the wait for such \
+             output",
             holders(pipes.into_iter().flatten())
         )
     }
@@ -417,7 +422,7 @@ impl<'a> Command<'a> {
                 Ok(None) => return Ok(()),
                 Err(error) => {
                     return Err(JobError::Task {
-                        message: format!("the command printed what cannot be used: {error}"),
+                        message: format!("the command produced invalid output: {error}"),
                         permanent: false,
                         bad_record: None,
                     });

@@ -65,7 +65,7 @@ fn read(text: &str) -> Result<Vec<Property>, String> {
     let mut seen_root = false;
     loop {
         let event = reader.read_event().map_err(|error| {
-            format!("no well-formed XML at byte {}: {error}", reader.error_position())
+            format!("malformed XML at byte {}: {error}", reader.error_position())
         })?;
         match event {
             Event::Start(tag) => {
@@ -96,9 +96,9 @@ fn read(text: &str) -> Result<Vec<Property>, String> {
                 add_text(&open, &mut property, &of_reference(&reference)?);
             }
             Event::Eof if !open.is_empty() => {
-                return Err(format!("the file ends within <{}>", open[open.len() - 1]));
+                return Err(format!("unexpected end of file inside <{}>", open[open.len() - 1]));
             }
-            Event::Eof if !seen_root => return Err("there is no <configuration> in it".to_owned()),
+            Event::Eof if !seen_root => return Err("no <configuration> element found".to_owned()),
             Event::Eof => return Ok(found),
             Event::Comment(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
             Event::Empty(_) => {}
@@ -108,13 +108,13 @@ fn read(text: &str) -> Result<Vec<Property>, String> {
 
 fn check_place(open: &[String], name: &str, seen_root: bool) -> Result<(), String> {
     if open.len() >= MAX_DEPTH {
-        return Err(format!("<{name}> is nested too deep"));
+        return Err(format!("<{name}> is nested too deeply"));
     }
     if name.ends_with("include") {
-        return Err("it includes another file: name both by -conf".to_owned());
+        return Err("including another file is not supported: pass each file with -conf".to_owned());
     }
     if open.is_empty() && (name != "configuration" || seen_root) {
-        return Err(format!("<{name}> where one <configuration> should be"));
+        return Err(format!("unexpected <{name}>: expected a single <configuration> root element"));
     }
     Ok(())
 }
@@ -163,7 +163,7 @@ fn of_reference(reference: &BytesRef<'_>) -> Result<String, String> {
         "amp" => Ok("&".to_owned()),
         "quot" => Ok("\"".to_owned()),
         "apos" => Ok("'".to_owned()),
-        other => Err(format!("&{other}; is not an entity of plain XML")),
+        other => Err(format!("&{other}; is not a predefined XML entity")),
     }
 }
 

@@ -84,7 +84,7 @@ impl Properties {
         match value.trim().parse() {
             Ok(number) => Ok(Some(number)),
             Err(_) => Err(JobError::BadSpec {
-                what: format!("property {name}: `{value}` is not a number that it can be"),
+                what: format!("property {name}: `{value}` is not a number in the valid range"),
             }),
         }
     }

@@ -36,7 +36,7 @@ impl Wire {
             "typedbytes" => Ok(Wire::TypedBytes),
             _ => Err(JobError::BadSpec {
                 what: format!(
-                    "{property} {name}: text, keyonlytext, rawbytes and typedbytes are known"
+                    "{property} {name}: expected text, keyonlytext, rawbytes or typedbytes"
                 ),
             }),
         }

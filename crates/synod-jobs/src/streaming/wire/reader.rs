@@ -17,13 +17,13 @@ const ROOM_BYTES: usize = 256 << 10;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BadOutput {
     /// A record is longer than the job allows.
-    #[error("a record of its output is longer than {limit_bytes} bytes: raise the record limit")]
+    #[error("an output record exceeds the limit of {limit_bytes} bytes: raise the record limit")]
     TooLong {
         /// The limit.
         limit_bytes: usize,
     },
     /// The bytes break the format.
-    #[error("its output is not {format}: {what}")]
+    #[error("the output is not valid {format}: {what}")]
     Malformed {
         /// The format's name.
         format: &'static str,
@@ -200,7 +200,7 @@ impl PairReader {
             return Ok(None);
         };
         let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| {
-            BadOutput::Malformed { format: "raw bytes", what: "a length below 0".to_owned() }
+            BadOutput::Malformed { format: "raw bytes", what: "negative length".to_owned() }
         })?;
         if length > self.max_record_bytes {
             return Err(BadOutput::TooLong { limit_bytes: self.max_record_bytes });
@@ -241,7 +241,7 @@ impl PairReader {
         format: &'static str,
     ) -> Result<Option<T>, BadOutput> {
         if cut_off {
-            let what = "the last pair is cut off".to_owned();
+            let what = "the last key-value pair is truncated".to_owned();
             return Err(BadOutput::Malformed { format, what });
         }
         Ok(None)

@@ -27,16 +27,16 @@ const MARKER: u8 = 255;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NotTyped {
     /// No type has this code.
-    #[error("there is no type with the code {code}")]
+    #[error("unknown type code {code}")]
     Code {
         /// The code.
         code: u8,
     },
     /// A length or count is below 0.
-    #[error("a length below 0")]
+    #[error("negative length")]
     Length,
     /// Values lie in values beyond the limit.
-    #[error("values within values, more than {MAX_DEPTH} deep")]
+    #[error("values are nested more than {MAX_DEPTH} levels deep")]
     Depth,
 }
 

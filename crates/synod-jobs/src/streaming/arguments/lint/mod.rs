@@ -48,7 +48,7 @@ pub fn lint(
     lint_pipes(&settings, &mut found);
     for pair in arguments.values("cmdenv") {
         if pair.contains(' ') {
-            found.push(format!("-cmdenv {pair}: Hadoop cuts the value at its blank"));
+            found.push(format!("-cmdenv {pair}: Hadoop truncates the value at the first space"));
         }
     }
     if settings.mapper == Worker::Identity
@@ -56,15 +56,15 @@ pub fn lint(
         && properties.raw("mapred.input.format.class").is_none()
     {
         found.push(
-            "IdentityMapper over TextInputFormat gives numbers as keys: Hadoop fails when a \
-             reducer is a command; use -mapper cat"
+            "IdentityMapper with TextInputFormat produces numeric keys, which fails on Hadoop when \
+             the reducer is a command; use -mapper cat"
                 .to_owned(),
         );
     }
     if settings.combiner.is_some() {
         found.push(
-            "the combiner may run any number of times, also over its own output: it must print \
-             what it reads, only less"
+            "the combiner may run any number of times, including on its own output: its output \
+             must be a condensed form of its input, in the same format"
                 .to_owned(),
         );
     }
@@ -76,11 +76,11 @@ pub fn lint(
         .filter(|name| *name != HDFS_ROOT)
         .collect();
     if !own.is_empty() {
-        found.push(format!("only Synod knows {}", own.join(", ")));
+        found.push(format!("only Synod supports {}", own.join(", ")));
     }
     let unknown = not_interpreted(properties);
     if !unknown.is_empty() {
-        found.push(format!("not interpreted here: {}", unknown.join(", ")));
+        found.push(format!("not interpreted by Synod: {}", unknown.join(", ")));
     }
     // Two stages may have one script.
     let mut said = BTreeSet::new();
@@ -98,8 +98,8 @@ fn lint_records(settings: &Settings, properties: &Properties, found: &mut Vec<St
     };
     if by_lines && !end.is_empty() && !end.contains('\n') {
         found.push(format!(
-            "records end at `{}` and may hold line feeds: a mapper that reads lines takes one for \
-             several",
+            "records end at `{}` and may contain line feeds: a mapper that reads lines will treat \
+             one record as several",
             end.escape_debug()
         ));
     }
@@ -114,8 +114,8 @@ fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
         for (direction, wire) in [("input", pipes.input), ("output", pipes.output)] {
             if wire != Wire::Text {
                 found.push(format!(
-                    "stream.{stage}.{direction} (-io) is not text: the program must speak {}, and \
-                     engines that pass lines on are out of the question",
+                    "stream.{stage}.{direction} (-io) is not text: the command must support {}, \
+                     and the job cannot run on line-based engines",
                     wire.name()
                 ));
             }
@@ -129,14 +129,14 @@ fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
     }
     if output_separator != "\t" {
         found.push(format!(
-            "the mapper's keys end at `{}`, so they may hold tabs; a reducer that cuts lines at the \
-             first tab would see other keys",
+            "the mapper's keys end at `{}`, so they may contain tabs; a reducer that splits lines \
+             at the first tab would see different keys",
             output_separator.escape_debug()
         ));
     } else if *key_fields > 1 {
         found.push(format!(
-            "keys of {key_fields} fields hold tabs: a reducer that cuts lines at the first tab sees \
-             other keys"
+            "keys of {key_fields} fields contain tabs: a reducer that splits lines at the first \
+             tab sees different keys"
         ));
     }
 }
@@ -155,7 +155,8 @@ fn lint_work(option: &str, line: &str, properties: &Properties, found: &mut Vec<
         && words.iter().any(|word| word == "-q" || word.starts_with("-m"));
     if let Some(command) = shell::without_input(&commands).or(enough.then_some(program)) {
         found.push(format!(
-            "-{option}: {command} does not read all its input; Hadoop's pipe breaks, and the task fails"
+            "-{option}: {command} does not read all its input; on Hadoop the task fails with a \
+             broken pipe"
         ));
     }
     if let Some(command) = shell::by_locale(&commands)
@@ -230,24 +231,27 @@ fn lint_command(option: &str, line: &str, files: &[JobFile], found: &mut Vec<Str
     let Some(program) = words.first() else { return };
     if let Some(word) = words.iter().find(|word| SHELL_WORDS.contains(&word.as_str())) {
         found.push(format!(
-            "-{option}: no shell runs, `{word}` is an argument; put the line into a script, or \
-             write sh -c '..'"
+            "-{option}: commands do not run in a shell, so `{word}` is passed as an argument; put \
+             the command in a script, or use sh -c '..'"
         ));
     }
     if line.contains('\\') {
         found.push(format!(
-            "-{option}: a backslash is a character like any other, it escapes nothing"
+            "-{option}: a backslash is a literal character and does not escape anything"
         ));
     }
     if line.split(' ').any(|word| word.starts_with('~') || word.starts_with('$')) {
-        found.push(format!("-{option}: ~ and $ stand for themselves, nothing replaces them"));
+        found.push(format!("-{option}: ~ and $ are passed literally and are not expanded"));
     }
     let shipped = |name: &str| files.iter().any(|file| file.name == name);
     let plain = program.trim_start_matches("./");
     if program.starts_with('/') {
-        found.push(format!("-{option}: {program} must be on every machine"));
+        found.push(format!("-{option}: {program} must exist on every machine"));
     } else if !shipped(plain) && !EVERYWHERE.contains(&plain) && !plain.contains('/') {
-        found.push(format!("-{option}: {program} is not shipped by -files; is it everywhere?"));
+        found.push(format!(
+            "-{option}: {program} is not shipped by -files; check that it is installed on every \
+             machine"
+        ));
     }
     for word in &words[1..] {
         let script = [".py", ".rb", ".pl", ".sh", ".awk"].iter().any(|end| word.ends_with(end));

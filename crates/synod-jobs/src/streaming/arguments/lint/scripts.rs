@@ -79,7 +79,10 @@ pub fn lint_script(
     if language == Language::Shell {
         let commands = shell::commands(&code);
         if let Some(command) = shell::without_input(&commands) {
-            found.push(format!("{name}: {command} does not read all its input, nothing else does"));
+            found.push(format!(
+                "{name}: {command} does not read all its input, and no other command in the script \
+                 does"
+            ));
         }
         if let Some(command) = shell::by_locale(&commands)
             && !beside.bytewise
@@ -89,26 +92,26 @@ pub fn lint_script(
         }
     } else if !language.reads_input(&code, shebang) && !imports_shipped(&code, name, beside) {
         found.push(format!(
-            "{name}: nothing in it names its standard input, and it must read all of it"
+            "{name}: the script does not appear to read standard input, but must read all of it"
         ));
     }
     if let Some(what) = language.chance(&code, beside) {
         found.push(format!(
-            "{name}: {what} is not the same in each run; a task that runs again, after a failure or \
-             beside a slow one, must print the same"
+            "{name}: {what} is not deterministic; a task that is retried or run speculatively must \
+             produce the same output"
         ));
     }
     if let Some(what) = language.writes(&code)
         && !names_output_folder(&code)
     {
         found.push(format!(
-            "{name}: {what} writes a file; only those in $mapreduce_task_output_dir come to the output, \
-             with the attempt that has won"
+            "{name}: {what} writes a file; only files that the winning attempt writes to \
+             $mapreduce_task_output_dir are included in the output"
         ));
     }
     let to_errors = ["stderr", "STDERR", ">&2", "warn"];
     if code.contains("reporter:") && !to_errors.iter().any(|way| code.contains(way)) {
-        found.push(format!("{name}: lines to reporter: are heard on standard error only"));
+        found.push(format!("{name}: reporter: lines are only recognized on standard error"));
     }
     found
 }
@@ -123,30 +126,36 @@ fn lint_start(
 ) {
     let Some(shebang) = shebang else {
         found.push(format!(
-            "{name}: without a #! line it cannot be started; add one, or write its interpreter in front"
+            "{name}: cannot be executed without a #! line; add one, or put the interpreter before \
+             the script name"
         ));
         return;
     };
     if text[shebang.len()..].starts_with("\r\n") {
-        found
-            .push(format!("{name}: its lines end as on Windows; no interpreter is called `..\\r`"));
+        found.push(format!(
+            "{name}: the script has Windows line endings, so its interpreter is looked up as \
+             `..\\r` and not found"
+        ));
     }
     let mut words = shebang[2..].split_whitespace();
     let interpreter = words.next().unwrap_or_default();
     let by_name = interpreter.ends_with("/env").then(|| words.find(|word| !word.starts_with('-')));
     match by_name.flatten() {
         Some(program) if !EVERYWHERE.contains(&program) => {
-            found.push(format!("{name}: its #! line asks for {program}; is it everywhere?"));
+            found.push(format!(
+                "{name}: its #! line requires {program}; check that it is installed on every \
+                 machine"
+            ));
         }
         None if !["/bin/", "/usr/bin/"].iter().any(|folder| interpreter.starts_with(folder)) => {
-            found.push(format!("{name}: its #! line asks for {interpreter} on every machine"));
+            found.push(format!("{name}: its #! line requires {interpreter} on every machine"));
         }
         _ => {}
     }
     if !may_execute {
         found.push(format!(
-            "{name}: its mode does not let it be started; here and in Hadoop tasks get it with one \
-             that does, a pipe in a shell (cat in | ./{name}) does not"
+            "{name}: the file is not executable; Synod and Hadoop make it executable for tasks, \
+             but a shell pipeline (cat in | ./{name}) will fail"
         ));
     }
 }
@@ -252,7 +261,7 @@ impl Language {
         let by_seed = by_seed.iter().filter(|_| !seeded);
         let named = by_seed.chain(always).find(|name| has_word(code, name)).copied();
         let hash = self == Language::Python && !beside.hash_seed && has_word(code, "hash(");
-        named.or_else(|| hash.then_some("hash() of a text (but for -cmdenv PYTHONHASHSEED=0)"))
+        named.or_else(|| hash.then_some("hash() of a string (without -cmdenv PYTHONHASHSEED=0)"))
     }
 
     /// What in the code makes a file.
@@ -283,7 +292,7 @@ pub(super) const EVERYWHERE: &[&str] = &[
 
 pub(super) fn locale_warning(place: &str, command: &str) -> String {
     format!(
-        "{place}: {command} goes by the locale of the machine, keys come in the order of their bytes: \
+        "{place}: {command} depends on the machine's locale, but keys arrive in byte order: use \
          -cmdenv LC_ALL=C"
     )
 }
@@ -308,7 +317,7 @@ mod tests {
         assert!(started("").contains("without a #! line"));
         assert!(started("# python\n").contains("without a #! line"));
         assert!(started("#!/usr/bin/env python3\r\n").contains("Windows"));
-        assert!(started("#!/usr/bin/env julia\n").contains("julia; is it everywhere"));
+        assert!(started("#!/usr/bin/env julia\n").contains("julia; check that it is installed"));
         assert!(started("#!/home/me/venv/bin/python\n").contains("on every machine"));
         assert_eq!(look("m.py", Place::ArgumentOf("python3"), body), "");
         let first = format!("#!/usr/bin/env python3\n{body}").into_bytes();
@@ -351,7 +360,7 @@ mod tests {
         ] {
             let found = look(name, Place::ArgumentOf(program), code);
             assert!(
-                found.contains(part) && found.contains("must print the same"),
+                found.contains(part) && found.contains("must produce the same output"),
                 "{code}: {found}"
             );
         }
@@ -377,7 +386,7 @@ mod tests {
         let shell = look("m.sh", Place::ArgumentOf("sh"), "cat | tee copy");
         assert!(shell.contains("tee writes a file"), "{shell}");
         let report = "for line in iter(input, ''): print('reporter:counter:a,b,1'";
-        assert!(python(&format!("{report})\n")).contains("standard error only"));
+        assert!(python(&format!("{report})\n")).contains("only recognized on standard error"));
         assert_eq!(python(&format!("import sys\n{report}, file=sys.stderr)\n")), "");
     }
 

@@ -221,28 +221,28 @@ fn the_lint_names_what_is_not_portable() {
         assert_eq!(look(quiet), "", "{quiet:?}");
     }
     for (more, part) in [
-        (&["-mapper", "grep x | sort"] as &[&str], "no shell"),
+        (&["-mapper", "grep x | sort"] as &[&str], "do not run in a shell"),
         (&["-mapper", "awk '{print \\$1}'"], "backslash"),
-        (&["-mapper", "echo $HOME"], "nothing replaces"),
+        (&["-mapper", "echo $HOME"], "not expanded"),
         (&["-mapper", "m.py"], "not shipped"),
         (&["-mapper", "python3 m.py"], "not shipped"),
         (&["-mapper", "/opt/m"], "every machine"),
-        (&["-mapper", "cat", "-cmdenv", "A=b c"], "cuts the value"),
+        (&["-mapper", "cat", "-cmdenv", "A=b c"], "truncates the value"),
         (&["-mapper", "cat", "-combiner", "cat"], "any number of times"),
         (&["-reducer", "cat"], "IdentityMapper"),
-        (&["-mapper", "cat", "-D", "synod.streaming.compatible=false"], "behind -mapper"),
-        (&["-mapper", "cat", "-D", "my.own=1"], "not interpreted here: my.own"),
+        (&["-mapper", "cat", "-D", "synod.streaming.compatible=false"], "after -mapper"),
+        (&["-mapper", "cat", "-D", "my.own=1"], "not interpreted by Synod: my.own"),
         (&["-mapper", "echo x"], "echo does not read all its input"),
         (&["-mapper", "grep -m 1 x"], "grep does not read all its input"),
         (&["-mapper", "sh -c 'date; head -n 3'"], "does not read all its input"),
         (&["-mapper", "cat", "-reducer", "sort -u"], "LC_ALL=C"),
         (&["-mapper", "bash -c 'cut -f1 | sort'", "-cmdenv", "LC_ALL=de_DE"], "LC_ALL=C"),
         (&["-mapper", "cat", "-io", "typedbytes"], "stream.map.input (-io) is not text"),
-        (&["-mapper", "cat", "-D", "stream.map.output=rawbytes"], "must speak rawbytes"),
-        (&["-mapper", "cat", "-reducer", "cat", "-D", TWO_FIELDS], "keys of 2 fields hold tabs"),
+        (&["-mapper", "cat", "-D", "stream.map.output=rawbytes"], "must support rawbytes"),
+        (&["-mapper", "cat", "-reducer", "cat", "-D", TWO_FIELDS], "keys of 2 fields contain tabs"),
         (&["-mapper", "cat", "-reducer", "cat", "-D", DOTS], "keys end at `.`"),
-        (&["-mapper", "cat", "-D", "textinputformat.record.delimiter=;"], "may hold line feeds"),
-        (&["-files", "silent.py", "-mapper", "python3 -u silent.py"], "names its standard input"),
+        (&["-mapper", "cat", "-D", "textinputformat.record.delimiter=;"], "may contain line feeds"),
+        (&["-files", "silent.py", "-mapper", "python3 -u silent.py"], "read standard input"),
         (&["-files", "bare.py", "-mapper", "bare.py"], "without a #! line"),
     ] {
         let found = look(more);
@@ -316,10 +316,10 @@ fn memory_is_a_size_as_for_other_jobs_or_a_number_of_mib() {
         assert_eq!(memory(words).unwrap(), bytes, "{words:?}");
     }
     for (words, why) in [
-        (&["--memory", "1023K"][..], "1M is the least"),
+        (&["--memory", "1023K"][..], "the minimum is 1M"),
         (&["--memory", "much"], "512M or 4G"),
-        (&["--memory-mib", "0"], "1 is the least"),
-        (&["--memory", "1G", "--memory-mib", "64"], "give one"),
+        (&["--memory-mib", "0"], "--memory-mib 0: the minimum is 1"),
+        (&["--memory", "1G", "--memory-mib", "64"], "specify only one"),
     ] {
         let said = memory(words).unwrap_err().to_string();
         assert!(said.contains(why), "{words:?}: {said}");

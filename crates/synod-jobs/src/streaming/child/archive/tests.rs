@@ -129,29 +129,29 @@ fn a_hard_link_becomes_a_copy() {
     let (place, result) = unpacked("a.tar", &tar_of(&entries), &Limits::default());
     result.unwrap();
     assert_eq!(std::fs::read(place.path().join("out/b")).unwrap(), b"same");
-    assert_refused("a.tar", &tar_of(&[HardLink("b", "../a.tar")]), "leads out");
+    assert_refused("a.tar", &tar_of(&[HardLink("b", "../a.tar")]), "points outside");
 }
 
 #[test]
 fn names_that_lead_out_are_refused() {
     for name in ["../evil", "a/../../evil", "/tmp/evil", ".."] {
-        assert_refused("a.tar", &tar_of(&[File(name, b"x", 0o644)]), "leads out");
+        assert_refused("a.tar", &tar_of(&[File(name, b"x", 0o644)]), "points outside");
     }
     for name in ["../evil", "a/../../evil"] {
-        assert_refused("a.zip", &zip_of(&[File(name, b"x", 0o644)]), "leads out");
+        assert_refused("a.zip", &zip_of(&[File(name, b"x", 0o644)]), "points outside");
     }
-    assert_refused("a.tar", &tar_of(&[File(".", b"x", 0o644)]), "no name");
+    assert_refused("a.tar", &tar_of(&[File(".", b"x", 0o644)]), "invalid entry name");
 }
 
 #[test]
 fn links_that_lead_out_are_refused() {
     for target in ["/etc/passwd", "../../x", "../x"] {
-        assert_refused("a.tar", &tar_of(&[Link("l", target)]), "leads out");
-        assert_refused("a.zip", &zip_of(&[Link("l", target)]), "leads out");
+        assert_refused("a.tar", &tar_of(&[Link("l", target)]), "points outside");
+        assert_refused("a.zip", &zip_of(&[Link("l", target)]), "points outside");
     }
     // Each alone stays inside.
     let together = [Link("here", "."), Link("x", "here/..")];
-    assert_refused("a.tar", &tar_of(&together), "leads out");
+    assert_refused("a.tar", &tar_of(&together), "points outside");
 }
 
 #[test]
@@ -166,12 +166,12 @@ fn nothing_is_written_through_a_link_or_over_a_file() {
 
 #[test]
 fn devices_and_pipes_and_what_is_no_archive_are_refused() {
-    assert_refused("a.tar", &tar_of(&[Pipe("p")]), "no file, folder or link");
-    assert_refused("a.rar", b"whatever", "its name ends with none of");
-    assert_refused("a.zip", b"whatever", "cannot be unpacked");
-    assert_refused("a.tgz", b"whatever", "cannot be unpacked");
+    assert_refused("a.tar", &tar_of(&[Pipe("p")]), "not a file, directory or link");
+    assert_refused("a.rar", b"whatever", "the file name must end with");
+    assert_refused("a.zip", b"whatever", "cannot be extracted");
+    assert_refused("a.tgz", b"whatever", "cannot be extracted");
     let cut = &gz(&tar_of(&[File("a", &[7; 5000], 0o644)]))[..60];
-    assert_refused("a.tgz", cut, "cannot be unpacked");
+    assert_refused("a.tgz", cut, "cannot be extracted");
 }
 
 #[test]
