@@ -81,7 +81,7 @@ fn the_help_of_every_command_has_an_example() {
         assert!(examples.contains(&example), "{command:?}: {help}");
     }
     let help = help(&[], folder.path());
-    assert!(help.contains("Exit codes: 0 done, 1 failed, 2 wrong use; 130"), "{help}");
+    assert!(help.contains("Exit codes: 0 success, 1 failure, 2 usage error; 130"), "{help}");
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn word_count_runs_here_without_a_server() {
     let again = synod(&arguments, folder.path());
     let stderr = String::from_utf8(again.stderr).unwrap();
     assert_eq!(again.status.code(), Some(1), "{stderr}");
-    assert!(stderr.contains("out exists"), "{stderr}");
+    assert!(stderr.contains("out already exists"), "{stderr}");
 }
 
 #[test]

@@ -116,7 +116,7 @@ fn a_transaction_does_one_branch_and_says_which() {
     let output = bench.txn("\n\nput only\n");
     let line = text(&output.stderr);
     assert_eq!((output.status.code(), line.lines().count()), (Some(2), 1), "{line}");
-    assert!(line.contains("line 3") && line.contains("write put, get or del"), "{line}");
+    assert!(line.contains("line 3") && line.contains("expected put, get or del"), "{line}");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn a_lease_is_granted_shown_kept_alive_and_revoked() {
     assert_eq!(bench.run(&["lease", "revoke", id]), format!("{id} revoked\n"));
     assert_eq!((bench.keys("mine"), bench.run(&["lease", "list"])), (vec![], String::new()));
     let line = refused(&["lease", "timetolive", id, "--endpoints", &bench.client], 1);
-    assert!(line.contains(id) && line.contains("grant a new one"), "{line}");
+    assert!(line.contains(id) && line.contains("create a new one"), "{line}");
 
     let granted = bench.run(&["lease", "grant", "2"]);
     let id = granted.split(' ').next().unwrap();
@@ -146,7 +146,7 @@ fn a_lease_is_granted_shown_kept_alive_and_revoked() {
     assert_eq!(bench.keys("kept"), ["kept"]);
     bench.run(&["lease", "revoke", id]);
     assert_eq!(keeper.wait(PATIENCE).code(), Some(1));
-    assert!(keeper.stderr().contains(&format!("there is no lease {id}")), "{}", keeper.stderr());
+    assert!(keeper.stderr().contains(&format!("lease {id} not found")), "{}", keeper.stderr());
 }
 
 #[test]
@@ -235,7 +235,10 @@ fn a_learner_is_added_promoted_and_removed() {
     let ports = Ports::claim(2);
     let added = bench.run(&["member", "add", "n2", &ports.address(1), "--learner"]);
     let id = added.split(' ').nth(1).unwrap();
-    assert!(added.starts_with(&format!("member {id} added; 1 of 1 voters")), "{added}");
+    assert!(
+        added.starts_with(&format!("member {id} added; a quorum now requires 1 of 1 voters")),
+        "{added}"
+    );
     let line = added.lines().last().unwrap().strip_prefix("synod ").expect(&added);
     let mut command = Command::new(binary());
     command.args(line.split(' ')).current_dir(bench.folder());
@@ -332,5 +335,5 @@ fn blanks_in_lists_of_addresses_do_not_count_wherever_the_list_stands() {
     assert!(server.interrupt().success(), "{}", server.stderr());
 
     let refused = refused(&["get", "greeting", "--endpoints", "ftp://localhost:1"], 2);
-    assert!(refused.contains("write host:port"), "{refused}");
+    assert!(refused.contains("use host:port"), "{refused}");
 }

@@ -98,7 +98,7 @@ fn a_lock_is_tried_shared_and_fences_what_is_written() {
     let (status, held) = desk.ask("POST", "locks/table", json!({ "ttl": 60 }));
     assert_eq!(status, 200, "{held}");
     let (code, why) = desk.run("lock table --try true");
-    assert!(code == 1 && why.contains("held by somebody else"), "{why}");
+    assert!(code == 1 && why.contains("held by another client"), "{why}");
     assert_eq!(desk.ask("POST", "locks/table", json!({ "wait": 1 })).0, 409);
     assert_eq!(desk.ask("PUT", "locks/table", json!({ "lease": held["lease"] })).0, 200);
     let stale = json!({ "lease": held["lease"], "token": 1 });

@@ -32,7 +32,7 @@ fn a_lock_that_is_tried_comes_to_all() {
 fn a_token_saves_the_update_that_a_lock_by_hand_loses() {
     let printed = run("fencing");
     let lines: Vec<&str> = printed.lines().collect();
-    let refused = "with the token: the late write is refused";
+    let refused = "with the token: the late write is rejected";
     assert_eq!(lines, ["100 + 50: 101", refused, "100 + 50: 150"]);
 }
 

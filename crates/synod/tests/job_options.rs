@@ -45,10 +45,13 @@ fn options_reach_the_job_and_wrong_ones_are_refused_with_those_that_exist() {
         assert_eq!(files(Path::new(&output))[0].1, b"x\t2\ny\t1\n");
     }
     for (options, reason) in [
-        (&["--set", "feild=2"][..], "has no option `feild`: it has field, separator"),
+        (
+            &["--set", "feild=2"][..],
+            "unknown option `feild` for job `fieldcount`: valid options are field, separator",
+        ),
         (&["--set", "field=0"], "not a number from 1"),
-        (&["--set", "field"], "not KEY=VALUE"),
-        (&["--set", "field=1", "--set", "field=2"], "--set field is given twice"),
+        (&["--set", "field"], "expected KEY=VALUE"),
+        (&["--set", "field=1", "--set", "field=2"], "--set field is specified more than once"),
     ] {
         let arguments = run(&path("none"), options);
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();

@@ -212,7 +212,7 @@ fn a_pipeline_runs_on_a_cluster_and_ends_with_the_job_that_fails() {
     // The second job fails now: what the first one has made stays.
     let ended = synod(&pipeline).stdin(Stdio::null()).output().unwrap();
     let why = String::from_utf8(ended.stderr).unwrap();
-    assert!(ended.status.code() == Some(1) && why.contains("sorted exists"), "{why}");
+    assert!(ended.status.code() == Some(1) && why.contains("sorted already exists"), "{why}");
     assert!(folder.path().join("counts/_SUCCESS").is_file());
     assert_eq!(states()[..3], [done[0], done[1], done[0]]);
 }

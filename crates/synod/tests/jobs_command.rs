@@ -77,7 +77,9 @@ fn jobs_that_are_done_and_that_failed_are_listed_and_shown() {
     assert_eq!(bench.jobs(&["list"]).lines().count(), 1, "a heading");
     let done = bench.count("out");
     let said = bench.fail("none");
-    for part in ["long: the record at offset 6 is longer", "task m000000, attempt 0", "(job "] {
+    for part in
+        ["long: the record at offset 6 exceeds the limit", "task m000000, attempt 0", "(job "]
+    {
         assert!(said.contains(part), "{part} is not in {said}");
     }
 
@@ -118,7 +120,7 @@ fn a_job_that_went_on_without_a_task_says_so_wherever_it_is_shown() {
     let ran = synod(&run).stdin(Stdio::null()).output().unwrap();
     let said = String::from_utf8(ran.stderr).unwrap();
     assert!(ran.status.success(), "{said}");
-    assert!(said.contains("synod: warning: the job went on without 1 map task: "), "{said}");
+    assert!(said.contains("synod: warning: the job continued without 1 map task: "), "{said}");
     let row = &bench.json(&["list"])[0];
     assert_eq!((&row["state"], &row["maps_given_up"]), (&"done".into(), &1.into()));
     assert_eq!((&row["maps_done"], &row["maps_total"]), (&1.into(), &2.into()));
@@ -137,7 +139,7 @@ fn a_job_that_went_on_without_a_task_says_so_wherever_it_is_shown() {
     assert_eq!(detail["report"]["given_up"][0]["task"], "m000001");
     assert_eq!(detail["report"]["counters"]["maps_given_up"], 1);
     assert_eq!(detail["spec"]["failed_maps_percent"], 50);
-    assert!(bench.refused(&["retry", id]).contains("although without 1 of its tasks"));
+    assert!(bench.refused(&["retry", id]).contains("completed without 1 of its tasks"));
 }
 
 #[test]
@@ -171,16 +173,16 @@ fn a_job_that_failed_is_tried_again_as_a_new_one_and_others_are_not() {
         (bench.json(&["show", again])[0]["state"] == "failed").then_some(())
     });
     for (arguments, why) in [
-        (["retry", &done], "is done"),
-        (["cancel", &done], "has ended before"),
-        (["cancel", "none-such"], "there is no job"),
-        (["show", "none-such"], "there is no job"),
+        (["retry", &done], "succeeded: there is nothing to retry"),
+        (["cancel", &done], "has already finished"),
+        (["cancel", "none-such"], "not found; see `synod jobs list`"),
+        (["show", "none-such"], "not found; see `synod jobs list`"),
     ] {
         let said = bench.refused(&arguments);
         assert!(said.contains(why), "{said}");
     }
     let odd = ["jobs", "show", "../x", "--endpoints", &bench.client];
-    assert!(refused(&odd, 2).contains("is not a name"));
+    assert!(refused(&odd, 2).contains("invalid job, task or worker name"));
 }
 
 #[test]
@@ -205,7 +207,7 @@ fn a_running_job_shows_its_attempts_and_can_be_cancelled() {
     });
     assert!(shown.contains("state     running"), "{shown}");
     assert!(shown.lines().any(|line| line.starts_with("  m0") && line.contains(" n1 ")), "{shown}");
-    assert!(bench.jobs(&["cancel", &id]).contains("told to end"));
+    assert!(bench.jobs(&["cancel", &id]).contains(&format!("cancellation of job {id} requested")));
     assert_eq!(client.wait().unwrap().code(), Some(130));
     wait_for("the end of the job", PATIENCE, || {
         (bench.json(&["show", &id])[0]["state"] == "cancelled").then_some(())
@@ -219,7 +221,7 @@ fn the_logs_of_attempts_are_fetched_from_where_they_ran_and_silence_is_no_error(
     let done = bench.count("out");
     assert_eq!(bench.jobs(&["logs", &done]), "");
     assert_eq!(bench.jobs(&["logs", &done, "m0", "--attempt", "0"]), "");
-    assert!(bench.refused(&["logs", &done, "m7"]).contains("no such attempt"));
+    assert!(bench.refused(&["logs", &done, "m7"]).contains("no matching attempt"));
     let logs = bench.path("n1/jobs").join(&done).join("logs");
     fs::create_dir_all(&logs).unwrap();
     fs::write(logs.join("m000000-0.log"), "one\n\u{1b}[2Jtwo").unwrap();
@@ -257,13 +259,13 @@ fn a_job_in_the_background_is_named_at_once_and_can_be_waited_for_by_anybody() {
     let failing: Value = serde_json::from_str(&leave(&long, "none", &["--json"])).unwrap();
     let failing = failing["id"].as_str().unwrap();
     let said = bench.refused(&["wait", failing, "--quiet"]);
-    assert!(said.contains("offset 0 is longer") && said.contains(failing), "{said}");
-    assert!(bench.refused(&["wait", "none-such"]).contains("there is no job"));
+    assert!(said.contains("offset 0 exceeds the limit") && said.contains(failing), "{said}");
+    assert!(bench.refused(&["wait", "none-such"]).contains("not found; see `synod jobs list`"));
     let run = ["run", "wordcount", &input, "--output", &bench.text_of("here"), "--background"];
     assert!(refused(&run, 2).contains("--endpoints"));
     let passes = ["run", "top-k", &input, "--output", &bench.text_of("top"), "--background"];
     let said = refused(&[&passes[..], &["--endpoints", &bench.client]].concat(), 2);
-    assert!(said.contains("takes several passes"), "{said}");
+    assert!(said.contains("runs in multiple passes"), "{said}");
 }
 
 #[test]
@@ -282,7 +284,7 @@ fn whoever_waits_for_a_job_can_go_away_and_hears_that_it_was_cancelled() {
     // It says how far the job is once there is a plan.
     wait_for("a line of progress", PATIENCE, || waits.stderr().contains("map: ").then_some(()));
     assert_eq!(waits.interrupt().code(), Some(130));
-    assert!(waits.stderr().contains(&format!("job {id} goes on")), "{}", waits.stderr());
+    assert!(waits.stderr().contains(&format!("job {id} is still running")), "{}", waits.stderr());
     assert_eq!(bench.json(&["show", &id])[0]["state"], "running");
     let mut waits = start();
     bench.jobs(&["cancel", &id]);

@@ -362,7 +362,7 @@ fn rendered(address: &str, path: &str) -> Option<String> {
     // Whatever the script, or the browser about it, has complained of.
     assert!(!stderr.contains("CONSOLE"), "{stderr}");
     let document = String::from_utf8(output.stdout).unwrap();
-    assert!(!document.contains("no answer; what is shown may be old"), "{document}");
+    assert!(!document.contains("no response; the data shown may be out of date"), "{document}");
     Some(document)
 }
 
@@ -373,10 +373,10 @@ fn a_browser_shows_the_list_and_takes_no_name_of_a_job_for_markup() {
     bench.fail();
     bench.store_large();
     let Some(document) = rendered(&bench.client, "/jobs") else { return };
-    assert!(document.contains("<h2>Ended</h2>"), "{document}");
+    assert!(document.contains("<h2>Finished</h2>"), "{document}");
     assert_eq!(document.matches("chip chip-failed").count(), 2, "{document}");
     assert_eq!(document.matches("chip chip-done").count(), 1, "{document}");
-    assert!(document.contains("is longer than 1048576 bytes"), "{document}");
+    assert!(document.contains("exceeds the limit of 1048576 bytes"), "{document}");
     assert!(
         document.contains("&lt;script&gt;document.title='owned'&lt;/script&gt;&lt;img"),
         "{document}"
@@ -398,9 +398,9 @@ fn a_browser_shows_a_job_of_ten_thousand_tasks_with_timeline_skew_failures_and_c
     }
     for text in [
         "<h2>Timeline</h2>",
-        "The 1,990 tasks that took longest are shown; 8,010 are not.",
-        "<h2>How even the partitions are</h2>",
-        "Partition 5 is the largest: 112 pairs, 1.1 times the middle one (105).",
+        "The 1,990 slowest tasks are shown; 8,010 more are omitted.",
+        "<h2>Partition skew</h2>",
+        "Partition 5 is the largest: 112 pairs, 1.1 times the median (105).",
         "<h2>Tasks given up</h2>",
         "given up: &lt;script&gt;",
         "without 1 map",
@@ -490,6 +490,6 @@ fn a_browser_shows_a_job_that_ran_with_links_to_the_logs_of_its_attempts() {
     let Some(document) = rendered(&bench.client, &format!("/jobs/{id}")) else { return };
     let log = format!("/jobs/v1/{id}/log/m000000/0");
     assert!(document.contains(&format!("href=\"{log}\"")), "{document}");
-    assert!(document.contains("the record at offset 6 is longer"), "{document}");
-    assert!(bench.get(&log).1.contains("the record at offset 6 is longer"));
+    assert!(document.contains("the record at offset 6 exceeds the limit"), "{document}");
+    assert!(bench.get(&log).1.contains("the record at offset 6 exceeds the limit"));
 }

@@ -165,17 +165,17 @@ fn check_output(endpoints: &[String], on_cluster: bool) {
     assert_eq!(numbers, expected.len() as u64);
 
     let error = fail("kv://here/", &here, 1);
-    assert!(error.contains("kv://here/ exists"), "{error}");
+    assert!(error.contains("kv://here/ already exists"), "{error}");
     assert_eq!(pairs_in(endpoints, "here/"), expected);
     let error = fail("kv://syn", &here, 2);
-    assert!(error.contains("Synod's own"), "{error}");
+    assert!(error.contains("synod/, which is reserved"), "{error}");
 
     // Two records with one key would be one pair.
     let twice = path("twice");
     std::fs::write(&twice, "same\tone\nsame\ttwo\n".repeat(100)).unwrap();
     let job = ["run", "sort", text(&twice), "--output", "kv://twice/", "--quiet"];
     let error = refused(&[&job[..], &here].concat(), 1);
-    assert!(error.contains("the key twice/same is there already"), "{error}");
+    assert!(error.contains("the key twice/same already exists"), "{error}");
     assert_eq!(pairs_in(endpoints, "twice/"), BTreeMap::new());
     assert_eq!(std::fs::read_dir(&staging).unwrap().count(), 0, "nothing is left there");
 
@@ -211,7 +211,7 @@ fn check_output(endpoints: &[String], on_cluster: bool) {
         let ran = support::synod(&job).stdin(std::process::Stdio::null()).output().unwrap();
         let said = String::from_utf8_lossy(&ran.stderr).into_owned();
         assert_eq!(ran.status.code(), Some(1), "{said}");
-        assert!(said.contains("3/same is there already"), "{said}");
+        assert!(said.contains("3/same already exists"), "{said}");
         assert_eq!(pairs_in(endpoints, &format!("{name}3/")), BTreeMap::new());
         assert_eq!(std::fs::read_dir(&staging).unwrap().count(), 0, "nothing is left there");
     }
@@ -223,10 +223,10 @@ fn check_output(endpoints: &[String], on_cluster: bool) {
         run("kv://there/", &there);
         assert_eq!(pairs_in(endpoints, "there/"), expected);
         let error = fail("kv://there/", &there, 1);
-        assert!(error.contains("kv://there/ exists"), "{error}");
+        assert!(error.contains("kv://there/ already exists"), "{error}");
         let job = ["run", "sort", text(&twice), "--output", "kv://twice/", "--quiet"];
         let error = refused(&[&job[..], &there].concat(), 1);
-        assert!(error.contains("the key twice/same is there already"), "{error}");
+        assert!(error.contains("the key twice/same already exists"), "{error}");
         assert_eq!(pairs_in(endpoints, "twice/"), BTreeMap::new());
         assert_eq!(std::fs::read_dir(&staging).unwrap().count(), 0, "nothing is left there");
     }

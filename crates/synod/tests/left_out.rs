@@ -13,7 +13,7 @@ use support::{http, succeed, synod};
 
 /// Of six lines the first is a header, and two others are no points.
 const POINTS: &str = "x,y\n1,1\n1,3\n9,8\n9,\nn/a,7\n";
-const WARNING: &str = "3 of 6 lines are not of the form that the job reads, and were left out";
+const WARNING: &str = "3 of 6 lines do not match the format that the job expects and were skipped";
 
 #[test]
 fn the_summary_the_manifest_and_the_pages_tell_of_lines_that_were_left_out() {

@@ -112,7 +112,7 @@ fn hadoop_gets_the_very_words_and_its_output_and_code_come_back() {
     let words = [&["streaming", "--on", "hadoop"], &job[..]].concat();
     let ran = bench.run(&words);
     assert_eq!((ran.code, &ran.out[..]), (Some(7), "out\n"));
-    assert_eq!(ran.err, format!("synod: handing the job to {}\nerr\n", mapred.display()));
+    assert_eq!(ran.err, format!("synod: submitting the job with {}\nerr\n", mapred.display()));
     assert_eq!(recorded(&bench), [&["streaming"], &job[..]].concat());
     // Called by the name of the program that it stands for, and with the engine at its home.
     symlink(binary(), bench.path("bin/hadoop")).unwrap();
@@ -131,7 +131,7 @@ fn synod_is_never_handed_the_job_in_hadoops_place() {
     let job = ["streaming", "--on", "hadoop", "-input", "x", "-output", "y", "-mapper", "cat"];
     let nothing = bench.run(&job);
     assert_eq!(nothing.code, Some(1));
-    assert!(nothing.err.contains("no program `mapred`"), "{}", nothing.err);
+    assert!(nothing.err.contains("program `mapred` not found"), "{}", nothing.err);
     assert!(nothing.err.contains("HADOOP_HOME (not set)"), "{}", nothing.err);
     let shim = bench.path("bin/mapred");
     symlink(binary(), &shim).unwrap();
@@ -178,7 +178,7 @@ fn what_an_engine_cannot_be_asked_for_is_refused_by_name() {
         cases.extend(of_both.iter().map(|(words, named)| (engine, *words, *named)));
     }
     cases.extend(of_spark.iter().map(|(words, named)| ("spark", *words, *named)));
-    cases.push(("flink", &[], "--on flink: hadoop and spark are known"));
+    cases.push(("flink", &[], "--on flink: unknown engine, expected hadoop or spark"));
     for (engine, words, named) in cases {
         let job = ["streaming", "--on", engine, "-input", "x", "-output", "y", "-mapper", "cat"];
         let ran = bench.run(&[&job[..], words].concat());
@@ -210,8 +210,8 @@ fn spark_gets_a_driver_and_the_job_and_both_are_gone_afterwards() {
     let ran = bench.run(&job);
     assert_eq!((ran.code, &ran.out[..]), (Some(3), ""), "{}", ran.err);
     for said in [
-        "left to Spark's own settings: mapreduce.task.timeout",
-        "properties not interpreted: my.own",
+        "properties ignored in favor of Spark's own settings: mapreduce.task.timeout",
+        "properties that Synod does not interpret: my.own",
         "the combiner is not run on Spark",
     ] {
         assert!(ran.err.contains(said), "{said} is not in {}", ran.err);
@@ -421,6 +421,6 @@ fn a_command_that_fails_on_spark_fails_the_job_with_its_name_and_code() {
     assert_eq!(ran.code, Some(1), "{}", ran.err);
     let said = "synod: the job failed on Spark: mapper `sh` of task_";
     let line = ran.err.lines().find(|line| line.starts_with(said));
-    assert!(line.is_some_and(|line| line.ends_with("it failed with code 23")), "{}", ran.err);
+    assert!(line.is_some_and(|line| line.ends_with("it failed with exit code 23")), "{}", ran.err);
     assert!(!bench.path("out/_SUCCESS").exists());
 }

@@ -189,7 +189,10 @@ fn what_a_program_does_not_know_is_refused_by_name_and_tried_again_by_the_one_th
     let line = refused(&run, 2);
     assert!(line.contains("unknown job `word-lengths`: the built-in jobs are wordcount"), "{line}");
     let complaint = complaint(bench.submit(&program, "out", &["least=0", text]));
-    assert!(complaint.contains("option `least` of job `word-lengths` is `0`"), "{complaint}");
+    assert!(
+        complaint.contains("invalid value `0` for option `least` of job `word-lengths`"),
+        "{complaint}"
+    );
     finish_missing(&bench, &program);
     let failed = bench.own_jobs();
     let [(id, ..)] = failed.as_slice() else { panic!("{} jobs", failed.len()) };

@@ -108,7 +108,10 @@ fn all_tries_of_a_write_whose_fate_is_unknown_share_one_deadline() {
     assert_eq!(client.ask("incr n"), Reply::Int(1));
     [1, 2].into_iter().for_each(|next| nodes.kill((leader + next) % 3));
     // A search that ends by its own patience has other words, and ends too late for go-redis.
-    refuses(client.ask("incr n"), "UNKNOWN it may have been done: no leader of its partition");
+    refuses(
+        client.ask("incr n"),
+        "UNKNOWN the command may have been executed: the partition leader did not respond",
+    );
 }
 
 #[test]
@@ -178,9 +181,9 @@ fn what_passes_a_limit_changes_nothing_and_the_connection_goes_on() {
     let mut client = nodes.client(0);
     refuses(
         client.call(&["set", "k", &"v".repeat(11 << 20)]),
-        "ERR a command or a transaction has",
+        "ERR command or transaction exceeds the limit",
     );
-    refuses(client.call(&["set", &"k".repeat(70_000), "v"]), "ERR the name of a key has");
+    refuses(client.call(&["set", &"k".repeat(70_000), "v"]), "ERR key name exceeds the limit");
     let endless = "redis.call('set', 'k', 'v') while true do end";
     refuses(client.call(&["eval", endless, "0"]), "ERR Script exceeded");
     refuses(client.ask("save"), "ERR unknown command 'save'");

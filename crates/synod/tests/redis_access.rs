@@ -78,8 +78,8 @@ fn addresses_beyond_loopback_must_be_asked_for() {
     let folder = TempDir::new().unwrap();
     let (file, data) = (folder.path().join("n1.toml"), folder.path().join("data"));
     for (setting, reason) in [
-        ("listen_redis = ['0.0.0.0:0']", "has no TLS"),
-        ("listen_redis = ['redis://0.0.0.0:0']\nauto_tls = true", "has no TLS"),
+        ("listen_redis = ['0.0.0.0:0']", "does not use TLS"),
+        ("listen_redis = ['redis://0.0.0.0:0']\nauto_tls = true", "does not use TLS"),
         ("listen_redis = ['rediss://127.0.0.1:0']", "certificate"),
         ("advertise_redis = 'localhost'", "host:port"),
     ] {

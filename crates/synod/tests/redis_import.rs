@@ -207,18 +207,18 @@ fn a_running_server_is_copied_by_sync_or_else_key_by_key() {
     source.run("ACL SETUSER ann on >secret@/ ~* +@all");
     let (url, target) = (format!("redis://ann:secret%40%2F@{}", source.address), target());
     for (setting, way) in [
-        ("CONFIG SET repl-diskless-sync yes", "by SYNC"),
-        ("CONFIG SET repl-diskless-sync no", "by SYNC"),
-        ("ACL SETUSER ann -sync", "by SCAN"),
-        ("ACL SETUSER ann -info", "by SCAN"),
+        ("CONFIG SET repl-diskless-sync yes", "with SYNC"),
+        ("CONFIG SET repl-diskless-sync no", "with SYNC"),
+        ("ACL SETUSER ann -sync", "with SCAN"),
+        ("ACL SETUSER ann -info", "with SCAN"),
     ] {
         source.run(setting);
         target.run("FLUSHALL; FUNCTION FLUSH");
         import(&url, &target.url(), &[], 0, &[way, "imported 22 keys and 1 library"]);
         assert_same(&source, &target);
     }
-    import(&url.replace("%2F", ""), &target.url(), &[], 1, &["user and password"]);
-    import(&url.replace("redis://", ""), &target.url(), &[], 1, &["begins with redis://"]);
+    import(&url.replace("%2F", ""), &target.url(), &[], 1, &["rejected the user name or password"]);
+    import(&url.replace("redis://", ""), &target.url(), &[], 1, &["must start with redis://"]);
     import(&format!("{url}/3"), &target.url(), &[], 2, &["all databases"]);
     import("-", &target.url(), &[&url], 2, &["--to"]);
 }
@@ -237,7 +237,7 @@ fn a_source_may_demand_tls_and_is_told_to_be_one_node_of_a_cluster() {
     let Some(_source) = redis(&settings) else { return };
     let (url, target) = (format!("rediss://{}", ports.address(0)), target());
     let flags = ["--source-cacert", trusted, "--source-cert", certificate, "--source-key", key];
-    import(&url, &target.url(), &flags, 0, &["one node of a cluster", "by SYNC"]);
+    import(&url, &target.url(), &flags, 0, &["one node of a cluster", "with SYNC"]);
     let other = Authority::new("other", folder.path());
     import(&url, &target.url(), &["--source-cacert", &other.file], 1, &["certificate"]);
 }
@@ -322,13 +322,13 @@ fn a_bad_file_is_refused_with_its_cause_before_the_target_is_asked() {
     let refusal = |path| refused(&["import", "redis", path, "--to", &nobody.address(0)], 1);
     let (most, command) = (&sound[..sound.len() - 1], &b"*1\r\n$5\r\nMULTI\r\n"[..]);
     for (bytes, cause) in [
-        (most, "cut off"),
-        (&[most, &[1]].concat(), "damaged"),
+        (most, "truncated"),
+        (&[most, &[1]].concat(), "corrupt"),
         (command, "AOF"),
         (&[&sound, command].concat(), "AOF"),
-        (b"port 6379\n", "is text"),
+        (b"port 6379\n", "is a text file"),
         (b"", "empty"),
-        (b"\x1f\x8b\x08", "cut off"),
+        (b"\x1f\x8b\x08", "truncated"),
         (b"PK\x03\x04", "not an RDB file"),
         (b"REDIS0777", "version 777"),
         (&sound, "cannot reach the target"),
@@ -337,5 +337,5 @@ fn a_bad_file_is_refused_with_its_cause_before_the_target_is_asked() {
         let said = refusal(path);
         assert!(said.contains(cause), "{cause}: {said}");
     }
-    assert!(refusal(".").contains("folder"));
+    assert!(refusal(".").contains("it is a directory"));
 }

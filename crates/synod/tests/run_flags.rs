@@ -46,14 +46,14 @@ fn records_are_what_the_format_says_and_memory_is_given_in_sizes() {
     ]);
     assert_eq!(fs::read(output.join("part-00000")).unwrap(), b"\na\nb\nc\n");
     let said = fail(&["run", "sort", text(&input), "--output", "out", "--format", "delimiter:"]);
-    assert!(said.contains("delimiter of no bytes"), "{said}");
+    assert!(said.contains("delimiter must not be empty"), "{said}");
     let said = fail(&["run", "sort", text(&input), "--output", "out", "--memory", "much"]);
     assert!(said.contains("512M or 4G"), "{said}");
     let said = fail(&["run", "sort", text(&input), "--output", "out", "--memory", "1023K"]);
-    assert!(said.contains("1M is the least"), "{said}");
+    assert!(said.contains("the minimum is 1M"), "{said}");
     let help = succeed(&["run", "--help"]);
     let help: Vec<&str> = help.split_whitespace().collect();
-    assert!(help.join(" ").contains("512M or 4G, 1M at least"), "{help:?}");
+    assert!(help.join(" ").contains("512M or 4G, minimum 1M"), "{help:?}");
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn a_job_goes_on_without_as_many_failed_maps_as_are_allowed_and_warns_of_it_howe
     let allowed = ["--allow-failed-maps", "50", "--allow-failed-reduces", "0"];
     let (code, shown, said, output) = run("half", &allowed);
     assert_eq!(code, Some(0), "{said}");
-    let warning = "synod: warning: the job went on without 1 map task: ";
+    let warning = "synod: warning: the job continued without 1 map task: ";
     assert!(
         said.lines().any(|line| line.starts_with(warning) && line.contains("torn.gz")),
         "{said}"
@@ -161,10 +161,10 @@ fn a_pipeline_hands_on_outputs_and_removes_those_that_were_steps_on_the_way() {
 
     // If the second one fails, the output of the first stays.
     let said = fail(&["pipeline", text(&file)]);
-    assert!(said.contains("sorted exists"), "{said}");
+    assert!(said.contains("sorted already exists"), "{said}");
     assert!(folder.path().join("counts/_SUCCESS").is_file());
     let said = fail(&["pipeline", text(&input)]);
-    assert!(said.contains("is no pipeline"), "{said}");
+    assert!(said.contains("invalid pipeline file"), "{said}");
 }
 
 #[test]
@@ -193,11 +193,11 @@ fn a_stage_of_a_pipeline_goes_on_without_as_many_failed_maps_as_it_may() {
     for (field, why) in [
         (
             "allow_failed_maps = 101",
-            "101 percent of map tasks that may fail: 0 to 100 are possible",
+            "invalid percentage 101 of map tasks allowed to fail: must be between 0 and 100",
         ),
         (
             "priority = \"urgent\"",
-            "a priority is very-high, high, normal, low or very-low, or a number",
+            "the priority must be very-high, high, normal, low or very-low, or a number",
         ),
     ] {
         let (code, said) = run(field);
@@ -205,7 +205,7 @@ fn a_stage_of_a_pipeline_goes_on_without_as_many_failed_maps_as_it_may() {
     }
     let (code, said) = run("allow_failed_maps = 50\npriority = 5");
     assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("synod: warning: the job went on without 1 map task: "), "{said}");
-    assert!(said.contains("synod: fields that have no effect here: priority"), "{said}");
+    assert!(said.contains("synod: warning: the job continued without 1 map task: "), "{said}");
+    assert!(said.contains("synod: fields ignored without a cluster: priority"), "{said}");
     assert_eq!(fs::read(path("sorted/part-00000")).unwrap(), b"a\t2\nb\t1\n");
 }

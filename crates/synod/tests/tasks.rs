@@ -152,7 +152,7 @@ async fn failures_are_tried_again_and_die<K: Kv>(kv: &K) {
     let dead = queue.list(TaskState::Dead, 9).await.unwrap();
     let mut errors: Vec<&str> = dead.iter().map(|task| &*task.error).collect();
     errors.sort_unstable();
-    assert_eq!(errors, ["attempt 3", "it panicked"]);
+    assert_eq!(errors, ["attempt 3", "the task handler panicked"]);
     assert!(queue.retry(&dead[0].id).await.unwrap() && queue.cancel(&dead[1].id).await.unwrap());
     assert_eq!(do_all(&queue, 1).await.len(), 1);
 }

@@ -55,7 +55,7 @@ fn clients_that_know_the_authority_are_served_and_others_are_told_why_not() {
     let stranger = Authority::new("stranger", folder.path());
     let told = curl(&node, &["--cacert", &stranger.file]).unwrap_err();
     assert!(told.contains("certificate"), "{told}");
-    wait_for_complaint(&mut node, "it does not trust the authority of our certificate");
+    wait_for_complaint(&mut node, "the peer does not trust the CA of our certificate");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn only_who_has_a_certificate_of_the_authority_is_let_in() {
     let stranger = Authority::new("stranger", folder.path()).sign("unknown", &[]);
     with(&stranger).unwrap_err();
     // Complaints that follow each other closely are counted, not written: the first is enough here.
-    wait_for_complaint(&mut node, "it has shown no certificate, and one is demanded here");
+    wait_for_complaint(&mut node, "the peer presented no certificate, but one is required");
 }
 
 #[test]
@@ -102,21 +102,21 @@ fn our_own_commands_say_why_a_node_is_not_who_it_should_be_or_does_not_let_them_
 
     let why = |more: &[&str]| refused(&[&["get", "k", "--endpoints", &endpoint], more].concat(), 1);
     let line = why(&["--cacert", &authority.file]);
-    assert!(line.contains("it demands a certificate"), "{line}");
+    assert!(line.contains("the peer requires a certificate"), "{line}");
     let stranger = Authority::new("stranger", folder.path());
     let line = why(&["--cacert", &stranger.file]);
-    assert!(line.contains("authority that is not trusted here"), "{line}");
+    assert!(line.contains("is signed by an untrusted CA"), "{line}");
     let unknown = stranger.sign("unknown", &[]);
     let line =
         why(&[&trusts[2..], &["--cert", &unknown.certificate, "--key", &unknown.key]].concat());
-    assert!(line.contains("it does not trust the authority of our certificate"), "{line}");
+    assert!(line.contains("the peer does not trust the CA of our certificate"), "{line}");
 
     authority.sign("server", &["other.example"]);
     let line = why(&[&trusts[2..], &own].concat());
     assert!(line.contains("other.example, not for 127.0.0.1"), "{line}");
     authority.sign_until("server", &["127.0.0.1"], SystemTime::now() - Duration::from_hours(30));
     let line = why(&[&trusts[2..], &own].concat());
-    assert!(line.contains("its certificate expired 30 hours ago"), "{line}");
+    assert!(line.contains("the peer's certificate expired 30 hours ago"), "{line}");
     succeed(&[&["get", "k", "--insecure-skip-tls-verify"][..], &trusts[..2], &own].concat());
     let plain = node.client();
     let line = refused(&["get", "k", "--endpoints", &plain], 1);
@@ -152,7 +152,7 @@ fn a_certificate_that_is_replaced_is_shown_from_then_on() {
     let third = Authority::new("third", folder.path()).sign("third", &["127.0.0.1"]);
     std::fs::copy(third.certificate, folder.path().join("server.pem")).unwrap();
     assert!(curl(&node, &["--cacert", &other.file]).unwrap().contains("true"));
-    wait_for_complaint(&mut node, "it is not the key of the certificate");
+    wait_for_complaint(&mut node, "the private key does not match the certificate");
 }
 
 #[test]
@@ -185,11 +185,11 @@ fn certificates_that_cannot_be_used_are_named_before_the_node_serves() {
         refused(&[&["server", "--data", &data][..], &ports, arguments].concat(), code)
     };
     let line = server(&["--cert", &one.certificate, "--key", &two.key], 1);
-    assert!(line.contains(&two.key) && line.contains("not the key"), "{line}");
+    assert!(line.contains(&two.key) && line.contains("the private key does not match"), "{line}");
     let line = server(&["--cert", &one.certificate, "--key", "/nowhere"], 1);
     assert!(line.contains("cannot read /nowhere"), "{line}");
     let line = server(&["--cert", &one.certificate], 2);
-    assert!(line.contains("--cert needs --key"), "{line}");
+    assert!(line.contains("--cert requires --key"), "{line}");
     let line = server(&["--listen-client", "https://127.0.0.1:0"], 2);
-    assert!(line.contains("needs a certificate"), "{line}");
+    assert!(line.contains("requires a certificate"), "{line}");
 }

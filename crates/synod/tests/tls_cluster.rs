@@ -78,10 +78,10 @@ fn nodes_with_certificates_form_a_cluster_and_let_no_stranger_in() {
     let arguments: Vec<&str> =
         arguments.into_iter().filter(|argument| *argument != "--stop-with-stdin").collect();
     let line = refused(&arguments, 1);
-    assert!(line.contains("does not trust the authority of our certificate"), "{line}");
+    assert!(line.contains("does not trust the CA of our certificate"), "{line}");
     wait_for("a complaint", PATIENCE, || {
         let log = cluster.nodes[0].process().stderr();
-        log.contains("its certificate comes from an authority that is not trusted").then_some(())
+        log.contains("the peer's certificate is signed by an untrusted CA").then_some(())
     });
 }
 

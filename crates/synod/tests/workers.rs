@@ -357,6 +357,6 @@ fn a_worker_says_what_is_wrong_with_its_arguments() {
     let mut bench = Bench::new(1, cluster.endpoints(), folder);
     let taken = bench.path("w1").to_str().unwrap().to_owned();
     let taken = refused(&["worker", "--data", &taken, "--endpoints", &bench.endpoints.clone()], 1);
-    assert!(taken.contains("used by another process"), "{taken}");
+    assert!(taken.contains("in use by another process"), "{taken}");
     assert!(bench.workers[0].interrupt().success());
 }

@@ -13,11 +13,11 @@ fn a_new_node_is_well_and_untouched_and_a_dead_one_is_not_well() {
     let mut cluster = Cluster::start_with(1, &["--jobs", "false"]);
     let at = Operator(cluster.endpoints());
     assert!(at.run("doctor").contains("All is well"));
-    assert!(at.run("alerts").contains("there are no rules"));
+    assert!(at.run("alerts").contains("no alert rules are defined"));
     assert!(http::get(&at.0, "/metrics").unwrap().1.contains("\nsynod_revision 1\n"));
     assert!(!cluster.nodes[0].data().join("alerts.1").exists());
     cluster.nodes[0].kill();
-    at.until("doctor", 1, &["does not answer", "synod up", "1 problem."]);
+    at.until("doctor", 1, &["is unreachable", "synod up", "1 problem."]);
     at.until("doctor --json", 1, &["\"is_problem\":true"]);
     assert!(at.refused("alerts", 1).contains("cannot reach"));
 }
@@ -37,9 +37,9 @@ fn it_names_services_drains_complaints_and_dead_tasks() {
     let _worker = Process::start("work", &mut work, cluster.folder());
     let words = [
         "Service web has no healthy instance: 1 critical",
-        "The drain of one hangs: it is still used by stubborn",
-        "stubborn complains: rejected-by-a-client",
-        "Queue mails has tasks that failed for good: 1.",
+        "Draining one has not finished: it is still used by stubborn",
+        "stubborn reports: rejected-by-a-client",
+        "Queue mails has permanently failed tasks: 1.",
     ];
     assert!(!at.until("doctor", 1, &words).contains("idle"));
 }

@@ -47,7 +47,7 @@ fn a_leader_that_is_killed_repeats_no_alert_and_loses_no_resolved() {
     receiver.record().refuses = false;
     receiver.hears(&["ends"], BOTH);
     receiver.hears(&["member-down", &name], &["firing"]);
-    other.until("doctor", 1, &[&format!("{name} does not answer at"), "synod member remove"]);
+    other.until("doctor", 1, &[&format!("{name} is unreachable at"), "synod member remove"]);
     receiver.hears(&["stays"], &["firing"]);
     other.instance("stays", Status::Passing);
     receiver.hears(&["stays"], BOTH);
@@ -77,10 +77,14 @@ fn a_lost_majority_is_told_once_also_by_a_node_that_starts_without_it() {
     cluster.nodes[leader].kill();
     cluster.nodes[leader].start();
     at[leader].knows_sent("no-leader");
-    assert!(at[leader].run("alerts").contains("finds no leader"));
+    assert!(at[leader].run("alerts").contains("has no leader and cannot accept writes"));
     cluster.nodes[leader].kill();
     cluster.nodes[leader].start();
-    at[leader].until("doctor --timeout 1s", 1, &["There is no leader", "Alert no-leader fires"]);
+    at[leader].until(
+        "doctor --timeout 1s",
+        1,
+        &["The cluster has no leader", "Alert no-leader fires"],
+    );
     receiver.hears(&[], &["firing"]);
     cluster.nodes[others[0]].start();
     receiver.hears(&[], BOTH);
@@ -92,8 +96,8 @@ fn two_that_are_left_of_four_tell_it_once_between_them() {
     let (at, receiver) = watched(&cluster.nodes, &["no leader"]);
     cluster.nodes[2..].iter_mut().for_each(Node::kill);
     at[..2].iter().for_each(|one| one.knows_sent("no-leader"));
-    let words = ["needs 3 of its 4 voters and has 2", "n4 does not answer", "an odd number"];
-    assert!(!at[0].until("doctor", 1, &words).contains("Could not look"));
+    let words = ["needs 3 of its 4 voters but has 2 running", "n4 is unreachable", "an odd number"];
+    assert!(!at[0].until("doctor", 1, &words).contains("Could not check"));
     cluster.nodes[2].start();
     receiver.hears(&[], BOTH);
 }

@@ -32,7 +32,11 @@ fn rules_read_the_real_metrics_and_can_be_silenced() {
     receiver.hears(&["slow", "n1"], &["firing"]);
     receiver.hears(&["busy", "n1"], &["firing"]);
     receiver.hears(&[], &["firing"; 2]);
-    at.until("alerts", 0, &["pending", "silenced", "metric of typo", "rules/odd is ignored"]);
+    at.until(
+        "alerts",
+        0,
+        &["pending", "silenced", "metric used by rule typo", "rules/odd is ignored"],
+    );
     at.run("alerts silence keys --end");
     receiver.hears(&["keys"], &["firing"]);
     at.run("alerts rules remove keys");
@@ -44,9 +48,9 @@ fn rules_read_the_real_metrics_and_can_be_silenced() {
 
     assert!(at.refused("alerts rules add leader gone", 2).contains("`no leader`"));
     assert!(at.refused("alerts rules add no leader --name a/b", 2).contains("name"));
-    assert!(at.refused("alerts webhook set 127.0.0.1", 2).contains("no URL"));
-    assert!(at.refused("alerts rules remove keys", 1).contains("no rule `keys`"));
-    assert!(at.refused("alerts silence keys", 1).contains("no rule `keys`"));
+    assert!(at.refused("alerts webhook set 127.0.0.1", 2).contains("invalid webhook URL"));
+    assert!(at.refused("alerts rules remove keys", 1).contains("rule `keys` not found"));
+    assert!(at.refused("alerts silence keys", 1).contains("rule `keys` not found"));
 
     let (mut browser, mut answer) = (TcpStream::connect(&at.0).unwrap(), String::new());
     browser.write_all(b"GET /alerts HTTP/1.0\r\nAccept: text/html,*/*\r\n\r\n").unwrap();
@@ -64,14 +68,18 @@ fn a_webhook_that_fails_gets_all_in_order_once_it_is_trusted_and_well() {
     at.instance("web", Status::Critical);
     at.run(&set);
     at.run("alerts rules add instance of web critical --name web");
-    let said = at.until("doctor", 1, &["The webhook at https://127.0.0.1:", "boom"]);
+    let said = at.until("doctor", 1, &["Delivery to the webhook at https://127.0.0.1:", "boom"]);
     assert!(!said.contains('\u{1b}') && !(said + &at.run("alerts list --json")).contains("secret"));
     receiver.hears(&[], &[]);
     receiver.record().refuses = true;
     at.run(&format!("{set} --webhook-ca {}", authority.file));
     at.instance("web", Status::Passing);
     wait_for("a second try", PATIENCE, || (receiver.record().refused >= 2).then_some(()));
-    at.until("alerts", 0, &["nothing fires", "the webhook fails: it answers 503"]);
+    at.until(
+        "alerts",
+        0,
+        &["no alerts are firing", "webhook delivery failed: received HTTP status 503"],
+    );
     receiver.record().refuses = false;
 
     let heard = receiver.hears(&[], &["firing", "resolved"]);
@@ -118,5 +126,5 @@ fn users_see_and_change_what_their_roles_allow() {
     assert!(at.refused("alerts --user bob:b", 1).contains("permission denied"));
     assert!(!at.until("alerts --user ann:a", 0, &["one of shop"]).contains("payroll"));
     at.until("doctor --user root:r", 1, &["one of payroll", "Service payroll"]);
-    assert!(!at.until("doctor", 1, &["Could not look at", "--user"]).contains("payroll"));
+    assert!(!at.until("doctor", 1, &["Could not check", "--user"]).contains("payroll"));
 }

@@ -65,8 +65,8 @@ fn what_cannot_be_restored_is_refused_in_a_line_and_leaves_nothing() {
     assert!(restore(&file).contains("cannot read"));
     assert!(restore(folder.path().to_str().unwrap()).contains("member/snap/db"));
     fs::write(&file, "no database").unwrap();
-    assert!(restore(&file).contains("no bbolt database"));
-    assert!(refused(&["snapshot", "status", &file], 1).contains("no bbolt database"));
+    assert!(restore(&file).contains("not a bbolt database"));
+    assert!(refused(&["snapshot", "status", &file], 1).contains("not a bbolt database"));
     assert!(!Path::new(&data).exists());
     let wrong = refused(&["restore", &file, "--data", &data, "--bump-revision", "7"], 2);
     assert!(wrong.contains("--mark-compacted"), "{wrong}");
@@ -90,13 +90,13 @@ fn a_folder_that_holds_something_is_not_overwritten() {
     let whole = fs::read(&snapshot).unwrap();
     fs::write(&snapshot, &whole[..whole.len() - 5_000]).unwrap();
     let data = path(folder.path(), "new");
-    assert!(refused(&["restore", &snapshot, "--data", &data], 1).contains("cut short"));
+    assert!(refused(&["restore", &snapshot, "--data", &data], 1).contains("is truncated"));
     // A page of keys is damaged, and nobody looks at the hash.
     let mut damaged = whole.clone();
     damaged[3 * 4096..].fill(0xff);
     fs::write(&snapshot, &damaged).unwrap();
     let skip = ["restore", &snapshot, "--data", &data, "--skip-hash-check"];
-    assert!(refused(&skip, 1).contains("is damaged"));
+    assert!(refused(&skip, 1).contains("is corrupt"));
     fs::write(&snapshot, &whole).unwrap();
     succeed(&["restore", &snapshot, "--data", &data]);
 }

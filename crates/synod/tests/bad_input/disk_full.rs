@@ -91,14 +91,20 @@ fn a_node_whose_reserve_is_touched_refuses_writes_reads_on_and_recovers() {
     disk.fill(8 * MIB);
     wait_for("the reserve to be noticed", PATIENCE, || (!http::is_healthy(&client)).then_some(()));
     let line = refused(&put, 1);
-    assert!(line.contains("database space exceeded") && line.contains("make room"), "{line}");
+    assert!(
+        line.contains("database space exceeded") && line.contains("free up disk space"),
+        "{line}"
+    );
     assert_eq!(succeed(&["get", "k", "--endpoints", &client]), "k\nv\n");
     let (status, body) = http::get(&client, "/health").expect("it answers");
     assert!(status == 503 && body.contains("NOSPACE"), "{body}");
     if let Some(etcdctl) = Etcdctl::find(&client) {
         assert!(etcdctl.run(&["alarm", "list"]).contains("alarm:NOSPACE"));
         let refused = etcdctl.fail(&["alarm", "disarm"]);
-        assert!(refused.contains("NOSPACE stands as long as the disk is full"), "{refused}");
+        assert!(
+            refused.contains("the NOSPACE alarm stays active while the disk is full"),
+            "{refused}"
+        );
     }
     // What makes room is allowed.
     succeed(&["del", "k", "--endpoints", &client]);

@@ -88,7 +88,7 @@ fn a_line_far_longer_than_the_memory_is_refused_left_out_or_cut_within_it() {
         assert!(most < MEMORY_MIB * 5 / 4 + 60 + 6 * zeros, "{what}: {most} MiB");
         match expected {
             None => {
-                assert!(!good && said.contains("offset 6 is longer than 16777216"), "{said}");
+                assert!(!good && said.contains("offset 6 exceeds the limit of 16777216"), "{said}");
                 assert!(!folder.path().join("out").exists());
             }
             Some((lines, zeros)) => {

@@ -117,7 +117,7 @@ fn an_input_that_is_replaced_during_the_job_fails_it_though_length_and_time_are_
         let output = replaced_while(folder.path(), command);
         let stderr = String::from_utf8(output.stderr).unwrap();
         let line = stderr.lines().last().unwrap_or_default();
-        assert!(line.contains("changed while the job ran (another file stands in its"), "{stderr}");
+        assert!(line.contains("changed while the job was running (it was replaced by"), "{stderr}");
         assert!(!folder.path().join("out").exists());
     }
 }
@@ -130,7 +130,7 @@ fn an_input_that_is_missing_or_a_folder_within_a_folder_is_named_and_nothing_is_
     let line = fails(folder.path(), &["good", "missing"]);
     assert!(line.contains("missing does not exist"), "{line}");
     let line = fails(folder.path(), &["good", "folder"]);
-    assert!(line.contains("folder/inner is a folder within a folder"), "{line}");
+    assert!(line.contains("folder/inner is a nested directory"), "{line}");
     assert!(!folder.path().join("out").exists());
     let counted = succeeds(folder.path(), "wordcount", &["good", "folder", "--recursive"]);
     assert_eq!(counted, b"a\t1\nb\t1\n", "a folder stands for its files, of which it has none");
@@ -167,7 +167,7 @@ fn an_output_folder_that_exists_is_left_alone() {
     fs::create_dir(folder.path().join("out")).unwrap();
     fs::write(folder.path().join("out/mine"), "kept").unwrap();
     let line = fails(folder.path(), &["good"]);
-    assert!(line.contains("out exists"), "{line}");
+    assert!(line.contains("out already exists"), "{line}");
     let names: Vec<_> = fs::read_dir(folder.path().join("out")).unwrap().collect();
     assert_eq!(names.len(), 1);
     assert_eq!(fs::read_to_string(folder.path().join("out/mine")).unwrap(), "kept");

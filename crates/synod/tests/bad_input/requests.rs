@@ -25,7 +25,7 @@ fn a_refused_request_says_what_to_change_and_changes_nothing() {
     succeed(&[&["put", "k", "v"][..], &at].concat());
 
     let line = refused(&["put", "", "v"]);
-    assert!(line.contains("key is not provided") && line.contains("name a key"), "{line}");
+    assert!(line.contains("key is not provided") && line.contains("specify a key"), "{line}");
     let line = refused(&["get", "k", "--rev", "1000"]);
     assert!(line.contains("future revision") && line.contains("synod status"), "{line}");
     for unknown in [&["put", "k", "w", "--lease", "123"][..], &["lease", "revoke", "123"]] {

@@ -53,9 +53,9 @@ fn a_data_folder_that_may_not_be_read_or_written_is_named_with_what_to_do() {
         let mut process = Process::start("n1", &mut node.command(), folder.path());
         let (status, line) = (process.wait(PATIENCE), process.stderr());
         assert_eq!((status.code(), line.lines().count()), (Some(1), 1), "{mode:o}: {line}");
-        let named = format!("synod: cannot use data folder {}", node.data().display());
+        let named = format!("synod: cannot use data directory {}", node.data().display());
         assert!(line.starts_with(&named) && line.contains("Permission denied"), "{mode:o}: {line}");
-        assert!(line.contains("right to read and write it"), "{mode:o}: {line}");
+        assert!(line.contains("read and write permission on it"), "{mode:o}: {line}");
     }
     allow(0o700);
     assert_eq!(fs::read_dir(node.data()).unwrap().count(), 0, "nothing was made");
@@ -72,7 +72,7 @@ fn an_address_that_is_not_this_machines_is_named_with_what_to_do() {
     assert_eq!(output.status.code(), Some(1), "{stderr}");
     let line = stderr.lines().last().unwrap_or_default();
     assert!(line.starts_with("synod: cannot listen on 192.0.2.1:2379: "), "{stderr}");
-    assert!(line.contains("this machine has no such address"), "{stderr}");
+    assert!(line.contains("the address is not assigned to this machine"), "{stderr}");
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn a_data_folder_serves_one_process_at_a_time() {
     let second = Node::new("n1", cluster.folder());
     let line = start_refused(&second, &[], 1);
     let pid = cluster.nodes[0].process().id();
-    assert!(line.contains(&format!("used by another process (pid {pid})")), "{line}");
+    assert!(line.contains(&format!("in use by another process (pid {pid})")), "{line}");
     assert!(http::is_healthy(&cluster.nodes[0].client()));
     // Once the first is gone, however it went, the folder is free.
     cluster.nodes[0].kill();
@@ -104,7 +104,7 @@ fn data_of_a_newer_format_is_refused_and_not_touched() {
     fs::write(&identity, &newer).unwrap();
     let before = files(&node.data());
     let line = start_refused(node, &[], 1);
-    assert!(line.contains("format version 99") && line.contains("newer program"), "{line}");
+    assert!(line.contains("format version 99") && line.contains("newer release"), "{line}");
     assert!(files(&node.data()) == before, "a newer program finds what it left");
 
     fs::write(&identity, &ours).unwrap();
@@ -129,7 +129,7 @@ fn a_log_that_is_damaged_in_the_middle_is_refused_and_never_cut() {
     damaged[written / 2] ^= 1;
     fs::write(&log, &damaged).unwrap();
     let line = start_refused(node, &[], 1);
-    assert!(line.contains("log is damaged") && line.contains("segment 1 at byte"), "{line}");
+    assert!(line.contains("log is corrupt") && line.contains("segment 1 at byte"), "{line}");
     assert!(line.contains("remove the member"), "{line}");
     assert!(fs::read(&log).unwrap() == damaged, "what is behind the damage is still there");
 
@@ -173,7 +173,7 @@ fn a_data_folder_knows_whose_it_is() {
     fs::create_dir(stranger.data()).unwrap();
     fs::create_dir(stranger.data().join("wal")).unwrap();
     let line = start_refused(&stranger, &[], 1);
-    assert!(line.contains("holds data but no identity.toml"), "{line}");
+    assert!(line.contains("contains data but no identity.toml"), "{line}");
 }
 
 #[test]
@@ -237,7 +237,7 @@ fn who_insists_on_an_open_address_is_warned() {
     let output = command.arg("--insecure").arg("--data").arg(&file).output().unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(stderr.starts_with("synod: WARNING: 0.0.0.0:0"), "{stderr}");
-    assert!(stderr.contains("nothing is encrypted"), "{stderr}");
+    assert!(stderr.contains("without encryption or authentication"), "{stderr}");
     assert_eq!((stderr.lines().count(), output.status.code()), (2, Some(1)), "{stderr}");
     let line = refused(&open, 2);
     assert!(line.contains("TLS") && line.contains("--insecure"), "{line}");

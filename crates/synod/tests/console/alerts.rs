@@ -7,9 +7,9 @@ use crate::bench::{Bench, EVIL};
 #[test]
 fn a_rule_is_added_fires_is_silenced_and_removed() {
     let bench = Bench::new();
-    let page = bench.visitor.get("/console/alerts").says("Nothing fires").says("no rules");
+    let page = bench.visitor.get("/console/alerts").says("No alerts are firing").says("no rules");
     let again =
-        page.press("Add rule", &[("rule", EVIL)]).is(400).says("is not a rule").lacks("<script");
+        page.press("Add rule", &[("rule", EVIL)]).is(400).says("invalid rule").lacks("<script");
     again.press("Add rule", &[("rule", "instance critical")]).says(">instance-critical<");
     bench.register("web", "w1", Status::Critical, "no");
     let page =
@@ -22,5 +22,5 @@ fn a_rule_is_added_fires_is_silenced_and_removed() {
     let asked = page.press("End silence", &[]).lacks(">silenced<").follow("Remove");
     asked.press("Remove rule", &[]).says("no rules");
     asked.press("Remove rule", &[]).is(404);
-    bench.visitor.wait_for("/console/alerts", "Nothing fires");
+    bench.visitor.wait_for("/console/alerts", "No alerts are firing");
 }

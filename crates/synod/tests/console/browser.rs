@@ -27,18 +27,18 @@ fn by_keyboard_alone_a_key_is_made_and_deleted_at_a_name_within_tls() {
     // The second time it is what the page has put into its form.
     for _ in 0..2 {
         browser.choose("Save");
-        browser.says("The value is saved.");
+        browser.says("Value saved.");
         assert_eq!(browser.value("document.querySelector('textarea').value"), value);
     }
     browser.choose("Delete");
     browser.choose("Delete key");
-    browser.says("There are no keys here.");
+    browser.says("No keys found.");
     assert!(browser.complaints.is_empty(), "{:?}", browser.complaints);
     let action = format!("{url}/console/keys/put?key=a&value=b&revision=0");
     let style = "style='outline:solid'";
     browser.open(&format!("data:text/html,<form method=post action='{action}'><button {style}>Go"));
     browser.choose("Go");
-    browser.says("Pages of other sites may not act here.");
+    browser.says("Cross-site requests are not allowed.");
 }
 
 #[test]
@@ -72,5 +72,5 @@ fn no_page_is_wider_than_a_phone_or_takes_text_for_markup() {
     assert!(browser.complaints.is_empty(), "{:?}", browser.complaints);
     // Without TLS the browser gets nothing by a name that the node does not know.
     browser.open(&format!("http://{}", bench.visitor.address.replace("127.0.0.1", "synod.test")));
-    browser.says("does not answer to this name");
+    browser.says("rejects this host name");
 }

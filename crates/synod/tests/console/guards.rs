@@ -29,7 +29,7 @@ fn what_is_not_meant_for_the_console_is_answered_as_before_and_looking_writes_no
     }
     visitor.post("/console/keys", &[]).is(405);
     visitor.send("HEAD", "/", "").is(200);
-    visitor.get("/console/").says("All is well");
+    visitor.get("/console/").says("<h1>No problems found</h1>");
     assert!(visitor.walk().values().all(|page| page.status == 200));
     assert_eq!(bench.run(bench.kv.get("a")).0.revision.0, 1);
     assert_eq!(bench.run(bench.kv.lease_list()).1, []);
@@ -82,7 +82,7 @@ fn other_sites_can_neither_act_nor_read_by_a_name_of_theirs() {
     let posing = visitor.with("Host", "other.test");
     posing.get("/console/keys").is(403).says("--advertise-client");
     put(posing.with("Origin", "http://other.test"), "a").is(403);
-    visitor.get("/console/keys/put?key=a&value=b&revision=0").follow("Keys").says("no keys");
+    visitor.get("/console/keys/put?key=a&value=b&revision=0").follow("Keys").says("No keys found");
     put(visitor.with("Origin", &format!("http://{}", node.client())), "a").is(200);
     put(visitor.with("Host", &name).with("Origin", &format!("http://{name}")), "b").is(200);
     let by_proxy = visitor.with("Origin", "https://proxy.test");
@@ -146,11 +146,11 @@ fn nobody_sees_nothing_and_a_user_only_what_the_roles_allow() {
     for page in ann.walk().into_values() {
         page.lacks("secret").lacks("mails").lacks(">Remove<");
     }
-    let keys = ann.get("/").says("not open to your roles").follow("Keys");
+    let keys = ann.get("/").says("permission denied").follow("Keys");
     keys.follow("docs/").follow("readme").says("hello").lacks("Save").lacks("Delete");
     keys.follow("team/").follow("ann/").follow("colour").press("Save", &[("value", "b")]).is(200);
     let asked = keys.follow("Services").follow("web").follow("Drain");
-    asked.press("Drain instance", &[]).is(200).says("Not known").lacks("secret");
+    asked.press("Drain instance", &[]).is(200).says("Unknown. ").lacks("secret");
     keys.follow("Locks").follow("Break").press("Break lock", &[]).is(200);
     keys.follow("Tasks").follow("own").press("Retry", &[]).is(200);
     nobody.logged_in("root:pw").get("/").says("secret").follow("Nodes").says(">Remove<");

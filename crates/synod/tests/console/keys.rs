@@ -8,8 +8,8 @@ use crate::bench::Bench;
 #[test]
 fn a_key_is_written_and_deleted_only_as_it_was_seen() {
     let bench = Bench::new();
-    let new = bench.visitor.get("/console/keys").says("no keys").follow("New key");
-    let seen = new.press("Save", &[("key", "app/a b"), ("value", "1\r\n2")]).says("is saved");
+    let new = bench.visitor.get("/console/keys").says("No keys found").follow("New key");
+    let seen = new.press("Save", &[("key", "app/a b"), ("value", "1\r\n2")]).says("Value saved");
     assert_eq!(bench.get("app/a b").unwrap().value, "1\n2");
     new.press("Save", &[("key", "app/a b"), ("value", "")]).is(409);
     let asked = seen.follow("Delete");
@@ -21,7 +21,7 @@ fn a_key_is_written_and_deleted_only_as_it_was_seen() {
     let seen = lost.press("Save", &[("value", "mine")]).is(200);
     let found = bench.get("app/a b").unwrap();
     assert_eq!((&found.value[..], found.lease), (&b"mine"[..], lease));
-    seen.follow("Delete").press("Delete key", &[]).says("is deleted");
+    seen.follow("Delete").press("Delete key", &[]).says("Key deleted");
     seen.press("Save", &[("value", "late")]).is(409).says("has deleted");
     assert_eq!(bench.get("app/a b"), None);
 }
@@ -64,7 +64,7 @@ fn a_wrong_form_is_refused_and_changes_nothing() {
     ] {
         bench.visitor.send("POST", "/console/keys/put", form).is(400);
     }
-    bench.visitor.get("/console/keys").says("no keys");
+    bench.visitor.get("/console/keys").says("No keys found");
 }
 
 #[test]
@@ -88,6 +88,10 @@ fn with_very_many_keys_a_page_reads_a_part_and_says_so() {
     let visitor = &bench.visitor;
     visitor.get("/console/keys").says(">synod/<").says(">zone/<").lacks("lower bounds");
     visitor.get("/console/tasks").says(">20,000<").says("lower bounds");
-    visitor.get("/").lacks("All is well").says("101,001");
-    visitor.get("/console/locks").says("among these 100,000").follow("Next page").says(">zone<");
+    visitor.get("/").lacks("<h1>No problems found</h1>").says("101,001");
+    visitor
+        .get("/console/locks")
+        .says("No locks found in these 100,000")
+        .follow("Next page")
+        .says(">zone<");
 }

@@ -24,9 +24,9 @@ fn a_learner_is_promoted_made_leader_and_removes_the_founder() {
     second.start();
     second.wait_ready();
     insist(&asked, "Promote member").lacks("learner");
-    bench.visitor.wait_for("/", "All is well").says("2 of 2 up");
-    insist(&nodes().follow("Make leader"), "Move leadership");
-    bench.visitor.wait_for("/", "n2 leads");
+    bench.visitor.wait_for("/", "<h1>No problems found</h1>").says("2 of 2 up");
+    insist(&nodes().follow("Make leader"), "Transfer leadership");
+    bench.visitor.wait_for("/", "leader: n2");
     let there = format!("href='http://{}/console/nodes/lead?id=", second.client());
     nodes().follow("Make leader").says("Continue on n2").says(&there);
     let asked = Visitor::at(&second.client()).get("/console/nodes").row(">n1<").follow("Remove");
@@ -39,12 +39,16 @@ fn without_a_leader_every_page_shows_what_the_node_last_knew() {
     bench.fill("shop");
     bench.visitor.wait_for("/", "3 of 3 up");
     bench.cluster.nodes[2].kill();
-    bench.visitor.get("/").says("Node n3 does not answer");
+    bench.visitor.get("/").says("Node n3 is unreachable");
     bench.cluster.nodes[1].kill();
     bench.visitor.wait_for("/metrics", "\nsynod_has_leader 0");
-    bench.visitor.get("/").says("Node n1 has no leader").says("1 of 3 up").says("1 dead letter");
+    bench.visitor.get("/").says("Node n1 has no leader").says("1 of 3 up").says("1 dead task");
     for (path, page) in bench.visitor.walk() {
-        page.says("what it last knew").is(if path.contains("/lead?") { 503 } else { 200 });
+        page.says("The data shown may be stale").is(if path.contains("/lead?") {
+            503
+        } else {
+            200
+        });
     }
     let page = bench.visitor.get("/console/keys/view?key=app/shop");
     page.press("Save", &[("value", "typed")]).is(503).says("no leader").says("typed</textarea>");

@@ -19,22 +19,27 @@ fn an_instance_is_drained_resumed_and_deregistered() {
     bench.register("web", "w1", Status::Passing, "fine");
     bench.register("web", "w2", Status::Critical, "disk is on fire");
     let service = || bench.visitor.get("/console/services").follow("web");
-    let overview = bench.visitor.get("/").says("1 thing needs attention");
+    let overview = bench.visitor.get("/").says("1 problem needs attention");
     overview.follow("Service web has 1 critical instance").follow("w2").says("disk is on fire");
     let registry = Registry::new(&bench.kv);
     let asked = service().row(">w1<").follow("Drain").says("the last instance");
     let router = bench.run(registry.router(Some("web"), "the shop"));
     asked.press("Drain instance", &[("reason", "new kernel")]).says("new kernel").says("the shop");
-    bench.visitor.get("/").says("no instance that takes calls");
+    bench.visitor.get("/").says("no available instances");
     bench.run(async {
         router.run(&registry.view().await?, &Idle, async {}).await;
         registry.drained("web", "w1", crate::support::PATIENCE).await
     });
-    service().follow("w1").says("it can be stopped").press("Resume", &[]).is(200).lacks("draining");
+    service()
+        .follow("w1")
+        .says("The instance can be stopped")
+        .press("Resume", &[])
+        .is(200)
+        .lacks("draining");
     let asked = service().row(">w2<").follow("Deregister").lacks("the last instance");
     asked.press("Deregister instance", &[]).says(">w1<").lacks(">w2<");
     asked.press("Deregister instance", &[]).is(404);
-    bench.visitor.get("/").says("All is well");
+    bench.visitor.get("/").says("<h1>No problems found</h1>");
     bench.put("synod/routers//1", json!({ "name": "n1", "complaints": ["bad route"] }).to_string());
     bench.visitor.get("/").follow("n1: bad route").says("Rejected by xDS").says("bad route");
 }

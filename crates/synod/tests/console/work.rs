@@ -18,9 +18,9 @@ fn a_broken_lock_goes_to_the_next_and_an_old_page_breaks_no_later_holder() {
     bench.line_up("synod/routers/web", "");
     let list = bench.visitor.get("/console/locks").lacks("routers").says(&first.to_string());
     let list = list.says(&format!("'Token'><div>{}<", held.revision));
-    list.follow("deploy").row(&second.to_string()).says("waits").lacks("Break");
+    list.follow("deploy").row(&second.to_string()).says("waiting").lacks("Break");
     let asked = list.follow("Break");
-    asked.press("Break lock", &[]).row(&second.to_string()).says("holds");
+    asked.press("Break lock", &[]).row(&second.to_string()).says(">held<");
     let next = bench.run(lock::try_lock(&bench.kv, b"deploy", second)).unwrap();
     bench.run(lock::release(&bench.kv, &next));
     bench.run(lock::lock(&bench.kv, b"deploy", first));
@@ -32,7 +32,7 @@ fn a_broken_lock_goes_to_the_next_and_an_old_page_breaks_no_later_holder() {
 fn readers_hold_together_until_a_writer_stands_between() {
     let bench = Bench::new();
     let leases = ["read", "read", "", "read"].map(|value| bench.line_up("table", value));
-    for (lease, state) in leases.iter().zip(["shared", "shared", "waits", "waits"]) {
+    for (lease, state) in leases.iter().zip(["shared", "shared", "waiting", "waiting"]) {
         bench.visitor.get("/console/locks/view?name=table").row(&lease.to_string()).says(state);
     }
 }
@@ -47,11 +47,11 @@ fn dead_letters_are_retried_and_tasks_are_cancelled() {
     bench.visitor.get("/console/tasks").row(">mails<").says("'Ready'><div>70<");
     let dead =
         bench.visitor.get("/").follow("Queue mails has 2 dead letters").row("no such mailbox");
-    let page = dead.press("Retry", &[]).says("in the queue again");
+    let page = dead.press("Retry", &[]).says("Task requeued");
     dead.press("Retry", &[]).is(409);
     let page = page.row("spam").follow("Cancel").press("Cancel task", &[]);
     let asked = page.follow("71 ready").follow("Next page").row("mail 60").follow("Cancel");
-    asked.press("Cancel task", &[]).says("is cancelled");
+    asked.press("Cancel task", &[]).says("Task canceled");
     asked.press("Cancel task", &[]).is(409);
     let counts = bench.run(queue.counts());
     assert_eq!((counts.ready, counts.dead), (70, 0));
@@ -70,7 +70,7 @@ fn a_running_job_is_cancelled_and_its_page_leads_back() {
     let own = list.all("href").find(|to| to.starts_with("/jobs/")).unwrap();
     bench.visitor.get(&own).is(200).follow("Overview").says("1 active");
     let asked = list.follow("Cancel");
-    asked.press("Cancel job", &[]).says("told to stop");
+    asked.press("Cancel job", &[]).says("Job cancellation requested");
     assert!(!job.wait(PATIENCE).success());
     bench.visitor.wait_for("/console/jobs", ">cancelled<").lacks(">Cancel<");
     asked.press("Cancel job", &[]).is(409);
@@ -82,7 +82,10 @@ fn queues_that_the_overview_has_not_read_are_not_called_well() {
     for number in 0..200 {
         bench.json("POST", &format!("/synod/v1/tasks/q{number}"), &json!({ "payload": "p" }));
     }
-    bench.visitor.wait_for("/", "All is well");
+    bench.visitor.wait_for("/", "<h1>No problems found</h1>");
     bench.dead_letter("unseen", "one", "spam");
-    bench.visitor.wait_for("/", "All that was read is well").says("the first 200 queues");
+    bench
+        .visitor
+        .wait_for("/", "No problems found in the data that was read")
+        .says("the first 200 queues");
 }

@@ -47,7 +47,7 @@ fn bad_requests_are_refused_and_write_nothing() {
     for (field, value, part) in [
         ("Name", json!("_consul-nodes"), "reserved"),
         ("Port", json!(70_000), "70000"),
-        ("Address", json!("a b"), "no host"),
+        ("Address", json!("a b"), "invalid host"),
         ("Connect", json!({"SidecarService": {}}), "mesh"),
         ("Check", json!({"TTL": "soon"}), "invalid duration"),
         ("Check", json!({"TCP": agent.http}), "Interval"),
@@ -58,7 +58,11 @@ fn bad_requests_are_refused_and_write_nothing() {
         let body = json!({"Name": "web", field: value});
         agent.ask("PUT", "agent/service/register", body).answer().is(400, part);
     }
-    agent.with("Origin: http://other.test").ask("PUT", "kv/k", "").answer().is(403, "other sites");
+    agent
+        .with("Origin: http://other.test")
+        .ask("PUT", "kv/k", "")
+        .answer()
+        .is(403, "site requests are not allowed");
     agent.put("kv/k", "<b>".repeat(512 * 1024 / 3));
     let raw = agent.get("kv/k?raw");
     assert_eq!((raw.index(), raw.header("content-security-policy")), (2, "sandbox"));
@@ -80,7 +84,10 @@ fn libraries_may_ask_by_any_name_and_browsers_may_not() {
         for sign in
             ["User-Agent: Mozilla/5.0", "Referer: http://other.test/", "Sec-Fetch-Dest: empty"]
         {
-            agent.with(&format!("Host: other.test\r\n{sign}")).get(path).is(403, "by this name");
+            agent
+                .with(&format!("Host: other.test\r\n{sign}"))
+                .get(path)
+                .is(403, "to this host name");
             agent.with(sign).read(path);
         }
         agent.with("Host: consul:8500\r\nUser-Agent: node\r\nSec-Fetch-Mode: cors").read(path);

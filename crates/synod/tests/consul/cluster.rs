@@ -85,7 +85,7 @@ fn the_id_of_a_ttl_check_goes_to_one_instance_whichever_nodes_are_asked() {
         agents[node % 3].ask("PUT", "agent/service/register", body)
     };
     ask(0, "web-2", "service:web").answer().is(200, "");
-    ask(1, "web", "").answer().is(409, "is taken");
+    ask(1, "web", "").answer().is(409, "is already in use");
     let asked: [_; 6] = std::array::from_fn(|n| ask(n, &format!("w{n}"), "beat"));
     let mut statuses = asked.map(|one| one.answer().status);
     statuses.sort_unstable();

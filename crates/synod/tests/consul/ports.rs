@@ -26,7 +26,7 @@ fn up_opens_what_is_free_and_says_what_is_not() {
     agent.get("/metrics").is(404, "");
     let [consul, dns] = [&agent.http, &agent.dns].map(|at| at.split_once(':').unwrap().1);
     let mut second = up("1", 12, consul, dns);
-    let said = second.wait_for_output(|said| said.matches("which is taken").count() == 2);
+    let said = second.wait_for_output(|said| said.matches("(address in use)").count() == 2);
     assert!(said.starts_with(&format!("synod n1 ready: clients at {}\n", ports.address(12))));
     assert_eq!(http::get(&ports.address(12), "/v1/catalog/services").unwrap().0, 200);
     assert!(first.interrupt().success());
@@ -42,7 +42,7 @@ fn addresses_beyond_loopback_must_be_asked_for() {
         std::fs::write(&file, format!("data = {data:?}\n{own}\n{more}")).unwrap();
         refused(&["server", "--config", file.to_str().unwrap()], 2)
     };
-    assert!(refusal("listen_consul = ['0.0.0.0:0']").contains("has no TLS"));
+    assert!(refusal("listen_consul = ['0.0.0.0:0']").contains("does not use TLS"));
     assert!(refusal("listen_consul = ['https://127.0.0.1:0']").contains("certificate"));
     assert!(refusal("listen_dns = ['0.0.0.0:0']\ninsecure = true").contains("--open-dns"));
 }

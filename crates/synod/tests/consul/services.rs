@@ -41,7 +41,7 @@ fn silence_makes_critical_and_a_new_name_moves_an_instance() {
     eventually("its time", || agent.read("agent/checks")["own"]["Output"] == "TTL expired");
     agent.get("agent/health/service/name/web?format=text").is(503, "critical");
     let twin = json!({"Name": "web", "Check": {"TTL": "1s", "CheckID": "own"}});
-    agent.ask("PUT", "agent/service/register", twin).answer().is(409, "is taken");
+    agent.ask("PUT", "agent/service/register", twin).answer().is(409, "is already in use");
     agent.register("shop", "w", json!({}));
     assert_eq!(agent.read("catalog/services"), json!({"consul": [], "shop": []}));
 }

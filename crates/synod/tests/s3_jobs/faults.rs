@@ -52,7 +52,7 @@ fn one_node_that_may_not_read_leaves_the_tasks_to_the_others() {
     let output = folder.path().join("none");
     let job = ["run", "wordcount", "s3://jobs/in/0", "--quiet", "--output", text(&output)];
     let error = fail(&s3.address(), &[&job[..], &["--endpoints", &endpoints]].concat());
-    assert!(error.contains("access is denied"), "{error}");
+    assert!(error.contains("access denied"), "{error}");
     assert!(error.contains("attempt 3") && !output.exists(), "{error}");
 }
 
@@ -114,7 +114,7 @@ fn a_name_that_no_object_can_have_is_refused_and_leaves_nothing() {
     let mapper = format!("sh {}", script.display());
     let job = ["streaming", "-input", text(&file), "-output", "s3://jobs/side"];
     let error = fail(&at, &[&job[..], &["-mapper", &mapper, "-reducer", "NONE"]].concat());
-    assert!(error.contains("no object can be named") && !error.contains("panicked"), "{error}");
+    assert!(error.contains("invalid object name") && !error.contains("panicked"), "{error}");
     assert_eq!(s3.keys(""), Vec::<String>::new());
 }
 
@@ -132,8 +132,8 @@ fn an_output_within_that_of_a_running_job_is_refused() {
     let mark = ["a/out/_temporary".to_owned()];
     wait_for("its mark", PATIENCE, || (s3.keys("") == mark).then_some(()));
     for (output, why) in [
-        ("s3://jobs/a/out/sub", "it lies within s3://jobs/a/out,"),
-        ("s3://jobs/a/out/sub/sub/", "it lies within s3://jobs/a/out,"),
+        ("s3://jobs/a/out/sub", "it is inside s3://jobs/a/out,"),
+        ("s3://jobs/a/out/sub/sub/", "it is inside s3://jobs/a/out,"),
         ("s3://jobs/a", "exists"),
         ("s3://jobs/", "exists"),
         ("s3://jobs/a/out", "exists"),

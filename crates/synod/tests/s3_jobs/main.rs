@@ -193,14 +193,14 @@ fn what_cannot_be_read_or_written_is_named_with_the_reason() {
         fail(&at, &["run", "wordcount", "--quiet", input, "--output", output])
     };
     for (input, output, why) in [
-        ("s3://nobody/in", text(&out), "s3://nobody/in: there is no such bucket"),
+        ("s3://nobody/in", text(&out), "s3://nobody/in: the bucket does not exist"),
         ("s3://jobs/none", text(&out), "s3://jobs/none"),
         ("s3://jobs/none*", text(&out), "s3://jobs/none*"),
-        ("s3://jobs/packed/a.lzo", text(&out), "does not unpack lzo"),
+        ("s3://jobs/packed/a.lzo", text(&out), "cannot decompress lzo"),
         ("s3://jobs/packed/not.gz", text(&out), "s3://jobs/packed/not.gz"),
-        ("s3://jobs/in", "s3://nobody/out", "s3://nobody/out: there is no such bucket"),
-        ("s3://jobs/in", "s3://jobs/taken", "s3://jobs/taken exists"),
-        ("s3://jobs/in", "s3://jobs/in/a", "s3://jobs/in/a exists"),
+        ("s3://jobs/in", "s3://nobody/out", "s3://nobody/out: the bucket does not exist"),
+        ("s3://jobs/in", "s3://jobs/taken", "s3://jobs/taken already exists"),
+        ("s3://jobs/in", "s3://jobs/in/a", "s3://jobs/in/a already exists"),
     ] {
         let error = run(input, output);
         assert!(error.contains(why), "{error}");
@@ -211,11 +211,11 @@ fn what_cannot_be_read_or_written_is_named_with_the_reason() {
     assert!(error.contains("AWS_ALLOW_HTTP=true"), "{error}");
     s3.forbid_everything();
     let error = run("s3://jobs/in", text(&out));
-    assert!(error.contains("s3://jobs/in: access is denied"), "{error}");
+    assert!(error.contains("s3://jobs/in: access denied"), "{error}");
     let file = folder.path().join("file");
     std::fs::write(&file, "a line\n").unwrap();
     let error = run(text(&file), "s3://jobs/out");
-    assert!(error.contains("s3://jobs/out: access is denied"), "{error}");
+    assert!(error.contains("s3://jobs/out: access denied"), "{error}");
     assert!(!out.exists());
 }
 
@@ -281,7 +281,7 @@ fn an_answer_that_breaks_off_is_asked_for_again_and_a_server_that_is_gone_ends_t
     let run = ["run", "wordcount", "--quiet", "s3://jobs/in", "--output", text(&output)];
     let error = fail(proxy.address(), &run);
     assert!(proxy.has_happened());
-    assert!(error.contains("s3://jobs/in/big: the store cannot be used"), "{error}");
+    assert!(error.contains("s3://jobs/in/big: the object store request failed"), "{error}");
     assert!(!output.exists());
 }
 
@@ -298,7 +298,7 @@ fn a_job_that_cannot_publish_all_of_its_output_publishes_none() {
         let run = ["run", "sort", "--quiet", "--reduces", reduces, text(&file), "--output"];
         let error = fail(proxy.address(), &[&run[..], &["s3://jobs/out"]].concat());
         assert!(proxy.has_happened());
-        assert!(error.contains("s3://jobs/out: access is denied"), "{error}");
+        assert!(error.contains("s3://jobs/out: access denied"), "{error}");
         assert_eq!(s3.keys("out"), Vec::<String>::new());
         assert_eq!(s3.uploads(), Vec::<String>::new());
     };
@@ -326,7 +326,7 @@ fn a_job_that_is_killed_while_it_publishes_leaves_no_success_and_runs_again_once
     assert_eq!(s3.keys("out"), left);
     // Nobody can know that it will not go on.
     let error = fail(&s3.address(), &run);
-    assert!(error.contains("s3://jobs/out exists"), "{error}");
+    assert!(error.contains("s3://jobs/out already exists"), "{error}");
     assert_eq!(s3.keys("out"), left);
     left.iter().for_each(|key| s3.remove(key));
     succeed(&s3.address(), &run);
@@ -367,9 +367,9 @@ fn a_binary_without_the_feature_says_what_it_can_read_and_write() {
     std::fs::write(&file, "a line\n").unwrap();
     let job = ["run", "wordcount", "s3://jobs/in", "--output", text(&out)];
     let error = support::refused(&job, 2);
-    assert!(error.contains("s3://jobs/in cannot be read here"), "{error}");
+    assert!(error.contains("s3://jobs/in is not supported here; supported inputs"), "{error}");
     let job = ["run", "wordcount", text(&file), "--output", "s3://jobs/out"];
     let error = support::refused(&job, 2);
-    assert!(error.contains("s3://jobs/out cannot be written here"), "{error}");
+    assert!(error.contains("s3://jobs/out is not supported here; supported outputs"), "{error}");
     support::say_loudly("SKIPPED: jobs over objects: built without the feature s3");
 }

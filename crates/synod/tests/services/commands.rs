@@ -28,7 +28,7 @@ fn each_kind_of_check_says_what_it_has_found() {
         ("--grpc", ["passing", "SERVING"]),
         ("--exec echo_tired_>&2;_exit_1", ["warning", "tired"]),
         ("--exec head_-c_999999_/dev/zero", ["passing", "exec"]),
-        ("--exec sleep_9 --check-timeout 100ms --interval 24h", ["critical", "no answer within"]),
+        ("--exec sleep_9 --check-timeout 100ms --interval 24h", ["critical", "no response within"]),
         ("--ttl 1h", ["critical", "ttl"]),
     ];
     for (number, (check, words)) in cases.into_iter().enumerate() {
@@ -58,9 +58,9 @@ fn instances_are_watched_drained_and_removed_and_mistakes_are_named() {
     shows(&cluster, "db", ["critical", "--check-commands"]);
     for (line, code, cause) in [
         ("drain one", 2, "--service"),
-        ("register web HERE --id one", 2, "under a lease"),
-        ("drain two", 1, "no instance `two`"),
-        ("report one --service db", 1, "no check `ttl`"),
+        ("register web HERE --id one", 2, "holds a lease"),
+        ("drain two", 1, "instance `two` is not registered"),
+        ("report one --service db", 1, "TTL check `ttl` not found"),
         ("register web http://HERE", 2, "without a scheme"),
         ("register web HERE --weight 0", 2, "weight"),
         ("register web HERE --tcp --interval 0s", 2, "interval"),

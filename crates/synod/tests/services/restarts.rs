@@ -54,10 +54,12 @@ fn a_killed_instance_costs_only_its_open_calls_that_are_not_idempotent() {
     });
     assert!(load.interrupt().success());
     let said = load.stdout();
-    let failures: Vec<&str> = said.lines().filter(|line| line.contains(" fails: ")).collect();
-    let begins = format!("GreetAll fails: {}", ports.address(0));
+    let failures: Vec<&str> = said.lines().filter(|line| line.contains(" failed: ")).collect();
+    let begins = format!("GreetAll failed: {}", ports.address(0));
     assert!(
-        failures.iter().all(|one| one.starts_with(&begins) && one.ends_with("may have been done"))
+        failures
+            .iter()
+            .all(|one| one.starts_with(&begins) && one.ends_with("may have been executed"))
     );
     assert!(failures.len() <= 32, "no more are open at a time");
     say_loudly(&format!("kill -9: {}", said.lines().last().unwrap()));

@@ -90,7 +90,7 @@ fn what_cannot_be_shipped_is_refused_before_anything_runs() {
     for (option, value, reason) in [
         ("-files", "nothing-there", "nothing-there"),
         ("-files", "a,d/a", "`a`"),
-        ("-files", "a#../b", "one plain name"),
+        ("-files", "a#../b", "use a plain file name"),
         ("-archives", "broken.zip", "broken.zip"),
     ] {
         let said = bench.try_run(&[option, value, "-mapper", "cat", "-reducer", "NONE"]);

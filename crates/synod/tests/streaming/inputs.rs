@@ -105,7 +105,7 @@ fn long_lines_and_long_keys_pass_and_longer_ones_are_refused_or_left_out() {
     let bench = Bench::with_input([&b"a\n"[..], &long, b"\nb\n"].concat());
     let memory = ["--memory-mib", "64"];
     let said = bench.fail(&[MAPS, &memory].concat());
-    assert!(said.contains("/in") && said.contains("offset 2 is longer than"), "{said}");
+    assert!(said.contains("/in") && said.contains("offset 2 exceeds the limit of"), "{said}");
     let limit = properties(&["mapreduce.input.linerecordreader.line.maxlength=1000"]);
     let ran = bench.run(&[&limit[..], MAPS, &memory].concat());
     assert_eq!(ran.text(), "a\t\nb\t\n");
@@ -148,12 +148,12 @@ fn damaged_and_unknown_packed_files_are_named_and_an_empty_one_is_empty() {
     let middle = flipped.len() / 2;
     flipped[middle] ^= 0x55;
     for (name, content, reason) in [
-        ("cut.gz", text[..text.len() - 9].to_vec(), "cannot be unpacked"),
-        ("flipped.gz", flipped, "cannot be unpacked"),
-        ("garbage.gz", [gz(b"a\n"), b"garbage".to_vec()].concat(), "cannot be unpacked"),
-        ("plain.gz", b"plain text\n".to_vec(), "its first bytes do not"),
-        ("a.snappy", b"whatever".to_vec(), "Synod does not unpack snappy"),
-        ("a.deflate", b"whatever".to_vec(), "Synod does not unpack deflate"),
+        ("cut.gz", text[..text.len() - 9].to_vec(), "cannot be decompressed"),
+        ("flipped.gz", flipped, "cannot be decompressed"),
+        ("garbage.gz", [gz(b"a\n"), b"garbage".to_vec()].concat(), "cannot be decompressed"),
+        ("plain.gz", b"plain text\n".to_vec(), "the first bytes do not match"),
+        ("a.snappy", b"whatever".to_vec(), "Synod cannot decompress snappy"),
+        ("a.deflate", b"whatever".to_vec(), "Synod cannot decompress deflate"),
     ] {
         let bench = Bench::new();
         bench.put(name, content);
@@ -181,7 +181,7 @@ fn folders_are_read_without_their_hidden_files_and_patterns_match() {
     bench.put("deep/sub/empty", "");
     let deep = [&["-input", "deep"][..], CAT].concat();
     let said = bench.fail(&deep);
-    assert!(said.contains("deep/sub is a folder"), "{said}");
+    assert!(said.contains("deep/sub is a nested directory"), "{said}");
     let recursive = properties(&["mapreduce.input.fileinputformat.input.dir.recursive=true"]);
     assert_eq!(bench.run(&[&recursive[..], &deep].concat()).text(), "x\t\ny\t\n");
     for (pattern, expected) in [
@@ -198,7 +198,7 @@ fn folders_are_read_without_their_hidden_files_and_patterns_match() {
     // A folder that holds itself by a link is refused: nobody guesses how often it was meant to be read.
     std::os::unix::fs::symlink(bench.path("deep"), bench.path("deep/sub/again")).unwrap();
     let said = bench.fail(&[&recursive[..], &deep].concat());
-    assert!(said.contains("deep/sub/again is a link to a folder"), "{said}");
+    assert!(said.contains("deep/sub/again is a symbolic link to a directory"), "{said}");
     // So is a link to itself, which leads nowhere.
     std::fs::remove_file(bench.path("deep/sub/again")).unwrap();
     std::os::unix::fs::symlink("again", bench.path("deep/sub/again")).unwrap();

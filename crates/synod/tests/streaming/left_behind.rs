@@ -71,7 +71,7 @@ fn what_is_accepted_and_does_nothing_is_said_once() {
         "synod: properties that have no effect here: \
          mapreduce.fileoutputcommitter.marksuccessfuljobs, mapreduce.task.io.sort.factor, \
          mapreduce.task.io.sort.mb",
-        "synod: properties not interpreted: my.own, queue",
+        "synod: properties that Synod does not interpret: my.own, queue",
     ] {
         let times = ran.stderr.lines().filter(|found| *found == line).count();
         assert_eq!(times, 1, "{line}: {}", ran.stderr);

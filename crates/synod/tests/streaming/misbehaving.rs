@@ -43,7 +43,7 @@ fn a_program_that_closes_its_stdin_has_not_read_it_whatever_it_prints() {
     for (mapper, reducer) in [(&closes[..], "NONE"), ("cat", &closes)] {
         let words = [&one_split[..], &["-mapper", mapper, "-reducer", reducer]].concat();
         let said = bench.fail(&words);
-        assert!(said.contains("before it had read all its input"), "{said}");
+        assert!(said.contains("before reading all its input"), "{said}");
         assert_eq!(bench.run(&[&allowed[..], &words].concat()).text(), "one\t\ntwo\t\n");
     }
 }
@@ -57,7 +57,7 @@ fn a_mapper_that_has_printed_enough_may_leave_its_input_and_a_reducer_may_not() 
         let settings = [&properties(&[&setting])[..], &one_split].concat();
         let mapper = [&settings[..], &["-mapper", &closes, "-reducer", "NONE"]].concat();
         let reducer = [&settings[..], &["-mapper", "cat", "-reducer", &closes]].concat();
-        let unread = "before it had read all its input";
+        let unread = "before reading all its input";
         match is_enough {
             true => assert_eq!(bench.run(&mapper).text(), "one\t\ntwo\t\n"),
             false => assert!(bench.fail(&mapper).contains(unread)),
@@ -116,7 +116,7 @@ fn who_holds_the_output_of_a_program_that_has_ended_is_named_at_the_timeout() {
         for words in in_each_place(&leaves) {
             let said = bench.fail(&[&settings[..], &words].concat());
             let pid = bench.wait_for_pids(1);
-            let named = format!("`sleep` (process {}) held its output", pid[0].trim());
+            let named = format!("`sleep` (process {}) kept its output open", pid[0].trim());
             assert!(said.contains(&named) && said.contains("for 0.3 s"), "{words:?}: {said}");
             wait_until_gone(&pid);
         }
@@ -130,7 +130,7 @@ fn who_holds_the_output_of_a_program_that_has_ended_is_named_at_the_timeout() {
 #[test]
 fn children_are_waited_for_no_longer_than_the_job_says_if_it_says_so() {
     let bench = Bench::with_input("x\n");
-    let held = "[a child of the command held its output; it was ended]";
+    let held = "[a child process of the command kept its output open and was terminated]";
     let leaves = bench.script("leaves.sh", "cat; sleep 600 & exit 0");
     let short = properties(&["stream.joindelay.milli=1"]);
     let ran = bench.run(&[&short[..], &["-mapper", &leaves, "-reducer", "NONE"]].concat());
@@ -154,7 +154,7 @@ fn a_child_that_holds_the_input_of_a_program_that_has_ended_does_not_hide_how_it
         "mapreduce.map.maxattempts=1",
         "mapreduce.reduce.maxattempts=1",
     ]);
-    for (code, why) in [(3, "code 3: last words"), (0, "code 0 before it had read all its input")] {
+    for (code, why) in [(3, "code 3: last words"), (0, "code 0 before reading all its input")] {
         // A shell gives what it starts with `&` another stdin, but leaves it the copy.
         let body = format!("exec 3<&0; sleep 600 & echo last words >&2; exit {code}");
         let leaves = bench.script(&format!("leaves-{code}.sh"), &body);

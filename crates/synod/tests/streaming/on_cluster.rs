@@ -125,11 +125,11 @@ fn inputs_that_cannot_be_read_fail_on_a_cluster_with_the_error_that_they_fail_wi
         gz(&(0..2_000_u32).flat_map(|n| n.wrapping_mul(n).to_le_bytes()).collect::<Vec<_>>());
     let too_long = [&b"a\n"[..], &vec![b'z'; 17 << 20], b"\nb\n"].concat();
     for (name, content, reason) in [
-        ("cut.gz", packed[..packed.len() - 9].to_vec(), "cannot be unpacked"),
-        ("garbage.gz", [gz(b"a\n"), b"garbage".to_vec()].concat(), "cannot be unpacked"),
-        ("plain.gz", b"plain text\n".to_vec(), "its first bytes do not"),
-        ("a.snappy", b"whatever".to_vec(), "Synod does not unpack snappy"),
-        ("too-long", too_long, "offset 2 is longer than"),
+        ("cut.gz", packed[..packed.len() - 9].to_vec(), "cannot be decompressed"),
+        ("garbage.gz", [gz(b"a\n"), b"garbage".to_vec()].concat(), "cannot be decompressed"),
+        ("plain.gz", b"plain text\n".to_vec(), "the first bytes do not match"),
+        ("a.snappy", b"whatever".to_vec(), "Synod cannot decompress snappy"),
+        ("too-long", too_long, "offset 2 exceeds the limit of"),
     ] {
         let bench = Bench::new();
         bench.put(name, content);

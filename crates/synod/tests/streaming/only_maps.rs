@@ -42,11 +42,14 @@ fn what_is_no_map_task_or_is_asked_of_a_cluster_is_refused() {
     let bench = bench();
     let splits = properties(&[SPLITS]);
     for (more, reason) in [
-        (&["--only-maps", "8"][..], "no map task 8"),
-        (&["--only-maps", "one"], "numbers of map tasks"),
-        (&["--only-maps", "-1"], "numbers of map tasks"),
-        (&["--only-maps", "1", "--endpoints", "127.0.0.1:1"], "leave --endpoints out"),
-        (&["--only-maps", "1", "--on", "spark"], "--only-maps is for jobs that Synod runs"),
+        (&["--only-maps", "8"][..], "map task 8 does not exist"),
+        (&["--only-maps", "one"], "expected map task numbers"),
+        (&["--only-maps", "-1"], "expected map task numbers"),
+        (&["--only-maps", "1", "--endpoints", "127.0.0.1:1"], "cannot be used with --endpoints"),
+        (
+            &["--only-maps", "1", "--on", "spark"],
+            "--only-maps applies only to jobs that Synod runs",
+        ),
     ] {
         let (output, done) = bench.try_run(&[&splits[..], more, MAPS].concat());
         let said = String::from_utf8(done.stderr).unwrap();

@@ -25,7 +25,7 @@ fn a_gz_whose_sum_is_wrong_is_named_and_one_without_a_byte_is_warned_of() {
         bench.put(name, content);
         for words in [MAPS, CAT] {
             let said = bench.fail(&[&["-input", name][..], words].concat());
-            assert!(said.contains(name) && said.contains("cannot be unpacked"), "{said}");
+            assert!(said.contains(name) && said.contains("cannot be decompressed"), "{said}");
         }
     }
     let bench = Bench::new();
@@ -33,7 +33,9 @@ fn a_gz_whose_sum_is_wrong_is_named_and_one_without_a_byte_is_warned_of() {
     bench.put("in/some.gz", gz(b"some\n"));
     let ran = bench.run(MAPS);
     assert_eq!(ran.text(), "some\t\n");
-    let warned = ran.stderr.lines().filter(|line| line.contains("nothing.gz has no bytes"));
+    let warned = ran.stderr.lines().filter(|line| {
+        line.contains("nothing.gz has a compressed file extension but is 0 bytes long")
+    });
     assert_eq!(warned.count(), 1, "{}", ran.stderr);
     assert!(!ran.stderr.contains("some.gz"), "{}", ran.stderr);
 }
@@ -54,10 +56,10 @@ fn what_unpacks_to_a_thousand_times_its_size_is_read_and_what_unpacks_to_absurdl
     bench.put("bomb.zst", frame.repeat(500));
     // They are one record, which is too long; who leaves such records out is stopped by the ratio.
     let said = bench.fail(&[&["-input", "bomb.zst"][..], MAPS].concat());
-    assert!(said.contains("bomb.zst") && said.contains("longer than"), "{said}");
+    assert!(said.contains("bomb.zst") && said.contains("exceeds the limit of"), "{said}");
     let limit = properties(&["mapreduce.input.linerecordreader.line.maxlength=1000"]);
     let said = bench.fail(&[&limit[..], &["-input", "bomb.zst"], MAPS].concat());
-    assert!(said.contains("bomb.zst") && said.contains("times its size"), "{said}");
+    assert!(said.contains("bomb.zst") && said.contains("times its compressed size"), "{said}");
 }
 
 #[test]
@@ -89,6 +91,6 @@ fn names_with_newlines_are_names_and_no_name_leads_out_of_the_place_of_hdfs() {
         let (output, done) = bench.try_run(&read(name));
         let said = String::from_utf8(done.stderr).unwrap();
         assert!(!done.status.success() && !output.exists(), "{name}: {said}");
-        assert!(said.contains("names no path below the root"), "{name}: {said}");
+        assert!(said.contains("is not a path under the root directory"), "{name}: {said}");
     }
 }

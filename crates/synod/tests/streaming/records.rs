@@ -58,7 +58,7 @@ fn longer_records_are_left_out_cut_or_refused_as_the_job_says_wherever_splits_en
         run(&["synod.streaming.long.records=truncate"], cut);
         let fail = properties(&[&size, limit, "synod.streaming.long.records=fail"]);
         let said = bench.fail(&[&fail[..], MAPS].concat());
-        assert!(said.contains("/in") && said.contains("is longer than"), "{said}");
+        assert!(said.contains("/in") && said.contains("exceeds the limit of"), "{said}");
     }
     let wrong = properties(&["synod.streaming.long.records=cut"]);
     let (_, done) = bench.try_run(&[&wrong[..], MAPS].concat());

@@ -97,7 +97,7 @@ fn files_are_put_listed_read_and_removed_in_the_place_of_hdfs() {
     shim.prints(&["-rm", "-r", "-skipTrash", "hdfs:///user/x"], "Deleted hdfs:///user/x\n");
     shim.complains(&["-rm", "hdfs:///user/x"], "`hdfs:///user/x': No such file or directory");
     shim.prints(&["-rm", "-f", "hdfs:///user/x"], "");
-    shim.complains(&["-rmr", "hdfs:///"], "the root is not removed");
+    shim.complains(&["-rmr", "hdfs:///"], "cannot remove the root directory");
     shim.complains(&["-ls", "hdfs:///user/x"], "No such file or directory");
 }
 
@@ -154,7 +154,7 @@ fn options_of_file_commands_are_done_or_refused_by_name() {
     for words in [["fs", "-get", "-crc", "hdfs:///a", "x"], ["fs", "-ls", "-e", "hdfs:///a", "x"]] {
         let refused = shim.output("hadoop", &words);
         let said = String::from_utf8(refused.stderr).unwrap();
-        assert!(said.contains(&format!("option {} is not known", words[2])), "{said}");
+        assert!(said.contains(&format!("unsupported option {}:", words[2])), "{said}");
         assert!(!refused.status.success() && refused.stdout.is_empty());
     }
 }
@@ -228,5 +228,5 @@ fn every_name_answers_with_its_own_commands() {
     assert!(String::from_utf8(daemon.stderr).unwrap().contains("`namenode`"));
     let words = ["fs", "-setfacl", "x"];
     let unknown = String::from_utf8(shim.output("hadoop", &words).stderr).unwrap();
-    assert!(unknown.contains("-setfacl is not known here"), "{unknown}");
+    assert!(unknown.contains("unsupported command -setfacl"), "{unknown}");
 }

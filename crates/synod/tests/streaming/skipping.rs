@@ -115,7 +115,7 @@ fn as_many_tasks_may_fail_as_the_properties_say_and_the_log_and_the_counters_tel
     let some = properties(&["mapred.max.map.failures.percent=34", "mapreduce.map.maxattempts=3"]);
     let ran = bench.run(&[&some[..], &job].concat());
     assert_eq!(ran.text(), "1\t\n2\t\n4\t\n");
-    let warning = "synod: the job went on without 1 map task: ";
+    let warning = "synod: the job continued without 1 map task: ";
     let said: Vec<&str> = ran.stderr.lines().filter(|line| line.starts_with(warning)).collect();
     assert!(
         said.len() == 1 && said[0].contains("m000001") && said[0].contains("code 9"),
@@ -140,7 +140,11 @@ fn as_many_tasks_may_fail_as_the_properties_say_and_the_log_and_the_counters_tel
     assert_eq!(ran.counter("Job Counters", "Reduce tasks given up"), Some(1));
     // Attempts that have failed, as Hadoop counts them: two in one process.
     assert_eq!(ran.counter("Job Counters", "Failed reduce tasks"), Some(2));
-    assert!(ran.stderr.contains("went on without 1 reduce task: the part files"), "{}", ran.stderr);
+    assert!(
+        ran.stderr.contains("continued without 1 reduce task: the corresponding part files"),
+        "{}",
+        ran.stderr
+    );
 }
 
 #[test]

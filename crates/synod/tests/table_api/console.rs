@@ -34,11 +34,11 @@ async fn a_member_that_is_down_is_missed_and_a_refused_removal_names_the_replica
     let members = tables.overview().await.unwrap().members;
     let id = members.iter().find(|member| member.name == "n2").unwrap().id;
     cluster.nodes[2].kill();
-    visitor.wait_for("/console/tables", "3 short of a replica").row(">n3<").says("does not answer");
+    visitor.wait_for("/console/tables", "3 under-replicated").row(">n3<").says("unreachable");
     wait_for("the reason", PATIENCE, || {
         let page = visitor.post(&format!("/console/nodes/remove?id={id}"), &[]);
-        page.lacks("is removed").html.find("n2 still holds replicas of 3 partitions")
+        page.lacks("Member removed").html.find("n2 still holds replicas of 3 partitions")
     });
     cluster.nodes[1].kill();
-    visitor.wait_for("/console/tables", "needs a leader");
+    visitor.wait_for("/console/tables", "cannot be listed while this node has no leader");
 }

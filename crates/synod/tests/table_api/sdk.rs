@@ -78,7 +78,7 @@ async fn the_largest_requests_pass_and_larger_ones_are_told_the_limit() {
     let values = tables.transact("t", three.clone()).await.unwrap().values;
     assert!(values == vec![Some(vec![7; MAX_VALUE_BYTES - 9].into()); 3]);
     tables.put_row("t", "k".repeat(MAX_KEY_BYTES), vec![0; MAX_VALUE_BYTES]).await.unwrap();
-    is_invalid(tables.transact("t", three.get(0)).await, "reads at most");
+    is_invalid(tables.transact("t", three.get(0)).await, "exceeds the read limit");
     is_invalid(tables.transact("t", puts(1, MAX_VALUE_BYTES + 1)).await, "1048576");
     is_invalid(tables.transact("t", puts(3, MAX_VALUE_BYTES)).await, "3145728");
     is_invalid(tables.transact("t", puts(5, MAX_VALUE_BYTES)).await, "3145728");
@@ -88,7 +88,7 @@ async fn the_largest_requests_pass_and_larger_ones_are_told_the_limit() {
     is_invalid(tables.create_table("u", Scheme::Hash(4096)).await, "4096");
     is_invalid(tables.create_table("a/b", Scheme::Hash(1)).await, "name");
     let odd = tables.0.call_unary(ASK_PATH, vec![200].into(), true, Ok).await.unwrap();
-    is_invalid::<Reply>(Wire::from_bytes(odd).unwrap(), "no request");
+    is_invalid::<Reply>(Wire::from_bytes(odd).unwrap(), "the request is malformed");
 }
 
 #[tokio::test]
@@ -108,5 +108,8 @@ async fn rows_travel_within_tls() {
 async fn an_etcd_is_said_to_have_no_tables() {
     let folder = tempfile::tempdir().unwrap();
     let Some(etcd) = Etcd::start(folder.path()) else { return };
-    is_invalid(Patient(remote(&[etcd.endpoint()])).put_row("t", 1, "").await, "has no tables");
+    is_invalid(
+        Patient(remote(&[etcd.endpoint()])).put_row("t", 1, "").await,
+        "does not support tables",
+    );
 }

@@ -23,14 +23,14 @@ fn rows_are_written_read_and_scanned_across_ranges_made_by_hand() {
     has(&op.run("table show users"), "1 100 <= key (by hand) n1 n1 2");
     has(&op.run("table list"), "users range 2 3");
     has(&op.run("locate 7 --table users"), "partition 0, by range: key < 100 nodes n1");
-    op.insist("table merge users 99").is_refusal(1, "no range of users begins at");
+    op.insist("table merge users 99").is_refusal(1, "no range of table users starts at");
     has(&op.run("table merge users 100"), "1 partition ");
     assert_eq!([op.run("table del users 200"), op.run("table del users 200")], ["1\n", "0\n"]);
 
-    has(&op.insist("snapshot save backup.db").err, "rows of tables are not in it");
+    has(&op.insist("snapshot save backup.db").err, "does not include table rows");
     op.run("table remove users");
     assert_eq!(op.insist("snapshot save backup.db").err, "");
-    op.insist("table get users 9").is_refusal(1, "there is no table");
+    op.insist("table get users 9").is_refusal(1, "table \"users\" does not exist");
 }
 
 #[test]
@@ -48,7 +48,10 @@ fn a_transaction_over_partitions_is_atomic_or_refused_by_name() {
     op.feed("table txn open", "get 1\nput 2").is_refusal(2, "line 2");
     op.feed("table txn open", "").is_refusal(2, "empty");
     has(&op.run("locate 7"), "table strict partition 3, by modulo: 7 % 4 = 3");
-    has(&op.run("locate ann"), "coordination, on every member: n1 table open partition none");
+    has(
+        &op.run("locate ann"),
+        "key-value store, which every member replicates: n1 table open partition none",
+    );
 }
 
 #[test]
@@ -58,24 +61,25 @@ fn what_makes_no_sense_is_refused_in_one_line() {
     op.create("t");
     for (line, code, words) in [
         ("table create t", 1, "already"),
-        ("table create a/b", 1, "the name of a table"),
+        ("table create a/b", 1, "a table name must be"),
         ("table create u --partitions 0", 1, "at least one"),
         ("table create u --by range --partitions 2", 2, "--partitions"),
         ("table create u --split-rate 5", 2, "--by range"),
-        ("table create u --by range --split-size 99999999999GB", 2, "not a size"),
-        ("table split t 5", 1, "not divided by range"),
+        ("table create u --by range --split-size 99999999999GB", 2, "invalid size"),
+        ("table split t 5", 1, "not partitioned by range"),
         ("table import t missing.jsonl", 1, "missing.jsonl"),
         ("rebalance --add n2", 2, "--dry-run"),
-        ("rebalance --dry-run --add n1", 1, "new name"),
+        ("rebalance --dry-run --add n1", 1, "a name that no member uses"),
         ("rebalance --dry-run --remove n1", 1, "no node would be left"),
         ("member drain n1", 1, "no node would be left"),
-        ("member drain n2", 1, "no member is called"),
-        ("member place n1 --weight 101", 1, "0 to 100"),
+        ("member drain n2", 1, "member \"n2\" not found"),
+        ("member place n1 --weight 101", 1, "between 0 and 100"),
         ("ring --nodes 0", 2, "--nodes"),
     ] {
         op.insist(line).is_refusal(code, words);
     }
-    op.feed("table put t 1 -", vec![0; (1 << 20) + 1]).is_refusal(1, "at most 1048576");
+    op.feed("table put t 1 -", vec![0; (1 << 20) + 1])
+        .is_refusal(1, "exceeds the limit of 1048576");
 }
 
 #[test]
@@ -100,15 +104,15 @@ fn an_import_names_its_bad_line_and_has_written_what_came_before() {
     let op = Operator::of(1);
     op.create("t --by modulo --partitions 2");
     for (line, cause) in [
-        (&b"2,bob"[..], "it is not a JSON object"),
-        (b"\xff\xfe{", "it is not UTF-8"),
+        (&b"2,bob"[..], "expected a JSON object"),
+        (b"\xff\xfe{", "invalid UTF-8"),
         (br#"{"key":2,"value":"cut"#, "EOF while parsing a string at column"),
-        (br#"{"key":2}"#, "a row has either"),
+        (br#"{"key":2}"#, "a row must have exactly one of"),
         (br#"{"key":2,"name":""}"#, "unknown field `name`"),
-        (br#"{"key":-2,"value":""}"#, "a key is a string"),
-        (br#"{"key":"bob","value":""}"#, "t is divided by id % 2"),
+        (br#"{"key":-2,"value":""}"#, "key must be a string"),
+        (br#"{"key":"bob","value":""}"#, "t is partitioned by id % 2"),
         (br#"{"key":2,"value_base64":"*"}"#, "`value_base64` is not"),
-        (&vec![b' '; 9 << 20], "a line has at most"),
+        (&vec![b' '; 9 << 20], "the line exceeds the limit"),
     ] {
         let text = [br#"{"key":1,"value":"a"}"#, &b"\n\n"[..], line].concat();
         op.feed("table import t", text).is_refusal(1, &format!("line 3: {cause}"));

@@ -80,7 +80,7 @@ fn a_dead_member_with_the_only_copy_of_rows_is_removed_only_by_force() {
     op.endpoints = op.cluster.clients()[..2].join(",");
     wait_for("the doctor's findings", PATIENCE, || {
         let out = op.feed("doctor --timeout 10s", "").out;
-        let words = ["no leader for 1 partition (frail/", "n3 is down, and has replicas of 3"];
+        let words = ["no leader for 1 partition (frail/", "n3 is down and hosts replicas of 3"];
         words.iter().all(|words| out.contains(words)).then_some(())
     });
     let remove = format!("member remove {}", op.id_of("n3"));
@@ -90,7 +90,7 @@ fn a_dead_member_with_the_only_copy_of_rows_is_removed_only_by_force() {
     op.insist(&remove).is_refusal(1, "--force");
 
     op.remove("n3", "--force");
-    op.ensure("table remove frail", "no table");
+    op.ensure("table remove frail", "table \"frail\" does not exist");
     op.run(REBALANCE);
     assert!(op.replicas("safe").iter().all(|nodes| nodes.len() == 2));
     assert_eq!(op.run("table get safe 1"), "1\nkept\n");

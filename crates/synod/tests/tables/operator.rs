@@ -43,7 +43,12 @@ impl Operator {
         wait_for(line, PATIENCE, || {
             let end = self.feed(line, "");
             eprint!("{}", end.err);
-            let passes = ["try again", "wait some seconds", "start the others first"];
+            let passes = [
+                "try again",
+                "before retrying",
+                "retry in a few seconds",
+                "start the other members first",
+            ];
             (end.code == 0 || !passes.iter().any(|words| end.err.contains(words))).then_some(end)
         })
     }

@@ -252,7 +252,7 @@ async fn an_output_that_a_hanging_commit_may_still_write_is_left_alone_and_named
     let (bench, id) = with_job(&store, &passing).await;
     let state = end_of(&bench, &id).await;
     let JobState::Failed(why) = &state else { panic!("{state:?}") };
-    assert!(why.contains("neither moves nor ends") && why.contains("slow://out"), "{why}");
+    assert!(why.contains("has stalled") && why.contains("slow://out"), "{why}");
     assert_eq!(store.counts(), (1, 0));
     let_go.store(true, SeqCst);
     let ended = store.clone();

@@ -215,12 +215,12 @@ async fn inputs_that_cannot_be_read_fail_on_several_nodes_with_the_error_that_th
     bad_sum[sum] ^= 1;
     let too_long = [&b"a\n"[..], &vec![b'z'; 300_000], b"\nb\n"].concat();
     for (name, content, reason) in [
-        ("cut.gz", packed[..packed.len() - 9].to_vec(), "cannot be unpacked"),
-        ("bad-sum.gz", bad_sum, "cannot be unpacked"),
-        ("garbage.gz", [gz(b"a\n"), b"garbage".to_vec()].concat(), "cannot be unpacked"),
-        ("plain.gz", b"plain text\n".to_vec(), "its first bytes do not"),
-        ("a.snappy", b"whatever".to_vec(), "Synod does not unpack snappy"),
-        ("too-long", too_long, "offset 2 is longer than"),
+        ("cut.gz", packed[..packed.len() - 9].to_vec(), "cannot be decompressed"),
+        ("bad-sum.gz", bad_sum, "cannot be decompressed"),
+        ("garbage.gz", [gz(b"a\n"), b"garbage".to_vec()].concat(), "cannot be decompressed"),
+        ("plain.gz", b"plain text\n".to_vec(), "the first bytes do not match"),
+        ("a.snappy", b"whatever".to_vec(), "Synod cannot decompress snappy"),
+        ("too-long", too_long, "offset 2 exceeds the limit of"),
     ] {
         let mut spec = job(&bench, ECHO, &[file(&bench, name, &content)], &format!("out-{name}"));
         spec.max_record_bytes = Some(100_000);

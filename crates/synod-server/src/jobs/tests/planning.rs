@@ -153,7 +153,7 @@ async fn a_name_that_is_no_text_is_refused_by_name_before_anything_is_made() {
         let id = bench.submit(&JobSpec::new("sort", [input], bench.path("out"))).await;
         let state = end_of(&bench, &id).await;
         let JobState::Failed(why) = state else { panic!("{state:?}") };
-        assert!(why.contains("/in/b\\xFFd\": this name is not UTF-8"), "{why}");
+        assert!(why.contains("/in/b\\xFFd\": the name is not valid UTF-8"), "{why}");
         assert!(!bench.path("out").exists());
     }
     let by_name = JobSpec::new("sort", [odd("in")], bench.path("out"));
@@ -161,6 +161,6 @@ async fn a_name_that_is_no_text_is_refused_by_name_before_anything_is_made() {
     let store = JobSpec::new("sort", [OsStr::from_bytes(b"kv://b\xffd")], bench.path("out"));
     for spec in [by_name, output, store] {
         let refused = submit_job(&bench.kv, &spec).await.unwrap_err().to_string();
-        assert!(refused.contains("b\\xFFd\": this name is not UTF-8"), "{refused}");
+        assert!(refused.contains("b\\xFFd\": the name is not valid UTF-8"), "{refused}");
     }
 }

@@ -141,5 +141,5 @@ async fn a_record_of_64_mebibytes_passes_between_short_ones() {
     assert!(parts(&bench.path("out"))["part-00000"] == [&b"a\n"[..], &long, b"\nc\n"].concat());
     let spec = JobSpec { memory_bytes: LONG as u64, output: bench.path("out2"), ..spec };
     let why = bench.run(&spec).await.unwrap_err().to_string();
-    assert!(why.contains("at offset 2 is longer than 16777216 bytes"), "{why}");
+    assert!(why.contains("at offset 2 exceeds the limit of 16777216 bytes"), "{why}");
 }

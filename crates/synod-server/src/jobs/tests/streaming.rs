@@ -225,7 +225,11 @@ async fn a_program_that_one_worker_lacks_is_run_by_another() {
     assert!(!report.failures.is_empty());
     for row in &report.failures {
         assert_eq!(row.failure.node, "w0");
-        assert!(row.failure.message.contains("there is no program"), "{}", row.failure.message);
+        assert!(
+            row.failure.message.contains("was not found in the task's working directory"),
+            "{}",
+            row.failure.message
+        );
     }
 }
 
@@ -236,7 +240,10 @@ async fn a_program_that_no_worker_has_fails_the_job_as_soon_as_all_attempts_have
     let spec = spec(&bench, "out", &["-mapper", TOOL, "-reducer", "NONE"]);
     let id = bench.submit(&spec).await;
     let said = bench.finish(&id).await.unwrap_err().to_string();
-    assert!(said.contains("there is no program") && said.contains("-files"), "{said}");
+    assert!(
+        said.contains("was not found in the task's working directory") && said.contains("-files"),
+        "{said}"
+    );
     let report = bench.view().await.jobs[&id].report().unwrap();
     let nodes: BTreeSet<_> = report.failures.iter().map(|row| row.failure.node.clone()).collect();
     assert_eq!(nodes.len(), 2, "both have tried: {:?}", report.failures);
