@@ -187,8 +187,8 @@ pub enum JobError {
         last: Box<JobError>,
     },
     /// More tasks have failed than the job may go on without.
-    #[error("{failed} of {total} {} tasks have failed, more than the {percent} percent that may: the last \
-             one with: {last}", .kind.name())]
+    #[error("{failed} of {total} {} tasks have failed, which exceeds the limit of {percent} \
+             percent; the last failure: {last}", .kind.name())]
     TooManyFailedTasks {
         /// Map or reduce.
         kind: TaskKind,

@@ -92,7 +92,7 @@ fn one_map_more_than_may_fail_ends_the_job_and_leaves_no_output() {
     let bench = Bench::new();
     for combines in [false, true] {
         for (percent, why) in
-            [(49, "2 of 4 map tasks have failed, more than the 49"), (0, "the map")]
+            [(49, "2 of 4 map tasks have failed, which exceeds the limit of 49"), (0, "the map")]
         {
             let spec = JobSpec { failed_maps_percent: percent, ..spec(&bench) };
             let said = run(&spec, combines, &Progress::new()).unwrap_err().to_string();
@@ -126,7 +126,10 @@ fn a_reduce_that_fails_has_no_part_file_and_the_others_have_theirs() {
         let less = JobSpec { failed_reduces_percent: 33, ..spec };
         let less = JobSpec { output: bench.path(&format!("less-{slots}")), ..less };
         let said = run(&less, false, &Progress::new()).unwrap_err().to_string();
-        assert!(said.starts_with("1 of 3 reduce tasks have failed, more than the 33"), "{said}");
+        assert!(
+            said.starts_with("1 of 3 reduce tasks have failed, which exceeds the limit of 33"),
+            "{said}"
+        );
     }
 }
 

@@ -72,7 +72,10 @@ fn a_job_goes_on_without_as_many_failed_maps_as_are_allowed_and_warns_of_it_howe
     assert!(code == Some(1) && said.contains("torn.gz") && !output.exists(), "{said}");
     let (code, _, said, output) = run("few", &["--allow-failed-maps", "49"]);
     assert!(code == Some(1) && !output.exists(), "{said}");
-    assert!(said.contains("1 of 2 map tasks have failed, more than the 49 percent"), "{said}");
+    assert!(
+        said.contains("1 of 2 map tasks have failed, which exceeds the limit of 49 percent"),
+        "{said}"
+    );
     let allowed = ["--allow-failed-maps", "50", "--allow-failed-reduces", "0"];
     let (code, shown, said, output) = run("half", &allowed);
     assert_eq!(code, Some(0), "{said}");
@@ -188,7 +191,7 @@ fn a_stage_of_a_pipeline_goes_on_without_as_many_failed_maps_as_it_may() {
         (ran.status.code(), String::from_utf8(ran.stderr).unwrap())
     };
     let (code, said) = run("allow_failed_maps = 49");
-    assert!(code == Some(1) && said.contains("more than the 49 percent"), "{said}");
+    assert!(code == Some(1) && said.contains("which exceeds the limit of 49 percent"), "{said}");
     assert!(!folder.path().join("counts").exists() && !folder.path().join("sorted").exists());
     for (field, why) in [
         (

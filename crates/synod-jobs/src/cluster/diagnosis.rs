@@ -51,7 +51,7 @@ pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
             format!("the output of task {id} was lost {} times", task.losses)
         } else if is_lost {
             let begun = task.attempts;
-            format!("task {id} was begun {begun} times and its worker was lost each time")
+            format!("task {id} was started {begun} times and its worker was lost each time")
         } else {
             continue;
         };
@@ -85,14 +85,14 @@ fn without(
     if !may_go_on(percent, failed.into(), total.into()) {
         let kind = id.kind.name();
         return Some(Diagnosis::Ends(format!(
-            "{failed} of {total} {kind} tasks have failed, more than the {percent} percent that may: the \
-             last one with: {why}"
+            "{failed} of {total} {kind} tasks have failed, which exceeds the limit of {percent} \
+             percent; the last failure: {why}"
         )));
     }
     if task.losses > 0 && id.kind == TaskKind::Map && may_have_read(view) {
         return Some(Diagnosis::Ends(format!(
-            "{why}; its output was there before, and going on without it would leave its records in some \
-             part files and not in others"
+            "{why}; its earlier output may already have been read, so continuing without it would \
+             leave its records in some part files but not in others"
         )));
     }
     Some(Diagnosis::Without(id, why))
@@ -158,7 +158,7 @@ pub(super) fn precedence(view: &View, job: &JobRecord) -> Precedence {
             }
             None => "was not found: it was never submitted, or its record was removed".to_owned(),
         };
-        return Precedence::Never(format!("job {first}, which must be done first, {why}"));
+        return Precedence::Never(format!("job {first}, which this job depends on, {why}"));
     }
     all
 }

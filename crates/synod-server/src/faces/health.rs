@@ -92,7 +92,7 @@ async fn check(node: &NodeHandle, serializable: bool, ignore_room: bool) -> Resu
         Ok(Ok(_)) => {}
         Ok(Err(RequestError::NoLeader)) => return Err("RAFT NO LEADER".into()),
         Ok(Err(error)) => return Err(format!("RANGE ERROR:{error}")),
-        Err(_) => return Err("RANGE ERROR:timed out".into()),
+        Err(_) => return Err("RANGE ERROR:no answer in time".into()),
     }
     if ignore_room {
         return Ok(());

@@ -146,10 +146,10 @@ fn trouble(counted: &Counters, report: &JobReport) -> Vec<String> {
         (counted.maps_given_up, "maps given up"),
         (counted.reduces_given_up, "reduces given up"),
         (u64::from(report.failed_attempts), "failed attempts"),
-        (u64::from(report.backup_attempts), "backup attempts"),
+        (u64::from(report.backup_attempts), "attempts beside slow ones"),
         (u64::from(report.lost_outputs), "lost map outputs"),
-        (counted.bad_records_skipped, "bad records skipped"),
-        (counted.long_records_skipped, "oversized records skipped"),
+        (counted.bad_records_skipped, "bad records left out"),
+        (counted.long_records_skipped, "too long records left out"),
     ];
     let there = all.into_iter().filter(|(number, _)| *number > 0);
     there.map(|(number, what)| format!("{} {what}", count(number))).collect()
@@ -310,7 +310,7 @@ mod tests {
             "  on disk   4.0 KiB of intermediate data in 3 runs",
             "  reduce    77 groups; the largest partition, 1, has 2.5 times the median number of pairs",
             "  output    77 records, 900 B in 0 files",
-            "  trouble   5 failed attempts, 2 bad records skipped",
+            "  trouble   5 failed attempts, 2 bad records left out",
             "  slowest   m000019      1.9 s     2.0 KiB  n1",
             "            m000018      1.8 s     2.0 KiB  n1",
             "  counters  0 c0",

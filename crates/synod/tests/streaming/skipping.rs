@@ -131,7 +131,10 @@ fn as_many_tasks_may_fail_as_the_properties_say_and_the_log_and_the_counters_tel
     }
     let fewer = properties(&["mapreduce.map.failures.maxpercent=33"]);
     let said = bench.fail(&[&fewer[..], &job].concat());
-    assert!(said.contains("1 of 3 map tasks have failed, more than the 33 percent"), "{said}");
+    assert!(
+        said.contains("1 of 3 map tasks have failed, which exceeds the limit of 33 percent"),
+        "{said}"
+    );
 
     let job = ["-input", "in", "-mapper", "cat", "-reducer", &dies, "-numReduceTasks", "8"];
     let some = properties(&["mapreduce.reduce.failures.maxpercent=20"]);

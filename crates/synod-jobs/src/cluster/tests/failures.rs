@@ -125,7 +125,11 @@ fn a_task_fails_as_often_as_its_job_says_and_may_take_workers_along_three_times_
             desk.store.end_lease(LeaseId(number));
         }
         assert_eq!(desk.settle(), Some(Work::Clean), "{attempts}");
-        assert!(desk.ended_why().contains(&format!("begun {begun} times")), "{}", desk.ended_why());
+        assert!(
+            desk.ended_why().contains(&format!("started {begun} times")),
+            "{}",
+            desk.ended_why()
+        );
     }
 }
 
@@ -275,7 +279,7 @@ fn a_task_that_takes_its_worker_down_each_time_ends_the_job() {
     }
     desk.register(13, BUILD);
     assert_eq!(desk.settle(), Some(Work::Clean));
-    assert!(desk.ended_why().contains("begun 12 times"), "{}", desk.ended_why());
+    assert!(desk.ended_why().contains("started 12 times"), "{}", desk.ended_why());
 }
 
 #[test]

@@ -64,7 +64,10 @@ fn one_failed_task_more_than_may_ends_the_job_as_the_first_does_if_none_may() {
     let mut desk = Desk::running_spec(tolerant(49, 100), 4, 1, 1);
     assert_eq!(go_on(&mut desk, &bad), Some(Work::Clean));
     let why = desk.ended_why();
-    assert!(why.starts_with("2 of 4 map tasks have failed, more than the 49 percent"), "{why}");
+    assert!(
+        why.starts_with("2 of 4 map tasks have failed, which exceeds the limit of 49 percent"),
+        "{why}"
+    );
     assert!(why.contains("it broke"), "{why}");
     for (spec, bad) in [(tolerant(0, 100), TaskId::map(0)), (tolerant(100, 0), TaskId::reduce(0))] {
         let mut desk = Desk::running_spec(spec, 4, 1, 1);
@@ -139,7 +142,7 @@ fn a_task_that_takes_its_worker_down_each_time_is_given_up_if_one_may_be() {
     desk.register(13, BUILD);
     assert_eq!(desk.settle(), None);
     let why = desk.task(TaskId::map(0)).given_up.clone().unwrap();
-    assert!(why.contains("begun 12 times"), "{why}");
+    assert!(why.contains("started 12 times"), "{why}");
     assert_eq!(desk.claim(13).unwrap().task, TaskId::map(1));
 }
 
@@ -200,7 +203,7 @@ fn a_lost_map_that_cannot_be_made_again_is_given_up_only_if_no_reduce_may_have_r
         if read {
             assert_eq!(desk.settle(), Some(Work::Clean));
             assert!(
-                desk.ended_why().contains("its output was there before"),
+                desk.ended_why().contains("its earlier output may already have been read"),
                 "{}",
                 desk.ended_why()
             );
@@ -266,7 +269,7 @@ fn whoever_has_not_heard_of_a_loss_cannot_read_a_map_that_is_being_given_up() {
             assert_eq!(desk.task(lost.task).given_up.is_some(), step == 1 && comes > 0);
         }
         if comes == 0 {
-            assert!(desk.ended_why().contains("its output was there before"));
+            assert!(desk.ended_why().contains("its earlier output may already have been read"));
             continue;
         }
         assert!(!desk.store.apply(late.change));

@@ -131,7 +131,10 @@ async fn maps_that_no_node_can_do_are_given_up_and_the_output_is_the_one_of_a_si
     }
     let spec = tolerant("too-many", 20);
     let said = bench.run(&spec).await.unwrap_err().to_string();
-    assert!(said.contains("map tasks have failed, more than the 20 percent"), "{said}");
+    assert!(
+        said.contains("map tasks have failed, which exceeds the limit of 20 percent"),
+        "{said}"
+    );
     assert!(!spec.output.exists());
 }
 

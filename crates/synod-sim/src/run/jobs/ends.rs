@@ -64,10 +64,10 @@ impl Run {
                 self.left_behind(job)
             }
             // It is not the job's fault, but there is an end to trying.
-            Some(JobState::Failed(why)) if why.contains("was begun") && judge.wears_out(job) => {
+            Some(JobState::Failed(why)) if why.contains("was started") && judge.wears_out(job) => {
                 self.left_behind(job)
             }
-            Some(JobState::Failed(why)) if why.contains("which must be done first") => {
+            Some(JobState::Failed(why)) if why.contains("which this job depends on") => {
                 let ends_badly = |before: &&JobId| {
                     matches!(judge.state(before), Some(JobState::Failed(_) | JobState::Cancelled))
                 };

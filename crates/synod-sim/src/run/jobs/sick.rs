@@ -12,7 +12,7 @@ pub(super) const COMPLAINT: &str = "it is sick";
 /// Sick tasks of each kind, at most.
 const MOST: u32 = 5;
 /// Why a job may not do without a map that was done once.
-const READ_BEFORE: &str = "its output was there before";
+const READ_BEFORE: &str = "its earlier output may already have been read";
 
 /// How a task fails.
 #[derive(Clone, Copy, Debug)]
@@ -113,7 +113,8 @@ impl Sick {
         let begins = match percent {
             0 => COMPLAINT.to_owned(),
             _ => format!(
-                "{failed} of {total} {kind_name} tasks have failed, more than the {percent} percent"
+                "{failed} of {total} {kind_name} tasks have failed, which exceeds the limit of \
+                 {percent} percent"
             ),
         };
         let gone = given_up.keys().filter(|task| task.kind == kind).count() as u32;
@@ -164,8 +165,8 @@ mod tests {
         };
         let many = |failed: u32| {
             format!(
-                "{failed} of 10 map tasks have failed, more than the 20 percent that may: the last one \
-                 with: {COMPLAINT} (task m000007, attempt 3 on w-1-1)"
+                "{failed} of 10 map tasks have failed, which exceeds the limit of 20 percent; the \
+                 last failure: {COMPLAINT} (task m000007, attempt 3 on w-1-1)"
             )
         };
         let single = |task: &str| format!("{COMPLAINT} (task {task}, attempt 3 on w-1-1)");

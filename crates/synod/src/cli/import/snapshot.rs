@@ -88,7 +88,7 @@ impl Snapshot {
     fn read(&self, step: &'static str, mut take: impl FnMut(Record) -> Outcome) -> Outcome {
         let refuse = |error: RdbError| match error {
             RdbError::Io(error) if error.kind() == ErrorKind::InvalidInput => {
-                refusal(&self.name, format!("the file is corrupt: {error}"))
+                refusal(&self.name, format!("the data is corrupt: {error}"))
             }
             error => refusal(&self.name, error),
         };
@@ -129,7 +129,7 @@ fn other_kind(start: &[u8]) -> Option<&'static str> {
         _ if start.iter().all(is_text) => {
             "it is a text file, not an RDB file; create one with `redis-cli --rdb`"
         }
-        _ => "it is not an RDB file or a gzipped RDB file; create one with `redis-cli --rdb`",
+        _ => "not an RDB file or a gzipped RDB file; create one with `redis-cli --rdb`",
     })
 }
 

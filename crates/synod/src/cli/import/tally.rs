@@ -38,20 +38,16 @@ impl Reason {
     fn text(&self) -> String {
         match self {
             Reason::Expired => "expired or empty".into(),
-            Reason::Existed => "already present, see --replace".into(),
-            Reason::Foreign(kind) => {
-                format!("unsupported type {kind}, from a module or a newer Redis version")
-            }
-            Reason::Database => format!("database number above {}", DATABASES - 1),
+            Reason::Existed => "existed already, see --replace".into(),
+            Reason::Foreign(kind) => format!("of the type {kind}, a module's or a newer Redis's"),
+            Reason::Database => format!("in a database above {}", DATABASES - 1),
             Reason::LongName => format!("name longer than {} bytes", count(MAX_KEY_BYTES as u64)),
             Reason::LongElement => {
                 format!("element longer than {}", size(MAX_COMMAND_BYTES as u64))
             }
-            Reason::Disturbed => {
-                "incomplete after copying, possibly because of a concurrent import".into()
-            }
-            Reason::Refused(why) => format!("rejected by the target: {why}"),
-            Reason::Other => "other reasons".into(),
+            Reason::Disturbed => "not whole when built, as beside another import".into(),
+            Reason::Refused(why) => format!("refused by the target: {why}"),
+            Reason::Other => "for yet other reasons".into(),
         }
     }
 }
@@ -98,11 +94,11 @@ impl Tally {
         for (reason, (number, examples)) in &self.left_out {
             let more = if *number > examples.len() as u64 { ", .." } else { "" };
             let (number, examples) = (count(*number), examples.join(", "));
-            writeln!(out, "skipped {number}: {} ({examples}{more})", reason.text())?;
+            writeln!(out, "left out {number}: {} ({examples}{more})", reason.text())?;
         }
         if self.pending_dropped > 0 {
             let number = count(self.pending_dropped);
-            writeln!(out, "skipped {number}: pending IDs of deleted entries in large streams")?;
+            writeln!(out, "left out {number}: pending ids of deleted entries in large streams")?;
         }
         Ok(())
     }

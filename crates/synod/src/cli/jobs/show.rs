@@ -95,7 +95,7 @@ fn state(job: &JobDetail) -> String {
         };
     }
     if row.cancelling {
-        state += ", cancelling";
+        state += ", told to end";
     }
     if let Some(message) = &row.message {
         state += &format!(": {}", cut(&plain(message), 2 * TEXT_CHARS));
@@ -124,7 +124,7 @@ fn running_row(running: &RunningRow, now: u64) -> Vec<String> {
         0 => "-".to_owned(),
         total => format!("{:.0} %", running.work_done as f64 * 100.0 / total as f64),
     };
-    let notes = [(running.backup, "backup"), (running.slow, "slow")];
+    let notes = [(running.backup, "beside a slow one"), (running.slow, "slow")];
     let notes: Vec<&str> = notes.into_iter().filter(|(is, _)| *is).map(|(_, note)| note).collect();
     vec![
         format!("  {}", running.task),

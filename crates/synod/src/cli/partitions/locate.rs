@@ -78,7 +78,7 @@ fn explain(
         Scheme::Modulo(count) => format!("by modulo: {key} % {count} = {place}"),
         Scheme::Slots(_) => {
             let slot = synod_resp::slot::of_key(text.as_bytes());
-            format!("by slot: {slot}, in {}", keys_of(table, place))
+            format!("by slot: {slot}, among the {}", keys_of(table, place))
         }
         Scheme::Range(_) => format!("by range: {}", keys_of(table, place)),
     };
@@ -113,12 +113,12 @@ fn walk(overview: &Overview, partition: &Partition) -> Vec<Vec<String>> {
             order[rank + 1..].iter().map(|h| &hosts[*h]).filter(is_chosen).collect();
         let spreads = |h: &&Host| h.zone != host.zone && in_zone(&h.zone) <= in_zone(&host.zone);
         let why = match is_chosen(&host) {
-            true if rank < partition.nodes.len() => "yes: one of the first nodes on the ring",
-            true => "yes: replaces an earlier node",
-            false if later.is_empty() => "no: enough earlier nodes were chosen",
-            false if later.iter().all(spreads) => "no: its zone already has a replica",
-            false if load >= bound => "no: it has reached its load bound",
-            false => "no: skipped to balance load, and placed replicas are not moved",
+            true if rank < partition.nodes.len() => "yes: among the first on the ring",
+            true => "yes: in place of one before it",
+            false if later.is_empty() => "no: enough come before it",
+            false if later.iter().all(spreads) => "no: its zone has a replica already",
+            false if load >= bound => "no: it is at its bound",
+            false => "no: loads were levelled, and what is placed stays",
         };
         let (load, bound) = (load.to_string(), bound.to_string());
         lines.push(vec![cell(&host.name), cell(&host.zone), load, bound, why.into()]);

@@ -71,7 +71,7 @@ impl Rebalance {
             then.members.push(Member { id, name, peer_urls, client_urls, is_learner: false });
         }
         if !self.remove.is_empty() && then.catalog.hosts(&then.members).is_empty() {
-            return Err(Failure::Failed("no node would be left to hold the data".into()));
+            return Err(Failure::Failed("no node would be left to store the data".into()));
         }
         Ok(then)
     }

@@ -121,10 +121,10 @@ fn print_settings(out: &mut impl Write, table: &Table) -> std::io::Result<()> {
     writeln!(out, "{}; up to {} each", headline(table), counted(replicas as usize, "replica"))?;
     if let Scheme::Range(when) = scheme {
         let (size, rate, after) = (size(when.bytes), count(when.rate), when.merge_after_seconds);
-        writeln!(out, "split above {size} or {rate} requests per second; merged after {after} s")?;
+        writeln!(out, "split above {size} or {rate} requests a second; merged after {after} s")?;
     }
-    let are = if cross_partition { "atomic" } else { "rejected" };
-    writeln!(out, "cross-partition transactions are {are}\n")
+    let are = if cross_partition { "atomic" } else { "refused" };
+    writeln!(out, "transactions over several partitions are {are}\n")
 }
 
 fn by(settings: &Settings) -> &'static str {

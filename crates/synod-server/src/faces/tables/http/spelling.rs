@@ -22,7 +22,7 @@ impl TryFrom<Value> for JsonKey {
 
     fn try_from(written: Value) -> Result<Self, Self::Error> {
         let key = written.as_u64().map(Key::from).or_else(|| written.as_str().map(Key::from));
-        key.map(JsonKey).ok_or("a key must be a string or an integer from 0 to 2^64 - 1")
+        key.map(JsonKey).ok_or("the key must be a string or an integer from 0 to 2^64 - 1")
     }
 }
 

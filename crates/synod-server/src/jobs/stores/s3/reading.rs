@@ -119,7 +119,7 @@ impl Source {
         let late = |_| self.failed(format!("no data received for {} s", PIECE_LIMIT.as_secs()));
         let (meta, bytes) = match tokio::time::timeout(PIECE_LIMIT, read).await.map_err(late)? {
             Ok(Some(found)) => found,
-            Ok(None) => return Err(self.changed("the object was deleted")),
+            Ok(None) => return Err(self.changed("it no longer exists")),
             Err(Error::Precondition { .. }) => return Err(self.changed("its ETag changed")),
             Err(error) => return Err(not_here(self.bucket.told(&self.name, &error))),
         };

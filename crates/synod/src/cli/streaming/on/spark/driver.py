@@ -111,7 +111,7 @@ def program_of(name, folder, environment):
         return here
     found = shutil.which(name, path=environment.get("PATH", ""))
     if found is None:
-        raise CommandFailed(f"program `{name}` not found: ship it with -files, or specify its path")
+        raise CommandFailed(f"program `{name}` was not found: ship it with -files, or specify its path")
     return found
 
 
@@ -164,8 +164,8 @@ class Output(io.RawIOBase):
 
 def held(label, patience):
     return CommandFailed(
-        f"{label}: the command exited, but a child process kept its output open and printed nothing "
-        f"for {patience:g} s: make the command wait for it, or increase mapreduce.task.timeout"
+        f"{label}: the command has exited, but a child process kept its output open and printed nothing "
+        f"for {patience:g} s: make the command wait for that process, or raise mapreduce.task.timeout"
     )
 
 
@@ -332,9 +332,9 @@ def piped(job, stage, number, lines, counted):
         if feeder.error is not None:
             raise feeder.error
         if code != 0 and job["exit_is_failure"]:
-            raise CommandFailed(f"{label}: the command failed with code {code if code > 0 else 128 - code}")
+            raise CommandFailed(f"{label}: it failed with exit code {code if code > 0 else 128 - code}")
         if feeder.closed and feeder.offered > job["buffer_bytes"] and job["unread_is_failure"]:
-            raise CommandFailed(f"{label}: the command exited before reading all its input")
+            raise CommandFailed(f"{label}: it exited before reading all its input")
         counted.add(reports.sums())
     except OSError as error:
         raise CommandFailed(f"{stage['name']}: {error}") from error

@@ -303,7 +303,7 @@ fn notices(arguments: &Arguments, properties: &Properties) -> Result<Vec<String>
         ));
     }
     if !unknown.is_empty() {
-        notices.push(format!("properties not interpreted: {}", unknown.join(", ")));
+        notices.push(format!("properties that Synod does not interpret: {}", unknown.join(", ")));
     }
     if arguments.has("combiner") {
         notices.push("the combiner is not run on Spark; the result is the same".to_owned());
