@@ -51,7 +51,7 @@ pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
             format!("the output of task {id} was lost {} times", task.losses)
         } else if is_lost {
             let begun = task.attempts;
-            format!("task {id} was begun {begun} times and its worker was lost each time")
+            format!("task {id} was started {begun} times and its worker was lost each time")
         } else {
             continue;
         };
@@ -85,14 +85,14 @@ fn without(
     if !may_go_on(percent, failed.into(), total.into()) {
         let kind = id.kind.name();
         return Some(Diagnosis::Ends(format!(
-            "{failed} of {total} {kind} tasks have failed, more than the {percent} percent that may: the \
-             last one with: {why}"
+            "{failed} of {total} {kind} tasks have failed, which exceeds the limit of {percent} \
+             percent; the last failure: {why}"
         )));
     }
     if task.losses > 0 && id.kind == TaskKind::Map && may_have_read(view) {
         return Some(Diagnosis::Ends(format!(
-            "{why}; its output was there before, and going on without it would leave its records in some \
-             part files and not in others"
+            "{why}; its earlier output may already have been read, so continuing without it would \
+             leave its records in some part files but not in others"
         )));
     }
     Some(Diagnosis::Without(id, why))
@@ -116,20 +116,20 @@ fn most_begun(attempts: u32) -> u32 {
 /// Why there is nobody who could run a job's tasks.
 pub(super) fn no_worker(view: &View, job: &JobRecord) -> String {
     if view.workers.is_empty() {
-        return "no worker is alive: start nodes that take jobs".to_owned();
+        return "no workers are available: start nodes that accept jobs".to_owned();
     }
     let build = &job.build;
     let each = view.workers.values().map(|worker| {
         let WorkerRecord { node, build: its, draining, .. } = &worker.record;
         if *its != *build {
-            format!("{node} runs another program ({its}, not {build})")
+            format!("{node} runs a different build ({its}, expected {build})")
         } else if *draining {
-            format!("{node} is about to leave")
+            format!("{node} is draining")
         } else {
             format!("{node} does not run commands (start it with --job-commands true to allow it)")
         }
     });
-    format!("no worker can take the job: {}", each.collect::<Vec<_>>().join(", "))
+    format!("no worker can run the job: {}", each.collect::<Vec<_>>().join(", "))
 }
 
 /// What the jobs that must be done first mean for this one.
@@ -156,9 +156,9 @@ pub(super) fn precedence(view: &View, job: &JobRecord) -> Precedence {
                 all = Precedence::Pending;
                 continue;
             }
-            None => "is not known: it was never submitted, or is forgotten".to_owned(),
+            None => "was not found: it was never submitted, or its record was removed".to_owned(),
         };
-        return Precedence::Never(format!("job {first}, which must be done first, {why}"));
+        return Precedence::Never(format!("job {first}, which this job depends on, {why}"));
     }
     all
 }
@@ -181,8 +181,8 @@ pub(super) fn output_in_use(view: &View, id: &JobId, job: &Stamped<JobRecord>) -
     Some(match job.record.spec.output == *theirs {
         true => format!("output {ours} is being written by job {other}"),
         false => format!(
-            "output {ours} and {shown}, which job {other} is writing, lie one within the other: choose one \
-             that is apart from it"
+            "output {ours} overlaps with {shown}, which job {other} is writing: choose an output \
+             that is not inside it and does not contain it"
         ),
     })
 }

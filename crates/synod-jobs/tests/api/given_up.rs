@@ -88,7 +88,7 @@ fn one_map_more_than_may_fail_ends_the_job_and_leaves_no_output() {
     let bench = Bench::new();
     for combines in [false, true] {
         for (percent, why) in
-            [(49, "2 of 4 map tasks have failed, more than the 49"), (0, "the map")]
+            [(49, "2 of 4 map tasks have failed, which exceeds the limit of 49"), (0, "the map")]
         {
             let spec = JobSpec { failed_maps_percent: percent, ..spec(&bench) };
             let said = run(&spec, combines, &Progress::new()).unwrap_err().to_string();
@@ -122,7 +122,10 @@ fn a_reduce_that_fails_has_no_part_file_and_the_others_have_theirs() {
         let less = JobSpec { failed_reduces_percent: 33, ..spec };
         let less = JobSpec { output: bench.path(&format!("less-{slots}")), ..less };
         let said = run(&less, false, &Progress::new()).unwrap_err().to_string();
-        assert!(said.starts_with("1 of 3 reduce tasks have failed, more than the 33"), "{said}");
+        assert!(
+            said.starts_with("1 of 3 reduce tasks have failed, which exceeds the limit of 33"),
+            "{said}"
+        );
     }
 }
 
@@ -138,7 +141,7 @@ fn an_input_that_is_broken_is_given_up_and_what_all_tasks_share_is_not() {
     let manifest = crate::support::run(&spec).unwrap().manifest;
     let errors: Vec<&str> = manifest.given_up.iter().map(|one| one.error.as_str()).collect();
     assert!(
-        errors[0].contains("offset 6 is longer") && errors[1].contains("torn.gz"),
+        errors[0].contains("offset 6 exceeds the limit") && errors[1].contains("torn.gz"),
         "{errors:?}"
     );
     assert_eq!(sorted_lines(&joined(&spec.output)), [&b"a\t1"[..], b"b\t1", b"c\t1"]);
@@ -166,7 +169,7 @@ fn a_job_of_several_passes_is_refused_before_it_begins() {
         let mut spec = bench.spec("top-k", &[&input]);
         (spec.failed_maps_percent, spec.failed_reduces_percent) = (maps, reduces);
         let said = crate::support::run(&spec).unwrap_err().to_string();
-        assert!(said.contains("takes several passes"), "{said}");
+        assert!(said.contains("runs in multiple passes"), "{said}");
         assert_eq!(bench.names(), ["in"]);
         spec.reduces = Some(1);
         assert_eq!(crate::support::run(&spec).unwrap().manifest.counters.map_records_in, 1);

@@ -109,7 +109,7 @@ impl Tally {
         match lost.map(|(_, (number, _))| number).sum() {
             0 => Ok(()),
             lost => Err(Failure::Failed(format!(
-                "{} could not be imported; all else is there",
+                "{} could not be imported; everything else was imported",
                 count(lost)
             ))),
         }

@@ -16,7 +16,7 @@ use crate::cli::partitions::{counted, heading, keys_of, names, voters};
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod table list")]
 pub struct List {
-    /// A JSON object per table
+    /// Print one JSON object per table
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -27,7 +27,7 @@ pub struct List {
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  synod table show users")]
 pub struct Show {
-    /// A JSON object per partition
+    /// Print one JSON object per partition
     #[arg(long)]
     json: bool,
     #[command(flatten)]
