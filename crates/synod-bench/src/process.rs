@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn a_process_ends_with_its_owner() {
-        let log = std::env::temp_dir().join(format!("xtask-process-{}", std::process::id()));
+        let log = std::env::temp_dir().join(format!("synod-bench-process-{}", std::process::id()));
         let arguments = ["60".to_owned()];
         let program = installed("sleep").unwrap();
         let mut process = Process::start(&program, &arguments, log.clone(), Stdio::null()).unwrap();

@@ -33,6 +33,7 @@ enum Command {
     /// Format the code and apply the lints' suggestions.
     Fix,
     /// Check that the simulator and the tests detect every planted bug.
+    #[command(alias = "planted-jobs")]
     Planted {
         /// Only the bugs whose name contains this text.
         #[arg(long, value_name = "NAME")]
@@ -41,7 +42,16 @@ enum Command {
     /// Run Redis's test suite against `synod`. Needs Tcl and the source of Redis.
     RedisSuite(launch::Forwarded),
     /// Simulate one cluster per seed under faults, and check every guarantee.
-    Sim(launch::Forwarded),
+    #[command(disable_help_flag = true)]
+    Sim {
+        /// The released spelling of `cargo xtask planted`.
+        #[arg(long)]
+        planted: bool,
+        #[arg(long, requires = "planted")]
+        only: Option<String>,
+        #[command(flatten)]
+        arguments: launch::Forwarded,
+    },
     /// Check the project rules that rustfmt and clippy do not know.
     Tidy,
 }
@@ -51,9 +61,11 @@ fn main() -> ExitCode {
         Command::Bench(arguments) => launch::bench(&arguments),
         Command::Check(arguments) => check::check(&arguments),
         Command::Fix => check::fix(),
-        Command::Planted { only } => planted::planted(only.as_deref()),
+        Command::Planted { only } | Command::Sim { planted: true, only, .. } => {
+            planted::planted(only.as_deref())
+        }
         Command::RedisSuite(arguments) => launch::redis_suite(&arguments),
-        Command::Sim(arguments) => launch::sim(&arguments),
+        Command::Sim { arguments, .. } => launch::sim(&arguments),
         Command::Tidy => tidy::tidy(&step::root()),
     };
     match result {

@@ -85,7 +85,8 @@ mod tests {
 
     #[test]
     fn the_same_lines_in_parts_and_in_one_file_are_the_same_answer() {
-        let folder = std::env::temp_dir().join(format!("xtask-answers-{}", std::process::id()));
+        let folder =
+            std::env::temp_dir().join(format!("synod-bench-answers-{}", std::process::id()));
         fs::create_dir_all(folder.join("parts")).unwrap();
         let write = |name: &str, text: &str| fs::write(folder.join(name), text).unwrap();
         write("parts/part-00000", "b\nb\n");

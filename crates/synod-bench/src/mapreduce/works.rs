@@ -332,7 +332,7 @@ mod tests {
     #[test]
     fn synod_runs_two_tasks_at_a_time_and_is_measured_with_its_sync_too() {
         // Other tests have a folder of the same name where this one is.
-        let folder = std::env::temp_dir().join(format!("xtask-works-{}", std::process::id()));
+        let folder = std::env::temp_dir().join(format!("synod-bench-works-{}", std::process::id()));
         let work = Workplace::new(Some(&folder)).unwrap();
         let python = Python::look(Path::new("no-such-python"), &[]).unwrap();
         // It has a command `streaming`, as far as can be seen.

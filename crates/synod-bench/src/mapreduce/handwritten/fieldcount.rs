@@ -1,6 +1,6 @@
 //! The count of lines per value of their first field that one would write by hand for one machine
 //! with two cores, as a yardstick:
-//! `cargo xtask by-hand fieldcount INPUT OUTPUT`.
+//! `synod-bench by-hand fieldcount INPUT OUTPUT`.
 //!
 //! Fields are separated by spaces and tabs, as awk has it; lines of nothing else are left out. The
 //! first field is found by its first blank in the sixteen bytes where a line begins, and only

@@ -1,7 +1,7 @@
 //! Programs that one would write by hand for one machine with two cores: the yardsticks of the built-in jobs.
 //!
 //! They are in this binary so that they are there whenever something is measured; each run is a process of
-//! its own, `cargo xtask by-hand WORK INPUT OUTPUT`. They share nothing with Synod's code.
+//! its own, `synod-bench by-hand WORK INPUT OUTPUT`. They share nothing with Synod's code.
 
 mod fieldcount;
 mod lines;
@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn keys_of_every_length_are_counted_as_a_naive_program_counts_them_and_sorted() {
-        let folder = std::env::temp_dir().join(format!("xtask-by-hand-{}", std::process::id()));
+        let folder =
+            std::env::temp_dir().join(format!("synod-bench-by-hand-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let mut random = fastrand::Rng::with_seed(5);
         // The last one is of several chunks for each thread, and of more keys than the tables begin with.

@@ -1,5 +1,5 @@
 //! The word count that one would write by hand for one machine with two cores, as a yardstick:
-//! `cargo xtask by-hand wordcount INPUT OUTPUT`.
+//! `synod-bench by-hand wordcount INPUT OUTPUT`.
 //!
 //! Words are runs of bytes that are not ASCII whitespace. 64 bytes at a time become a mask of
 //! whitespace; the places where it changes are starts and ends of words in turn. What is left out
