@@ -1,1 +1,111 @@
-//! Upgrade.
+//! A rolling upgrade of three nodes, under load, from the last released version to this one.
+//!
+//! `SYNOD_RELEASED_BIN` names the released binary. `.ci/run full` builds it from the git history.
+
+mod cluster;
+mod writers;
+
+use std::collections::BTreeMap;
+
+use synod_testkit::load::{self, Fate, Load};
+use synod_testkit::{PATIENCE, wait_for};
+
+use cluster::{Cluster, NODES, Stop};
+use writers::{TABLE, Workload, Writer};
+
+#[test]
+fn a_rolling_upgrade_under_load_applies_every_acknowledged_write_once() {
+    let mut cluster = Cluster::start_released();
+    cluster.released_cli(0, "table create redis --slots 4");
+    cluster.released_cli(0, &format!("table create {TABLE} --partitions 3"));
+    let mut clients = Clients::start(&cluster);
+    clients.require_progress("before the upgrade");
+
+    // Node 0 is replaced as a follower and node 1 as the leader; node 2 leads and crashes.
+    let steps = [(0, 1, Stop::Graceful), (1, 1, Stop::Graceful), (2, 2, Stop::Kill)];
+    for (node, leader, stop) in steps {
+        cluster.move_leader_to(leader);
+        cluster.upgrade(node, stop);
+        // Each version must be able to lead the other.
+        for leader in [0, NODES - 1] {
+            cluster.move_leader_to(leader);
+            clients.require_progress(&format!("after upgrading node {node}, led by node {leader}"));
+        }
+    }
+
+    clients.stop_and_verify(&cluster);
+    for node in 0..NODES {
+        check_released_cli(&cluster, node);
+    }
+}
+
+/// One client for each combination of node and workload.
+struct Clients {
+    keys: Load,
+    round: u32,
+    writers: Vec<Writer>,
+}
+
+impl Clients {
+    fn start(cluster: &Cluster) -> Clients {
+        let endpoints: Vec<String> = (0..NODES).map(|node| cluster.address(node).client).collect();
+        let on_node = |node| {
+            Workload::ALL.map(|workload| Writer::start(workload, node, cluster.address(node)))
+        };
+        let writers = (0..NODES).flat_map(on_node).collect();
+        Clients { keys: Load::start(NODES, &endpoints), round: 0, writers }
+    }
+
+    /// Waits until every client has had more writes acknowledged.
+    fn require_progress(&mut self, state: &str) {
+        self.round += 1;
+        self.keys.begin_round(self.round);
+        self.keys.expect_pause();
+        let before: Vec<usize> = self.writers.iter().map(Writer::acknowledged).collect();
+        wait_for(&format!("writes of keys {state}"), PATIENCE, || {
+            let all_resumed = self.keys.resumed().iter().all(Option::is_some);
+            (all_resumed && self.keys.acknowledged(self.round) >= WRITES_PER_STATE).then_some(())
+        });
+        for (writer, before) in self.writers.iter().zip(before) {
+            wait_for(&format!("writes of {writer} {state}"), PATIENCE, || {
+                (writer.acknowledged() >= before + WRITES_PER_STATE).then_some(())
+            });
+        }
+    }
+
+    /// Compares what each node returns with the replies that the clients received.
+    fn stop_and_verify(self, cluster: &Cluster) {
+        let fates: BTreeMap<String, Fate> = self.keys.stop();
+        let histories: Vec<_> = self.writers.into_iter().map(Writer::stop).collect();
+        for node in 0..NODES {
+            let address = cluster.address(node);
+            // A key that was written twice would not have the acknowledged revision.
+            let stored = load::read_all(std::slice::from_ref(&address.client), "load/");
+            assert_eq!(load::check_against(&fates, &stored), Ok(()), "on node {node}");
+            for history in &histories {
+                history.verify(&address);
+            }
+        }
+    }
+}
+
+/// Operators often upgrade the servers before the command-line tool on their own machines.
+fn check_released_cli(cluster: &Cluster, node: usize) {
+    let run = |command: String| cluster.released_cli(node, &command);
+    let name = format!("cli{node}");
+    run(format!("put {name} value"));
+    assert_eq!(run(format!("get {name}")), format!("{name}\nvalue\n"));
+    run(format!("table put {TABLE} {name} row"));
+    assert_eq!(run(format!("table get {TABLE} {name}")), format!("{name}\nrow\n"));
+    run(format!("counter add {name} 7"));
+    assert_eq!(run(format!("counter get {name}")), "7\n");
+    run(format!("tasks submit {name} payload --id task-1"));
+    assert!(run(format!("tasks list {name}")).contains("task-1"));
+    run(format!("services register {name} {} --id instance-1", cluster.address(node).client));
+    assert!(run(format!("services list {name} --json")).contains("instance-1"));
+    assert_eq!(run("member list".to_owned()).matches("voter").count(), NODES);
+    assert!(run("status".to_owned()).contains(&format!("n{node}")));
+}
+
+/// Enough for each client to write to every partition.
+const WRITES_PER_STATE: usize = 32;

@@ -1,0 +1,156 @@
+//! Repeats the requests that `released/make` recorded, and compares the replies.
+
+use std::fs;
+use std::path::Path;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use synod_resp::Reply;
+use synod_testkit::redis::Client;
+use synod_testkit::{PATIENCE, http, succeed, wait_for};
+
+use super::lines;
+use super::nodes::Address;
+
+/// The requests of one version for everything beyond plain keys and jobs.
+#[derive(Default)]
+pub struct Recording {
+    reads: Vec<Exchange>,
+    writes: Vec<Exchange>,
+    /// The reads whose replies are different after the writes.
+    changed: Vec<Exchange>,
+}
+
+impl Recording {
+    pub fn load(version: &Path) -> Recording {
+        // The first release stored only keys and jobs.
+        if version.ends_with("e6f3728") {
+            return Recording::default();
+        }
+        let [reads, writes, changed] = ["reads", "writes", "changed"].map(|name| {
+            let lines = lines(&version.join(format!("{name}.jsonl")));
+            lines.iter().map(|line| serde_json::from_str(line).unwrap()).collect()
+        });
+        Recording { reads, writes, changed }
+    }
+
+    pub fn check_reads_before_writes(&self, address: &Address) {
+        for read in &self.reads {
+            read.check(address);
+        }
+    }
+
+    pub fn write(&self, address: &Address) {
+        for write in &self.writes {
+            write.check(address);
+        }
+    }
+
+    pub fn check_reads_after_writes(&self, address: &Address) {
+        for read in &self.reads {
+            let changed = self.changed.iter().find(|changed| changed.request == read.request);
+            changed.unwrap_or(read).check(address);
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Exchange {
+    request: Request,
+    reply: Value,
+}
+
+impl Exchange {
+    fn check(&self, address: &Address) {
+        let Exchange { request, reply } = self;
+        let found =
+            wait_for(&format!("a reply to {request:?}"), PATIENCE, || request.send(address));
+        assert!(
+            contains(&found, reply),
+            "{request:?} on {address:?}\n  now: {found}\n  was: {reply}"
+        );
+    }
+}
+
+#[derive(Deserialize, PartialEq, Debug)]
+#[serde(untagged)]
+enum Request {
+    Http { method: String, path: String, body: String },
+    Redis { redis: Vec<String>, db: u8 },
+    Cli { synod: Vec<String> },
+}
+
+impl Request {
+    /// Returns `None` if the request had no effect and should be retried, as during an election.
+    fn send(&self, address: &Address) -> Option<Value> {
+        match self {
+            Request::Http { method, path, body } => {
+                match http::send(&address.client, method, path, body).unwrap() {
+                    (200, reply) => Some(serde_json::from_str(&reply).unwrap()),
+                    (503, _) => None,
+                    reply => panic!("{self:?} failed: {reply:?}"),
+                }
+            }
+            Request::Redis { redis, db } => {
+                let mut client = Client::connect(address.redis_port);
+                assert_eq!(client.ask(&format!("SELECT {db}")), Reply::OK);
+                Some(to_json(&client.call(redis))).filter(|reply| reply["error"] != "TRYAGAIN")
+            }
+            Request::Cli { synod } => {
+                run(synod.iter().map(String::as_str), address);
+                Some(Value::Null)
+            }
+        }
+    }
+}
+
+/// Converts a RESP2 reply as `released/data.sh` does.
+fn to_json(reply: &Reply) -> Value {
+    match reply {
+        Reply::Nil | Reply::NilArray => Value::Null,
+        Reply::Int(number) => json!(number),
+        Reply::Status(text) | Reply::Bulk(text) => json!(str::from_utf8(text).unwrap()),
+        Reply::Error(text) => json!({ "error": str::from_utf8(text).unwrap().split(' ').next() }),
+        Reply::Array(items) => items.iter().map(to_json).collect(),
+        reply => panic!("not a RESP2 reply: {reply:?}"),
+    }
+}
+
+/// Runs each command in an `.answers` file, and compares its output line by line.
+pub fn check_cli_answers(answers: &Path, address: &Address) {
+    let text = fs::read_to_string(answers).unwrap();
+    let entries: Vec<&str> = text.split("$ ").skip(1).collect();
+    assert!(entries.len() > 5, "{text}");
+    for entry in entries {
+        let (command, recorded) = entry.split_once('\n').unwrap();
+        let found = run(command.split(' '), address);
+        assert!(
+            contains(&parse_lines(&found), &parse_lines(recorded)),
+            "`synod {command}` printed\n{found}\nbut {answers:?} has\n{recorded}"
+        );
+    }
+}
+
+fn run<'a>(arguments: impl Iterator<Item = &'a str>, address: &'a Address) -> String {
+    succeed(&arguments.chain(["--endpoints", &address.client]).collect::<Vec<_>>())
+}
+
+/// A line that is not a JSON object becomes a string.
+fn parse_lines(text: &str) -> Value {
+    let parse = |line| serde_json::from_str(line).map_or_else(|_| json!(line), Value::Object);
+    text.lines().map(parse).collect()
+}
+
+/// Whether the values are equal, except that objects may have gained fields since the recording.
+fn contains(found: &Value, recorded: &Value) -> bool {
+    match (found, recorded) {
+        (Value::Object(found), Value::Object(recorded)) => recorded
+            .iter()
+            .all(|(name, recorded)| found.get(name).is_some_and(|found| contains(found, recorded))),
+        (Value::Array(found), Value::Array(recorded)) => {
+            found.len() == recorded.len()
+                && found.iter().zip(recorded).all(|(found, recorded)| contains(found, recorded))
+        }
+        _ => found == recorded,
+    }
+}
