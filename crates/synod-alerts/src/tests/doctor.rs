@@ -20,7 +20,7 @@ fn each_trouble_is_named_from_its_bound_on() {
     let quota = "etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes";
     let history = "synod_revision 200000\nsynod_keys 5\nsynod_compact_revision";
     for (page, well, ill, words) in [
-        (lag, 9, 8, "n1 lags"),
+        (lag, 9, 8, "n1 is more than a second behind"),
         (quota, 80, 81, "near its quota"),
         (history, 7, 0, "never been compacted"),
         ("synod_disk_size_bytes 100\nsynod_disk_free_bytes", 10, 9, "nearly full"),

@@ -1,4 +1,4 @@
-//! `synod compact`: forget history. Nothing does so by itself.
+//! `synod compact`: discard key history on request.
 
 use std::io::Write;
 
@@ -12,7 +12,7 @@ use super::connect::{Cluster, block_on};
 #[derive(Args, Debug)]
 #[command(
     after_help = "After compaction, reads and watches at earlier revisions are rejected. Data at the given
-revision and later is kept. History is only compacted on request.
+revision and later is kept. To compact automatically, use `synod server --keep-history`.
 
 Example:
   synod compact 1000     `synod status` shows the current revision"

@@ -64,8 +64,8 @@ use failure::Failure;
 /// How a command ends.
 type Outcome = Result<(), Failure>;
 
-/// A toolkit for distributed systems in one binary: a replicated key-value store, locks, IDs and
-/// batch jobs.
+/// A toolkit for distributed systems in one binary: an etcd-compatible key-value store, a
+/// Redis-compatible server, tables, locks, task queues, service discovery and MapReduce.
 #[derive(Parser, Debug)]
 #[command(name = "synod", version, max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {

@@ -28,7 +28,7 @@ pub struct Snapshot {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Save all keys with their history and leases
+    /// Save the key-value store with its history and leases (not table rows or Redis keys)
     #[command(after_help = "Example:\n  synod snapshot save backup.db")]
     Save {
         /// Output file; an existing file is replaced only after the new one is complete

@@ -326,7 +326,10 @@ mod tests {
         let counted = Counters { map_records_in: 3, user, ..Counters::default() };
         let facts = facts(&counted, &JobReport::default(), 1);
         let (name, text) = facts.last().unwrap();
-        assert!(*name == "warning" && text.starts_with("no line has the field"), "{facts:?}");
+        assert!(
+            *name == "warning" && text.starts_with("no line has the selected field"),
+            "{facts:?}"
+        );
     }
 
     #[test]

@@ -45,7 +45,7 @@ fn options_reach_the_job_and_wrong_ones_are_refused_with_those_that_exist() {
             &["--set", "feild=2"][..],
             "unknown option `feild` for job `fieldcount`: valid options are field, separator",
         ),
-        (&["--set", "field=0"], "not a number from 1"),
+        (&["--set", "field=0"], "expected a number from 1"),
         (&["--set", "field"], "expected KEY=VALUE"),
         (&["--set", "field=1", "--set", "field=2"], "--set field is specified more than once"),
     ] {

@@ -54,7 +54,7 @@ fn counters_count_and_keep_their_bounds() {
     assert_eq!(desk.says("counter add visitors 4"), "5");
     assert_eq!(desk.says("counter add visitors -2 --at-least 3"), "3");
     let (code, why) = desk.run("counter add visitors -1 --at-least 3");
-    assert!(code == 1 && why.contains("it is 3"), "{why}");
+    assert!(code == 1 && why.contains("the value is 3"), "{why}");
     for _ in 0..2 {
         assert_eq!(desk.says("counter add visitors 10 --once a"), "13");
         let (status, answer) =

@@ -14,6 +14,7 @@ mod patch;
 mod simulator;
 mod switch;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -95,7 +96,9 @@ fn plant<'a>(folder: &Path, patches: impl IntoIterator<Item = &'a Patch>) -> Res
     let (patched, copy) = (folder.join("patched"), folder.join("src"));
     mirror::mirror(&root(), &mirror::tracked(&root())?, &patched)?;
     switch::install(&patched)?;
-    for patch in patches {
+    // A bug that both detectors must find has the same patch in both directories.
+    let mut names = BTreeSet::new();
+    for patch in patches.into_iter().filter(|patch| names.insert(&patch.name)) {
         patch.apply(&patched)?;
     }
     mirror::mirror(&patched, &mirror::files(&patched)?, &copy)?;

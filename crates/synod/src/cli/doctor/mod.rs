@@ -68,7 +68,7 @@ impl Doctor {
         match findings.iter().filter(|finding| finding.is_problem).count() {
             0 => writeln!(
                 out,
-                "All is well. Nodes: {nodes}, services: {services}, alert rules: {rules}."
+                "No problems found. Nodes: {nodes}, services: {services}, alert rules: {rules}."
             ),
             1 => writeln!(out, "1 problem."),
             problems => writeln!(out, "{problems} problems."),

@@ -12,7 +12,7 @@ use synod_testkit::{http, succeed, synod};
 fn a_new_node_is_well_and_untouched_and_a_dead_one_is_not_well() {
     let mut cluster = Cluster::start_with(1, &["--jobs", "false"]);
     let at = Operator(cluster.endpoints());
-    assert!(at.run("doctor").contains("All is well"));
+    assert!(at.run("doctor").contains("No problems found"));
     assert!(at.run("alerts").contains("no alert rules are defined"));
     assert!(http::get(&at.0, "/metrics").unwrap().1.contains("\nsynod_revision 1\n"));
     assert!(!cluster.nodes[0].data().join("alerts.1").exists());

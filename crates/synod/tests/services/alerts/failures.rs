@@ -83,7 +83,7 @@ fn a_lost_majority_is_told_once_also_by_a_node_that_starts_without_it() {
     at[leader].until(
         "doctor --timeout 1s",
         1,
-        &["The cluster has no leader", "Alert no-leader fires"],
+        &["The cluster has no leader", "Alert no-leader is firing"],
     );
     receiver.hears(&[], &["firing"]);
     cluster.nodes[others[0]].start();

@@ -92,7 +92,7 @@ fn a_webhook_that_fails_gets_all_in_order_once_it_is_trusted_and_well() {
     assert_eq!(fired["endsAt"], "0001-01-01T00:00:00Z");
     assert!(resolved["endsAt"].as_str() > fired["startsAt"].as_str());
     assert_eq!(heard[0]["groupKey"], heard[1]["groupKey"]);
-    at.until("doctor", 0, &["All is well"]);
+    at.until("doctor", 0, &["No problems found"]);
 }
 
 #[test]

@@ -45,8 +45,7 @@ fn dead_letters_are_retried_and_tasks_are_cancelled() {
     let queue = Queue::new(&bench.kv, "mails").unwrap();
     bench.run(queue.submit_all((0..70).map(|number| NewTask::new(format!("mail {number}")))));
     bench.visitor.get("/console/tasks").row(">mails<").says("'Ready'><div>70<");
-    let dead =
-        bench.visitor.get("/").follow("Queue mails has 2 dead letters").row("no such mailbox");
+    let dead = bench.visitor.get("/").follow("Queue mails has 2 dead tasks").row("no such mailbox");
     let page = dead.press("Retry", &[]).says("Task requeued");
     dead.press("Retry", &[]).is(409);
     let page = page.row("spam").follow("Cancel").press("Cancel task", &[]);
