@@ -110,7 +110,7 @@ fn an_import_names_its_bad_line_and_has_written_what_came_before() {
         (br#"{"key":2}"#, "a row must have exactly one of"),
         (br#"{"key":2,"name":""}"#, "unknown field `name`"),
         (br#"{"key":-2,"value":""}"#, "the key must be a string"),
-        (br#"{"key":"bob","value":""}"#, "t is partitioned by id % 2"),
+        (br#"{"key":"bob","value":""}"#, "table t is partitioned by id % 2"),
         (br#"{"key":2,"value_base64":"*"}"#, "`value_base64` is not"),
         (&vec![b' '; 9 << 20], "the line exceeds the limit"),
     ] {
