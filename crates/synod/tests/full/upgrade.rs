@@ -97,8 +97,8 @@ fn check_released_cli(cluster: &Cluster, node: usize) {
     assert_eq!(run(format!("get {name}")), format!("{name}\nvalue\n"));
     run(format!("table put {TABLE} {name} row"));
     assert_eq!(run(format!("table get {TABLE} {name}")), format!("{name}\nrow\n"));
-    run(format!("counter add {name} 7"));
-    assert_eq!(run(format!("counter get {name}")), "7\n");
+    run(format!("counter add {name}-count 7"));
+    assert_eq!(run(format!("counter get {name}-count")), "7\n");
     run(format!("tasks submit {name} payload --id task-1"));
     assert!(run(format!("tasks list {name}")).contains("task-1"));
     run(format!("services register {name} {} --id instance-1", cluster.address(node).client));

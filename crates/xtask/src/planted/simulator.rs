@@ -31,7 +31,7 @@ struct Expectation {
     workload: &'static str,
 }
 
-/// Builds both simulators, and checks that with no bug switched on the planted one runs exactly as the real one.
+/// Builds both simulators. With no bug switched on, the planted one must run exactly as the real one.
 pub(super) fn control(copy: &Path) -> Result<()> {
     let built = cargo(copy, None).args(["build", "--bin", "synod-sim"]).status();
     if !built.context("cannot run cargo")?.success() {
