@@ -37,9 +37,11 @@ pub fn binary() -> PathBuf {
     std::env::var_os("SYNOD_BIN").map_or_else(|| profile_dir().join("synod"), PathBuf::from)
 }
 
-/// An example program. `cargo test` builds the examples, unless `--test` selects one test binary.
+/// An example program: from beside the binary under test if it is there, or else from this build.
+/// `cargo test` builds the examples, unless `--test` selects one test binary.
 pub fn example(name: &str) -> PathBuf {
-    let path = profile_dir().join("examples").join(name);
+    let beside = binary().with_file_name("examples").join(name);
+    let path = if beside.is_file() { beside } else { profile_dir().join("examples").join(name) };
     assert!(path.is_file(), "{} is missing: run `cargo build --examples`", path.display());
     path
 }

@@ -5,7 +5,10 @@ use anyhow::Result;
 use crate::step::{cargo, root, run};
 use crate::tidy;
 
-/// What to look at.
+/// `--all-targets` omits the test binary `full`, which plain `cargo test` does not build.
+const LINTED: [&str; 2] = ["--all-targets", "--test=full"];
+
+/// What to check.
 #[derive(clap::Args)]
 #[command(after_help = "Examples:\n  cargo xtask check\n  cargo xtask check --quick")]
 pub struct Arguments {
@@ -18,8 +21,9 @@ pub struct Arguments {
 pub fn check(arguments: &Arguments) -> Result<()> {
     run("format", &mut cargo(&["fmt", "--all", "--check"]))?;
     tidy::tidy(&root())?;
-    let lints = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
-    run("lints", &mut cargo(&lints))?;
+    for targets in LINTED {
+        run("lints", &mut cargo(&["clippy", targets, "--", "-D", "warnings"]))?;
+    }
     if !arguments.quick {
         run("tests", &mut cargo(&["test", "--workspace"]))?;
     }
@@ -29,7 +33,9 @@ pub fn check(arguments: &Arguments) -> Result<()> {
 
 /// Rewrites. What is left, `check` names.
 pub fn fix() -> Result<()> {
-    let lints = ["clippy", "--fix", "--allow-dirty", "--allow-staged", "--workspace"];
-    run("lint suggestions", cargo(&lints).arg("--all-targets"))?;
+    for targets in LINTED {
+        let lints = ["clippy", "--fix", "--allow-dirty", "--allow-staged", targets];
+        run("lint suggestions", &mut cargo(&lints))?;
+    }
     run("format", &mut cargo(&["fmt", "--all"]))
 }

@@ -2,11 +2,10 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::step::{build, cargo, run, target};
+use crate::step::{build, cargo, program, run, target};
 
 /// Arguments that the launched binary parses, `--help` included.
 #[derive(clap::Args)]
@@ -30,6 +29,10 @@ pub fn redis_suite(forwarded: &Forwarded) -> Result<()> {
 
 /// The benchmarks, optimized. Naming the packages keeps the features of tests out of `synod`.
 pub fn bench(forwarded: &Forwarded) -> Result<()> {
+    if forwarded.arguments.iter().any(|argument| argument == "-h" || argument == "--help") {
+        build(&["synod-bench"])?;
+        return exec("debug/synod-bench", &["bench"], forwarded);
+    }
     let arguments = ["build", "--release", "-p", "synod", "-p", "synod-bench"];
     run("optimized build", cargo(&arguments).args(["--bin", "synod-bench"]))?;
     exec("release/synod-bench", &["bench"], forwarded)
@@ -37,6 +40,6 @@ pub fn bench(forwarded: &Forwarded) -> Result<()> {
 
 fn exec(binary: &str, subcommand: &[&str], forwarded: &Forwarded) -> Result<()> {
     let path = target().join(binary);
-    let error = Command::new(&path).args(subcommand).args(&forwarded.arguments).exec();
+    let error = program(&path).args(subcommand).args(&forwarded.arguments).exec();
     Err(error).with_context(|| format!("cannot run {}", path.display()))
 }

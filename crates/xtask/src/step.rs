@@ -1,5 +1,6 @@
 //! Running other programs: in the workspace's root, announced, timed, and failing in one line.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
@@ -14,8 +15,21 @@ pub fn root() -> PathBuf {
 
 /// This toolchain's cargo, in the workspace's root.
 pub fn cargo(arguments: &[&str]) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut command = program(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(arguments).current_dir(root());
+    command
+}
+
+/// A program without the variables that `cargo run` set to describe xtask's own package. The build script
+/// of `ring` watches them, so a cargo that inherited them would rebuild it and most of the workspace.
+pub fn program(path: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(path);
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&name);
+        }
+    }
     command
 }
 
@@ -55,4 +69,16 @@ pub fn output(command: &mut Command) -> Result<Vec<u8>> {
         bail!("{command:?} failed: {}", said.trim().replace('\n', "; "));
     }
     Ok(output.stdout)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_nested_cargo_does_not_see_the_variables_of_this_package() {
+        let sees = |mut printenv: Command| output(printenv.arg("CARGO_MANIFEST_DIR")).is_ok();
+        assert!(sees(Command::new("printenv")), "cargo sets it for tests too");
+        assert!(!sees(program("printenv")));
+    }
 }
