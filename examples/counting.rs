@@ -1,7 +1,7 @@
 //! Three programs add to a counter while a fourth prints it each second. When all have ended, it has counted
 //! every addition.
 //!
-//!     cargo run -p synod --release --example counting
+//!     cargo run --example counting
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! an update: its owner pauses for longer than that, another one takes the lock, and the first one writes
 //! what it had worked out before. With a fencing token the late write is refused.
 //!
-//!     cargo run -p synod --release --example fencing
+//!     cargo run --example fencing
 
 use std::time::Duration;
 

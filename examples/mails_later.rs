@@ -1,7 +1,7 @@
 //! Mails that are sent later, by whichever worker is free. The mail server is down at first: each mail is
 //! tried again, with longer and longer pauses, until it is sent.
 //!
-//!     cargo run -p synod --release --example mails_later
+//!     cargo run --example mails_later
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Two shops number their orders without asking each other. No number is given twice, and sorted by number
 //! the orders stand in the order of their times.
 //!
-//!     cargo run -p synod --release --example order_ids
+//!     cargo run --example order_ids
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Ten programs want the same lock and do not wait for it: whoever does not get it does something else, and
 //! tries again later.
 //!
-//!     cargo run -p synod --release --example try_lock
+//!     cargo run --example try_lock
 
 use std::time::Duration;
 

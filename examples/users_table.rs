@@ -1,7 +1,7 @@
 //! A table of users, divided into ranges of ids. A user is found by id with one hop, and by email through a
 //! second row, which one transaction writes together with the first although it lies in another range.
 //!
-//!     cargo run -p synod --release --example users_table
+//!     cargo run --example users_table
 
 use std::time::Duration;
 

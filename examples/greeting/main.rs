@@ -1,6 +1,6 @@
 //! A service that is found by its name, and restarted without a failed call. Beside a `synod up`:
 //!
-//!     cargo build --release --example greeting && alias greeting=$PWD/target/release/examples/greeting
+//!     cargo build --example greeting && alias greeting=$PWD/target/debug/examples/greeting
 //!     greeting serve 127.0.0.1:8001 & greeting serve 127.0.0.1:8002 & greeting serve 127.0.0.1:8003 &
 //!     curl '127.0.0.1:8001/greeting?name=Ann'
 //!     greeting call Ann                # by name: over HTTP, and with gRPC's four kinds of call

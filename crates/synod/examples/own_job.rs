@@ -1,7 +1,7 @@
 //! A MapReduce job of one's own on a cluster. This one program is worker, client and local runner:
 //!
 //!     synod up --nodes 3                                        its nodes leave the job to these two:
-//!     alias own_job='cargo run -q --release -p synod --example own_job --'
+//!     alias own_job='cargo run -q --example own_job --'
 //!     own_job worker 127.0.0.1:2379 /tmp/w1                     in a terminal of its own
 //!     own_job worker 127.0.0.1:2379 /tmp/w2                     in another one
 //!     own_job submit 127.0.0.1:2379 /tmp/lengths least=3 book.txt
