@@ -13,6 +13,23 @@ use crate::member::Member;
 /// table that has filled the disk could not be removed.
 pub const LEDGER_KEY: &str = "synod/tables/.ledger";
 
+/// The kind of data that a group holds. The numbers are stored, and a group's kind never changes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PartitionKind(pub u32);
+
+impl PartitionKind {
+    /// A part of a table.
+    pub const ROWS: Self = PartitionKind(1);
+    /// A range of Redis hash slots.
+    pub const REDIS: Self = PartitionKind(2);
+}
+
+/// How a group is replicated.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ConsensusProtocol {
+    Raft,
+}
+
 /// What a node is to do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Call {
@@ -25,7 +42,9 @@ pub enum Call {
     },
     /// Make the first replicas of new groups, each with these voters: the same list on every node, every
     /// time. Does nothing for a group that the node has had to do with.
-    Found(Vec<(GroupId, Vec<NodeId>)>),
+    Create { kind: PartitionKind, protocol: ConsensusProtocol, groups: Vec<(GroupId, Vec<NodeId>)> },
+    /// `Create` as format version 2 sends and accepts it: for Raft groups whose kind is inferred.
+    CreateUntyped(Vec<(GroupId, Vec<NodeId>)>),
     /// Give up replicas: the node was no member at this applied position; without one, the group is over.
     Dismiss(Vec<(GroupId, Option<LogStart>)>),
     /// Tell of all replicas.
@@ -136,8 +155,11 @@ pub struct Roster {
     pub members: Vec<Member>,
 }
 
+wire!(struct PartitionKind { 0 });
+wire!(enum ConsensusProtocol { 0 => Raft });
 wire!(enum Call {
-    0 => Leader { group, duty }, 1 => Found(groups), 2 => Dismiss(groups), 3 => Survey, 4 => Roster,
+    0 => Leader { group, duty }, 1 => CreateUntyped(groups), 2 => Dismiss(groups), 3 => Survey,
+    4 => Roster, 5 => Create { kind, protocol, groups },
 });
 wire!(enum Duty { 0 => Write(command), 1 => Read(query), 2 => Steer(voters), 3 => Serve(call) });
 wire!(enum Outcome {

@@ -10,11 +10,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use synod_base::disk::Disk;
 use synod_base::{ClusterId, HardState, Instant, LogIndex, LogStart, NodeId, Term};
 use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, RaftCore};
+pub use synod_groups::Timing;
+use synod_groups::{HostConfig, KINDS, PartitionHost, term_at};
 use synod_state::auth::Auth;
 use synod_state::kv::{Kv, OpenError, PieceSize};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
@@ -24,7 +25,6 @@ use synod_storage::wal::{
 use thiserror::Error;
 
 use crate::frame::COORDINATION;
-use crate::groups::Groups;
 use crate::member::Member;
 use crate::meta::{Applied, MetaError, Notes};
 use crate::node::{Node, NodeParts};
@@ -37,47 +37,6 @@ const BOOTSTRAP: LogStart = LogStart { index: LogIndex(10), term: Term(1) };
 
 /// Folder of the log on the node's disk.
 const WAL_DIR: &str = "wal";
-
-/// A node's clockwork. The defaults: heartbeats every 100 ms, elections after 0.8 to 1.6 s.
-#[derive(Clone, Copy, Debug)]
-pub struct Timing {
-    /// Length of a consensus tick.
-    pub tick: Duration,
-    /// Leader's heartbeat, in ticks.
-    pub heartbeat_ticks: u32,
-    /// Shortest election timeout, in ticks; the longest is just under twice that.
-    pub election_ticks: u32,
-    /// A request that has no answer by then gets an error.
-    pub request_timeout: Duration,
-}
-
-impl Default for Timing {
-    fn default() -> Self {
-        Timing {
-            tick: Duration::from_millis(20),
-            heartbeat_ticks: 5,
-            election_ticks: 40,
-            request_timeout: Duration::from_secs(5),
-        }
-    }
-}
-
-impl Timing {
-    /// The shortest election timeout.
-    #[must_use]
-    pub fn election_timeout(&self) -> Duration {
-        self.tick * self.election_ticks
-    }
-
-    /// The shortest time to live of a lease that is granted here, in seconds; who asks for less gets
-    /// this. As in etcd it is one and a half election timeouts, rounded up: a lease that ended sooner
-    /// could not be renewed in time by an owner who has to wait for a new leader.
-    #[must_use]
-    pub fn min_lease_seconds(&self) -> i64 {
-        let nanos = self.election_timeout().as_nanos() * 3 / 2;
-        i64::try_from(nanos.div_ceil(1_000_000_000)).unwrap_or(i64::MAX).max(1)
-    }
-}
 
 /// How much log a node keeps.
 #[derive(Clone, Copy, Debug)]
@@ -116,6 +75,20 @@ pub struct NodeConfig {
     pub wal_limits: WalLimits,
     /// How much of a large range is done in one go.
     pub piece: PieceSize,
+}
+
+impl NodeConfig {
+    fn for_host(&self, start_number: u32) -> HostConfig {
+        HostConfig {
+            node: self.node,
+            start_number,
+            seed: self.seed,
+            timing: self.timing,
+            mark_every_bytes: self.log_retention.compact_above_bytes,
+            snapshot_chunk_bytes: self.piece.bytes as usize,
+            kinds: KINDS,
+        }
+    }
 }
 
 /// What kind of start this is.
@@ -170,6 +143,15 @@ pub enum BootError {
     NotAMember,
 }
 
+impl From<synod_groups::OpenError> for BootError {
+    fn from(error: synod_groups::OpenError) -> Self {
+        match error {
+            synod_groups::OpenError::Engine(error) => error.into(),
+            synod_groups::OpenError::Consensus(error) => error.into(),
+        }
+    }
+}
+
 /// Opens log and state and makes a node of them.
 pub fn boot(
     disk: Arc<dyn Disk>,
@@ -206,7 +188,7 @@ pub fn boot(
     let group = reconcile(&applied, &notes, recovered.groups.get(&COORDINATION), &mut records);
     let start_number = recovered.start_number + 1;
     records.push(LogRecord::NodeStart { start_number });
-    let mut groups = Groups::new(config.clone(), start_number, Arc::clone(&engine));
+    let mut groups = PartitionHost::new(config.for_host(start_number), Arc::clone(&engine));
     records.extend(groups.recover(recovered.groups)?);
     wal.append(&records)?;
     wal.sync()?;
@@ -312,13 +294,4 @@ fn reconcile(
         records.push(LogRecord::HardState { group: COORDINATION, state: group.hard_state });
     }
     group
-}
-
-pub(crate) fn term_at(group: &RecoveredGroup, index: LogIndex) -> Option<Term> {
-    if index == group.start.index {
-        return Some(group.start.term);
-    }
-    let first = group.entries.first()?.index;
-    let offset = usize::try_from(index.0.checked_sub(first.0)?).ok()?;
-    group.entries.get(offset).map(|entry| entry.term)
 }

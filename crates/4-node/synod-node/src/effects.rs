@@ -3,24 +3,12 @@
 
 use bytes::Bytes;
 use synod_base::NodeId;
+pub use synod_groups::{LogBatch, StopReason};
 use synod_state::kv::{RangePart, RangeReading, RangeRest};
 use synod_storage::engine::EngineError;
-use synod_storage::wal::LogRecord;
-use thiserror::Error;
 
 use crate::request::{Header, Reply, RequestToken, Response};
 use crate::watch::WatchDelivery;
-
-/// One write to the node's log: one frame, one sync. Batches become durable in order.
-#[derive(Clone, Debug, Default)]
-pub struct LogBatch {
-    /// Given back to `Node::on_log_durable`.
-    pub number: u64,
-    /// What to append; may be empty (then nothing is written, but the order holds).
-    pub records: Vec<LogRecord>,
-    /// Frames that may leave only once this batch is durable.
-    pub send_after: Vec<(NodeId, Bytes)>,
-}
 
 /// Values to read, on any thread, because it may take long. What comes of it answers a request.
 #[derive(Debug)]
@@ -44,29 +32,6 @@ impl Reading {
             false => Response::Range(result),
         };
         Ok(Ok((header, response)))
-    }
-}
-
-/// Why a node stopped. It takes no further part; the operator must act.
-#[derive(Clone, PartialEq, Eq, Debug, Error)]
-pub enum StopReason {
-    /// It was removed from the cluster.
-    #[error("this member was removed from the cluster")]
-    Removed,
-    /// The engine's files are damaged or unreachable.
-    #[error("storage failed: {0}")]
-    Storage(String),
-    /// The log holds what no replica may hold.
-    #[error("cannot decode the Raft log: {0}")]
-    DamagedEntry(String),
-    /// A leader knows of more of this replica than its log holds: it lost durable data.
-    #[error("this replica has lost entries that it had acknowledged: {0}")]
-    LogLost(String),
-}
-
-impl From<EngineError> for StopReason {
-    fn from(error: EngineError) -> Self {
-        StopReason::Storage(error.to_string())
     }
 }
 

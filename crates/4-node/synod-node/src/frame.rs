@@ -2,15 +2,13 @@
 //! and knows who is at the other end; everything else is decided here.
 
 use bytes::Bytes;
-use synod_base::{DecodeError, Decoder, Encoder, GroupId, LeaseId, NodeId, ProposalId, Term};
+use synod_base::{DecodeError, Decoder, Encoder, LeaseId, NodeId, ProposalId, Term};
 use synod_consensus::raft;
 pub use synod_consensus::raft::Heartbeat;
 
 use crate::request::RequestError;
 
-/// The group that holds the coordination state. All others share its log and its connections
-/// (`groups/`).
-pub const COORDINATION: GroupId = GroupId(1);
+pub use synod_groups::COORDINATION;
 
 /// What a follower asks of the leader about leases, whose clock only the leader keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -6,32 +6,12 @@
 //!
 //! Both notices are `Refuse` frames that refuse nothing, which older versions ignore.
 
-use std::collections::BTreeMap;
-
 use synod_base::{Instant, NodeId, ProposalId};
 use synod_consensus::Role;
 
 use crate::frame::Frame;
 use crate::node::Node;
 use crate::request::RequestError;
-
-/// The members that have reported a full disk, and what this one has reported.
-#[derive(Debug, Default)]
-pub(crate) struct FullPeers {
-    /// When each report expires unless it is repeated.
-    until: BTreeMap<NodeId, Instant>,
-    /// When to repeat this node's report. `None` while it has space.
-    next_notice: Option<Instant>,
-}
-
-impl FullPeers {
-    /// Whether some voters are full, and those that are alive and have space are no majority.
-    pub fn block(&self, voters: &[NodeId], is_alive: impl Fn(NodeId) -> bool) -> bool {
-        let is_full = |node: &NodeId| self.until.contains_key(node);
-        let with_space = voters.iter().filter(|node| !is_full(node) && is_alive(**node));
-        voters.iter().any(is_full) && with_space.count() * 2 <= voters.len()
-    }
-}
 
 impl Node {
     /// Whether writes that add keys must be rejected, for this node's disk or for its followers'.
@@ -47,16 +27,16 @@ impl Node {
         // A member whose log is stuck stays silent, so that it does not count as alive.
         let (is_full, is_silent) = (self.is_full(), self.host.log_stuck);
         let (me, timing) = (self.config.node, self.config.timing);
-        let peers = &mut self.groups.full_peers;
-        peers.until.retain(|_, until| *until > now);
-        let items = if is_full && !is_silent && peers.next_notice.is_none_or(|at| at <= now) {
-            peers.next_notice = Some(now + timing.tick * timing.heartbeat_ticks);
-            vec![(notice_of(me), RequestError::DiskFull)]
-        } else if !is_full && peers.next_notice.take().is_some() {
-            Vec::new()
-        } else {
-            return;
-        };
+        self.groups.full_peers.0.retain(|_, until| *until > now);
+        let items =
+            if is_full && !is_silent && self.host.next_disk_report.is_none_or(|at| at <= now) {
+                self.host.next_disk_report = Some(now + timing.tick * timing.heartbeat_ticks);
+                vec![(notice_of(me), RequestError::DiskFull)]
+            } else if !is_full && self.host.next_disk_report.take().is_some() {
+                Vec::new()
+            } else {
+                return;
+            };
         let notice = Frame::Refuse { items }.encode();
         let others = self.machine.applied.members.keys().filter(|node| **node != me);
         self.host.send.extend(others.map(|node| (*node, notice.clone())));
@@ -64,7 +44,7 @@ impl Node {
 
     /// Takes note if the items of a `Refuse` frame are a report about the sender's disk.
     pub(crate) fn on_disk_report(&mut self, from: NodeId, items: &[(ProposalId, RequestError)]) {
-        let until = &mut self.groups.full_peers.until;
+        let until = &mut self.groups.full_peers.0;
         match items {
             [] => drop(until.remove(&from)),
             [(id, RequestError::DiskFull)] if *id == notice_of(from) => {

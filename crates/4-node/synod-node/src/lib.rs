@@ -6,12 +6,10 @@
 
 mod apply;
 pub mod boot;
-mod duplicates;
 pub mod effects;
 pub mod frame;
 mod full;
 mod full_peers;
-mod groups;
 mod hashes;
 mod identities;
 mod item;
@@ -24,7 +22,6 @@ mod proposals;
 mod questions;
 mod queue;
 mod ranges;
-mod reads;
 mod requests;
 mod reserved;
 mod retention;
@@ -40,6 +37,7 @@ pub use boot::{BootError, LogRetention, NodeConfig, Start, Timing, boot};
 pub use effects::{Effects, LogBatch, Reading, StopReason};
 pub use node::{FrameError, Node};
 pub use rules::Rules;
+pub use synod_groups::{Task, run_tasks};
 pub use synod_request::{Identity, Member, member, request, request::*};
 pub use synod_state::kv::PieceSize;
 pub use watch::{StreamId, WatchDelivery, WatchEvent, WatchKind, WatchRequest, WatchSpec};

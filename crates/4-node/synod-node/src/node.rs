@@ -10,10 +10,10 @@
 //! latest at its deadline.
 //!
 //! The parts: `node/turn.rs` (the steps of a turn), `requests.rs` (what each request needs),
-//! `proposals.rs` (writes under way), `reads.rs` (read barriers), `apply.rs` (committed entries),
+//! `proposals.rs` (writes under way), `apply.rs` (committed entries),
 //! `membership.rs`, `showing.rs` (not before it is remembered), `lease_clock.rs`, `full.rs` (no room),
 //! `ranges.rs`, `transfer.rs` (snapshots), `identities.rs` (who may ask what), `watch/`. All that is the
-//! group of coordination; the others are in `groups/`, and join in `node/hosting.rs`.
+//! group of coordination; the others are in `synod-groups`, and join in `node/hosting.rs`.
 
 mod hosting;
 mod turn;
@@ -24,19 +24,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_base::{DecodeError, Instant, LogIndex, NodeId, ProposalId, Term};
 use synod_consensus::{Core, Role, StepError};
+use synod_groups::{Barrier, Duplicates, HOST_FRAME_TAG, Marks, PartitionHost};
 use synod_state::auth::Auth;
 use synod_state::kv::{Command, Kv};
-use synod_state::rows::Rows;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 use synod_storage::wal::LogRecord;
 use thiserror::Error;
 
 use crate::boot::NodeConfig;
-use crate::duplicates::Duplicates;
 use crate::effects::{Effects, Reading, StopReason};
 use crate::frame::Frame;
 use crate::full::Yielding;
-use crate::groups::{Groups, Marks, OF_ALL_GROUPS};
 use crate::hashes::Hashing;
 use crate::identities::Identities;
 use crate::item::ChangeOp;
@@ -48,7 +46,6 @@ use crate::moving_in::MovingIn;
 use crate::proposals::Proposals;
 use crate::questions::Questions;
 use crate::ranges::Ranges;
-use crate::reads::Barrier;
 use crate::request::{Header, NodeStatus, Reply, RequestError, RequestToken, Response};
 use crate::requests::Read;
 use crate::reserved;
@@ -104,7 +101,7 @@ pub struct Node {
     pub(crate) identities: Identities,
     /// The original commands of the pending writes that `reserved.rs` has rewritten.
     pub(crate) rewritten: BTreeMap<RequestToken, Command>,
-    pub(crate) groups: Groups<Rows>,
+    pub(crate) groups: PartitionHost,
 }
 
 /// What a node shares with the world around it: clocks, the log's writes, the disk, and what leaves with the
@@ -127,6 +124,8 @@ pub(crate) struct Host {
     /// Since too long a write to the log does not become durable.
     pub log_stuck: bool,
     pub disk_full: bool,
+    /// When to repeat the report of a full disk. `None` while there is space.
+    pub next_disk_report: Option<Instant>,
     pub room_bytes: Option<u64>,
     /// A write was refused for the quota, and neither has one fitted since, nor has the operator taken note.
     pub quota_alarm: bool,
@@ -210,7 +209,7 @@ pub(crate) struct Machine {
 impl Node {
     /// A node at the start of its life; a lone voter campaigns at once.
     #[must_use]
-    pub(crate) fn new(parts: NodeParts, groups: Groups<Rows>, now: Instant) -> Self {
+    pub(crate) fn new(parts: NodeParts, groups: PartitionHost, now: Instant) -> Self {
         let NodeParts { config, start_number, mut core, engine, kv, auth, applied, log_start } =
             parts;
         if applied.membership.voters == [config.node] {
@@ -235,6 +234,7 @@ impl Node {
             log_bytes: 0,
             log_stuck: false,
             disk_full: false,
+            next_disk_report: None,
             room_bytes: None,
             quota_alarm: false,
             yielding: Yielding::default(),
@@ -299,7 +299,7 @@ impl Node {
             return Ok(());
         }
         self.host.latest = now;
-        if frame.first() == Some(&OF_ALL_GROUPS) {
+        if frame.first() == Some(&HOST_FRAME_TAG) {
             if let Err(reason) = self.groups.on_frame(now, from, frame)? {
                 self.stop(reason);
             }
@@ -382,6 +382,7 @@ impl Node {
     /// Does everything there is to do now; the executor does what `effects` says and calls again until
     /// there is nothing left.
     pub fn turn(&mut self, now: Instant, effects: &mut Effects) {
+        let earlier_batches = effects.log.len();
         if self.host.stopped.is_none() && self.is_moving_in() {
             self.host.latest = now;
             self.go_on_moving_in(now);
@@ -392,7 +393,7 @@ impl Node {
             self.show_members_late(now, effects);
         }
         if self.groups.is_in_use {
-            self.turn_groups(now, effects);
+            self.turn_groups(now, effects, earlier_batches);
         }
         if let Some(reason) = self.host.stopped.clone()
             && !self.host.stop_reported

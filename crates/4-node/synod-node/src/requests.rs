@@ -258,7 +258,7 @@ impl Node {
     }
 
     pub(crate) fn has_room_for_reads(&self) -> bool {
-        self.replica.barrier.len() < MAX_WAITING_PROPOSALS
+        self.replica.barrier.waiting_count() < MAX_WAITING_PROPOSALS
     }
 
     /// Answers what has passed the barrier.

@@ -37,7 +37,7 @@ impl Node {
         }
     }
 
-    /// Where other groups share the log, coordination forgets with them (`groups/retention.rs`).
+    /// Where other groups share the log, coordination forgets with them (see `synod-groups`).
     pub(crate) fn mark_shared_log(&mut self, effects: &mut Effects) {
         let is_written = self.machine.batch.is_empty() && self.machine.engine_retry.is_none();
         if is_written && self.machine.persisting.is_none() && self.groups.mark() {
@@ -48,11 +48,11 @@ impl Node {
     }
 
     fn forget_marked(&mut self) -> LogIndex {
-        self.groups.forget_marked();
+        self.groups.truncate_logs();
         let mut needed = self.needed_after_the_state();
         let followers = self.replica.core.progress().into_iter();
         needed.extend(followers.filter(|p| self.is_alive(p.node)).map(|p| p.matched));
-        self.replica.marks.forgettable(needed.into_iter())
+        self.replica.marks.truncation_index(needed.into_iter())
     }
 
     fn persist_engine(&mut self, effects: &mut Effects) {

@@ -19,7 +19,7 @@ use synod_storage::engine::{
 /// An engine whose writes are watched.
 pub(crate) struct WatchedEngine {
     engine: Arc<dyn Engine>,
-    /// Odd while a write is under way. There is one writer.
+    /// The running writes, plus [`FINISHED`] for each finished one.
     writes: Arc<AtomicU64>,
     /// How long each took.
     seconds: Histogram,
@@ -61,7 +61,7 @@ struct Look {
 
 impl Look {
     fn is_stuck(&mut self, writes: u64) -> bool {
-        let same = writes == self.writes && writes % 2 == 1;
+        let same = writes == self.writes && !writes.is_multiple_of(FINISHED);
         self.same = if same { self.same + 1 } else { 0 };
         self.writes = writes;
         self.same >= LOOKS
@@ -89,7 +89,7 @@ impl Engine for WatchedEngine {
         let since = Instant::now();
         self.writes.fetch_add(1, Ordering::Relaxed);
         let written = self.engine.write(batch);
-        self.writes.fetch_add(1, Ordering::Relaxed);
+        self.writes.fetch_add(FINISHED - 1, Ordering::Relaxed);
         self.seconds.observe(since.elapsed().as_secs_f64());
         written
     }
@@ -117,6 +117,9 @@ impl Engine for WatchedEngine {
 
 /// A write is stuck when so many looks in a row, after a first one, have seen it.
 const LOOKS: u32 = 8;
+
+/// More than the number of threads that can write.
+const FINISHED: u64 = 1 << 16;
 
 #[cfg(test)]
 mod tests {
@@ -192,10 +195,10 @@ mod tests {
             let mut look = Look::default();
             seen.iter().filter(|writes| look.is_stuck(**writes)).count()
         };
-        assert_eq!(stuck(&[3; 9]), 1);
+        assert_eq!(stuck(&[FINISHED + 2; 9]), 1);
         assert_eq!(stuck(&[3; 8]), 0);
-        assert_eq!(stuck(&[4; 50]), 0);
-        assert_eq!(stuck(&(0..50).map(|i| 2 * i + 1).collect::<Vec<_>>()), 0);
+        assert_eq!(stuck(&[4 * FINISHED; 50]), 0);
+        assert_eq!(stuck(&(0..50).map(|i| FINISHED * i + 1).collect::<Vec<_>>()), 0);
         assert_eq!(stuck(&[3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5, 5, 5, 5]), 0);
     }
 }

@@ -25,6 +25,7 @@ mod options;
 mod peer;
 mod running;
 mod server;
+mod threads;
 mod tls;
 
 pub use backup::{

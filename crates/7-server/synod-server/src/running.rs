@@ -16,6 +16,7 @@ use synod_registry::View;
 use synod_state::kv::{KeyRange, RangeRequest};
 use synod_storage::engine::{Engine, FjallEngine, FjallOptions};
 use synod_storage::wal::WalLimits;
+use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -190,6 +191,7 @@ impl Running {
             stop,
             users,
             clock,
+            partition_threads: crate::threads::core_count(),
         });
         tokio::spawn(directories.run(
             folder.path().into(),
@@ -266,25 +268,30 @@ impl Running {
     }
 
     /// Serves until told to stop. `ready` is called after the first linearizable read.
-    pub(crate) async fn serve(mut self, ready: impl FnOnce(ReadyInfo)) -> Result<(), ServerError> {
-        let node_loop = self.node_loop.run();
-        tokio::pin!(node_loop);
-        let ended = tokio::select! {
-            ended = &mut node_loop => Some(ended),
-            () = first_read(&self.node) => None,
-        };
-        let ended = match ended {
-            Some(ended) => ended,
-            None => {
-                self.is_ready.send_replace(true);
-                ready(self.info);
-                node_loop.await
+    pub(crate) fn serve(
+        mut self,
+        runtime: &Runtime,
+        ready: impl FnOnce(ReadyInfo),
+    ) -> Result<(), ServerError> {
+        let takeover = self.node_loop.takeover();
+        let mut node_loop = Box::pin(self.node_loop.run());
+        // `ready` is not `Send`, so until then the loop stays on this thread.
+        let ended = runtime.block_on(async {
+            tokio::select! {
+                ended = &mut node_loop => return Some(ended),
+                () = first_read(&self.node) => {}
             }
-        };
+            self.is_ready.send_replace(true);
+            ready(self.info);
+            None
+        });
+        let ended = ended.unwrap_or_else(|| {
+            takeover.block_on(runtime, node_loop).map_err(ServerError::Runtime)?
+        });
         self.end_faces.send_replace(true);
         // Requests under way have been answered, by an error at worst, and these answers leave. All waits for
         // others have limits.
-        while self.faces.join_next().await.is_some() {}
+        runtime.block_on(async { while self.faces.join_next().await.is_some() {} });
         ended
     }
 }

@@ -1,8 +1,7 @@
 //! A server: options in, a running node with its ports out.
 //!
 //! `run` is the binary's: it blocks, and stops on SIGINT and SIGTERM. `Server::start` is for programs
-//! that embed a node: it runs on a thread of its own. Either way sockets, node loop and log share one
-//! thread; a few more do what blocks for long, like making the store durable.
+//! that embed a node: it runs on a thread of its own. `threads/` describes the other threads.
 
 use std::net::SocketAddr;
 use std::sync::mpsc as std_mpsc;
@@ -64,12 +63,13 @@ pub fn run_with(
     let listeners = Listeners::bind(&options)?;
     let discovery = listeners.discovery_addresses();
     let runtime = make_runtime()?;
-    let ended = runtime.block_on(async {
+    let booted = runtime.block_on(async {
         stop_on_signals(stop).map_err(ServerError::Runtime)?;
-        match Running::boot(options, extra, folder, listeners, stopped, exit_stuck).await? {
-            Some(running) => running.serve(|info| ready(info, discovery)).await,
-            None => Ok(()),
-        }
+        Running::boot(options, extra, folder, listeners, stopped, exit_stuck).await
+    });
+    let ended = booted.and_then(|running| match running {
+        Some(running) => running.serve(&runtime, |info| ready(info, discovery)),
+        None => Ok(()),
     });
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     ended
@@ -118,18 +118,16 @@ impl Server {
         let (ready, on_ready) = std_mpsc::channel();
         let body = move || {
             let runtime = make_runtime()?;
-            let ended = runtime.block_on(async {
-                let booted = Running::boot(options, extra, folder, listeners, stopped, tell_stuck);
-                let Some(running) = booted.await? else {
-                    return Ok(());
-                };
+            let boot = Running::boot(options, extra, folder, listeners, stopped, tell_stuck);
+            let ended = runtime.block_on(boot).and_then(|running| {
+                let Some(running) = running else { return Ok(()) };
                 // Whoever started this may have gone; the server runs all the same.
                 drop(started.send((running.node().clone(), running.info().clone())));
                 let tell = |_| {
                     // Nobody may be waiting for it.
                     let _told: Result<(), _> = ready.send(());
                 };
-                Box::pin(running.serve(tell)).await
+                running.serve(&runtime, tell)
             });
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             ended

@@ -4,6 +4,7 @@
 //! it delivers answers, watch messages and what replicas applied to whoever asks
 //! ([`World::take_news`]), and it obeys the fault plan.
 
+mod tasks;
 mod turns;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use fastrand::Rng;
 use synod_base::disk::Crash;
 use synod_base::{NodeId, checksum};
 use synod_node::{
-    BootError, Reading, Reply, Request, RequestToken, StopReason, StreamId, WatchRequest,
+    BootError, Reading, Reply, Request, RequestToken, StopReason, StreamId, Task, WatchRequest,
 };
 use synod_state::kv::Event;
 
@@ -32,6 +33,7 @@ enum Happening {
     Persisted { host: NodeId, generation: u32, ticket: u64 },
     RetryLog { host: NodeId, generation: u32 },
     Read { host: NodeId, generation: u32, reading: Box<Reading> },
+    Task { host: NodeId, generation: u32, task: Task, has_run: bool },
     Alarm { number: u64 },
 }
 
@@ -294,6 +296,11 @@ impl World {
             Happening::Read { host, generation, reading } => {
                 if self.is_current(host, generation) {
                     self.read(host, generation, reading);
+                }
+            }
+            Happening::Task { host, generation, task, has_run } => {
+                if self.is_current(host, generation) {
+                    self.continue_task(host, generation, task, has_run);
                 }
             }
             Happening::Alarm { number } => self.news.push(News::Alarm(number)),

@@ -1,6 +1,7 @@
-//! Where the groups that hold data (`groups/`) join the node: its requests, its turn, its log.
+//! Connects the partition host (`synod-groups`) to the node's requests, turn and WAL.
 
 use synod_base::{Instant, NodeId};
+use synod_groups::Task;
 use synod_request::groups::{Call, CallError, Outcome, Roster};
 
 use super::Node;
@@ -11,18 +12,33 @@ impl Node {
     /// The node is about to stop: other nodes are to lead its partitions. To be called between turns for as
     /// long as it says that there is something to wait for.
     pub fn leave_groups(&mut self) -> bool {
-        self.groups.is_in_use && self.groups.leave()
+        self.groups.is_in_use && self.groups.prepare_stop()
     }
 
     /// The time since 1970, before each turn: Redis's keys expire by their leader's.
     pub fn on_wall_clock(&mut self, since_1970: std::time::Duration) {
-        self.groups.wall = since_1970.as_millis() as u64;
+        self.groups.wall_clock_ms = since_1970.as_millis() as u64;
     }
 
     /// Roughly how much applied data is still in memory, and will go to the engine later.
     #[must_use]
     pub fn unwritten_bytes(&self) -> u64 {
         self.groups.unwritten_bytes()
+    }
+
+    /// Appends the partitions' tasks that are ready. Call it after a turn, pass the tasks to
+    /// [`run_tasks`](crate::run_tasks) on any thread, and return each with [`Node::on_task_done`].
+    pub fn take_tasks(&mut self, now: Instant, tasks: &mut Vec<Task>) {
+        if self.groups.is_in_use && self.host.stopped.is_none() {
+            self.groups.take_tasks(now, tasks);
+        }
+    }
+
+    /// Takes back a task that has run. Its results leave with the next turn.
+    pub fn on_task_done(&mut self, now: Instant, task: Task) {
+        if let Err(reason) = self.groups.on_task_done(now, task) {
+            self.stop(reason);
+        }
     }
 
     pub(crate) fn on_call(&mut self, now: Instant, token: RequestToken, node: NodeId, call: Call) {
@@ -39,12 +55,18 @@ impl Node {
         }
     }
 
-    /// Behind coordination's part of a turn. Their records join its batch, if it has one.
-    pub(super) fn turn_groups(&mut self, now: Instant, effects: &mut Effects) {
+    /// Follows the coordination group's part of a turn, and shares its WAL batch if it has added one.
+    pub(super) fn turn_groups(
+        &mut self,
+        now: Instant,
+        effects: &mut Effects,
+        earlier_batches: usize,
+    ) {
         if self.host.stopped.is_none() {
-            let (mut log, is_shared) = match effects.log.pop() {
-                Some(log) => (log, true),
-                None => (LogBatch { number: self.next_log_number(), ..LogBatch::default() }, false),
+            let is_shared = effects.log.len() > earlier_batches;
+            let mut log = match effects.log.pop_if(|_| is_shared) {
+                Some(log) => log,
+                None => LogBatch { number: self.next_log_number(), ..LogBatch::default() },
             };
             let members = self.machine.applied.members.keys().copied();
             if let Err(reason) = self.groups.turn(now, members, &mut effects.send, &mut log) {

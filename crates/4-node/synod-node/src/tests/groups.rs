@@ -3,7 +3,8 @@
 use crate::{Effects, Identity, Request, RequestError, RequestToken, Response};
 use synod_base::disk::Crash;
 use synod_base::{GroupId, NodeId, Wire};
-use synod_request::groups::{Call, CallResult, Duty, Outcome, Report};
+use synod_request::groups::ConsensusProtocol::Raft;
+use synod_request::groups::{Call, CallResult, Duty, Outcome, PartitionKind, Report};
 use synod_request::rows::{Command, Span, Txn};
 
 use crate::tests::seconds;
@@ -21,7 +22,7 @@ fn groups(count: u32) -> impl Iterator<Item = GroupId> {
 }
 
 impl World {
-    fn call(&mut self, node: NodeId, call: Call) -> CallResult {
+    pub fn call(&mut self, node: NodeId, call: Call) -> CallResult {
         match self.ask(node, Request::Groups { node, call }) {
             Ok((_, Response::Groups(result))) => result,
             other => panic!("{other:?}"),
@@ -36,16 +37,20 @@ impl World {
     }
 
     /// The first node leads them all.
-    pub fn with_groups(mut self, count: u32) -> Self {
+    pub fn with_groups(self, count: u32) -> Self {
+        self.with_groups_of(PartitionKind::ROWS, count)
+    }
+
+    pub fn with_groups_of(mut self, kind: PartitionKind, count: u32) -> Self {
         for node in ALL {
             let new = groups(count).map(|group| (group, ALL.to_vec()));
-            self.call(node, Call::Found(new.collect())).unwrap();
+            self.call(node, Call::Create { kind, protocol: Raft, groups: new.collect() }).unwrap();
         }
         self.advance(seconds(2));
         self
     }
 
-    fn steer(&mut self, voters: &[NodeId]) {
+    pub fn steer(&mut self, voters: &[NodeId]) {
         let call = Call::Leader { group: FIRST, duty: Duty::Steer(voters.to_vec()) };
         let is_there = (0..10).any(|_| {
             self.advance(seconds(1));

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_base::NodeId;
 use synod_base::Wire;
 use synod_base::disk::Crash;
-use synod_request::groups::{Call, Duty, Outcome};
+use synod_request::groups::{Call, CallError, Duty, Outcome, PartitionKind};
 use synod_resp::partition::{self, Answer, Ask, Batch, Ticket};
 
 use crate::tests::groups::{ALL, FIRST};
@@ -22,11 +22,11 @@ struct Client {
 
 impl Client {
     fn new() -> Self {
-        let mut client = Client { world: World::new(3).with_groups(1), leader: ALL[0], number: 0 };
-        // The first call opens the keyspace, and is to be made again.
-        client.send("dbsize");
-        client.world.advance(seconds(1));
-        client
+        Client {
+            world: World::new(3).with_groups_of(PartitionKind::REDIS, 1),
+            leader: ALL[0],
+            number: 0,
+        }
     }
 
     fn send(&mut self, command: &'static str) -> RequestToken {
@@ -148,4 +148,74 @@ fn a_key_that_a_wrong_clock_has_ended_stays_gone_and_later_ones_expire_in_time()
         client.set_clock(client.leader, time);
         assert_eq!(client.ask("ttl lock"), left);
     }
+}
+
+impl Client {
+    /// The leader's task for this command does not finish until `finish_command`.
+    fn start_long_command(&mut self, command: &'static str) -> RequestToken {
+        self.world.machines.get_mut(&ALL[0]).unwrap().tasks_stuck = true;
+        let token = self.send(command);
+        self.world.settle();
+        token
+    }
+
+    fn finish_command(&mut self, token: RequestToken) -> Result<Outcome, CallError> {
+        self.world.machines.get_mut(&ALL[0]).unwrap().tasks_stuck = false;
+        match self.world.wait_for(token) {
+            Ok((_, Response::Groups(result))) => result,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_long_command_causes_no_election_and_does_not_delay_coordination() {
+    let mut client = Client::new();
+    let term = client.world.replicas(ALL[0])[0].applied.term;
+    let token = client.start_long_command("incr n");
+    client.world.advance(seconds(4));
+    let before = client.world.now;
+    client.world.write(ALL[0], "key", "value");
+    assert_eq!((client.world.now, client.world.reply(token)), (before, None));
+    client.finish_command(token).unwrap();
+    assert_eq!(client.ask("incr n"), ":2");
+    assert_eq!(client.world.replicas(ALL[0])[0].applied.term, term);
+}
+
+#[test]
+fn a_command_that_outlasts_its_term_has_no_effect_even_if_the_node_leads_again() {
+    let mut client = Client::new();
+    let token = client.start_long_command("incr n");
+    for (from, to) in [(ALL[0], ALL[1]), (ALL[1], ALL[0])] {
+        let duty = Duty::Steer(vec![to, from, ALL[2]]);
+        client.world.call(from, Call::Leader { group: FIRST, duty }).unwrap();
+        client.world.advance(seconds(1));
+        assert!(client.world.replicas(to)[0].leads);
+    }
+    assert_eq!(client.finish_command(token), Err(CallError::NotLeader(ALL[0])));
+    assert_eq!(client.ask("incr n"), ":1");
+}
+
+#[test]
+fn a_call_that_times_out_behind_a_long_command_is_not_executed() {
+    let mut client = Client::new();
+    let token = client.start_long_command("dbsize");
+    client.send("incr n");
+    client.world.advance(seconds(6));
+    assert_eq!(client.finish_command(token), Err(CallError::Unknown));
+    assert_eq!(client.ask("incr n"), ":1");
+}
+
+#[test]
+fn a_replica_is_removed_after_its_running_task_and_stays_removed() {
+    let mut client = Client::new();
+    client.start_long_command("incr n");
+    let call = Call::Dismiss(vec![(FIRST, None)]);
+    let token = client.world.request(ALL[0], Request::Groups { node: ALL[0], call });
+    client.world.advance(seconds(1));
+    assert_eq!(client.world.reply(token), None);
+    assert_eq!(client.finish_command(token), Ok(Outcome::Done));
+    client.world.crash(ALL[0], Crash::KeepEverything);
+    client.world.start(ALL[0]);
+    assert_eq!(client.world.replicas(ALL[0]), []);
 }

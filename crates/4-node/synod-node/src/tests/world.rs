@@ -38,6 +38,9 @@ pub struct Machine {
     /// Log batches are not written while set.
     pub log_stuck: bool,
     stuck: VecDeque<crate::LogBatch>,
+    /// Partition tasks do not finish while set, as if they ran a long command.
+    pub tasks_stuck: bool,
+    tasks: Vec<crate::Task>,
     /// Why it stopped by itself.
     pub stopped: Option<StopReason>,
 }
@@ -110,6 +113,8 @@ impl World {
             started: false,
             log_stuck: false,
             stuck: VecDeque::new(),
+            tasks_stuck: false,
+            tasks: Vec::new(),
             stopped: None,
         };
         self.machines.insert(id, machine);
@@ -136,6 +141,7 @@ impl World {
         let disk = Arc::new(machine.disk.clone());
         let engine = Arc::new(machine.fragile.clone());
         let started = boot(disk, engine, config, start, self.now).unwrap();
+        machine.tasks.clear();
         machine.started = true;
         machine.stopped = None;
         machine.process = Some(started);
@@ -289,6 +295,11 @@ impl World {
             let mut effects = Effects::default();
             node.turn(now, &mut effects);
             node.check();
+            node.take_tasks(now, &mut machine.tasks);
+            if !machine.tasks_stuck {
+                crate::run_tasks(&mut machine.tasks);
+                machine.tasks.drain(..).for_each(|task| node.on_task_done(now, task));
+            }
             if effects.is_empty() && node.next_deadline() > now {
                 return;
             }

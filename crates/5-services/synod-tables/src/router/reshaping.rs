@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{GroupId, NodeId};
-use synod_request::groups::{Call, CallError};
+use synod_request::groups::{Call, CallError, ConsensusProtocol, PartitionKind};
 use synod_request::rows::{Answer, Command, Cursor, Key, MAX_PAGE_ROWS, Query, Span, Step};
 use tokio::time::{sleep, timeout};
 
 use super::{Errand, Router};
 use crate::catalog::Catalog;
 use crate::error::TableError;
-use crate::table::{Handover, Partition, Settings};
+use crate::table::{Handover, Partition, Scheme, Settings};
 
 impl Router {
     pub(super) async fn create(&self, name: &str, settings: Settings) -> Result<(), TableError> {
@@ -36,8 +36,12 @@ impl Router {
     /// Does what is under way for this table.
     pub(crate) async fn finish(&self, name: &str) -> Result<(), TableError> {
         let (_, table) = self.read_table(name).await?;
+        let kind = match table.settings.scheme {
+            Scheme::Slots(_) => PartitionKind::REDIS,
+            Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
+        };
         if !table.is_founded {
-            self.found(&table.partitions).await;
+            self.found(kind, &table.partitions).await;
             let own = Command::Own(Span::default());
             for some in table.partitions.chunks(OWNED_AT_ONCE) {
                 let errand = self.errand(name);
@@ -48,7 +52,7 @@ impl Router {
         }
         let Some(handover) = &table.handover else { return Ok(()) };
         if handover.is_split() {
-            self.found(std::slice::from_ref(&handover.taker)).await;
+            self.found(kind, std::slice::from_ref(&handover.taker)).await;
         }
         let errand = self.errand(name);
         errand.carry(handover).await?;
@@ -89,11 +93,12 @@ impl Router {
     }
 
     /// A founder that is not reached gets its replica from the leader, later.
-    async fn found(&self, partitions: &[Partition]) {
+    async fn found(&self, kind: PartitionKind, partitions: &[Partition]) {
         let nodes = BTreeSet::from_iter(partitions.iter().flat_map(|p| &p.nodes));
         let tell = |node: NodeId| {
             let own = partitions.iter().filter(|partition| partition.nodes.contains(&node));
-            let call = Call::Found(own.map(|own| (own.group, own.nodes.clone())).collect());
+            let groups = own.map(|own| (own.group, own.nodes.clone())).collect();
+            let call = Call::Create { kind, protocol: ConsensusProtocol::Raft, groups };
             async move {
                 // Before the first table, hosts have not heard of each other.
                 if self.call(node, call.clone()).await == Err(CallError::Unreachable) {

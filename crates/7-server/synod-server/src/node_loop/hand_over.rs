@@ -22,8 +22,7 @@ impl NodeLoop {
         self.on_inbound(Inbound::Request(Request::MoveLeader { to: heir }, reply));
         let patience = Instant::now() + HAND_OVER_TIMEOUT;
         loop {
-            self.settle().await?;
-            let deadline = self.clock.at(self.node.next_deadline());
+            let deadline = self.settle().await.map(|next| self.clock.at(next))?;
             tokio::select! {
                 biased;
                 _ = &mut moved => return Ok(()),
@@ -42,11 +41,14 @@ impl NodeLoop {
             let next_look = Instant::now() + LOOK_AGAIN_AFTER;
             while Instant::now() < next_look {
                 self.take_waiting()?;
-                self.settle().await?;
+                let deadline = self.settle().await.map(|next| self.clock.at(next))?;
                 tokio::select! {
                     Some(event) = self.peer_events.recv() => self.on_peer(event),
                     Some(inbound) = self.inbox.recv() => self.on_inbound(inbound),
-                    () = sleep_until(next_look) => {}
+                    job = self.tasks.next() => {
+                        self.tasks.finish(&mut self.node, self.clock.now(), job);
+                    }
+                    () = sleep_until(next_look.min(deadline)) => {}
                 }
             }
             self.settle().await?;

@@ -1,9 +1,9 @@
 //! The node's loop: the one place that drives a `Node` on real sockets, disk and clock.
 //!
 //! ```text
-//! wait      for a request, a peer's frame, a timer, a finished persist
+//! wait      for a request, a peer's frame, a timer, a finished task or persist
 //! take      everything else that is waiting, up to a bound
-//! settle    turn the node; send; answer; append and sync, right here; tell it; send; until quiet
+//! settle    turn the node; start partition tasks; send; answer; append and sync, right here; tell it; send; until quiet
 //! ```
 //!
 //! Requests that arrive while the disk syncs gather in the inbox and become the next batch: that is all
@@ -14,6 +14,7 @@ mod clock;
 mod disk_room;
 mod hand_over;
 mod log_writer;
+mod partition_tasks;
 mod peer_traffic;
 mod readings;
 mod reclaimer;
@@ -24,6 +25,7 @@ mod waiting;
 pub(crate) use clock::Clock;
 pub(crate) use request_kind::RequestKind;
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
@@ -43,8 +45,10 @@ use crate::jobs::check_job_records;
 use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
 use crate::peer::{JoinAnswer, PeerEvent, Transport};
+use crate::threads::Takeover;
 use disk_room::DiskRoom;
 use log_writer::LogWriter;
+use partition_tasks::{Finished, PartitionTasks};
 use peer_traffic::PeerTraffic;
 use readings::Readings;
 use reclaimer::Reclaimer;
@@ -68,6 +72,7 @@ pub(crate) struct LoopParts {
     /// Told of changes of users.
     pub(crate) users: watch::Sender<Known>,
     pub(crate) clock: Clock,
+    pub(crate) partition_threads: NonZeroUsize,
 }
 
 /// Drives one node.
@@ -83,6 +88,7 @@ pub(crate) struct NodeLoop {
     persist_done: mpsc::UnboundedSender<Persisted>,
     stop: watch::Receiver<bool>,
     waiting: Waiting,
+    tasks: PartitionTasks,
     readings: Readings,
     streams: Streams,
     room: DiskRoom,
@@ -117,6 +123,7 @@ enum Wake {
     Persisted(Persisted),
     /// Values could not be read: the store is damaged, or cannot be reached.
     Unreadable(EngineError),
+    TasksFinished(Finished),
     Timer,
     Stop,
 }
@@ -140,6 +147,7 @@ impl NodeLoop {
             persist_done,
             stop: parts.stop,
             waiting: Waiting::default(),
+            tasks: PartitionTasks::new(parts.partition_threads),
             readings: Readings::new(parts.metrics.clone()),
             streams: Streams::new(parts.metrics.watch_streams.clone()),
             room: DiskRoom::new(parts.data, parts.disk_reserve_bytes, now),
@@ -162,6 +170,11 @@ impl NodeLoop {
         self.has_leader.subscribe()
     }
 
+    /// Run the loop inside its `block_on`. Otherwise even short tasks go to the partition threads.
+    pub(crate) fn takeover(&self) -> Arc<Takeover> {
+        self.tasks.takeover.clone()
+    }
+
     /// Runs until told to stop, or until the node cannot go on.
     pub(crate) async fn run(mut self) -> Result<(), ServerError> {
         let mut stop = self.stop.clone();
@@ -170,8 +183,7 @@ impl NodeLoop {
         let (mut was_busy, mut rest_at) = (true, self.clock.now());
         loop {
             self.watch_the_disk()?;
-            self.settle().await?;
-            let deadline = self.node.next_deadline().min(self.room.next_check());
+            let deadline = self.settle().await?.min(self.room.next_check());
             let now = self.clock.now();
             if was_busy {
                 rest_at = now + IDLE;
@@ -203,6 +215,9 @@ impl NodeLoop {
                 Wake::Timer => {}
                 Wake::Persisted(persisted) => self.on_persisted(persisted)?,
                 Wake::Unreadable(error) => return Err(error.into()),
+                Wake::TasksFinished(job) => {
+                    self.tasks.finish(&mut self.node, self.clock.now(), job)
+                }
                 Wake::Peer(event) => self.on_peer(event),
                 Wake::Inbound(inbound) => {
                     self.on_inbound(inbound);
@@ -226,6 +241,7 @@ impl NodeLoop {
             biased;
             _ = stop => Wake::Stop,
             Some(event) = self.peer_events.recv() => Wake::Peer(event),
+            job = self.tasks.next() => Wake::TasksFinished(job),
             Some(inbound) = self.inbox.recv() => Wake::Inbound(inbound),
             Some(persisted) = self.persisted.recv() => Wake::Persisted(persisted),
             error = self.readings.failed() => Wake::Unreadable(error),
@@ -249,6 +265,7 @@ impl NodeLoop {
         if let Ok(persisted) = self.persisted.try_recv() {
             self.on_persisted(persisted)?;
         }
+        self.tasks.collect(&mut self.node, self.clock.now());
         self.take_frames();
         for _ in 0..MAX_INPUTS_PER_TURN {
             let Ok(inbound) = self.inbox.try_recv() else { break };
@@ -345,32 +362,34 @@ impl NodeLoop {
         Ok(())
     }
 
-    /// Turns the node, and does what it wants, until it wants nothing.
-    async fn settle(&mut self) -> Result<(), ServerError> {
-        let mut began = std::time::Instant::now();
-        loop {
+    /// Turns the node, and does what it wants, for a limited time. Returns when it needs its next turn.
+    async fn settle(&mut self) -> Result<Instant, ServerError> {
+        let began = std::time::Instant::now();
+        let is_idle = loop {
             self.node.on_wall_clock(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
-            self.node.turn(self.clock.now(), &mut self.effects);
+            let now = self.clock.now();
+            self.node.turn(now, &mut self.effects);
+            if self.tasks.run(&mut self.node, now).await.map_err(ServerError::Runtime)? {
+                // Their entries and replies join the output of this turn.
+                self.node.turn(self.clock.now(), &mut self.effects);
+            }
             if self.effects.is_empty() {
-                let waiting = i64::try_from(self.waiting.len()).unwrap_or(i64::MAX);
-                self.metrics.requests_waiting.set(waiting);
-                let has_leader = self.node.has_leader();
-                let is_news = |told: &mut bool| std::mem::replace(told, has_leader) != has_leader;
-                self.has_leader.send_if_modified(is_news);
-                return Ok(());
+                break true;
             }
             self.metrics.turns.inc();
             let mut effects = std::mem::take(&mut self.effects);
             self.do_effects(&mut effects).await?;
             // Its buffers are used again.
             self.effects = effects;
+            // Long work, such as a batch of many entries, must not hold up other input.
             if began.elapsed() > LONGEST_SETTLING {
-                // Long work, such as many scripts, must not keep the node from hearing its peers.
-                tokio::task::yield_now().await;
-                self.take_frames();
-                began = std::time::Instant::now();
+                break false;
             }
-        }
+        };
+        self.metrics.requests_waiting.set(i64::try_from(self.waiting.len()).unwrap_or(i64::MAX));
+        let has_leader = self.node.has_leader();
+        self.has_leader.send_if_modified(|old| std::mem::replace(old, has_leader) != has_leader);
+        Ok(if is_idle { self.node.next_deadline() } else { Instant::ZERO })
     }
 
     /// In the order that `Effects` demands.
@@ -530,7 +549,7 @@ impl NodeLoop {
 /// Requests, and frames, that the node takes before it must turn.
 const MAX_INPUTS_PER_TURN: usize = 4096;
 
-const LONGEST_SETTLING: Duration = Duration::from_millis(100);
+const LONGEST_SETTLING: Duration = Duration::from_millis(10);
 
 /// Nothing to do for this long is idle: a lone client that asks again at once shall not wait for what
 /// is done then.

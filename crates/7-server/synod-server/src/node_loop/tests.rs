@@ -79,6 +79,7 @@ fn build() -> (NodeLoop, NodeHandle, VirtualDisk, watch::Sender<bool>) {
         stop: stopped,
         users: watch::Sender::default(),
         clock,
+        partition_threads: std::num::NonZeroUsize::MIN,
     });
     (node_loop, handle, disk, stop)
 }

@@ -91,8 +91,11 @@ impl World {
                 process.node.check();
             }
             let idle = effects.is_empty();
-            let busy = process.node.next_deadline() <= local;
+            let mut tasks = Vec::new();
+            process.node.take_tasks(local, &mut tasks);
+            let busy = !tasks.is_empty() || process.node.next_deadline() <= local;
             let generation = host.generation;
+            self.start_tasks(id, generation, tasks);
             self.watch_applied(id);
             self.send(id, std::mem::take(&mut effects.send));
             for (token, reply) in effects.replies {

@@ -63,6 +63,7 @@ impl Store {
                 let (peer_event, peer_events) = mpsc::channel(1);
                 let local = Local { cluster: ClusterId(1), node: NodeId(1) };
                 let parts = LoopParts {
+                    partition_threads: std::num::NonZeroUsize::MIN,
                     node,
                     wal,
                     engine,

@@ -16,11 +16,9 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(300);
 
 /// One request at the barrier.
 #[derive(Debug)]
-pub struct Waiting<T> {
-    /// Give up then.
-    pub deadline: Instant,
-    /// What to do once it is through.
-    pub what: T,
+struct Waiting<T> {
+    deadline: Instant,
+    what: T,
 }
 
 #[derive(Debug)]
@@ -56,12 +54,6 @@ impl<T> Barrier<T> {
         }
     }
 
-    /// A second one for the same consensus: their rounds are never taken for each other.
-    #[must_use]
-    pub fn sibling<U>(&self) -> Barrier<U> {
-        Barrier { counter: 1 << 62, ..Barrier::new(self.node, self.start_number) }
-    }
-
     /// A request joins the next round.
     pub fn push(&mut self, deadline: Instant, what: T) {
         self.queued.push(Waiting { deadline, what });
@@ -69,7 +61,7 @@ impl<T> Barrier<T> {
 
     /// How many requests wait.
     #[must_use]
-    pub fn len(&self) -> usize {
+    pub fn waiting_count(&self) -> usize {
         self.queued.len()
             + self.round.as_ref().map_or(0, |round| round.requests.len())
             + self.proven.iter().map(|(_, requests)| requests.len()).sum::<usize>()
@@ -196,6 +188,6 @@ mod tests {
         barrier.on_answer(contexts[0], LogIndex(1));
         assert_eq!(barrier.take_ready(LogIndex(1)), vec![1]);
         assert_eq!(barrier.take_overdue(at(5000)), vec![2]);
-        assert_eq!(barrier.len(), 0);
+        assert_eq!(barrier.waiting_count(), 0);
     }
 }

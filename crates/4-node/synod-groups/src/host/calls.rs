@@ -1,26 +1,29 @@
-//! Calls: done here, or passed on to the node that they name, once.
+//! Calls are served here, or forwarded once to the node that they name.
 //!
-//! The node that was asked keeps the deadline. The one that does a call remembers its id, so a frame that
-//! comes twice is done once, and a refusal is final.
+//! The caller's node keeps the deadline. The serving node remembers each call's ID, so a duplicated frame
+//! has no effect and a rejection is final.
 
 use std::collections::BTreeMap;
 
 use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_base::{GroupId, Instant, NodeId, ProposalId};
-use synod_request::groups::{Call, CallError, CallResult, Duty, Outcome, Survey};
+use synod_request::RequestToken;
+use synod_request::groups::{
+    Call, CallError, CallResult, ConsensusProtocol, Duty, Outcome, Survey,
+};
 
-use super::message::Message;
-use super::{Groups, Hosted};
+use super::PartitionHost;
 use crate::effects::StopReason;
-use crate::request::RequestToken;
+use crate::kinds::inference;
+use crate::message::Message;
 
-/// The calls that have begun on this node.
+/// The calls that were made on this node.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     counter: u64,
     /// Deadlines ascend with the counter.
     waiting: BTreeMap<u64, Waiter>,
-    pub finished: Vec<(RequestToken, CallResult)>,
+    finished: Vec<(RequestToken, CallResult)>,
 }
 
 #[derive(Debug)]
@@ -37,20 +40,20 @@ impl Calls {
         }
     }
 
-    pub fn give_up_on(&mut self, node: NodeId) {
+    pub fn abandon_calls_to(&mut self, node: NodeId) {
         let lost = self.waiting.extract_if(.., |_, waiter| waiter.node == node);
         self.finished.extend(lost.map(|(_, waiter)| (waiter.token, Err(CallError::Unknown))));
     }
 
-    pub fn give_up_overdue(&mut self, now: Instant) {
+    fn abandon_overdue(&mut self, now: Instant) {
         while let Some(first) = self.waiting.first_entry().filter(|w| w.get().deadline <= now) {
             self.finished.push((first.remove().token, Err(CallError::Unknown)));
         }
     }
 }
 
-impl<M: Hosted> Groups<M> {
-    /// Somebody on this node wants `node` to do something.
+impl PartitionHost {
+    /// A caller on this node asks `node`, which may be this one.
     pub fn on_call(
         &mut self,
         now: Instant,
@@ -60,32 +63,59 @@ impl<M: Hosted> Groups<M> {
     ) -> Result<(), StopReason> {
         self.is_in_use = true;
         self.calls.counter += 1;
-        let (counter, start_number) = (self.calls.counter, self.start_number);
+        let (counter, start_number) = (self.calls.counter, self.config.start_number);
         let id = ProposalId { node: self.config.node, start_number, counter };
         let deadline = now + self.config.timing.request_timeout;
         self.calls.waiting.insert(counter, Waiter { token, node, deadline });
         if self.calls.waiting.len() > MAX_WAITING_PROPOSALS {
             self.calls.finish(counter, Err(CallError::Overloaded));
-        } else if self.stuck_until.is_some() {
+        } else if self.is_stalled() {
             self.calls.finish(counter, Err(CallError::DiskFull));
         } else if node == self.config.node {
-            self.serve(id, call)?;
+            self.serve(now, id, call)?;
         } else if let Some(start_number) = self.peers.callable(node) {
-            self.out.send(node, Message::Call { id, start_number, call });
+            match self.for_version_of(node, call) {
+                Ok(call) => self.out.send(node, Message::Call { id, start_number, call }),
+                Err(error) => self.calls.finish(counter, Err(error)),
+            }
         } else {
             self.calls.finish(counter, Err(CallError::Unreachable));
         }
         Ok(())
     }
 
-    pub(super) fn serve(&mut self, id: ProposalId, call: Call) -> Result<(), StopReason> {
-        if let Call::Leader { group, duty: Duty::Serve(_) } = &call {
-            self.replicas.get_mut(group).map(|replica| replica.open_keyspace()).transpose()?;
+    /// The calls that have been answered, or have timed out by `now`.
+    pub fn finished(&mut self, now: Instant) -> impl Iterator<Item = (RequestToken, CallResult)> {
+        self.calls.abandon_overdue(now);
+        self.calls.finished.drain(..)
+    }
+
+    /// The call in a form that the peer understands.
+    fn for_version_of(&self, peer: NodeId, call: Call) -> Result<Call, CallError> {
+        match call {
+            Call::Create { kind, protocol, groups } if !self.peers.knows_kinds(peer) => {
+                let is_inferable = inference::is_inferable(Some(kind), protocol);
+                is_inferable.then_some(Call::CreateUntyped(groups)).ok_or(CallError::Malformed)
+            }
+            call => Ok(call),
         }
+    }
+
+    pub(super) fn serve(
+        &mut self,
+        now: Instant,
+        id: ProposalId,
+        call: Call,
+    ) -> Result<(), StopReason> {
         let result = match call {
-            Call::Leader { group, duty } => self.lead(id, group, duty).transpose(),
-            Call::Found(groups) => Some(self.found(groups)?),
-            Call::Dismiss(groups) => Some(self.dismiss(groups)?),
+            Call::Leader { group, duty } => self.serve_as_leader(now, id, group, duty).transpose(),
+            Call::Create { kind, protocol, groups } => {
+                Some(self.create(Some(kind), protocol, groups)?)
+            }
+            Call::CreateUntyped(groups) => {
+                Some(self.create(None, ConsensusProtocol::Raft, groups)?)
+            }
+            Call::Dismiss(groups) => return self.remove((id, groups)),
             Call::Survey => Some(Ok(Outcome::Survey(self.survey()))),
             // The node answers that before it comes here.
             Call::Roster => Some(Err(CallError::Malformed)),
@@ -94,7 +124,7 @@ impl<M: Hosted> Groups<M> {
         Ok(())
     }
 
-    /// Tells of all replicas, and wakes none.
+    /// Reports all replicas without waking them.
     fn survey(&self) -> Survey {
         let last = [self.replicas.keys().next_back(), self.tombstones.keys().next_back()];
         let reports = self.replicas.iter().map(|(id, one)| one.report(!self.awake.contains(id)));
@@ -106,29 +136,34 @@ impl<M: Hosted> Groups<M> {
     }
 
     /// `None`: the replica will answer.
-    fn lead(
+    fn serve_as_leader(
         &mut self,
+        now: Instant,
         id: ProposalId,
         group: GroupId,
         duty: Duty,
     ) -> Result<Option<Outcome>, CallError> {
-        // A follower, too: it finds out whether the leader that it names still is one.
+        // A follower wakes too, to find out whether the leader that it names is still alive.
         self.wake(group);
         let replica = self.replicas.get_mut(&group).ok_or(CallError::NoReplica)?;
-        if !replica.leads() {
+        if !replica.is_leader() {
             return Err(CallError::NotLeader(replica.core.status().leader));
         }
+        replica.infer_kind(|| inference::from_call(&duty));
         match duty {
             Duty::Write(command) => {
                 let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
                 replica.write(id, command, is_full).map(|()| None)
             }
             Duty::Read(query) => replica.read(id, query).map(|()| None),
-            Duty::Serve(call) => replica.serve(id, call).map(|()| None),
+            Duty::Serve(call) => {
+                let deadline = now + self.config.timing.request_timeout;
+                replica.execute(deadline, id, call, &mut self.out).map(|()| None)
+            }
             Duty::Steer(voters) if voters.is_empty() || voters.contains(&NodeId::NONE) => {
                 Err(CallError::Malformed)
             }
-            Duty::Steer(voters) => Ok(Some(replica.steer(&voters, &self.peers))),
+            Duty::Steer(voters) => Ok(Some(replica.reconfigure(&voters, &self.peers))),
         }
     }
 }

@@ -1,0 +1,67 @@
+//! The settings of a partition host, and those that it shares with the coordination group.
+
+use std::time::Duration;
+
+use synod_base::{GroupId, NodeId};
+
+use crate::partition::Kind;
+
+/// The group that holds the coordination state. All partitions have higher IDs.
+pub const COORDINATION: GroupId = GroupId(1);
+
+/// The settings of a [`PartitionHost`](crate::PartitionHost).
+#[derive(Clone, Copy, Debug)]
+pub struct HostConfig {
+    pub node: NodeId,
+    /// How often the node has been started, including this time.
+    pub start_number: u32,
+    /// Seeds election timeouts and the partitions.
+    pub seed: u64,
+    pub timing: Timing,
+    /// The WAL is truncated each time it has grown by this much.
+    pub mark_every_bytes: usize,
+    /// A chunk ends with the first pair that reaches this size.
+    pub snapshot_chunk_bytes: usize,
+    pub kinds: &'static [Kind],
+}
+
+/// A node's timeouts. The defaults: heartbeats every 100 ms, elections after 0.8 to 1.6 s.
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// Length of a consensus tick.
+    pub tick: Duration,
+    /// Leader's heartbeat, in ticks.
+    pub heartbeat_ticks: u32,
+    /// Shortest election timeout, in ticks; the longest is just under twice that.
+    pub election_ticks: u32,
+    /// A request that has no answer by then gets an error.
+    pub request_timeout: Duration,
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Timing {
+            tick: Duration::from_millis(20),
+            heartbeat_ticks: 5,
+            election_ticks: 40,
+            request_timeout: Duration::from_secs(5),
+        }
+    }
+}
+
+impl Timing {
+    /// The shortest election timeout.
+    #[must_use]
+    pub fn election_timeout(&self) -> Duration {
+        self.tick * self.election_ticks
+    }
+
+    /// The shortest time to live of a lease that is granted here, in seconds; who asks for less gets
+    /// this. As in etcd it is one and a half election timeouts, rounded up: a lease that ended sooner
+    /// could not be renewed in time by an owner who has to wait for a new leader.
+    #[must_use]
+    pub fn min_lease_seconds(&self) -> i64 {
+        let nanos = self.election_timeout().as_nanos() * 3 / 2;
+        i64::try_from(nanos.div_ceil(1_000_000_000)).unwrap_or(i64::MAX).max(1)
+    }
+}

@@ -1,0 +1,301 @@
+//! Replicas are created, installed from a snapshot, removed, and opened at startup.
+//!
+//! Each change is one write of the group's record, which is durable before the WAL or a peer learns of
+//! it. So at startup the record is right, and the WAL is updated to match. A task writes the record too,
+//! so a replica is replaced or removed only between tasks.
+//!
+//! A node without a replica neither votes nor acknowledges. After a removal it keeps its vote, and accepts
+//! only a snapshot in which it is a member again, since that contains all it ever helped to commit.
+
+use std::collections::BTreeMap;
+
+use synod_base::{GroupId, HardState, LogIndex, LogStart, NodeId, ProposalId, Term};
+use synod_consensus::{Core, CoreStart, CoreStartError, CoreTicks, Membership, RaftCore};
+use synod_request::groups::{CallError, CallResult, ConsensusProtocol, Outcome, PartitionKind};
+use synod_storage::engine::{EngineError, Scope, WriteBatch};
+use synod_storage::wal::{LogRecord, RecoveredGroup};
+use thiserror::Error;
+
+use super::{PartitionHost, had_space};
+use crate::config::COORDINATION;
+use crate::effects::StopReason;
+use crate::kinds::{self, inference};
+use crate::partition::Kind;
+use crate::record::{Record, ReplicaRecord, StatePrefix, Tombstone};
+use crate::replica::Replica;
+use crate::task::StateMachine;
+
+/// The log of a new group starts after this position.
+pub(super) const INITIAL_POSITION: LogStart = LogStart { index: LogIndex(1), term: Term(1) };
+
+/// Why a stored replica cannot be opened.
+#[derive(Debug, Error)]
+pub enum OpenError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error(transparent)]
+    Consensus(#[from] CoreStartError),
+}
+
+/// A `Call::Dismiss` with the groups that are still to be removed.
+pub(super) type Removal = (ProposalId, Vec<(GroupId, Option<LogStart>)>);
+
+impl PartitionHost {
+    /// Opens the stored replicas. The returned records must be durable before the first turn.
+    pub fn recover(
+        &mut self,
+        mut logs: BTreeMap<GroupId, RecoveredGroup>,
+    ) -> Result<Vec<LogRecord>, OpenError> {
+        logs.remove(&COORDINATION);
+        let records = Record::load_all(&*self.engine)?;
+        if !records.is_empty() {
+            // A killed process leaves records that a power failure could still lose.
+            self.engine.persist()?;
+        }
+        for (group, record) in records {
+            match (record, logs.remove(&group)) {
+                (Record::Replica(record), log) => self.open(group, record, log)?,
+                (Record::Tombstone(tombstone), log) => {
+                    self.out.records.extend(log.map(|_| LogRecord::Forget { group }));
+                    self.tombstones.insert(group, tombstone);
+                }
+            }
+        }
+        if let Some(group) = logs.keys().next() {
+            let what = format!(
+                "the write-ahead log contains group {group}, which is missing from the stored state"
+            );
+            return Err(EngineError::Damaged(what).into());
+        }
+        for prefix in StatePrefix::load_garbage(&*self.engine)? {
+            self.discard(prefix);
+        }
+        self.is_in_use = !self.replicas.is_empty() || !self.garbage.is_empty();
+        self.logged_bytes = self.replicas.values().map(|replica| replica.core.log_bytes()).sum();
+        Ok(std::mem::take(&mut self.out.records))
+    }
+
+    pub(super) fn create(
+        &mut self,
+        kind: Option<PartitionKind>,
+        protocol: ConsensusProtocol,
+        groups: Vec<(GroupId, Vec<NodeId>)>,
+    ) -> Result<CallResult, StopReason> {
+        for (group, voters) in groups {
+            let is_first_leader = voters.first() == Some(&self.config.node);
+            let membership = Membership::of_voters(voters);
+            if !self.can_host(group, kind, &membership) {
+                return Ok(Err(CallError::Malformed));
+            }
+            if self.replicas.contains_key(&group) || self.tombstones.contains_key(&group) {
+                continue;
+            }
+            let (prefix, applied) = (StatePrefix(self.next_number()), INITIAL_POSITION);
+            let vote = HardState { term: applied.term, voted_for: NodeId::NONE };
+            let record = ReplicaRecord {
+                kind,
+                protocol,
+                prefix,
+                installed: applied,
+                vote,
+                applied,
+                membership,
+            };
+            if !self.install(group, record)? {
+                return Ok(Err(CallError::DiskFull));
+            }
+            if let Some(replica) = self.replicas.get_mut(&group) {
+                replica.is_first_leader = is_first_leader;
+                replica.campaign_if_designated();
+            }
+        }
+        Ok(Ok(Outcome::Done))
+    }
+
+    pub(super) fn can_host(
+        &self,
+        group: GroupId,
+        kind: Option<PartitionKind>,
+        membership: &Membership,
+    ) -> bool {
+        group > COORDINATION
+            && kind.is_none_or(|kind| kinds::find(self.config.kinds, kind).is_some())
+            && membership.validate().is_ok()
+            && membership.contains(self.config.node)
+    }
+
+    /// Whether a snapshot at this position may replace what is here. A log that contains the position
+    /// must stay, because its later entries may have been acknowledged.
+    pub(super) fn needs_snapshot(&self, group: GroupId, at: LogStart) -> bool {
+        match self.replicas.get(&group).map(|replica| &replica.core) {
+            Some(core) => {
+                at.index > core.status().commit_index && core.term_at(at.index) != Some(at.term)
+            }
+            None => self.tombstones.get(&group).is_none_or(|gone| at.index > gone.index),
+        }
+    }
+
+    pub(super) fn is_task_running(&self, group: GroupId) -> bool {
+        self.replicas.get(&group).is_some_and(|replica| replica.is_task_running())
+    }
+
+    /// Makes the state under the record's prefix the group's replica. False if the engine has no space.
+    pub(super) fn install(
+        &mut self,
+        group: GroupId,
+        mut record: ReplicaRecord,
+    ) -> Result<bool, StopReason> {
+        assert!(self.needs_snapshot(group, record.applied), "acknowledged entries would be lost");
+        record.vote = later(self.vote_in(group), record.vote);
+        let mut batch = WriteBatch::default();
+        record.prefix.unmark_garbage(&mut batch);
+        record.save(group, &mut batch);
+        if !self.replace(group, batch)? {
+            return Ok(false);
+        }
+        self.tombstones.remove(&group);
+        self.open(group, record, None).map_err(|error| StopReason::Storage(error.to_string()))?;
+        Ok(true)
+    }
+
+    pub(super) fn resume_removals(&mut self) -> Result<(), StopReason> {
+        std::mem::take(&mut self.removals).into_iter().try_for_each(|call| self.remove(call))
+    }
+
+    /// Removes the replicas that are between tasks. Answers the call when none is left.
+    pub(super) fn remove(&mut self, (id, groups): Removal) -> Result<(), StopReason> {
+        let mut running = Vec::new();
+        for (group, removed_at) in groups {
+            if self.is_task_running(group) {
+                running.push((group, removed_at));
+            } else if let Err(error) = self.remove_one(group, removed_at)? {
+                self.out.reject([id], error);
+                return Ok(());
+            }
+        }
+        match running.is_empty() {
+            true => self.out.answers.push((id, Ok(Outcome::Done))),
+            false => self.removals.push((id, running)),
+        }
+        Ok(())
+    }
+
+    fn remove_one(
+        &mut self,
+        group: GroupId,
+        removed_at: Option<LogStart>,
+    ) -> Result<Result<(), CallError>, StopReason> {
+        let index = match (removed_at, self.replicas.get(&group)) {
+            _ if group <= COORDINATION => return Ok(Err(CallError::Malformed)),
+            (None, _) => LogIndex(u64::MAX),
+            (Some(at), Some(replica)) if replica.last_change <= (at.term, at.index) => at.index,
+            // With a later change in its log it may be a member again, and part of a quorum.
+            (Some(_), _) => return Ok(Ok(())),
+        };
+        if self.tombstones.get(&group).is_some_and(|gone| gone.index == index) {
+            return Ok(Ok(()));
+        }
+        let tombstone = Tombstone { index, vote: self.vote_in(group) };
+        let mut batch = WriteBatch::default();
+        tombstone.save(group, &mut batch);
+        if !self.replace(group, batch)? {
+            return Ok(Err(CallError::DiskFull));
+        }
+        self.tombstones.insert(group, tombstone);
+        self.out.records.push(LogRecord::Forget { group });
+        Ok(Ok(()))
+    }
+
+    /// Writes a batch with the group's new record, and closes its old replica.
+    fn replace(&mut self, group: GroupId, mut batch: WriteBatch) -> Result<bool, StopReason> {
+        assert!(!self.is_task_running(group), "a task could overwrite the record");
+        if let Some(old) = self.replicas.get(&group) {
+            old.prefix.mark_garbage(&mut batch);
+        }
+        if !had_space(self.engine.write(batch))? {
+            return Ok(false);
+        }
+        self.must_persist = true;
+        if let Some(old) = self.replicas.remove(&group) {
+            self.discard(old.prefix);
+            self.tasks.closing.push(old.close(&mut self.out));
+        }
+        Ok(true)
+    }
+
+    fn vote_in(&self, group: GroupId) -> HardState {
+        let live = self.replicas.get(&group).map(|replica| replica.vote);
+        live.or(self.tombstones.get(&group).map(|gone| gone.vote)).unwrap_or_default()
+    }
+
+    fn open(
+        &mut self,
+        group: GroupId,
+        mut record: ReplicaRecord,
+        log: Option<RecoveredGroup>,
+    ) -> Result<(), OpenError> {
+        let (mut log, start) = (log.unwrap_or_default(), record.installed);
+        record.vote = later(record.vote, log.hard_state);
+        if log.start.index < start.index && term_at(&log, start.index) != Some(start.term) {
+            log = RecoveredGroup { start, ..RecoveredGroup::default() };
+            self.out.records.push(LogRecord::Forget { group });
+            self.out.records.push(LogRecord::Start { group, start });
+        }
+        if log.hard_state != record.vote {
+            self.out.records.push(LogRecord::HardState { group, state: record.vote });
+        }
+        let timing = self.config.timing;
+        let start = CoreStart {
+            node: self.config.node,
+            seed: self.config.seed ^ u64::from(group.0).rotate_left(24),
+            hard_state: record.vote,
+            start: log.start,
+            entries: log.entries.clone(),
+            committed: log.committed,
+            membership: record.membership.clone(),
+            applied: record.applied.index,
+            ticks: CoreTicks { heartbeat: timing.heartbeat_ticks, election: timing.election_ticks },
+        };
+        let core: Box<dyn Core + Send> = match record.protocol {
+            ConsensusProtocol::Raft => Box::new(RaftCore::new(start)?),
+        };
+        let kind = self.kind_of(group, &record)?;
+        record.kind = kind.map(|kind| kind.id);
+        let kind = kind.unwrap_or(inference::WHILE_UNKNOWN);
+        let machine = StateMachine::open(&self.config, self.engine.clone(), group, record, kind)?;
+        let mut replica = Replica::new(&self.config, core, kind, machine);
+        replica.on_appended(&log.entries);
+        replica.campaign_if_designated();
+        self.replicas.insert(group, Box::new(replica));
+        self.wake(group);
+        Ok(())
+    }
+
+    fn kind_of(&self, group: GroupId, record: &ReplicaRecord) -> Result<Option<Kind>, EngineError> {
+        let Some(id) = record.kind else {
+            return inference::from_state(&Scope::new(self.engine.clone(), record.prefix.start()));
+        };
+        kinds::find(self.config.kinds, id).map(Some).ok_or_else(|| {
+            EngineError::Io(format!(
+                "group {group} is a partition of kind {}, which needs a newer version of Synod",
+                id.0
+            ))
+        })
+    }
+}
+
+/// The term of an entry in a recovered log, or of the log's start.
+#[must_use]
+pub fn term_at(log: &RecoveredGroup, index: LogIndex) -> Option<Term> {
+    if index == log.start.index {
+        return Some(log.start.term);
+    }
+    let first = log.entries.first()?.index;
+    let offset = usize::try_from(index.0.checked_sub(first.0)?).ok()?;
+    log.entries.get(offset).map(|entry| entry.term)
+}
+
+/// Within a term, the one that has voted.
+fn later(a: HardState, b: HardState) -> HardState {
+    std::cmp::max_by_key(a, b, |state| (state.term, state.voted_for))
+}

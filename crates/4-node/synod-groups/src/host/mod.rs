@@ -1,0 +1,350 @@
+//! [`PartitionHost`]: many replicas that share the node's WAL, engine and peer connections.
+//!
+//! A turn visits only the replicas that had input. Their output is one WAL write, shared with the
+//! coordination group, and one frame for each peer. While the engine has no space for a write, the host
+//! is *stalled*: it sends nothing, so that other nodes take over its leaderships.
+//!
+//! Which groups exist, and where, is decided in `synod-tables`.
+
+mod calls;
+mod invariants;
+mod lifecycle;
+mod quiescence;
+mod retention;
+mod snapshots;
+mod tasks;
+
+pub use lifecycle::{OpenError, term_at};
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{DecodeError, GroupId, Instant, NodeId};
+use synod_request::groups::ConsensusProtocol;
+use synod_storage::engine::{Engine, EngineError, WriteBatch};
+
+use crate::config::HostConfig;
+use crate::duplicates::Duplicates;
+use crate::effects::{LogBatch, StopReason};
+use crate::full_peers::FullPeers;
+use crate::message::{self, Frame, FrameHeader, Message};
+use crate::outbox::{LogWaiter, Outbox};
+use crate::peers::Peers;
+use crate::record::{StatePrefix, Tombstone};
+use crate::replica::Replica;
+use calls::Calls;
+use lifecycle::Removal;
+use snapshots::Transfers;
+use tasks::Tasks;
+
+/// All partition replicas of one node. Pass it input, then call [`turn`](Self::turn), and then
+/// [`take_tasks`](Self::take_tasks).
+pub struct PartitionHost {
+    config: HostConfig,
+    engine: Arc<dyn Engine>,
+    /// Until then it must get no turn, because the first release does not understand its frames.
+    pub is_in_use: bool,
+    /// Only the disk's reserve is left.
+    pub is_full: bool,
+    pub full_peers: FullPeers,
+    /// Since 1970, by this node's clock.
+    pub wall_clock_ms: u64,
+    is_stopping: bool,
+
+    replicas: BTreeMap<GroupId, Box<Replica>>,
+    tombstones: BTreeMap<GroupId, Tombstone>,
+    /// The replicas that tick. The others are quiesced.
+    awake: BTreeSet<GroupId>,
+    /// The replicas that the next turn visits.
+    ready: BTreeSet<GroupId>,
+    /// When replicas release the messages that they delay.
+    timers: BTreeSet<(Instant, GroupId)>,
+    tasks: Tasks,
+    /// They wait for the tasks of their replicas.
+    removals: Vec<Removal>,
+
+    peers: Peers,
+    calls: Calls,
+    duplicates: Duplicates,
+    transfers: Transfers,
+    /// States to delete, each starting at this key.
+    garbage: VecDeque<(StatePrefix, Bytes)>,
+    out: Outbox,
+    /// A record has changed, and must be durable before any output leaves.
+    must_persist: bool,
+    /// The engine had no space for that, and is tried again then.
+    persist_retry_at: Option<Instant>,
+    /// By the number of the WAL write, ascending.
+    log_waiters: VecDeque<(u64, Vec<LogWaiter>)>,
+    /// Since the last mark.
+    logged_bytes: usize,
+    ticks: u32,
+    next_tick: Instant,
+    next_heartbeat: Instant,
+    last_number: u64,
+}
+
+impl PartitionHost {
+    /// A host without replicas. [`recover`](Self::recover) opens the stored ones.
+    #[must_use]
+    pub fn new(config: HostConfig, engine: Arc<dyn Engine>) -> Self {
+        PartitionHost {
+            config,
+            engine,
+            is_in_use: false,
+            is_full: false,
+            full_peers: FullPeers::default(),
+            wall_clock_ms: 0,
+            is_stopping: false,
+            replicas: BTreeMap::new(),
+            tombstones: BTreeMap::new(),
+            awake: BTreeSet::new(),
+            ready: BTreeSet::new(),
+            timers: BTreeSet::new(),
+            tasks: Tasks::default(),
+            removals: Vec::new(),
+            peers: Peers::new(config.node),
+            calls: Calls::default(),
+            duplicates: Duplicates::default(),
+            transfers: Transfers::default(),
+            garbage: VecDeque::new(),
+            out: Outbox::default(),
+            must_persist: false,
+            persist_retry_at: None,
+            log_waiters: VecDeque::new(),
+            logged_bytes: 0,
+            ticks: 0,
+            next_tick: Instant::ZERO,
+            next_heartbeat: Instant::ZERO,
+            last_number: u64::from(config.start_number) << 32,
+        }
+    }
+
+    /// The outer error is the frame's fault. The inner one stops the node.
+    pub fn on_frame(
+        &mut self,
+        now: Instant,
+        from: NodeId,
+        frame: Bytes,
+    ) -> Result<Result<(), StopReason>, DecodeError> {
+        let Frame { header, version, messages } = message::decode(frame)?;
+        self.is_in_use = true;
+        if self.is_stalled() {
+            return Ok(Ok(()));
+        }
+        if self.peers.on_frame(from, header, version) {
+            self.on_peer_changed(from, 0);
+        }
+        Ok(messages.into_iter().try_for_each(|message| self.on_message(now, from, message)))
+    }
+
+    fn on_message(&mut self, now: Instant, from: NodeId, what: Message) -> Result<(), StopReason> {
+        match what {
+            Message::Consensus { group, body } => self.on_consensus(from, group, body)?,
+            Message::Quiesce { group, term, commit } => self.on_quiesce(from, group, term, commit),
+            Message::NoReplica(group) => drop(self.out.snapshot_requests.insert((group, from))),
+            Message::Call { id, start_number, call } => {
+                if start_number == self.config.start_number && self.duplicates.first_time(id) {
+                    self.serve(now, id, call)?;
+                }
+            }
+            Message::Answer { id, result } => {
+                if id.start_number == self.config.start_number {
+                    self.calls.finish(id.counter, result);
+                }
+            }
+            Message::Chunk(chunk) => {
+                self.on_chunk(now, from, None, ConsensusProtocol::Raft, chunk)?
+            }
+            Message::TypedChunk { kind, protocol, chunk } => {
+                self.on_chunk(now, from, kind, protocol, chunk)?;
+            }
+            Message::ChunkAck { transfer, next } => self.on_chunk_ack(transfer, next)?,
+        }
+        Ok(())
+    }
+
+    /// The WAL write with this number, and all before it, are durable.
+    pub fn on_log_durable(&mut self, number: u64) {
+        let durable = self.log_waiters.partition_point(|(write, _)| *write <= number);
+        for (group, prefix, what) in self.log_waiters.drain(..durable).flat_map(|(_, all)| all) {
+            if let Some(replica) = self.replicas.get_mut(&group).filter(|r| r.prefix == prefix) {
+                replica.on_durable(what);
+                self.ready.insert(group);
+            }
+        }
+    }
+
+    /// Frames to this peer were dropped.
+    pub fn on_peer_unreachable(&mut self, peer: NodeId) {
+        if self.peers.callable(peer).is_some() {
+            self.peers.on_unreachable(peer);
+            self.calls.abandon_calls_to(peer);
+            for replica in self.replicas.values_mut() {
+                replica.core.report_unreachable(peer);
+                replica.on_node_lost(peer, &mut self.out);
+            }
+        }
+    }
+
+    /// Processes all input. Frames go to `send`, and WAL records to `log`.
+    pub fn turn(
+        &mut self,
+        now: Instant,
+        members: impl Iterator<Item = NodeId>,
+        send: &mut Vec<(NodeId, Bytes)>,
+        log: &mut LogBatch,
+    ) -> Result<(), StopReason> {
+        if self.tasks.lack_space() || self.persist_retry_at.is_some_and(|at| now < at) {
+            return Ok(());
+        }
+        self.resume_removals()?;
+        self.must_persist = self.must_persist && !had_space(self.engine.persist())?;
+        self.persist_retry_at = self.must_persist.then(|| self.retry_time(now));
+        if !self.must_persist {
+            self.turn_replicas(now)?;
+            self.turn_transfers(now)?;
+            self.flush_outbox(now, members, send, log);
+        }
+        Ok(())
+    }
+
+    fn turn_replicas(&mut self, now: Instant) -> Result<(), StopReason> {
+        if self.next_tick <= now {
+            // Missed ticks are skipped.
+            self.next_tick = (self.next_tick + self.config.timing.tick).max(now);
+            self.tick();
+            self.collect_garbage()?;
+        }
+        while self.timers.first().is_some_and(|(until, _)| *until <= now) {
+            self.ready.extend(self.timers.pop_first().map(|(_, group)| group));
+        }
+        for group in std::mem::take(&mut self.ready) {
+            let Some(replica) = self.replicas.get_mut(&group) else { continue };
+            // A partition's timer can produce entries or replies while its group is quiesced.
+            if replica.has_callers() && replica.is_leader() {
+                self.awake.insert(group);
+            }
+            replica.turn(now, &mut self.out)?;
+            self.timers.extend(replica.thrifty.deadline().map(|until| (until, group)));
+            if replica.wants_turn() {
+                self.ready.insert(group);
+            }
+            if replica.wants_task() {
+                self.tasks.runnable.insert(group);
+            }
+        }
+        Ok(())
+    }
+
+    fn flush_outbox(
+        &mut self,
+        now: Instant,
+        members: impl Iterator<Item = NodeId>,
+        send: &mut Vec<(NodeId, Bytes)>,
+        log: &mut LogBatch,
+    ) {
+        let (HostConfig { node: me, start_number, timing, .. }, out) = (self.config, &mut self.out);
+        for (id, result) in out.answers.drain(..) {
+            match id.node == me {
+                true => self.calls.finish(id.counter, result),
+                false => out.messages.push((id.node, Message::Answer { id, result })),
+            }
+        }
+        let has_replicas = !self.replicas.is_empty();
+        let header = FrameHeader { start_number, has_replicas, is_stopping: self.is_stopping };
+        let frames = message::encode(header, &mut out.messages);
+        if self.next_heartbeat <= now {
+            self.next_heartbeat = now + timing.tick * timing.heartbeat_ticks;
+            let others = members.filter(|id| *id != me && frames.iter().all(|(to, _)| to != id));
+            send.extend(others.map(|to| (to, message::start_frame(header).into_bytes())));
+        }
+        send.extend(frames);
+        log.records.append(&mut out.records);
+        log.send_after.extend(message::encode(header, &mut out.after_log));
+        if !out.log_waiters.is_empty() {
+            self.log_waiters.push_back((log.number, std::mem::take(&mut out.log_waiters)));
+        }
+    }
+
+    /// Whether it needs another turn immediately. Its ticks coincide with the coordination group's.
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        (!self.ready.is_empty() || self.tasks.are_waiting()) && !self.is_stalled()
+    }
+
+    /// When it needs a turn between two ticks.
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.timers.first().filter(|_| !self.is_stalled()).map(|(until, _)| *until)
+    }
+
+    /// Whether this member is alive and has replicas.
+    #[must_use]
+    pub fn has_replicas_on(&self, node: NodeId) -> bool {
+        self.peers.has_replicas(node) || (node == self.config.node && !self.replicas.is_empty())
+    }
+
+    /// The size of the applied changes that the engine does not have yet.
+    #[must_use]
+    pub fn unwritten_bytes(&self) -> u64 {
+        self.replicas.values().map(|replica| replica.status.unwritten_bytes).sum()
+    }
+
+    /// Transfers all leaderships before the node stops. Returns whether it should be called again.
+    pub fn prepare_stop(&mut self) -> bool {
+        let mut waits = !std::mem::replace(&mut self.is_stopping, true);
+        self.next_heartbeat = Instant::ZERO;
+        for (group, replica) in &mut self.replicas {
+            let voters = replica.membership.voters.clone();
+            if replica.is_leader() && replica.transfer_leadership(&voters, &self.peers) {
+                self.awake.insert(*group);
+                self.ready.insert(*group);
+                waits = true;
+            }
+            waits |= replica.has_callers() || replica.has_partition_work();
+        }
+        waits
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.persist_retry_at.is_some() || self.tasks.lack_space()
+    }
+
+    fn retry_time(&self, now: Instant) -> Instant {
+        now + self.config.timing.tick * NO_SPACE_RETRY_TICKS
+    }
+
+    /// For a state prefix or a transfer. Unique across restarts, and never 0.
+    fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn discard(&mut self, prefix: StatePrefix) {
+        self.garbage.push_back((prefix, prefix.start()));
+    }
+
+    fn collect_garbage(&mut self) -> Result<(), EngineError> {
+        let Some((prefix, from)) = self.garbage.front_mut() else { return Ok(()) };
+        let mut batch = WriteBatch::default();
+        let next = prefix.delete_some(from, &*self.engine, &mut batch)?;
+        if had_space(self.engine.write(batch))? {
+            match next {
+                Some(next) => *from = next,
+                None => drop(self.garbage.pop_front()),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn had_space(written: Result<(), EngineError>) -> Result<bool, EngineError> {
+    match written {
+        Err(EngineError::NoSpace(_)) => Ok(false),
+        other => other.map(|()| true),
+    }
+}
+
+const NO_SPACE_RETRY_TICKS: u32 = 5;

@@ -1,0 +1,45 @@
+//! Truncation of the shared WAL.
+//!
+//! One old entry of any group keeps its segment and all later ones, so all groups truncate together.
+//! Each time the WAL has grown by its limit, every replica marks its stored position and the engine is
+//! made durable. Then each truncates up to its previous mark.
+
+use synod_storage::wal::LogRecord;
+
+use super::PartitionHost;
+
+impl PartitionHost {
+    /// Counts records that went to the WAL, including the coordination group's.
+    pub fn count_logged(&mut self, records: &[LogRecord]) {
+        for record in records {
+            self.logged_bytes += RECORD_OVERHEAD_BYTES;
+            if let LogRecord::Entries { entries, .. } = record {
+                self.logged_bytes += entries.iter().map(|e| e.payload.len()).sum::<usize>();
+            }
+        }
+    }
+
+    /// Sets a mark if one is due. If it returns true, the engine must be made durable.
+    pub fn mark(&mut self) -> bool {
+        if self.logged_bytes <= self.config.mark_every_bytes || self.is_stalled() {
+            return false;
+        }
+        self.logged_bytes = 0;
+        self.replicas.values_mut().for_each(|replica| replica.marks.set(replica.stored));
+        true
+    }
+
+    /// The engine is durable as of the last mark.
+    pub fn truncate_logs(&mut self) {
+        for (group, replica) in &mut self.replicas {
+            let followers = replica.core.progress().into_iter();
+            let alive = followers.filter(|p| self.peers.is_alive(p.node)).map(|p| p.matched);
+            if let Some(start) = replica.core.compact(replica.marks.truncation_index(alive)) {
+                assert!(start.index <= replica.stored, "truncated entries that are not stored");
+                self.out.records.push(LogRecord::Start { group: *group, start });
+            }
+        }
+    }
+}
+
+const RECORD_OVERHEAD_BYTES: usize = 64;

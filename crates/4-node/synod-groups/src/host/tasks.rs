@@ -1,0 +1,72 @@
+//! Hands the replicas' tasks to the executor, and takes them back.
+//!
+//! Only a turn makes a replica runnable. So between two tasks of a replica there is always a turn in
+//! which it can be removed or its snapshot can be taken, however busy it is.
+
+use std::collections::BTreeSet;
+
+use synod_base::{GroupId, Instant};
+
+use super::PartitionHost;
+use crate::effects::StopReason;
+use crate::record::StatePrefix;
+use crate::task::{Task, TaskError};
+
+#[derive(Default)]
+pub(super) struct Tasks {
+    pub runnable: BTreeSet<GroupId>,
+    /// The last tasks of closed replicas.
+    pub closing: Vec<Task>,
+    /// Tasks whose write found no space, and when they run again.
+    retries: Vec<(Instant, Task)>,
+    /// Identifies those tasks until they succeed, also while they are running.
+    without_space: BTreeSet<StatePrefix>,
+}
+
+impl Tasks {
+    pub fn are_waiting(&self) -> bool {
+        !self.runnable.is_empty() || !self.closing.is_empty()
+    }
+
+    pub fn lack_space(&self) -> bool {
+        !self.without_space.is_empty()
+    }
+}
+
+impl PartitionHost {
+    /// Appends the tasks that are ready to run, at most one for each replica.
+    pub fn take_tasks(&mut self, now: Instant, tasks: &mut Vec<Task>) {
+        if self.is_stalled() {
+            let due = self.tasks.retries.extract_if(.., |(at, _)| *at <= now);
+            return tasks.extend(due.map(|(_, task)| task));
+        }
+        tasks.append(&mut self.tasks.closing);
+        self.tasks.runnable.retain(|group| {
+            let Some(replica) = self.replicas.get_mut(group) else { return false };
+            let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
+            tasks.extend(replica.start_task(now, self.wall_clock_ms, is_full));
+            replica.wants_task()
+        });
+    }
+
+    /// Takes back a task that has run. Tasks may return in any order, after any time.
+    pub fn on_task_done(&mut self, now: Instant, mut task: Task) -> Result<(), StopReason> {
+        let (group, prefix) = (task.group(), task.0.record.prefix);
+        match task.0.output.error.take() {
+            Some(TaskError::Fatal(reason)) => return Err(reason),
+            Some(TaskError::NoSpace) => {
+                self.tasks.without_space.insert(prefix);
+                self.tasks.retries.push((self.retry_time(now), task));
+                return Ok(());
+            }
+            None => self.tasks.without_space.remove(&prefix),
+        };
+        self.out.answers.append(&mut task.0.output.answers);
+        if !task.0.input.close {
+            let replica = self.replicas.get_mut(&group).expect("a replica outlives its task");
+            replica.finish_task(task, &mut self.out);
+        }
+        self.ready.insert(group);
+        Ok(())
+    }
+}

@@ -1,0 +1,16 @@
+//! The kinds of partition that a node hosts.
+
+pub(crate) mod inference;
+mod redis;
+mod rows;
+
+use synod_request::groups::PartitionKind;
+
+use crate::partition::Kind;
+
+/// Every kind of partition.
+pub const KINDS: &[Kind] = &[rows::KIND, redis::KIND];
+
+pub(crate) fn find(kinds: &[Kind], id: PartitionKind) -> Option<Kind> {
+    kinds.iter().find(|kind| kind.id == id).copied()
+}

@@ -1,0 +1,129 @@
+//! A Redis partition: the leader executes commands, and the log carries their effects as patches.
+
+use bytes::Bytes;
+use synod_base::{Decoder, LogStart, ProposalId, Wire};
+use synod_keyspace::{Answered, Cells, Leader, Output};
+use synod_request::groups::{CallError, PartitionKind};
+use synod_request::rows::{Answer, Command, Summary};
+use synod_storage::engine::{EngineError, WriteBatch};
+
+use crate::partition::{
+    ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, OpenContext, Partition,
+    PartitionStatus,
+};
+
+pub(super) const KIND: Kind =
+    Kind::new::<RedisPartition>(PartitionKind::REDIS).executes_on_leader();
+
+struct RedisPartition {
+    context: OpenContext,
+    /// The committed state.
+    cells: Cells,
+    /// The state ahead of the log, for one term.
+    leader: Option<Leader>,
+}
+
+impl Partition for RedisPartition {
+    fn open(context: OpenContext) -> Result<Self, EngineError> {
+        let cells = Cells::load(context.engine.clone(), context.applied, context.seed)?;
+        Ok(RedisPartition { context, cells, leader: None })
+    }
+
+    /// The creator of a table sends `Own` to each partition. Here it only proves that the group commits.
+    fn check_command(command: &Bytes, _is_disk_full: bool) -> Result<(), CallError> {
+        match Command::from_bytes(command.clone()) {
+            Ok(Command::Own(_)) => Ok(()),
+            _ => Err(CallError::Malformed),
+        }
+    }
+
+    fn apply(
+        &mut self,
+        position: LogStart,
+        payload: &Bytes,
+        _batch: &mut WriteBatch,
+        results: Option<&mut Vec<Bytes>>,
+    ) -> Result<(), ApplyError> {
+        if let Some(results) = results {
+            let mut commands = Decoder::new(payload.clone());
+            while commands.remaining() > 0 {
+                Command::take(&mut commands)?;
+                results.push(Answer::Done.to_bytes());
+            }
+        }
+        Ok(self.cells.apply(position, payload)?)
+    }
+
+    fn flush(&mut self, all: bool, batch: &mut WriteBatch) -> LogStart {
+        self.cells.write(all, batch)
+    }
+
+    /// Each cell records its log index, so replay skips the changes that it already has.
+    fn needs_atomic_writes(&self) -> bool {
+        false
+    }
+
+    fn on_written(&mut self) {
+        if let Some(leader) = &mut self.leader {
+            leader.on_stored(self.cells.stored_patches());
+        }
+    }
+
+    fn execute(&mut self, input: LeaderInput) -> Result<Execution, EngineError> {
+        let LeaderInput { term, voter_count, wall_clock_ms, is_disk_full, .. } = input;
+        let leader = match &mut self.leader {
+            Some(leader) => leader,
+            none => {
+                let OpenContext { engine, node, seed, .. } = &self.context;
+                let seed = seed ^ term.0 << 32;
+                none.insert(Leader::new(engine.clone(), *node, term.0, seed, wall_clock_ms)?)
+            }
+        };
+        let mut execution = Execution::default();
+        leader.on_voters(voter_count);
+        input.lost_nodes.into_iter().for_each(|node| leader.on_node_lost(node));
+        for (id, call) in input.calls {
+            if !leader.take(id, call) {
+                execution.rejected.push((id, CallError::Overloaded));
+            }
+        }
+        execution.client_count = leader.work(wall_clock_ms, is_disk_full)?;
+        let needs_round = voter_count > 1 || leader.has_changes();
+        execution.is_open = match input.batching {
+            _ if leader.has_calls() => false,
+            Batching::Close => false,
+            Batching::AwaitClients(expected) => needs_round && execution.client_count < expected,
+            Batching::KeepOpen => true,
+        };
+        if !execution.is_open {
+            let Output { patch, answers } =
+                leader.turn(wall_clock_ms, is_disk_full, ENTRY_BYTES)?;
+            let held =
+                |Answered { id, bytes, clients }| HeldReply { id, bytes, client_count: clients };
+            execution.entries = patch;
+            execution.replies = answers.into_iter().map(held).collect();
+        }
+        execution.has_backlog = leader.has_calls();
+        Ok(execution)
+    }
+
+    fn step_down(&mut self) -> Vec<ProposalId> {
+        self.leader.take().map(Leader::end).unwrap_or_default()
+    }
+
+    fn tick(&mut self, wall_clock_ms: u64) -> bool {
+        self.cells.tick() || self.leader.as_ref().is_some_and(|leader| leader.is_due(wall_clock_ms))
+    }
+
+    fn status(&self) -> PartitionStatus {
+        let (rows, bytes) = self.cells.size();
+        PartitionStatus {
+            summary: Summary { rows, bytes, open: Vec::new() }.to_bytes(),
+            unwritten_bytes: self.cells.unwritten_bytes() as u64,
+            needs_flush: self.cells.is_due(),
+        }
+    }
+}
+
+/// A larger patch is split over several entries.
+const ENTRY_BYTES: usize = 1024 * 1024;

@@ -1,0 +1,71 @@
+//! A table partition: commands are replicated, and then executed on every replica.
+
+use bytes::Bytes;
+use synod_base::{Decoder, LogStart, Wire};
+use synod_request::groups::{CallError, PartitionKind};
+use synod_request::rows::{Command, Query};
+use synod_state::Machine;
+use synod_state::rows::Rows;
+use synod_storage::engine::{EngineError, WriteBatch};
+
+use crate::partition::{ApplyError, Kind, OpenContext, Partition, PartitionStatus};
+
+pub(super) const KIND: Kind = Kind::new::<RowsPartition>(PartitionKind::ROWS);
+
+struct RowsPartition {
+    rows: Rows,
+    applied: LogStart,
+    flushed: LogStart,
+}
+
+impl Partition for RowsPartition {
+    fn open(OpenContext { engine, applied, .. }: OpenContext) -> Result<Self, EngineError> {
+        Ok(RowsPartition { rows: Rows::load(engine)?, applied, flushed: applied })
+    }
+
+    fn check_command(command: &Bytes, is_disk_full: bool) -> Result<(), CallError> {
+        match Command::from_bytes(command.clone()) {
+            Err(_) => Err(CallError::Malformed),
+            Ok(command) if is_disk_full && Rows::needs_room(&command) => Err(CallError::DiskFull),
+            Ok(_) => Ok(()),
+        }
+    }
+
+    fn apply(
+        &mut self,
+        position: LogStart,
+        payload: &Bytes,
+        batch: &mut WriteBatch,
+        mut results: Option<&mut Vec<Bytes>>,
+    ) -> Result<(), ApplyError> {
+        self.applied = position;
+        let mut input = Decoder::new(payload.clone());
+        while input.remaining() > 0 {
+            let result = self.rows.execute(&Command::take(&mut input)?, batch)?;
+            if let Some(results) = &mut results {
+                results.push(result.to_bytes());
+            }
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self, _all: bool, batch: &mut WriteBatch) -> LogStart {
+        if std::mem::replace(&mut self.flushed, self.applied) != self.applied {
+            self.rows.before_write(batch);
+        }
+        self.flushed
+    }
+
+    fn on_written(&mut self) {
+        self.rows.on_written();
+    }
+
+    fn query(&mut self, query: Bytes) -> Result<Option<Bytes>, EngineError> {
+        let Ok(query) = Query::from_bytes(query) else { return Ok(None) };
+        Ok(Some(self.rows.query(&query)?.to_bytes()))
+    }
+
+    fn status(&self) -> PartitionStatus {
+        PartitionStatus { summary: self.rows.summary(), ..PartitionStatus::default() }
+    }
+}

@@ -1,0 +1,41 @@
+//! The partition host: all consensus groups of a node except the coordination group.
+//!
+//! [`PartitionHost`] runs consensus for every replica, as a part of the node's turn. It never runs a
+//! command. A replica's state is a [`Partition`], which the host lends to the executor inside a
+//! [`Task`]. The executor runs tasks on any thread and returns them. So a long command delays its own
+//! partition, while that partition's heartbeats and votes continue.
+//!
+//! Host and tasks are deterministic: they use no clock, thread or socket.
+
+mod barrier;
+mod config;
+mod duplicates;
+mod effects;
+mod full_peers;
+mod host;
+mod kinds;
+mod marks;
+mod message;
+mod outbox;
+mod partition;
+mod peers;
+mod record;
+mod replica;
+mod task;
+#[cfg(test)]
+mod tests;
+
+pub use barrier::Barrier;
+pub use config::{COORDINATION, HostConfig, Timing};
+pub use duplicates::Duplicates;
+pub use effects::{LogBatch, StopReason};
+pub use full_peers::FullPeers;
+pub use host::{OpenError, PartitionHost, term_at};
+pub use kinds::KINDS;
+pub use marks::Marks;
+pub use message::HOST_FRAME_TAG;
+pub use partition::{
+    ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, OpenContext, Partition,
+    PartitionStatus,
+};
+pub use task::{Task, run_tasks};

@@ -1,0 +1,140 @@
+//! The messages between partition hosts. A turn sends one frame to each peer. A frame without messages
+//! is the heartbeat for all groups.
+
+use bytes::Bytes;
+use synod_base::limits::MAX_ENTRY_BYTES;
+use synod_base::{
+    DecodeError, Decoder, Encoder, GroupId, LogIndex, LogStart, NodeId, ProposalId, Term, Wire,
+    wire,
+};
+use synod_consensus::Membership;
+use synod_request::groups::{Call, CallResult, ConsensusProtocol, PartitionKind};
+
+/// The first byte of a host's frame, where the coordination group's frames have their group ID.
+pub const HOST_FRAME_TAG: u8 = 0;
+
+/// The format version of this host's messages.
+pub(crate) const VERSION: u64 = 3;
+
+/// This version knows neither `Call::Create` nor `Message::TypedChunk`, and announces no version.
+pub(crate) const VERSION_WITHOUT_KINDS: u64 = 2;
+
+/// The version is sent as a `ChunkAck` of this transfer. No transfer has that number, so version 2
+/// ignores it, whereas it would close the connection on a new field or message.
+const VERSION_TRANSFER: u64 = 0;
+
+/// Describes the sender of a frame.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct FrameHeader {
+    pub start_number: u32,
+    pub has_replicas: bool,
+    pub is_stopping: bool,
+}
+
+pub(crate) struct Frame {
+    pub header: FrameHeader,
+    pub version: u64,
+    pub messages: Vec<Message>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Message {
+    Consensus {
+        group: GroupId,
+        body: Bytes,
+    },
+    /// The leader stops ticking. A follower with this term and commit index does the same.
+    Quiesce {
+        group: GroupId,
+        term: Term,
+        commit: LogIndex,
+    },
+    /// The sender received a consensus message, but has no replica.
+    NoReplica(GroupId),
+    /// Valid only for this start of the receiver, because a restart forgets which calls it has seen.
+    Call {
+        id: ProposalId,
+        start_number: u32,
+        call: Call,
+    },
+    Answer {
+        id: ProposalId,
+        result: CallResult,
+    },
+    /// Of a Raft group whose kind the receiver must infer.
+    Chunk(SnapshotChunk),
+    /// Requests the chunk `next`. `None` ends the transfer, whether or not the snapshot was installed.
+    ChunkAck {
+        transfer: u64,
+        next: Option<u64>,
+    },
+    TypedChunk {
+        kind: Option<PartitionKind>,
+        protocol: ConsensusProtocol,
+        chunk: SnapshotChunk,
+    },
+}
+
+/// A part of a replica's state. The first chunk is empty, so a rejection costs nothing.
+#[derive(Clone, Debug)]
+pub(crate) struct SnapshotChunk {
+    pub group: GroupId,
+    pub transfer: u64,
+    pub sequence: u64,
+    /// The sender's current term.
+    pub term: Term,
+    pub applied: LogStart,
+    pub membership: Membership,
+    pub pairs: Vec<(Bytes, Bytes)>,
+    pub is_last: bool,
+}
+
+wire!(struct FrameHeader { start_number, has_replicas, is_stopping });
+wire!(enum Message {
+    0 => Consensus { group, body }, 1 => Quiesce { group, term, commit }, 2 => NoReplica(group),
+    3 => Call { id, start_number, call }, 4 => Answer { id, result }, 5 => Chunk(chunk),
+    6 => ChunkAck { transfer, next }, 7 => TypedChunk { kind, protocol, chunk },
+});
+wire!(struct SnapshotChunk {
+    group, transfer, sequence, term, applied, membership, pairs, is_last
+});
+
+pub(crate) fn start_frame(header: FrameHeader) -> Encoder {
+    let mut out = Encoder::with_capacity(256);
+    header.put(out.u8(HOST_FRAME_TAG));
+    Message::ChunkAck { transfer: VERSION_TRANSFER, next: Some(VERSION) }.put(&mut out);
+    out
+}
+
+/// One frame for each peer, or several if one would be too long.
+pub(crate) fn encode(
+    header: FrameHeader,
+    messages: &mut Vec<(NodeId, Message)>,
+) -> Vec<(NodeId, Bytes)> {
+    let mut frames: Vec<(NodeId, Encoder)> = Vec::new();
+    for (to, message) in messages.drain(..) {
+        let open = frames.iter().position(|(peer, out)| *peer == to && out.len() < MAX_ENTRY_BYTES);
+        let open = open.unwrap_or_else(|| {
+            frames.push((to, start_frame(header)));
+            frames.len() - 1
+        });
+        message.put(&mut frames[open].1);
+    }
+    frames.into_iter().map(|(to, out)| (to, out.into_bytes())).collect()
+}
+
+pub(crate) fn decode(frame: Bytes) -> Result<Frame, DecodeError> {
+    let mut input = Decoder::new(frame);
+    input.u8("frame group")?;
+    let header = FrameHeader::take(&mut input)?;
+    let mut frame = Frame { header, version: VERSION_WITHOUT_KINDS, messages: Vec::new() };
+    while input.remaining() > 0 {
+        match Message::take(&mut input)? {
+            Message::ChunkAck { transfer: VERSION_TRANSFER, next: Some(version) } => {
+                frame.version = version;
+            }
+            message => frame.messages.push(message),
+        }
+    }
+    Ok(frame)
+}

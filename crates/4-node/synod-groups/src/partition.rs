@@ -1,0 +1,200 @@
+//! [`Partition`]: the trait that a kind of replicated data implements.
+//!
+//! The host provides consensus, forwarding, membership changes, snapshots and log truncation. A
+//! partition keeps all its state in the engine that it is opened with, and a copy of that engine is its
+//! snapshot. It serves requests in either or both of two ways:
+//!
+//! - *Replicate, then execute* (rows). A `Write` is checked by [`Partition::check_command`], committed,
+//!   and applied on every replica. A `Read` passes a read barrier and goes to [`Partition::query`].
+//! - *Execute, then replicate* (Redis). An `Execute` goes to [`Partition::execute`] on the leader only,
+//!   which returns its effects as log entries. The host holds the replies until they are committed.
+//!
+//! One task calls, in this order: `step_down`, `apply` for each entry, `flush`; then the batch is
+//! written; then `on_written`, `query` for each read, `execute`, `status`. These may take any time. The
+//! other functions run on the node's thread and must return quickly.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{DecodeError, LogStart, NodeId, ProposalId, Term};
+use synod_request::groups::{CallError, PartitionKind};
+use synod_storage::engine::{Engine, EngineError, WriteBatch};
+use thiserror::Error;
+
+/// The state machine of one replica. An [`EngineError`] or [`ApplyError`] stops the node.
+pub trait Partition: Send {
+    /// Loads the state. An empty engine holds the initial state.
+    fn open(context: OpenContext) -> Result<Self, EngineError>
+    where
+        Self: Sized;
+
+    /// Validates a command before it is proposed. It must reject everything that `apply` cannot
+    /// decode, because such an entry would stop every replica.
+    fn check_command(command: &Bytes, is_disk_full: bool) -> Result<(), CallError>
+    where
+        Self: Sized;
+
+    /// Applies a committed entry. Its payload is empty, or a concatenation of commands, or an entry of
+    /// an [`Execution`]. If clients wait on this node, each command adds its result to `results`.
+    fn apply(
+        &mut self,
+        position: LogStart,
+        payload: &Bytes,
+        batch: &mut WriteBatch,
+        results: Option<&mut Vec<Bytes>>,
+    ) -> Result<(), ApplyError>;
+
+    /// Adds buffered changes to the batch: all of them if `all` is set, otherwise as many as it likes.
+    /// Returns the position up to which the engine is complete with this batch. Later entries are
+    /// applied again after a restart.
+    fn flush(&mut self, all: bool, batch: &mut WriteBatch) -> LogStart;
+
+    /// Whether a batch must be written atomically. If not, a crash may leave any prefix of it, and a
+    /// large batch does not block the engine's other writers.
+    fn needs_atomic_writes(&self) -> bool {
+        true
+    }
+
+    /// The engine has the batch.
+    fn on_written(&mut self) {}
+
+    /// Answers a read from the applied state. `None` if the query is malformed.
+    fn query(&mut self, _query: Bytes) -> Result<Option<Bytes>, EngineError> {
+        Ok(None)
+    }
+
+    /// Executes calls on state that is ahead of the log. Before the first call of a term, all entries
+    /// of earlier terms are applied and written. Needs [`Kind::executes_on_leader`].
+    fn execute(&mut self, input: LeaderInput) -> Result<Execution, EngineError> {
+        let rejected = input.calls.into_iter().map(|(id, _)| (id, CallError::Malformed)).collect();
+        Ok(Execution { rejected, ..Execution::default() })
+    }
+
+    /// The term of `execute` has ended: discards what is ahead of the log. Returns the calls for which
+    /// no [`Execution`] had a reply. They must have had no effect on the log.
+    fn step_down(&mut self) -> Vec<ProposalId> {
+        Vec::new()
+    }
+
+    /// Called on each tick, except during a task. Returns whether it needs a task.
+    fn tick(&mut self, _wall_clock_ms: u64) -> bool {
+        false
+    }
+
+    /// What the host needs to know until the next task has ended.
+    fn status(&self) -> PartitionStatus;
+}
+
+/// An implementation of [`Partition`], as listed in [`KINDS`](crate::KINDS).
+#[derive(Clone, Copy, Debug)]
+pub struct Kind {
+    pub(crate) id: PartitionKind,
+    pub(crate) executes_on_leader: bool,
+    pub(crate) open: fn(OpenContext) -> Result<Box<dyn Partition>, EngineError>,
+    pub(crate) check_command: fn(&Bytes, bool) -> Result<(), CallError>,
+}
+
+impl Kind {
+    /// `P` implements the groups that have this ID in their record.
+    #[must_use]
+    pub const fn new<P: Partition + 'static>(id: PartitionKind) -> Self {
+        Kind {
+            id,
+            executes_on_leader: false,
+            open: |context| Ok(Box::new(P::open(context)?)),
+            check_command: P::check_command,
+        }
+    }
+
+    /// Declares that it implements [`Partition::execute`].
+    #[must_use]
+    pub const fn executes_on_leader(self) -> Self {
+        Kind { executes_on_leader: true, ..self }
+    }
+}
+
+/// What a partition is opened with.
+pub struct OpenContext {
+    /// The replica's own part of the node's engine. Write only through the batches of a task.
+    pub engine: Arc<dyn Engine>,
+    /// The engine has all entries up to here.
+    pub applied: LogStart,
+    pub node: NodeId,
+    /// Differs between replicas, so it must not influence `apply`'s results.
+    pub seed: u64,
+}
+
+/// Why a committed entry cannot be applied.
+#[derive(Debug, Error)]
+pub enum ApplyError {
+    #[error(transparent)]
+    Malformed(#[from] DecodeError),
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+}
+
+/// The state of a partition between two tasks.
+#[derive(Clone, Debug, Default)]
+pub struct PartitionStatus {
+    /// An encoded `rows::Summary`, for placement and for `synod table show`.
+    pub summary: Bytes,
+    /// Applied but not flushed. Counts against the free disk space.
+    pub unwritten_bytes: u64,
+    /// It needs another task to continue flushing.
+    pub needs_flush: bool,
+}
+
+/// The input of [`Partition::execute`].
+#[derive(Debug)]
+pub struct LeaderInput {
+    pub term: Term,
+    /// In the order of arrival. Each must eventually be replied to, rejected or returned by `step_down`.
+    pub calls: Vec<(ProposalId, Bytes)>,
+    /// Nodes that no longer wait for the replies to their earlier calls.
+    pub lost_nodes: Vec<NodeId>,
+    pub batching: Batching,
+    pub voter_count: usize,
+    /// Since 1970, by this node's clock, which may jump.
+    pub wall_clock_ms: u64,
+    /// Calls that add data must fail.
+    pub is_disk_full: bool,
+}
+
+/// Advice on whether to keep entries and replies for a later [`Execution`], so that more calls share one
+/// replication round. A partition may always close its batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Batching {
+    /// The batch must be closed.
+    Close,
+    /// This many clients are expected to call now. Waiting pays if a round is expensive.
+    AwaitClients(usize),
+    /// A round is in progress, so waiting costs nothing.
+    KeepOpen,
+}
+
+/// The output of [`Partition::execute`].
+#[derive(Debug, Default)]
+pub struct Execution {
+    /// Appended with no other entry in between, but a leader change may leave only a prefix. Each is at
+    /// most `MAX_ENTRY_BYTES` long.
+    pub entries: Vec<Bytes>,
+    /// Sent when all entries so far are committed and leadership was confirmed after this call.
+    pub replies: Vec<HeldReply>,
+    /// Calls that were not executed. They are answered immediately.
+    pub rejected: Vec<(ProposalId, CallError)>,
+    /// The number of clients whose requests it has executed.
+    pub client_count: usize,
+    /// It keeps the batch open, and so returns no entries or replies yet.
+    pub is_open: bool,
+    /// It has not executed all calls yet, and gets no new ones until it has.
+    pub has_backlog: bool,
+}
+
+/// A reply that depends on entries that may not be committed.
+#[derive(Debug)]
+pub struct HeldReply {
+    pub id: ProposalId,
+    pub bytes: Bytes,
+    /// One call can carry the requests of several clients.
+    pub client_count: usize,
+}

@@ -1,0 +1,78 @@
+//! [`ApplyQueue`]: committed entries and confirmed reads that wait for the partition's next task.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use synod_base::{NodeId, ProposalId};
+use synod_request::groups::CallError;
+
+use crate::outbox::Outbox;
+use crate::task::{CommittedEntry, TaskInput};
+
+/// A read is queued after all entries that it must see.
+#[derive(Default)]
+pub(super) struct ApplyQueue {
+    items: VecDeque<Item>,
+    size_bytes: usize,
+}
+
+pub(super) enum Item {
+    Entry(CommittedEntry),
+    Query(ProposalId, Bytes),
+}
+
+impl ApplyQueue {
+    pub fn push(&mut self, item: Item) {
+        self.size_bytes += item.size_bytes();
+        self.items.push_back(item);
+    }
+
+    /// Moves the work for one task into its input.
+    pub fn fill(&mut self, input: &mut TaskInput) {
+        let rest_bytes = self.size_bytes.saturating_sub(TASK_BYTES);
+        while self.size_bytes > rest_bytes
+            && let Some(item) = self.items.pop_front()
+        {
+            self.size_bytes -= item.size_bytes();
+            match item {
+                Item::Entry(entry) => input.entries.push(entry),
+                Item::Query(id, query) => input.queries.push((id, query)),
+            }
+        }
+    }
+
+    /// Nothing more will be applied here.
+    pub fn abandon(self, out: &mut Outbox) {
+        for item in self.items {
+            match item {
+                Item::Entry(entry) => out.reject(entry.callers, CallError::Unknown),
+                Item::Query(id, _) => out.reject([id], CallError::NotLeader(NodeId::NONE)),
+            }
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.items.is_empty()
+    }
+
+    /// Whether the replica must stop accepting entries and reads until the partition has caught up.
+    pub fn is_full(&self) -> bool {
+        self.size_bytes > MAX_BYTES
+    }
+
+    pub fn check(&self) {
+        assert_eq!(self.size_bytes, self.items.iter().map(Item::size_bytes).sum());
+    }
+}
+
+impl Item {
+    fn size_bytes(&self) -> usize {
+        let (Item::Entry(CommittedEntry { payload, .. }) | Item::Query(_, payload)) = self;
+        size_of::<Item>() + payload.len()
+    }
+}
+
+/// Limits a task's engine batch, during which the engine's other writers wait.
+const TASK_BYTES: usize = 1024 * 1024;
+
+const MAX_BYTES: usize = 32 * 1024 * 1024;

@@ -1,0 +1,200 @@
+//! [`LeaderState`]: one term as the leader of a partition that executes calls before it replicates them.
+//!
+//! The replies of a batch are sent when its entries are committed. Replies without entries are sent
+//! when a read barrier that started after them has confirmed leadership, and every entry that they may
+//! have seen is committed. Neither waits for the partition, which may already be running the next call.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use synod_base::limits::MAX_ENTRY_BYTES;
+use synod_base::{Instant, LogIndex, NodeId, ProposalId, Term};
+use synod_consensus::Core;
+use synod_request::groups::{CallError, Outcome};
+
+use super::linger::Linger;
+use crate::outbox::Outbox;
+use crate::partition::{Batching, Execution, HeldReply};
+
+#[derive(Default)]
+pub(super) struct LeaderState {
+    pub term: Term,
+    /// Not yet passed to the partition. Deadlines ascend.
+    calls: VecDeque<(Instant, ProposalId, Bytes)>,
+    call_bytes: usize,
+    pub lost_nodes: Vec<NodeId>,
+    /// The partition has work without a new call: its start or a timer.
+    pub is_due: bool,
+    /// A task of this term is executing calls.
+    pub is_executing: bool,
+    /// As of the last [`Execution`].
+    is_open: bool,
+    has_backlog: bool,
+    linger: Linger,
+    /// The rest of a batch's entries, and the replies that wait for the last of them.
+    unproposed: VecDeque<Bytes>,
+    unproposed_replies: Vec<HeldReply>,
+    /// Until the entry with this index is committed in this term.
+    held: Vec<(LogIndex, Vec<HeldReply>)>,
+}
+
+impl LeaderState {
+    pub fn new(term: Term) -> Self {
+        LeaderState { term, is_due: true, ..LeaderState::default() }
+    }
+
+    pub fn push(
+        &mut self,
+        deadline: Instant,
+        id: ProposalId,
+        call: Bytes,
+    ) -> Result<(), CallError> {
+        if self.call_bytes > MAX_CALL_BYTES {
+            return Err(CallError::Overloaded);
+        }
+        self.call_bytes += call.len();
+        self.calls.push_back((deadline, id, call));
+        Ok(())
+    }
+
+    /// Drops the calls that have timed out behind long commands. Otherwise their retries would pile up
+    /// faster than the partition executes them.
+    pub fn reject_overdue(&mut self, now: Instant, out: &mut Outbox) {
+        let overdue = self.calls.partition_point(|(deadline, ..)| *deadline <= now);
+        for (_, id, call) in self.calls.drain(..overdue) {
+            self.call_bytes -= call.len();
+            out.reject([id], CallError::Overloaded);
+        }
+    }
+
+    /// Drops its queued calls: a blocking pop would take an element that nobody receives.
+    pub fn on_node_lost(&mut self, node: NodeId, out: &mut Outbox) {
+        for (_, id, call) in self.calls.iter().filter(|(_, id, _)| id.node == node) {
+            self.call_bytes -= call.len();
+            out.reject([*id], CallError::Overloaded);
+        }
+        self.calls.retain(|(_, id, _)| id.node != node);
+        if !self.lost_nodes.contains(&node) {
+            self.lost_nodes.push(node);
+        }
+    }
+
+    /// Whether [`LeaderState::next_batching`] should be called without waiting for an event.
+    pub fn wants_task(&self, core: &dyn Core, awaits_round: bool) -> bool {
+        (self.has_input() || (self.is_open && !awaits_round))
+            && !self.is_proposing()
+            && core.proposal_room() >= MAX_ENTRY_BYTES
+    }
+
+    /// Decides whether the partition executes now, and how. `None` while an open batch waits for calls.
+    pub fn next_batching(
+        &mut self,
+        now: Instant,
+        commit: LogIndex,
+        awaits_round: bool,
+    ) -> Option<Batching> {
+        if awaits_round {
+            return Some(Batching::KeepOpen);
+        }
+        let is_replying = self.held.iter().any(|(index, _)| *index <= commit);
+        let has_calls = !self.calls.is_empty();
+        match self.linger.expected_clients(now, has_calls, is_replying) {
+            0 => Some(Batching::Close),
+            expected if has_calls => Some(Batching::AwaitClients(expected)),
+            _ if self.is_open => None,
+            _ => Some(Batching::Close),
+        }
+    }
+
+    pub fn start_execution(&mut self) -> Vec<(ProposalId, Bytes)> {
+        assert!(!self.is_executing && !self.is_proposing(), "batches must not overlap");
+        (self.is_executing, self.is_due) = (true, false);
+        if self.has_backlog {
+            return Vec::new();
+        }
+        self.call_bytes = 0;
+        self.calls.drain(..).map(|(_, id, call)| (id, call)).collect()
+    }
+
+    /// Returns the replies that need a read barrier, because they have no entry.
+    pub fn on_executed(&mut self, execution: Execution) -> Vec<HeldReply> {
+        let Execution { entries, replies, client_count, is_open, has_backlog, .. } = execution;
+        assert!(!is_open || entries.len() + replies.len() == 0, "an open batch has no output");
+        assert!(entries.iter().all(|entry| entry.len() <= MAX_ENTRY_BYTES), "an entry is too long");
+        (self.is_executing, self.is_open, self.has_backlog) = (false, is_open, has_backlog);
+        self.linger.on_executed(client_count);
+        if !is_open {
+            self.linger.on_closed();
+        }
+        if entries.is_empty() {
+            return replies;
+        }
+        (self.unproposed, self.unproposed_replies) = (entries.into(), replies);
+        Vec::new()
+    }
+
+    /// Proposes one entry per turn, so that no write of the shared WAL takes long.
+    pub fn propose(&mut self, core: &mut dyn Core) {
+        if self.can_propose(core)
+            && let Some(entry) = self.unproposed.pop_front()
+        {
+            core.propose(vec![entry]).expect("a leader with room accepts a proposal");
+            if self.unproposed.is_empty() {
+                let replies = std::mem::take(&mut self.unproposed_replies);
+                self.hold(core.status().last_index, replies);
+            }
+        }
+    }
+
+    pub fn hold(&mut self, until: LogIndex, replies: Vec<HeldReply>) {
+        self.held.push((until, replies));
+    }
+
+    pub fn release(&mut self, committed: LogIndex, out: &mut Outbox) {
+        for (_, replies) in self.held.extract_if(.., |(index, _)| *index <= committed) {
+            self.linger.on_replies(replies.iter().map(|reply| reply.client_count).sum());
+            let answer = |reply: HeldReply| (reply.id, Ok(Outcome::Answer(reply.bytes)));
+            out.answers.extend(replies.into_iter().map(answer));
+        }
+    }
+
+    /// Its entries may still commit under the next leader, so the outcome of their calls is unknown.
+    pub fn end(self, leader: NodeId, out: &mut Outbox) {
+        out.reject(self.calls.into_iter().map(|(_, id, _)| id), CallError::NotLeader(leader));
+        let held = self.held.into_iter().flat_map(|(_, replies)| replies);
+        out.reject(held.chain(self.unproposed_replies).map(|reply| reply.id), CallError::Unknown);
+    }
+
+    /// While it is, no other entry may be proposed.
+    pub fn is_proposing(&self) -> bool {
+        !self.unproposed.is_empty()
+    }
+
+    pub fn can_propose(&self, core: &dyn Core) -> bool {
+        self.is_proposing() && core.proposal_room() >= MAX_ENTRY_BYTES
+    }
+
+    /// Calls that are blocked inside the partition, waiting for a key or a message, do not count.
+    pub fn has_callers(&self) -> bool {
+        self.calls.len() + self.held.len() > 0
+            || self.is_open
+            || self.has_backlog
+            || self.is_proposing()
+    }
+
+    fn has_input(&self) -> bool {
+        self.calls.len() + self.lost_nodes.len() > 0 || self.is_due || self.has_backlog
+    }
+
+    pub fn check(&self, last_index: LogIndex) {
+        assert_eq!(self.call_bytes, self.calls.iter().map(|(.., call)| call.len()).sum());
+        assert!(self.is_proposing() || self.unproposed_replies.is_empty(), "replies were lost");
+        assert!(
+            self.held.iter().all(|(index, _)| *index <= last_index),
+            "held for a missing entry"
+        );
+    }
+}
+
+/// Calls that wait for one partition.
+const MAX_CALL_BYTES: usize = 64 * 1024 * 1024;

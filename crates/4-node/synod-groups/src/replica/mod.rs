@@ -1,0 +1,241 @@
+//! [`Replica`]: the consensus side of one group on this node. Only a leader accepts calls.
+//!
+//! Positions: `stored <= applied <= commit index`. An entry counts as applied once it is queued for the
+//! partition, so that elections and membership changes never wait for a task.
+
+mod apply_queue;
+mod leader;
+mod linger;
+mod reconfigure;
+mod tasks;
+mod thrifty;
+mod turn;
+mod writes;
+
+use bytes::Bytes;
+use synod_base::limits::MAX_WAITING_PROPOSALS;
+use synod_base::{
+    Entry, EntryKind, GroupId, HardState, Instant, LogIndex, LogStart, NodeId, ProposalId, Term,
+};
+use synod_consensus::{Core, Membership, Role};
+use synod_request::groups::{CallError, Report};
+
+use crate::barrier::Barrier;
+use crate::config::HostConfig;
+use crate::full_peers::FullPeers;
+use crate::marks::Marks;
+use crate::outbox::{Durable, Outbox};
+use crate::partition::{HeldReply, Kind, PartitionStatus};
+use crate::peers::Peers;
+use crate::record::StatePrefix;
+use crate::task::StateMachine;
+use apply_queue::ApplyQueue;
+use leader::LeaderState;
+use thrifty::ThriftyQuorum;
+use writes::Writes;
+
+pub(crate) struct Replica {
+    pub core: Box<dyn Core + Send>,
+    pub prefix: StatePrefix,
+    /// As last passed to the WAL.
+    pub vote: HardState,
+    pub applied: LogStart,
+    /// As of `applied`.
+    pub membership: Membership,
+    /// The engine has at least the entries up to here.
+    pub stored: LogIndex,
+    /// The newest membership change that its log or state has ever contained.
+    pub last_change: (Term, LogIndex),
+    /// As of the last task.
+    pub status: PartitionStatus,
+    /// Ticks since it last had work.
+    pub idle_ticks: u32,
+    /// It was chosen as the first leader of a new group.
+    pub is_first_leader: bool,
+    pub marks: Marks,
+    pub thrifty: ThriftyQuorum,
+
+    group: GroupId,
+    me: NodeId,
+    kind: Kind,
+    is_kind_known: bool,
+    /// `None` while the executor has the task.
+    machine: Option<Box<StateMachine>>,
+    /// The partition has yet to learn that its term as leader has ended.
+    must_step_down: bool,
+    /// The partition's timer has asked for a task.
+    is_due: bool,
+    /// The last applied membership change, until the WAL durably records it as committed.
+    unrecorded_change: Option<LogIndex>,
+    call_count: u64,
+    writes: Writes,
+    reads: Barrier<Unconfirmed>,
+    apply_queue: ApplyQueue,
+    leader: Option<LeaderState>,
+}
+
+/// What waits for a read barrier.
+enum Unconfirmed {
+    Query(ProposalId, Bytes),
+    /// With the last entry that they may have seen.
+    Replies(LogIndex, Vec<HeldReply>),
+}
+
+impl Replica {
+    pub fn new(
+        config: &HostConfig,
+        core: Box<dyn Core + Send>,
+        kind: Kind,
+        machine: Box<StateMachine>,
+    ) -> Self {
+        let record = &machine.record;
+        Replica {
+            core,
+            prefix: record.prefix,
+            vote: record.vote,
+            applied: record.applied,
+            membership: record.membership.clone(),
+            stored: record.applied.index,
+            last_change: (record.applied.term, record.applied.index),
+            status: machine.output.status.clone(),
+            idle_ticks: 0,
+            is_first_leader: false,
+            marks: Marks::default(),
+            thrifty: ThriftyQuorum::default(),
+            group: machine.group,
+            me: config.node,
+            kind,
+            is_kind_known: record.kind.is_some(),
+            machine: Some(machine),
+            must_step_down: false,
+            is_due: false,
+            unrecorded_change: None,
+            call_count: 0,
+            writes: Writes::default(),
+            reads: Barrier::new(config.node, config.start_number),
+            apply_queue: ApplyQueue::default(),
+            leader: None,
+        }
+    }
+
+    pub fn write(
+        &mut self,
+        id: ProposalId,
+        command: Bytes,
+        is_full: bool,
+    ) -> Result<(), CallError> {
+        (self.kind.check_command)(&command, is_full)?;
+        self.writes.push(id, command).inspect(|()| self.call_count += 1)
+    }
+
+    pub fn read(&mut self, id: ProposalId, query: Bytes) -> Result<(), CallError> {
+        if self.reads.waiting_count() >= MAX_WAITING_PROPOSALS || self.is_backlogged() {
+            return Err(CallError::Overloaded);
+        }
+        self.call_count += 1;
+        // The caller's node keeps the deadline. Here a read waits as long as this replica leads.
+        self.reads.push(Instant::ZERO, Unconfirmed::Query(id, query));
+        Ok(())
+    }
+
+    pub fn execute(
+        &mut self,
+        deadline: Instant,
+        id: ProposalId,
+        call: Bytes,
+        out: &mut Outbox,
+    ) -> Result<(), CallError> {
+        self.update_leadership(out);
+        self.call_count += 1;
+        self.leader.as_mut().ok_or(CallError::Malformed)?.push(deadline, id, call)
+    }
+
+    /// Fixes the kind if it is still unknown and `evidence` reveals it.
+    pub fn infer_kind(&mut self, evidence: impl FnOnce() -> Option<Kind>) {
+        if !self.is_kind_known
+            && let Some(kind) = evidence()
+        {
+            (self.kind, self.is_kind_known) = (kind, true);
+        }
+    }
+
+    pub fn on_durable(&mut self, what: Durable) {
+        match what {
+            Durable::Write(number) => self.core.on_persisted(number),
+            Durable::Change(index) => drop(self.unrecorded_change.take_if(|last| *last == index)),
+        }
+    }
+
+    /// That node no longer waits for the replies to its calls.
+    pub fn on_node_lost(&mut self, node: NodeId, out: &mut Outbox) {
+        self.leader.iter_mut().for_each(|leader| leader.on_node_lost(node, out));
+    }
+
+    pub fn on_appended(&mut self, entries: &[Entry]) {
+        for entry in entries.iter().filter(|entry| entry.kind == EntryKind::Membership) {
+            self.last_change = self.last_change.max((entry.term, entry.index));
+        }
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.core.status().role == Role::Leader
+    }
+
+    pub fn is_only_voter(&self) -> bool {
+        self.membership.voters == [self.me]
+    }
+
+    /// Whether the partition is so far behind the log that the log must wait.
+    pub fn is_backlogged(&self) -> bool {
+        self.apply_queue.is_full()
+    }
+
+    /// Whether too many of the other voters have a full disk.
+    pub fn lacks_space(&self, full: &FullPeers, peers: &Peers) -> bool {
+        full.block(&self.membership.voters, |node| peers.is_alive(node))
+    }
+
+    /// Whether calls need consensus to make progress.
+    pub fn has_callers(&self) -> bool {
+        self.reads.waiting_count() > 0
+            || !self.writes.is_empty()
+            || self.leader.as_ref().is_some_and(LeaderState::has_callers)
+    }
+
+    pub fn report(&self, is_quiesced: bool) -> Report {
+        Report {
+            group: self.group,
+            leads: self.is_leader(),
+            rests: is_quiesced,
+            remembers: self.unrecorded_change.is_none(),
+            applied: self.applied,
+            voters: self.membership.voters.clone(),
+            learners: self.membership.learners.clone(),
+            calls: self.call_count,
+            summary: self.status.summary.clone(),
+        }
+    }
+
+    /// Asserts the invariants that hold after every turn.
+    pub fn check(&self) {
+        self.core.check();
+        self.writes.check();
+        self.apply_queue.check();
+        let status = self.core.status();
+        assert!(self.stored <= self.applied.index, "stored an entry that is not applied");
+        assert_eq!(self.applied.index, status.applied_index);
+        assert!(self.core.term_at(self.stored).is_some(), "the log starts after the stored state");
+        assert!(self.applied.term <= status.term, "applied an entry of a later term");
+        assert!(self.vote.term <= status.term, "the term went back");
+        if let Some(record) = self.record() {
+            assert_eq!((record.prefix, record.applied.index), (self.prefix, self.stored));
+            assert!(record.installed.index <= self.stored, "the state is older than its snapshot");
+            assert!(record.kind.is_none_or(|kind| kind == self.kind.id), "the kind changed");
+            assert!(self.has_partition_work() || record.membership == self.membership);
+        }
+        if let Some(leader) = self.leader.as_ref().filter(|leader| leader.term == status.term) {
+            leader.check(status.last_index);
+            assert!(!leader.is_executing || self.is_task_running(), "an execution was lost");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! A leader moves its group by single membership changes: add a learner, wait until it has caught up,
+//! promote it, remove an old voter.
+//!
+//! Each step depends only on the current state, so the target may change between steps.
+
+use synod_base::NodeId;
+use synod_consensus::{MemberChange, MembershipChange};
+use synod_request::groups::Outcome;
+
+use super::Replica;
+use crate::peers::Peers;
+
+impl Replica {
+    /// One step towards these voters, with the first as the leader.
+    pub fn reconfigure(&mut self, wanted: &[NodeId], peers: &Peers) -> Outcome {
+        let applied = (self.applied.term, self.applied.index);
+        if applied.0 != self.core.status().term
+            || applied < self.last_change
+            || self.is_proposing_batch()
+        {
+            return Outcome::Underway;
+        }
+        let members = self.membership.clone();
+        let is_unwanted = |node: &&NodeId| !wanted.contains(node);
+        let unwanted_voters = members.voters.iter().filter(is_unwanted);
+        let change = if let Some(learner) = members.learners.iter().find(is_unwanted) {
+            Some(MemberChange::Remove(*learner))
+        } else if let Some(new) = wanted.iter().find(|node| !members.contains(**node)) {
+            Some(MemberChange::AddLearner(*new))
+        } else if !members.learners.is_empty() {
+            let ready = members.learners.iter().find(|node| self.is_caught_up(**node, peers));
+            ready.map(|learner| MemberChange::AddVoter(*learner))
+        } else if !wanted.contains(&self.me) {
+            self.transfer_leadership(wanted, peers);
+            None
+        } else if let Some(old) = unwanted_voters.min_by_key(|node| peers.is_alive(**node)) {
+            let staying = members.voters.iter().filter(|voter| *voter != old);
+            let fit = staying.filter(|voter| self.is_caught_up(**voter, peers)).count();
+            (fit * 2 >= members.voters.len()).then_some(MemberChange::Remove(*old))
+        } else if wanted[0] != self.me {
+            self.transfer_leadership(&wanted[..1], peers);
+            None
+        } else {
+            return Outcome::Done;
+        };
+        if let Some(change) = change {
+            // Refused while leadership is handed over: the next leader is asked again.
+            let _accepted = self.core.propose_change(&MembershipChange::of(vec![change]));
+        }
+        Outcome::Underway
+    }
+
+    /// Transfers to the first of these voters that has caught up. Returns whether there is one.
+    pub fn transfer_leadership(&mut self, candidates: &[NodeId], peers: &Peers) -> bool {
+        let target = candidates
+            .iter()
+            .find(|target| **target != self.me && self.is_caught_up(**target, peers));
+        target.inspect(|target| self.core.transfer_leader(**target)).is_some()
+    }
+
+    /// Whether it is reachable, has the last membership change, and lacks few entries.
+    fn is_caught_up(&self, node: NodeId, peers: &Peers) -> bool {
+        let commit = self.core.status().commit_index.0;
+        let least = commit.saturating_sub(MAX_LAG).max(self.last_change.1.0.min(commit));
+        let has_enough =
+            || self.core.progress().iter().any(|p| p.node == node && p.matched.0 >= least);
+        node == self.me || (peers.callable(node).is_some() && has_enough())
+    }
+}
+
+/// Entries by which a replica may be behind and still count as caught up.
+const MAX_LAG: u64 = 128;

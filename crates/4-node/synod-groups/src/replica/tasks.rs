@@ -1,0 +1,138 @@
+//! A replica lends its partition to the executor as a [`Task`], and takes it back with the results.
+
+use synod_base::{Instant, NodeId};
+use synod_request::groups::CallError;
+
+use super::{Replica, Unconfirmed};
+use crate::outbox::Outbox;
+use crate::partition::{Execution, LeaderInput};
+use crate::record::ReplicaRecord;
+use crate::task::Task;
+
+impl Replica {
+    pub fn is_task_running(&self) -> bool {
+        self.machine.is_none()
+    }
+
+    /// What the engine holds. `None` while a task may be changing it.
+    pub fn record(&self) -> Option<&ReplicaRecord> {
+        self.machine.as_ref().map(|machine| &machine.record)
+    }
+
+    /// Whether a task is running, or the partition has yet to catch up with consensus.
+    pub fn has_partition_work(&self) -> bool {
+        self.is_task_running() || !self.apply_queue.is_empty() || self.must_step_down
+    }
+
+    /// Returns whether the partition's timers need a task.
+    pub fn tick_partition(&mut self, wall_clock_ms: u64) -> bool {
+        let partition = self.machine.as_mut().and_then(|machine| machine.partition.as_mut());
+        if partition.is_some_and(|partition| partition.tick(wall_clock_ms)) {
+            self.is_due = true;
+            self.leader.iter_mut().for_each(|leader| leader.is_due = true);
+        }
+        self.is_due
+    }
+
+    pub fn wants_task(&self) -> bool {
+        !self.is_task_running() && (self.needs_apply() || self.wants_execution())
+    }
+
+    /// `None` if there is nothing to do, or if an open batch waits for more calls.
+    pub fn start_task(&mut self, now: Instant, wall_clock_ms: u64, is_full: bool) -> Option<Task> {
+        let needs_apply = self.needs_apply();
+        self.apply_queue.fill(&mut self.machine.as_mut()?.input);
+        let leader = self.leader_input(now, wall_clock_ms, is_full);
+        let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
+        machine.record.vote = self.vote;
+        machine.input.leader = leader;
+        if std::mem::take(&mut self.must_step_down) {
+            machine.input.step_down = Some(self.core.status().leader);
+        }
+        if self.is_kind_known && machine.record.kind.is_none() {
+            machine.input.reopen_as = Some(self.kind);
+        }
+        self.is_due = false;
+        Some(Task(machine))
+    }
+
+    pub fn finish_task(&mut self, Task(mut machine): Task, out: &mut Outbox) {
+        assert!(self.is_task_running(), "a replica has one task");
+        assert_eq!(machine.record.prefix, self.prefix, "the replica was replaced during its task");
+        self.stored = machine.record.applied.index;
+        self.status = std::mem::take(&mut machine.output.status);
+        if let Some(execution) = machine.output.execution.take() {
+            self.on_executed(execution, out);
+        }
+        self.machine = Some(machine);
+    }
+
+    /// Ends a replica that was removed, or replaced by a snapshot. Returns its last task.
+    pub fn close(mut self, out: &mut Outbox) -> Task {
+        self.step_down(NodeId::NONE, out);
+        self.writes.abandon(out);
+        self.apply_queue.abandon(out);
+        let mut machine = self.machine.expect("a replica is closed between tasks");
+        (machine.input.step_down, machine.input.close) = (Some(NodeId::NONE), true);
+        Task(machine)
+    }
+
+    fn needs_apply(&self) -> bool {
+        !self.apply_queue.is_empty()
+            || self.must_step_down
+            || self.is_due
+            || self.status.needs_flush
+    }
+
+    /// A leader starts when it has committed an entry of its term, and with it all earlier ones.
+    fn wants_execution(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| {
+            leader.term == self.applied.term && leader.wants_task(&*self.core, self.awaits_round())
+        })
+    }
+
+    /// While rounds are fast, calls wait for the current one and then share the next.
+    fn awaits_round(&self) -> bool {
+        self.thrifty.deadline().is_some() && {
+            let status = self.core.status();
+            status.commit_index < status.last_index
+        }
+    }
+
+    fn leader_input(
+        &mut self,
+        now: Instant,
+        wall_clock_ms: u64,
+        is_disk_full: bool,
+    ) -> Option<LeaderInput> {
+        if !self.apply_queue.is_empty() || !self.wants_execution() {
+            return None;
+        }
+        let awaits_round = self.awaits_round();
+        let leader = self.leader.as_mut()?;
+        let batching = leader.next_batching(now, self.core.status().commit_index, awaits_round)?;
+        Some(LeaderInput {
+            term: leader.term,
+            calls: leader.start_execution(),
+            lost_nodes: std::mem::take(&mut leader.lost_nodes),
+            batching,
+            voter_count: self.membership.voters.len(),
+            wall_clock_ms,
+            is_disk_full,
+        })
+    }
+
+    fn on_executed(&mut self, mut execution: Execution, out: &mut Outbox) {
+        out.answers.extend(execution.rejected.drain(..).map(|(id, error)| (id, Err(error))));
+        let status = self.core.status();
+        let Some(leader) = self.leader.as_mut().filter(|leader| leader.is_executing) else {
+            // The term ended during the task. Its entries are dropped, so its calls had no effect.
+            let ids = execution.replies.into_iter().map(|reply| reply.id);
+            return out.reject(ids, CallError::NotLeader(status.leader));
+        };
+        let replies = leader.on_executed(execution);
+        if !replies.is_empty() {
+            self.reads.push(Instant::ZERO, Unconfirmed::Replies(status.last_index, replies));
+        }
+    }
+}

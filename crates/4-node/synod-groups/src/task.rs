@@ -1,0 +1,260 @@
+//! [`Task`]: a partition together with the work that is due for it, to be run on any thread.
+//!
+//! Each replica has exactly one task, which moves between the host and the executor. Whoever holds it
+//! has the only right to write the replica's state and its record, so nothing is shared or locked.
+
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{GroupId, LogStart, NodeId, ProposalId};
+use synod_consensus::Membership;
+use synod_request::groups::{CallError, CallResult, Outcome};
+use synod_storage::engine::{Engine, EngineError, Scope, WriteBatch};
+
+use crate::config::HostConfig;
+use crate::effects::StopReason;
+use crate::partition::{
+    ApplyError, Execution, Kind, LeaderInput, OpenContext, Partition, PartitionStatus,
+};
+use crate::record::ReplicaRecord;
+
+/// Work for one partition. Pass it to [`run_tasks`], and then give it back to the node.
+pub struct Task(pub(crate) Box<StateMachine>);
+
+impl Task {
+    /// The partition's group.
+    #[must_use]
+    pub fn group(&self) -> GroupId {
+        self.0.group
+    }
+
+    /// Whether it may execute clients' commands, which can take seconds. Other tasks should not share
+    /// a call of [`run_tasks`] with it.
+    #[must_use]
+    pub fn may_run_long(&self) -> bool {
+        self.0.input.leader.is_some()
+    }
+}
+
+impl fmt::Debug for Task {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Task").field(&self.group()).finish()
+    }
+}
+
+/// Runs tasks of one node. They share one write to its engine. Errors are reported inside the tasks.
+pub fn run_tasks(tasks: &mut [Task]) {
+    let mut batch = WriteBatch::default();
+    for Task(machine) in tasks.iter_mut() {
+        machine.output.error = machine.apply().err();
+        if machine.output.error.is_none() {
+            batch.ops.extend_from_slice(&machine.unwritten.ops);
+        }
+    }
+    let written = match tasks.first() {
+        Some(Task(first)) if !batch.is_empty() => {
+            first.engine.write(batch).map_err(TaskError::from)
+        }
+        _ => Ok(()),
+    };
+    for Task(machine) in tasks.iter_mut().filter(|task| task.0.output.error.is_none()) {
+        machine.output.error = written.clone().and_then(|()| machine.serve()).err();
+    }
+}
+
+/// A partition, its record, and the input and output of its current task.
+pub(crate) struct StateMachine {
+    pub group: GroupId,
+    /// `None` once the replica is closed.
+    pub partition: Option<Box<dyn Partition>>,
+    /// Between tasks, its position and membership are those in the engine.
+    pub record: ReplicaRecord,
+    pub input: TaskInput,
+    pub output: TaskOutput,
+    engine: Arc<dyn Engine>,
+    scope: Scope,
+    /// Kept until the engine has accepted it, so that the write can be retried.
+    unwritten: WriteBatch,
+    node: NodeId,
+    seed: u64,
+}
+
+#[derive(Default)]
+pub(crate) struct TaskInput {
+    /// Leadership has ended. Callers are redirected to this node, which may be `NodeId::NONE`.
+    pub step_down: Option<NodeId>,
+    /// The replica was removed or replaced. The task frees its memory and writes nothing.
+    pub close: bool,
+    /// The kind has just been inferred.
+    pub reopen_as: Option<Kind>,
+    pub entries: Vec<CommittedEntry>,
+    /// Reads whose barrier is covered by `entries` and earlier tasks.
+    pub queries: Vec<(ProposalId, Bytes)>,
+    pub leader: Option<LeaderInput>,
+}
+
+pub(crate) struct CommittedEntry {
+    pub position: LogStart,
+    /// Empty for a membership change.
+    pub payload: Bytes,
+    /// The result of a membership change.
+    pub membership: Option<Box<Membership>>,
+    /// One for each command if the entry was proposed here, otherwise empty.
+    pub callers: Vec<ProposalId>,
+}
+
+#[derive(Default)]
+pub(crate) struct TaskOutput {
+    pub answers: Vec<(ProposalId, CallResult)>,
+    pub execution: Option<Execution>,
+    pub status: PartitionStatus,
+    pub error: Option<TaskError>,
+}
+
+#[derive(Clone)]
+pub(crate) enum TaskError {
+    /// The task must be run again. It continues with its write.
+    NoSpace,
+    Fatal(StopReason),
+}
+
+impl From<EngineError> for TaskError {
+    fn from(error: EngineError) -> Self {
+        match error {
+            EngineError::NoSpace(_) => TaskError::NoSpace,
+            error => TaskError::Fatal(error.into()),
+        }
+    }
+}
+
+/// Only writes can be retried: any other error leaves the partition half updated.
+fn fatal(error: EngineError) -> TaskError {
+    TaskError::Fatal(error.into())
+}
+
+impl StateMachine {
+    pub fn open(
+        config: &HostConfig,
+        engine: Arc<dyn Engine>,
+        group: GroupId,
+        record: ReplicaRecord,
+        kind: Kind,
+    ) -> Result<Box<Self>, EngineError> {
+        let mut machine = Box::new(StateMachine {
+            group,
+            partition: None,
+            scope: Scope::new(engine.clone(), record.prefix.start()),
+            record,
+            input: TaskInput::default(),
+            output: TaskOutput::default(),
+            engine,
+            unwritten: WriteBatch::default(),
+            node: config.node,
+            seed: config.seed ^ u64::from(group.0),
+        });
+        machine.load(kind)?;
+        Ok(machine)
+    }
+
+    fn load(&mut self, kind: Kind) -> Result<(), EngineError> {
+        let (engine, applied) = (Arc::new(self.scope.clone()), self.record.applied);
+        let partition =
+            (kind.open)(OpenContext { engine, applied, node: self.node, seed: self.seed })?;
+        self.output.status = partition.status();
+        self.partition = Some(partition);
+        Ok(())
+    }
+
+    /// The part before the write.
+    fn apply(&mut self) -> Result<(), TaskError> {
+        if let Some(kind) = self.input.reopen_as.take() {
+            self.record.kind = Some(kind.id);
+            self.load(kind).map_err(fatal)?;
+        }
+        let Some(partition) = &mut self.partition else { return Ok(()) };
+        if let Some(leader) = self.input.step_down.take() {
+            let redirect = |id| (id, Err(CallError::NotLeader(leader)));
+            self.output.answers.extend(partition.step_down().into_iter().map(redirect));
+        }
+        if self.input.close {
+            self.partition = None;
+            return Ok(());
+        }
+        let is_atomic = partition.needs_atomic_writes();
+        if self.unwritten.is_empty() {
+            self.apply_entries()?;
+        }
+        if !is_atomic {
+            self.write_leading_chunks()?;
+        }
+        Ok(())
+    }
+
+    fn apply_entries(&mut self) -> Result<(), TaskError> {
+        let StateMachine { group, record, input, output, .. } = self;
+        let partition = self.partition.as_mut().expect("a closed replica gets no entries");
+        let (mut batch, mut results, mut changed_at) = (WriteBatch::default(), Vec::new(), None);
+        for CommittedEntry { position, payload, membership, callers } in input.entries.drain(..) {
+            let wanted = (!callers.is_empty()).then_some(&mut results);
+            partition.apply(position, &payload, &mut batch, wanted).map_err(
+                |error| match error {
+                    ApplyError::Engine(error) => fatal(error),
+                    ApplyError::Malformed(error) => TaskError::Fatal(StopReason::malformed_entry(
+                        *group,
+                        position.index,
+                        &error,
+                    )),
+                },
+            )?;
+            assert_eq!(results.len(), callers.len(), "each command has one result");
+            let results = results.drain(..).map(|result| Ok(Outcome::Answer(result)));
+            output.answers.extend(callers.into_iter().zip(results));
+            if let Some(membership) = membership {
+                (record.membership, changed_at) = (*membership, Some(position.index));
+            }
+        }
+        let starts_term = input.leader.as_ref().is_some_and(|new| new.term != record.applied.term);
+        let stored = partition.flush(starts_term || changed_at.is_some(), &mut batch);
+        assert!(stored.index >= record.applied.index, "the stored position moved back");
+        assert!(changed_at <= Some(stored.index), "the stored membership is ahead of the state");
+        self.scope.translate(batch, &mut self.unwritten);
+        // The record comes last, so that a prefix of the batch never claims more than it has.
+        if std::mem::replace(&mut record.applied, stored) != stored {
+            record.save(*group, &mut self.unwritten);
+        }
+        Ok(())
+    }
+
+    /// Leaves less than one chunk in `unwritten`.
+    fn write_leading_chunks(&mut self) -> Result<(), EngineError> {
+        let mut written = 0;
+        let result = self.unwritten.ops.chunks_exact(CHUNK_OPERATIONS).try_for_each(|chunk| {
+            self.engine.write(WriteBatch { ops: chunk.to_vec() })?;
+            written += chunk.len();
+            Ok(())
+        });
+        self.unwritten.ops.drain(..written);
+        result
+    }
+
+    /// The part after the write.
+    fn serve(&mut self) -> Result<(), TaskError> {
+        self.unwritten = WriteBatch::default();
+        let Some(partition) = &mut self.partition else { return Ok(()) };
+        partition.on_written();
+        for (id, query) in self.input.queries.drain(..) {
+            let answer = partition.query(query).map_err(fatal)?;
+            self.output.answers.push((id, answer.map(Outcome::Answer).ok_or(CallError::Malformed)));
+        }
+        if let Some(input) = self.input.leader.take() {
+            assert_eq!(input.term, self.record.applied.term, "a leader starts from the whole log");
+            self.output.execution = Some(partition.execute(input).map_err(fatal)?);
+        }
+        self.output.status = partition.status();
+        Ok(())
+    }
+}
+
+/// The engine admits one writer at a time. This many operations take about a millisecond.
+const CHUNK_OPERATIONS: usize = 1024;

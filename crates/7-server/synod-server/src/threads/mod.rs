@@ -1,0 +1,23 @@
+//! The threads of a node.
+
+mod pool;
+mod takeover;
+
+pub(crate) use pool::Pool;
+pub(crate) use takeover::Takeover;
+
+use std::num::NonZeroUsize;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The cores that this process may use, given its CPU affinity and its cgroup's quota.
+pub(crate) fn core_count() -> NonZeroUsize {
+    std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
+}
+
+/// Nothing that can panic runs under these locks.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// As large as a main thread's stack, for deeply nested scripts and replies.
+const STACK_BYTES: usize = 8 * 1024 * 1024;
