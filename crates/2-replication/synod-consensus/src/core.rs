@@ -25,8 +25,7 @@ use synod_base::{
 };
 use thiserror::Error;
 
-/// Who takes part in a group. During a joint change both majorities count (Raft dissertation,
-/// section 4.3).
+/// The members of a group. A joint configuration needs both majorities (Raft dissertation, section 4.3).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Membership {
     /// Voters, ascending.
@@ -50,7 +49,7 @@ impl Membership {
         Membership { voters, ..Self::default() }
     }
 
-    /// Whether this node takes any part.
+    /// Whether this node is a voter or a learner.
     #[must_use]
     pub fn contains(&self, node: NodeId) -> bool {
         [&self.voters, &self.voters_outgoing, &self.learners, &self.learners_next]
@@ -58,7 +57,7 @@ impl Membership {
             .any(|list| list.contains(&node))
     }
 
-    /// All nodes that take any part, ascending, each once.
+    /// All voters and learners, ascending, without duplicates.
     #[must_use]
     pub fn all(&self) -> Vec<NodeId> {
         let mut all: Vec<NodeId> =
@@ -104,7 +103,6 @@ pub enum MemberChange {
     AddVoter(NodeId),
     /// A new learner, or a voter demoted.
     AddLearner(NodeId),
-    /// Out.
     Remove(NodeId),
 }
 
@@ -113,9 +111,8 @@ pub enum MemberChange {
 /// member's addresses) and comes back when the entry is applied.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct MembershipChange {
-    /// What changes.
     pub changes: Vec<MemberChange>,
-    /// The host's own bytes.
+    /// Opaque to consensus.
     pub context: Bytes,
 }
 
@@ -137,16 +134,14 @@ pub enum MessageKind {
 /// A protocol message between two replicas of one group, already encoded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
-    /// Receiver.
     pub to: NodeId,
-    /// What the host must know of it.
     pub kind: MessageKind,
     /// The whole message, sender and term included, in this crate's own encoding.
     pub body: Bytes,
 }
 
-/// A read's name: unique for ever (node, its start number, a counter), because answers are matched by
-/// these bytes alone over all nodes. Reuse gives stale reads (etcd #20418).
+/// Identifies a read. It must never be reused on any node, because responses are matched by these bytes
+/// alone. Reuse causes stale reads (etcd #20418).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ReadContext {
     /// The node that asks.
@@ -173,9 +168,7 @@ pub enum Role {
 /// A replica's view of its group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CoreStatus {
-    /// Its role.
     pub role: Role,
-    /// Its term.
     pub term: Term,
     /// The leader it knows, or `NodeId::NONE`.
     pub leader: NodeId,
@@ -189,10 +182,9 @@ pub struct CoreStatus {
     pub committed_in_term: bool,
 }
 
-/// How far a follower is, as the leader knows it.
+/// A follower's replication progress, as known to the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// Who.
     pub node: NodeId,
     /// Highest position known to be durable there.
     pub matched: LogIndex,
@@ -203,7 +195,7 @@ pub struct Progress {
 /// What must reach the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Write {
-    /// Ascending without order gaps in time; given back to [`Core::on_persisted`].
+    /// Never decreases. The host passes it to [`Core::on_persisted`].
     pub number: u64,
     /// New entries; the first may replace older ones.
     pub entries: Vec<Entry>,
@@ -244,7 +236,7 @@ pub enum ProposeError {
     /// Another node leads, or none does.
     #[error("this replica is not the leader")]
     NotLeader,
-    /// Too much is un-committed already.
+    /// Too much is uncommitted already.
     #[error("too many proposals are waiting to be committed")]
     Overloaded,
     /// Leadership is being handed over.
@@ -272,8 +264,8 @@ pub enum StepError {
     /// It is of a kind a peer must never send, or names another sender or receiver.
     #[error("invalid message from a peer: {0}")]
     Forbidden(&'static str),
-    /// The leader counts on entries that this replica no longer has: its log lost durable entries, and
-    /// with them perhaps a vote. The replica must stop for good; its node comes back under a new id.
+    /// The leader relies on entries that this replica no longer has. Its log lost durable entries, and
+    /// possibly a vote. The replica must stop permanently, and its node must rejoin under a new ID.
     #[error(
         "the leader reports entry {commit} as committed on this replica, but the Raft log ends at \
          {last}: entries were lost"
@@ -325,32 +317,17 @@ pub enum CoreStartError {
     #[error(
         "the storage engine has applied entries up to {applied}, but the Raft log ends at {last}"
     )]
-    LogLost {
-        /// Engine's applied index.
-        applied: LogIndex,
-        /// Log's last index.
-        last: LogIndex,
-    },
+    LogLost { applied: LogIndex, last: LogIndex },
     /// An entry that was noted as committed is not there: the log lost durable entries.
     #[error("entry {committed} was committed, but the Raft log ends at {last}")]
-    CommitLost {
-        /// The entry.
-        committed: LogIndex,
-        /// Log's last index.
-        last: LogIndex,
-    },
+    CommitLost { committed: LogIndex, last: LogIndex },
     /// The log begins after what the engine has applied.
     #[error(
         "the Raft log starts after entry {start}, but the storage engine has applied entries only \
          up to {applied}"
     )]
-    StateLost {
-        /// Log's start.
-        start: LogIndex,
-        /// Engine's applied index.
-        applied: LogIndex,
-    },
-    /// An entry is not where, or of no term, that the one before it allows.
+    StateLost { start: LogIndex, applied: LogIndex },
+    /// An entry's index or term does not follow from the previous entry.
     #[error("the Raft log is corrupt at entry {index}")]
     LogDamaged {
         /// The entry (or the start).
@@ -375,7 +352,7 @@ pub enum CoreStartError {
     Settings(String),
 }
 
-/// One replica's consensus. See the module's text for the order of calls.
+/// One replica's consensus state machine. The module documentation gives the order of calls.
 pub trait Core {
     /// One tick of time has passed.
     fn tick(&mut self);
@@ -442,8 +419,8 @@ pub trait Core {
     /// new start of the log, or `None` if nothing was forgotten.
     fn compact(&mut self, upto: LogIndex) -> Option<LogStart>;
 
-    /// From now on followers hear of a commit with the next entries or heartbeat, not by a message of its
-    /// own: for groups whose followers answer nobody. Changes of members are still told at once.
+    /// From now on the commit index travels only with entries and heartbeats, which suits groups whose
+    /// followers serve no clients. Committed membership changes are still announced immediately.
     fn tell_commits_lazily(&mut self) {}
 
     /// Bytes of entry payloads held in memory after the start.

@@ -1,8 +1,6 @@
-//! Membership as bytes and as a well-formed thing: the codec of a change, and what every membership
-//! must satisfy before it may reach the protocol.
+//! Validation of a membership, and the encoding of a membership change.
 //!
-//! The rules are those of joint consensus (Raft dissertation, section 4.3). The types stand in
-//! [`crate::core`]; counting majorities in [`crate::quorum`].
+//! The rules are those of joint consensus (Raft dissertation, section 4.3).
 
 use synod_base::{DecodeError, Decoder, Encoder, NodeId, wire};
 use thiserror::Error;
@@ -21,7 +19,7 @@ pub enum MembershipError {
     /// Lists are ascending, so that equal memberships have equal bytes.
     #[error("{0} is not strictly ascending")]
     NotAscending(&'static str),
-    /// A node has two parts that exclude each other.
+    /// The two roles exclude each other.
     #[error("node {0} is both a voter and a learner")]
     VoterAndLearner(NodeId),
     /// Only an outgoing voter can be waiting to become a learner.

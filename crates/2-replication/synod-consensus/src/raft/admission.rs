@@ -15,7 +15,7 @@ use crate::core::{ReadContext, StepError};
 pub(super) enum Admission {
     /// Hand it to the raft crate.
     Step,
-    /// A correct peer may have sent it, but here and now it asks for nothing: as if it were lost.
+    /// Valid but not applicable now. It is treated as lost.
     Drop,
     /// Keep it until an election may start: its sender takes no proposals meanwhile, and does not repeat it.
     Defer,
@@ -68,20 +68,19 @@ pub(super) fn admit(
     }
 }
 
-/// Whether an election may start here. Three things forbid it. The raft crate panics on two of them: a
-/// snapshot that is accepted but not durable, and, where this voter alone makes a quorum and would lead at
-/// once, entries that are not durable. On the third, a committed change of members that is not applied, it
-/// does nothing, and counts the time without a leader from the beginning.
+/// Whether an election may start. The raft crate panics if a snapshot is not durable yet, or if a sole
+/// voter has unsynced entries. With a committed but unapplied membership change, it only resets its
+/// election timer.
 pub(super) fn may_campaign(node: &RawNode<MemoryLog>) -> bool {
     let log = &node.raft.raft_log;
     node.raft.promotable()
         && log.unstable_snapshot().is_none()
         && log.applied >= node.store().start().index.0
-        && (log.persisted == log.last_index() || !decides_alone(node))
+        && (log.persisted == log.last_index() || !is_quorum_alone(node))
         && !node.store().changes_members(LogIndex(log.applied), LogIndex(log.committed))
 }
 
-fn decides_alone(node: &RawNode<MemoryLog>) -> bool {
+fn is_quorum_alone(node: &RawNode<MemoryLog>) -> bool {
     node.raft.prs().has_quorum(&[node.raft.id].into_iter().collect())
 }
 

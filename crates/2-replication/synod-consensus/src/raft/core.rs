@@ -1,4 +1,4 @@
-//! The machine: one replica of one group, driving the raft crate turn by turn.
+//! [`RaftCore`]: one replica of one group, which drives the raft crate.
 //!
 //! Every output is handed out with its entries already readable in the log in memory; durability is
 //! reported later (`on_persisted`), so several writes may be under way. Invariants:
@@ -19,10 +19,10 @@ use raft::{RawNode, SnapshotStatus, StateRole};
 use synod_base::{Entry, EntryKind, HardState, LogIndex, LogStart, NodeId, Term};
 
 use super::admission::{self, Admission};
+use super::committed::Committed;
 use super::in_flight::{WriteRecord, WritesInFlight};
-use super::leaving::Committed;
 use super::log::MemoryLog;
-use super::start::{MAX_UNCOMMITTED_BYTES, MAX_UNDURABLE_BYTES};
+use super::start::{MAX_UNCOMMITTED_BYTES, MAX_UNSYNCED_BYTES};
 use super::timeout::ElectionTimeout;
 use super::{convert, membership, outgoing, start, wire};
 use crate::core::{
@@ -45,12 +45,12 @@ pub struct RaftCore {
     handed_out: LogIndex,
     /// As of the last change the host applied, or the last snapshot.
     membership: Membership,
-    /// A leader's word to take over, which came too early.
+    /// A `MsgTimeoutNow` that arrived before an election could start.
     deferred: Option<pb::Message>,
 }
 
 impl RaftCore {
-    /// A replica that goes on from what its log and its engine hold.
+    /// Starts a replica from its stored log and state.
     ///
     /// A new group: each first member starts with the same voters, an empty log and a `start` above 0
     /// (index and term of an agreed first snapshot). A newcomer to a group starts with everything at 0
@@ -70,7 +70,7 @@ impl RaftCore {
             membership,
             deferred: None,
         };
-        core.timeout.settle(&mut core.node);
+        core.timeout.apply_to(&mut core.node);
         Ok(core)
     }
 
@@ -80,12 +80,12 @@ impl RaftCore {
         &self.membership
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.node.raft.state == StateRole::Leader
     }
 
     fn may_propose(&self) -> Result<(), ProposeError> {
-        if !self.leads() {
+        if !self.is_leader() {
             return Err(ProposeError::NotLeader);
         }
         if self.node.raft.lead_transferee.is_some() {
@@ -164,7 +164,7 @@ impl RaftCore {
         }
         let changed = self.node.store().snapshot_is_withheld();
         self.refresh_snapshot();
-        if changed && self.leads() {
+        if changed && self.is_leader() {
             // New members wait for a snapshot that just became possible.
             self.node.raft.bcast_append();
         }
@@ -230,16 +230,16 @@ impl RaftCore {
 impl Core for RaftCore {
     fn tick(&mut self) {
         // An election that may not start now starts as soon as it may.
-        let due_but_forbidden = !self.leads()
+        let due_but_forbidden = !self.is_leader()
             && self.node.raft.election_elapsed + 1 >= self.node.raft.randomized_election_timeout()
             && !admission::may_campaign(&self.node);
         if due_but_forbidden {
-            // The time without a leader goes on: whoever has heard of one lately refuses its vote.
+            // The timer must keep running, because a replica rejects votes until it expires.
             self.node.raft.election_elapsed += 1;
         } else {
             self.node.tick();
         }
-        self.timeout.settle(&mut self.node);
+        self.timeout.apply_to(&mut self.node);
     }
 
     fn step(&mut self, from: NodeId, body: Bytes) -> Result<(), StepError> {
@@ -251,16 +251,16 @@ impl Core for RaftCore {
             self.deferred = Some(message);
             return Ok(());
         }
-        if admission == Admission::Drop || (appends && self.writes.bytes() >= MAX_UNDURABLE_BYTES) {
+        if admission == Admission::Drop || (appends && self.writes.bytes() >= MAX_UNSYNCED_BYTES) {
             return Ok(());
         }
-        self.committed.note(&self.node, &message);
+        self.committed.record_peer_commit(&self.node, &message);
         if message.get_msg_type() == MessageType::MsgSnapshot {
             self.step_snapshot(message);
         } else {
             self.step_raft(message);
         }
-        self.timeout.settle(&mut self.node);
+        self.timeout.apply_to(&mut self.node);
         Ok(())
     }
 
@@ -304,16 +304,16 @@ impl Core for RaftCore {
     }
 
     fn campaign(&mut self) {
-        if !self.leads() && admission::may_campaign(&self.node) {
+        if !self.is_leader() && admission::may_campaign(&self.node) {
             // The only errors are for proposals.
             let _ = self.node.campaign();
-            self.timeout.settle(&mut self.node);
+            self.timeout.apply_to(&mut self.node);
         }
     }
 
     fn transfer_leader(&mut self, to: NodeId) {
         // A follower of the raft crate would pass the request on; ours go to the leader by the host.
-        if self.leads() {
+        if self.is_leader() {
             self.node.transfer_leader(to.0);
         }
     }
@@ -333,7 +333,7 @@ impl Core for RaftCore {
         at: LogStart,
         membership: &Membership,
     ) -> Option<Message> {
-        if !self.leads() {
+        if !self.is_leader() {
             return None;
         }
         let mut message = pb::Message::default();
@@ -347,7 +347,7 @@ impl Core for RaftCore {
 
     fn on_persisted(&mut self, number: u64) {
         self.acknowledge(number);
-        self.timeout.settle(&mut self.node);
+        self.timeout.apply_to(&mut self.node);
     }
 
     fn on_applied(&mut self, index: LogIndex) {
@@ -362,20 +362,20 @@ impl Core for RaftCore {
     fn apply_change(&mut self, change: &MembershipChange) -> Membership {
         self.node.mut_store().set_snapshot(None);
         self.membership = membership::apply(&mut self.node, change);
-        self.timeout.settle(&mut self.node);
+        self.timeout.apply_to(&mut self.node);
         self.membership.clone()
     }
 
     fn take_output(&mut self) -> Option<Output> {
         if let Some(message) = self.deferred.take_if(|_| admission::may_campaign(&self.node)) {
             self.step_raft(message);
-            self.timeout.settle(&mut self.node);
+            self.timeout.apply_to(&mut self.node);
         }
         membership::leave_joint_if_due(&mut self.node);
         while self.node.has_ready() || self.committed.is_due(&self.node, self.applied) {
             let output = self.turn();
-            self.timeout.settle(&mut self.node);
-            if !is_void(&output) {
+            self.timeout.apply_to(&mut self.node);
+            if !is_empty_output(&output) {
                 return Some(output);
             }
         }
@@ -387,7 +387,7 @@ impl Core for RaftCore {
         if upto <= self.node.store().start().index {
             return None;
         }
-        self.node.mut_store().forget(upto);
+        self.node.mut_store().compact(upto);
         Some(self.node.store().start())
     }
 
@@ -416,12 +416,12 @@ impl Core for RaftCore {
             commit_index: LogIndex(raft.raft_log.committed),
             applied_index: self.applied,
             last_index: LogIndex(raft.raft_log.last_index()),
-            committed_in_term: self.leads() && raft.commit_to_current_term(),
+            committed_in_term: self.is_leader() && raft.commit_to_current_term(),
         }
     }
 
     fn progress(&self) -> Vec<Progress> {
-        if !self.leads() {
+        if !self.is_leader() {
             return Vec::new();
         }
         let raft = &self.node.raft;
@@ -454,8 +454,8 @@ impl Core for RaftCore {
         assert!(start.index <= self.applied, "the engine is behind the log's start");
         assert!(log.last_term() <= raft.term, "an entry of a term to come");
         assert!(self.hard_state.term.0 <= raft.term, "the term fell");
-        assert!(!self.leads() || raft.leader_id == raft.id, "a leader that follows another");
-        assert!(!self.leads() || raft.promotable(), "a leader that is no voter");
+        assert!(!self.is_leader() || raft.leader_id == raft.id, "a leader that follows another");
+        assert!(!self.is_leader() || raft.promotable(), "a leader that is no voter");
         assert!(self.membership.all().is_empty() || self.membership.validate().is_ok());
     }
 }
@@ -469,7 +469,7 @@ fn own_read(node: u64) -> impl Fn(raft::ReadState) -> Option<(ReadContext, LogIn
 }
 
 /// Nothing for the host to do; a bare number is acknowledged with the writes before it.
-fn is_void(output: &Output) -> bool {
+fn is_empty_output(output: &Output) -> bool {
     output.write.is_empty()
         && output.messages.is_empty()
         && output.messages_after_write.is_empty()

@@ -1,9 +1,8 @@
 //! Writes that were handed out and are not durable yet, in their order.
 //!
-//! Two rules live here. A write that asks for nothing is durable as soon as the ones before it are,
-//! so the host need not answer it. And an acknowledgement is held back while a later write that
-//! *replaces* entries is under way: by then the log holds other entries at the same positions, and a
-//! late acknowledgement would count for them (a bug openraft once had).
+//! An empty write is durable as soon as the earlier ones are, so the host need not acknowledge it. An
+//! acknowledgement is delayed while a later write that *replaces* entries is in flight, because it would
+//! otherwise count for the new entries at the same indexes (a bug that openraft once had).
 
 use std::collections::VecDeque;
 

@@ -1,9 +1,8 @@
 //! The replicated log in memory: every entry after its start, as the raft crate's `Storage`.
 //!
-//! Entries come here when they are handed out to be written, before they are durable: the raft crate
-//! itself keeps apart what is durable. Invariants: entries have no gap, the first follows `start`,
-//! terms never fall. Files are the host's business; a snapshot made here has a position and a
-//! membership and no data.
+//! Entries are added when they are handed out to be written. The raft crate tracks which are durable.
+//! Invariants: entries are consecutive, the first follows `start`, and terms never decrease. A snapshot
+//! has only a position and a membership, because the host transfers the state.
 
 use std::collections::VecDeque;
 
@@ -63,7 +62,7 @@ impl MemoryLog {
     }
 
     /// Forgets everything up to and including `upto`, which must be in the log.
-    pub(super) fn forget(&mut self, upto: LogIndex) {
+    pub(super) fn compact(&mut self, upto: LogIndex) {
         let term = self.term_of(upto).expect("only entries of the log are forgotten");
         let count = (upto.0 - self.start.index.0) as usize;
         for forgotten in self.entries.drain(..count) {

@@ -61,8 +61,8 @@ pub(super) fn apply(node: &mut RawNode<MemoryLog>, change: &MembershipChange) ->
     convert::membership_from_raft(&state)
 }
 
-/// A leader that stands in a joint configuration it should leave by itself, and has no change under
-/// way, proposes to leave: over a change of leader the crate's own proposal may be forgotten.
+/// Proposes to leave a joint configuration if no change is pending. The raft crate can lose its own
+/// proposal when the leader changes.
 pub(super) fn leave_joint_if_due(node: &mut RawNode<MemoryLog>) {
     let raft = &node.raft;
     let due = raft.state == StateRole::Leader

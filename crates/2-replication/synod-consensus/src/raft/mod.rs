@@ -1,11 +1,11 @@
 //! Raft (Ongaro and Ousterhout; Ongaro's dissertation) behind [`crate::Core`], by means of the `raft`
 //! crate. Only this folder knows that crate, and nothing of it leaves.
 //!
-//! - `core`: the machine itself, one turn after the other;
-//! - `start`: what it starts from, checked, and the settings;
+//! - `core`: the implementation of `Core`;
+//! - `start`: validation of the stored state, and settings;
 //! - `admission`: which messages of peers may reach the raft crate at all;
 //! - `membership`: proposing and applying changes of members;
-//! - `leaving`: committed entries, and when this replica may hear that it was removed;
+//! - `committed`: committed entries, and when this replica may apply its own removal;
 //! - `in_flight`: writes that are not durable yet;
 //! - `timeout`: election timeouts from our own seed;
 //! - `log`: the replicated log in memory;
@@ -13,10 +13,10 @@
 //! - `outgoing`: messages merged and encoded.
 
 mod admission;
+mod committed;
 mod convert;
 mod core;
 mod in_flight;
-mod leaving;
 mod log;
 mod membership;
 mod outgoing;

@@ -1,4 +1,4 @@
-//! Messages on their way out: appends to one follower become one, then all become bytes.
+//! Merges consecutive appends to each follower, and encodes outgoing messages.
 //!
 //! In one turn a leader often sends a follower first the news of a commit and then new entries. The
 //! raft crate can merge them, but merges entries also into an empty append of *another* position; so

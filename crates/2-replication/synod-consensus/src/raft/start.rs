@@ -1,4 +1,4 @@
-//! What a replica starts from, checked for fit, and the raft crate's settings with their reasons.
+//! Validates the stored state of a replica, and configures the raft crate.
 
 use raft::eraftpb as pb;
 use raft::{Config, RawNode, ReadOnlyOption};
@@ -14,13 +14,12 @@ const MAX_APPEND_TARGET_BYTES: u64 = 1024 * 1024;
 /// Append messages to one follower that may be unanswered.
 const MAX_APPENDS_IN_FLIGHT: usize = 256;
 
-/// Payload bytes a leader holds un-committed; proposals beyond are refused as overload.
+/// Payload bytes a leader holds uncommitted; proposals beyond are refused as overload.
 pub(super) const MAX_UNCOMMITTED_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Payload bytes that wait on a follower to become durable, as behind a full disk: then appends are as good
-/// as lost, and come again. (A leader hands on what is committed only once it is durable with itself, too,
-/// so what waits there counts as un-committed.)
-pub(super) const MAX_UNDURABLE_BYTES: usize = 64 * 1024 * 1024;
+/// Unsynced payload bytes above which a follower drops appends, for example while its disk is full. The
+/// leader resends them. On a leader, unsynced entries count as uncommitted.
+pub(super) const MAX_UNSYNCED_BYTES: usize = 64 * 1024 * 1024;
 
 /// Committed bytes in one output; else a restart would hand out the whole log at once.
 const MAX_COMMITTED_BYTES_PER_OUTPUT: u64 = 16 * 1024 * 1024;
@@ -36,7 +35,7 @@ pub(super) fn node_from(
         term: hard_state.term.0,
         vote: hard_state.voted_for.0,
         // Not stored: it is at least this, and the leader tells the rest.
-        commit: surely_committed(&start).0,
+        commit: known_commit_index(&start).0,
         ..Default::default()
     };
     let conf_state = convert::membership_to_raft(&start.membership);
@@ -51,20 +50,19 @@ pub(super) fn node_from(
     Ok((node, hard_state))
 }
 
-/// What is committed for certain: what the engine applied, what the host has noted, and of changes of
-/// membership in the log all but the last one, since nobody proposes one before the one before it is applied.
-/// So a replica that has forgotten several changes, as with a full engine, campaigns with no membership that
-/// is older than the last but one: two that follow each other have no two majorities without a common member.
+/// A lower bound of the commit index: the applied index, the index that the host recorded, and the
+/// second-to-last membership change, since a change is proposed only after the previous one is applied.
+/// So a replica never campaigns with a membership that is more than one change old, and the majorities of
+/// consecutive memberships intersect.
 ///
 /// The last one need not be committed, not even where this replica was one of two voters and so is in each
 /// majority of theirs: the other voter may not know yet that a third one was removed, and lead with its vote.
-fn surely_committed(start: &CoreStart) -> LogIndex {
+fn known_commit_index(start: &CoreStart) -> LogIndex {
     let changes = start.entries.iter().filter(|entry| entry.kind == EntryKind::Membership);
     let last_but_one = changes.rev().nth(1).map(|entry| entry.index);
     [last_but_one, start.committed].into_iter().flatten().fold(start.applied, LogIndex::max)
 }
 
-/// The table of decisions.
 fn settings(start: &CoreStart) -> Config {
     Config {
         id: start.node.0,

@@ -26,7 +26,7 @@ impl ElectionTimeout {
     }
 
     /// Puts our timeout in place of the crate's.
-    pub(super) fn settle<S: Storage>(&mut self, node: &mut RawNode<S>) {
+    pub(super) fn apply_to<S: Storage>(&mut self, node: &mut RawNode<S>) {
         let now = (node.raft.state, node.raft.term, node.raft.leader_id);
         if self.drawn_for != Some(now) {
             self.drawn_for = Some(now);

@@ -1,4 +1,4 @@
-//! Messages between replicas as bytes: one tag, receiver, sender, term, then what the kind needs.
+//! The encoding of Raft messages: tag, receiver, sender, term, then the fields of the message type.
 //!
 //! The tags are the numbers of the raft crate's message kinds, so that a trace reads like its
 //! documentation; kinds that a replica sends only to itself have no encoding. Payloads of entries are
@@ -16,10 +16,10 @@ use crate::core::{Membership, Message, MessageKind, ReadContext, StepError};
 /// Terms and positions above this are refused: the raft crate adds to them without looking.
 const MAX_POSITION: u64 = u64::MAX >> 1;
 
-/// What a message is to those who measure how long answers take.
+/// The two messages of a heartbeat round trip.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Heartbeat {
-    /// A leader's.
+    /// Sent by the leader.
     Beat,
     /// Its answer, which waits for no disk.
     Answer,

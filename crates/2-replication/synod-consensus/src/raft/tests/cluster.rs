@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use synod_base::{Entry, LogIndex, NodeId, Term};
 
-use super::host::{Disk, Host, Parcel, first_disk};
+use super::host::{Delivery, Disk, Host, first_disk};
 use crate::core::*;
 
 pub(super) struct Cluster {
     pub(super) hosts: BTreeMap<NodeId, Host>,
     pub(super) rng: fastrand::Rng,
-    pub(super) network: Vec<Parcel>,
+    pub(super) network: Vec<Delivery>,
     /// Nodes that nobody reaches.
-    pub(super) cut_off: BTreeSet<NodeId>,
+    pub(super) isolated: BTreeSet<NodeId>,
     /// What was done, for comparing two runs.
     pub(super) trace: Vec<String>,
     seed: u64,
@@ -34,7 +34,7 @@ impl Cluster {
             hosts,
             rng: fastrand::Rng::with_seed(seed),
             network: Vec::new(),
-            cut_off: BTreeSet::new(),
+            isolated: BTreeSet::new(),
             trace: Vec::new(),
             seed,
             leaders: BTreeMap::new(),
@@ -59,7 +59,7 @@ impl Cluster {
         self.hosts[&NodeId(id)].core.status()
     }
 
-    pub(super) fn add_newcomer(&mut self, id: u64) {
+    pub(super) fn add_empty_node(&mut self, id: u64) {
         let host = Host::new(NodeId(id), self.seed, Disk::default());
         self.hosts.insert(NodeId(id), host);
     }
@@ -105,14 +105,14 @@ impl Cluster {
     }
 
     /// Lets everything that is under way arrive, in order, without any time passing.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn apply_to(&mut self) {
         loop {
-            self.pump_all();
+            self.process_all();
             if self.network.is_empty() {
                 return;
             }
-            for parcel in std::mem::take(&mut self.network) {
-                self.deliver(parcel);
+            for delivery in std::mem::take(&mut self.network) {
+                self.deliver(delivery);
             }
         }
     }
@@ -126,21 +126,21 @@ impl Cluster {
         }
     }
 
-    pub(super) fn pump_all(&mut self) {
+    pub(super) fn process_all(&mut self) {
         for host in self.hosts.values_mut() {
-            host.pump();
+            host.process_outputs();
             self.network.append(&mut host.outbox);
         }
-        self.watch();
+        self.check_safety();
     }
 
-    pub(super) fn deliver(&mut self, parcel: Parcel) {
-        let (from, to) = (parcel.from, parcel.message.to);
-        let snapshot = parcel.engine.is_some();
-        let cut = self.cut_off.contains(&from) || self.cut_off.contains(&to);
+    pub(super) fn deliver(&mut self, delivery: Delivery) {
+        let (from, to) = (delivery.from, delivery.message.to);
+        let snapshot = delivery.engine.is_some();
+        let cut = self.isolated.contains(&from) || self.cut_off.contains(&to);
         let delivered = !cut
             && self.hosts.get_mut(&to).is_some_and(|host| {
-                host.receive(parcel).unwrap();
+                host.receive(delivery).unwrap();
                 true
             });
         if let Some(sender) = self.hosts.get_mut(&from) {
@@ -152,17 +152,17 @@ impl Cluster {
         }
     }
 
-    /// One step of a bad day.
-    pub(super) fn stir(&mut self, count: usize) {
+    /// Random deliveries, ticks, syncs, requests and faults.
+    pub(super) fn run_random_steps(&mut self, count: usize) {
         for host in self.hosts.values_mut() {
-            host.eager = false;
+            host.auto_sync = false;
         }
         let ids: Vec<NodeId> = self.hosts.keys().copied().collect();
         for step in 0..count {
             let id = ids[self.rng.usize(..ids.len())];
             let what = self.rng.u32(..100);
             match what {
-                0..50 if !self.network.is_empty() => self.stir_network(),
+                0..50 if !self.network.is_empty() => self.random_delivery(),
                 50..70 => self.host(id.0).core.tick(),
                 70..84 => {
                     let writes = self.rng.usize(..3);
@@ -188,33 +188,33 @@ impl Cluster {
                 }
                 _ => {}
             }
-            self.pump_all();
+            self.process_all();
             let status = self.status(id.0);
             self.trace.push(format!("{what} {id} {status:?} {}", self.network.len()));
         }
     }
 
-    fn stir_network(&mut self) {
-        let parcel = self.network.swap_remove(self.rng.usize(..self.network.len()));
+    fn random_delivery(&mut self) {
+        let delivery = self.network.swap_remove(self.rng.usize(..self.network.len()));
         match self.rng.u32(..10) {
-            0 if parcel.engine.is_none() => {}
-            1 if parcel.engine.is_none() => {
-                self.network.push(parcel.clone());
-                self.deliver(parcel);
+            0 if delivery.engine.is_none() => {}
+            1 if delivery.engine.is_none() => {
+                self.network.push(delivery.clone());
+                self.deliver(delivery);
             }
-            _ => self.deliver(parcel),
+            _ => self.deliver(delivery),
         }
     }
 
     /// All faults end; then every member must reach the same state with everything ever applied in it.
     pub(super) fn heal(&mut self) {
-        self.cut_off.clear();
+        self.isolated.clear();
         for host in self.hosts.values_mut() {
-            host.eager = true;
+            host.auto_sync = true;
         }
         self.run_ticks(60);
         let leader = self.leader().expect("a healed cluster elects a leader");
-        self.propose(leader.0, "after the storm").unwrap();
+        self.propose(leader.0, "after the faults").unwrap();
         self.settle();
         self.run_ticks(10);
         let members = self.hosts[&leader].engine.membership.all();
@@ -225,7 +225,7 @@ impl Cluster {
     }
 
     /// What must hold at any time.
-    fn watch(&mut self) {
+    fn check_safety(&mut self) {
         for host in self.hosts.values_mut() {
             host.core.check();
             let status = host.core.status();

@@ -1,4 +1,4 @@
-//! Power cuts, bad networks, and that a seed tells the whole story.
+//! Power failures, unreliable networks, and determinism.
 
 use synod_base::{Entry, EntryKind, HardState, LogIndex, NodeId, Term};
 
@@ -22,7 +22,7 @@ fn a_restart_keeps_the_vote_the_term_and_the_entries() {
         (m.index, m.log_term) = (99, 2)
     });
     cluster.host(2).core.step(NodeId(3), vote).unwrap();
-    cluster.host(2).pump();
+    cluster.host(2).process_outputs();
     assert_eq!(cluster.host(2).disk.hard_state, hard_state);
     cluster.heal();
     assert_eq!(cluster.host(2).payloads().len(), 2);
@@ -36,11 +36,11 @@ fn a_power_cut_of_all_nodes_keeps_everything_that_was_applied() {
         cluster.settle();
     }
     cluster.propose(1, "perhaps").unwrap();
-    cluster.host(1).eager = false;
-    cluster.host(1).pump();
+    cluster.host(1).auto_sync = false;
+    cluster.host(1).process_outputs();
     for id in 1..=3 {
         cluster.crash(id, 0);
-        cluster.host(id).eager = true;
+        cluster.host(id).auto_sync = true;
     }
     cluster.heal();
     assert!(cluster.host(1).payloads().len() >= 51);
@@ -51,7 +51,7 @@ fn bad_networks_and_power_cuts_lose_no_committed_entry() {
     for seed in 0..60 {
         let voters: &[u64] = [&[1, 2, 3][..], &[1, 2, 3, 4, 5], &[1]][seed as usize % 3];
         let mut cluster = Cluster::new(seed, voters);
-        cluster.stir(1500);
+        cluster.run_random_steps(1500);
         cluster.heal();
     }
 }
@@ -61,10 +61,10 @@ fn bad_networks_and_power_cuts_do_no_harm_while_members_change() {
     for seed in 0..40 {
         let mut cluster = Cluster::new(seed, &[1, 2, 3]);
         cluster.run_ticks(30);
-        cluster.add_newcomer(4);
-        cluster.add_newcomer(5);
+        cluster.add_empty_node(4);
+        cluster.add_empty_node(5);
         for _ in 0..12 {
-            cluster.stir(120);
+            cluster.run_random_steps(120);
             let Some(leader) = cluster.leader() else { continue };
             // Nodes 1 to 3 stay voters; 4 and 5 come as learners or voters, alone or together.
             let mut changes = Vec::new();
@@ -86,7 +86,7 @@ fn one_seed_gives_one_trace() {
     for seed in 0..5 {
         let run = || {
             let mut cluster = Cluster::new(seed, &[1, 2, 3]);
-            cluster.stir(2000);
+            cluster.run_random_steps(2000);
             cluster.trace
         };
         assert_eq!(run(), run());
@@ -130,7 +130,7 @@ fn known_at_start(voters: &[u64], entries: Vec<Entry>) -> Vec<u64> {
     disk.hard_state = HardState { term: Term(2), voted_for: NodeId::NONE };
     disk.entries = entries;
     let mut host = Host::new(NodeId(2), 1, disk);
-    host.eager = false;
-    host.pump();
+    host.auto_sync = false;
+    host.process_outputs();
     host.engine.membership.voters.iter().map(|id| id.0).collect()
 }

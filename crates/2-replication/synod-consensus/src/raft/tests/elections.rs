@@ -1,4 +1,4 @@
-//! Who leads, and who does not disturb.
+//! Elections and leadership transfers.
 
 use synod_base::{LogIndex, NodeId, Term};
 
@@ -32,11 +32,11 @@ fn a_lone_voter_leads_as_soon_as_it_campaigns() {
 fn a_node_that_was_cut_off_comes_back_without_disturbing_the_leader() {
     let mut cluster = Cluster::led_by(5, &[1, 2, 3], 1);
     let term = cluster.status(1).term;
-    cluster.cut_off.insert(NodeId(3));
+    cluster.isolated.insert(NodeId(3));
     cluster.run_ticks(10 * TICKS.election as usize);
     assert_eq!(cluster.status(3).term, term, "asking first does not raise the term");
     assert_eq!(cluster.status(3).role, Role::PreCandidate);
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     cluster.run_ticks(TICKS.election as usize);
     assert_eq!(cluster.status(1).role, Role::Leader);
     assert_eq!(cluster.status(1).term, term);
@@ -46,7 +46,7 @@ fn a_node_that_was_cut_off_comes_back_without_disturbing_the_leader() {
 #[test]
 fn a_leader_without_a_quorum_steps_down_and_another_is_elected() {
     let mut cluster = Cluster::led_by(5, &[1, 2, 3], 1);
-    cluster.cut_off.insert(NodeId(1));
+    cluster.isolated.insert(NodeId(1));
     cluster.run_ticks(4 * TICKS.election as usize);
     assert_ne!(cluster.status(1).role, Role::Leader);
     let leader = cluster.leader().expect("the other two elect one");
@@ -86,9 +86,9 @@ fn election_timeouts_depend_on_the_seed_alone() {
 #[test]
 fn a_learner_never_campaigns() {
     let mut cluster = Cluster::led_by(5, &[1, 2], 1);
-    cluster.add_newcomer(3);
+    cluster.add_empty_node(3);
     cluster.change(1, &[MemberChange::AddLearner(NodeId(3))]);
-    cluster.cut_off.extend([NodeId(1), NodeId(2)]);
+    cluster.isolated.extend([NodeId(1), NodeId(2)]);
     cluster.run_ticks(10 * TICKS.election as usize);
     cluster.host(3).core.campaign();
     assert_eq!(cluster.status(3).role, Role::Follower);
@@ -99,9 +99,9 @@ fn a_learner_never_campaigns() {
 fn a_promoted_learner_that_missed_its_promotion_gives_its_vote_whatever_its_timeout() {
     for seed in 0..40 {
         let mut cluster = Cluster::led_by(seed, &[1], 1);
-        cluster.add_newcomer(2);
+        cluster.add_empty_node(2);
         cluster.change(1, &[MemberChange::AddLearner(NodeId(2))]);
-        cluster.cut_off.insert(NodeId(2));
+        cluster.isolated.insert(NodeId(2));
         let membership = cluster.change(1, &[MemberChange::AddVoter(NodeId(2))]);
         assert_eq!(membership, Membership::of_voters(vec![NodeId(1), NodeId(2)]));
         cluster.run_ticks(4 * TICKS.election as usize);

@@ -53,7 +53,7 @@ impl Disk {
 
 /// A message on its way; a snapshot travels with the engine's state.
 #[derive(Clone, Debug)]
-pub(super) struct Parcel {
+pub(super) struct Delivery {
     pub(super) from: NodeId,
     pub(super) message: Message,
     pub(super) engine: Option<Engine>,
@@ -67,8 +67,8 @@ pub(super) struct Host {
     /// Writes that are not durable, each with the messages that wait for it.
     pub(super) unsynced: VecDeque<(Write, Vec<Message>)>,
     /// Sync by itself at once.
-    pub(super) eager: bool,
-    pub(super) outbox: Vec<Parcel>,
+    pub(super) auto_sync: bool,
+    pub(super) outbox: Vec<Delivery>,
     pub(super) reads: Vec<(ReadContext, LogIndex)>,
     next_read: u64,
     start_number: u32,
@@ -94,7 +94,7 @@ impl Host {
             engine: disk.engine.clone(),
             disk,
             unsynced: VecDeque::new(),
-            eager: true,
+            auto_sync: true,
             outbox: Vec::new(),
             reads: Vec::new(),
             next_read: 0,
@@ -109,12 +109,12 @@ impl Host {
             disk.write(write);
         }
         let mut host = Self::restarted(self.id, seed, disk, self.start_number + 1);
-        host.eager = self.eager;
+        host.auto_sync = self.auto_sync;
         host
     }
 
     /// One turn: obeys every output.
-    pub(super) fn pump(&mut self) {
+    pub(super) fn process_outputs(&mut self) {
         loop {
             while let Some(output) = self.core.take_output() {
                 self.core.check();
@@ -127,7 +127,7 @@ impl Host {
             while self.unsynced.front().is_some_and(|(w, m)| w.is_empty() && m.is_empty()) {
                 self.unsynced.pop_front();
             }
-            if !self.eager || self.unsynced.is_empty() {
+            if !self.auto_sync || self.unsynced.is_empty() {
                 return;
             }
             self.sync(usize::MAX);
@@ -158,7 +158,7 @@ impl Host {
                 message = newer;
                 engine = Some(self.engine.clone());
             }
-            self.outbox.push(Parcel { from: self.id, message, engine });
+            self.outbox.push(Delivery { from: self.id, message, engine });
         }
     }
 
@@ -176,8 +176,8 @@ impl Host {
     }
 
     /// Steps what arrived, bringing the engine to a snapshot first.
-    pub(super) fn receive(&mut self, parcel: Parcel) -> Result<(), StepError> {
-        if let Some(engine) = parcel.engine
+    pub(super) fn receive(&mut self, delivery: Delivery) -> Result<(), StepError> {
+        if let Some(engine) = delivery.engine
             && engine.at.index > self.engine.at.index
         {
             self.engine = engine;
@@ -185,7 +185,7 @@ impl Host {
             self.disk.engine = self.engine.clone();
             self.disk.installed = self.engine.at;
         }
-        let result = self.core.step(parcel.from, parcel.message.body);
+        let result = self.core.step(delivery.from, delivery.message.body);
         self.core.check();
         result
     }

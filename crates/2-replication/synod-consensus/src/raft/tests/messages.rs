@@ -110,7 +110,7 @@ fn follower() -> Host {
     });
     cluster.host(1).core.step(NodeId(2), append).unwrap();
     let mut host = cluster.hosts.remove(&NodeId(1)).unwrap();
-    host.pump();
+    host.process_outputs();
     host
 }
 

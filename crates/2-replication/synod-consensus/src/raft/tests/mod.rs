@@ -1,11 +1,11 @@
-//! The machine under test: hosts on a small deterministic network, and stories told on it.
+//! Scenario tests on a small deterministic network.
 
 mod cluster;
 mod crashes;
 mod elections;
 mod host;
+mod membership;
 mod messages;
 mod outputs;
 mod reads;
 mod replication;
-mod reshape;

@@ -1,4 +1,4 @@
-//! What must wait for what, seen in single outputs.
+//! Which messages must wait for which writes.
 
 use bytes::Bytes;
 use raft::eraftpb::MessageType;
@@ -30,10 +30,10 @@ fn a_vote_leaves_only_after_the_write_that_holds_it() {
 fn an_acknowledgement_leaves_only_after_the_write_that_holds_the_entries() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
     cluster.propose(1, "x").unwrap();
-    cluster.host(1).pump();
-    let parcel = cluster.host(1).outbox.remove(0);
-    let to = parcel.message.to.0;
-    cluster.host(to).receive(parcel).unwrap();
+    cluster.host(1).process_outputs();
+    let delivery = cluster.host(1).outbox.remove(0);
+    let to = delivery.message.to.0;
+    cluster.host(to).receive(delivery).unwrap();
     let output = cluster.host(to).core.take_output().unwrap();
     assert!(output.messages.is_empty());
     assert_eq!(kinds(&output.messages_after_write), [MessageType::MsgAppendResponse]);
@@ -86,7 +86,7 @@ fn a_load_of_reads_needs_no_write_and_no_acknowledgement() {
             assert!(output.messages_after_write.is_empty());
             let from = NodeId(1);
             cluster.network.extend(
-                output.messages.into_iter().map(|message| super::host::Parcel {
+                output.messages.into_iter().map(|message| super::host::Delivery {
                     from,
                     message,
                     engine: None,
@@ -94,13 +94,13 @@ fn a_load_of_reads_needs_no_write_and_no_acknowledgement() {
             );
             cluster.host(1).reads.extend(output.reads);
         }
-        for parcel in std::mem::take(&mut cluster.network) {
-            cluster.deliver(parcel);
+        for delivery in std::mem::take(&mut cluster.network) {
+            cluster.deliver(delivery);
         }
-        cluster.hosts.get_mut(&NodeId(2)).unwrap().pump();
+        cluster.hosts.get_mut(&NodeId(2)).unwrap().process_outputs();
         let answers = std::mem::take(&mut cluster.host(2).outbox);
-        for parcel in answers {
-            cluster.deliver(parcel);
+        for delivery in answers {
+            cluster.deliver(delivery);
         }
     }
     cluster.settle();
@@ -110,7 +110,7 @@ fn a_load_of_reads_needs_no_write_and_no_acknowledgement() {
 #[test]
 fn a_late_acknowledgement_does_not_count_for_entries_that_replaced_its_own() {
     let mut host = Host::new(NodeId(1), 1, first_disk(&[1, 2, 3]));
-    host.eager = false;
+    host.auto_sync = false;
     let append = |from: u64, term: u64, entry_term: u64, commit: u64| {
         encoded(MessageType::MsgAppend, from, 1, term, |m| {
             (m.index, m.log_term, m.commit) = (10, 1, commit);
@@ -122,23 +122,23 @@ fn a_late_acknowledgement_does_not_count_for_entries_that_replaced_its_own() {
     // Written, replaced, and written again by a leader that has the first one.
     for (from, term, entry_term, commit) in [(2, 2, 2, 10), (3, 3, 3, 10), (2, 4, 2, 11)] {
         host.core.step(NodeId(from), append(from, term, entry_term, commit)).unwrap();
-        host.pump();
+        host.process_outputs();
     }
     host.sync(1);
-    host.pump();
+    host.process_outputs();
     assert!(host.engine.history.is_empty(), "a crash now could keep the second write alone");
     host.sync(1);
-    host.pump();
+    host.process_outputs();
     assert!(host.engine.history.is_empty());
     host.sync(1);
-    host.pump();
+    host.process_outputs();
     assert_eq!(host.engine.at, LogStart { index: synod_base::LogIndex(11), term: Term(2) });
 }
 
 #[test]
 fn no_election_starts_while_a_snapshot_is_not_durable() {
     let mut host = Host::new(NodeId(1), 1, first_disk(&[1, 2, 3]));
-    host.eager = false;
+    host.auto_sync = false;
     let at = LogStart { index: synod_base::LogIndex(50), term: Term(3) };
     let membership = host.engine.membership.clone();
     let body = encoded(MessageType::MsgSnapshot, 2, 1, 3, |m| {
@@ -146,9 +146,9 @@ fn no_election_starts_while_a_snapshot_is_not_durable() {
     });
     host.engine.at = at;
     host.core.step(NodeId(2), body).unwrap();
-    for pumped in [false, true] {
-        if pumped {
-            host.pump();
+    for processed in [false, true] {
+        if processed {
+            host.process_outputs();
         }
         host.core.step(NodeId(2), encoded(MessageType::MsgTimeoutNow, 2, 1, 3, |_| {})).unwrap();
         host.core.campaign();

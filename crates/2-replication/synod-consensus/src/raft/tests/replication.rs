@@ -25,7 +25,7 @@ fn what_the_leader_takes_is_applied_everywhere_in_its_order() {
 fn many_payloads_make_one_message_to_each_follower() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
     cluster.host(1).core.propose(vec![Bytes::from_static(b"x"); 500]).unwrap();
-    cluster.host(1).pump();
+    cluster.host(1).process_outputs();
     assert_eq!(cluster.host(1).outbox.len(), 2);
 }
 
@@ -33,11 +33,11 @@ fn many_payloads_make_one_message_to_each_follower() {
 fn nothing_commits_without_a_quorum() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3, 4, 5], 1);
     let before = cluster.status(1).commit_index;
-    cluster.cut_off.extend([3, 4, 5].map(NodeId));
+    cluster.isolated.extend([3, 4, 5].map(NodeId));
     cluster.propose(1, "held by two of five").unwrap();
     cluster.settle();
     assert_eq!(cluster.status(1).commit_index, before);
-    cluster.cut_off.remove(&NodeId(3));
+    cluster.isolated.remove(&NodeId(3));
     cluster.run_ticks(2);
     assert!(cluster.status(1).commit_index > before);
 }
@@ -45,9 +45,9 @@ fn nothing_commits_without_a_quorum() {
 #[test]
 fn a_leaders_own_copy_counts_only_once_it_is_durable() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-    cluster.cut_off.insert(NodeId(3));
+    cluster.isolated.insert(NodeId(3));
     let before = cluster.status(1).commit_index;
-    cluster.host(1).eager = false;
+    cluster.host(1).auto_sync = false;
     cluster.propose(1, "on two disks").unwrap();
     cluster.settle();
     assert_eq!(cluster.status(1).commit_index, before);
@@ -65,18 +65,18 @@ fn no_entry_of_an_older_term_is_committed_by_counting() {
     disk.entries.push(Entry { index, term: Term(2), kind, payload });
     let mut leader = Host::new(NodeId(1), 1, disk);
     leader.core.campaign();
-    leader.pump();
+    leader.process_outputs();
     for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
         for from in [2, 3] {
             leader.core.step(NodeId(from), encoded(kind, from, 1, 4, |_| {})).unwrap();
         }
-        leader.pump();
+        leader.process_outputs();
     }
     assert_eq!(leader.core.status().role, Role::Leader);
     let ack = |leader: &mut Host, from: u64, index: u64| {
         let ack = encoded(MessageType::MsgAppendResponse, from, 1, 4, |m| m.index = index);
         leader.core.step(NodeId(from), ack).unwrap();
-        leader.pump();
+        leader.process_outputs();
         leader.core.status().commit_index
     };
     for from in [2, 3, 4] {
@@ -89,7 +89,7 @@ fn no_entry_of_an_older_term_is_committed_by_counting() {
 #[test]
 fn a_follower_that_is_far_behind_gets_the_state_instead_of_the_log() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-    cluster.cut_off.insert(NodeId(3));
+    cluster.isolated.insert(NodeId(3));
     for n in 0..20 {
         cluster.propose(1, &format!("{n}")).unwrap();
         cluster.settle();
@@ -99,7 +99,7 @@ fn a_follower_that_is_far_behind_gets_the_state_instead_of_the_log() {
     assert!(cluster.host(1).core.log_bytes() < bytes);
     assert_eq!(cluster.host(1).core.term_at(LogIndex(24)), None);
     assert_eq!(cluster.host(1).core.term_at(LogIndex(25)), Some(Term(2)), "its start's term stays");
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     cluster.run_ticks(8);
     let engine = cluster.host(1).engine.clone();
     assert_eq!(cluster.host(3).engine, engine);
@@ -116,26 +116,26 @@ fn a_follower_that_is_far_behind_gets_the_state_instead_of_the_log() {
 #[test]
 fn an_undelivered_snapshot_is_sent_again() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-    cluster.cut_off.insert(NodeId(3));
+    cluster.isolated.insert(NodeId(3));
     for n in 0..20 {
         cluster.propose(1, &format!("{n}")).unwrap();
     }
     cluster.settle();
     cluster.host(1).compact(LogIndex(25));
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     let mut lost = 0;
     for _ in 0..40 {
         for host in cluster.hosts.values_mut() {
             host.core.tick();
         }
-        cluster.pump_all();
-        while let Some(parcel) = cluster.network.pop() {
-            if parcel.engine.is_some() && lost < 2 {
+        cluster.process_all();
+        while let Some(delivery) = cluster.network.pop() {
+            if delivery.engine.is_some() && lost < 2 {
                 lost += 1;
                 cluster.host(1).core.report_snapshot(NodeId(3), false);
             } else {
-                cluster.deliver(parcel);
-                cluster.pump_all();
+                cluster.deliver(delivery);
+                cluster.process_all();
             }
         }
     }
@@ -147,7 +147,7 @@ fn an_undelivered_snapshot_is_sent_again() {
 fn a_stale_snapshot_does_not_leave_the_log_behind_the_engine() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
     let (mut far, mut late) = (Vec::new(), Vec::new());
-    cluster.cut_off.insert(NodeId(3));
+    cluster.isolated.insert(NodeId(3));
     for n in 0..20 {
         cluster.propose(1, &format!("{n}")).unwrap();
         cluster.settle();
@@ -162,12 +162,12 @@ fn a_stale_snapshot_does_not_leave_the_log_behind_the_engine() {
     for body in far {
         cluster.host(3).core.step(NodeId(2), body).unwrap();
     }
-    cluster.host(3).pump();
+    cluster.host(3).process_outputs();
     assert_eq!(cluster.status(3).term, Term(9));
     for (message, engine) in late {
-        let parcel = super::host::Parcel { from: NodeId(1), message, engine: Some(engine) };
-        cluster.host(3).receive(parcel).unwrap();
-        cluster.host(3).pump();
+        let delivery = super::host::Delivery { from: NodeId(1), message, engine: Some(engine) };
+        cluster.host(3).receive(delivery).unwrap();
+        cluster.host(3).process_outputs();
     }
     assert_eq!(cluster.host(3).disk.start, at);
     assert_eq!(cluster.status(3).applied_index, at.index);
@@ -178,7 +178,7 @@ fn a_stale_snapshot_does_not_leave_the_log_behind_the_engine() {
 #[test]
 fn a_snapshot_of_what_the_log_already_holds_is_not_applied_twice() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-    cluster.host(3).eager = false;
+    cluster.host(3).auto_sync = false;
     for n in 0..5 {
         cluster.propose(1, &format!("{n}")).unwrap();
         cluster.settle();
@@ -188,9 +188,9 @@ fn a_snapshot_of_what_the_log_already_holds_is_not_applied_twice() {
     let to = NodeId(3);
     let core = &cluster.host(1).core;
     let message = core.snapshot_message(to, engine.at, &engine.membership).unwrap();
-    let parcel = super::host::Parcel { from: NodeId(1), message, engine: Some(engine) };
-    cluster.host(3).receive(parcel).unwrap();
-    cluster.host(3).eager = true;
+    let delivery = super::host::Delivery { from: NodeId(1), message, engine: Some(engine) };
+    cluster.host(3).receive(delivery).unwrap();
+    cluster.host(3).auto_sync = true;
     cluster.propose(1, "next").unwrap();
     cluster.settle();
     assert_eq!(cluster.host(3).payloads().len(), 6);
@@ -199,7 +199,7 @@ fn a_snapshot_of_what_the_log_already_holds_is_not_applied_twice() {
 #[test]
 fn too_much_un_committed_is_refused_as_overload() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-    cluster.cut_off.extend([NodeId(2), NodeId(3)]);
+    cluster.isolated.extend([NodeId(2), NodeId(3)]);
     let megabyte = Bytes::from(vec![0; 1 << 20]);
     let limit = start::MAX_UNCOMMITTED_BYTES >> 20;
     for taken in 0..limit {
@@ -212,7 +212,7 @@ fn too_much_un_committed_is_refused_as_overload() {
     let refused = cluster.host(1).core.propose(vec![megabyte.clone()]);
     assert_eq!(refused, Err(ProposeError::Overloaded));
     assert_eq!(cluster.status(1).last_index, last, "a refused one is nowhere");
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     cluster.run_ticks(6);
     assert_eq!(cluster.host(1).core.propose(vec![megabyte]), Ok(()));
     cluster.settle();
@@ -221,11 +221,11 @@ fn too_much_un_committed_is_refused_as_overload() {
 
 #[test]
 fn what_waits_for_a_full_disk_is_bounded_on_followers_and_on_the_leader() {
-    let limit = start::MAX_UNDURABLE_BYTES >> 20;
+    let limit = start::MAX_UNSYNCED_BYTES >> 20;
     let megabyte = Bytes::from(vec![0; 1 << 20]);
     for stuck in [1, 3] {
         let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-        cluster.host(stuck).eager = false;
+        cluster.host(stuck).auto_sync = false;
         let mut taken = 0;
         for _ in 0..2 * limit {
             taken += usize::from(cluster.host(1).core.propose(vec![megabyte.clone()]).is_ok());
@@ -235,7 +235,7 @@ fn what_waits_for_a_full_disk_is_bounded_on_followers_and_on_the_leader() {
         let waiting = cluster.host(stuck).unsynced.iter().flat_map(|(write, _)| &write.entries);
         assert_eq!(waiting.map(|e| e.payload.len()).sum::<usize>() >> 20, limit);
         // Room again: it gets, and takes, what it missed.
-        cluster.host(stuck).eager = true;
+        cluster.host(stuck).auto_sync = true;
         cluster.run_ticks(10);
         assert_eq!(cluster.host(1).core.propose(vec![megabyte.clone()]), Ok(()));
         cluster.run_ticks(10);

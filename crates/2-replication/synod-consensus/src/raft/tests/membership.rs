@@ -19,7 +19,7 @@ fn one_voter_grows_to_three_by_learners_that_are_promoted() {
     }
     cluster.settle();
     for newcomer in [2, 3] {
-        cluster.add_newcomer(newcomer);
+        cluster.add_empty_node(newcomer);
         let membership = cluster.change(1, &[AddLearner(NodeId(newcomer))]);
         assert_eq!(membership.learners, ids(&[newcomer]));
         assert_eq!(cluster.host(newcomer).payloads().len(), 10, "it was sent the state");
@@ -27,7 +27,7 @@ fn one_voter_grows_to_three_by_learners_that_are_promoted() {
         cluster.change(1, &[AddVoter(NodeId(newcomer))]);
     }
     assert_eq!(cluster.host(1).engine.membership, Membership::of_voters(ids(&[1, 2, 3])));
-    cluster.cut_off.insert(NodeId(1));
+    cluster.isolated.insert(NodeId(1));
     cluster.run_ticks(4 * TICKS.election as usize);
     let leader = cluster.leader().expect("the other two go on");
     assert_ne!(leader, NodeId(1));
@@ -38,7 +38,7 @@ fn one_voter_grows_to_three_by_learners_that_are_promoted() {
 #[test]
 fn a_newcomer_may_become_a_voter_at_once() {
     let mut cluster = Cluster::led_by(3, &[1], 1);
-    cluster.add_newcomer(2);
+    cluster.add_empty_node(2);
     cluster.change(1, &[AddVoter(NodeId(2))]);
     cluster.propose(1, "on both").unwrap();
     cluster.settle();
@@ -49,15 +49,15 @@ fn a_newcomer_may_become_a_voter_at_once() {
 #[test]
 fn several_changes_go_through_a_joint_configuration_and_leave_it_by_themselves() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-    cluster.add_newcomer(4);
-    cluster.add_newcomer(5);
+    cluster.add_empty_node(4);
+    cluster.add_empty_node(5);
     let changes = [AddVoter(NodeId(4)), AddVoter(NodeId(5)), Remove(NodeId(2)), Remove(NodeId(3))];
     let membership = cluster.change(1, &changes);
     assert_eq!(membership, Membership::of_voters(ids(&[1, 4, 5])));
     let history = &cluster.host(5).engine.history;
     let kinds: Vec<_> = history.values().map(|e| e.kind).collect();
     assert_eq!(kinds.iter().filter(|k| **k == EntryKind::Membership).count(), 2, "in and out");
-    cluster.cut_off.extend(ids(&[2, 3]));
+    cluster.isolated.extend(ids(&[2, 3]));
     cluster.propose(1, "by the new majority").unwrap();
     cluster.settle();
     assert_eq!(cluster.host(4).payloads().len(), 1);
@@ -67,7 +67,7 @@ fn several_changes_go_through_a_joint_configuration_and_leave_it_by_themselves()
 fn while_joint_both_majorities_are_needed() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
     for id in [4, 5] {
-        cluster.add_newcomer(id);
+        cluster.add_empty_node(id);
         cluster.change(1, &[AddLearner(NodeId(id))]);
     }
     // The followers are cut off once the joint configuration is applied on the leader.
@@ -77,20 +77,20 @@ fn while_joint_both_majorities_are_needed() {
         if cluster.host(1).engine.membership.is_joint() {
             break;
         }
-        cluster.pump_all();
-        for parcel in std::mem::take(&mut cluster.network) {
-            cluster.deliver(parcel);
+        cluster.process_all();
+        for delivery in std::mem::take(&mut cluster.network) {
+            cluster.deliver(delivery);
         }
     }
     assert!(cluster.host(1).engine.membership.is_joint());
     cluster.network.clear();
-    cluster.cut_off.extend(ids(&[2, 3]));
+    cluster.isolated.extend(ids(&[2, 3]));
     let commit = cluster.status(1).commit_index;
     cluster.propose(1, "only the new majority holds it").unwrap();
     cluster.settle();
     cluster.run_ticks(4);
     assert_eq!(cluster.status(1).commit_index, commit);
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     cluster.run_ticks(4 * TICKS.election as usize);
     assert!(!cluster.host(1).engine.membership.is_joint());
     cluster.heal();
@@ -99,21 +99,21 @@ fn while_joint_both_majorities_are_needed() {
 #[test]
 fn a_new_leader_leaves_the_joint_configuration_that_the_old_one_began() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-    cluster.add_newcomer(4);
+    cluster.add_empty_node(4);
     let changes = vec![AddVoter(NodeId(4)), Remove(NodeId(3))];
     cluster.host(1).core.propose_change(&MembershipChange::of(changes)).unwrap();
     while !cluster.host(1).engine.membership.is_joint() {
-        cluster.pump_all();
-        for parcel in std::mem::take(&mut cluster.network) {
-            cluster.deliver(parcel);
+        cluster.process_all();
+        for delivery in std::mem::take(&mut cluster.network) {
+            cluster.deliver(delivery);
         }
     }
     cluster.network.clear();
-    cluster.cut_off.insert(NodeId(1));
+    cluster.isolated.insert(NodeId(1));
     cluster.host(1).outbox.clear();
     cluster.run_ticks(6 * TICKS.election as usize);
     let leader = cluster.leader().expect("a new leader");
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     cluster.run_ticks(2 * TICKS.election as usize);
     let membership = cluster.host(leader.0).engine.membership.clone();
     assert_eq!(membership, Membership::of_voters(ids(&[1, 2, 4])));
@@ -143,21 +143,21 @@ fn a_leader_that_was_removed_by_the_one_before_it_hears_of_it_after_the_voter_th
     let remove = MembershipChange::of(vec![Remove(NodeId(2))]);
     cluster.host(1).core.propose_change(&remove).unwrap();
     let removal = cluster.status(1).last_index;
-    cluster.pump_all();
-    for parcel in std::mem::take(&mut cluster.network) {
-        cluster.deliver(parcel);
+    cluster.process_all();
+    for delivery in std::mem::take(&mut cluster.network) {
+        cluster.deliver(delivery);
     }
     cluster.crash(1, usize::MAX);
     assert_eq!(cluster.status(2).last_index, removal, "it has the entry, but nobody knows that");
     cluster.host(2).core.campaign();
     while cluster.status(2).commit_index < removal {
-        cluster.pump_all();
-        for parcel in std::mem::take(&mut cluster.network) {
-            cluster.deliver(parcel);
+        cluster.process_all();
+        for delivery in std::mem::take(&mut cluster.network) {
+            cluster.deliver(delivery);
         }
     }
     // It is committed, and the news is lost.
-    cluster.pump_all();
+    cluster.process_all();
     cluster.network.clear();
     assert!(cluster.status(1).commit_index < removal);
     assert_eq!(cluster.host(2).engine.membership, Membership::of_voters(ids(&[1, 2])));
@@ -165,7 +165,7 @@ fn a_leader_that_was_removed_by_the_one_before_it_hears_of_it_after_the_voter_th
     for id in [1, 2] {
         assert_eq!(cluster.host(id).engine.membership, Membership::of_voters(ids(&[1])));
     }
-    cluster.cut_off.insert(NodeId(2));
+    cluster.isolated.insert(NodeId(2));
     cluster.run_ticks(4 * TICKS.election as usize);
     assert_eq!(cluster.status(1).role, Role::Leader);
 }
@@ -173,9 +173,9 @@ fn a_leader_that_was_removed_by_the_one_before_it_hears_of_it_after_the_voter_th
 #[test]
 fn a_removed_node_that_does_not_know_it_disturbs_nobody() {
     let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
-    cluster.cut_off.insert(NodeId(3));
+    cluster.isolated.insert(NodeId(3));
     cluster.change(1, &[Remove(NodeId(3))]);
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     let term = cluster.status(1).term;
     cluster.run_ticks(10 * TICKS.election as usize);
     assert_eq!(cluster.status(1).role, Role::Leader);
@@ -226,9 +226,9 @@ fn a_restart_in_a_joint_configuration_goes_on_from_there() {
     let changes = vec![AddLearner(NodeId(2)), AddLearner(NodeId(3))];
     cluster.host(1).core.propose_change(&MembershipChange::of(changes)).unwrap();
     while !cluster.host(1).engine.membership.is_joint() {
-        cluster.pump_all();
-        for parcel in std::mem::take(&mut cluster.network) {
-            cluster.deliver(parcel);
+        cluster.process_all();
+        for delivery in std::mem::take(&mut cluster.network) {
+            cluster.deliver(delivery);
         }
     }
     assert_eq!(cluster.host(1).engine.membership.learners_next, ids(&[2, 3]));

@@ -1,14 +1,12 @@
-//! Committed entries on their way to the host, and the one that may have to wait there: this replica's
-//! own removal.
+//! Queues committed entries for the host, and delays this replica's own removal.
 //!
-//! Whoever applies its own removal stops, and its machine may be taken away. But a leader is the first
-//! to know what is committed, and it may have found its removal, proposed by the leader before it, in its
-//! log. Were it gone before anybody else knew, the others would still count it as a voter: of two, the
-//! one that stays could never lead again. So a removal of this replica is handed out only when a voter
-//! that stays has said that it knows it to be committed.
+//! A replica stops when it applies its own removal. A leader is the first to know what is committed, and
+//! its log may contain its removal, proposed by the previous leader. If it stopped before anyone else
+//! knew, the others would still count it as a voter, and the remaining one of two could never be elected.
+//! So the removal is handed out only after a remaining voter has reported it as committed.
 //!
-//! Nothing is risked by that: a replica may always apply late. Until then it leads, follows and votes
-//! as any other one whose host is slow, and tells the others in each heartbeat.
+//! This is safe, because a replica may always apply late. Its heartbeats spread the commit index
+//! meanwhile.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -20,12 +18,11 @@ use super::log::MemoryLog;
 use super::{convert, membership};
 use crate::core::MembershipChange;
 
-/// What is committed and was not handed out yet, and who knows.
+/// Committed entries that have not been handed out yet.
 #[derive(Default)]
 pub(super) struct Committed {
-    /// In order.
     entries: VecDeque<Entry>,
-    /// Up to where each peer has said that it knows the log to be committed.
+    /// The highest commit index that each peer has reported.
     known: BTreeMap<u64, u64>,
 }
 
@@ -34,9 +31,8 @@ impl Committed {
         self.entries.extend(entries.iter().map(convert::entry_from_raft));
     }
 
-    /// Notes what a peer's message says of the commit. The peer may be one that this replica has yet to hear
-    /// of as a member.
-    pub(super) fn note(&mut self, node: &RawNode<MemoryLog>, message: &pb::Message) {
+    /// The peer may be a member that this replica does not know yet.
+    pub(super) fn record_peer_commit(&mut self, node: &RawNode<MemoryLog>, message: &pb::Message) {
         if let Some(known) = self.known.get_mut(&message.from) {
             *known = message.commit.max(*known);
         } else {
@@ -67,7 +63,7 @@ impl Committed {
         if self.is_due(node, applied) { self.entries.pop_front() } else { None }
     }
 
-    /// Whether this replica is out after the entry, and no voter that stays is known to know of it.
+    /// Whether the entry removes this replica, and no remaining voter has reported it as committed.
     fn must_wait(&self, node: &RawNode<MemoryLog>, entry: &Entry) -> bool {
         if entry.kind != EntryKind::Membership {
             return false;
