@@ -105,7 +105,7 @@ impl Cluster {
     }
 
     /// Lets everything that is under way arrive, in order, without any time passing.
-    pub(super) fn apply_to(&mut self) {
+    pub(super) fn settle(&mut self) {
         loop {
             self.process_all();
             if self.network.is_empty() {
@@ -137,7 +137,7 @@ impl Cluster {
     pub(super) fn deliver(&mut self, delivery: Delivery) {
         let (from, to) = (delivery.from, delivery.message.to);
         let snapshot = delivery.engine.is_some();
-        let cut = self.isolated.contains(&from) || self.cut_off.contains(&to);
+        let cut = self.isolated.contains(&from) || self.isolated.contains(&to);
         let delivered = !cut
             && self.hosts.get_mut(&to).is_some_and(|host| {
                 host.receive(delivery).unwrap();
