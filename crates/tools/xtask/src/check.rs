@@ -17,7 +17,7 @@ pub struct Arguments {
     quick: bool,
 }
 
-/// Only reads. The cheap steps come first.
+/// Runs all checks, the cheap ones first. Changes no file.
 pub fn check(arguments: &Arguments) -> Result<()> {
     run("format", &mut cargo(&["fmt", "--all", "--check"]))?;
     tidy::tidy(&root())?;
@@ -31,7 +31,7 @@ pub fn check(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Rewrites. What is left, `check` names.
+/// Applies the automatic fixes of clippy and rustfmt.
 pub fn fix() -> Result<()> {
     for targets in LINTED {
         let lints = ["clippy", "--fix", "--allow-dirty", "--allow-staged", targets];

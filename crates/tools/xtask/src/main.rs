@@ -44,7 +44,7 @@ enum Command {
     /// Simulate one cluster per seed under faults, and check every guarantee.
     #[command(disable_help_flag = true)]
     Sim {
-        /// The released spelling of `cargo xtask planted`.
+        /// The released form of `cargo xtask planted`.
         #[arg(long)]
         planted: bool,
         #[arg(long, requires = "planted")]

@@ -65,8 +65,8 @@ pub fn run(name: &str, command: &mut Command) -> Result<()> {
 pub fn output(command: &mut Command) -> Result<Vec<u8>> {
     let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        bail!("{command:?} failed: {}", said.trim().replace('\n', "; "));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        bail!("{command:?} failed: {}", stderr.trim().replace('\n', "; "));
     }
     Ok(output.stdout)
 }

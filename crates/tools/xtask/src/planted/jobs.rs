@@ -22,15 +22,15 @@ pub(super) fn control(copy: &Path, patches: &[&Patch]) -> Result<()> {
     }
     for (package, tests) in packages {
         let tests: Vec<String> = tests.into_iter().collect();
-        all_end(&run(copy, None, package, &tests)?, &tests, "ok")?;
+        expect_status(&run(copy, None, package, &tests)?, &tests, "ok")?;
     }
     Ok(())
 }
 
-pub(super) fn judge_bug(copy: &Path, patch: &Patch) -> Result<String> {
+pub(super) fn detect_bug(copy: &Path, patch: &Patch) -> Result<String> {
     let tests = patch.list("tests")?;
     let printed = run(copy, Some(&patch.name), patch.value("package")?, &tests)?;
-    all_end(&printed, &tests, "FAILED")?;
+    expect_status(&printed, &tests, "FAILED")?;
     Ok(format!("by {} tests", tests.len()))
 }
 
@@ -46,16 +46,16 @@ fn run(copy: &Path, bug: Option<&str>, package: &str, tests: &[String]) -> Resul
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Whether each of the tests ended in this way, `ok` or `FAILED`.
-fn all_end(printed: &str, tests: &[String], way: &str) -> Result<()> {
+/// Fails unless each test ended with `status`, which is `ok` or `FAILED`.
+fn expect_status(printed: &str, tests: &[String], status: &str) -> Result<()> {
     if !printed.lines().any(|line| line.starts_with("test result: ")) {
         bail!("the tests did not come to their end; does it compile?");
     }
     let ended =
-        |test: &&String| printed.lines().any(|line| line == format!("test {test} ... {way}"));
+        |test: &&String| printed.lines().any(|line| line == format!("test {test} ... {status}"));
     let others: Vec<&String> = tests.iter().filter(|test| !ended(test)).collect();
     if !others.is_empty() {
-        bail!("these did not end with {way}: {others:?}");
+        bail!("these did not end with {status}: {others:?}");
     }
     Ok(())
 }
@@ -67,18 +67,18 @@ mod tests {
     #[test]
     fn a_bug_counts_as_found_if_every_test_that_is_named_fails() {
         let printed = "test a::b ... FAILED\ntest a::c ... ok\ntest result: FAILED. 1 passed\n";
-        let judge = |printed: &str, names: &[&str], way: &str| {
+        let detect = |printed: &str, names: &[&str], status: &str| {
             let tests: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            all_end(printed, &tests, way)
+            expect_status(printed, &tests, status)
         };
-        judge(printed, &["a::b"], "FAILED").unwrap();
-        judge(printed, &["a::c"], "ok").unwrap();
-        assert!(judge(printed, &["a::b", "a::c"], "FAILED").is_err());
-        assert!(judge(printed, &["a::b", "a::c"], "ok").is_err(), "the control fails");
-        for way in ["FAILED", "ok"] {
-            assert!(judge(printed, &["a::d"], way).is_err(), "there is no such test");
-            assert!(judge("", &["a::b"], way).is_err(), "it does not compile");
+        detect(printed, &["a::b"], "FAILED").unwrap();
+        detect(printed, &["a::c"], "ok").unwrap();
+        assert!(detect(printed, &["a::b", "a::c"], "FAILED").is_err());
+        assert!(detect(printed, &["a::b", "a::c"], "ok").is_err(), "the control fails");
+        for status in ["FAILED", "ok"] {
+            assert!(detect(printed, &["a::d"], status).is_err(), "there is no such test");
+            assert!(detect("", &["a::b"], status).is_err(), "it does not compile");
         }
-        assert!(judge("test a::b ... FAILED\n", &["a::b"], "FAILED").is_err(), "it was killed");
+        assert!(detect("test a::b ... FAILED\n", &["a::b"], "FAILED").is_err(), "it was killed");
     }
 }

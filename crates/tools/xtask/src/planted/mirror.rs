@@ -24,8 +24,8 @@ pub(super) fn files(folder: &Path) -> Result<BTreeSet<String>> {
     Ok(found)
 }
 
-/// Makes `copy` hold exactly these files of `from`. Only what differs is written: what is as it was need not
-/// be built again.
+/// Makes `copy` hold exactly these files of `from`. Unchanged files are not written, so cargo does not
+/// rebuild them.
 pub(super) fn mirror(from: &Path, paths: &BTreeSet<String>, copy: &Path) -> Result<()> {
     for path in paths {
         let bytes = fs::read(from.join(path)).with_context(|| format!("cannot read {path}"))?;

@@ -49,10 +49,10 @@ impl Detector {
     }
 
     /// Describes how the bug was detected, or fails.
-    fn judge(self, copy: &Path, patch: &Patch) -> Result<String> {
+    fn detect(self, copy: &Path, patch: &Patch) -> Result<String> {
         match self {
-            Detector::Simulator => simulator::judge_bug(copy, patch),
-            Detector::JobTests => jobs::judge_bug(copy, patch),
+            Detector::Simulator => simulator::detect_bug(copy, patch),
+            Detector::JobTests => jobs::detect_bug(copy, patch),
         }
     }
 }
@@ -71,7 +71,7 @@ pub fn planted(only: Option<&str>) -> Result<()> {
         for patch in wanted {
             let name = &patch.name;
             tried += 1;
-            match detector.judge(&copy, patch) {
+            match detector.detect(&copy, patch) {
                 Ok(found) => println!("{name:<36} found   {found}"),
                 Err(error) => {
                     println!("{name:<36} MISSED  {error:#}");
@@ -110,7 +110,7 @@ fn cargo(copy: &Path, bug: Option<&str>) -> Command {
     let mut cargo = step::cargo(&[]);
     // The shared target directory has the dependencies already.
     cargo.current_dir(copy).env("CARGO_TARGET_DIR", target());
-    switch::turn(&mut cargo, bug);
+    switch::select_bug(&mut cargo, bug);
     cargo
 }
 

@@ -1,7 +1,7 @@
-//! A patch: one planted bug, and what it says of itself before its first `diff`, in lines `key: value`.
+//! A patch file: one planted bug, with a header of `key: value` lines before the first `diff`.
 //!
-//! What it changes asks the switch (`switch.rs`) for the bug of the patch's own name, and for no other. The
-//! patches of a folder are applied one after another, in the order of their names.
+//! Its changes are guarded by the switch (`switch.rs`) with the patch's own name, and by no other. The
+//! patches of a directory are applied in the order of their names.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -46,7 +46,7 @@ impl Patch {
     /// Plants it in a copy of the workspace, switched off.
     pub(super) fn apply(&self, copy: &Path) -> Result<()> {
         let name = &self.name;
-        let asked = self.bugs_asked_for();
+        let asked = self.switch_names();
         if asked != BTreeSet::from([name.clone()]) {
             bail!(
                 "{name}.patch must ask for synod_base::planted(\"{name}\") alone, not for {asked:?}"
@@ -61,15 +61,15 @@ impl Patch {
             .with_context(|| format!("{name}.patch does not apply after those before it by name"))
     }
 
-    /// The bugs that the lines it adds ask the switch for, however these lines are broken.
-    fn bugs_asked_for(&self) -> BTreeSet<String> {
+    /// The names passed to `synod_base::planted` in the added lines, even across line breaks.
+    fn switch_names(&self) -> BTreeSet<String> {
         let added = self.text.lines().filter_map(|line| line.strip_prefix('+'));
         let added: String = added.flat_map(str::split_whitespace).collect();
         let asked = added.split("synod_base::planted(\"").skip(1);
         asked.filter_map(|rest| rest.split_once('"')).map(|(bug, _)| bug.to_owned()).collect()
     }
 
-    /// What it says of itself under this key.
+    /// The value of this header key.
     pub(super) fn value(&self, key: &str) -> Result<&str> {
         let lines = self.text.lines().take_while(|line| !line.starts_with("diff "));
         let mut fields = lines.filter_map(|line| line.split_once(':'));
@@ -79,7 +79,7 @@ impl Patch {
         Ok(value.trim())
     }
 
-    /// The same, of values that are apart by commas.
+    /// The comma-separated values of this header key.
     pub(super) fn list(&self, key: &str) -> Result<Vec<String>> {
         Ok(self.value(key)?.split(',').map(|item| item.trim().to_owned()).collect())
     }
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_patch_says_of_itself_ends_with_its_first_diff() {
+    fn the_header_ends_at_the_first_diff() {
         let patch = patch("late", "tests: a::b, a::c\ndiff --git a/x b/x\n+package: x\n");
         assert_eq!(patch.list("tests").unwrap(), ["a::b", "a::c"]);
         assert!(patch.value("package").is_err());

@@ -18,15 +18,14 @@ use super::patch::Patch;
 use super::{cargo, switch};
 use crate::step::{self, target};
 
-/// With no bug switched on so many seeds of each kind run as they do in the product. Jobs take longer, and
-/// use all that keys do.
+/// Seeds per workload in the control run. Jobs take longer, and exercise everything that keys do.
 const CONTROL: [(&str, u64); 5] =
     [("keys", 20), ("jobs", 5), ("programs", 5), ("tables", 5), ("redis", 5)];
 
-/// What a patch says it breaks.
+/// The parsed header of a patch.
 #[derive(Debug, PartialEq)]
 struct Expectation {
-    promises: Vec<String>,
+    guarantees: Vec<String>,
     seeds: u64,
     workload: &'static str,
 }
@@ -53,10 +52,10 @@ pub(super) fn control(copy: &Path) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn judge_bug(copy: &Path, patch: &Patch) -> Result<String> {
+pub(super) fn detect_bug(copy: &Path, patch: &Patch) -> Result<String> {
     let expectation = parse(patch)?;
     let Expectation { workload, seeds, .. } = expectation;
-    judge(&simulate(&planted_simulator(copy), Some(&patch.name), workload, seeds)?, &expectation)
+    detect(&simulate(&planted_simulator(copy), Some(&patch.name), workload, seeds)?, &expectation)
 }
 
 fn planted_simulator(copy: &Path) -> PathBuf {
@@ -70,7 +69,7 @@ struct Simulated {
 }
 
 impl Simulated {
-    /// How many promises it broke, as its last line says.
+    /// The number of violations in the summary line.
     fn violations(&self) -> Result<&str> {
         let summary = self.printed.lines().rev().find_map(|line| line.rsplit_once("violations="));
         let code = self.code;
@@ -82,7 +81,7 @@ impl Simulated {
 
 fn simulate(binary: &Path, bug: Option<&str>, workload: &str, seeds: u64) -> Result<Simulated> {
     let mut simulator = Command::new(binary);
-    switch::turn(&mut simulator, bug);
+    switch::select_bug(&mut simulator, bug);
     let output = simulator
         .args(["--seeds", &seeds.to_string(), "--verbose", "--until-failure"])
         .args((workload != "keys").then(|| format!("--{workload}")))
@@ -99,8 +98,8 @@ fn compare(simulated: &Simulated, ours: &[(u64, u32)]) -> Result<()> {
     let Simulated { code, printed } = simulated;
     if *code != Some(0) || count != "0" {
         let words = printed.lines().filter(|line| !line.contains("violations 0")).take(5);
-        let said = words.collect::<Vec<_>>().join("; ");
-        bail!("the planted simulator is not clean (exit code {code:?}): {said}");
+        let message = words.collect::<Vec<_>>().join("; ");
+        bail!("the planted simulator is not clean (exit code {code:?}): {message}");
     }
     let theirs: Vec<(u64, u32)> = printed.lines().filter_map(trace).collect();
     let other = ours.iter().find(|seed| !theirs.contains(seed));
@@ -120,29 +119,29 @@ fn trace(line: &str) -> Option<(u64, u32)> {
     Some((seed.parse().ok()?, u32::from_str_radix(trace, 16).ok()?))
 }
 
-fn judge(simulated: &Simulated, expectation: &Expectation) -> Result<String> {
+fn detect(simulated: &Simulated, expectation: &Expectation) -> Result<String> {
     let count = simulated.violations()?;
     let Simulated { code, printed } = simulated;
     if *code != Some(1) || count == "0" {
         bail!("{} seeds passed (exit code {code:?})", expectation.seeds);
     }
-    let (seeds, broken) = broken_promises(printed);
-    let named = |promise: &String| broken.contains(promise.as_str());
+    let (seeds, broken) = violated_guarantees(printed);
+    let named = |guarantee: &String| broken.contains(guarantee.as_str());
     let list = |words: BTreeSet<&str>| words.into_iter().collect::<Vec<_>>().join(", ");
-    if !expectation.promises.iter().any(named) {
-        bail!("it broke {}, but not what it says: {:?}", list(broken), expectation.promises);
+    if !expectation.guarantees.iter().any(named) {
+        bail!("it broke {}, but not what it says: {:?}", list(broken), expectation.guarantees);
     }
     let (seeds, most) = (list(seeds), expectation.seeds);
     Ok(format!("{count} violations in seed {seeds}, of {most} at most: {}", list(broken)))
 }
 
-/// The seeds and the promises of lines such as `sim: seed 7: stale-read: ...`.
-fn broken_promises(printed: &str) -> (BTreeSet<&str>, BTreeSet<&str>) {
+/// The seeds and the guarantees of lines such as `sim: seed 7: stale-read: ...`.
+fn violated_guarantees(printed: &str) -> (BTreeSet<&str>, BTreeSet<&str>) {
     let broken = |line| -> Option<(&str, &str)> {
         let (seed, rest) = str::strip_prefix(line, "sim: seed ")?.split_once(": ")?;
-        let (promise, _) = rest.split_once(": ")?;
+        let (guarantee, _) = rest.split_once(": ")?;
         let is_seed = seed.bytes().all(|byte| byte.is_ascii_digit());
-        (is_seed && !promise.contains(' ')).then_some((seed, promise))
+        (is_seed && !guarantee.contains(' ')).then_some((seed, guarantee))
     };
     printed.lines().filter_map(broken).unzip()
 }
@@ -152,7 +151,7 @@ fn parse(patch: &Patch) -> Result<Expectation> {
     let users = patch.value("users").unwrap_or("keys");
     let known = CONTROL.into_iter().find(|(workload, _)| *workload == users);
     let (workload, _) = known.with_context(|| format!("'users: {users}' is not a workload"))?;
-    Ok(Expectation { promises: patch.list("promise")?, seeds, workload })
+    Ok(Expectation { guarantees: patch.list("promise")?, seeds, workload })
 }
 
 #[cfg(test)]
@@ -164,12 +163,12 @@ mod tests {
     }
 
     fn expected() -> Expectation {
-        let promises = vec!["lost-write".into(), "stale-read".into()];
-        Expectation { promises, seeds: 9, workload: "keys" }
+        let guarantees = vec!["lost-write".into(), "stale-read".into()];
+        Expectation { guarantees, seeds: 9, workload: "keys" }
     }
 
     #[test]
-    fn a_patch_says_what_it_breaks_and_how_soon() {
+    fn the_header_names_guarantees_and_a_seed_count() {
         let patch = "The leader answers early.\npromise: lost-write, stale-read\nseeds: 9\n\
                      diff --git a/x b/x\n";
         let parse = |text: &str| parse(&Patch::new("late.patch".into(), text.to_owned()));
@@ -182,20 +181,20 @@ mod tests {
     }
 
     #[test]
-    fn a_bug_counts_as_found_only_by_its_promise() {
+    fn a_bug_must_violate_an_expected_guarantee() {
         let found = "sim: seed 3: stale-read: old\nsim: seeds=9 violations=4\n";
-        let found = judge(&simulated(1, found), &expected()).unwrap();
+        let found = detect(&simulated(1, found), &expected()).unwrap();
         assert_eq!(found, "4 violations in seed 3, of 9 at most: stale-read");
         let other = "sim: seed 3: watch-gap: hole\nsim: seeds=9 violations=1\n";
-        assert!(judge(&simulated(1, other), &expected()).is_err());
+        assert!(detect(&simulated(1, other), &expected()).is_err());
     }
 
     #[test]
     fn a_clean_run_and_a_failed_build_are_misses() {
-        assert!(judge(&simulated(0, "sim: seeds=9 violations=0\n"), &expected()).is_err());
-        assert!(judge(&simulated(101, ""), &expected()).is_err());
+        assert!(detect(&simulated(0, "sim: seeds=9 violations=0\n"), &expected()).is_err());
+        assert!(detect(&simulated(101, ""), &expected()).is_err());
         let crashed = "sim: seed 3: stale-read: old\n";
-        assert!(judge(&simulated(101, crashed), &expected()).is_err());
+        assert!(detect(&simulated(101, crashed), &expected()).is_err());
     }
 
     #[test]
@@ -206,14 +205,19 @@ mod tests {
                        sim: seeds=2 violations=0\n";
         let ours = [(1, 0xaaa), (2, 0xbbb)];
         compare(&simulated(0, printed), &ours).unwrap();
-        let said = |code, printed, ours: &[(u64, u32)]| {
+        let message = |code, printed, ours: &[(u64, u32)]| {
             compare(&simulated(code, printed), ours).unwrap_err().to_string()
         };
-        assert!(said(0, printed, &[(1, 0xaaa), (2, 0xccc)]).contains("seed 2 does not run"));
-        assert!(said(0, printed, &[(1, 0xaaa), (2, 0xbbb), (3, 0)]).contains("seed 3"), "not run");
-        assert!(said(0, "sim: seeds=2 violations=0\n", &ours).contains("seed 1"));
+        assert!(message(0, printed, &[(1, 0xaaa), (2, 0xccc)]).contains("seed 2 does not run"));
+        assert!(
+            message(0, printed, &[(1, 0xaaa), (2, 0xbbb), (3, 0)]).contains("seed 3"),
+            "not run"
+        );
+        assert!(message(0, "sim: seeds=2 violations=0\n", &ours).contains("seed 1"));
         let broken = "sim: seed 1: lost-write: gone\nsim: seeds=1 violations=1\n";
-        assert!(said(1, broken, &ours).contains("lost-write: gone"));
-        assert!(said(101, "", &ours).contains("did not come to its summary (exit code Some(101))"));
+        assert!(message(1, broken, &ours).contains("lost-write: gone"));
+        assert!(
+            message(101, "", &ours).contains("did not come to its summary (exit code Some(101))")
+        );
     }
 }

@@ -10,10 +10,10 @@ use anyhow::{Context, Result, ensure};
 /// Names the one bug that is switched on, for a program of the copy.
 const VARIABLE: &str = "SYNOD_PLANTED";
 
-/// Everything that bugs are planted in can call what is on the ground floor.
-const GROUND_FLOOR: &str = "crates/1-base/synod-base";
+/// Holds the switch, because every patched crate depends on it.
+const BASE_CRATE: &str = "crates/1-base/synod-base";
 
-/// Read once: bugs lie in inner loops, and what a program does must not change while it runs.
+/// The variable is read once: some bugs are in inner loops, and the choice must not change during a run.
 const SWITCH: &str = r#"
 /// Whether this planted bug is switched on.
 #[must_use]
@@ -32,7 +32,7 @@ pub(super) fn install(copy: &Path) -> Result<()> {
     let line = format!("\nversion = \"{version}\"\n");
     ensure!(text.contains(&line), "the workspace's version is not in {}", manifest.display());
     fs::write(manifest, text.replacen(&line, &format!("\nversion = \"{version}+planted\"\n"), 1))?;
-    append(&copy.join(GROUND_FLOOR).join("src/lib.rs"), SWITCH)
+    append(&copy.join(BASE_CRATE).join("src/lib.rs"), SWITCH)
 }
 
 fn append(path: &Path, text: &str) -> Result<()> {
@@ -42,8 +42,8 @@ fn append(path: &Path, text: &str) -> Result<()> {
         .with_context(|| format!("cannot append to {}", path.display()))
 }
 
-/// For a program of the copy: this bug is on, or none.
-pub(super) fn turn(program: &mut Command, bug: Option<&str>) {
+/// Makes a program built from the copy run with this bug, or with none.
+pub(super) fn select_bug(program: &mut Command, bug: Option<&str>) {
     match bug {
         Some(bug) => program.env(VARIABLE, bug),
         None => program.env_remove(VARIABLE),
@@ -55,16 +55,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_hears_of_one_bug_or_of_none() {
-        let told = |bug| {
+    fn a_program_runs_with_one_bug_or_none() {
+        let variables = |bug| {
             let mut program = Command::new("true");
             program.env(VARIABLE, "left over");
-            turn(&mut program, bug);
-            let told = program.get_envs().map(|(_, value)| value.map(|value| value.to_owned()));
-            told.collect::<Vec<_>>()
+            select_bug(&mut program, bug);
+            let variables =
+                program.get_envs().map(|(_, value)| value.map(|value| value.to_owned()));
+            variables.collect::<Vec<_>>()
         };
-        assert_eq!(told(Some("two-winners")), [Some("two-winners".into())]);
-        assert_eq!(told(None), [None], "not even what we were told ourselves");
+        assert_eq!(variables(Some("two-winners")), [Some("two-winners".into())]);
+        assert_eq!(variables(None), [None], "an inherited value is removed");
         assert!(SWITCH.contains(VARIABLE));
     }
 }

@@ -1,10 +1,11 @@
-//! The house rules as code: what rustc, rustfmt and clippy cannot know.
+//! Project rules that rustc, rustfmt and clippy cannot check.
 //!
-//! `source` reads the files and knows which lines are tests; `rules` looks at lines; `arrows` at the
-//! crates' dependencies; `map` at ARCHITECTURE.md. Long files are reported, never refused.
+//! `source` reads the files and identifies test code. `rules` checks lines, `docs` doc comments,
+//! `dependencies` the manifests, and `architecture` ARCHITECTURE.md. Long files only cause a warning.
 
-mod arrows;
-mod map;
+mod architecture;
+mod dependencies;
+mod docs;
 mod rules;
 mod source;
 
@@ -12,25 +13,26 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 
-/// Looks at the whole workspace, prints every breach, and the long files.
+/// Checks the whole workspace, and prints all violations and long files.
 pub fn tidy(root: &Path) -> Result<()> {
     let files = source::read_all(root)?;
-    let mut breaches = rules::breaches(&files);
-    let manifests = arrows::read_manifests(root)?;
-    breaches.extend(arrows::breaches(&manifests));
-    breaches.extend(arrows::feature_breaches(&manifests));
+    let mut violations = rules::violations(&files);
+    violations.extend(docs::violations(&files));
+    let manifests = dependencies::read_manifests(root)?;
+    violations.extend(dependencies::violations(&manifests));
+    violations.extend(dependencies::feature_violations(&manifests));
     let architecture = std::fs::read_to_string(root.join("ARCHITECTURE.md"))?;
     let crates = manifests.iter().map(|manifest| manifest.folder.as_str());
-    breaches.extend(map::breaches(&architecture, crates));
+    violations.extend(architecture::violations(&architecture, crates));
     for file in &files {
         let lines = file.code_lines();
         if lines > LONG_FILE {
             println!("tidy: {} has {lines} lines of code; consider splitting it", file.path);
         }
     }
-    breaches.iter().for_each(|breach| eprintln!("tidy: {breach}"));
-    if !breaches.is_empty() {
-        bail!("{} violations of the project rules; see above", breaches.len());
+    violations.iter().for_each(|violation| eprintln!("tidy: {violation}"));
+    if !violations.is_empty() {
+        bail!("{} violations of the project rules; see above", violations.len());
     }
     println!("xtask: tidy: {} files follow the project rules", files.len());
     Ok(())

@@ -1,11 +1,11 @@
-//! The rules that look at lines: name-plates, width, words that must not stay, and what the crates
-//! below the executor must not touch (no clock, thread, socket, file or dice: the simulator's
-//! ground). The exceptions are named one by one, with their reasons, in `ALLOWLIST`.
+//! Rules for single lines: file headers, width, forbidden words and placeholder comments. Crates below the
+//! executor must also be deterministic for the simulator, so they use no clock, thread, socket, file or
+//! unseeded randomness. `ALLOWLIST` names each exception and its reason.
 
 use super::source::Source;
 
 /// Every line that breaks a rule, as `path:line: what`.
-pub fn breaches(files: &[Source]) -> Vec<String> {
+pub fn violations(files: &[Source]) -> Vec<String> {
     files.iter().flat_map(of_file).collect()
 }
 
@@ -17,13 +17,17 @@ fn of_file(file: &Source) -> Vec<String> {
     for (number, line) in file.lines() {
         let width = line.chars().count();
         let is_comment = line.trim_start().starts_with("//");
-        let widest = match line {
-            _ if is_comment => WIDEST_COMMENT,
-            _ if line.contains('"') => WIDEST_STRING,
-            _ => WIDEST_CODE,
+        let limit = match line {
+            _ if is_comment => MAX_COMMENT_COLUMNS,
+            _ if line.contains('"') => MAX_STRING_COLUMNS,
+            _ => MAX_CODE_COLUMNS,
         };
-        if width > widest {
-            found.push(format!("{}:{number}: {width} columns; the limit is {widest}", file.path));
+        if width > limit {
+            found.push(format!("{}:{number}: {width} columns; the limit is {limit}", file.path));
+        }
+        if is_comment && is_placeholder(line) {
+            let advice = "give a unit, an invariant or a reason, or delete it";
+            found.push(format!("{}:{number}: placeholder comment: {advice}", file.path));
         }
         for (word, why) in UNFINISHED {
             if line.contains(word) && !is_allowed(file, word) {
@@ -42,19 +46,23 @@ fn of_file(file: &Source) -> Vec<String> {
         }
     }
     if is_below_executor(&file.path) {
-        found.extend(outside_world(file));
+        found.extend(nondeterminism(file));
     }
     found
 }
 
-/// Code; rustfmt breaks what it can.
-const WIDEST_CODE: usize = 100;
+fn is_placeholder(comment: &str) -> bool {
+    comment.trim() == "/// Which." || comment.to_lowercase().contains("see the module's text")
+}
 
-/// Prose may end its last word late.
-const WIDEST_COMMENT: usize = 110;
+/// Code; rustfmt breaks what it can.
+const MAX_CODE_COLUMNS: usize = 100;
+
+/// rustfmt does not wrap comments.
+const MAX_COMMENT_COLUMNS: usize = 110;
 
 /// A string that rustfmt does not break.
-const WIDEST_STRING: usize = 120;
+const MAX_STRING_COLUMNS: usize = 120;
 
 /// Marks of unfinished work, in comments and tests too.
 const UNFINISHED: [(&str, &str); 5] = [
@@ -62,12 +70,12 @@ const UNFINISHED: [(&str, &str); 5] = [
     ("FIXME", "fix it, or file an issue"),
     ("todo!", "do it"),
     ("unimplemented!", "implement it, or leave it out"),
-    ("#[ignore", "a test runs, or it is not there"),
+    ("#[ignore", "run the test, or delete it"),
 ];
 
 const NOT_IN_PRODUCT: [(&str, &str); 2] = [
     (".unwrap()", "say why it cannot fail with expect, or return the error"),
-    ("thread::sleep", "wait for what you wait for"),
+    ("thread::sleep", "wait for the event itself"),
 ];
 
 /// The directories whose code may do IO. The simulator is not among them: its IO is virtual.
@@ -80,8 +88,8 @@ fn is_below_executor(path: &str) -> bool {
     })
 }
 
-/// Touches of the world outside, other than through the executor.
-fn outside_world(file: &Source) -> Vec<String> {
+/// Uses of clocks, threads, sockets, files and randomness that bypass the executor.
+fn nondeterminism(file: &Source) -> Vec<String> {
     let mut found = Vec::new();
     let mut import = None;
     for (number, line) in file.product_lines() {
@@ -104,7 +112,7 @@ fn outside_world(file: &Source) -> Vec<String> {
             None => code.to_owned(),
         };
         let is_import = import.take().is_some();
-        for (name, paths, imported) in OUTSIDE {
+        for (name, paths, imported) in NONDETERMINISM_SOURCES {
             let touches = paths.iter().any(|path| has_path(&words, path))
                 || is_import && imported.iter().any(|word| has_word(&words, word));
             if touches && !is_allowed(file, name) {
@@ -116,8 +124,8 @@ fn outside_world(file: &Source) -> Vec<String> {
     found
 }
 
-/// What it is called, paths that reach it, and words that do in an import of `std`.
-const OUTSIDE: [(&str, &[&str], &[&str]); 5] = [
+/// Each source's name in `ALLOWLIST`, the paths that use it, and the words that do so in a `use std::`.
+const NONDETERMINISM_SOURCES: [(&str, &[&str], &[&str]); 5] = [
     (
         "clock",
         &[
@@ -133,7 +141,7 @@ const OUTSIDE: [(&str, &[&str], &[&str]); 5] = [
     ("sockets", &["std::net", "tokio::net", "tonic::transport"], &["net"]),
     ("files", &["std::fs"], &["fs"]),
     (
-        "dice",
+        "randomness",
         &[
             "rand::rng",
             "rand::random",
@@ -149,7 +157,7 @@ const OUTSIDE: [(&str, &[&str], &[&str]); 5] = [
     ),
 ];
 
-/// Who may, and why. A folder's name ends with a slash.
+/// Path, what it may use, and the reason. A directory's path ends with a slash.
 const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-base/src/disk/real.rs", &["files"], "the real disk"),
     ("synod-storage/src/engine/fjall.rs", &["files", "threads"], "fjall owns its files"),
@@ -159,7 +167,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-client/src/ids/address.rs", &["files", "sockets"], "which address is one's own"),
     ("synod-client/src/mirror.rs", &["clock"], "pauses between tries"),
     ("synod-lua/src/watchdog.rs", &["clock"], "ends a script that the meter misjudges"),
-    ("synod-rpc/src/", &["clock", "dice"], "a client of other processes; no node sees it"),
+    ("synod-rpc/src/", &["clock", "randomness"], "a client of other processes; no node sees it"),
     ("synod-registry/src/", &["clock"], "when to renew, to probe and to look again"),
     ("synod-client/src/once.rs", &["clock"], "how long its lease surely lives"),
     ("synod-client/src/queue.rs", &["clock"], "pauses between tries"),
@@ -167,8 +175,8 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-client/src/remote/", &["clock", "sockets"], "a client of another process"),
     ("synod-client/src/session.rs", &["clock"], "when to renew; no node sees it"),
     ("synod-jobs/src/local/", &["files", "threads"], "the runner inside one process"),
-    ("synod-jobs/src/local/mod.rs", &["dice"], "a seed that a hostile input does not know"),
-    ("synod-jobs/src/commit.rs", &["dice"], "names that no two coordinators share"),
+    ("synod-jobs/src/local/mod.rs", &["randomness"], "a seed that a hostile input does not know"),
+    ("synod-jobs/src/commit.rs", &["randomness"], "names that no two coordinators share"),
     ("synod-jobs/src/local/history.rs", &["clock"], "when tasks ran, for people to look at"),
     (
         "synod-jobs/src/builtin/join/left_lines.rs",
@@ -199,7 +207,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-jobs/src/wasm/compilers.rs", &["threads"], "compiles users' modules"),
     ("synod-jobs/src/wasm/module.rs", &["files"], "reads users' modules; workers only"),
     ("synod-jobs/src/wasm/ticker.rs", &["threads"], "ends modules that take too long"),
-    ("synod-sim/src/run/programs/", &["clock"], "that of a runtime which stands still"),
+    ("synod-sim/src/run/programs/", &["clock"], "tokio's paused clock"),
     ("synod-sim/src/run/tables/", &["clock"], "as above"),
     ("synod-sim/src/cli.rs", &["threads"], "many simulations at a time, each on one thread"),
     (
@@ -251,76 +259,83 @@ mod tests {
     use super::*;
 
     fn check(path: &str, text: &str) -> Vec<String> {
-        breaches(&[Source { path: path.into(), text: text.into(), is_test: false }])
+        violations(&[Source { path: path.into(), text: text.into(), is_test: false }])
     }
 
     #[track_caller]
-    fn assert_breach(path: &str, code: &str, part: &str) {
-        let found = check(path, &format!("//! Plate.\n{code}\n"));
+    fn assert_violation(path: &str, code: &str, part: &str) {
+        let found = check(path, &format!("//! Header.\n{code}\n"));
         assert!(found.len() == 1 && found[0].contains(part), "{found:?}");
     }
 
     #[track_caller]
-    fn assert_fine(path: &str, code: &str) {
-        assert_eq!(check(path, &format!("//! Plate.\n{code}\n")), [""; 0]);
+    fn assert_accepted(path: &str, code: &str) {
+        assert_eq!(check(path, &format!("//! Header.\n{code}\n")), [""; 0]);
     }
 
     const NODE: &str = "crates/4-node/synod-node/src/a.rs";
     const SERVER: &str = "crates/7-server/synod-server/src/a.rs";
 
     #[test]
-    fn a_file_without_a_name_plate_is_refused() {
+    fn a_file_without_a_header_is_refused() {
         assert!(check(SERVER, "use x;\n")[0].contains("header"));
     }
 
     #[test]
     fn a_line_too_wide_is_refused() {
-        assert_breach(SERVER, &format!("let a = {};", "x".repeat(100)), "columns");
-        assert_breach(SERVER, &format!("// {}", "x".repeat(120)), "columns");
-        assert_fine(SERVER, &format!("// {}", "x".repeat(97)));
+        assert_violation(SERVER, &format!("let a = {};", "x".repeat(100)), "columns");
+        assert_violation(SERVER, &format!("// {}", "x".repeat(120)), "columns");
+        assert_accepted(SERVER, &format!("// {}", "x".repeat(97)));
     }
 
     #[test]
     fn unfinished_work_is_refused() {
-        assert_breach(SERVER, "// TODO later", "TODO");
-        assert_breach(SERVER, "// FIXME later", "FIXME");
-        assert_breach(SERVER, "    todo!()", "todo!");
-        assert_breach(SERVER, "    unimplemented!()", "unimplemented!");
-        assert_breach(SERVER, "#[ignore = \"slow\"]", "#[ignore");
+        assert_violation(SERVER, "// TODO later", "TODO");
+        assert_violation(SERVER, "// FIXME later", "FIXME");
+        assert_violation(SERVER, "    todo!()", "todo!");
+        assert_violation(SERVER, "    unimplemented!()", "unimplemented!");
+        assert_violation(SERVER, "#[ignore = \"slow\"]", "#[ignore");
+    }
+
+    #[test]
+    fn placeholder_comments_are_refused() {
+        assert_violation(SERVER, "    /// Which.", "placeholder");
+        assert_violation(SERVER, "/// A queue. See the module's text.", "placeholder");
+        assert_accepted(SERVER, "/// Which replica applied the entry first.");
     }
 
     #[test]
     fn unwrap_and_sleep_are_for_tests() {
-        assert_breach(SERVER, "    a.unwrap();", "unwrap");
-        assert_breach(SERVER, "    std::thread::sleep(a);", "sleep");
-        assert_fine(SERVER, "    a.unwrap_or(b);");
-        assert_fine(SERVER, "#[cfg(test)]\nmod tests {\n    a.unwrap();\n}");
+        assert_violation(SERVER, "    a.unwrap();", "unwrap");
+        assert_violation(SERVER, "    std::thread::sleep(a);", "sleep");
+        assert_accepted(SERVER, "    a.unwrap_or(b);");
+        assert_accepted(SERVER, "#[cfg(test)]\nmod tests {\n    a.unwrap();\n}");
     }
 
     #[test]
-    fn the_outside_world_is_the_executors() {
-        assert_breach(NODE, "use std::time::Instant;", "clock");
-        assert_breach(NODE, "use std::{fmt, time::{Duration, SystemTime}};", "clock");
-        assert_breach(NODE, "use std::{\n    fmt,\n    thread,\n};", "threads");
-        assert_breach(NODE, "    let a = std::net::TcpStream::connect(b);", "sockets");
-        assert_breach(NODE, "use tokio::net::TcpStream;", "sockets");
-        assert_breach(NODE, "    tokio::time::sleep(a).await;", "clock");
-        assert_breach(
+    fn only_the_executor_may_be_nondeterministic() {
+        assert_violation(NODE, "use std::time::Instant;", "clock");
+        assert_violation(NODE, "use std::{fmt, time::{Duration, SystemTime}};", "clock");
+        assert_violation(NODE, "use std::{\n    fmt,\n    thread,\n};", "threads");
+        assert_violation(NODE, "    let a = std::net::TcpStream::connect(b);", "sockets");
+        assert_violation(NODE, "use tokio::net::TcpStream;", "sockets");
+        assert_violation(NODE, "    tokio::time::sleep(a).await;", "clock");
+        assert_violation(
             "crates/5-services/synod-client/src/kv.rs",
             "use tonic::transport::Channel;",
             "sockets",
         );
-        assert_fine(
+        assert_accepted(
             "crates/5-services/synod-client/src/remote/mod.rs",
             "use tonic::transport::Channel;",
         );
-        assert_breach(NODE, "use std::fs::File;", "files");
-        assert_breach(NODE, "    let a = rand::random();", "dice");
-        assert_breach(NODE, "    let a = fastrand::Rng::new();", "dice");
-        assert_fine(NODE, "use std::time::Duration;\nuse synod_base::Instant;");
-        assert_fine(NODE, "    let a = fastrand::Rng::with_seed(1);");
-        assert_fine(NODE, "// std::fs is not for us");
-        assert_fine(SERVER, "use std::fs::File;");
-        assert_fine("crates/1-base/synod-base/src/disk/real.rs", "use std::fs::File;");
+        assert_violation(NODE, "use std::fs::File;", "files");
+        assert_violation(NODE, "    let a = rand::random();", "randomness");
+        assert_violation(NODE, "    let a = fastrand::Rng::new();", "randomness");
+        assert_accepted(NODE, "use std::time::Duration;\nuse synod_base::Instant;");
+        assert_accepted(NODE, "    let a = fastrand::Rng::with_seed(1);");
+        assert_accepted(NODE, "// std::fs is not for us");
+        assert_accepted(SERVER, "use std::fs::File;");
+        assert_accepted("crates/1-base/synod-base/src/disk/real.rs", "use std::fs::File;");
     }
 }

@@ -23,7 +23,7 @@ pub struct Source {
     pub is_test: bool,
 }
 
-/// Reads every Rust file that git knows or would take.
+/// Reads every Rust file that git tracks or does not ignore.
 pub fn read_all(root: &Path) -> Result<Vec<Source>> {
     let list = ["ls-files", "-z", "--cached", "--others", "--exclude-standard", "--", "*.rs"];
     let listed = output(Command::new("git").args(list).current_dir(root))?;
@@ -42,6 +42,12 @@ pub fn read_all(root: &Path) -> Result<Vec<Source>> {
 }
 
 impl Source {
+    /// The directory of this module's children: `src/a` for both `src/a.rs` and `src/a/mod.rs`.
+    pub fn module(&self) -> &str {
+        let stem = self.path.trim_end_matches(".rs");
+        ["/mod", "/lib", "/main"].iter().find_map(|name| stem.strip_suffix(name)).unwrap_or(stem)
+    }
+
     /// The lines that are not tests, with their numbers from 1.
     pub fn product_lines(&self) -> impl Iterator<Item = (usize, &str)> {
         let end = if self.is_test { 0 } else { self.inline_tests().unwrap_or(usize::MAX) };
@@ -97,10 +103,8 @@ fn is_test_path(path: &str) -> bool {
 fn mark_declared_tests(files: &mut [Source]) {
     let mut stems = BTreeSet::new();
     for file in files.iter() {
-        let stem = file.path.trim_end_matches(".rs");
-        let owner = ["/mod", "/lib", "/main"].iter().find_map(|name| stem.strip_suffix(name));
         for name in file.declared_tests() {
-            stems.insert(format!("{}/{name}", owner.unwrap_or(stem)));
+            stems.insert(format!("{}/{name}", file.module()));
         }
     }
     for file in files.iter_mut() {
@@ -122,7 +126,7 @@ mod tests {
 
     #[test]
     fn an_inline_test_module_is_not_product_code() {
-        let text = "//! Plate.\nfn a() {}\n\n#[cfg(test)]\nmod tests {\n    fn b() {}\n}\n";
+        let text = "//! Header.\nfn a() {}\n\n#[cfg(test)]\nmod tests {\n    fn b() {}\n}\n";
         let file = source("crates/x/src/a.rs", text);
         assert_eq!(file.product_lines().last(), Some((3, "")));
         assert_eq!(file.code_lines(), 1);

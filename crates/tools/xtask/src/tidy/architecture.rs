@@ -1,12 +1,11 @@
-//! `ARCHITECTURE.md` as a map that is complete: every crate has a row that says what it must never know or
-//! do.
+//! Every crate has a row in the table of crate boundaries in `ARCHITECTURE.md`.
 
 /// The crates without such a row.
-pub fn breaches<'a>(architecture: &str, crates: impl Iterator<Item = &'a str>) -> Vec<String> {
-    crates.filter_map(|name| breach(architecture, name)).collect()
+pub fn violations<'a>(architecture: &str, crates: impl Iterator<Item = &'a str>) -> Vec<String> {
+    crates.filter_map(|name| violation(architecture, name)).collect()
 }
 
-fn breach(architecture: &str, name: &str) -> Option<String> {
+fn violation(architecture: &str, name: &str) -> Option<String> {
     let begin = format!("| `{name}` | ");
     let rows = architecture.split("| must never |").skip(1).flat_map(str::lines);
     let has_row =
@@ -19,12 +18,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_crate_has_a_row_with_its_border() {
+    fn every_crate_has_a_row_with_its_boundary() {
         let map =
             "| `c` | is else |\n\n| crate | must never |\n|---|---|\n| `a` | know b |\n| `b` | |\n";
-        assert_eq!(breaches(map, ["a"].into_iter()), [""; 0]);
+        assert_eq!(violations(map, ["a"].into_iter()), [""; 0]);
         for without in ["b", "c", "d"] {
-            assert!(breaches(map, [without].into_iter())[0].contains("add a row"), "{without}");
+            assert!(violations(map, [without].into_iter())[0].contains("add a row"), "{without}");
         }
     }
 }
