@@ -1,4 +1,4 @@
-//! Everything that can be asked about tables, as one type: so it travels, and so it is judged.
+//! All table requests as one type, which is the unit of transmission and authorization.
 
 use synod_base::wire;
 use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
@@ -7,10 +7,10 @@ use crate::catalog::SiteChange;
 use crate::overview::Overview;
 use crate::table::{Settings, Table};
 
-/// A request. `Create`, `Split` and `Merge` are answered when they have begun, and then go on by themselves.
+/// The argument of the gRPC method `Ask`. Each variant corresponds to a method of `Tables`. `Create`,
+/// `Split` and `Merge` return once started and continue in the background.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
-#[expect(missing_docs, reason = "each is the method of `Tables` of its name")]
 pub enum Ask {
     Txn { table: String, txn: Txn },
     Scan { table: String, span: Span, limit: u32 },
@@ -23,24 +23,21 @@ pub enum Ask {
     Overview,
 }
 
-/// Its answer.
+/// The response to an [`Ask`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Reply {
-    /// To whatever changes the catalog.
+    /// The response to every catalog change.
     Done,
-    /// To `Txn`.
     Txn(TxnResult),
-    /// To `Scan`.
     Page(Page),
-    /// To `Describe`.
+    /// The response to `Describe`.
     Table(Table),
-    /// To `Overview`.
     Overview(Overview),
 }
 
 impl Ask {
-    /// Whether it may be sent again, whatever became of it.
+    /// Whether the request is read-only, and so safe to resend after an unknown outcome.
     #[must_use]
     pub fn only_reads(&self) -> bool {
         match self {

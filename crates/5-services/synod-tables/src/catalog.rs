@@ -1,5 +1,5 @@
-//! The map of the cluster: which tables there are, and where their partitions belong. Every change is worked
-//! out here, on a copy; `router/records.rs` reads it from coordination and writes it back.
+//! The catalog of tables and the placement of their partitions. Changes are computed here on a copy;
+//! `router/records.rs` loads it from the coordination group and writes it back.
 
 use std::collections::BTreeMap;
 
@@ -7,94 +7,89 @@ use synod_base::{GroupId, NodeId, wire};
 use synod_request::Member;
 use synod_request::rows::{Key, Span};
 
-use crate::error::{TableError, demand};
+use crate::error::{TableError, ensure};
 use crate::placement::{Claim, Host, place};
 use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table};
 
-/// Where it lies among the keys of coordination.
+/// The prefix of the catalog's keys in the key-value store.
 pub const CATALOG_PREFIX: &str = "synod/tables/";
 
-/// Of all tables together.
+/// The limit on the partitions of all tables together.
 pub const MAX_PARTITIONS: usize = 4096;
 
 const MAX_REPLICAS: u32 = 7;
 const MAX_WEIGHT: u32 = 100;
 const MAX_NAME_BYTES: usize = 64;
 const MAX_SITES: usize = 1024;
-/// Groups whose end a member that is down has yet to hear of.
+/// The limit on retired groups whose removal some member has not acknowledged.
 const MAX_RETIRED: usize = 16 * MAX_PARTITIONS;
 
-/// See the module's text.
+/// All tables and the desired placement of their partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Catalog {
-    /// By name.
+    /// Sorted by name.
     pub tables: Vec<Table>,
-    /// What belongs to no table.
     pub ledger: Ledger,
 }
 
-/// What belongs to no table.
+/// The cluster-wide part of the catalog.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Ledger {
-    /// Groups and handovers take their numbers from here; none is used twice.
+    /// The last ID given to a group or handover. IDs are never reused.
     pub last_number: u32,
-    /// Those of which the operator has said something.
+    /// The nodes with non-default placement settings.
     pub sites: Vec<Site>,
-    /// Groups that are over, until every member has heard it. No other data is ever thrown away.
+    /// Groups to delete, kept until every member has acknowledged. No other data is ever deleted.
     pub retired: Vec<GroupId>,
-    /// Tables whose groups might still serve a router with an old copy: their names are not given out.
+    /// Removed tables whose groups might still serve a router with a stale cache. Their names are reserved.
     pub removed: Vec<Removed>,
 }
 
-/// A table that is gone from the catalog.
+/// The tombstone of a removed table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Removed {
-    /// Its name.
     pub name: String,
     /// One of its groups.
     pub group: GroupId,
-    /// So many members are a majority of none of them.
+    /// The largest number of members that cannot form a majority in any of its groups.
     pub minority: u32,
 }
 
-/// What the operator has said of a node, which need not have joined yet.
+/// The placement settings of a node, which need not have joined yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Site {
-    /// The node's.
+    /// The name of the node.
     pub name: String,
     /// Empty if none was named.
     pub zone: String,
     /// With 0 it takes no replicas.
     pub weight: u32,
-    /// This member is to give all away; a later one of its name is not.
+    /// The member being drained. A later member with the same name is not affected.
     pub drained: Option<NodeId>,
 }
 
-/// What is to be different of a site.
+/// An update to a [`Site`]. `None` leaves a field unchanged.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct SiteChange {
-    /// Its zone.
     pub zone: Option<String>,
-    /// Its weight.
     pub weight: Option<u32>,
-    /// Whether it is drained.
     pub drained: Option<bool>,
 }
 
 impl Catalog {
     /// The table of this name.
     pub fn table(&self, name: &str) -> Result<&Table, TableError> {
-        Ok(&self.tables[self.place_of(name)?])
+        Ok(&self.tables[self.index_of(name)?])
     }
 
-    /// What holds for a node of this name.
+    /// The placement settings of a node, or the defaults.
     #[must_use]
     pub fn site(&self, name: &str) -> Site {
         let plain = || Site { name: name.into(), zone: String::new(), weight: 1, drained: None };
         self.ledger.sites.iter().find(|site| site.name == name).cloned().unwrap_or_else(plain)
     }
 
-    /// Those members that take replicas: all that have ever started, unless the operator has said otherwise.
+    /// The members that accept replicas: all that have ever started, unless drained or of weight 0.
     #[must_use]
     pub fn hosts(&self, members: &[Member]) -> Vec<Host> {
         let host = |member: &Member| {
@@ -107,7 +102,7 @@ impl Catalog {
         hosts
     }
 
-    /// Of every partition.
+    /// The placement request of every partition.
     #[must_use]
     pub fn claims(&self) -> Vec<Claim> {
         let all = self.tables.iter().flat_map(|table| {
@@ -119,7 +114,8 @@ impl Catalog {
         all.collect()
     }
 
-    /// Says anew where partitions belong. Those that are being founded stay: all founders must be told alike.
+    /// Recomputes the placement. Partitions being bootstrapped stay, because all their initial replicas
+    /// must get the same voter list.
     pub fn rebalance(&mut self, members: &[Member]) {
         let mut claims = self.claims();
         place(&self.hosts(members), &mut claims);
@@ -130,7 +126,7 @@ impl Catalog {
         }
     }
 
-    /// Changes what holds for a node of this name.
+    /// Validates and applies an update to a node's placement settings.
     pub fn change_site(
         &mut self,
         name: &str,
@@ -142,15 +138,15 @@ impl Catalog {
         site.weight = change.weight.unwrap_or(site.weight);
         if let Some(is_drained) = change.drained {
             let named: Vec<_> = members.iter().filter(|member| member.name == name).collect();
-            demand(named.len() == 1, || {
+            ensure(named.len() == 1, || {
                 format!("expected exactly one member named {name:?}, found {}", named.len())
             })?;
             site.drained = is_drained.then_some(named[0].id);
         }
-        demand((1..=255).contains(&name.len()), || {
+        ensure((1..=255).contains(&name.len()), || {
             "a node name must be 1 to 255 bytes long".into()
         })?;
-        demand(site.weight <= MAX_WEIGHT, || {
+        ensure(site.weight <= MAX_WEIGHT, || {
             format!("the weight must be between 0 and {MAX_WEIGHT}")
         })?;
         if !site.zone.is_empty() {
@@ -161,8 +157,8 @@ impl Catalog {
             self.ledger.sites.push(site);
         }
         let is_few = self.ledger.sites.len() <= MAX_SITES;
-        demand(is_few, || format!("at most {MAX_SITES} nodes can have a zone or a weight"))?;
-        demand(!self.hosts(members).is_empty(), || "no node would be left to store the data".into())
+        ensure(is_few, || format!("at most {MAX_SITES} nodes can have a zone or a weight"))?;
+        ensure(!self.hosts(members).is_empty(), || "no node would be left to store the data".into())
     }
 
     pub(crate) fn create(
@@ -172,7 +168,7 @@ impl Catalog {
         members: &[Member],
     ) -> Result<(), TableError> {
         check_name("table", name)?;
-        let Err(place) = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)) else {
+        let Err(index) = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)) else {
             return Err(TableError::Exists(name.into()));
         };
         if self.ledger.removed.iter().any(|removed| removed.name == name) {
@@ -185,37 +181,37 @@ impl Catalog {
         let count = match settings.scheme {
             Scheme::Hash(count) | Scheme::Modulo(count) => count,
             Scheme::Slots(count) => {
-                demand(name == REDIS_TABLE, || {
+                ensure(name == REDIS_TABLE, || {
                     format!("only the table {REDIS_TABLE} can be partitioned by slots")
                 })?;
                 count
             }
             Scheme::Range(when) => {
-                let is_sane = when.bytes > 0 && when.rate > 0;
-                demand(is_sane, || {
+                let is_valid = when.bytes > 0 && when.rate > 0;
+                ensure(is_valid, || {
                     "the size and rate thresholds for splitting a range must be at least 1".into()
                 })?;
                 1
             }
         };
-        demand(count > 0, || "a table must have at least one partition".into())?;
-        let is_sane = (1..=MAX_REPLICAS).contains(&settings.replicas);
-        demand(is_sane, || format!("a partition must have 1 to {MAX_REPLICAS} replicas"))?;
+        ensure(count > 0, || "a table must have at least one partition".into())?;
+        let is_valid = (1..=MAX_REPLICAS).contains(&settings.replicas);
+        ensure(is_valid, || format!("a partition must have 1 to {MAX_REPLICAS} replicas"))?;
         let partitions = self.new_partitions(count as usize, settings, members)?;
         let name = name.to_owned();
         let table = Table { name, settings, is_founded: false, partitions, handover: None };
-        self.tables.insert(place, table);
+        self.tables.insert(index, table);
         Ok(())
     }
 
-    /// The table that has this group serves.
-    pub(crate) fn founded(&mut self, group: GroupId) {
+    /// Marks the table whose first partition is `group` as serving.
+    pub(crate) fn mark_bootstrapped(&mut self, group: GroupId) {
         let own = self.tables.iter_mut().filter(|table| table.partitions[0].group == group);
         own.for_each(|table| table.is_founded = true);
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Result<(), TableError> {
-        let table = self.tables.remove(self.place_of(name)?);
+        let table = self.tables.remove(self.index_of(name)?);
         let fewest = table.all_partitions().map(|partition| partition.nodes.len()).min();
         let (group, minority) = (table.partitions[0].group, fewest.unwrap_or(0) as u32 / 2);
         self.ledger.removed.push(Removed { name: name.into(), group, minority });
@@ -223,51 +219,51 @@ impl Catalog {
         Ok(())
     }
 
-    /// Begins to make a range that starts at this key.
+    /// Starts a split that creates a range beginning at `at`.
     pub(crate) fn split(
         &mut self,
         name: &str,
         at: &Key,
         is_pinned: bool,
     ) -> Result<(), TableError> {
-        let (place, range) = self.range_to_change(name, at)?;
-        let table = &mut self.tables[place];
+        let (index, range) = self.range_to_change(name, at)?;
+        let table = &mut self.tables[index];
         if table.partitions[range].from == *at {
             table.partitions[range].is_pinned |= is_pinned;
             return Ok(());
         }
-        // On the giver's nodes, of which a majority is known to work; rebalancing moves it later.
+        // Use the source's nodes, where a majority is known to be up. Rebalancing moves it later.
         let Partition { group: giver, nodes, .. } = table.partitions[range].clone();
         let span = Span { from: at.clone(), ..table.span(range) };
-        self.check_room(1)?;
+        self.check_capacity(1)?;
         let group = GroupId(self.next_number());
         let taker = Partition { group, nodes, from: at.clone(), is_pinned };
         let number = u64::from(self.next_number());
-        self.tables[place].handover = Some(Handover { number, span, giver, taker });
+        self.tables[index].handover = Some(Handover { number, span, giver, taker });
         Ok(())
     }
 
-    /// Begins to join the range that starts at this key to the one before.
+    /// Starts merging the range that begins at `at` into its predecessor.
     pub(crate) fn merge(&mut self, name: &str, at: &Key) -> Result<(), TableError> {
-        let (place, range) = self.range_to_change(name, at)?;
+        let (index, range) = self.range_to_change(name, at)?;
         let number = u64::from(self.next_number());
-        let table = &mut self.tables[place];
+        let table = &mut self.tables[index];
         let is_border = table.partitions[range].from == *at;
-        demand(is_border, || format!("no range of table {name} starts at {:?}", at.to_string()))?;
+        ensure(is_border, || format!("no range of table {name} starts at {:?}", at.to_string()))?;
         let (giver, taker) = (table.partitions[range].group, table.partitions[range - 1].clone());
         table.handover = Some(Handover { number, span: table.span(range), giver, taker });
         Ok(())
     }
 
-    pub(crate) fn handed_over(&mut self, number: u64) {
-        let done = self.tables.iter_mut().find_map(|table| table.switch(number));
+    pub(crate) fn complete_handover(&mut self, number: u64) {
+        let done = self.tables.iter_mut().find_map(|table| table.apply_handover(number));
         self.ledger.retired.extend(done.filter(|done| !done.is_split()).map(|done| done.giver));
     }
 
     fn range_to_change(&self, name: &str, at: &Key) -> Result<(usize, usize), TableError> {
         let table = self.table(name)?;
         let is_by_range = matches!(table.settings.scheme, Scheme::Range(_));
-        demand(is_by_range, || {
+        ensure(is_by_range, || {
             format!("table {name} is not partitioned by range: its partitions are fixed")
         })?;
         if !table.is_settled() {
@@ -275,7 +271,7 @@ impl Catalog {
                 "table {name} is being created, split or merged"
             )));
         }
-        Ok((self.place_of(name)?, table.locate(at)?))
+        Ok((self.index_of(name)?, table.locate(at)?))
     }
 
     fn new_partitions(
@@ -286,7 +282,7 @@ impl Catalog {
     ) -> Result<Vec<Partition>, TableError> {
         let (hosts, mut claims) = (self.hosts(members), self.claims());
         let old = claims.len();
-        self.check_room(count)?;
+        self.check_capacity(count)?;
         if hosts.is_empty() {
             return Err(TableError::Unavailable("no node is available to host replicas".into()));
         }
@@ -299,28 +295,28 @@ impl Catalog {
         Ok(claims.drain(old..).map(new).collect())
     }
 
-    fn check_room(&self, count: usize) -> Result<(), TableError> {
+    fn check_capacity(&self, count: usize) -> Result<(), TableError> {
         let old = self.tables.iter().flat_map(Table::all_partitions).count();
-        demand(old + count <= MAX_PARTITIONS, || {
+        ensure(old + count <= MAX_PARTITIONS, || {
             format!(
                 "the cluster would exceed the limit of {MAX_PARTITIONS} partitions; it already \
                  has {old}"
             )
         })?;
-        demand(self.ledger.retired.len() <= MAX_RETIRED, || {
+        ensure(self.ledger.retired.len() <= MAX_RETIRED, || {
             "a member that is down has too many pending partition removals; start or remove that \
              member"
                 .into()
         })
     }
 
-    /// 1 is the group of coordination.
+    /// Starts at 2, because group 1 is the coordination group.
     fn next_number(&mut self) -> u32 {
         self.ledger.last_number = self.ledger.last_number.max(1) + 1;
         self.ledger.last_number
     }
 
-    fn place_of(&self, name: &str) -> Result<usize, TableError> {
+    fn index_of(&self, name: &str) -> Result<usize, TableError> {
         let found = self.tables.binary_search_by(|table| table.name.as_str().cmp(name));
         found.map_err(|_| TableError::NoSuchTable(name.into()))
     }
@@ -328,7 +324,7 @@ impl Catalog {
 
 pub(crate) fn check_name(of: &str, name: &str) -> Result<(), TableError> {
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-    demand(is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()), || {
+    ensure(is_plain && (1..=MAX_NAME_BYTES).contains(&name.len()), || {
         format!("a {of} name must be 1 to {MAX_NAME_BYTES} characters from a-z, A-Z, 0-9, - and _")
     })
 }

@@ -1,4 +1,4 @@
-//! [`Tables`]: what a program does with tables, in its own process or on a cluster.
+//! [`Tables`]: the client interface for tables, embedded or remote.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::table::{Settings, Table};
 
 type Result<T> = std::result::Result<T, TableError>;
 
-/// Rows, strictly serializable. No implementation repeats a write whose outcome is unknown. Its methods are
-/// named apart from those of `Kv`, since one client is both.
+/// Strictly serializable access to rows. No implementation resends a write whose outcome is unknown. The
+/// method names differ from those of `Kv`, because one client implements both.
 pub trait Tables: Clone + Send + Sync + 'static {
-    /// What all other methods come to.
+    /// Sends a request. All other methods are built on this one.
     fn ask(&self, ask: Ask) -> impl Future<Output = Result<Reply>> + Send;
 
     /// The value of a row.
@@ -25,8 +25,8 @@ pub trait Tables: Clone + Send + Sync + 'static {
         table: &str,
         key: impl Into<Key>,
     ) -> impl Future<Output = Result<Option<Bytes>>> + Send {
-        let asked = self.transact(table, Txn::default().get(key));
-        async { Ok(asked.await?.values.pop().flatten()) }
+        let result = self.transact(table, Txn::default().get(key));
+        async { Ok(result.await?.values.pop().flatten()) }
     }
 
     /// Writes a row.
@@ -36,8 +36,8 @@ pub trait Tables: Clone + Send + Sync + 'static {
         key: impl Into<Key>,
         value: impl Into<Bytes>,
     ) -> impl Future<Output = Result<()>> + Send {
-        let asked = self.transact(table, Txn::default().put(key, value));
-        async { asked.await.map(drop) }
+        let result = self.transact(table, Txn::default().put(key, value));
+        async { result.await.map(drop) }
     }
 
     /// Deletes a row, if it is there.
@@ -46,11 +46,11 @@ pub trait Tables: Clone + Send + Sync + 'static {
         table: &str,
         key: impl Into<Key>,
     ) -> impl Future<Output = Result<()>> + Send {
-        let asked = self.transact(table, Txn::default().delete(key));
-        async { asked.await.map(drop) }
+        let result = self.transact(table, Txn::default().delete(key));
+        async { result.await.map(drop) }
     }
 
-    /// Does a transaction, all of it or nothing.
+    /// Runs a transaction atomically.
     fn transact(&self, table: &str, txn: Txn) -> impl Future<Output = Result<TxnResult>> + Send {
         async move {
             match self.ask(Ask::Txn { table: table.into(), txn }).await? {
@@ -60,8 +60,8 @@ pub trait Tables: Clone + Send + Sync + 'static {
         }
     }
 
-    /// The first rows of a span, in order: at most `limit`, perhaps fewer although [`Page::next`] says that
-    /// there are more. Each partition is read at a moment of its own.
+    /// Returns the first rows of a span in key order: at most `limit`, and possibly fewer even if
+    /// [`Page::next`] is set. A scan is not a snapshot across partitions.
     fn scan(
         &self,
         table: &str,
@@ -82,7 +82,7 @@ pub trait Tables: Clone + Send + Sync + 'static {
         table: &str,
         settings: impl Into<Settings>,
     ) -> impl Future<Output = Result<Table>> + Send {
-        see_through(self, table, Ask::Create { table: table.into(), settings: settings.into() })
+        start_and_wait(self, table, Ask::Create { table: table.into(), settings: settings.into() })
     }
 
     /// Removes a table with all its rows.
@@ -90,7 +90,7 @@ pub trait Tables: Clone + Send + Sync + 'static {
         async move { self.ask(Ask::Remove { table: table.into() }).await.map(drop) }
     }
 
-    /// Its settings and partitions.
+    /// Returns a table's settings and partitions.
     fn describe_table(&self, table: &str) -> impl Future<Output = Result<Table>> + Send {
         async move {
             match self.ask(Ask::Describe { table: table.into() }).await? {
@@ -100,14 +100,14 @@ pub trait Tables: Clone + Send + Sync + 'static {
         }
     }
 
-    /// Lets a range begin at this key until it is merged by hand, and waits for that.
+    /// Splits a range at this key and waits for completion. Only a manual merge removes the boundary.
     fn split(&self, table: &str, at: impl Into<Key>) -> impl Future<Output = Result<Table>> + Send {
-        see_through(self, table, Ask::Split { table: table.into(), at: at.into() })
+        start_and_wait(self, table, Ask::Split { table: table.into(), at: at.into() })
     }
 
-    /// Joins the range that begins at this key to the one before, and waits for that.
+    /// Merges the range that begins at this key into its predecessor and waits for completion.
     fn merge(&self, table: &str, at: impl Into<Key>) -> impl Future<Output = Result<Table>> + Send {
-        see_through(self, table, Ask::Merge { table: table.into(), at: at.into() })
+        start_and_wait(self, table, Ask::Merge { table: table.into(), at: at.into() })
     }
 
     /// Gives a node a zone or a weight, or drains it. Partitions then move by themselves.
@@ -119,7 +119,7 @@ pub trait Tables: Clone + Send + Sync + 'static {
         async move { self.ask(Ask::ChangeSite { node: node.into(), change }).await.map(drop) }
     }
 
-    /// All tables, and what each node has of them.
+    /// Returns the catalog and the state of every node's replicas.
     fn overview(&self) -> impl Future<Output = Result<Overview>> + Send {
         async {
             match self.ask(Ask::Overview).await? {
@@ -130,15 +130,15 @@ pub trait Tables: Clone + Send + Sync + 'static {
     }
 }
 
-/// Begins something, and waits until the catalog shows it done.
-async fn see_through(tables: &impl Tables, name: &str, ask: Ask) -> Result<Table> {
+/// Starts an operation and polls the catalog until it has finished.
+async fn start_and_wait(tables: &impl Tables, name: &str, ask: Ask) -> Result<Table> {
     tables.ask(ask).await?;
-    let (began, mut first) = (tokio::time::Instant::now(), None);
-    while began.elapsed() < PATIENCE {
+    let (started_at, mut first) = (tokio::time::Instant::now(), None);
+    while started_at.elapsed() < COMPLETION_TIMEOUT {
         match tables.describe_table(name).await {
             Ok(table) => {
                 let now = table.handover.as_ref().map(|handover| handover.number);
-                // Another one may follow it at once.
+                // Another handover may start right after this one.
                 if table.is_settled() || *first.get_or_insert(now) != now {
                     return Ok(table);
                 }
@@ -150,12 +150,12 @@ async fn see_through(tables: &impl Tables, name: &str, ask: Ask) -> Result<Table
                 )));
             }
         }
-        tokio::time::sleep(LEAST_PAUSE + began.elapsed() / 10).await;
+        tokio::time::sleep(MIN_BACKOFF + started_at.elapsed() / 10).await;
     }
     Err(TableError::Unknown(
         "the operation started and will continue when the table's nodes are up".into(),
     ))
 }
 
-const PATIENCE: Duration = Duration::from_secs(120);
-const LEAST_PAUSE: Duration = Duration::from_millis(10);
+const COMPLETION_TIMEOUT: Duration = Duration::from_secs(120);
+const MIN_BACKOFF: Duration = Duration::from_millis(10);

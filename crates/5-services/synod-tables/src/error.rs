@@ -1,11 +1,11 @@
-//! Why something was not done with a table.
+//! The errors of table operations.
 
 use synod_base::wire;
 use synod_client::ClientError;
 use synod_request::{Happened, RequestError};
 use thiserror::Error;
 
-/// Only after `Unknown` may it have happened.
+/// A failed table request. It may have been applied only in the case of `Unknown`.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum TableError {
@@ -24,10 +24,10 @@ pub enum TableError {
          transactions"
     )]
     CrossPartition(String),
-    /// Say who you are, or ask for the right.
+    /// Authenticate, or obtain the permission.
     #[error("{0}")]
     Forbidden(String),
-    /// Make room.
+    /// Free disk space or raise the quota.
     #[error("out of space: a disk is full, or the key-value store has exceeded its quota")]
     NoRoom,
     /// Try again.
@@ -45,9 +45,9 @@ impl TableError {
         if matches!(self, TableError::Unknown(_)) { Happened::Unknown } else { Happened::No }
     }
 
-    /// The same, of something that has changed nothing whatever became of it.
+    /// Turns `Unknown` into `Unavailable`, for an operation without side effects.
     #[must_use]
-    pub fn harmless(self) -> Self {
+    pub fn into_retryable(self) -> Self {
         match self {
             TableError::Unknown(why) => TableError::Unavailable(why),
             other => other,
@@ -65,19 +65,19 @@ impl TableError {
 
 impl From<ClientError> for TableError {
     fn from(error: ClientError) -> Self {
-        let words = error.to_string();
+        let message = error.to_string();
         match error {
-            ClientError::Request(RequestError::Forbidden(_)) => TableError::Forbidden(words),
+            ClientError::Request(RequestError::Forbidden(_)) => TableError::Forbidden(message),
             ClientError::Request(RequestError::DiskFull) => TableError::NoRoom,
-            _ if error.happened() == Happened::Unknown => TableError::Unknown(words),
-            _ => TableError::Unavailable(words),
+            _ if error.happened() == Happened::Unknown => TableError::Unknown(message),
+            _ => TableError::Unavailable(message),
         }
     }
 }
 
-/// Refuses with these words unless it holds.
-pub(crate) fn demand(holds: bool, words: impl FnOnce() -> String) -> Result<(), TableError> {
-    if holds { Ok(()) } else { Err(TableError::Invalid(words())) }
+/// Fails with `Invalid` unless the condition holds.
+pub(crate) fn ensure(holds: bool, message: impl FnOnce() -> String) -> Result<(), TableError> {
+    if holds { Ok(()) } else { Err(TableError::Invalid(message())) }
 }
 
 wire!(enum TableError {

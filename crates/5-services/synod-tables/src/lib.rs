@@ -1,16 +1,17 @@
-//! Tables: rows under keys, spread over partitions, each a group of replicas on some of the nodes.
+//! Partitioned tables. Each partition is a Raft group with replicas on some of the nodes.
 //!
-//! [`Tables`] is what a program uses. On a node a [`Router`] does the work, by the [`Catalog`] that
-//! coordination holds; [`keep`] makes the cluster look as the catalog says, and [`placement`] says where
-//! partitions belong.
+//! Programs use [`Tables`]. On a node, a [`Router`] executes requests using the [`Catalog`], which the
+//! coordination group stores. [`reconcile`] drives the cluster toward the catalog, and [`placement`]
+//! assigns replicas to nodes.
 
 mod ask;
 mod catalog;
 mod client;
+mod deprecated;
 mod error;
-mod keeper;
 mod overview;
 pub mod placement;
+mod reconciler;
 mod remote;
 pub mod ring;
 mod router;
@@ -19,9 +20,11 @@ mod table;
 pub use ask::{Ask, Reply};
 pub use catalog::{CATALOG_PREFIX, Catalog, Ledger, MAX_PARTITIONS, Removed, Site, SiteChange};
 pub use client::Tables;
+#[allow(deprecated, reason = "released names")]
+pub use deprecated::{Standing, keep};
 pub use error::TableError;
-pub use keeper::keep;
-pub use overview::{Move, Overview, Standing};
+pub use overview::{GroupStatus, Move, Overview};
+pub use reconciler::reconcile;
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use router::Router;
 pub use synod_base::GroupId;

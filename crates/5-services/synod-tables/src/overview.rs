@@ -1,4 +1,4 @@
-//! The catalog beside what the nodes say they have.
+//! The desired state in the catalog, together with the state that the nodes report.
 
 use std::collections::BTreeMap;
 
@@ -9,45 +9,42 @@ use synod_request::rows::Summary;
 
 use crate::catalog::Catalog;
 
-/// One look at the cluster.
+/// The desired and the observed state of all tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Overview {
-    /// How it should be.
+    /// The desired state.
     pub catalog: Catalog,
-    /// By id.
+    /// Sorted by ID.
     pub members: Vec<Member>,
-    /// Of those that have answered. Nobody is asked before there is a table.
+    /// The reports of the nodes that responded. Empty until a table exists.
     pub surveys: Vec<(NodeId, Survey)>,
 }
 
-/// A group, as its leader sees it, or else the replica that has come furthest.
+/// The state of a group as reported by its leader, or else by its most advanced replica.
 #[derive(Clone, Copy, Debug)]
-pub struct Standing<'a> {
-    /// Whose word it is.
+pub struct GroupStatus<'a> {
+    /// The node that sent the report.
     pub node: NodeId,
-    /// What it says.
     pub report: &'a Report,
 }
 
-/// A partition that is not where it belongs.
+/// A pending change to the replicas of a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Move {
-    /// Of which table.
     pub table: String,
-    /// Its place in that.
+    /// The index in the table's partitions.
     pub partition: usize,
-    /// Its group.
     pub group: GroupId,
-    /// Who gives a replica up.
+    /// The nodes that lose a replica.
     pub from: Vec<NodeId>,
-    /// Who gets one.
+    /// The nodes that gain a replica.
     pub to: Vec<NodeId>,
-    /// Of its rows.
+    /// The size of the partition's rows.
     pub bytes: u64,
 }
 
-impl Standing<'_> {
-    /// What its rows amount to.
+impl GroupStatus<'_> {
+    /// The partition's row count, size and open transactions.
     #[must_use]
     pub fn summary(&self) -> Summary {
         Summary::from_bytes(self.report.summary.clone()).unwrap_or_default()
@@ -60,17 +57,17 @@ impl Standing<'_> {
 }
 
 impl Overview {
-    /// Of every group of which a replica has answered.
+    /// The status of every group for which a replica has responded.
     #[must_use]
-    pub fn standings(&self) -> BTreeMap<GroupId, Standing<'_>> {
+    pub fn group_statuses(&self) -> BTreeMap<GroupId, GroupStatus<'_>> {
         let rank = |report: &Report| (report.applied.term, report.leads, report.applied.index);
         let mut best = BTreeMap::new();
         for (node, survey) in &self.surveys {
             for report in &survey.replicas {
-                let standing = Standing { node: *node, report };
-                let known = best.entry(report.group).or_insert(standing);
+                let status = GroupStatus { node: *node, report };
+                let known = best.entry(report.group).or_insert(status);
                 if rank(report) > rank(known.report) {
-                    *known = standing;
+                    *known = status;
                 }
             }
         }
@@ -83,31 +80,31 @@ impl Overview {
         self.surveys.iter().find(|(id, _)| *id == node).map(|(_, survey)| survey)
     }
 
-    /// The name of a member; the id of one that has none, or is none any more.
+    /// The name of a member, or its ID if it is unnamed or removed.
     #[must_use]
     pub fn name(&self, node: NodeId) -> String {
         let named = self.members.iter().find(|m| m.id == node && !m.name.is_empty());
         named.map_or_else(|| node.to_string(), |member| member.name.clone())
     }
 
-    /// What has yet to move. To see what would, change members or sites first.
+    /// The pending moves. For a dry run, change the members or sites first.
     #[must_use]
     pub fn moves(&self) -> Vec<Move> {
         let mut planned = self.catalog.clone();
         planned.rebalance(&self.members);
-        let (standings, mut moves) = (self.standings(), Vec::new());
+        let (group_statuses, mut moves) = (self.group_statuses(), Vec::new());
         for (table, planned) in self.catalog.tables.iter().zip(&planned.tables) {
             for (partition, (old, new)) in
                 table.partitions.iter().zip(&planned.partitions).enumerate()
             {
-                let standing = standings.get(&old.group);
-                let voters = standing.map_or(&old.nodes, |standing| &standing.report.voters);
-                let mut from = standing.map_or(old.nodes.clone(), |s| s.members().collect());
+                let status = group_statuses.get(&old.group);
+                let voters = status.map_or(&old.nodes, |status| &status.report.voters);
+                let mut from = status.map_or(old.nodes.clone(), |s| s.members().collect());
                 from.retain(|node| !new.nodes.contains(node));
                 let to: Vec<_> =
                     new.nodes.iter().copied().filter(|n| !voters.contains(n)).collect();
                 if !from.is_empty() || !to.is_empty() {
-                    let bytes = standing.map_or(0, |standing| standing.summary().bytes);
+                    let bytes = status.map_or(0, |status| status.summary().bytes);
                     let (table, group) = (table.name.clone(), old.group);
                     moves.push(Move { table, partition, group, from, to, bytes });
                 }
@@ -116,13 +113,14 @@ impl Overview {
         moves
     }
 
-    /// How many partitions a node has, is counted on for, or is to get. With none it may be taken away.
+    /// The number of partitions that a node stores, is a member of, or is assigned. At 0 it can be removed.
     #[must_use]
     pub fn held_by(&self, node: NodeId) -> usize {
         let planned = self.catalog.claims().into_iter().filter(|claim| claim.nodes.contains(&node));
         let mut groups: Vec<GroupId> = planned.map(|claim| claim.group).collect();
-        let counted = self.standings().into_values().filter(|s| s.members().any(|id| id == node));
-        groups.extend(counted.map(|standing| standing.report.group));
+        let counted =
+            self.group_statuses().into_values().filter(|s| s.members().any(|id| id == node));
+        groups.extend(counted.map(|status| status.report.group));
         groups.extend(self.survey(node).iter().flat_map(|own| &own.replicas).map(|r| r.group));
         groups.sort_unstable();
         groups.dedup();

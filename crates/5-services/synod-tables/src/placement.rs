@@ -1,38 +1,35 @@
-//! Where replicas belong: consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2018).
+//! Replica placement by consistent hashing with bounded loads (Mirrokni, Thorup, Zadimoghaddam, 2018).
 //!
-//! A replica goes to the first node on the ring that is in a zone with the fewest of its partition and is
-//! under its bound. Unlike in the paper, what is placed stays: placing all anew would let overflow ripple
-//! between old nodes. A node under its share takes, from the fullest, the partitions that meet it soonest on
-//! the ring. Zones come before shares.
+//! A replica goes to the first node on the ring that is under its bound and in a zone with the fewest
+//! replicas of its partition. Unlike in the paper, placement is incremental: recomputing it would cascade
+//! overflow between existing nodes. A node under its share takes from the fullest node the partitions
+//! nearest to it on the ring. Zone diversity has priority over balance.
 
 use synod_base::{GroupId, NodeId};
 
 use crate::ring::{POINTS_PER_WEIGHT, Ring, position_of};
 
-/// By this part of its share a node may have more.
+/// The fraction by which a node may exceed its share.
 pub const EPSILON: f64 = 0.1;
 
 /// A node that takes replicas.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Host {
-    /// Its id.
     pub id: NodeId,
-    /// Its name.
     pub name: String,
-    /// Nodes without one are a zone together.
+    /// All nodes with an empty zone count as one zone.
     pub zone: String,
     /// At least 1.
     pub weight: u32,
 }
 
-/// A partition that wants places.
+/// The placement request of a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Claim {
-    /// Its group.
     pub group: GroupId,
-    /// How many.
+    /// The desired replica count.
     pub replicas: usize,
-    /// Those it has; the first is to lead.
+    /// The assigned nodes, preferred leader first.
     pub nodes: Vec<NodeId>,
 }
 
@@ -64,68 +61,68 @@ pub fn shares(hosts: &[Host], claims: &[Claim]) -> Vec<f64> {
     shares
 }
 
-/// Gives each claim its nodes, with few changes. A second call changes nothing; nor does one without hosts.
+/// Assigns nodes to each claim with few moves. Idempotent, and does nothing without hosts.
 pub fn place(hosts: &[Host], claims: &mut [Claim]) {
     if hosts.is_empty() || claims.is_empty() {
         return;
     }
-    let mut board = Board::new(hosts, claims);
+    let mut assignment = Assignment::new(hosts, claims);
     for (number, claim) in claims.iter().enumerate() {
-        board.fill(number, claim.replicas.min(hosts.len()));
+        assignment.fill(number, claim.replicas.min(hosts.len()));
     }
-    // What must travel anyway is levelled first.
-    while board.level(|claim, host| !claims[claim].nodes.contains(&hosts[host].id)) {}
-    while board.level(|_, _| true) {}
-    board.level_leaders();
-    for (claim, seats) in claims.iter_mut().zip(board.seats) {
-        claim.nodes = seats.into_iter().map(|host| hosts[host].id).collect();
+    // First balance with the replicas that have to move anyway.
+    while assignment.balance_one(|claim, host| !claims[claim].nodes.contains(&hosts[host].id)) {}
+    while assignment.balance_one(|_, _| true) {}
+    assignment.balance_leaders();
+    for (claim, replicas) in claims.iter_mut().zip(assignment.replicas) {
+        claim.nodes = replicas.into_iter().map(|host| hosts[host].id).collect();
     }
 }
 
-/// Hosts and claims are known by their places in their lists.
-struct Board<'a> {
+/// A placement in progress. Hosts and claims are identified by index.
+struct Assignment<'a> {
     hosts: &'a [Host],
     shares: Vec<f64>,
     loads: Vec<usize>,
-    /// For each claim: the hosts that it has, and all in the order of the ring.
-    seats: Vec<Vec<usize>>,
+    /// The assigned hosts of each claim. `walks` lists all hosts in ring order for each claim.
+    replicas: Vec<Vec<usize>>,
     walks: Vec<Vec<usize>>,
-    /// For each host: all claims, those first that meet it soonest.
+    /// For each host, all claims, nearest on the ring first.
     nearest: Vec<Vec<usize>>,
 }
 
-impl<'a> Board<'a> {
+impl<'a> Assignment<'a> {
     fn new(hosts: &'a [Host], claims: &[Claim]) -> Self {
         let ring = ring_of(hosts);
         let known = |id: &NodeId| hosts.iter().position(|host| host.id == *id);
-        let seats: Vec<Vec<usize>> =
+        let replicas: Vec<Vec<usize>> =
             claims.iter().map(|claim| claim.nodes.iter().filter_map(known).collect()).collect();
         let walks: Vec<Vec<usize>> =
             claims.iter().map(|claim| ring.walk(position_of(claim.group)).collect()).collect();
         let mut loads = vec![0; hosts.len()];
-        seats.iter().flatten().for_each(|host| loads[*host] += 1);
+        replicas.iter().flatten().for_each(|host| loads[*host] += 1);
         let mut round: Vec<usize> = (0..claims.len()).collect();
         round.sort_by_cached_key(|claim| position_of(claims[*claim].group));
         let mut nearest = vec![Vec::new(); hosts.len()];
         for (rank, claim) in (0..hosts.len()).flat_map(|r| round.iter().map(move |c| (r, *c))) {
             nearest[walks[claim][rank]].push(claim);
         }
-        Board { hosts, shares: shares(hosts, claims), loads, seats, walks, nearest }
+        Assignment { hosts, shares: shares(hosts, claims), loads, replicas, walks, nearest }
     }
 
     /// Adds what a claim lacks, and spreads it over the zones.
     fn fill(&mut self, claim: usize, wanted: usize) {
         while let Some(best) = self.best_free(claim) {
-            let crowded = self.seats[claim].iter().copied();
+            let crowded = self.replicas[claim].iter().copied();
             let crowded =
                 crowded.max_by_key(|host| (self.in_zone(claim, *host), self.loads[*host]));
-            if self.seats[claim].len() < wanted {
-                self.seats[claim].push(best);
+            if self.replicas[claim].len() < wanted {
+                self.replicas[claim].push(best);
                 self.loads[best] += 1;
             } else if let Some(crowded) = crowded
                 && self.in_zone(claim, crowded) > self.in_zone(claim, best) + 1
             {
-                self.shift(claim, crowded, best);
+                self.move_replica(claim, crowded, best);
             } else {
                 return;
             }
@@ -133,7 +130,7 @@ impl<'a> Board<'a> {
     }
 
     fn best_free(&self, claim: usize) -> Option<usize> {
-        let free = self.walks[claim].iter().copied().filter(|h| !self.seats[claim].contains(h));
+        let free = self.walks[claim].iter().copied().filter(|h| !self.replicas[claim].contains(h));
         let excess = |host: usize| (self.loads[host] + 1).saturating_sub(bound(self.shares[host]));
         free.min_by_key(|host| (self.in_zone(claim, *host), excess(*host)))
     }
@@ -141,17 +138,20 @@ impl<'a> Board<'a> {
     /// Replicas of a claim in the zone of this host.
     fn in_zone(&self, claim: usize, host: usize) -> usize {
         let zone = &self.hosts[host].zone;
-        self.seats[claim].iter().filter(|seat| self.hosts[**seat].zone == *zone).count()
+        self.replicas[claim].iter().filter(|replica| self.hosts[**replica].zone == *zone).count()
     }
 
-    fn shift(&mut self, claim: usize, from: usize, to: usize) {
-        self.seats[claim].iter_mut().filter(|seat| **seat == from).for_each(|seat| *seat = to);
+    fn move_replica(&mut self, claim: usize, from: usize, to: usize) {
+        self.replicas[claim]
+            .iter_mut()
+            .filter(|replica| **replica == from)
+            .for_each(|replica| *replica = to);
         self.loads[from] -= 1;
         self.loads[to] += 1;
     }
 
-    /// Moves one replica to a host under its share, or from one over its bound. Whether there was one.
-    fn level(&mut self, may_move: impl Fn(usize, usize) -> bool) -> bool {
+    /// Moves one replica to a host under its share, or from one over its bound. False if none can move.
+    fn balance_one(&mut self, may_move: impl Fn(usize, usize) -> bool) -> bool {
         let full = |host: usize, more: usize| (self.loads[host] + more) as f64 / self.shares[host];
         let mut emptiest: Vec<usize> = (0..self.hosts.len()).collect();
         emptiest.sort_by(|a, b| full(*a, 0).total_cmp(&full(*b, 0)));
@@ -164,28 +164,28 @@ impl<'a> Board<'a> {
         let found = due.find_map(|(from, to)| {
             let is_same_zone = self.hosts[from].zone == self.hosts[to].zone;
             let claim = self.nearest[to].iter().copied().find(|&claim| {
-                let seats = &self.seats[claim];
-                (seats.contains(&from) && !seats.contains(&to) && may_move(claim, from))
+                let replicas = &self.replicas[claim];
+                (replicas.contains(&from) && !replicas.contains(&to) && may_move(claim, from))
                     && (is_same_zone || self.in_zone(claim, to) < self.in_zone(claim, from))
             })?;
             Some((claim, from, to))
         });
-        found.inspect(|&(claim, from, to)| self.shift(claim, from, to)).is_some()
+        found.inspect(|&(claim, from, to)| self.move_replica(claim, from, to)).is_some()
     }
 
-    /// Puts those first that lead least for their weight.
-    fn level_leaders(&mut self) {
+    /// Prefers as leaders the hosts with the fewest leaderships for their weight.
+    fn balance_leaders(&mut self) {
         let mut leads = vec![0; self.hosts.len()];
-        self.seats.iter().for_each(|seats| leads[seats[0]] += 1);
+        self.replicas.iter().for_each(|replicas| leads[replicas[0]] += 1);
         let mut has_changed = true;
         while std::mem::take(&mut has_changed) {
-            for seats in &mut self.seats {
-                for other in 1..seats.len() {
-                    let (old, new) = (seats[0], seats[other]);
+            for replicas in &mut self.replicas {
+                for other in 1..replicas.len() {
+                    let (old, new) = (replicas[0], replicas[other]);
                     if (leads[new] + 1) * self.hosts[old].weight
                         < leads[old] * self.hosts[new].weight
                     {
-                        seats.swap(0, other);
+                        replicas.swap(0, other);
                         (leads[old], leads[new]) = (leads[old] - 1, leads[new] + 1);
                         has_changed = true;
                     }

@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 /// Points on the ring for each unit of a node's weight.
 pub const POINTS_PER_WEIGHT: u32 = 64;
 
-/// Nodes are known by their place in the list that it was made of.
+/// A hash ring. Nodes are identified by their index in the list given to [`Ring::new`].
 #[derive(Clone, Debug)]
 pub struct Ring {
     points: Vec<(u64, usize)>,
@@ -14,7 +14,7 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Of names, each with so many points. Where a node's points lie depends on its name alone.
+    /// Builds a ring from node names and point counts. A node's positions depend only on its name.
     pub fn new<'a>(nodes: impl IntoIterator<Item = (&'a str, u32)>) -> Self {
         let mut ring = Ring { points: Vec::new(), nodes: 0 };
         for (name, count) in nodes {
@@ -32,7 +32,7 @@ impl Ring {
         &self.points
     }
 
-    /// The nodes as one meets them from this position on, each once.
+    /// The distinct nodes in ring order, starting at this position.
     pub fn walk(&self, from: u64) -> impl Iterator<Item = usize> {
         let (before, behind) = self.points.split_at(self.points.partition_point(|p| p.0 < from));
         let mut met = vec![false; self.nodes];

@@ -5,56 +5,55 @@ use synod_request::rows::{Key, MAX_KEY_BYTES, Span};
 use synod_resp::slot;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::error::{TableError, demand};
+use crate::error::{TableError, ensure};
 
-/// The one that Redis's clients use.
+/// The name of the table that holds the Redis keys.
 pub const REDIS_TABLE: &str = "redis";
 
-/// Chosen when a table is made.
+/// Table settings, fixed at creation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Settings {
-    /// Which partition has which keys.
     pub scheme: Scheme,
-    /// Of each partition, as far as there are nodes.
+    /// Replicas per partition, limited by the number of nodes.
     pub replicas: u32,
     /// Transactions over several partitions are atomic; else they are refused.
     pub cross_partition: bool,
 }
 
-/// Which partition has which keys.
+/// How keys map to partitions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scheme {
-    /// So many, by [`hash_of`] the key.
+    /// This many partitions, by [`hash_of`] the key.
     Hash(u32),
-    /// So many, by the id modulo that number. Keys must be ids.
+    /// This many partitions, by the ID modulo the count. Keys must be IDs.
     Modulo(u32),
-    /// Ranges of keys: one at first.
+    /// Key ranges, starting with a single one.
     Range(Splitting),
-    /// So many, by Redis's slots. It is the table [`REDIS_TABLE`], and has Redis's keys instead of rows.
+    /// This many partitions, by Redis slot. Only for [`REDIS_TABLE`], which holds Redis keys instead of
+    /// rows.
     Slots(u32),
 }
 
 /// When ranges are split and merged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Splitting {
-    /// One is split above so many bytes.
+    /// A range is split above this size.
     pub bytes: u64,
-    /// And above so many requests a second.
+    /// A range is split above this many requests per second.
     pub rate: u64,
-    /// Two are merged when together they were under a quarter of both for so long.
+    /// Two neighbors are merged after together staying under a quarter of both thresholds for this long.
     pub merge_after_seconds: u64,
 }
 
-/// A table.
+/// A table's record in the catalog.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Table {
     /// Letters, digits, `-` and `_`.
     pub name: String,
-    /// As it was made.
     pub settings: Settings,
-    /// All its first partitions serve. Until then their nodes do not change.
+    /// Whether all initial partitions are serving. Until then their placement is fixed.
     pub is_founded: bool,
-    /// By their number, or by their first key.
+    /// Ordered by partition number, or by first key for ranges.
     pub partitions: Vec<Partition>,
     /// The split or merge that is under way; `partitions` are as before it.
     pub handover: Option<Handover>,
@@ -63,26 +62,24 @@ pub struct Table {
 /// A part of a table.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Partition {
-    /// Its group.
     pub group: GroupId,
-    /// Where it belongs; the first is to lead.
+    /// The desired replicas, preferred leader first.
     pub nodes: Vec<NodeId>,
-    /// Of a range: where it begins.
+    /// The first key, for a range.
     pub from: Key,
-    /// That border was set by hand, and is taken away only so.
+    /// The boundary was set manually and is never merged automatically.
     pub is_pinned: bool,
 }
 
-/// Keys on their way from one partition to another.
+/// A transfer of a key range between two partitions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Handover {
-    /// Ascends.
+    /// Increases with every handover.
     pub number: u64,
-    /// Which keys.
     pub span: Span,
-    /// Who has them.
+    /// The source partition.
     pub giver: GroupId,
-    /// Who gets them: a new partition in a split, the one before the giver in a merge.
+    /// The target: a new partition in a split, the source's predecessor in a merge.
     pub taker: Partition,
 }
 
@@ -105,7 +102,7 @@ impl Default for Splitting {
 }
 
 impl Handover {
-    /// Else it is a merge.
+    /// True for a split, false for a merge.
     #[must_use]
     pub fn is_split(&self) -> bool {
         self.taker.from == self.span.from
@@ -113,9 +110,9 @@ impl Handover {
 }
 
 impl Table {
-    /// The place in `partitions` of the one that has this key.
+    /// The index of the partition that owns this key.
     pub fn locate(&self, key: &Key) -> Result<usize, TableError> {
-        demand(key.is_well_formed() && key.stored().len() <= 1 + MAX_KEY_BYTES, || {
+        ensure(key.is_well_formed() && key.stored().len() <= 1 + MAX_KEY_BYTES, || {
             format!("a key must be a numeric ID or a string of 1 to {MAX_KEY_BYTES} bytes")
         })?;
         let number = match self.settings.scheme {
@@ -132,7 +129,7 @@ impl Table {
         Ok((number % self.partitions.len() as u64) as usize)
     }
 
-    /// The slot of a key of Redis, and the place of its partition, if this is their table.
+    /// The slot and partition index of a Redis key. `None` unless this is the Redis table.
     #[must_use]
     pub fn locate_slot(&self, key: &[u8]) -> Option<(u32, usize)> {
         let Scheme::Slots(count) = self.settings.scheme else { return None };
@@ -143,11 +140,11 @@ impl Table {
         self.partitions.partition_point(|partition| partition.from <= *key).saturating_sub(1)
     }
 
-    /// The keys of the range at this place.
+    /// The keys of the range with this index.
     #[must_use]
-    pub fn span(&self, place: usize) -> Span {
-        let to = self.partitions.get(place + 1).map(|next| next.from.clone());
-        Span { from: self.partitions[place].from.clone(), to }
+    pub fn span(&self, index: usize) -> Span {
+        let to = self.partitions.get(index + 1).map(|next| next.from.clone());
+        Span { from: self.partitions[index].from.clone(), to }
     }
 
     /// Its partitions, and the one that a split is making.
@@ -162,8 +159,8 @@ impl Table {
         self.is_founded && self.handover.is_none()
     }
 
-    /// The taker of this handover serves.
-    pub(crate) fn switch(&mut self, number: u64) -> Option<Handover> {
+    /// Updates the partitions once the target of this handover is serving.
+    pub(crate) fn apply_handover(&mut self, number: u64) -> Option<Handover> {
         let handover = self.handover.take_if(|handover| handover.number == number)?;
         let giver = self.range_of(&handover.span.from);
         match handover.is_split() {
@@ -174,8 +171,8 @@ impl Table {
     }
 }
 
-/// XXH3 of a key as it is stored. Of a text with something between `{` and the next `}` only that counts, so
-/// `7`, `{7}.orders` and `cart{7}` lie together.
+/// XXH3 of the stored key. If a text key has a non-empty tag between `{` and the next `}`, only the tag is
+/// hashed, so `7`, `{7}.orders` and `cart{7}` share a partition.
 #[must_use]
 pub fn hash_of(key: &Key) -> u64 {
     let tag = key.text().and_then(|text| text.split_once('{')?.1.split_once('}'));

@@ -1,4 +1,4 @@
-//! [`Client`]: what others see of a connection, and how they reach it.
+//! [`Client`]: the state of a connection that other connections can read and change.
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -6,75 +6,81 @@ use bytes::Bytes;
 use synod_resp::partition::Message;
 use tokio::time::Instant;
 
-use crate::bell::Bell;
-use crate::{Ends, locked};
+use crate::notify::Notify;
+use crate::{ConnectionAddrs, locked};
 
 pub(crate) struct Client {
     pub id: u64,
-    pub ends: Ends,
+    pub addrs: ConnectionAddrs,
     pub since: Instant,
-    /// Rung when somebody has changed its board.
-    pub bell: Bell,
-    board: Mutex<Board>,
+    /// Notified when another task has changed `state`.
+    pub notify: Notify,
+    state: Mutex<ClientState>,
 }
 
 #[derive(Default)]
-pub(crate) struct Board {
-    // Written by its session.
+pub(crate) struct ClientState {
+    // This field and those up to `is_blocked` are written by the client's own session.
     pub name: Bytes,
     pub user: String,
     pub db: u32,
     pub last: Option<(&'static str, Instant)>,
     pub topics: usize,
     pub is_blocked: bool,
-    // Written by others.
+    // This field and the following ones are written by other tasks.
     pub is_killed: bool,
-    /// `CLIENT UNBLOCK`: whether with an error.
+    /// Set by `CLIENT UNBLOCK`; true if the blocked command must reply with an error.
     pub unblocked: Option<bool>,
     pub messages: Vec<Message>,
     pub message_bytes: usize,
 }
 
 impl Client {
-    pub fn new(id: u64, ends: Ends) -> Self {
-        Client { id, ends, since: Instant::now(), bell: Bell::default(), board: Mutex::default() }
+    pub fn new(id: u64, addrs: ConnectionAddrs) -> Self {
+        Client {
+            id,
+            addrs,
+            since: Instant::now(),
+            notify: Notify::default(),
+            state: Mutex::default(),
+        }
     }
 
-    pub fn board(&self) -> MutexGuard<'_, Board> {
-        locked(&self.board)
+    pub fn state(&self) -> MutexGuard<'_, ClientState> {
+        locked(&self.state)
     }
 
     pub fn kill(&self) {
-        self.board().is_killed = true;
-        self.bell.ring();
+        self.state().is_killed = true;
+        self.notify.notify_one();
     }
 
-    /// One that is too far behind is cut off.
+    /// Queues a message. Disconnects the client if its queue exceeds `MAX_MESSAGE_BYTES`.
     pub fn deliver(&self, message: &Message) {
-        let mut board = self.board();
-        board.message_bytes += size_of::<Message>() + message.channel.len() + message.text.len();
-        match board.message_bytes > MAX_MESSAGE_BYTES {
-            true => board.is_killed = true,
-            false => board.messages.push(message.clone()),
+        let mut state = self.state();
+        state.message_bytes += size_of::<Message>() + message.channel.len() + message.text.len();
+        match state.message_bytes > MAX_MESSAGE_BYTES {
+            true => state.is_killed = true,
+            false => state.messages.push(message.clone()),
         }
-        self.bell.ring();
+        self.notify.notify_one();
     }
 
-    /// Of `CLIENT LIST`.
+    /// The client's line in `CLIENT LIST`.
     pub fn line(&self) -> String {
-        let (board, id, Ends { remote, local }) = (self.board(), self.id, &self.ends);
-        let (command, at) = board.last.unwrap_or(("NULL", self.since));
+        let (state, id, ConnectionAddrs { remote, local }) = (self.state(), self.id, &self.addrs);
+        let (command, at) = state.last.unwrap_or(("NULL", self.since));
         let (age, idle) = (self.since.elapsed().as_secs(), at.elapsed().as_secs());
-        let flags = match (board.is_blocked, board.topics) {
+        let flags = match (state.is_blocked, state.topics) {
             (true, _) => 'b',
             (_, 0) => 'N',
             _ => 'P',
         };
-        let (name, user) = (String::from_utf8_lossy(&board.name), board.user.escape_default());
+        let (name, user) = (String::from_utf8_lossy(&state.name), state.user.escape_default());
         format!(
             "id={id} addr={remote} laddr={local} name={name} age={age} idle={idle} flags={flags} db={} \
              sub={} cmd={command} user={user}\n",
-            board.db, board.topics
+            state.db, state.topics
         )
     }
 }

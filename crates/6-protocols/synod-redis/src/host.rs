@@ -1,4 +1,4 @@
-//! What connections need of the server around them: users, addresses, and the objects of the SDK.
+//! What connections need from the embedding server: users, addresses, and the objects of the SDK.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -9,25 +9,26 @@ use synod_resp::partition::Rights;
 
 use crate::RedisMode;
 
-/// The server, for one connection.
+/// The server's interface to one connection.
 pub trait Host: Send + Sync {
-    /// What its client may do now. Asked for every command and message, so it must be cheap.
+    /// The client's current permissions. Called for every command and message, so it must be cheap.
     fn access(&mut self) -> Access;
 
-    /// Whom it acts as; `default` if it has not said.
+    /// The authenticated user, or `default`.
     fn user(&self) -> String;
 
-    /// `AUTH`. The error is the client's; then it stays who it was.
+    /// Handles `AUTH`. On failure, returns the error reply and keeps the current user.
     fn log_in(&mut self, user: Option<Bytes>, password: Bytes) -> BoxFuture<'_, Result<(), Reply>>;
 
-    /// `RESET`: as when it connected.
+    /// Handles `RESET`: restores the identity of a new connection.
     fn log_out(&mut self);
 
-    /// A subcommand of `ACL`, or a command `SYNOD.…` that no partition answers. The future is dropped if
-    /// the client leaves while it waits, and the command is one that `BLOCKS`.
+    /// Runs an `ACL` subcommand, or a `SYNOD.…` command that no partition handles. For a command with the
+    /// flag `BLOCKS`, the future is dropped if the client disconnects.
     fn run<'a>(&'a mut self, spec: &'static Spec, words: &'a [Bytes]) -> BoxFuture<'a, Reply>;
 
-    /// This node, and the others as far as they take Redis's clients. The keyspace exists by then.
+    /// The addresses of all nodes that accept Redis clients, including this one. Called only once the
+    /// keyspace exists.
     fn addresses(&self) -> BoxFuture<'_, Vec<Address>>;
 
     /// How this node presents itself.
@@ -42,45 +43,39 @@ pub trait Host: Send + Sync {
 /// What a client may do.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Access {
-    /// Log in.
-    Stranger,
-    /// This much.
+    /// The client must log in first.
+    Unauthenticated,
     Some(Rights),
-    /// Everything.
     All,
 }
 
-/// Where a node takes Redis's clients.
+/// The address at which a node accepts Redis clients.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Address {
-    /// Which.
     pub node: NodeId,
     /// A name, or an IP address without brackets.
     pub host: String,
-    /// Its port.
     pub port: u16,
     /// Whether the node runs in [`RedisMode::Cluster`].
     pub is_cluster_mode: bool,
 }
 
-/// The ends of a connection, for `CLIENT LIST`.
+/// The client (`remote`) and server (`local`) addresses of a connection, for `CLIENT LIST`.
 #[derive(Clone, Debug, Default)]
-pub struct Ends {
-    /// The client's.
+pub struct ConnectionAddrs {
     pub remote: String,
-    /// The server's.
     pub local: String,
 }
 
-/// What a node has counted, for metrics.
+/// A node's Redis metrics.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Counts {
-    /// Open now.
+pub struct ServiceStats {
+    /// Currently open connections.
     pub connections: u64,
-    /// Those of them that wait for a key.
+    /// Connections that are blocked on a key.
     pub blocked: u64,
-    /// Since the start.
+    /// Commands received since the node started.
     pub commands: u64,
-    /// Those of them that were answered `TRYAGAIN` or `UNKNOWN`.
+    /// Commands answered with `TRYAGAIN` or `UNKNOWN`.
     pub unavailable: u64,
 }

@@ -1,24 +1,24 @@
-//! The connections of Redis's clients, over any stream of bytes.
+//! Redis client connections over any byte stream.
 //!
-//! A node has one [`Front`]. Each connection is a `session`, which answers what concerns itself and sends all
-//! else, a pipeline at a time, to the leaders of partitions (`courier`). The `hub` fetches messages for all
-//! subscribers of the node.
+//! A node has one [`RedisService`]. Each connection is a `session`, which handles connection-level commands
+//! itself and sends all others, a pipeline at a time, to partition leaders (`partition_client`).
+//! `subscriptions` fetches the messages for all subscribers on the node.
 
-mod bell;
 mod client;
-mod courier;
-mod front;
 mod host;
-mod hub;
 mod mode;
+mod notify;
+mod partition_client;
+mod service;
 mod session;
+mod subscriptions;
 mod topology;
 
-pub use front::Front;
-pub use host::{Access, Address, Counts, Ends, Host};
+pub use host::{Access, Address, ConnectionAddrs, Host, ServiceStats};
 pub use mode::RedisMode;
+pub use service::RedisService;
 
-/// What is locked here is never left half changed.
+/// Ignores poisoning: no critical section in this crate leaves its data inconsistent.
 fn locked<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

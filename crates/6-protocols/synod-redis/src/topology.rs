@@ -28,10 +28,10 @@ pub(crate) struct Shard {
 
 impl Topology {
     /// From the leader of each partition. `None` if neither a leader nor this node has an address.
-    pub fn new(leaders: &[NodeId], addresses: &[Address], me: NodeId) -> Option<Topology> {
+    pub fn new(leaders: &[NodeId], addresses: &[Address], node_id: NodeId) -> Option<Topology> {
         let find = |node: &NodeId| addresses.iter().find(|address| address.node == *node);
         // This master also stands in for leaders that have no Redis port.
-        let first = leaders.iter().find_map(find).or_else(|| find(&me))?;
+        let first = leaders.iter().find_map(find).or_else(|| find(&node_id))?;
         let (is_sharded, mut shards) = (is_sharded(addresses), Vec::<Shard>::new());
         for (leader, partition) in leaders.iter().zip(0..) {
             let master = find(leader).filter(|_| is_sharded).unwrap_or(first);
@@ -85,8 +85,8 @@ pub(crate) fn is_sharded(addresses: &[Address]) -> bool {
 mod tests {
     use super::*;
 
-    /// For each shard its nodes and partitions, as seen by `me`.
-    fn shards(leaders: &[u64], nodes: &[(u64, bool)], me: u64) -> Vec<(Vec<u64>, Vec<u32>)> {
+    /// For each shard its nodes and partitions, as seen by `node_id`.
+    fn shards(leaders: &[u64], nodes: &[(u64, bool)], node_id: u64) -> Vec<(Vec<u64>, Vec<u32>)> {
         let address = |&(node, is_cluster_mode): &(u64, bool)| Address {
             node: NodeId(node),
             host: "localhost".into(),
@@ -95,7 +95,8 @@ mod tests {
         };
         let leaders = Vec::from_iter(leaders.iter().copied().map(NodeId));
         let addresses = Vec::from_iter(nodes.iter().map(address));
-        let topology = Topology::new(&leaders, &addresses, NodeId(me)).expect("a node has a port");
+        let topology =
+            Topology::new(&leaders, &addresses, NodeId(node_id)).expect("a node has a port");
         let describe = |shard: &Shard| {
             (shard.nodes().map(|address| address.node.0).collect(), shard.partitions.clone())
         };
@@ -112,8 +113,8 @@ mod tests {
 
     #[test]
     fn all_nodes_agree_on_who_stands_in_for_a_leader_without_a_port() {
-        for me in [1, 2] {
-            let seen = shards(&[9, 2, 1], &[(1, true), (2, true)], me);
+        for node_id in [1, 2] {
+            let seen = shards(&[9, 2, 1], &[(1, true), (2, true)], node_id);
             assert_eq!(seen, [(vec![2], vec![0, 1]), (vec![1], vec![2])]);
         }
         assert_eq!(shards(&[9], &[(1, true), (2, true)], 2), [(vec![2, 1], vec![0])]);

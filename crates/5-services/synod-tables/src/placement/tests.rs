@@ -17,7 +17,7 @@ fn load(claims: &[Claim], host: &Host) -> usize {
     claims.iter().filter(|claim| claim.nodes.contains(&host.id)).count()
 }
 
-/// Places them, and says who has got a replica, once for each.
+/// Runs placement and returns the node of each newly assigned replica.
 fn arrivals(hosts: &[Host], claims: &mut [Claim]) -> Vec<NodeId> {
     let before = claims.to_vec();
     place(hosts, claims);

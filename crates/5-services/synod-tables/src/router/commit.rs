@@ -1,8 +1,8 @@
-//! Two-phase commit over several partitions.
+//! Two-phase commit across partitions.
 //!
-//! Parts are prepared in the order of their groups, so no two transactions wait for each other. The first
-//! partition is the primary: the first decision that it applies holds. Nothing rests with the router, and
-//! whoever meets a lock that stays can end its transaction the same way.
+//! Parts are prepared in group order, which prevents deadlock. The first partition is the primary, and the
+//! first decision that it applies is final. The router keeps no state, so any request that hits an
+//! abandoned lock can resolve its transaction.
 
 use std::collections::BTreeMap;
 
@@ -11,33 +11,33 @@ use synod_base::{GroupId, Wire};
 use synod_request::groups::Duty;
 use synod_request::rows::{Answer, Command, MAX_TXN_BYTES, TxnId, TxnResult};
 
-use super::Errand;
-use super::calling::answer;
+use super::RetryContext;
+use super::retry::decode_answer;
 use super::rows::Part;
 use crate::error::TableError;
 
-impl Errand<'_> {
+impl RetryContext<'_> {
     /// One try. Answers as a single partition would.
     pub(super) async fn commit(self, parts: BTreeMap<GroupId, Part>) -> Result<Answer, TableError> {
         let has_writes = parts.values().any(|part| !part.txn.writes.is_empty());
         let (mut id, mut others) = (None, Vec::new());
         let prepared =
-            self.prepare(parts, &mut id, &mut others).await.map_err(TableError::harmless);
+            self.prepare(parts, &mut id, &mut others).await.map_err(TableError::into_retryable);
         let Some(id) = id else { return prepared };
         let Ok(Answer::Txn(result)) = prepared else {
             others.push(id.primary);
-            self.spread_later(id, others, false);
+            self.spawn_broadcast(id, others, false);
             return prepared;
         };
         let commit = result.succeeded && has_writes;
-        // Also a mere read: only if nobody has ended it meanwhile were all its locks held at one moment.
-        let held = self.anew().decide(id, commit).await;
-        let held = held.map_err(|error| if commit { error } else { error.harmless() })?;
-        self.spread_later(id, others, commit && held);
+        // Reads need a decision too: it proves that all locks were held at the same time.
+        let held = self.with_new_deadline().decide(id, commit).await;
+        let held = held.map_err(|error| if commit { error } else { error.into_retryable() })?;
+        self.spawn_broadcast(id, others, commit && held);
         Ok(if held { Answer::Txn(result) } else { Answer::Again })
     }
 
-    /// Notes the transaction's name, and who beside the primary may have locked something.
+    /// Records the transaction's ID in `name`, and the secondaries that may hold locks in `asked`.
     async fn prepare(
         self,
         parts: BTreeMap<GroupId, Part>,
@@ -55,7 +55,7 @@ impl Errand<'_> {
                     Command::Prepare { id, part }
                 }
             };
-            match self.past_locks(group, || self.write(group, &command)).await? {
+            match self.retry_on_lock(group, || self.write(group, &command)).await? {
                 Answer::Prepared { id, result } => {
                     *name = Some(id);
                     whole.succeeded &= result.succeeded;
@@ -71,38 +71,46 @@ impl Errand<'_> {
         Ok(Answer::Txn(whole))
     }
 
-    /// Whether this decision is the one that holds; else somebody has aborted the transaction.
+    /// Returns false if another router has already aborted the transaction.
     async fn decide(self, id: TxnId, commit: bool) -> Result<bool, TableError> {
         let command = Command::Decide { id, commit };
-        match self.lead(id.primary, Duty::Write(command.to_bytes()), true).await {
-            Ok(outcome) => Ok(answer(outcome)? == Answer::Done),
-            Err(doubt @ TableError::Unknown(_)) => match self.write(id.primary, &command).await {
+        match self.call_leader(id.primary, Duty::Write(command.to_bytes()), true).await {
+            Ok(outcome) => Ok(decode_answer(outcome)? == Answer::Done),
+            Err(unknown @ TableError::Unknown(_)) => match self.write(id.primary, &command).await {
                 Ok(Answer::Done | Answer::Committed(_)) => Ok(true),
                 // Aborted, or committed and forgotten since.
-                _ => Err(doubt),
+                _ => Err(unknown),
             },
             Err(error) => Err(error),
         }
     }
 
-    /// Ends a transaction that is open in this group: as it was decided, or else without its writes.
-    pub(crate) async fn settle(self, group: GroupId, id: TxnId) -> Result<(), TableError> {
+    /// Commits a transaction that is open in this group if its primary has committed, and otherwise aborts
+    /// it.
+    pub(crate) async fn resolve_txn(self, group: GroupId, id: TxnId) -> Result<(), TableError> {
         match self.write(id.primary, &Command::Decide { id, commit: false }).await? {
-            Answer::Committed(others) => self.spread(id, &others, true).await,
-            _ => self.spread(id, &[group], false).await,
+            Answer::Committed(others) => self.broadcast_decision(id, &others, true).await,
+            _ => self.broadcast_decision(id, &[group], false).await,
         }
     }
 
-    /// The client need not wait: until it is done the keys are locked.
-    fn spread_later(self, id: TxnId, groups: Vec<GroupId>, commit: bool) {
+    /// The client need not wait, because the keys stay locked until the decision arrives.
+    fn spawn_broadcast(self, id: TxnId, groups: Vec<GroupId>, commit: bool) {
         let (router, name) = (self.router.clone(), self.name.to_owned());
-        tokio::spawn(async move { router.errand(&name).spread(id, &groups, commit).await });
+        tokio::spawn(async move {
+            router.retry_context(&name).broadcast_decision(id, &groups, commit).await
+        });
     }
 
-    async fn spread(self, id: TxnId, groups: &[GroupId], commit: bool) -> Result<(), TableError> {
+    async fn broadcast_decision(
+        self,
+        id: TxnId,
+        groups: &[GroupId],
+        commit: bool,
+    ) -> Result<(), TableError> {
         let command = Command::Decide { id, commit };
-        let told: Vec<_> = groups.iter().map(|group| self.write(*group, &command)).collect();
-        try_join_all(told).await?;
+        let calls: Vec<_> = groups.iter().map(|group| self.write(*group, &command)).collect();
+        try_join_all(calls).await?;
         if commit {
             self.write(id.primary, &Command::Forget(id)).await?;
         }

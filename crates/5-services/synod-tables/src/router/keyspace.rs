@@ -1,4 +1,4 @@
-//! The way to the partitions of Redis's data.
+//! Routing to the partitions of the Redis keyspace.
 
 use std::sync::Arc;
 
@@ -8,15 +8,15 @@ use synod_request::Request;
 use synod_request::groups::{Call, CallError, Duty, Outcome};
 
 use super::Router;
-use super::calling::result_in;
-use crate::error::{TableError, demand};
+use super::retry::call_result;
+use crate::error::{TableError, ensure};
 use crate::table::{REDIS_TABLE, Scheme, Table};
 
 impl Router {
-    /// Their table, as it was last seen or as it is now.
-    pub async fn keyspace(&self, anew: bool) -> Result<Arc<Table>, TableError> {
-        let mut table = self.errand(REDIS_TABLE).table().await?;
-        if anew || !is_theirs(&table) {
+    /// The Redis table, from the cache unless `refresh` is set.
+    pub async fn keyspace(&self, refresh: bool) -> Result<Arc<Table>, TableError> {
+        let mut table = self.retry_context(REDIS_TABLE).table().await?;
+        if refresh || !is_redis_table(&table) {
             table = Box::pin(self.refresh(REDIS_TABLE)).await?;
         }
         let taken = || {
@@ -25,26 +25,26 @@ impl Router {
                  already uses it"
             )
         };
-        demand(is_theirs(&table), taken).map(|()| table)
+        ensure(is_redis_table(&table), taken).map(|()| table)
     }
 
-    /// The same, if it has been seen.
+    /// The Redis table, if it is cached.
     #[must_use]
     pub fn last_keyspace(&self) -> Option<Arc<Table>> {
-        self.known()
+        self.cache()
             .tables
             .get(REDIS_TABLE)
             .map(|(_, table)| table.clone())
-            .filter(|table| is_theirs(table))
+            .filter(|table| is_redis_table(table))
     }
 
-    /// Who has last answered as the leader of this group.
+    /// The cached leader of this group.
     #[must_use]
     pub fn last_leader(&self, group: GroupId) -> Option<NodeId> {
-        self.known().leaders.get(&group).copied()
+        self.cache().leaders.get(&group).copied()
     }
 
-    /// The answer of a partition's leader. Nothing is sent again that may have arrived.
+    /// Calls a partition's leader. Never resends a call that may have arrived.
     pub async fn serve(&self, group: GroupId, call: Bytes) -> Result<Bytes, TableError> {
         // Nearly always the last leader answers, and no search has to be set up.
         if let Some(node) = self.last_leader(group) {
@@ -52,16 +52,18 @@ impl Router {
                 node,
                 call: Call::Leader { group, duty: Duty::Serve(call.clone()) },
             });
-            match result_in(reply.await) {
+            match call_result(reply.await) {
                 Ok(Outcome::Answer(answer)) => return Ok(answer),
                 Ok(_) | Err(CallError::Unknown) => {
-                    self.known().leaders.remove(&group);
+                    self.cache().leaders.remove(&group);
                     return Err(TableError::Unknown(CallError::Unknown.to_string()));
                 }
                 Err(_) => {}
             }
         }
-        match Box::pin(self.errand(REDIS_TABLE).lead(group, Duty::Serve(call), true)).await? {
+        match Box::pin(self.retry_context(REDIS_TABLE).call_leader(group, Duty::Serve(call), true))
+            .await?
+        {
             Some(Outcome::Answer(answer)) => Ok(answer),
             Some(_) => Err(TableError::unexpected()),
             None => Err(TableError::NoSuchTable(REDIS_TABLE.into())),
@@ -69,6 +71,6 @@ impl Router {
     }
 }
 
-fn is_theirs(table: &Table) -> bool {
+fn is_redis_table(table: &Table) -> bool {
     matches!(table.settings.scheme, Scheme::Slots(_))
 }

@@ -1,13 +1,13 @@
-//! [`Router`]: [`Tables`] on a node. It finds a key's partition in its copy of the catalog, and sends the
-//! request straight to that partition's leader: one hop, or none.
+//! [`Router`] implements [`Tables`] on a node. It looks up a key's partition in its cached catalog and
+//! sends the request directly to the partition's leader, in at most one hop.
 //!
-//! Its copy may be old. A partition refuses keys that it does not serve, and then the copy is read anew.
+//! The cache may be stale. A partition rejects keys that it does not serve, which triggers a refresh.
 
-mod calling;
 mod commit;
 mod keyspace;
+mod lifecycle;
 mod records;
-mod reshaping;
+mod retry;
 mod rows;
 
 use std::collections::BTreeMap;
@@ -20,45 +20,45 @@ use crate::ask::{Ask, Reply};
 use crate::client::Tables;
 use crate::error::TableError;
 use crate::table::Table;
-use calling::Errand;
+use retry::RetryContext;
 
-/// See the module's text. Clones share what they have learnt; all may do everything.
+/// Routes table requests to partition leaders. Clones share one cache. It checks no permissions.
 #[derive(Clone, Debug)]
 pub struct Router {
     kv: Embedded,
-    known: Arc<Mutex<Known>>,
+    cache: Arc<Mutex<RouteCache>>,
 }
 
 #[derive(Debug, Default)]
-struct Known {
+struct RouteCache {
     /// Each with the revision of its record.
     tables: BTreeMap<String, (Revision, Arc<Table>)>,
     leaders: BTreeMap<GroupId, NodeId>,
 }
 
 impl Router {
-    /// On this node.
+    /// Creates a router with an empty cache.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
-        Router { kv: Embedded::new(node), known: Arc::default() }
+        Router { kv: Embedded::new(node), cache: Arc::default() }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn cache(&self) -> MutexGuard<'_, RouteCache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn manage(&self, ask: Ask) -> Result<Reply, TableError> {
         let begun = match ask {
             Ask::Txn { .. } | Ask::Scan { .. } => return Err(TableError::unexpected()),
             Ask::Describe { table } => return Ok(Reply::Table(self.read_table(&table).await?.1)),
-            Ask::Overview => return self.look().await.map(Reply::Overview),
+            Ask::Overview => return self.collect_overview().await.map(Reply::Overview),
             Ask::ChangeSite { node, change } => {
                 self.edit(|catalog, members| catalog.change_site(&node, &change, members)).await?;
                 return Ok(Reply::Done);
             }
             Ask::Remove { table } => {
                 let catalog = self.edit(|catalog, _| catalog.remove(&table)).await?;
-                // The keeper tells those who cannot be told now.
+                // The reconciler retries for members that are unreachable now.
                 drop(self.retire(catalog.ledger.retired).await);
                 return Ok(Reply::Done);
             }
@@ -75,7 +75,7 @@ impl Router {
                 table
             }
         };
-        // The keeper would do it, too, a moment later.
+        // Start now rather than wait for the reconciler's next round.
         let router = self.clone();
         tokio::spawn(async move { router.finish(&begun).await });
         Ok(Reply::Done)
@@ -86,12 +86,14 @@ impl Tables for Router {
     async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
         let only_reads = ask.only_reads();
         let reply = match ask {
-            Ask::Txn { table, txn } => self.errand(&table).transact(txn).await.map(Reply::Txn),
+            Ask::Txn { table, txn } => {
+                self.retry_context(&table).transact(txn).await.map(Reply::Txn)
+            }
             Ask::Scan { table, span, limit } => {
-                Box::pin(self.errand(&table).scan(span, limit)).await.map(Reply::Page)
+                Box::pin(self.retry_context(&table).scan(span, limit)).await.map(Reply::Page)
             }
             other => Box::pin(self.manage(other)).await,
         };
-        reply.map_err(|error| if only_reads { error.harmless() } else { error })
+        reply.map_err(|error| if only_reads { error.into_retryable() } else { error })
     }
 }

@@ -1,5 +1,5 @@
-//! The catalog as keys of coordination: one for each table, and the ledger. Every change writes the ledger
-//! and is guarded by it, so changes follow each other.
+//! The catalog in the key-value store: one key per table, and the ledger. Every change compares and writes
+//! the ledger, which serializes the changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,9 +24,10 @@ impl Router {
     /// The table as it is now, with the revision of its record.
     pub(super) async fn read_table(&self, name: &str) -> Result<(Revision, Table), TableError> {
         check_name("table", name)?;
-        let found = self.kv.get(key_of(name)).await.map_err(|e| TableError::from(e).harmless())?;
+        let found =
+            self.kv.get(key_of(name)).await.map_err(|e| TableError::from(e).into_retryable())?;
         let Some(record) = found.1 else {
-            self.known().tables.remove(name);
+            self.cache().tables.remove(name);
             return Err(TableError::NoSuchTable(name.into()));
         };
         Ok((record.mod_revision, decode_table(&record)?))
@@ -36,12 +37,12 @@ impl Router {
     pub(super) async fn refresh(&self, name: &str) -> Result<Arc<Table>, TableError> {
         let (revision, table) = self.read_table(name).await?;
         let fresh = (revision, Arc::new(table));
-        let mut known = self.known();
-        if known.tables.len() + known.leaders.len() > 3 * MAX_PARTITIONS {
-            // Much of it is of tables that are gone.
-            *known = super::Known::default();
+        let mut cache = self.cache();
+        if cache.tables.len() + cache.leaders.len() > 3 * MAX_PARTITIONS {
+            // Most entries belong to removed tables.
+            *cache = super::RouteCache::default();
         }
-        let copy = known.tables.entry(name.into()).or_insert(fresh.clone());
+        let copy = cache.tables.entry(name.into()).or_insert(fresh.clone());
         if copy.0 < revision {
             *copy = fresh;
         }
@@ -53,7 +54,7 @@ impl Router {
             RangeRequest { range: KeyRange::prefix(CATALOG_PREFIX), ..RangeRequest::default() };
         let found = self.kv.range(all, Consistency::Linearizable).await;
         let (mut revision, mut catalog) = (Revision(0), Catalog::default());
-        for record in found.map_err(|error| TableError::from(error).harmless())?.1.kvs {
+        for record in found.map_err(|error| TableError::from(error).into_retryable())?.1.kvs {
             if record.key == LEDGER_KEY {
                 (revision, catalog.ledger) = (record.mod_revision, decode(&record)?);
             } else {
@@ -62,15 +63,15 @@ impl Router {
             }
         }
         if !catalog.ledger.retired.is_empty() {
-            // Whatever was done to the ledger, no table loses a group by it.
+            // Never retire a live group, even if the ledger was edited by hand.
             let live = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
             catalog.ledger.retired.retain(|group| !live.contains(group));
         }
         Ok((revision, catalog))
     }
 
-    /// Changes the catalog, and gives it as it is then. Where that changes more tables than one transaction
-    /// takes, which only rebalancing does, the others stay as they were.
+    /// Updates the catalog and returns the result. Only rebalancing can change more tables than fit in one
+    /// transaction; the remaining ones are then not written.
     pub(crate) async fn edit(
         &self,
         work: impl Fn(&mut Catalog, &[Member]) -> Result<(), TableError>,
@@ -98,7 +99,7 @@ impl Router {
         Err(TableError::Unavailable("too many concurrent updates to the table catalog".into()))
     }
 
-    pub(crate) async fn look(&self) -> Result<Overview, TableError> {
+    pub(crate) async fn collect_overview(&self) -> Result<Overview, TableError> {
         let (_, catalog) = self.read_catalog().await?;
         let roster = self.roster().await?;
         let surveys = match roster.has_groups || !catalog.tables.is_empty() {
@@ -110,7 +111,7 @@ impl Router {
 
     pub(super) async fn surveys(&self, members: &[Member]) -> Vec<(NodeId, Survey)> {
         let survey = |node| async move {
-            let asked = timeout(SURVEY_PATIENCE, self.call(node, Call::Survey)).await;
+            let asked = timeout(SURVEY_TIMEOUT, self.call(node, Call::Survey)).await;
             match asked.unwrap_or(Err(CallError::Unknown)) {
                 Ok(Outcome::Survey(survey)) => Some((node, survey)),
                 _ => None,
@@ -131,7 +132,7 @@ fn encode(record: &impl Wire) -> Bytes {
 
 fn decode<T: Wire>(record: &KeyValue) -> Result<T, TableError> {
     let body = (record.value.first() == Some(&FORMAT)).then(|| record.value.slice(1..));
-    body.and_then(|body| T::from_bytes(body).ok()).ok_or_else(|| foreign(record))
+    body.and_then(|body| T::from_bytes(body).ok()).ok_or_else(|| unreadable_record(record))
 }
 
 fn decode_table(record: &KeyValue) -> Result<Table, TableError> {
@@ -139,10 +140,10 @@ fn decode_table(record: &KeyValue) -> Result<Table, TableError> {
     let is_whole = table.partitions.first().is_some_and(|first| first.from.stored().is_empty())
         && table.settings.replicas > 0
         && record.key == key_of(&table.name);
-    if is_whole { Ok(table) } else { Err(foreign(record)) }
+    if is_whole { Ok(table) } else { Err(unreadable_record(record)) }
 }
 
-fn foreign(record: &KeyValue) -> TableError {
+fn unreadable_record(record: &KeyValue) -> TableError {
     let key = String::from_utf8_lossy(&record.key);
     TableError::Invalid(format!("key {key:?} does not contain a record that this version can read"))
 }
@@ -152,4 +153,4 @@ const FORMAT: u8 = 1;
 
 const MAX_TRIES: u32 = 50;
 const TABLES_PER_EDIT: usize = 32;
-const SURVEY_PATIENCE: Duration = Duration::from_secs(2);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);

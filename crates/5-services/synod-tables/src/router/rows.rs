@@ -1,4 +1,4 @@
-//! Transactions and scans find their partitions.
+//! Routes transactions and scans to their partitions.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,28 +11,28 @@ use synod_request::rows::{
 };
 use tokio::time::Instant;
 
-use super::Errand;
-use crate::error::{TableError, demand};
+use super::RetryContext;
+use crate::error::{TableError, ensure};
 use crate::table::{Scheme, Table};
 
-/// What one partition does of a transaction.
+/// One partition's share of a transaction.
 #[derive(Debug, Default)]
 pub(super) struct Part {
     pub txn: Txn,
-    /// For each of its reads, which of the whole that is.
+    /// For each of its reads, the index in the whole transaction's reads.
     pub reads: Vec<usize>,
 }
 
-impl Errand<'_> {
+impl RetryContext<'_> {
     pub(super) async fn transact(self, txn: Txn) -> Result<TxnResult, TableError> {
         check(&txn)?;
         let mut is_fresh = false;
         loop {
             let table = self.table().await?;
-            let mut parts = match divide(&table, &txn) {
+            let mut parts = match split_by_partition(&table, &txn) {
                 Ok(parts) => parts,
                 Err(error) if is_fresh => return Err(error),
-                // A refusal must not rest on an old copy.
+                // Do not reject a request because of a stale cache.
                 Err(_) => {
                     Box::pin(self.router.refresh(self.name)).await?;
                     is_fresh = true;
@@ -46,28 +46,28 @@ impl Errand<'_> {
                     None => return Ok(TxnResult { succeeded: true, values: Vec::new() }),
                     Some((group, part)) if txn.writes.is_empty() => {
                         let query = Query::Txn(part.txn);
-                        self.past_locks(group, || self.read(group, &query)).await?
+                        self.retry_on_lock(group, || self.read(group, &query)).await?
                     }
                     Some((group, part)) => {
                         let command = Command::Txn(part.txn);
-                        self.past_locks(group, || self.write(group, &command)).await?
+                        self.retry_on_lock(group, || self.write(group, &command)).await?
                     }
                 }
             };
             match answer {
                 Answer::Txn(result) => return Ok(result),
-                other => Box::pin(self.get_over(other)).await?,
+                other => Box::pin(self.prepare_retry(other)).await?,
             }
         }
     }
 
     pub(super) async fn scan(self, mut span: Span, limit: u32) -> Result<Page, TableError> {
-        let most = limit as usize;
-        let is_sane = (1..=MAX_PAGE_ROWS).contains(&most);
-        demand(is_sane, || format!("the page size must be 1 to {MAX_PAGE_ROWS} rows"))?;
+        let max_rows = limit as usize;
+        let is_valid = (1..=MAX_PAGE_ROWS).contains(&max_rows);
+        ensure(is_valid, || format!("the page size must be 1 to {MAX_PAGE_ROWS} rows"))?;
         let is_short =
             span.to.iter().chain([&span.from]).all(|key| key.stored().len() <= 1 + MAX_KEY_BYTES);
-        demand(is_short, || format!("the key exceeds the limit of {MAX_KEY_BYTES} bytes"))?;
+        ensure(is_short, || format!("the key exceeds the limit of {MAX_KEY_BYTES} bytes"))?;
         let mut page = Page::default();
         loop {
             let table = self.table().await?;
@@ -80,17 +80,18 @@ impl Errand<'_> {
                 Scheme::Slots(_) => return Err(TableError::no_rows()),
             };
             let groups: Vec<GroupId> = asked.iter().map(|partition| partition.group).collect();
-            match self.scan_all(&groups, span.clone(), most - page.rows.len()).await? {
+            match self.scan_all(&groups, span.clone(), max_rows - page.rows.len()).await? {
                 Answer::Page(more) => {
                     page.rows.extend(more.rows);
                     page.next = more.next;
-                    let has_enough = trim(&mut page, most) || self.began.elapsed() > SCAN_TIME;
+                    let has_enough =
+                        trim(&mut page, max_rows) || self.started_at.elapsed() > MAX_SCAN_TIME;
                     match &page.next {
                         Some(next) if !has_enough => span.from = next.clone(),
                         _ => return Ok(page),
                     }
                 }
-                other => self.get_over(other).await?,
+                other => self.prepare_retry(other).await?,
             }
         }
     }
@@ -100,13 +101,13 @@ impl Errand<'_> {
         self,
         groups: &[GroupId],
         mut span: Span,
-        most: usize,
+        max_rows: usize,
     ) -> Result<Answer, TableError> {
-        let limit = most.min(2 * most / groups.len() + 8) as u32;
+        let limit = max_rows.min(2 * max_rows / groups.len() + 8) as u32;
         let mut page = Page::default();
-        for some in groups.chunks(SCANS_AT_ONCE) {
+        for some in groups.chunks(MAX_CONCURRENT_SCANS) {
             let query = &Query::Scan { span: span.clone(), limit };
-            let ask = |group| self.past_locks(group, move || self.read(group, query));
+            let ask = |group| self.retry_on_lock(group, move || self.read(group, query));
             let asked: Vec<_> = some.iter().copied().map(ask).collect();
             for answer in try_join_all(asked).await? {
                 let Answer::Page(more) = answer else { return Ok(answer) };
@@ -115,14 +116,14 @@ impl Errand<'_> {
             }
             page.rows.retain(|(key, _)| page.next.as_ref().is_none_or(|next| key < next));
             page.rows.sort_by(|a, b| a.0.cmp(&b.0));
-            trim(&mut page, most);
+            trim(&mut page, max_rows);
             span.to = page.next.clone().or(span.to);
         }
         Ok(Answer::Page(page))
     }
 
-    /// Asks until no transaction is in the way. One that stays there has lost its router, and is ended.
-    pub(super) async fn past_locks<F: Future<Output = Result<Answer, TableError>>>(
+    /// Retries while the keys are locked. Resolves a transaction that holds them past `LOCK_TIMEOUT`.
+    pub(super) async fn retry_on_lock<F: Future<Output = Result<Answer, TableError>>>(
         self,
         group: GroupId,
         ask: impl Fn() -> F,
@@ -134,18 +135,22 @@ impl Errand<'_> {
                 other => return Ok(other),
             };
             met.take_if(|(known, _)| *known != holder);
-            if met.get_or_insert((holder, Instant::now())).1.elapsed() > LOCK_PATIENCE {
-                Box::pin(self.settle(group, holder)).await.map_err(TableError::harmless)?;
+            if met.get_or_insert((holder, Instant::now())).1.elapsed() > LOCK_TIMEOUT {
+                Box::pin(self.resolve_txn(group, holder))
+                    .await
+                    .map_err(TableError::into_retryable)?;
             }
-            self.pause("the keys are locked by other transactions").await?;
+            self.backoff("the keys are locked by other transactions").await?;
         }
     }
 
-    /// Does what makes another try worthwhile after this refusal.
-    async fn get_over(self, refusal: Answer) -> Result<(), TableError> {
+    /// Refreshes the route or backs off, as the refusal requires.
+    async fn prepare_retry(self, refusal: Answer) -> Result<(), TableError> {
         match refusal {
-            Answer::Moved => self.follow_handover().await.map_err(TableError::harmless),
-            Answer::Again => self.pause("the transaction conflicts with other transactions").await,
+            Answer::Moved => self.follow_handover().await.map_err(TableError::into_retryable),
+            Answer::Again => {
+                self.backoff("the transaction conflicts with other transactions").await
+            }
             Answer::TooLarge => Err(TableError::Invalid(format!(
                 "the transaction exceeds the read limit of {MAX_TXN_BYTES} bytes"
             ))),
@@ -155,21 +160,21 @@ impl Errand<'_> {
 }
 
 fn check(txn: &Txn) -> Result<(), TableError> {
-    demand(txn.keys().count() <= MAX_TXN_STEPS, || {
+    ensure(txn.keys().count() <= MAX_TXN_STEPS, || {
         format!("the transaction exceeds the limit of {MAX_TXN_STEPS} conditions, reads and writes")
     })?;
-    demand(txn.values().all(|value| value.len() <= MAX_VALUE_BYTES), || {
+    ensure(txn.values().all(|value| value.len() <= MAX_VALUE_BYTES), || {
         format!("the value exceeds the limit of {MAX_VALUE_BYTES} bytes")
     })?;
     let bytes: usize =
         txn.keys().map(|key| key.stored()).chain(txn.values()).map(|b| b.len()).sum();
-    demand(bytes <= MAX_TXN_BYTES, || {
+    ensure(bytes <= MAX_TXN_BYTES, || {
         format!("the transaction exceeds the limit of {MAX_TXN_BYTES} bytes")
     })
 }
 
-fn divide(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part>, TableError> {
-    let group_of = |key| table.locate(key).map(|place| table.partitions[place].group);
+fn split_by_partition(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part>, TableError> {
+    let group_of = |key| table.locate(key).map(|index| table.partitions[index].group);
     let mut parts: BTreeMap<GroupId, Part> = BTreeMap::new();
     for condition in &txn.conditions {
         parts.entry(group_of(&condition.0)?).or_default().txn.conditions.push(condition.clone());
@@ -185,18 +190,18 @@ fn divide(table: &Table, txn: &Txn) -> Result<BTreeMap<GroupId, Part>, TableErro
     if parts.len() > 1 && !table.settings.cross_partition {
         return Err(TableError::CrossPartition(table.name.clone()));
     }
-    demand(parts.len() <= MAX_PARTS, || {
+    ensure(parts.len() <= MAX_PARTS, || {
         format!("the transaction exceeds the limit of {MAX_PARTS} partitions")
     })?;
     Ok(parts)
 }
 
-/// Cuts a page to its limits. Whether it is full.
-fn trim(page: &mut Page, most: usize) -> bool {
+/// Truncates a page to its limits and returns whether it is full.
+fn trim(page: &mut Page, max_rows: usize) -> bool {
     let mut bytes = 0;
     let last = page.rows.iter().enumerate().position(|(number, (key, value))| {
         bytes += key.stored().len() + value.len();
-        number + 1 == most || bytes >= PAGE_BYTES
+        number + 1 == max_rows || bytes >= PAGE_BYTES
     });
     if let Some((key, _)) = last.and_then(|last| page.rows.drain(last + 1..).next()) {
         page.next = Some(key);
@@ -204,10 +209,10 @@ fn trim(page: &mut Page, most: usize) -> bool {
     last.is_some()
 }
 
-/// Parts are prepared one after the other, and all within the patience of those who wait.
+/// Parts are prepared sequentially, and all must finish within `LOCK_TIMEOUT`.
 const MAX_PARTS: usize = 64;
-const LOCK_PATIENCE: Duration = Duration::from_secs(1);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 
-const SCANS_AT_ONCE: usize = 16;
-/// After so long a page is given as it is.
-const SCAN_TIME: Duration = Duration::from_secs(1);
+const MAX_CONCURRENT_SCANS: usize = 16;
+/// After this time a scan returns a partial page.
+const MAX_SCAN_TIME: Duration = Duration::from_secs(1);

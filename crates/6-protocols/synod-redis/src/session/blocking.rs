@@ -1,5 +1,5 @@
-//! Commands that wait. In one partition its leader keeps their place, and is told before they end for any
-//! reason, so that nothing is popped for nobody. Keys of several partitions are tried again and again.
+//! Blocking commands. For keys in one partition, the leader queues the command, and is notified before the
+//! command ends for any reason, so that no popped element is lost. Keys in several partitions are polled.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use synod_resp::{Reply, number};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Session, Words};
-use crate::courier::{Courier, Trouble};
+use crate::partition_client::{CommandError, PartitionClient};
 
 impl Session<'_> {
     pub(super) async fn block(
@@ -17,11 +17,11 @@ impl Session<'_> {
         spec: &'static Spec,
         words: Words,
         out: &mut Vec<u8>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CommandError> {
         let done = self.wait(spec, words).await;
-        let mut board = self.client.board();
-        board.is_blocked = false;
-        match (board.unblocked.take(), done?) {
+        let mut state = self.client.state();
+        state.is_blocked = false;
+        match (state.unblocked.take(), done?) {
             (_, Answer::Ran(ran)) => out.extend_from_slice(&ran.replies),
             (Some(true), _) => return Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
             _ if self.is_closing => {}
@@ -30,58 +30,60 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn wait(&mut self, spec: &'static Spec, words: Words) -> Result<Answer, Trouble> {
-        let (courier, began) = (self.courier().await?, Instant::now());
-        let place = courier.common_place(spec.keys_in(&words));
+    async fn wait(&mut self, spec: &'static Spec, words: Words) -> Result<Answer, CommandError> {
+        let (client, started_at) = (self.partition_client().await?, Instant::now());
+        let partition = client.common_partition(spec.keys_in(&words));
         let mut batch = self.batch(Mode::Wait, vec![words]);
-        let mut answer = match place {
-            Some(place) => courier.run(place, &mut batch).await?,
-            None => try_everywhere(&courier, spec, &batch).await?,
+        let mut answer = match partition {
+            Some(partition) => client.run(partition, &mut batch).await?,
+            None => poll_partitions(&client, spec, &batch).await?,
         };
         while let Answer::Waits { words, timeout } = answer {
             batch.commands = words.map_or(batch.commands, |words| vec![words]);
-            let end = (timeout > 0).then(|| began + Duration::from_millis(timeout).min(LONGEST));
-            self.client.board().is_blocked = true;
-            answer = match place {
-                Some(place) => self.ask_again(&courier, place, &mut batch, end).await?,
+            let end =
+                (timeout > 0).then(|| started_at + Duration::from_millis(timeout).min(MAX_TIMEOUT));
+            self.client.state().is_blocked = true;
+            answer = match partition {
+                Some(partition) => self.poll_blocked(&client, partition, &mut batch, end).await?,
                 None => tokio::select! {
                     biased;
                     () = self.interrupted(end) => Answer::Nothing,
-                    () = sleep(POLL_EVERY) => try_everywhere(&courier, spec, &batch).await?,
+                    () = sleep(POLL_INTERVAL) => poll_partitions(&client, spec, &batch).await?,
                 },
             };
         }
         Ok(answer)
     }
 
-    async fn ask_again(
+    async fn poll_blocked(
         &mut self,
-        courier: &Courier,
-        place: u32,
+        client: &PartitionClient,
+        partition: u32,
         batch: &mut Batch,
         end: Option<Instant>,
-    ) -> Result<Answer, Trouble> {
+    ) -> Result<Answer, CommandError> {
         batch.is_again = true;
         let mut copy = batch.clone();
         let answer = tokio::select! {
             biased;
             () = self.interrupted(end) => None,
-            answer = courier.send(place, &mut copy) => answer.ok(),
+            answer = client.send(partition, &mut copy) => answer.ok(),
         };
         match answer {
-            Some(Answer::Locked(_)) => courier.run(place, batch).await,
+            Some(Answer::Locked(_)) => client.run(partition, batch).await,
             Some(answer) => Ok(answer),
             None => {
                 batch.mode = Mode::GiveUp;
-                let answer = courier.send(place, batch).await.map_err(Trouble::uncertain)?;
+                let answer =
+                    client.send(partition, batch).await.map_err(CommandError::into_unknown)?;
                 batch.mode = Mode::Wait;
                 let is_over = self.is_closing
-                    || self.client.board().unblocked.is_some()
+                    || self.client.state().unblocked.is_some()
                     || end.is_some_and(|end| end <= Instant::now());
                 match answer {
-                    // Its leader was away for long.
+                    // The leader was unavailable for too long, so the command must queue again.
                     Answer::Nothing | Answer::Locked(_) if !is_over => {
-                        courier.run(place, batch).await
+                        client.run(partition, batch).await
                     }
                     other => Ok(other),
                 }
@@ -89,37 +91,41 @@ impl Session<'_> {
         }
     }
 
-    /// Returns when the command is to wait no longer.
+    /// Returns on timeout, `CLIENT UNBLOCK` or disconnection.
     async fn interrupted(&mut self, end: Option<Instant>) {
-        // It was admitted with other rights.
+        // Close the connection if its permissions changed after the command was admitted.
         self.is_closing |= self.host.access() != self.access;
         loop {
-            self.take_messages();
-            if self.is_closing || self.client.board().unblocked.is_some() {
+            self.process_messages();
+            if self.is_closing || self.client.state().unblocked.is_some() {
                 return;
             }
             tokio::select! {
                 biased;
-                () = self.link.left() => self.is_closing = true,
-                () = sleep_until(end.unwrap_or_else(|| Instant::now() + LONGEST)) => return,
-                () = self.client.bell.rung() => {}
+                () = self.connection.closed() => self.is_closing = true,
+                () = sleep_until(end.unwrap_or_else(|| Instant::now() + MAX_TIMEOUT)) => return,
+                () = self.client.notify.notified() => {}
             }
         }
     }
 }
 
-async fn try_everywhere(courier: &Courier, spec: &Spec, batch: &Batch) -> Result<Answer, Trouble> {
+async fn poll_partitions(
+    client: &PartitionClient,
+    spec: &Spec,
+    batch: &Batch,
+) -> Result<Answer, CommandError> {
     let (Keys::Span(1, -2, 1), [name, keys @ .., time]) = (spec.keys, &batch.commands[0][..])
     else {
-        return Box::pin(courier.cross(batch, Vec::new())).await;
+        return Box::pin(client.run_cross_partition(batch, Vec::new())).await;
     };
-    // A plain pop takes from one key, so no list need travel.
-    courier.may_cross()?;
+    // A plain pop changes one key, so no list needs to move between partitions.
+    client.check_cross_partition()?;
     let timeout = number::timeout(time)?;
     for key in keys {
         let commands = vec![vec![name.clone(), key.clone(), time.clone()]];
         let mut one = Batch { mode: Mode::Each, commands, ..batch.clone() };
-        match courier.run(courier.place_of(key), &mut one).await? {
+        match client.run(client.partition_of(key), &mut one).await? {
             Answer::Ran(ran) if matches!(&ran.replies[..], b"*-1\r\n" | b"_\r\n") => {}
             other => return Ok(other),
         }
@@ -127,5 +133,5 @@ async fn try_everywhere(courier: &Courier, spec: &Spec, batch: &Batch) -> Result
     Ok(Answer::Waits { words: None, timeout })
 }
 
-const POLL_EVERY: Duration = Duration::from_millis(50);
-const LONGEST: Duration = Duration::from_hours(24 * 365 * 30);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const MAX_TIMEOUT: Duration = Duration::from_hours(24 * 365 * 30);

@@ -5,15 +5,19 @@ use synod_resp::Reply;
 
 use super::{SYNTAX, Session, int, is};
 use crate::client::Client;
-use crate::courier::Trouble;
+use crate::partition_client::CommandError;
 
 impl Session<'_> {
-    pub(super) fn client_command(&mut self, sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
+    pub(super) fn client_command(
+        &mut self,
+        sub: &str,
+        args: &[Bytes],
+    ) -> Result<Reply, CommandError> {
         match (sub, args) {
             ("id", _) => return Ok(self.client.id.into()),
             ("info", _) => return Ok(Reply::text(self.client.line())),
             ("getname", _) => {
-                return Ok(Some(self.client.board().name.clone()).filter(|n| !n.is_empty()).into());
+                return Ok(Some(self.client.state().name.clone()).filter(|n| !n.is_empty()).into());
             }
             ("list", _) => return self.list(args),
             ("unblock", [id, how @ ..]) => return self.unblock(int(id)? as u64, how),
@@ -25,7 +29,7 @@ impl Session<'_> {
             }
             ("kill", _) => return self.kill(args).map(Reply::from),
             ("setname", [name]) if name.iter().all(u8::is_ascii_graphic) => {
-                self.client.board().name = Bytes::copy_from_slice(name);
+                self.client.state().name = Bytes::copy_from_slice(name);
                 self.set_mode(self.mode.for_client_name(name));
             }
             ("setname", _) => {
@@ -34,9 +38,11 @@ impl Session<'_> {
                         .into(),
                 );
             }
-            ("reply", [how]) if is(how, "on") => self.silent = 0,
-            ("reply", [how]) if is(how, "off") => self.silent = u64::MAX,
-            ("reply", [how]) if is(how, "skip") => self.silent = self.silent.max(2),
+            ("reply", [how]) if is(how, "on") => self.replies_to_skip = 0,
+            ("reply", [how]) if is(how, "off") => self.replies_to_skip = u64::MAX,
+            ("reply", [how]) if is(how, "skip") => {
+                self.replies_to_skip = self.replies_to_skip.max(2)
+            }
             ("setinfo", [what, name]) if is(what, "lib-name") => {
                 self.set_mode(self.mode.for_library(name));
             }
@@ -48,26 +54,26 @@ impl Session<'_> {
         Ok(Reply::OK)
     }
 
-    fn list(&self, args: &[Bytes]) -> Result<Reply, Trouble> {
+    fn list(&self, args: &[Bytes]) -> Result<Reply, CommandError> {
         let mut lines = String::new();
-        for client in self.front.clients() {
+        for client in self.service.clients() {
             let mut is_wanted = args.is_empty();
             for value in args.iter().skip(1) {
-                is_wanted |= passes(&client, &args[0], value)?;
+                is_wanted |= matches_filter(&client, &args[0], value)?;
             }
             lines.extend(is_wanted.then(|| client.line()));
         }
         Ok(Reply::text(lines))
     }
 
-    fn kill(&self, args: &[Bytes]) -> Result<usize, Trouble> {
+    fn kill(&self, args: &[Bytes]) -> Result<usize, CommandError> {
         let (filters, []) = args.as_chunks() else { return Err(SYNTAX.into()) };
-        let spares_me = !filters.iter().any(|[name, value]| is(name, "skipme") && is(value, "no"));
+        let skips_self = !filters.iter().any(|[name, value]| is(name, "skipme") && is(value, "no"));
         let mut chosen = Vec::new();
-        for client in self.front.clients() {
-            let mut is_chosen = !(spares_me && client.id == self.client.id);
+        for client in self.service.clients() {
+            let mut is_chosen = !(skips_self && client.id == self.client.id);
             for [name, value] in filters {
-                is_chosen &= is(name, "skipme") || passes(&client, name, value)?;
+                is_chosen &= is(name, "skipme") || matches_filter(&client, name, value)?;
             }
             chosen.extend(is_chosen.then_some(client));
         }
@@ -75,28 +81,28 @@ impl Session<'_> {
         Ok(chosen.len())
     }
 
-    fn unblock(&self, id: u64, how: &[Bytes]) -> Result<Reply, Trouble> {
+    fn unblock(&self, id: u64, how: &[Bytes]) -> Result<Reply, CommandError> {
         let with_error = match how {
             [] => false,
             [how] if is(how, "timeout") || is(how, "error") => is(how, "error"),
             _ => return Err("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR".into()),
         };
-        let found = self.front.clients().into_iter().find(|c| c.id == id && c.board().is_blocked);
+        let found = self.service.clients().into_iter().find(|c| c.id == id && c.state().is_blocked);
         if let Some(client) = &found {
-            client.board().unblocked = Some(with_error);
-            client.bell.ring();
+            client.state().unblocked = Some(with_error);
+            client.notify.notify_one();
         }
         Ok(found.is_some().into())
     }
 }
 
-fn passes(client: &Client, filter: &[u8], value: &Bytes) -> Result<bool, Trouble> {
+fn matches_filter(client: &Client, filter: &[u8], value: &Bytes) -> Result<bool, CommandError> {
     Ok(match &filter.to_ascii_lowercase()[..] {
         b"id" => int(value)? as u64 == client.id,
-        b"addr" => *value == client.ends.remote,
-        b"laddr" => *value == client.ends.local,
-        b"user" => *value == client.board().user,
-        b"type" => is(value, if client.board().topics > 0 { "pubsub" } else { "normal" }),
+        b"addr" => *value == client.addrs.remote,
+        b"laddr" => *value == client.addrs.local,
+        b"user" => *value == client.state().user,
+        b"type" => is(value, if client.state().topics > 0 { "pubsub" } else { "normal" }),
         _ => return Err(SYNTAX.into()),
     })
 }

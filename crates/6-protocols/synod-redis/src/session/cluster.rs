@@ -11,18 +11,22 @@ use synod_tables::TableError;
 
 use super::Session;
 use super::info::facts;
-use crate::courier::{Courier, Trouble};
+use crate::partition_client::{CommandError, PartitionClient};
 use crate::topology::{Shard, Topology, is_sharded};
 use crate::{Address, RedisMode};
 
 impl Session<'_> {
-    pub(super) async fn cluster(&mut self, sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
+    pub(super) async fn cluster(
+        &mut self,
+        sub: &str,
+        args: &[Bytes],
+    ) -> Result<Reply, CommandError> {
         let topology = match sub {
             "keyslot" => return Ok(slot::of_key(&args[0]).into()),
-            "myid" => return Ok(id_of(self.front.me).into()),
+            "myid" => return Ok(id_of(self.service.node_id).into()),
             _ => {
-                let courier = self.courier().await?;
-                self.topology(&courier).await?
+                let partition_client = self.partition_client().await?;
+                self.topology(&partition_client).await?
             }
         };
         self.is_redirected |= sub != "info";
@@ -30,7 +34,9 @@ impl Session<'_> {
         Ok(match sub {
             "slots" => as_slots(&topology),
             "shards" => Reply::array(shards.map(|shard| as_shard(&topology, shard))),
-            "nodes" => Reply::text(shards.map(|s| as_lines(&topology, s, self.front.me)).collect()),
+            "nodes" => {
+                Reply::text(shards.map(|s| as_lines(&topology, s, self.service.node_id)).collect())
+            }
             _ => Reply::text(format!(
                 "cluster_state:ok\r\ncluster_slots_assigned:{0}\r\ncluster_slots_ok:{0}\r\n\
                  cluster_known_nodes:{1}\r\ncluster_size:{2}\r\n",
@@ -41,33 +47,40 @@ impl Session<'_> {
         })
     }
 
-    async fn topology(&mut self, courier: &Courier) -> Result<Topology, Trouble> {
-        let leaders = Vec::from_iter(facts(courier, Vec::new()).await?.iter().map(|f| f.leader));
-        let topology = Topology::new(&leaders, &self.host.addresses().await, self.front.me);
+    async fn topology(
+        &mut self,
+        partition_client: &PartitionClient,
+    ) -> Result<Topology, CommandError> {
+        let leaders =
+            Vec::from_iter(facts(partition_client, Vec::new()).await?.iter().map(|f| f.leader));
+        let topology = Topology::new(&leaders, &self.host.addresses().await, self.service.node_id);
         Ok(topology.ok_or("CLUSTERDOWN no node has an address")?)
     }
 
     /// The partitions that commands on the whole keyspace cover, in ascending order.
-    pub(super) async fn own_partitions(&mut self, courier: &Courier) -> Result<Vec<u32>, Trouble> {
-        if self.mode != RedisMode::Cluster || courier.partitions() == 1 {
-            return Ok((0..courier.partitions()).collect());
+    pub(super) async fn own_partitions(
+        &mut self,
+        partition_client: &PartitionClient,
+    ) -> Result<Vec<u32>, CommandError> {
+        if self.mode != RedisMode::Cluster || partition_client.partitions() == 1 {
+            return Ok((0..partition_client.partitions()).collect());
         }
-        Ok(self.topology(courier).await?.shard_of(self.front.me).partitions.clone())
+        Ok(self.topology(partition_client).await?.shard_of(self.service.node_id).partitions.clone())
     }
 
     /// This node's master, if the connection is to see it as a replica. It does not make the table.
-    pub(super) async fn master(&mut self) -> Result<Option<Address>, Trouble> {
+    pub(super) async fn master(&mut self) -> Result<Option<Address>, CommandError> {
         if self.mode != RedisMode::Cluster
-            || matches!(self.front.router.keyspace(false).await, Err(TableError::NoSuchTable(_)))
+            || matches!(self.service.router.keyspace(false).await, Err(TableError::NoSuchTable(_)))
         {
             return Ok(None);
         }
-        let (courier, me) = (self.courier().await?, self.front.me);
-        let master = self.topology(&courier).await?.shard_of(me).master.clone();
-        Ok(Some(master).filter(|master| master.node != me))
+        let (partition_client, node_id) = (self.partition_client().await?, self.service.node_id);
+        let master = self.topology(&partition_client).await?.shard_of(node_id).master.clone();
+        Ok(Some(master).filter(|master| master.node != node_id))
     }
 
-    pub(super) async fn role(&mut self) -> Result<Reply, Trouble> {
+    pub(super) async fn role(&mut self) -> Result<Reply, CommandError> {
         Ok(Reply::Array(match self.master().await? {
             None => vec!["master".into(), Reply::Int(0), Reply::Array(vec![])],
             Some(Address { host, port, .. }) => {
@@ -90,23 +103,30 @@ impl Session<'_> {
     /// `MOVED`, if another node has just shown that it is this key's master.
     pub(super) async fn redirect(
         &mut self,
-        courier: &Courier,
+        partition_client: &PartitionClient,
         key: Option<Bytes>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CommandError> {
         let Some(key) = key.filter(|_| self.db == 0) else { return Ok(()) };
         // With one shard, the leader of the first partition is the master of all keys.
-        let place = if self.mode == RedisMode::Cluster { courier.place_of(&key) } else { 0 };
-        let me = self.front.me;
-        if self.front.router.last_leader(courier.table.partitions[place as usize].group) == Some(me)
+        let partition =
+            if self.mode == RedisMode::Cluster { partition_client.partition_of(&key) } else { 0 };
+        let node_id = self.service.node_id;
+        if self
+            .service
+            .router
+            .last_leader(partition_client.table.partitions[partition as usize].group)
+            == Some(node_id)
         {
             return Ok(());
         }
         let addresses = self.host.addresses().await;
-        let place = if is_sharded(&addresses) { place } else { 0 };
-        let answer =
-            courier.call(place, Ask::Facts(Vec::new())).await.map_err(Trouble::harmless)?;
+        let partition = if is_sharded(&addresses) { partition } else { 0 };
+        let answer = partition_client
+            .call(partition, Ask::Facts(Vec::new()))
+            .await
+            .map_err(CommandError::into_retryable)?;
         let Answer::Facts(facts) = answer else { return Ok(()) };
-        match addresses.iter().find(|a| a.node == facts.leader && a.node != me) {
+        match addresses.iter().find(|a| a.node == facts.leader && a.node != node_id) {
             Some(to) => Err(format!("MOVED {} {}:{}", slot::of_key(&key), to.host, to.port).into()),
             None => Ok(()),
         }
@@ -149,11 +169,11 @@ fn as_shard(topology: &Topology, shard: &Shard) -> Reply {
     Reply::fields([("slots", Reply::array(slots)), ("nodes", Reply::array(nodes))])
 }
 
-fn as_lines(topology: &Topology, shard: &Shard, me: NodeId) -> String {
+fn as_lines(topology: &Topology, shard: &Shard, node_id: NodeId) -> String {
     let slots = topology.slots(shard).into_iter().map(|s| format!(" {}-{}", s.start, s.end - 1));
     let slots = String::from_iter(slots);
     let line = |Address { node, host, port, .. }: &Address| {
-        let myself = if *node == me { "myself," } else { "" };
+        let myself = if *node == node_id { "myself," } else { "" };
         let state = match *node == shard.master.node {
             true => format!("master - 0 0 0 connected{slots}"),
             false => format!("slave {} 0 0 0 connected", id_of(shard.master.node)),

@@ -1,4 +1,4 @@
-//! `CONFIG`. A setting is kept with the data, or says how things are here, or changes nothing.
+//! `CONFIG`. A setting is replicated with the data, fixed, or accepted and ignored.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use synod_resp::{Reply, glob};
 
 use super::info::facts;
 use super::{SYNTAX, Session};
-use crate::courier::Trouble;
 use crate::locked;
+use crate::partition_client::CommandError;
 
-/// They can be set to nothing else.
+/// Settings that accept only the value shown.
 const FIXED: [(&str, &str); 7] = [
     ("appendfsync", "always"),
     ("appendonly", "yes"),
@@ -23,9 +23,9 @@ const FIXED: [(&str, &str); 7] = [
     ("timeout", "0"),
 ];
 
-/// They say how Redis packs its memory and when it says `BUSY`, and do nothing here. `listpack` was
-/// `ziplist`.
-const IDLE: [(&str, &str); 12] = [
+/// Settings for Redis's memory layout and `BUSY` replies, without effect here. `ziplist` is the old name of
+/// `listpack`.
+const IGNORED: [(&str, &str); 12] = [
     ("busy-reply-threshold", "5000"),
     ("hash-max-listpack-entries", "512"),
     ("hash-max-listpack-value", "64"),
@@ -41,37 +41,45 @@ const IDLE: [(&str, &str); 12] = [
 ];
 
 impl Session<'_> {
-    pub(super) async fn config(&mut self, sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
+    pub(super) async fn config(
+        &mut self,
+        sub: &str,
+        args: &[Bytes],
+    ) -> Result<Reply, CommandError> {
         match sub {
             "get" => return self.settings(args).await,
             "set" => self.set(args).await?,
             _ => {
-                facts(&self.courier().await?, vec![(RESET_COUNTS.into(), String::new())]).await?;
-                *locked(&self.front.stats) = Default::default();
+                facts(&self.partition_client().await?, vec![(RESET_COUNTS.into(), String::new())])
+                    .await?;
+                *locked(&self.service.stats) = Default::default();
             }
         }
         Ok(Reply::OK)
     }
 
-    async fn settings(&mut self, patterns: &[Bytes]) -> Result<Reply, Trouble> {
+    async fn settings(&mut self, patterns: &[Bytes]) -> Result<Reply, CommandError> {
         let is_wanted = |name: &str| {
             patterns.iter().any(|one| glob::matches(&one.to_ascii_lowercase(), name.as_bytes()))
         };
-        let known = FIXED.iter().chain(&IDLE).map(|(name, is)| (name.to_string(), is.to_string()));
+        let known =
+            FIXED.iter().chain(&IGNORED).map(|(name, is)| (name.to_string(), is.to_string()));
         let mut all = BTreeMap::from_iter(known);
-        all.extend(locked(&self.front.idle_settings).clone());
+        all.extend(locked(&self.service.ignored_settings).clone());
         all.extend(all.clone().into_iter().map(|(n, is)| (n.replace("listpack", "ziplist"), is)));
-        all.insert("maxclients".into(), self.front.max_clients.to_string());
+        all.insert("maxclients".into(), self.service.max_clients.to_string());
         if SETTINGS.into_iter().any(is_wanted) {
-            all.extend(facts(&self.courier().await?, Vec::new()).await?.swap_remove(0).settings);
+            all.extend(
+                facts(&self.partition_client().await?, Vec::new()).await?.swap_remove(0).settings,
+            );
         }
         all.retain(|name, _| is_wanted(name));
         Ok(Reply::Map(all.into_iter().map(|(name, is)| (name.into(), is.into())).collect()))
     }
 
-    async fn set(&mut self, args: &[Bytes]) -> Result<(), Trouble> {
+    async fn set(&mut self, args: &[Bytes]) -> Result<(), CommandError> {
         let (pairs, []) = args.as_chunks() else { return Err(SYNTAX.into()) };
-        let (mut kept, mut idle) = (Vec::new(), Vec::new());
+        let (mut replicated, mut ignored) = (Vec::new(), Vec::new());
         for [name, value] in pairs {
             let (name, value) =
                 (shown(name).to_lowercase().replace("ziplist", "listpack"), shown(value));
@@ -82,18 +90,20 @@ impl Session<'_> {
                         format!("ERR CONFIG SET failed (possibly related to argument '{name}')");
                     return Err(format!("{failed} - in Synod it is always '{is}'").into());
                 }
-                None if SETTINGS.contains(&name.as_str()) => kept.push((name, value)),
-                None if IDLE.iter().any(|(known, _)| *known == name) => idle.push((name, value)),
+                None if SETTINGS.contains(&name.as_str()) => replicated.push((name, value)),
+                None if IGNORED.iter().any(|(known, _)| *known == name) => {
+                    ignored.push((name, value))
+                }
                 None => {
                     let unknown = "ERR Unknown option or number of arguments for CONFIG SET";
                     return Err(format!("{unknown} - '{name}'").into());
                 }
             }
         }
-        if !kept.is_empty() {
-            facts(&self.courier().await?, kept).await?;
+        if !replicated.is_empty() {
+            facts(&self.partition_client().await?, replicated).await?;
         }
-        locked(&self.front.idle_settings).extend(idle);
+        locked(&self.service.ignored_settings).extend(ignored);
         Ok(())
     }
 }

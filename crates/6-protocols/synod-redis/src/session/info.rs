@@ -1,4 +1,4 @@
-//! `INFO`: of connections this node's, of data all partitions'. It does not make the table.
+//! `INFO`: this node's connections and the data of all partitions. It does not create the table.
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -8,24 +8,27 @@ use synod_resp::{REDIS_VERSION, Reply};
 use synod_tables::TableError;
 
 use super::{Session, is};
-use crate::courier::{Courier, Trouble};
+use crate::partition_client::{CommandError, PartitionClient};
 use crate::{Address, RedisMode, locked};
 
 impl Session<'_> {
-    pub(super) async fn info(&mut self, asked: &[Bytes]) -> Result<Reply, Trouble> {
-        let (all, copies) = match self.front.router.keyspace(false).await {
+    pub(super) async fn info(&mut self, asked: &[Bytes]) -> Result<Reply, CommandError> {
+        let (all, synced_replicas) = match self.service.router.keyspace(false).await {
             Err(TableError::NoSuchTable(_)) => (Vec::new(), 0),
-            _ => (facts(&self.courier().await?, Vec::new()).await?, self.copies().await?),
+            _ => (
+                facts(&self.partition_client().await?, Vec::new()).await?,
+                self.synced_replicas().await?,
+            ),
         };
         // In cluster mode, clients add up the key counts of the masters.
         let (mut own, master) = (all.clone(), self.master().await?);
         if all.len() > 1 {
-            let courier = self.courier().await?;
-            let partitions = self.own_partitions(&courier).await?;
+            let partition_client = self.partition_client().await?;
+            let partitions = self.own_partitions(&partition_client).await?;
             own = partitions.iter().filter_map(|index| all.get(*index as usize)).cloned().collect();
         }
         let replication = match master {
-            None => format!("role:master\nconnected_slaves:{copies}\n"),
+            None => format!("role:master\nconnected_slaves:{synced_replicas}\n"),
             Some(Address { host, port, .. }) => format!(
                 "role:slave\nmaster_host:{host}\nmaster_port:{port}\nmaster_link_status:up\n\
                  connected_slaves:0\n"
@@ -33,8 +36,8 @@ impl Session<'_> {
         };
         let named = |name: &str| asked.iter().any(|word| is(word, name));
         let is_wanted = |section: &str| {
-            let is_usual = (asked.is_empty() || named("default")) && section != "Commandstats";
-            is_usual || named(section) || named("all") || named("everything")
+            let is_default = (asked.is_empty() || named("default")) && section != "Commandstats";
+            is_default || named(section) || named("all") || named("everything")
         };
         let sections = self.sections(&all, &own, replication);
         let wanted = sections.into_iter().filter(|(name, _)| is_wanted(name));
@@ -57,7 +60,7 @@ impl Session<'_> {
         };
         let sums =
             |names: &[&str]| String::from_iter(names.iter().map(|n| format!("{n}:{}\n", sum(n))));
-        let (counts, mut stats) = (self.front.counts(), locked(&self.front.stats).clone());
+        let (counts, mut stats) = (self.service.counts(), locked(&self.service.stats).clone());
         all.iter().for_each(|facts| stats.add(&facts.of_scripts));
         let mut settings = all.iter().flat_map(|facts| &facts.settings);
         let quota = settings.find(|one| one.0 == "maxmemory").map_or("0", |one| &one.1);
@@ -99,9 +102,9 @@ impl Session<'_> {
         ]
     }
 
-    /// So many replicas beside the leader's have every write that was acknowledged.
-    pub(super) async fn copies(&mut self) -> Result<usize, Trouble> {
-        let table = self.courier().await?.table;
+    /// The number of followers that are guaranteed to have every acknowledged write.
+    pub(super) async fn synced_replicas(&mut self) -> Result<usize, CommandError> {
+        let table = self.partition_client().await?.table;
         Ok(table.partitions.iter().map(|partition| partition.nodes.len() / 2).min().unwrap_or(0))
     }
 }
@@ -112,14 +115,15 @@ fn database_line(all: &[Facts], db: usize) -> Option<String> {
     (keys > 0).then(|| format!("db{db}:keys={keys},expires={expiring},avg_ttl=0\n"))
 }
 
-/// Of every partition, after it has taken these settings.
+/// Applies `settings` in every partition and returns the statistics of each.
 pub(super) async fn facts(
-    courier: &Courier,
+    partition_client: &PartitionClient,
     settings: Vec<(String, String)>,
-) -> Result<Vec<Facts>, Trouble> {
-    let ask = |place| courier.call(place, Ask::Facts(settings.clone()));
-    let answers = try_join_all(Vec::from_iter((0..courier.partitions()).map(ask))).await;
-    let facts =
-        |answer| if let Answer::Facts(it) = answer { Ok(it) } else { Err(Trouble::unexpected()) };
-    answers.map_err(Trouble::harmless)?.into_iter().map(facts).collect()
+) -> Result<Vec<Facts>, CommandError> {
+    let ask = |partition| partition_client.call(partition, Ask::Facts(settings.clone()));
+    let answers = try_join_all(Vec::from_iter((0..partition_client.partitions()).map(ask))).await;
+    let facts = |answer| {
+        if let Answer::Facts(it) = answer { Ok(it) } else { Err(CommandError::unexpected()) }
+    };
+    answers.map_err(CommandError::into_retryable)?.into_iter().map(facts).collect()
 }

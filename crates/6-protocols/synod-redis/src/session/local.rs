@@ -1,21 +1,21 @@
-//! Commands that the client's node answers: who answers which, and the small ones themselves.
+//! Dispatches the commands that the client's node answers, and implements the simple ones.
 
 use bytes::Bytes;
 use synod_resp::commands::{BLOCKS, Spec, shown};
 use synod_resp::limits::DATABASES;
 use synod_resp::{Protocol, REDIS_VERSION, Reply, number};
 
-use super::{SYNTAX, Session, describing, int, is};
-use crate::courier::Trouble;
+use super::{SYNTAX, Session, int, introspection, is};
+use crate::partition_client::CommandError;
 use crate::{Access, RedisMode};
 
 impl Session<'_> {
-    pub(super) async fn local(
+    pub(super) async fn run_local(
         &mut self,
         spec: &'static Spec,
         words: &[Bytes],
         out: &mut Vec<u8>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CommandError> {
         let (name, sub) = spec.name.split_once('|').unwrap_or((spec.name, ""));
         let args = &words[1 + usize::from(!sub.is_empty())..];
         let reply = match name {
@@ -24,10 +24,10 @@ impl Session<'_> {
             {
                 Reply::error("ERR This instance has cluster support disabled")
             }
-            _ if sub == "help" => describing::help(name),
+            _ if sub == "help" => introspection::help(name),
             _ if name.ends_with("subscribe") => return self.subscribe(name, args, out).await,
-            _ if name == "acl" || name.starts_with("synod.") => self.ask_host(spec, words).await,
-            "command" => describing::command(sub, args)?,
+            _ if name == "acl" || name.starts_with("synod.") => self.run_on_host(spec, words).await,
+            "command" => introspection::command(sub, args)?,
             "client" => self.client_command(sub, args)?,
             "cluster" => self.cluster(sub, args).await?,
             "role" => self.role().await?,
@@ -37,17 +37,17 @@ impl Session<'_> {
             "watch" => self.watch(args).await?,
             "hello" => self.hello(args).await?,
             "auth" => self.log_in(args).await?,
-            "wait" => int(&args[0]).and(int(&args[1])).and(self.copies().await)?.into(),
+            "wait" => int(&args[0]).and(int(&args[1])).and(self.synced_replicas().await)?.into(),
             "lastsave" => self.last_save().await?,
-            _ => self.small(spec, args)?,
+            _ => self.run_simple(spec, args)?,
         };
         reply.encode(self.protocol, out);
         Ok(())
     }
 
-    fn small(&mut self, spec: &Spec, args: &[Bytes]) -> Result<Reply, Trouble> {
+    fn run_simple(&mut self, spec: &Spec, args: &[Bytes]) -> Result<Reply, CommandError> {
         match (spec.name, args) {
-            ("ping", [] | [_]) if self.only_listens() => {
+            ("ping", [] | [_]) if self.is_in_subscribed_mode() => {
                 return Ok(Reply::array([
                     "pong".into(),
                     args.first().cloned().unwrap_or_default(),
@@ -59,7 +59,7 @@ impl Session<'_> {
             ("select", [number]) => {
                 let db = u32::try_from(int(number)?).ok().filter(|db| *db < DATABASES);
                 self.db = db.ok_or("ERR DB index is out of range")?;
-                self.client.board().db = self.db;
+                self.client.state().db = self.db;
             }
             ("multi", _) if self.transaction.is_some() => {
                 return Err("ERR MULTI calls can not be nested".into());
@@ -72,7 +72,7 @@ impl Session<'_> {
             ("monitor", _) => self.set_monitor(true),
             ("unwatch", _) => self.watched.clear(),
             ("quit", _) => self.is_closing = true,
-            // Any node answers, and never with what is stale.
+            // Any node can serve reads, and they are never stale.
             ("readonly", _) => self.is_redirected = false,
             ("readwrite" | "asking", _) => self.is_redirected = self.mode == RedisMode::Cluster,
             _ => return Ok(spec.wrong_arity()),
@@ -81,42 +81,43 @@ impl Session<'_> {
     }
 
     fn reset(&mut self) -> Reply {
-        self.leave_all();
+        self.unsubscribe_all();
         self.set_monitor(false);
         self.host.log_out();
-        (self.transaction, self.watched, self.protocol, self.db, self.silent) = Default::default();
-        let mut board = self.client.board();
-        (board.name, board.db, board.topics, board.user) = (Bytes::new(), 0, 0, self.host.user());
+        (self.transaction, self.watched, self.protocol, self.db, self.replies_to_skip) =
+            Default::default();
+        let mut state = self.client.state();
+        (state.name, state.db, state.topics, state.user) = (Bytes::new(), 0, 0, self.host.user());
         Reply::status("RESET")
     }
 
-    async fn ask_host(&mut self, spec: &'static Spec, words: &[Bytes]) -> Reply {
+    async fn run_on_host(&mut self, spec: &'static Spec, words: &[Bytes]) -> Reply {
         let killed = async {
-            while !self.client.board().is_killed {
-                self.client.bell.rung().await;
+            while !self.client.state().is_killed {
+                self.client.notify.notified().await;
             }
         };
         tokio::select! {
             biased;
             reply = self.host.run(spec, words) => return reply,
-            () = self.link.left(), if spec.is(BLOCKS) => {}
+            () = self.connection.closed(), if spec.is(BLOCKS) => {}
             () = killed, if spec.is(BLOCKS) => {}
         }
         self.is_closing = true;
-        Trouble::Unknown("the connection is closing".into()).into()
+        CommandError::Unknown("the connection is closing".into()).into()
     }
 
-    async fn log_in(&mut self, args: &[Bytes]) -> Result<Reply, Trouble> {
+    async fn log_in(&mut self, args: &[Bytes]) -> Result<Reply, CommandError> {
         let [user @ .., password] = args else { return Err(SYNTAX.into()) };
         if user.len() > 1 {
             return Err(SYNTAX.into());
         }
         let done = self.host.log_in(user.first().cloned(), password.clone()).await;
-        self.client.board().user = self.host.user();
+        self.client.state().user = self.host.user();
         Ok(done.err().unwrap_or(Reply::OK))
     }
 
-    async fn hello(&mut self, mut args: &[Bytes]) -> Result<Reply, Trouble> {
+    async fn hello(&mut self, mut args: &[Bytes]) -> Result<Reply, CommandError> {
         let protocol = match args.split_off_first().map(|word| number::int(word)) {
             None => self.protocol,
             Some(Some(2)) => Protocol::Resp2,
@@ -136,7 +137,7 @@ impl Session<'_> {
                 return Ok(reply);
             }
         }
-        if self.host.access() == Access::Stranger {
+        if self.host.access() == Access::Unauthenticated {
             return Err(
                 "NOAUTH HELLO must be called with the client already authenticated, or with AUTH"
                     .into(),
@@ -156,11 +157,11 @@ impl Session<'_> {
         ]))
     }
 
-    /// Now: whatever was acknowledged is on disk.
-    async fn last_save(&mut self) -> Result<Reply, Trouble> {
+    /// Returns the current time, because every acknowledged write is on disk.
+    async fn last_save(&mut self) -> Result<Reply, CommandError> {
         let (words, mut bytes) = (vec![Bytes::from("time")], Vec::new());
         let spec = synod_resp::commands::named(&words[0]).expect("it has a row");
-        self.single(spec, words, &mut bytes).await?;
+        self.run_single(spec, words, &mut bytes).await?;
         int(bytes.split(|byte| *byte == b'\n').nth(2).unwrap_or_default().trim_ascii())
             .map(Reply::Int)
     }

@@ -1,19 +1,19 @@
-//! [`Session`]: one connection. Commands for keys are gathered as long as they follow each other; any other
-//! waits for their replies.
+//! [`Session`]: one connection. Consecutive key commands are pipelined; any other command waits for their
+//! replies.
 
 mod blocking;
 mod clients;
 mod cluster;
 mod config;
-mod data;
-mod describing;
+mod connection;
 mod info;
-mod link;
+mod introspection;
 mod local;
 mod monitor;
 mod pubsub;
+mod routing;
 mod stats;
-mod subscribing;
+mod subscribe;
 mod transaction;
 
 use std::collections::BTreeSet;
@@ -28,117 +28,120 @@ use synod_resp::{Parser, Protocol, ProtocolError, Reply};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::client::Client;
-use crate::courier::{Courier, Trouble};
-use crate::{Access, Front, Host, RedisMode, locked};
-use link::{Link, Stream};
+use crate::partition_client::{CommandError, PartitionClient};
+use crate::{Access, Host, RedisMode, RedisService, locked};
+use connection::{Connection, Stream};
 use transaction::Transaction;
 
 type Words = Vec<Bytes>;
 type Command = (&'static Spec, Words);
 
 pub(crate) struct Session<'a> {
-    front: Arc<Front>,
+    service: Arc<RedisService>,
     client: Arc<Client>,
     lane: u32,
     host: Box<dyn Host>,
-    link: Link<'a>,
+    connection: Connection<'a>,
     parser: Parser,
     access: Access,
     protocol: Protocol,
     db: u32,
-    gathered: (Vec<&'static Spec>, Vec<Words>),
+    pipeline: (Vec<&'static Spec>, Vec<Words>),
     transaction: Option<Transaction>,
     watched: Vec<Watched>,
-    topics: subscribing::Topics,
-    /// `CLIENT REPLY`: for so many commands nothing is said.
-    silent: u64,
+    topics: subscribe::Topics,
+    /// Set by `CLIENT REPLY`; `u64::MAX` for `OFF`.
+    replies_to_skip: u64,
     /// The node's mode, unless the client has named itself as one that is served as standalone.
     mode: RedisMode,
     /// Whether it gets `MOVED` for the keys of other masters.
     is_redirected: bool,
-    /// Scripts that it has brought to all partitions.
-    spread: BTreeSet<Bytes>,
+    /// Scripts that this session has loaded into all partitions.
+    loaded_scripts: BTreeSet<Bytes>,
     is_monitor: bool,
     is_closing: bool,
 }
 
 impl<'a> Session<'a> {
     pub fn new(
-        front: Arc<Front>,
+        service: Arc<RedisService>,
         client: Arc<Client>,
         lane: u32,
         host: Box<dyn Host>,
         stream: &'a mut dyn Stream,
     ) -> Self {
-        client.board().user = host.user();
+        client.state().user = host.user();
         let mode = host.mode();
         Session {
-            front,
+            service,
             client,
             lane,
             host,
-            link: Link::new(stream),
+            connection: Connection::new(stream),
             parser: Parser::default(),
-            access: Access::Stranger,
+            access: Access::Unauthenticated,
             protocol: Protocol::Resp2,
             db: 0,
-            gathered: Default::default(),
+            pipeline: Default::default(),
             transaction: None,
             watched: Vec::new(),
             topics: Default::default(),
-            silent: 0,
+            replies_to_skip: 0,
             mode,
             is_redirected: mode == RedisMode::Cluster,
-            spread: BTreeSet::new(),
+            loaded_scripts: BTreeSet::new(),
             is_monitor: false,
             is_closing: false,
         }
     }
 
     pub async fn run(mut self) {
-        let mut login_by = None;
+        let mut login_deadline = None;
         loop {
-            self.take_commands().await;
-            self.take_messages();
-            if self.is_closing || (self.link.is_over && !self.link.is_clogged()) {
+            self.process_commands().await;
+            self.process_messages();
+            if self.is_closing || (self.connection.is_eof && !self.connection.is_output_full()) {
                 break;
             }
             let exchange = async {
                 tokio::select! {
                     biased;
-                    done = self.link.exchange() => done.is_ok(),
-                    () = self.client.bell.rung() => true,
+                    done = self.connection.exchange() => done.is_ok(),
+                    () = self.client.notify.notified() => true,
                 }
             };
-            let goes_on = if self.access == Access::Stranger {
-                let by = *login_by.get_or_insert_with(|| Instant::now() + LOGIN_TIME);
-                Box::pin(timeout_at(by, exchange)).await == Ok(true) && !self.link.is_clogged()
+            let is_open = if self.access == Access::Unauthenticated {
+                let by = *login_deadline.get_or_insert_with(|| Instant::now() + LOGIN_TIMEOUT);
+                Box::pin(timeout_at(by, exchange)).await == Ok(true)
+                    && !self.connection.is_output_full()
             } else {
-                login_by = None;
+                login_deadline = None;
                 exchange.await
             };
-            if !goes_on {
+            if !is_open {
                 return;
             }
         }
-        drop(timeout(CLOSING_TIME, self.link.close()).await);
+        drop(timeout(CLOSE_TIMEOUT, self.connection.close()).await);
     }
 
-    async fn take_commands(&mut self) {
+    async fn process_commands(&mut self) {
         self.access = self.host.access();
         let (mut bytes, mut last) = (0, None);
-        while !self.is_closing && !self.link.is_clogged() {
-            let words =
-                match self.parser.next(&mut self.link.input, self.access == Access::Stranger) {
-                    Ok(Some(words)) => words,
-                    Ok(None) => break,
-                    Err(error) => {
-                        self.is_closing = error != ProtocolError::TooLarge;
-                        Box::pin(self.refuse(None, error.into())).await;
-                        continue;
-                    }
-                };
-            self.front.commands.fetch_add(1, Relaxed);
+        while !self.is_closing && !self.connection.is_output_full() {
+            let words = match self
+                .parser
+                .next(&mut self.connection.input, self.access == Access::Unauthenticated)
+            {
+                Ok(Some(words)) => words,
+                Ok(None) => break,
+                Err(error) => {
+                    self.is_closing = error != ProtocolError::TooLarge;
+                    Box::pin(self.refuse(None, error.into())).await;
+                    continue;
+                }
+            };
+            self.service.commands.fetch_add(1, Relaxed);
             let spec = match self.admit(&words) {
                 Ok(spec) => spec,
                 Err(_) if self.is_closing => break,
@@ -148,41 +151,41 @@ impl<'a> Session<'a> {
                 }
             };
             last = Some(spec);
-            self.show_to_monitors(spec, &words);
+            self.feed_monitors(spec, &words);
             let is_plain = !spec.is(LOCAL | BLOCKS | EVERYWHERE) && !self.is_local_pubsub(spec);
-            if is_plain && self.transaction.is_none() && self.silent == 0 {
+            if is_plain && self.transaction.is_none() && self.replies_to_skip == 0 {
                 bytes += size_of_words(&words);
-                self.gathered.0.push(spec);
-                self.gathered.1.push(words);
-                if bytes > BATCH_BYTES || self.gathered.0.len() >= BATCH_COMMANDS {
+                self.pipeline.0.push(spec);
+                self.pipeline.1.push(words);
+                if bytes > BATCH_BYTES || self.pipeline.0.len() >= BATCH_COMMANDS {
                     bytes = 0;
-                    Box::pin(self.send_gathered(Instant::now())).await;
+                    Box::pin(self.flush_pipeline(Instant::now())).await;
                 }
             } else {
-                Box::pin(self.take_single(spec, words)).await;
+                Box::pin(self.process_single(spec, words)).await;
             }
         }
         if let Some(spec) = last {
             let now = Instant::now();
-            self.client.board().last = Some((spec.name, now));
-            self.send_gathered(now).await;
+            self.client.state().last = Some((spec.name, now));
+            self.flush_pipeline(now).await;
         }
     }
 
-    /// Whether it is a command, and one that this connection may give now.
+    /// Looks up the command and checks that this connection may run it now.
     fn admit(&mut self, words: &[Bytes]) -> Result<&'static Spec, Reply> {
-        // A page in a browser can make it send lines to any port.
+        // A web page can make a browser send HTTP to any port.
         let is_http = || is(&words[0], "post") || is(&words[0], "host:");
         let spec = commands::find(words).inspect_err(|_| self.is_closing |= is_http())?;
         let name = spec.name;
         match &self.access {
-            Access::Stranger if !matches!(name, "auth" | "hello" | "quit" | "reset") => {
+            Access::Unauthenticated if !matches!(name, "auth" | "hello" | "quit" | "reset") => {
                 return Err(Reply::error("NOAUTH Authentication required."));
             }
             Access::Some(rights) => rights.check(spec, words)?,
             _ => {}
         }
-        if self.only_listens()
+        if self.is_in_subscribed_mode()
             && !name.ends_with("subscribe")
             && !matches!(name, "ping" | "quit" | "reset")
         {
@@ -196,88 +199,88 @@ impl<'a> Session<'a> {
     }
 
     async fn refuse(&mut self, spec: Option<&'static Spec>, error: Reply) {
-        self.send_gathered(Instant::now()).await;
-        self.transaction.iter_mut().for_each(|transaction| transaction.is_spoiled = true);
-        let from = self.link.output.len();
-        self.say(&error);
-        locked(&self.front.stats).on_error(&self.link.output[from + 1..]);
-        spec.iter().for_each(|spec| locked(&self.front.stats).of(spec).refused += 1);
-        self.hush(from);
+        self.flush_pipeline(Instant::now()).await;
+        self.transaction.iter_mut().for_each(|transaction| transaction.is_aborted = true);
+        let from = self.connection.output.len();
+        self.write_reply(&error);
+        locked(&self.service.stats).on_error(&self.connection.output[from + 1..]);
+        spec.iter().for_each(|spec| locked(&self.service.stats).of(spec).refused += 1);
+        self.discard_reply(from);
     }
 
-    async fn take_single(&mut self, spec: &'static Spec, words: Words) {
-        self.send_gathered(Instant::now()).await;
-        self.client.board().last = Some((spec.name, Instant::now()));
-        let is_about_it =
+    async fn process_single(&mut self, spec: &'static Spec, words: Words) {
+        self.flush_pipeline(Instant::now()).await;
+        self.client.state().last = Some((spec.name, Instant::now()));
+        let controls_transaction =
             matches!(spec.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset");
         let is_local = spec.is(LOCAL) || self.is_local_pubsub(spec);
-        let (mut reply, began) = (Vec::new(), Instant::now());
+        let (mut reply, started_at) = (Vec::new(), Instant::now());
         let done = match &mut self.transaction {
-            Some(transaction) if !is_about_it => {
+            Some(transaction) if !controls_transaction => {
                 transaction.queue(spec, words).encode(self.protocol, &mut reply);
                 Ok(())
             }
             _ if spec.name == "exec" => self.exec(&mut reply).await,
-            _ if is_local => self.local(spec, &words, &mut reply).await,
+            _ if is_local => self.run_local(spec, &words, &mut reply).await,
             _ if spec.is(BLOCKS) => self.block(spec, words, &mut reply).await,
-            _ if spec.is(EVERYWHERE) => self.everywhere(spec, words, &mut reply).await,
-            _ => self.single(spec, words, &mut reply).await,
+            _ if spec.is(EVERYWHERE) => self.run_on_all_partitions(spec, words, &mut reply).await,
+            _ => self.run_single(spec, words, &mut reply).await,
         };
-        if let Err(trouble) = done {
+        if let Err(error) = done {
             reply.clear();
-            self.told(trouble).encode(self.protocol, &mut reply);
+            self.error_reply(error).encode(self.protocol, &mut reply);
         }
-        stats::count(&mut locked(&self.front.stats), &[spec], &reply, began);
-        let from = self.link.output.len();
-        self.link.output.append(&mut reply);
-        // What confirms a subscription is a push, and no reply.
-        self.hush(if spec.name.ends_with("subscribe") { usize::MAX } else { from });
+        stats::count(&mut locked(&self.service.stats), &[spec], &reply, started_at);
+        let from = self.connection.output.len();
+        self.connection.output.append(&mut reply);
+        // Subscription confirmations are pushes, which `CLIENT REPLY` does not suppress.
+        self.discard_reply(if spec.name.ends_with("subscribe") { usize::MAX } else { from });
         self.access = self.host.access();
     }
 
-    /// Takes back a reply that is not wanted.
-    fn hush(&mut self, from: usize) {
-        if self.silent > 0 {
-            self.silent -= 1;
-            self.link.output.truncate(from);
+    /// Drops the output after offset `from` if `CLIENT REPLY` suppresses it.
+    fn discard_reply(&mut self, from: usize) {
+        if self.replies_to_skip > 0 {
+            self.replies_to_skip -= 1;
+            self.connection.output.truncate(from);
         }
     }
 
-    fn say(&mut self, reply: &Reply) {
-        reply.encode(self.protocol, &mut self.link.output);
+    fn write_reply(&mut self, reply: &Reply) {
+        reply.encode(self.protocol, &mut self.connection.output);
     }
 
-    fn told(&self, trouble: Trouble) -> Reply {
-        let is_ours = !matches!(trouble, Trouble::Refused(_));
-        self.front.unavailable.fetch_add(u64::from(is_ours), Relaxed);
-        trouble.into()
+    fn error_reply(&self, error: CommandError) -> Reply {
+        let is_unavailable = !matches!(error, CommandError::Refused(_));
+        self.service.unavailable.fetch_add(u64::from(is_unavailable), Relaxed);
+        error.into()
     }
 
-    async fn courier(&mut self) -> Result<Courier, Trouble> {
-        Courier::new(&self.front, self.lane).await
+    async fn partition_client(&mut self) -> Result<PartitionClient, CommandError> {
+        PartitionClient::new(&self.service, self.lane).await
     }
 
     fn batch(&self, mode: Mode, commands: Vec<Words>) -> Batch {
         let rights = match &self.access {
-            Access::Stranger => Some(Default::default()),
+            Access::Unauthenticated => Some(Default::default()),
             Access::Some(rights) => Some(rights.clone()),
             Access::All => None,
         };
         Batch { db: self.db, protocol: self.protocol, rights, mode, commands, ..Batch::default() }
     }
 
-    fn leave_all(&mut self) -> Vec<Topic> {
+    fn unsubscribe_all(&mut self) -> Vec<Topic> {
         let all = Vec::from_iter(std::mem::take(&mut self.topics).into_iter().flatten());
-        all.iter().for_each(|topic| self.front.hub.set(topic, &self.client, false));
+        all.iter().for_each(|topic| self.service.subscriptions.set(topic, &self.client, false));
         all
     }
 }
 
 impl Drop for Session<'_> {
     fn drop(&mut self) {
-        self.leave_all();
+        self.unsubscribe_all();
         self.set_monitor(false);
-        self.front.dismiss(&self.client, self.lane);
+        self.service.unregister(&self.client, self.lane);
     }
 }
 
@@ -285,12 +288,12 @@ fn is(word: &[u8], wanted: &str) -> bool {
     word.eq_ignore_ascii_case(wanted.as_bytes())
 }
 
-/// At least what they take in a batch.
+/// An upper bound on their encoded size in a batch, in bytes.
 fn size_of_words(words: &[Bytes]) -> usize {
     words.iter().map(|word| word.len() + 5).sum()
 }
 
-fn int(word: &[u8]) -> Result<i64, Trouble> {
+fn int(word: &[u8]) -> Result<i64, CommandError> {
     Ok(synod_resp::number::int(word).ok_or("ERR value is not an integer or out of range")?)
 }
 
@@ -299,5 +302,5 @@ const SYNTAX: &str = "ERR syntax error";
 const BATCH_BYTES: usize = 256 * 1024;
 const BATCH_COMMANDS: usize = 1024;
 
-const LOGIN_TIME: Duration = Duration::from_secs(10);
-const CLOSING_TIME: Duration = Duration::from_secs(2);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

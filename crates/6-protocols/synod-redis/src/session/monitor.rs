@@ -10,25 +10,25 @@ use crate::locked;
 impl Session<'_> {
     pub(super) fn set_monitor(&mut self, is_on: bool) {
         self.is_monitor = is_on;
-        let mut monitors = locked(&self.front.monitors);
+        let mut monitors = locked(&self.service.monitors);
         monitors.retain(|other| other.id != self.client.id);
         monitors.extend(is_on.then(|| self.client.clone()));
     }
 
-    /// A line is a message for [`LINES`].
-    pub(super) fn show_to_monitors(&self, spec: &Spec, words: &[Bytes]) {
-        let monitors = locked(&self.front.monitors);
+    /// Delivers the command as a message on [`MONITOR_TOPIC`].
+    pub(super) fn feed_monitors(&self, spec: &Spec, words: &[Bytes]) {
+        let monitors = locked(&self.service.monitors);
         let has_password = || matches!(spec.name, "auth" | "hello" | "acl|setuser");
         if monitors.is_empty() || self.is_monitor || has_password() {
             return;
         }
         let time = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
-        let mut line = format!("{time:.6} [{} {}]", self.db, self.client.ends.remote);
+        let mut line = format!("{time:.6} [{} {}]", self.db, self.client.addrs.remote);
         line.extend(words.iter().map(|word| format!(" \"{}\"", word.escape_ascii())));
-        let message = Message { topic: LINES, channel: Bytes::new(), text: line.into() };
+        let message = Message { topic: MONITOR_TOPIC, channel: Bytes::new(), text: line.into() };
         monitors.iter().for_each(|monitor| monitor.deliver(&message));
     }
 }
 
-/// A message for a channel has that channel's name, and these have none.
-pub(super) const LINES: Topic = Topic::Channel(Bytes::from_static(b"monitor"));
+/// Monitor messages have an empty channel name, which distinguishes them from messages of a real channel.
+pub(super) const MONITOR_TOPIC: Topic = Topic::Channel(Bytes::from_static(b"monitor"));

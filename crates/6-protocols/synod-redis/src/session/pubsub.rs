@@ -8,23 +8,23 @@ use synod_resp::{Reply, glob};
 
 use super::{SYNTAX, Session};
 use crate::RedisMode;
-use crate::courier::Trouble;
+use crate::partition_client::CommandError;
 
 impl Session<'_> {
     pub(super) fn is_local_pubsub(&self, spec: &Spec) -> bool {
         self.mode == RedisMode::Cluster && spec.name.starts_with("pubsub|")
     }
 
-    pub(super) fn local_pubsub(&self, sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
-        let hub = &self.front.hub;
+    pub(super) fn local_pubsub(&self, sub: &str, args: &[Bytes]) -> Result<Reply, CommandError> {
+        let subscriptions = &self.service.subscriptions;
         let kind: fn(Bytes) -> Topic = match sub {
-            "numpat" => return Ok(hub.names(Topic::Pattern).len().into()),
+            "numpat" => return Ok(subscriptions.names(Topic::Pattern).len().into()),
             "shardchannels" | "shardnumsub" => Topic::Shard,
             _ => Topic::Channel,
         };
         if sub.ends_with("numsub") {
             let pair = |name: &Bytes| {
-                [Reply::from(name.clone()), hub.subscribers(&kind(name.clone())).into()]
+                [Reply::from(name.clone()), subscriptions.subscribers(&kind(name.clone())).into()]
             };
             return Ok(Reply::array(args.iter().flat_map(pair)));
         }
@@ -33,6 +33,8 @@ impl Session<'_> {
             [pattern] => &pattern[..],
             _ => return Err(SYNTAX.into()),
         };
-        Ok(Reply::array(hub.names(kind).into_iter().filter(|name| glob::matches(pattern, name))))
+        Ok(Reply::array(
+            subscriptions.names(kind).into_iter().filter(|name| glob::matches(pattern, name)),
+        ))
     }
 }

@@ -1,13 +1,13 @@
-//! Counting replies that come as bytes.
+//! Command statistics, derived from encoded replies.
 
 use synod_resp::commands::Spec;
 use synod_resp::number;
 use synod_resp::tally::Tally;
 use tokio::time::Instant;
 
-/// Commands that were sent together share their time.
-pub(super) fn count(tally: &mut Tally, specs: &[&Spec], mut replies: &[u8], began: Instant) {
-    let micros = began.elapsed().as_micros() as u64 / specs.len() as u64;
+/// The elapsed time is divided equally among the commands of a batch.
+pub(super) fn count(tally: &mut Tally, specs: &[&Spec], mut replies: &[u8], started_at: Instant) {
+    let micros = started_at.elapsed().as_micros() as u64 / specs.len() as u64;
     for (spec, number) in specs.iter().zip(1..) {
         let calls = tally.of(spec);
         (calls.run, calls.micros) = (calls.run + 1, calls.micros + micros);
@@ -21,7 +21,7 @@ pub(super) fn count(tally: &mut Tally, specs: &[&Spec], mut replies: &[u8], bega
     }
 }
 
-/// Of the first of these replies, which a partition has encoded.
+/// The length in bytes of the first reply. The input was encoded by a partition.
 pub(super) fn reply_length(replies: &[u8]) -> usize {
     let (mut at, mut missing) = (0, 1);
     while missing > 0

@@ -1,5 +1,5 @@
-//! `MULTI`, `EXEC` and `WATCH`. What partitions do of a transaction is one step; what concerns the connection
-//! is done behind that, and its replies are put in their places.
+//! `MULTI`, `EXEC` and `WATCH`. The key commands of a transaction run atomically. Connection-level commands
+//! run afterwards, and their replies are inserted in order.
 
 use std::collections::BTreeMap;
 
@@ -9,72 +9,77 @@ use synod_resp::limits::MAX_COMMAND_BYTES;
 use synod_resp::partition::{Answer, Mark, Mode, Watched};
 use synod_resp::{ProtocolError, Reply};
 
-use super::data::ran;
+use super::routing::expect_executed;
 use super::stats::reply_length;
 use super::{Command, Session, Words, size_of_words};
-use crate::courier::Trouble;
+use crate::partition_client::CommandError;
 
 #[derive(Default)]
 pub(super) struct Transaction {
     commands: Vec<Command>,
     bytes: usize,
-    pub is_spoiled: bool,
+    pub is_aborted: bool,
 }
 
 impl Transaction {
     pub fn queue(&mut self, spec: &'static Spec, words: Words) -> Reply {
         self.bytes += size_of_words(&words);
         // The objects of the SDK are not in the partition, and would not be atomic with it.
-        let is_barred = spec.name.starts_with("synod.") || matches!(spec.name, "hello" | "auth");
+        let is_forbidden = spec.name.starts_with("synod.") || matches!(spec.name, "hello" | "auth");
         let refusal = if self.bytes > MAX_COMMAND_BYTES {
             ProtocolError::TooLarge.into()
-        } else if spec.is(LOCAL) && is_barred {
+        } else if spec.is(LOCAL) && is_forbidden {
             Reply::error("ERR Command not allowed inside a transaction")
         } else {
             self.commands.push((spec, words));
             return Reply::status("QUEUED");
         };
-        self.is_spoiled = true;
+        self.is_aborted = true;
         refusal
     }
 }
 
 impl Session<'_> {
-    pub(super) async fn watch(&mut self, names: &[Bytes]) -> Result<Reply, Trouble> {
+    pub(super) async fn watch(&mut self, names: &[Bytes]) -> Result<Reply, CommandError> {
         if self.transaction.is_some() {
             return Err("ERR WATCH inside MULTI is not allowed".into());
         }
-        // A client may not look at this reply. No leader has such a term, so its `EXEC` fails.
+        // A client may ignore an error from `WATCH`. No leader has term 0, so its `EXEC` fails.
         let never = Watched { key: (0, Bytes::new()), mark: Mark { reign: 0, count: 0 } };
-        self.mark(names).await.inspect_err(|_| self.watched = vec![never])
+        self.register_watches(names).await.inspect_err(|_| self.watched = vec![never])
     }
 
-    async fn mark(&mut self, names: &[Bytes]) -> Result<Reply, Trouble> {
+    async fn register_watches(&mut self, names: &[Bytes]) -> Result<Reply, CommandError> {
         let all = self.watched.iter().map(|one| &one.key.1).chain(names);
         if all.map(|name| name.len() + 16).sum::<usize>() > MAX_WATCHED_BYTES {
             return Err(
                 format!("ERR watched keys exceed the limit of {MAX_WATCHED_BYTES} bytes").into()
             );
         }
-        let (courier, mut parts) = (self.courier().await?, BTreeMap::new());
+        let (partition_client, mut parts) = (self.partition_client().await?, BTreeMap::new());
         for name in names {
-            let words = parts.entry(courier.place_of(name)).or_insert(vec![Bytes::from("watch")]);
+            let words = parts
+                .entry(partition_client.partition_of(name))
+                .or_insert(vec![Bytes::from("watch")]);
             words.push(Bytes::copy_from_slice(name));
         }
-        for (place, words) in parts {
+        for (partition, words) in parts {
             let mut batch = self.batch(Mode::Watch, vec![words]);
-            let answer = courier.run(place, &mut batch).await.map_err(Trouble::harmless)?;
-            let Answer::Marked(mark) = answer else { return Err(Trouble::unexpected()) };
+            let answer = partition_client
+                .run(partition, &mut batch)
+                .await
+                .map_err(CommandError::into_retryable)?;
+            let Answer::Marked(mark) = answer else { return Err(CommandError::unexpected()) };
             let names = batch.commands[0].drain(1..);
             self.watched.extend(names.map(|name| Watched { key: (self.db, name), mark }));
         }
         Ok(Reply::OK)
     }
 
-    pub(super) async fn exec(&mut self, out: &mut Vec<u8>) -> Result<(), Trouble> {
+    pub(super) async fn exec(&mut self, out: &mut Vec<u8>) -> Result<(), CommandError> {
         let transaction = self.transaction.take().ok_or("ERR EXEC without MULTI")?;
         let (watched, all) = (std::mem::take(&mut self.watched), transaction.commands);
-        if transaction.is_spoiled {
+        if transaction.is_aborted {
             return Err("EXECABORT Transaction discarded because of previous errors.".into());
         }
         let is_sent = |spec: &Spec| !spec.is(LOCAL) || spec.name == "select";
@@ -83,15 +88,15 @@ impl Session<'_> {
             keys.extend(spec.keys_in(words).map(|name| (self.db, name.clone())));
             sent.push(words.clone());
         }
-        let courier = self.courier().await?;
-        self.spread_scripts(&courier, &sent).await?;
+        let partition_client = self.partition_client().await?;
+        self.broadcast_scripts(&partition_client, &sent).await?;
         let mut batch = self.batch(Mode::Exec(watched), sent);
-        let replies = match courier.run_at(keys, &mut batch).await? {
+        let replies = match partition_client.run_for_keys(keys, &mut batch).await? {
             Answer::Nothing => {
                 Reply::NilArray.encode(self.protocol, out);
                 return Ok(());
             }
-            other => ran(other)?.replies,
+            other => expect_executed(other)?.replies,
         };
         let mut rest = replies.splitn(2, |byte| *byte == b'\n').nth(1).unwrap_or_default();
         Reply::begin_array(all.len(), out);
@@ -106,11 +111,11 @@ impl Session<'_> {
             } else if out.len() > replies.len() + MAX_COMMAND_BYTES && !is_sent(spec) {
                 Reply::error("ERR the transaction's replies are too large")
                     .encode(self.protocol, out);
-            } else if let Err(trouble) = self.local(spec, &words, out).await {
+            } else if let Err(error) = self.run_local(spec, &words, out).await {
                 // The transaction was done, and must not be sent again.
-                let is_theirs = matches!(trouble, Trouble::Refused(_));
-                let trouble = if is_theirs { trouble } else { trouble.uncertain() };
-                self.told(trouble).encode(self.protocol, out);
+                let is_client_error = matches!(error, CommandError::Refused(_));
+                let error = if is_client_error { error } else { error.into_unknown() };
+                self.error_reply(error).encode(self.protocol, out);
             }
         }
         Ok(())

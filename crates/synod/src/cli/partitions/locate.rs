@@ -82,7 +82,7 @@ fn explain(
         }
         Scheme::Range(_) => format!("by range: {}", keys_of(table, place)),
     };
-    let (partition, standings) = (&table.partitions[place], overview.standings());
+    let (partition, standings) = (&table.partitions[place], overview.group_statuses());
     let standing = standings.get(&partition.group);
     let leader = standing.filter(|one| one.report.leads).map(|one| one.node);
     let (has, due) =

@@ -14,7 +14,7 @@ pub use ring::RingCommand;
 use synod::NodeId;
 use synod::client::{ClientError, Consistency, Kv, Remote};
 use synod::kv::{KeyRange, RangeRequest};
-use synod::tables::{CATALOG_PREFIX, Overview, Partition, Scheme, Standing, Table};
+use synod::tables::{CATALOG_PREFIX, GroupStatus, Overview, Partition, Scheme, Table};
 
 use super::failure::Failure;
 use super::output::{count, plain};
@@ -28,16 +28,16 @@ pub async fn has_tables(remote: &Remote) -> Result<bool, ClientError> {
 }
 
 /// Who has a partition; if no replica says so, who should.
-pub fn voters<'a>(partition: &'a Partition, standing: Option<&Standing<'a>>) -> &'a [NodeId] {
+pub fn voters<'a>(partition: &'a Partition, standing: Option<&GroupStatus<'a>>) -> &'a [NodeId] {
     standing.map_or(&partition.nodes, |standing| &standing.report.voters)
 }
 
 /// The partitions of which this holds, each as `users/3`.
 pub fn those(
     overview: &Overview,
-    holds: impl Fn(&Partition, Option<&Standing<'_>>) -> bool,
+    holds: impl Fn(&Partition, Option<&GroupStatus<'_>>) -> bool,
 ) -> Vec<String> {
-    let (standings, mut found) = (overview.standings(), Vec::new());
+    let (standings, mut found) = (overview.group_statuses(), Vec::new());
     for table in &overview.catalog.tables {
         for (place, partition) in table.partitions.iter().enumerate() {
             if holds(partition, standings.get(&partition.group)) {

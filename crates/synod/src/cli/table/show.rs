@@ -4,7 +4,7 @@ use std::io::Write;
 
 use clap::Args;
 use serde_json::json;
-use synod::tables::{Scheme, Settings, Standing, Summary, Table, Tables};
+use synod::tables::{GroupStatus, Scheme, Settings, Summary, Table, Tables};
 
 use super::Named;
 use crate::cli::Outcome;
@@ -37,7 +37,7 @@ pub struct Show {
 impl List {
     pub async fn run(self) -> Outcome {
         let overview = self.cluster.connect()?.overview().await?;
-        let (standings, mut out) = (overview.standings(), std::io::stdout().lock());
+        let (standings, mut out) = (overview.group_statuses(), std::io::stdout().lock());
         let mut lines = heading("TABLE BY PARTITIONS REPLICAS ROWS SIZE");
         for Table { name, settings, partitions, .. } in &overview.catalog.tables {
             let sum = |of: fn(Summary) -> u64| -> Option<u64> {
@@ -71,12 +71,13 @@ impl Show {
     pub async fn run(self) -> Outcome {
         let overview = self.named.cluster.connect()?.overview().await?;
         let table = overview.catalog.table(&self.named.table)?;
-        let (standings, mut out) = (overview.standings(), std::io::stdout().lock());
+        let (standings, mut out) = (overview.group_statuses(), std::io::stdout().lock());
         let mut lines = heading("PARTITION KEYS LEADER NODES ROWS SIZE");
         for (place, partition) in table.partitions.iter().enumerate() {
             let standing = standings.get(&partition.group);
             let leader = standing.filter(|one| one.report.leads).map(|one| one.node);
-            let (rows, bytes) = standing.map(Standing::summary).map(|s| (s.rows, s.bytes)).unzip();
+            let (rows, bytes) =
+                standing.map(GroupStatus::summary).map(|s| (s.rows, s.bytes)).unzip();
             let nodes = voters(partition, standing);
             if self.json {
                 let nodes: Vec<_> = nodes.iter().map(|node| overview.name(*node)).collect();

@@ -99,7 +99,8 @@ async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
         let seen = client.overview().await?;
         let there = seen.catalog.hosts(&seen.members).len();
         ensure!(there == hosts, "{there} nodes take replicas, not {hosts}");
-        let (claims, moves, standings) = (seen.catalog.claims(), seen.moves(), seen.standings());
+        let (claims, moves, standings) =
+            (seen.catalog.claims(), seen.moves(), seen.group_statuses());
         ensure!(claims.is_empty() || seen.surveys.len() == seen.members.len(), "a node is silent");
         ensure!(moves.is_empty(), "{} have yet to move, first {:?}", moves.len(), moves[0]);
         let wanted: usize = claims.iter().map(|claim| claim.nodes.len()).sum();

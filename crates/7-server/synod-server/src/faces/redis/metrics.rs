@@ -7,19 +7,19 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
-use synod_redis::{Counts, Front};
+use synod_redis::{RedisService, ServiceStats};
 
-pub(super) fn register(registry: &mut Registry, front: &Arc<Front>) {
+pub(super) fn register(registry: &mut Registry, front: &Arc<RedisService>) {
     registry.register_collector(Box::new(Counted(Arc::downgrade(front))));
 }
 
 #[derive(Debug)]
-struct Counted(Weak<Front>);
+struct Counted(Weak<RedisService>);
 
 impl Collector for Counted {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
         let Some(front) = self.0.upgrade() else { return Ok(()) };
-        let Counts { connections, blocked, commands, unavailable } = front.counts();
+        let ServiceStats { connections, blocked, commands, unavailable } = front.counts();
         for (name, help, now) in [
             ("synod_redis_connections", "Number of open Redis client connections.", connections),
             ("synod_redis_blocked", "Number of Redis clients blocked waiting for a key.", blocked),

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use synod_client::NodeHandle;
-use synod_redis::{Ends, Front, RedisMode};
+use synod_redis::{ConnectionAddrs, RedisMode, RedisService};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -58,7 +58,7 @@ pub(crate) fn start(
 ) -> io::Result<()> {
     let Some(first) = parts.sockets.first() else { return Ok(()) };
     let most = context.options.max_client_connections;
-    let front = Front::new(context.tables.clone(), parts.local.node, most);
+    let front = RedisService::new(context.tables.clone(), parts.local.node, most);
     context.metrics.with(|registry| metrics::register(registry, &front));
     let slots = most.saturating_add(TURNED_AWAY_AT_ONCE).min(Semaphore::MAX_PERMITS);
     let door = Arc::new(Door {
@@ -85,7 +85,7 @@ pub(crate) fn start(
 
 /// What the connections share.
 struct Door {
-    front: Arc<Front>,
+    front: Arc<RedisService>,
     mode: RedisMode,
     addresses: Arc<Addresses>,
     node: NodeHandle,
@@ -170,14 +170,14 @@ async fn turned_true(flag: &watch::Receiver<bool>) -> bool {
 }
 
 /// Its ends, and the port on this side.
-fn prepare(socket: &TcpStream) -> io::Result<(Ends, u16)> {
+fn prepare(socket: &TcpStream) -> io::Result<(ConnectionAddrs, u16)> {
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(socket, true)?;
     sockopt::set_tcp_keepidle(socket, KEEP_ALIVE)?;
     sockopt::set_tcp_keepintvl(socket, KEEP_ALIVE / KEEP_ALIVE_PROBES)?;
     sockopt::set_tcp_keepcnt(socket, KEEP_ALIVE_PROBES)?;
     let (remote, local) = (socket.peer_addr()?, socket.local_addr()?);
-    Ok((Ends { remote: remote.to_string(), local: local.to_string() }, local.port()))
+    Ok((ConnectionAddrs { remote: remote.to_string(), local: local.to_string() }, local.port()))
 }
 
 /// A client that has vanished is noticed after twice this time.

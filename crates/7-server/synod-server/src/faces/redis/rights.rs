@@ -20,9 +20,9 @@ pub(super) fn access(known: &Known, who: &Identity) -> Access {
     if !known.enabled {
         return Access::All;
     }
-    let Identity::User { name, proved_at } = who else { return Access::Stranger };
+    let Identity::User { name, proved_at } = who else { return Access::Unauthenticated };
     match known.users.get(&**name).filter(|user| user.since <= *proved_at) {
-        None => Access::Stranger,
+        None => Access::Unauthenticated,
         Some(user) if user.roles.contains(ROOT) => Access::All,
         Some(user) => Access::Some(merged(&granted(known, &user.roles))),
     }

@@ -1,4 +1,4 @@
-//! Tables: one method of gRPC for the SDK, JSON over HTTP for everybody else, and the keeper beside them.
+//! Tables: one method of gRPC for the SDK, JSON over HTTP for everybody else, and the reconciler beside them.
 //!
 //! The node's router may do everything, so whatever comes from outside passes `rights.rs` first.
 
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use axum::routing::post;
 use synod_client::NodeHandle;
-use synod_tables::{ASK_PATH, keep};
+use synod_tables::{ASK_PATH, reconcile};
 
 use super::{Context, Face};
 use crate::auth::logins::Logins;
@@ -27,7 +27,7 @@ pub(super) fn face(context: &Context<'_>) -> Option<Face> {
     let routes = http::routes().route(ASK_PATH, post(grpc::answer));
     Some(Face::new(routes.with_state(Arc::new(door))).with_task(async move {
         tokio::select! {
-            () = keep(router) => {}
+            () = reconcile(router) => {}
             _ = stop.wait_for(|stop| *stop) => {}
         }
     }))

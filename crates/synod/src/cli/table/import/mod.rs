@@ -141,7 +141,7 @@ async fn write(remote: &Remote, name: &str, batch: &[(Key, Bytes)]) -> Result<()
             "the table's ranges kept splitting during the write".into(),
         )),
         // The same rows may be written twice.
-        Some(error) => Err(error.harmless()),
+        Some(error) => Err(error.into_retryable()),
     }
 }
 

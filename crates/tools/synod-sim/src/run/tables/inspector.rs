@@ -35,7 +35,7 @@ async fn look(
     if let Some(door) = door {
         return Ok(Vec::from_iter(door.inspect().await));
     }
-    let standings = overview.standings();
+    let standings = overview.group_statuses();
     for name in TABLES {
         audit(router, book, name).await?;
         let found = scan(router, book, name, 1000).await?;
@@ -47,7 +47,7 @@ async fn look(
 }
 
 fn flaws_of(overview: &Overview) -> Vec<String> {
-    let (catalog, standings) = (&overview.catalog, overview.standings());
+    let (catalog, standings) = (&overview.catalog, overview.group_statuses());
     let mut flaws: Vec<String> = overview.moves().iter().map(|one| format!("{one:?}")).collect();
     let unsettled = catalog.tables.iter().filter(|table| !table.is_settled());
     flaws.extend(unsettled.map(|table| format!("not settled: {table:?}")));

@@ -1,8 +1,9 @@
 //! Tables while their partitions move, split and merge, and everything else goes wrong.
 //!
-//! Each host runs the real router and keeper, with clients beside them (`work.rs`), on a runtime whose clock
-//! follows true time; they die with its process. What they see is judged in `book.rs`, and how the cluster
-//! stands at the end in `inspector.rs`. Redis's clients (`redis/`) can take the place of those of rows.
+//! Each host runs the real router and reconciler, with clients beside them (`work.rs`), on a runtime whose
+//! clock follows true time; they die with its process. What they see is judged in `book.rs`, and how the
+//! cluster stands at the end in `inspector.rs`. Redis's clients (`redis/`) can take the place of those of
+//! rows.
 
 mod book;
 mod inspector;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use synod_base::NodeId;
 use synod_client::{Inbound, NodeHandle};
 use synod_node::{Reply, RequestToken};
-use synod_tables::{Router, keep};
+use synod_tables::{Router, reconcile};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, JoinSet};
@@ -71,7 +72,7 @@ impl Run {
                 let (node, inbox) = NodeHandle::new(INBOX);
                 let (router, book) = (Router::new(node), &self.tables.book);
                 let mut tasks = JoinSet::new();
-                tasks.spawn(keep(router.clone()));
+                tasks.spawn(reconcile(router.clone()));
                 let door = (self.kind == Kind::Redis)
                     .then(|| Door::new(router.clone(), host.id, book.clone()));
                 let rng = &mut self.rng;

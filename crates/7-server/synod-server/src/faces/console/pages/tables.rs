@@ -7,7 +7,9 @@ use synod_base::readable::{count, size};
 use synod_node::Member;
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
-use synod_tables::{CATALOG_PREFIX, GroupId, Overview, Partition, Scheme, Standing, Table, Tables};
+use synod_tables::{
+    CATALOG_PREFIX, GroupId, GroupStatus, Overview, Partition, Scheme, Table, Tables,
+};
 
 use crate::auth::pages::demand;
 use crate::faces::console::fields::Link;
@@ -97,12 +99,12 @@ fn leaderless() -> Page {
 
 struct Look<'a> {
     overview: &'a Overview,
-    standings: BTreeMap<GroupId, Standing<'a>>,
+    standings: BTreeMap<GroupId, GroupStatus<'a>>,
 }
 
 impl<'a> Look<'a> {
     fn at(overview: &'a Overview) -> Self {
-        Look { overview, standings: overview.standings() }
+        Look { overview, standings: overview.group_statuses() }
     }
 
     fn table_row(&self, own: &Table) -> [Html; 6] {
@@ -200,7 +202,7 @@ impl<'a> Look<'a> {
     /// Rows and size, as far as replicas have answered.
     fn amount(&self, partitions: &[Partition]) -> [Html; 2] {
         let known = partitions.iter().filter_map(|partition| self.standings.get(&partition.group));
-        let known: Vec<_> = known.map(Standing::summary).collect();
+        let known: Vec<_> = known.map(GroupStatus::summary).collect();
         let bound = if known.len() < partitions.len() { "at least " } else { "" };
         [count(known.iter().map(|own| own.rows).sum()), size(known.iter().map(|o| o.bytes).sum())]
             .map(|figure| html!("{}{}", bound, figure).only_if(!known.is_empty()))
@@ -213,7 +215,7 @@ impl<'a> Look<'a> {
     }
 }
 
-fn is_moving(partition: &Partition, standing: &Standing<'_>) -> bool {
+fn is_moving(partition: &Partition, standing: &GroupStatus<'_>) -> bool {
     standing.members().any(|node| !partition.nodes.contains(&node))
         || partition.nodes.iter().any(|node| !standing.report.voters.contains(node))
 }

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 
 use bytes::Bytes;
-use synod_redis::{Access, Address, Ends, Host};
+use synod_redis::{Access, Address, ConnectionAddrs, Host};
 use synod_resp::commands::Spec;
 use synod_resp::{Reply, encode_request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
@@ -32,7 +32,8 @@ pub(super) struct Connection {
 impl Connection {
     pub fn new(door: &Door) -> Self {
         let (stream, theirs) = duplex(PIPE_BYTES);
-        let session = Box::pin(door.front.clone().serve(theirs, Ends::default(), Box::new(Open)));
+        let session =
+            Box::pin(door.front.clone().serve(theirs, ConnectionAddrs::default(), Box::new(Open)));
         door.book.open().ledger.connections += 1;
         Connection { book: door.book.clone(), stream, input: Vec::new(), session }
     }

@@ -1,8 +1,8 @@
 //! Redis's clients, while the partitions of their keys move and everything else goes wrong.
 //!
-//! Each process has the real [`Front`], and clients (`work.rs`) that speak RESP to it (`connection.rs`).
-//! Their accounts are judged as those of tables are, the rest in `registers.rs`, `ledger.rs`
-//! and `pairs.rs`.
+//! Each process has the real [`RedisService`], and clients (`work.rs`) that speak RESP to it
+//! (`connection.rs`). Their accounts are judged as those of tables are, the rest in `registers.rs`,
+//! `ledger.rs` and `pairs.rs`.
 
 mod connection;
 mod ledger;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use synod_base::NodeId;
-use synod_redis::Front;
+use synod_redis::RedisService;
 use synod_tables::{REDIS_TABLE, Router, Scheme, Settings, Tables};
 use tokio::task::JoinSet;
 
@@ -33,13 +33,13 @@ pub(super) const COUNTED: &str = "gets sets swaps increments pops transfers audi
 #[derive(Clone)]
 pub(super) struct Door {
     router: Router,
-    front: Arc<Front>,
+    front: Arc<RedisService>,
     book: Shared,
 }
 
 impl Door {
     pub fn new(router: Router, node: NodeId, book: Shared) -> Self {
-        Door { front: Front::new(router.clone(), node, MAX_CLIENTS), router, book }
+        Door { front: RedisService::new(router.clone(), node, MAX_CLIENTS), router, book }
     }
 
     /// Starts the clients, and an operator.

@@ -1,5 +1,5 @@
-//! [`Link`]: a connection's two buffers. It reads on while replies wait, since clients send long pipelines
-//! before they read.
+//! [`Connection`]: a stream with input and output buffers. It keeps reading while replies are pending,
+//! because clients send long pipelines before they read.
 
 use std::future::poll_fn;
 use std::io;
@@ -13,50 +13,50 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-pub(super) struct Link<'a> {
+pub(super) struct Connection<'a> {
     stream: &'a mut dyn Stream,
     pub input: BytesMut,
     pub output: Vec<u8>,
     written: usize,
-    /// Nothing further will come.
-    pub is_over: bool,
+    /// The client has closed its side of the stream.
+    pub is_eof: bool,
 }
 
-impl<'a> Link<'a> {
+impl<'a> Connection<'a> {
     pub fn new(stream: &'a mut dyn Stream) -> Self {
-        Link { stream, input: BytesMut::new(), output: Vec::new(), written: 0, is_over: false }
+        Connection { stream, input: BytesMut::new(), output: Vec::new(), written: 0, is_eof: false }
     }
 
     /// No further command runs until the client has read.
-    pub fn is_clogged(&self) -> bool {
-        self.output.len() > CLOGGED_BYTES
+    pub fn is_output_full(&self) -> bool {
+        self.output.len() > MAX_OUTPUT_BYTES
     }
 
-    /// Writes, until something has come or a clog is gone. May be dropped at any time.
+    /// Writes output until input arrives or the output buffer is no longer full. Cancel safe.
     pub async fn exchange(&mut self) -> io::Result<()> {
         poll_fn(|context| {
-            let was_clogged = self.is_clogged();
+            let was_full = self.is_output_full();
             let is_written = self.poll_write(context)?.is_ready();
-            if (is_written && self.is_over) || (was_clogged && !self.is_clogged()) {
+            if (is_written && self.is_eof) || (was_full && !self.is_output_full()) {
                 return Poll::Ready(Ok(()));
-            } else if self.is_over {
+            } else if self.is_eof {
                 return Poll::Pending;
             } else if self.input.len() > MAX_INPUT_BYTES {
                 return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
             }
-            if self.input.is_empty() && self.input.try_reclaim(KEPT_BYTES) {
+            if self.input.is_empty() && self.input.try_reclaim(RETAINED_CAPACITY_BYTES) {
                 self.input = BytesMut::new();
             }
             self.input.reserve(READ_BYTES);
-            self.is_over = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context))? == 0;
+            self.is_eof = ready!(pin!(self.stream.read_buf(&mut self.input)).poll(context))? == 0;
             Poll::Ready(Ok(()))
         })
         .await
     }
 
-    /// Returns when the client has left.
-    pub async fn left(&mut self) {
-        while !self.is_over && self.exchange().await.is_ok() {}
+    /// Returns when the client has disconnected.
+    pub async fn closed(&mut self) {
+        while !self.is_eof && self.exchange().await.is_ok() {}
     }
 
     pub async fn close(&mut self) -> io::Result<()> {
@@ -74,14 +74,14 @@ impl<'a> Link<'a> {
         }
         self.written = 0;
         self.output.clear();
-        self.output.shrink_to(KEPT_BYTES);
+        self.output.shrink_to(RETAINED_CAPACITY_BYTES);
         Pin::new(&mut *self.stream).poll_flush(context)
     }
 }
 
 const READ_BYTES: usize = 16 * 1024;
-const KEPT_BYTES: usize = 256 * 1024;
-const CLOGGED_BYTES: usize = 1024 * 1024;
+const RETAINED_CAPACITY_BYTES: usize = 256 * 1024;
+const MAX_OUTPUT_BYTES: usize = 1024 * 1024;
 
-/// A client that has sent more, and reads nothing, is cut off.
+/// A client that sends more than this without reading is disconnected.
 const MAX_INPUT_BYTES: usize = 256 * 1024 * 1024;

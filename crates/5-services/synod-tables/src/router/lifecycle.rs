@@ -1,7 +1,7 @@
-//! Carrying out what the catalog has begun: new tables, splits, merges, the end of groups.
+//! Executes the operations recorded in the catalog: table creation, splits, merges and group removal.
 //!
-//! Every step may be repeated, by anybody and at any time. So a keeper needs no lock, and a request that
-//! finds a handover stuck finishes it.
+//! Every step is idempotent and may run on any node at any time. The reconciler therefore needs no lock,
+//! and a request that finds a stuck handover completes it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use synod_request::groups::{Call, CallError, ConsensusProtocol, PartitionKind};
 use synod_request::rows::{Answer, Command, Cursor, Key, MAX_PAGE_ROWS, Query, Span, Step};
 use tokio::time::{sleep, timeout};
 
-use super::{Errand, Router};
+use super::{RetryContext, Router};
 use crate::catalog::Catalog;
 use crate::error::TableError;
 use crate::table::{Handover, Partition, Scheme, Settings};
@@ -21,7 +21,7 @@ use crate::table::{Handover, Partition, Scheme, Settings};
 impl Router {
     pub(super) async fn create(&self, name: &str, settings: Settings) -> Result<(), TableError> {
         let roster = self.roster().await?;
-        // A trial first: with the survey, hosts begin to speak to each other.
+        // Validate with a dry run first, because the survey starts group traffic between the nodes.
         self.read_catalog().await?.1.create(name, settings, &roster.members)?;
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
         let surveys = self.surveys(&roster.members).await;
@@ -33,7 +33,7 @@ impl Router {
         created.await.map(drop)
     }
 
-    /// Does what is under way for this table.
+    /// Completes the table's pending creation, split or merge.
     pub(crate) async fn finish(&self, name: &str) -> Result<(), TableError> {
         let (_, table) = self.read_table(name).await?;
         let kind = match table.settings.scheme {
@@ -41,61 +41,64 @@ impl Router {
             Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
         };
         if !table.is_founded {
-            self.found(kind, &table.partitions).await;
+            self.bootstrap(kind, &table.partitions).await;
             let own = Command::Own(Span::default());
-            for some in table.partitions.chunks(OWNED_AT_ONCE) {
-                let errand = self.errand(name);
-                let told: Vec<_> = some.iter().map(|one| errand.write(one.group, &own)).collect();
-                try_join_all(told).await?;
+            for some in table.partitions.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
+                let context = self.retry_context(name);
+                let calls: Vec<_> = some.iter().map(|one| context.write(one.group, &own)).collect();
+                try_join_all(calls).await?;
             }
-            return self.note(|catalog| catalog.founded(table.partitions[0].group)).await;
+            return self
+                .update_catalog(|catalog| catalog.mark_bootstrapped(table.partitions[0].group))
+                .await;
         }
         let Some(handover) = &table.handover else { return Ok(()) };
         if handover.is_split() {
-            self.found(kind, std::slice::from_ref(&handover.taker)).await;
+            self.bootstrap(kind, std::slice::from_ref(&handover.taker)).await;
         }
-        let errand = self.errand(name);
-        errand.carry(handover).await?;
+        let context = self.retry_context(name);
+        context.transfer(handover).await?;
         while handover.is_split()
-            && errand.anew().step(handover, handover.giver, Step::Clear).await? == Answer::Again
-        {
-        }
-        self.note(|catalog| catalog.handed_over(handover.number)).await
+            && context.with_new_deadline().step(handover, handover.giver, Step::Clear).await?
+                == Answer::Again
+        {}
+        self.update_catalog(|catalog| catalog.complete_handover(handover.number)).await
     }
 
-    /// Tells every member that these groups are over, and forgets them once all have heard it.
+    /// Asks every member to delete these groups, and forgets them once all have acknowledged.
     pub(crate) async fn retire(&self, groups: Vec<GroupId>) -> Result<(), TableError> {
         let call = Call::Dismiss(groups.iter().map(|group| (*group, None)).collect());
         let members = self.roster().await?.members;
         let started = members.iter().filter(|member| !member.name.is_empty());
-        let told: Vec<_> = started.map(|member| self.call(member.id, call.clone())).collect();
-        let unheard = join_all(told).await.iter().filter(|told| told.is_err()).count() as u32;
+        let calls: Vec<_> = started.map(|member| self.call(member.id, call.clone())).collect();
+        let unreachable =
+            join_all(calls).await.iter().filter(|result| result.is_err()).count() as u32;
         let groups = BTreeSet::from_iter(groups);
-        let noted = self.note(|Catalog { ledger, .. }| {
+        let updated = self.update_catalog(|Catalog { ledger, .. }| {
             ledger
                 .removed
-                .retain(|table| unheard > table.minority || !groups.contains(&table.group));
-            ledger.retired.retain(|group| unheard > 0 || !groups.contains(group));
+                .retain(|table| unreachable > table.minority || !groups.contains(&table.group));
+            ledger.retired.retain(|group| unreachable > 0 || !groups.contains(group));
         });
-        noted.await?;
-        match unheard {
+        updated.await?;
+        match unreachable {
             0 => Ok(()),
-            _ => Err(TableError::Unavailable(format!("{unheard} members are not responding"))),
+            _ => Err(TableError::Unavailable(format!("{unreachable} members are not responding"))),
         }
     }
 
-    async fn note(&self, change: impl Fn(&mut Catalog)) -> Result<(), TableError> {
-        let noted = self.edit(|catalog, _| {
+    async fn update_catalog(&self, change: impl Fn(&mut Catalog)) -> Result<(), TableError> {
+        let updated = self.edit(|catalog, _| {
             change(catalog);
             Ok(())
         });
-        noted.await.map(drop)
+        updated.await.map(drop)
     }
 
-    /// A founder that is not reached gets its replica from the leader, later.
-    async fn found(&self, kind: PartitionKind, partitions: &[Partition]) {
+    /// Creates the initial replicas. An unreachable node later gets its replica from the leader.
+    async fn bootstrap(&self, kind: PartitionKind, partitions: &[Partition]) {
         let nodes = BTreeSet::from_iter(partitions.iter().flat_map(|p| &p.nodes));
-        let tell = |node: NodeId| {
+        let create_on = |node: NodeId| {
             let own = partitions.iter().filter(|partition| partition.nodes.contains(&node));
             let groups = own.map(|own| (own.group, own.nodes.clone())).collect();
             let call = Call::Create { kind, protocol: ConsensusProtocol::Raft, groups };
@@ -107,60 +110,60 @@ impl Router {
                 }
             }
         };
-        let told: Vec<_> = nodes.into_iter().copied().map(tell).collect();
-        join_all(told).await;
+        let calls: Vec<_> = nodes.into_iter().copied().map(create_on).collect();
+        join_all(calls).await;
     }
 }
 
-impl Errand<'_> {
-    /// A partition does not serve what the copy of the table says. The taker knows best whether a handover is
-    /// over, so the catalog need not be written before requests go on.
+impl RetryContext<'_> {
+    /// Handles a partition that does not serve the keys in the cached table. The target of a handover knows
+    /// first that it is complete, so requests need not wait for the catalog update.
     pub(super) async fn follow_handover(self) -> Result<(), TableError> {
-        self.pause("it is being created, split or merged").await?;
+        self.backoff("it is being created, split or merged").await?;
         let table = self.router.refresh(self.name).await?;
         let Some(handover) = &table.handover else { return Ok(()) };
         let asked = async {
-            match self.began.elapsed() > STUCK_AFTER {
-                true => self.carry(handover).await.map(|()| None),
-                false => self.taker_wants(handover, Step::Expect(handover.span.clone())).await,
+            match self.started_at.elapsed() > STUCK_AFTER {
+                true => self.transfer(handover).await.map(|()| None),
+                false => self.step_target(handover, Step::Expect(handover.span.clone())).await,
             }
         };
-        // The request may be about other keys, and the taker not even founded.
-        if timeout(STUCK_AFTER + self.began.elapsed(), asked).await == Ok(Ok(None))
-            && let Some((_, copy)) = self.router.known().tables.get_mut(self.name)
+        // The request may be for other keys, and the target may not exist yet.
+        if timeout(STUCK_AFTER + self.started_at.elapsed(), asked).await == Ok(Ok(None))
+            && let Some((_, copy)) = self.router.cache().tables.get_mut(self.name)
         {
-            Arc::make_mut(copy).switch(handover.number);
+            Arc::make_mut(copy).apply_handover(handover.number);
         }
         Ok(())
     }
 
-    /// Until the taker serves.
-    async fn carry(self, handover: &Handover) -> Result<(), TableError> {
+    /// Copies rows until the target serves the span.
+    async fn transfer(self, handover: &Handover) -> Result<(), TableError> {
         let (number, giver) = (handover.number, handover.giver);
         let expect = Step::Expect(handover.span.clone());
-        let mut wanted = self.taker_wants(handover, expect.clone()).await?;
+        let mut wanted = self.step_target(handover, expect.clone()).await?;
         self.step(handover, giver, Step::Offer(handover.span.clone())).await?;
         let mut behind = 0;
         while let Some(from) = wanted {
-            let errand = self.anew();
+            let context = self.with_new_deadline();
             behind += u32::from(matches!(from, Cursor::Journal(_)));
-            let Answer::Parcel(parcel) = errand.read(giver, &Query::Give { number, from }).await?
+            let Answer::Parcel(parcel) = context.read(giver, &Query::Give { number, from }).await?
             else {
                 // Somebody else has finished it.
-                let is_over = errand.taker_wants(handover, expect).await?.is_none();
+                let is_over = context.step_target(handover, expect).await?.is_none();
                 return if is_over { Ok(()) } else { Err(TableError::unexpected()) };
             };
-            let is_time = parcel.is_caught_up || behind > MAX_JOURNAL_PARCELS;
-            wanted = errand.taker_wants(handover, Step::Take(parcel)).await?;
-            if is_time && wanted.is_some() {
-                errand.past_locks(giver, || errand.step(handover, giver, Step::Seal)).await?;
+            let should_seal = parcel.is_caught_up || behind > MAX_JOURNAL_CHUNKS;
+            wanted = context.step_target(handover, Step::Take(parcel)).await?;
+            if should_seal && wanted.is_some() {
+                context.retry_on_lock(giver, || context.step(handover, giver, Step::Seal)).await?;
             }
         }
         Ok(())
     }
 
-    /// `None`: it has all.
-    async fn taker_wants(
+    /// Returns the position that the target needs next, or `None` if it has everything.
+    async fn step_target(
         self,
         handover: &Handover,
         step: Step,
@@ -181,7 +184,7 @@ impl Errand<'_> {
         self.write(of, &Command::Handover { number: handover.number, step }).await
     }
 
-    /// The key of a range before which it has so many bytes, and at least a row.
+    /// The first key of a span that is preceded by `bytes` of rows, and by at least one row.
     pub(crate) async fn key_after(
         self,
         group: GroupId,
@@ -189,9 +192,9 @@ impl Errand<'_> {
         mut bytes: u64,
     ) -> Result<Option<Key>, TableError> {
         loop {
-            let errand = self.anew();
+            let context = self.with_new_deadline();
             let query = Query::Scan { span: span.clone(), limit: MAX_PAGE_ROWS as u32 };
-            let answer = errand.past_locks(group, || errand.read(group, &query)).await?;
+            let answer = context.retry_on_lock(group, || context.read(group, &query)).await?;
             let Answer::Page(page) = answer else { return Ok(None) };
             for (key, value) in page.rows {
                 if bytes == 0 {
@@ -205,7 +208,7 @@ impl Errand<'_> {
     }
 
     /// The key that would divide a partition's requests in two.
-    pub(crate) async fn heat_middle(self, group: GroupId) -> Result<Option<Key>, TableError> {
+    pub(crate) async fn load_split_key(self, group: GroupId) -> Result<Option<Key>, TableError> {
         match self.read(group, &Query::HeatMiddle).await? {
             Answer::Key(key) => Ok(Some(key)),
             _ => Ok(None),
@@ -213,10 +216,10 @@ impl Errand<'_> {
     }
 }
 
-const OWNED_AT_ONCE: usize = 128;
+const MAX_CONCURRENT_ASSIGNMENTS: usize = 128;
 
-/// A giver that changes faster than it is copied is sealed after so many parcels of its journal.
-const MAX_JOURNAL_PARCELS: u32 = 1000;
+/// A source that changes faster than it is copied is sealed after this many journal chunks.
+const MAX_JOURNAL_CHUNKS: u32 = 1000;
 
-/// The last steps of a handover take less, unless whoever drove it is gone.
+/// The final steps of a handover take less than this, unless the node that drives it has failed.
 const STUCK_AFTER: Duration = Duration::from_millis(200);

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use synod_resp::Reply;
 use synod_resp::commands::{self, BLOCKS, GROWS, Keys, NO_SCRIPT, READ, STORES, Spec, WRITE};
 
-use crate::courier::Trouble;
+use crate::partition_client::CommandError;
 
-pub(super) fn command(sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
+pub(super) fn command(sub: &str, args: &[Bytes]) -> Result<Reply, CommandError> {
     let all = commands::all().iter().filter(|spec| !spec.name.contains('|'));
     Ok(match (sub, args) {
         ("count", _) => all.count().into(),
@@ -15,7 +15,7 @@ pub(super) fn command(sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
         ("info", names) if names.len() <= commands::all().len() => {
             Reply::array(names.iter().map(|name| commands::named(name).map(describe)))
         }
-        // To an error redis-cli shows the hints that it has itself.
+        // After an error, redis-cli falls back to its built-in hints.
         ("docs", _) => return Err("ERR Synod does not provide command documentation".into()),
         ("getkeys", words) => {
             let spec = commands::find(words).map_err(|_| "ERR Invalid command specified")?;
@@ -30,11 +30,11 @@ pub(super) fn command(sub: &str, args: &[Bytes]) -> Result<Reply, Trouble> {
 
 pub(super) fn help(container: &str) -> Reply {
     let title = format!("{} <subcommand> [<arg> ...]. Subcommands are:", container.to_uppercase());
-    let names = below(container).map(|spec| spec.name[container.len() + 1..].to_uppercase());
+    let names = subcommands(container).map(|spec| spec.name[container.len() + 1..].to_uppercase());
     Reply::array([title].into_iter().chain(names).map(|line| Reply::Status(line.into())))
 }
 
-fn below(container: &str) -> impl Iterator<Item = &'static Spec> {
+fn subcommands(container: &str) -> impl Iterator<Item = &'static Spec> {
     let is_own = move |spec: &&Spec| spec.name.split_once('|').is_some_and(|n| n.0 == container);
     commands::all().iter().filter(is_own)
 }
@@ -59,6 +59,6 @@ fn describe(spec: &Spec) -> Reply {
     all.extend(positions.map(Reply::Int));
     // Categories, tips, specifications of keys.
     all.extend(std::iter::repeat_n(Reply::Array(Vec::new()), 3));
-    all.push(Reply::array(below(spec.name).map(describe)));
+    all.push(Reply::array(subcommands(spec.name).map(describe)));
     Reply::Array(all)
 }

@@ -9,23 +9,23 @@ use synod_resp::{Protocol, Reply};
 
 use super::Session;
 use crate::Access;
-use crate::courier::Trouble;
+use crate::partition_client::CommandError;
 
 /// Channels, patterns, and channels of shards.
 pub(super) type Topics = [BTreeSet<Topic>; 3];
 
 impl Session<'_> {
-    pub(super) fn only_listens(&self) -> bool {
+    pub(super) fn is_in_subscribed_mode(&self) -> bool {
         self.protocol == Protocol::Resp2 && self.topics.iter().any(|own| !own.is_empty())
     }
 
-    /// All six commands.
+    /// Handles `SUBSCRIBE`, `UNSUBSCRIBE` and their `P` and `S` variants.
     pub(super) async fn subscribe(
         &mut self,
         command: &'static str,
         names: &[Bytes],
         out: &mut Vec<u8>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), CommandError> {
         let (kind, topic_of): (usize, fn(Bytes) -> Topic) = match command {
             "subscribe" | "unsubscribe" => (0, Topic::Channel),
             "psubscribe" | "punsubscribe" => (1, Topic::Pattern),
@@ -36,7 +36,8 @@ impl Session<'_> {
                 format!("ERR channel name exceeds the limit of {MAX_KEY_BYTES} bytes").into()
             );
         }
-        let (joins, courier) = (!command.ends_with("unsubscribe"), self.courier().await?);
+        let (joins, partition_client) =
+            (!command.ends_with("unsubscribe"), self.partition_client().await?);
         if joins && self.topics[kind].len() + names.len() > MAX_TOPICS {
             return Err(
                 format!("ERR connection exceeds the limit of {MAX_TOPICS} subscriptions").into()
@@ -55,38 +56,38 @@ impl Session<'_> {
                 true => self.topics[kind].insert(topic.clone()),
                 false => self.topics[kind].remove(topic),
             };
-            self.front.hub.set(topic, &self.client, joins);
+            self.service.subscriptions.set(topic, &self.client, joins);
             confirm(&self.topics, Some(topic.name().clone()));
         }
         if topics.is_empty() {
             confirm(&self.topics, None);
         }
-        self.client.board().topics = self.topics.iter().map(BTreeSet::len).sum();
-        if !self.front.hub.tell(&courier, &topics).await && joins {
+        self.client.state().topics = self.topics.iter().map(BTreeSet::len).sum();
+        if !self.service.subscriptions.sync(&partition_client, &topics).await && joins {
             self.is_closing = true;
-            return Err(Trouble::NotDone("a partition has no leader".into()));
+            return Err(CommandError::NotExecuted("a partition has no leader".into()));
         }
         Ok(())
     }
 
-    /// Looks at what others have put on its board.
-    pub(super) fn take_messages(&mut self) {
-        let mut board = self.client.board();
-        self.is_closing |= board.is_killed;
-        if board.messages.is_empty() || self.link.is_clogged() {
+    /// Handles the messages and kill requests that other tasks have queued.
+    pub(super) fn process_messages(&mut self) {
+        let mut state = self.client.state();
+        self.is_closing |= state.is_killed;
+        if state.messages.is_empty() || self.connection.is_output_full() {
             return;
         }
-        board.message_bytes = 0;
+        state.message_bytes = 0;
         let access = self.host.access();
-        for Message { topic, channel, text } in std::mem::take(&mut board.messages) {
-            if channel.is_empty() && topic == super::monitor::LINES {
+        for Message { topic, channel, text } in std::mem::take(&mut state.messages) {
+            if channel.is_empty() && topic == super::monitor::MONITOR_TOPIC {
                 if self.is_monitor && access == Access::All {
-                    Reply::Status(text).encode(self.protocol, &mut self.link.output);
+                    Reply::Status(text).encode(self.protocol, &mut self.connection.output);
                 }
                 continue;
             } else if !self.topics.iter().any(|own| own.contains(&topic)) {
                 continue;
-            } else if !may_hear(&access, &channel) {
+            } else if !may_receive(&access, &channel) {
                 self.is_closing = true;
                 return;
             }
@@ -96,14 +97,14 @@ impl Session<'_> {
                 Topic::Shard(_) => vec!["smessage".into()],
             };
             push.extend([channel.into(), text.into()]);
-            Reply::Push(push).encode(self.protocol, &mut self.link.output);
+            Reply::Push(push).encode(self.protocol, &mut self.connection.output);
         }
     }
 }
 
-fn may_hear(access: &Access, channel: &[u8]) -> bool {
+fn may_receive(access: &Access, channel: &[u8]) -> bool {
     matches!(access, Access::Some(rights) if rights.read.has(channel)) || *access == Access::All
 }
 
-/// Of each kind.
+/// Per connection and kind of topic.
 const MAX_TOPICS: usize = 100_000;

@@ -1,4 +1,4 @@
-//! Reaching a partition's leader, and trying again for as long as it is certain that nothing was done.
+//! Finds a partition's leader, and retries as long as the request is known not to have been applied.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,21 +13,21 @@ use super::Router;
 use crate::error::TableError;
 use crate::table::Table;
 
-/// One piece of work on one table; all its tries share a deadline.
+/// One operation on one table. All its attempts share a deadline.
 #[derive(Clone, Copy)]
-pub(crate) struct Errand<'a> {
+pub(crate) struct RetryContext<'a> {
     pub(super) router: &'a Router,
     pub(super) name: &'a str,
-    pub(super) began: Instant,
+    pub(super) started_at: Instant,
 }
 
 impl Router {
-    pub(crate) fn errand<'a>(&'a self, name: &'a str) -> Errand<'a> {
-        Errand { router: self, name, began: Instant::now() }
+    pub(crate) fn retry_context<'a>(&'a self, name: &'a str) -> RetryContext<'a> {
+        RetryContext { router: self, name, started_at: Instant::now() }
     }
 
     pub(crate) async fn call(&self, node: NodeId, call: Call) -> CallResult {
-        result_in(self.kv.node().begin(Request::Groups { node, call }).await)
+        call_result(self.kv.node().begin(Request::Groups { node, call }).await)
     }
 
     pub(crate) async fn roster(&self) -> Result<Roster, TableError> {
@@ -38,31 +38,30 @@ impl Router {
     }
 }
 
-impl Errand<'_> {
-    /// The same with all its time before it.
-    pub(crate) fn anew(self) -> Self {
-        Errand { began: Instant::now(), ..self }
+impl RetryContext<'_> {
+    pub(crate) fn with_new_deadline(self) -> Self {
+        RetryContext { started_at: Instant::now(), ..self }
     }
 
-    /// As it was last seen.
+    /// The cached table, loaded on a miss.
     pub(super) async fn table(self) -> Result<Arc<Table>, TableError> {
-        let copy = self.router.known().tables.get(self.name).map(|(_, table)| table.clone());
+        let copy = self.router.cache().tables.get(self.name).map(|(_, table)| table.clone());
         match copy {
             Some(table) => Ok(table),
             None => Box::pin(self.router.refresh(self.name)).await,
         }
     }
 
-    /// Before the next try; an error when the time is over.
-    pub(crate) async fn pause(self, why: &str) -> Result<(), TableError> {
-        let spent = self.began.elapsed();
-        if spent >= PATIENCE {
+    /// Sleeps before the next attempt, or fails if the deadline has passed.
+    pub(crate) async fn backoff(self, why: &str) -> Result<(), TableError> {
+        let spent = self.started_at.elapsed();
+        if spent >= RETRY_TIMEOUT {
             return Err(TableError::Unavailable(format!(
                 "a partition of table {}: {why}",
                 self.name
             )));
         }
-        sleep((spent / 4).clamp(LEAST_PAUSE, LONGEST_PAUSE)).await;
+        sleep((spent / 4).clamp(MIN_BACKOFF, MAX_BACKOFF)).await;
         Ok(())
     }
 
@@ -72,26 +71,26 @@ impl Errand<'_> {
         group: GroupId,
         command: &Command,
     ) -> Result<Answer, TableError> {
-        let is_once =
+        let at_most_once =
             matches!(command, Command::Txn(_) | Command::Begin { .. } | Command::Prepare { .. });
-        answer(self.lead(group, Duty::Write(command.to_bytes()), is_once).await?)
+        decode_answer(self.call_leader(group, Duty::Write(command.to_bytes()), at_most_once).await?)
     }
 
-    /// Likewise.
+    /// Like `write`, answers `Moved` for a group that the table no longer has.
     pub(super) async fn read(self, group: GroupId, query: &Query) -> Result<Answer, TableError> {
-        let outcome = self.lead(group, Duty::Read(query.to_bytes()), false).await;
-        answer(outcome.map_err(TableError::harmless)?)
+        let outcome = self.call_leader(group, Duty::Read(query.to_bytes()), false).await;
+        decode_answer(outcome.map_err(TableError::into_retryable)?)
     }
 
     /// `None` if the table no longer has the group.
-    pub(crate) async fn lead(
+    pub(crate) async fn call_leader(
         self,
         group: GroupId,
         duty: Duty,
-        is_once: bool,
+        at_most_once: bool,
     ) -> Result<Option<Outcome>, TableError> {
-        let known = self.router.known().leaders.get(&group).copied();
-        let mut search = Search { tried: Vec::new(), next: known, met_replica: false };
+        let known = self.router.cache().leaders.get(&group).copied();
+        let mut search = LeaderSearch { tried: Vec::new(), next: known, found_replica: false };
         loop {
             let node = match search.next.take() {
                 Some(node) => node,
@@ -104,7 +103,7 @@ impl Errand<'_> {
                 match self.router.call(node, Call::Leader { group, duty: duty.clone() }).await {
                     Ok(outcome) => {
                         if known != Some(node) {
-                            self.router.known().leaders.insert(group, node);
+                            self.router.cache().leaders.insert(group, node);
                         }
                         return Ok(Some(outcome));
                     }
@@ -112,14 +111,16 @@ impl Errand<'_> {
                 };
             search.tried.push(node);
             match error {
-                CallError::Unknown if is_once || self.began.elapsed() >= PATIENCE => {
-                    self.router.known().leaders.remove(&group);
+                CallError::Unknown
+                    if at_most_once || self.started_at.elapsed() >= RETRY_TIMEOUT =>
+                {
+                    self.router.cache().leaders.remove(&group);
                     return Err(TableError::Unknown(error.to_string()));
                 }
                 CallError::DiskFull => return Err(TableError::NoRoom),
                 CallError::Malformed => return Err(TableError::Invalid(error.to_string())),
                 CallError::NotLeader(named) => {
-                    search.met_replica = true;
+                    search.found_replica = true;
                     search.next = Some(named).filter(|n| *n != NodeId::NONE && search.is_new(n));
                 }
                 _ => {}
@@ -127,11 +128,12 @@ impl Errand<'_> {
         }
     }
 
-    /// Where the group belongs, then all other members; after those, a pause.
+    /// The next node to try: the group's assigned nodes, then all other members, then again after a
+    /// backoff.
     async fn candidate(
         self,
         group: GroupId,
-        search: &mut Search,
+        search: &mut LeaderSearch,
     ) -> Result<Option<NodeId>, TableError> {
         let nodes_in = |table: &Table| {
             table.all_partitions().find(|own| own.group == group).map(|own| own.nodes.clone())
@@ -148,30 +150,32 @@ impl Errand<'_> {
             if let Some(node) = nodes.into_iter().chain(members).find(|node| search.is_new(node)) {
                 return Ok(Some(node));
             }
-            self.pause("its leader is missing, unreachable or overloaded").await?;
+            self.backoff("its leader is missing, unreachable or overloaded").await?;
             search.tried.clear();
-            // An election of coordination must not hold up that of a partition.
-            if !std::mem::take(&mut search.met_replica) || self.began.elapsed() > PATIENCE / 2 {
-                drop(timeout(PATIENCE / 4, self.router.refresh(self.name)).await);
+            // An election in the coordination group must not delay the search for a partition's leader.
+            if !std::mem::take(&mut search.found_replica)
+                || self.started_at.elapsed() > RETRY_TIMEOUT / 2
+            {
+                drop(timeout(RETRY_TIMEOUT / 4, self.router.refresh(self.name)).await);
             }
         }
     }
 }
 
 /// One round of looking for a leader.
-struct Search {
+struct LeaderSearch {
     tried: Vec<NodeId>,
     next: Option<NodeId>,
-    met_replica: bool,
+    found_replica: bool,
 }
 
-impl Search {
+impl LeaderSearch {
     fn is_new(&self, node: &NodeId) -> bool {
         !self.tried.contains(node)
     }
 }
 
-pub(super) fn result_in(reply: Reply) -> CallResult {
+pub(super) fn call_result(reply: Reply) -> CallResult {
     match reply {
         Ok((_, Response::Groups(result))) => result,
         Err(error) if error.happened() == Happened::No => Err(CallError::Overloaded),
@@ -179,7 +183,7 @@ pub(super) fn result_in(reply: Reply) -> CallResult {
     }
 }
 
-pub(super) fn answer(outcome: Option<Outcome>) -> Result<Answer, TableError> {
+pub(super) fn decode_answer(outcome: Option<Outcome>) -> Result<Answer, TableError> {
     match outcome {
         None => Ok(Answer::Moved),
         Some(Outcome::Answer(bytes)) => {
@@ -189,7 +193,7 @@ pub(super) fn answer(outcome: Option<Outcome>) -> Result<Answer, TableError> {
     }
 }
 
-/// No new try begins after so long: more than two elections, less than clients wait.
-const PATIENCE: Duration = Duration::from_secs(4);
-const LEAST_PAUSE: Duration = Duration::from_millis(1);
-const LONGEST_PAUSE: Duration = Duration::from_millis(50);
+/// No retry starts after this time. It covers two elections and is below the clients' timeout.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(4);
+const MIN_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(50);

@@ -1,0 +1,161 @@
+//! The reconciler drives the cluster toward the catalog, and adapts the catalog to membership, size and
+//! load.
+//!
+//! It runs on every node but acts only on the leader of the coordination group. Two active reconcilers are
+//! safe.
+
+mod planner;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use synod_base::{GroupId, NodeId};
+use synod_request::Member;
+use synod_request::groups::{Call, Duty, Outcome};
+use synod_request::rows::TxnId;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::router::Router;
+use planner::{Operation, Planner};
+
+/// Runs the reconciler forever. It does not access the store until a table exists.
+pub async fn reconcile(router: Router) {
+    let (started_at, mut reconciler) = (Instant::now(), Reconciler::default());
+    loop {
+        match router.roster().await {
+            Ok(roster) if roster.leads && roster.has_groups => {
+                // The next round retries whatever failed.
+                drop(reconciler.round(&router, started_at).await);
+            }
+            _ => reconciler = Reconciler::default(),
+        }
+        match reconciler.tasks.is_empty() {
+            true => sleep(RECONCILE_INTERVAL).await,
+            false => drop(timeout(RECONCILE_INTERVAL, reconciler.tasks.join_next()).await),
+        }
+        sleep(MIN_BACKOFF).await;
+    }
+}
+
+#[derive(Default)]
+struct Reconciler {
+    planner: Planner,
+    /// The last input for which rebalancing changed nothing.
+    placed: (Catalog, Vec<Member>),
+    tasks: JoinSet<()>,
+    running: BTreeMap<Target, AbortHandle>,
+    /// A split that found no split key is not retried immediately, so that other ranges get a turn.
+    last_split: BTreeMap<GroupId, Instant>,
+}
+
+/// At most one operation runs per target.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Target {
+    Table(String),
+    Group(GroupId),
+    Node(NodeId),
+    Txn(GroupId, TxnId),
+    Retired,
+}
+
+impl Reconciler {
+    async fn round(&mut self, router: &Router, started_at: Instant) -> Result<(), TableError> {
+        // Reap before collecting the overview, or an operation that ends meanwhile would restart.
+        while self.tasks.try_join_next().is_some() {}
+        self.running.retain(|_, task| !task.is_finished());
+        self.last_split.retain(|_, at| at.elapsed() < SPLIT_RETRY_INTERVAL);
+        let mut overview = router.collect_overview().await?;
+        if (&overview.catalog, &overview.members) != (&self.placed.0, &self.placed.1) {
+            let placed = router.edit(|catalog, members| {
+                catalog.rebalance(members);
+                Ok(())
+            });
+            // Continue on failure: a full store must not keep leaders on full disks.
+            if let Ok(catalog) = placed.await {
+                match catalog == overview.catalog {
+                    true => self.placed = (catalog, overview.members.clone()),
+                    false => overview = router.collect_overview().await?,
+                }
+            }
+        }
+        for operation in self.planner.plan(started_at.elapsed(), &overview) {
+            self.begin(router, operation);
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, router: &Router, operation: Operation) {
+        let target = match &operation {
+            Operation::Finish(table)
+            | Operation::Split { table, .. }
+            | Operation::Merge { table, .. } => Target::Table(table.clone()),
+            Operation::Reconfigure { group, .. } => Target::Group(*group),
+            Operation::RemoveReplicas(node, _) => Target::Node(*node),
+            Operation::ResolveTxn { group, id, .. } => Target::Txn(*group, *id),
+            Operation::Retire(_) => Target::Retired,
+        };
+        let kind = std::mem::discriminant(&target);
+        let same_kind = self.running.keys().filter(|other| std::mem::discriminant(*other) == kind);
+        if same_kind.count() >= MAX_OPERATIONS_PER_KIND || self.running.contains_key(&target) {
+            return;
+        }
+        if let Operation::Split { group, .. } = &operation {
+            if self.last_split.contains_key(group) {
+                return;
+            }
+            self.last_split.insert(*group, Instant::now());
+        }
+        let router = router.clone();
+        let task = self.tasks.spawn(async move {
+            if run(&router, operation).await.is_err() {
+                sleep(RECONCILE_INTERVAL).await;
+            }
+        });
+        self.running.insert(target, task);
+    }
+}
+
+async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
+    match operation {
+        Operation::Finish(table) => router.finish(&table).await,
+        Operation::Retire(groups) => router.retire(groups).await,
+        Operation::ResolveTxn { table, group, id } => {
+            router.retry_context(&table).resolve_txn(group, id).await
+        }
+        Operation::RemoveReplicas(node, groups) => {
+            let calls = router.call(node, Call::Dismiss(groups)).await;
+            calls.map(drop).map_err(|error| TableError::Unavailable(error.to_string()))
+        }
+        Operation::Reconfigure { table, group, voters } => {
+            let (context, duty) = (router.retry_context(&table), Duty::Steer(voters));
+            while context.call_leader(group, duty.clone(), false).await? == Some(Outcome::Underway)
+            {
+                context.backoff("the replicas are still being moved").await?;
+            }
+            Ok(())
+        }
+        Operation::Split { table, group, span, bytes } => {
+            let middle = match bytes {
+                Some(bytes) => router.retry_context(&table).key_after(group, span, bytes).await?,
+                None => router.retry_context(&table).load_split_key(group).await?,
+            };
+            let Some(at) = middle else { return Ok(()) };
+            router.edit(|catalog, _| catalog.split(&table, &at, false)).await?;
+            router.finish(&table).await
+        }
+        Operation::Merge { table, at } => {
+            router.edit(|catalog, _| catalog.merge(&table, &at)).await?;
+            router.finish(&table).await
+        }
+    }
+}
+
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const SPLIT_RETRY_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Limits concurrent operations per kind of target, such as partition moves or table splits.
+const MAX_OPERATIONS_PER_KIND: usize = 8;

@@ -1,0 +1,201 @@
+//! Plans the reconciler's operations from the current overview and the history of earlier ones.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use synod_base::{GroupId, LogStart, NodeId};
+use synod_request::rows::{Key, Span, TxnId};
+
+use crate::catalog::MAX_PARTITIONS;
+use crate::overview::{GroupStatus, Overview};
+use crate::table::{Partition, Scheme, Splitting, Table};
+
+/// A step toward the desired state.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Operation {
+    /// Complete the pending creation, split or merge of this table.
+    Finish(String),
+    Reconfigure {
+        table: String,
+        group: GroupId,
+        voters: Vec<NodeId>,
+    },
+    RemoveReplicas(NodeId, Vec<(GroupId, Option<LogStart>)>),
+    Retire(Vec<GroupId>),
+    ResolveTxn {
+        table: String,
+        group: GroupId,
+        id: TxnId,
+    },
+    /// Split after `bytes`, or at the median of recent requests if that is `None`.
+    Split {
+        table: String,
+        group: GroupId,
+        span: Span,
+        bytes: Option<u64>,
+    },
+    Merge {
+        table: String,
+        at: Key,
+    },
+}
+
+/// The history kept between rounds. Times are relative to an arbitrary origin.
+#[derive(Debug, Default)]
+pub(super) struct Planner {
+    meters: BTreeMap<GroupId, RateMeter>,
+    /// Since when these neighbours have been small and cold.
+    cold: BTreeMap<(GroupId, GroupId), Duration>,
+    /// Since when these transactions have been open.
+    open: BTreeMap<(GroupId, TxnId), Duration>,
+}
+
+/// A sample of a leader's call counter, and the calls per second in the window before it.
+#[derive(Clone, Copy, Debug)]
+struct RateMeter {
+    leader: NodeId,
+    calls: u64,
+    at: Duration,
+    rate: u64,
+}
+
+/// The state of one planning pass.
+struct Round<'a> {
+    now: Duration,
+    overview: &'a Overview,
+    /// The groups that have a leader.
+    led: BTreeMap<GroupId, GroupStatus<'a>>,
+    old: Planner,
+    new: &'a mut Planner,
+    operations: Vec<Operation>,
+}
+
+impl Planner {
+    pub fn plan(&mut self, now: Duration, overview: &Overview) -> Vec<Operation> {
+        let mut led = overview.group_statuses();
+        led.retain(|_, status| status.report.leads);
+        let old = std::mem::take(self);
+        let mut round = Round { now, overview, led, old, new: self, operations: Vec::new() };
+        round.plan_removals();
+        for table in &overview.catalog.tables {
+            for partition in &table.partitions {
+                round.plan_partition(table, partition);
+            }
+            match table.settings.scheme {
+                _ if !table.is_settled() => {
+                    round.operations.push(Operation::Finish(table.name.clone()))
+                }
+                Scheme::Range(when) => round.plan_splits_and_merges(table, when),
+                Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => {}
+            }
+        }
+        // A handover elsewhere in the table must not reset the merge timer of two neighbors.
+        let busy = overview.catalog.tables.iter().filter(|table| !table.is_settled());
+        for pair in busy.flat_map(|table| table.partitions.windows(2)) {
+            round.new.cold.extend(round.old.cold.remove_entry(&(pair[0].group, pair[1].group)));
+        }
+        round.operations
+    }
+}
+
+impl Round<'_> {
+    /// Deletes replicas that are no longer members of their group, and retired groups.
+    fn plan_removals(&mut self) {
+        for (node, survey) in &self.overview.surveys {
+            let led = survey.replicas.iter().filter_map(|report| self.led.get(&report.group));
+            let out = led.filter(|s| s.report.remembers && s.members().all(|id| id != *node));
+            let out: Vec<_> = out.map(|s| (s.report.group, Some(s.report.applied))).collect();
+            self.operations
+                .extend((!out.is_empty()).then_some(Operation::RemoveReplicas(*node, out)));
+        }
+        let retired = &self.overview.catalog.ledger.retired;
+        self.operations.extend((!retired.is_empty()).then(|| Operation::Retire(retired.clone())));
+    }
+
+    fn plan_partition(&mut self, table: &Table, partition: &Partition) {
+        let group = partition.group;
+        let Some(status) = self.led.get(&group).copied() else { return };
+        if let Some(voters) = self.target_voters(partition, status) {
+            self.operations.push(Operation::Reconfigure {
+                table: table.name.clone(),
+                group,
+                voters,
+            });
+        }
+        for id in status.summary().open {
+            let since = self.old.open.get(&(group, id)).copied().unwrap_or(self.now);
+            self.new.open.insert((group, id), since);
+            if self.now - since >= ABANDONED_AFTER {
+                self.operations.push(Operation::ResolveTxn {
+                    table: table.name.clone(),
+                    group,
+                    id,
+                });
+            }
+        }
+        let (leader, calls) = (status.node, status.report.calls);
+        let mut meter = RateMeter { leader, calls, at: self.now, rate: 0 };
+        match self.old.meters.get(&group).filter(|old| old.leader == leader && old.calls <= calls) {
+            Some(old) if self.now - old.at < RATE_WINDOW => meter = *old,
+            Some(old) => {
+                meter.rate =
+                    ((calls - old.calls) as f64 / (self.now - old.at).as_secs_f64()) as u64;
+            }
+            None => {}
+        }
+        self.new.meters.insert(group, meter);
+    }
+
+    /// The voters to move to now, leader first. `None` if no change is needed or possible.
+    fn target_voters(&self, partition: &Partition, status: GroupStatus<'_>) -> Option<Vec<NodeId>> {
+        let is_available =
+            |node: &NodeId| self.overview.survey(*node).is_some_and(|own| !own.is_full);
+        let has = &status.report.voters;
+        let mut voters = partition.nodes.clone();
+        if !voters.iter().all(|node| has.contains(node) || is_available(node)) {
+            // Keep the current voters until all target nodes are available.
+            voters = has.clone();
+            voters.sort_by_key(|node| *node != status.node);
+        }
+        let leader = voters.iter().position(is_available)?;
+        voters.swap(0, leader);
+        let is_converged = status.members().count() == voters.len()
+            && voters.iter().all(|node| has.contains(node))
+            && voters[0] == status.node;
+        (!is_converged).then_some(voters)
+    }
+
+    fn plan_splits_and_merges(&mut self, table: &Table, when: Splitting) {
+        let mut before = None;
+        for (index, partition) in table.partitions.iter().enumerate() {
+            let (group, neighbour) = (partition.group, before.take());
+            let Some(status) = self.led.get(&group) else { continue };
+            let (size, rate) = (status.summary(), self.new.meters[&group].rate);
+            before = Some((group, size.bytes, rate));
+            let bytes = (size.bytes > when.bytes).then_some(size.bytes / 2);
+            if size.rows > 1
+                && (bytes.is_some() || rate > when.rate)
+                && self.led.len() < MAX_PARTITIONS
+            {
+                let (table, span) = (table.name.clone(), table.span(index));
+                self.operations.push(Operation::Split { table, group, span, bytes });
+            } else if let Some((left, its_bytes, its_rate)) = neighbour
+                && !partition.is_pinned
+                && size.bytes + its_bytes <= when.bytes / 4
+                && rate + its_rate <= when.rate / 4
+            {
+                let since = self.old.cold.get(&(left, group)).copied().unwrap_or(self.now);
+                self.new.cold.insert((left, group), since);
+                if (self.now - since).as_secs() >= when.merge_after_seconds {
+                    let (table, at) = (table.name.clone(), partition.from.clone());
+                    self.operations.push(Operation::Merge { table, at });
+                }
+            }
+        }
+    }
+}
+
+/// A transaction that stays open this long is resolved even if nothing waits for it.
+const ABANDONED_AFTER: Duration = Duration::from_secs(5);
+
+const RATE_WINDOW: Duration = Duration::from_secs(2);

@@ -1,0 +1,172 @@
+//! Combines concurrent small batches for one partition into one call, because a round trip to the leader
+//! costs more than most commands. Each batch keeps its own ticket, receipt and answer.
+//!
+//! The first connection yields once so that other ready connections can join, and then makes the call.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Mutex;
+use std::task::Poll;
+
+use synod_base::{Decoder, Encoder, GroupId, Wire};
+use synod_resp::partition::{Answer, Ask, Batch, Call, Many};
+use synod_tables::TableError;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use super::{CommandError, MIN_RECEIPT_TIMEOUT, PartitionClient, check_answer};
+use crate::locked;
+
+/// The calls that are still collecting batches, at most one per partition.
+#[derive(Default)]
+pub(crate) struct Batcher(Mutex<BTreeMap<GroupId, PendingCall>>);
+
+struct PendingCall {
+    batches: Encoder,
+    reply_senders: Vec<oneshot::Sender<BatchOutcome>>,
+}
+
+/// The result of one batch of a combined call.
+enum BatchOutcome {
+    Answered(Answer),
+    NotRun,
+    Failed(CommandError),
+    Unknown,
+}
+
+/// Removes the pending call if its first connection is dropped, so that the others do not wait forever.
+struct PendingGuard<'a>(&'a Batcher, GroupId);
+
+impl Batcher {
+    /// Adds a batch and returns whether it is the first. `None` if the batch or the call is too large.
+    fn join(
+        &self,
+        group: GroupId,
+        batch: &Batch,
+    ) -> Option<(oneshot::Receiver<BatchOutcome>, bool)> {
+        if batch.commands.iter().flatten().map(|word| word.len() + 1).sum::<usize>() > MAX_BYTES {
+            return None;
+        }
+        let mut all = locked(&self.0);
+        let pending = all.entry(group).or_insert_with(|| PendingCall {
+            batches: Encoder::with_capacity(1024),
+            reply_senders: Vec::with_capacity(32),
+        });
+        (pending.batches.len() <= MAX_BYTES).then(|| {
+            let (sender, outcome) = oneshot::channel();
+            batch.put(&mut pending.batches);
+            pending.reply_senders.push(sender);
+            (outcome, pending.reply_senders.len() == 1)
+        })
+    }
+}
+
+impl PendingGuard<'_> {
+    async fn end(self) -> PendingCall {
+        // `yield_now` would poll the sockets again, which the node already does.
+        let mut has_waited = false;
+        poll_fn(|context| {
+            if std::mem::replace(&mut has_waited, true) {
+                return Poll::Ready(());
+            }
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await;
+        let pending = locked(&self.0.0).remove(&self.1).expect("only its first takes it");
+        std::mem::forget(self);
+        pending
+    }
+}
+
+impl Drop for PendingGuard<'_> {
+    fn drop(&mut self) {
+        locked(&self.0.0).remove(&self.1);
+    }
+}
+
+impl PartitionClient {
+    /// Like [`PartitionClient::run`], for independent commands. Other connections stall unless this future
+    /// is polled.
+    ///
+    /// This is the hot path, so rare branches are boxed to keep the future small.
+    pub async fn run_batched(
+        &self,
+        partition: u32,
+        batch: &mut Batch,
+    ) -> Result<Answer, CommandError> {
+        let started_at = Instant::now();
+        batch.ticket = self.ticket();
+        let Some((outcome, is_first)) = self.service.batcher.join(self.group(partition), batch)
+        else {
+            return Box::pin(self.run(partition, batch)).await;
+        };
+        if is_first {
+            Box::pin(self.send_pending(
+                partition,
+                PendingGuard(&self.service.batcher, self.group(partition)),
+            ))
+            .await;
+        }
+        match outcome.await.unwrap_or(BatchOutcome::Unknown) {
+            BatchOutcome::Answered(Answer::Ran(ran)) if !ran.has_more => Ok(Answer::Ran(ran)),
+            rare => Box::pin(self.continue_unbatched(partition, batch, rare, started_at)).await,
+        }
+    }
+
+    async fn send_pending(&self, partition: u32, guard: PendingGuard<'_>) {
+        let (PendingCall { batches, reply_senders }, started_at) =
+            (guard.end().await, Instant::now());
+        let ask = Ask::Many(Many { count: reply_senders.len() as u32, all: batches.into_bytes() });
+        let call = Call { place: partition, partitions: self.partitions(), ask }.to_bytes();
+        let answer = self.service.router.serve(self.group(partition), call).await;
+        let mut answers = match answer.map(Answer::from_bytes) {
+            Ok(Ok(Answer::Many(many))) => Ok(Decoder::new(many.all)),
+            // A leader that runs an older version rejects combined calls.
+            Ok(Ok(Answer::Refused(_))) => Ok(Decoder::new(Default::default())),
+            Ok(_) | Err(TableError::Unknown(_)) => Err(None),
+            Err(error) => Err(Some(CommandError::from(error))),
+        };
+        for sender in reply_senders {
+            let outcome = match &mut answers {
+                Ok(rest) if rest.remaining() == 0 => {
+                    match started_at.elapsed() < MIN_RECEIPT_TIMEOUT {
+                        true => BatchOutcome::NotRun,
+                        // A retry would spend as long again searching for a leader.
+                        false => BatchOutcome::Unknown,
+                    }
+                }
+                Ok(rest) => match check_answer(Answer::take(rest)) {
+                    Ok(answer) => BatchOutcome::Answered(answer),
+                    Err(refused @ CommandError::Refused(_)) => BatchOutcome::Failed(refused),
+                    Err(_) => {
+                        answers = Err(None);
+                        BatchOutcome::Unknown
+                    }
+                },
+                Err(error) => error.clone().map_or(BatchOutcome::Unknown, BatchOutcome::Failed),
+            };
+            // A connection that has ended needs no answer.
+            drop(sender.send(outcome));
+        }
+    }
+
+    async fn continue_unbatched(
+        &self,
+        partition: u32,
+        batch: &mut Batch,
+        outcome: BatchOutcome,
+        started_at: Instant,
+    ) -> Result<Answer, CommandError> {
+        let answer = match outcome {
+            BatchOutcome::Answered(answer) => answer,
+            BatchOutcome::NotRun => self.send_with_new_ticket(partition, batch, started_at).await?,
+            BatchOutcome::Failed(error) => return Err(error),
+            BatchOutcome::Unknown => self.retry_batch(partition, batch, started_at).await?,
+        };
+        self.handle_answer(partition, batch, answer, started_at).await
+    }
+}
+
+/// A batch joins a call only if both are within this size.
+const MAX_BYTES: usize = 64 * 1024;

@@ -1,0 +1,125 @@
+//! [`RedisService`]: the state shared by all Redis connections of a node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+use synod_base::NodeId;
+use synod_resp::tally::Tally;
+use synod_tables::Router;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+
+use crate::client::Client;
+use crate::partition_client::Batcher;
+use crate::session::Session;
+use crate::subscriptions::Subscriptions;
+use crate::{ConnectionAddrs, Host, ServiceStats, locked};
+
+/// Serves Redis connections. Create exactly one per start of a node, because it numbers the node's batches.
+pub struct RedisService {
+    pub(crate) router: Router,
+    pub(crate) node_id: NodeId,
+    pub(crate) max_clients: usize,
+    pub(crate) subscriptions: Subscriptions,
+    pub(crate) batcher: Batcher,
+    pub(crate) stats: Mutex<Tally>,
+    pub(crate) monitors: Mutex<Vec<Arc<Client>>>,
+    /// Values given to `CONFIG SET` for settings that have no effect in Synod.
+    pub(crate) ignored_settings: Mutex<BTreeMap<String, String>>,
+    pub(crate) commands: AtomicU64,
+    pub(crate) unavailable: AtomicU64,
+    numbers: AtomicU64,
+    registry: Mutex<ClientRegistry>,
+}
+
+#[derive(Default)]
+struct ClientRegistry {
+    last_id: u64,
+    clients: BTreeMap<u64, Arc<Client>>,
+    /// The lowest is reused first, because every lane ever used keeps a stored receipt.
+    free_lanes: BTreeSet<u32>,
+    is_stopped: bool,
+}
+
+impl RedisService {
+    /// Creates a service that accepts at most `max_clients` concurrent connections.
+    #[must_use]
+    pub fn new(router: Router, node_id: NodeId, max_clients: usize) -> Arc<Self> {
+        let (subscriptions, batcher, stats, monitors, ignored_settings, registry) =
+            Default::default();
+        let [commands, unavailable, numbers] = [0, 0, 1].map(AtomicU64::new);
+        Arc::new(RedisService {
+            router,
+            node_id,
+            max_clients,
+            subscriptions,
+            batcher,
+            stats,
+            monitors,
+            ignored_settings,
+            commands,
+            unavailable,
+            numbers,
+            registry,
+        })
+    }
+
+    /// Serves one connection until it ends.
+    pub async fn serve(
+        self: Arc<Self>,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin + Send,
+        addrs: ConnectionAddrs,
+        host: Box<dyn Host>,
+    ) {
+        match self.register(addrs) {
+            Some((client, lane)) => {
+                Box::pin(Session::new(self, client, lane, host, &mut stream).run()).await;
+            }
+            None => drop(stream.write_all(b"-ERR max number of clients reached\r\n").await),
+        }
+    }
+
+    /// Rejects new connections, and closes each open one after its current commands.
+    pub fn stop(&self) {
+        locked(&self.registry).is_stopped = true;
+        self.clients().iter().for_each(|client| client.kill());
+    }
+
+    /// The current values of the metrics.
+    #[must_use]
+    pub fn counts(&self) -> ServiceStats {
+        let clients = self.clients();
+        ServiceStats {
+            connections: clients.len() as u64,
+            blocked: clients.iter().filter(|client| client.state().is_blocked).count() as u64,
+            commands: self.commands.load(Relaxed),
+            unavailable: self.unavailable.load(Relaxed),
+        }
+    }
+
+    pub(crate) fn clients(&self) -> Vec<Arc<Client>> {
+        locked(&self.registry).clients.values().cloned().collect()
+    }
+
+    pub(crate) fn next_number(&self) -> u64 {
+        self.numbers.fetch_add(1, Relaxed)
+    }
+
+    fn register(&self, addrs: ConnectionAddrs) -> Option<(Arc<Client>, u32)> {
+        let mut registry = locked(&self.registry);
+        if registry.is_stopped || registry.clients.len() >= self.max_clients {
+            return None;
+        }
+        let lane = registry.free_lanes.pop_first().unwrap_or(registry.clients.len() as u32);
+        registry.last_id += 1;
+        let client = Arc::new(Client::new(registry.last_id, addrs));
+        registry.clients.insert(client.id, client.clone());
+        Some((client, lane))
+    }
+
+    pub(crate) fn unregister(&self, client: &Client, lane: u32) {
+        let mut registry = locked(&self.registry);
+        registry.clients.remove(&client.id);
+        registry.free_lanes.insert(lane);
+    }
+}

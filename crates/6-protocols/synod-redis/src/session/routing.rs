@@ -1,0 +1,267 @@
+//! Routes key commands to their partitions. A pipeline takes effect in order: consecutive commands for one
+//! partition form a batch, and each batch waits for the previous one.
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use synod_resp::commands::{Spec, WRITE};
+use synod_resp::partition::{Answer, Mode, Ran};
+use synod_resp::{Reply, number, slot};
+use tokio::time::Instant;
+
+use super::{Session, Words};
+use crate::partition_client::{CommandError, PartitionClient};
+use crate::{RedisMode, locked};
+
+impl Session<'_> {
+    pub(super) async fn flush_pipeline(&mut self, mut started_at: Instant) {
+        let (mut all_specs, mut all) = std::mem::take(&mut self.pipeline);
+        let (mut specs, mut failed) = (&all_specs[..], None);
+        while !all.is_empty() {
+            let (from, mut count) = (self.connection.output.len(), 1);
+            // Once a batch has found no leader, fail the rest rather than let each time out.
+            let done = match failed.clone() {
+                Some(error) => Err(error),
+                None => self.send_next_batch(specs, &mut all, &mut count).await,
+            };
+            match done {
+                Ok(ran) => {
+                    count = (ran.count as usize).clamp(1, count);
+                    self.connection.output.extend_from_slice(&ran.replies);
+                }
+                Err(error @ CommandError::Refused(_)) => {
+                    count = 1;
+                    self.write_reply(&error.into());
+                }
+                Err(error) => {
+                    // Some clients send a whole pipeline again for one `TRYAGAIN`.
+                    let reads = specs[..count].iter().all(|spec| spec.only_reads());
+                    let reported = if reads { error.into_retryable() } else { error };
+                    (0..count).for_each(|_| self.write_reply(&self.error_reply(reported.clone())));
+                    failed = Some(reported);
+                }
+            }
+            let replies = &self.connection.output[from..];
+            super::stats::count(
+                &mut locked(&self.service.stats),
+                &specs[..count],
+                replies,
+                started_at,
+            );
+            all.drain(..count);
+            specs = &specs[count..];
+            if all.is_empty() {
+                break;
+            } else if self.connection.is_output_full() && !Box::pin(self.drain_output()).await {
+                self.is_closing = true;
+                return;
+            }
+            started_at = Instant::now();
+        }
+        all_specs.clear();
+        self.pipeline = (all_specs, all);
+    }
+
+    async fn drain_output(&mut self) -> bool {
+        while self.connection.is_output_full() && !self.client.state().is_killed {
+            tokio::select! {
+                biased;
+                done = self.connection.exchange() => if done.is_err() { break },
+                () = self.client.notify.notified() => {}
+            }
+        }
+        !self.connection.is_output_full()
+    }
+
+    /// Sends the longest prefix of `all` that belongs to one partition, and sets `count` to its length.
+    async fn send_next_batch(
+        &mut self,
+        specs: &[&'static Spec],
+        all: &mut Vec<Words>,
+        count: &mut usize,
+    ) -> Result<Ran, CommandError> {
+        let partition_client = self.partition_client().await?;
+        let mut partition = Some(0);
+        let mut length = all.len();
+        if partition_client.partitions() > 1 {
+            // In cluster mode, a node loads functions only into its own partitions.
+            let needs_functions = |spec: &Spec, words: &Words| {
+                let is_function = spec.name.starts_with("fcall") || spec.name == "function|list";
+                is_function && spec.keys_in(words).next().is_none()
+            };
+            let own = match specs.iter().zip(&*all).any(|(s, w)| needs_functions(s, w)) {
+                true => Box::pin(self.own_partitions(&partition_client)).await?.first().copied(),
+                false => None,
+            };
+            let mut partitions = specs.iter().zip(&*all).map(|(s, w)| {
+                own.filter(|_| needs_functions(s, w))
+                    .or_else(|| partition_client.common_partition(s.keys_in(w)))
+            });
+            partition = partitions.next().flatten();
+            length = 1 + partitions.take_while(|next| next.is_some() && *next == partition).count();
+            Box::pin(self.broadcast_scripts(&partition_client, &all[..length])).await?;
+        }
+        if self.is_redirected && partition.is_some() {
+            let key = specs[0].keys_in(&all[0]).next().cloned();
+            Box::pin(self.redirect(&partition_client, key)).await?;
+        }
+        if specs[0].name == "publish" {
+            // The reply must not count clients that have just unsubscribed on this node.
+            Box::pin(self.service.subscriptions.wait_synced(None)).await;
+        }
+        *count = length;
+        let mut behind = all.split_off(length);
+        let mut batch = self.batch(Mode::Each, std::mem::take(all));
+        let answer = match partition {
+            Some(partition) => partition_client.run_batched(partition, &mut batch).await,
+            None => Box::pin(partition_client.run_cross_partition(&batch, Vec::new())).await,
+        };
+        *all = batch.commands;
+        all.append(&mut behind);
+        expect_executed(answer?)
+    }
+
+    pub(super) async fn run_single(
+        &mut self,
+        spec: &'static Spec,
+        words: Words,
+        out: &mut Vec<u8>,
+    ) -> Result<(), CommandError> {
+        out.extend_from_slice(
+            &self.send_next_batch(&[spec], &mut vec![words], &mut 1).await?.replies,
+        );
+        Ok(())
+    }
+
+    /// Loads `EVAL` scripts into all partitions: clients assume that a script is cached, whatever its keys
+    /// were.
+    pub(super) async fn broadcast_scripts(
+        &mut self,
+        partition_client: &PartitionClient,
+        all: &[Words],
+    ) -> Result<(), CommandError> {
+        for words in all {
+            if partition_client.partitions() > 1
+                && super::is(&words[0], "eval")
+                && !self.loaded_scripts.contains(&words[1])
+            {
+                let load = vec!["script".into(), "load".into(), words[1].clone()];
+                self.broadcast(
+                    partition_client,
+                    &Vec::from_iter(0..partition_client.partitions()),
+                    load,
+                )
+                .await
+                .map_err(CommandError::into_retryable)?;
+                if self.loaded_scripts.iter().map(Bytes::len).sum::<usize>()
+                    > MAX_LOADED_SCRIPT_BYTES
+                {
+                    self.loaded_scripts.clear();
+                }
+                self.loaded_scripts.insert(Bytes::copy_from_slice(&words[1]));
+            }
+        }
+        Ok(())
+    }
+
+    /// Not atomic: each partition runs the command independently.
+    pub(super) async fn run_on_all_partitions(
+        &mut self,
+        spec: &Spec,
+        words: Words,
+        out: &mut Vec<u8>,
+    ) -> Result<(), CommandError> {
+        if spec.name == "swapdb" && self.mode == RedisMode::Cluster {
+            return Err(CommandError::Refused("ERR SWAPDB is not allowed in cluster mode".into()));
+        }
+        let partition_client = self.partition_client().await?;
+        if partition_client.partitions() == 1 {
+            let mut batch = self.batch(Mode::Each, vec![words]);
+            out.extend_from_slice(
+                &expect_executed(partition_client.run(0, &mut batch).await?)?.replies,
+            );
+            return Ok(());
+        } else if spec.name == "scan" {
+            return self.scan(&partition_client, words, out).await;
+        }
+        let partitions = match spec.name {
+            // Loading twice is harmless, and any partition may be asked to run the script.
+            "script|load" => (0..partition_client.partitions()).collect(),
+            _ => self.own_partitions(&partition_client).await?,
+        };
+        let classify =
+            if spec.is(WRITE) { CommandError::into_unknown } else { CommandError::into_retryable };
+        let mut replies =
+            self.broadcast(&partition_client, &partitions, words).await.map_err(classify)?;
+        // `RANDOMKEY` uses the first non-nil reply, so vary the order.
+        replies.rotate_left(
+            (self.service.commands.load(super::Relaxed) % partitions.len() as u64) as usize,
+        );
+        let joined = replies.into_iter().reduce(|a, b| merge_replies(spec, a, b));
+        joined.unwrap_or(Reply::Nil).encode(self.protocol, out);
+        Ok(())
+    }
+
+    /// One page. A partition that was begun is finished even if its master has changed.
+    async fn scan(
+        &mut self,
+        partition_client: &PartitionClient,
+        mut words: Words,
+        out: &mut Vec<u8>,
+    ) -> Result<(), CommandError> {
+        let cursor = number::int(&words[1]).map(|cursor| cursor as u64);
+        let mut partition =
+            (cursor.unwrap_or(0) >> slot::CURSOR_BITS) as u32 % partition_client.partitions();
+        if cursor == Some(u64::from(partition) << slot::CURSOR_BITS) {
+            let own = self.own_partitions(partition_client).await?;
+            let Some(next) = own.into_iter().find(|own| *own >= partition) else {
+                Reply::Array(vec!["0".into(), Reply::Array(vec![])]).encode(self.protocol, out);
+                return Ok(());
+            };
+            partition = next;
+            words[1] = (u64::from(partition) << slot::CURSOR_BITS).to_string().into();
+        }
+        let mut batch = self.batch(Mode::Each, vec![words]);
+        out.extend_from_slice(
+            &expect_executed(partition_client.run(partition, &mut batch).await?)?.replies,
+        );
+        Ok(())
+    }
+
+    async fn broadcast(
+        &mut self,
+        partition_client: &PartitionClient,
+        partitions: &[u32],
+        words: Words,
+    ) -> Result<Vec<Reply>, CommandError> {
+        let batch = &self.batch(Mode::Each, vec![words]);
+        let ask = |partition| async move {
+            let replies =
+                expect_executed(partition_client.run(partition, &mut batch.clone()).await?)?
+                    .replies;
+            Ok(Reply::decode(&replies).ok().flatten().ok_or_else(CommandError::unexpected)?.0)
+        };
+        try_join_all(Vec::from_iter(partitions.iter().copied().map(ask))).await
+    }
+}
+
+fn merge_replies(spec: &Spec, a: Reply, b: Reply) -> Reply {
+    match (a, b) {
+        (Reply::Nil, one) | (_, one @ Reply::Error(_)) => one,
+        (Reply::Int(a), Reply::Int(b)) if spec.name == "dbsize" => Reply::Int(a + b),
+        (Reply::Int(a), Reply::Int(b)) => Reply::Int(a.min(b)),
+        (Reply::Array(mut a), Reply::Array(b)) if spec.name == "keys" => {
+            a.extend(b);
+            Reply::Array(a)
+        }
+        (Reply::Array(a), Reply::Array(b)) => {
+            Reply::array(a.into_iter().zip(b).map(|(a, b)| merge_replies(spec, a, b)))
+        }
+        (first, _) => first,
+    }
+}
+
+pub(super) fn expect_executed(answer: Answer) -> Result<Ran, CommandError> {
+    if let Answer::Ran(ran) = answer { Ok(ran) } else { Err(CommandError::unexpected()) }
+}
+
+const MAX_LOADED_SCRIPT_BYTES: usize = 1024 * 1024;
