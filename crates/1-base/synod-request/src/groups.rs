@@ -1,7 +1,7 @@
-//! What a node can be asked about the groups that hold data, beside coordination.
+//! Calls to a node's partition host, which runs all groups except coordination.
 //!
-//! A call names the node that is to do it, and is passed on to that one at most once. Finding a group's
-//! leader and trying again is the caller's business (`synod-tables`).
+//! A call names its target node, and is forwarded at most once. The caller (`synod-tables`) finds a
+//! group's leader and retries.
 
 use bytes::Bytes;
 use synod_base::{GroupId, LogStart, NodeId, wire};
@@ -9,8 +9,8 @@ use thiserror::Error;
 
 use crate::member::Member;
 
-/// The key of coordination that every change of the map of groups writes. A full disk still takes it, or the
-/// table that has filled the disk could not be removed.
+/// The coordination key that every catalog change writes. It is accepted even on a full disk, or the
+/// table that filled the disk could not be dropped.
 pub const LEDGER_KEY: &str = "synod/tables/.ledger";
 
 /// The kind of data that a group holds. The numbers are stored, and a group's kind never changes.
@@ -30,146 +30,138 @@ pub enum ConsensusProtocol {
     Raft,
 }
 
-/// What a node is to do.
+/// A request to one node's partition host.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Call {
-    /// As the leader of this group.
-    Leader {
-        /// Which.
-        group: GroupId,
-        /// What.
-        duty: Duty,
-    },
-    /// Make the first replicas of new groups, each with these voters: the same list on every node, every
-    /// time. Does nothing for a group that the node has had to do with.
+    /// Fails with `NotLeader` on a follower.
+    Leader { group: GroupId, call: LeaderCall },
+    /// Creates the initial replicas of new groups. A group's voters must be the same on every node and in
+    /// every retry. Does nothing for a group that the node has ever hosted.
     Create { kind: PartitionKind, protocol: ConsensusProtocol, groups: Vec<(GroupId, Vec<NodeId>)> },
     /// `Create` as format version 2 sends and accepts it: for Raft groups whose kind is inferred.
     CreateUntyped(Vec<(GroupId, Vec<NodeId>)>),
-    /// Give up replicas: the node was no member at this applied position; without one, the group is over.
-    Dismiss(Vec<(GroupId, Option<LogStart>)>),
-    /// Tell of all replicas.
-    Survey,
-    /// Tell who is in the cluster.
-    Roster,
+    /// Removes replicas. A position is one at which the node was not a member. `None` deletes the group.
+    Remove(Vec<(GroupId, Option<LogStart>)>),
+    /// Reports all replicas on the node.
+    HostReport,
+    /// Reports the cluster's members.
+    ClusterView,
 }
 
-/// What only a group's leader does.
+/// A request that only a group's leader can serve.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Duty {
-    /// Agree on a command of the group's machine, and apply it.
+pub enum LeaderCall {
+    /// Replicates and applies a command of the partition.
     Write(Bytes),
-    /// Answer a query of the group's machine, linearizably.
+    /// Answers a query of the partition, linearizably.
     Read(Bytes),
-    /// Take the next step towards these voters, with the first as the leader.
-    Steer(Vec<NodeId>),
-    /// Do what Redis's clients ask (`synod_resp::partition::Call`).
-    Serve(Bytes),
+    /// Takes the next step towards these voters, with the first as leader.
+    Reconfigure(Vec<NodeId>),
+    /// Executes a call on the leader, which replicates its effects. For Redis, a
+    /// `synod_resp::partition::Call`.
+    Execute(Bytes),
 }
 
-/// What a call has led to.
+/// The response to a successful call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The machine's answer.
+    /// The partition's encoded response.
     Answer(Bytes),
-    /// It is as it was asked for.
+    /// The requested state has been reached.
     Done,
-    /// To `Steer`: ask again.
-    Underway,
-    /// To `Survey`.
-    Survey(Survey),
-    /// To `Roster`.
-    Roster(Roster),
+    /// `Reconfigure` needs more steps. Repeat the call.
+    InProgress,
+    HostReport(HostReport),
+    ClusterView(ClusterView),
 }
 
-/// Why a call was not done. Only after `Unknown` may it have happened.
+/// Why a call failed. Only after `Unknown` can it have taken effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum CallError {
-    /// Ask this node, unless it is `NodeId::NONE`.
+    /// Retry on the given node, unless it is `NodeId::NONE`.
     #[error("no leader was found")]
     NotLeader(NodeId),
-    /// Ask another node.
+    /// Retry on another node.
     #[error("no replica was found")]
     NoReplica,
-    /// It was not sent. Ask another node, or later.
+    /// The call was not sent. Retry on another node, or later.
     #[error("the partition's nodes are unreachable")]
     Unreachable,
-    /// Ask later.
+    /// Retry later.
     #[error("too many requests")]
     Overloaded,
-    /// Make room.
+    /// Retry after freeing space.
     #[error("a disk is full")]
     DiskFull,
-    /// Fix the caller.
     #[error("the request is malformed")]
     Malformed,
-    /// It was sent, and no answer came.
+    /// The call was sent, and no response arrived.
     #[error("timed out waiting for a response")]
     Unknown,
 }
 
-/// What a call gets.
+/// The result of a [`Call`].
 pub type CallResult = Result<Outcome, CallError>;
 
 /// All replicas of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Survey {
-    /// It has no room, and should get no further work.
+pub struct HostReport {
+    /// The node's disk is full, so it should get no new replicas.
     pub is_full: bool,
-    /// The highest group that it has ever had to do with.
+    /// The highest group ID that the node has ever hosted.
     pub highest: GroupId,
-    /// By group.
-    pub replicas: Vec<Report>,
+    /// Sorted by group.
+    pub replicas: Vec<ReplicaReport>,
 }
 
-/// One replica, as it sees itself.
+/// The local status of one replica.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Report {
-    /// Of which group.
+pub struct ReplicaReport {
     pub group: GroupId,
-    /// It believes that it leads.
+    /// The replica considers itself leader.
     pub leads: bool,
-    /// It neither ticks nor sends.
+    /// The replica is quiesced: it neither ticks nor sends.
     pub rests: bool,
-    /// It would know the members below after a crash, too.
+    /// The membership below is durable.
     pub remembers: bool,
     /// Its last applied entry.
     pub applied: LogStart,
-    /// As of that entry, ascending.
+    /// As of `applied`, in ascending order.
     pub voters: Vec<NodeId>,
-    /// Likewise.
+    /// As of `applied`, in ascending order.
     pub learners: Vec<NodeId>,
-    /// Reads and writes that it has taken as a leader since its start.
+    /// Reads and writes accepted as leader since the replica started.
     pub calls: u64,
-    /// What its machine says of itself.
+    /// The partition's encoded summary, whose format depends on its kind.
     pub summary: Bytes,
 }
 
 /// The cluster as one node knows it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Roster {
-    /// It leads coordination.
+pub struct ClusterView {
+    /// The node leads the coordination group.
     pub leads: bool,
-    /// Groups beside coordination are in use, here or on a peer.
+    /// Partitions are in use, on this node or on a peer.
     pub has_groups: bool,
-    /// By id.
+    /// Sorted by ID.
     pub members: Vec<Member>,
 }
 
 wire!(struct PartitionKind { 0 });
 wire!(enum ConsensusProtocol { 0 => Raft });
 wire!(enum Call {
-    0 => Leader { group, duty }, 1 => CreateUntyped(groups), 2 => Dismiss(groups), 3 => Survey,
-    4 => Roster, 5 => Create { kind, protocol, groups },
+    0 => Leader { group, call }, 1 => CreateUntyped(groups), 2 => Remove(groups), 3 => HostReport,
+    4 => ClusterView, 5 => Create { kind, protocol, groups },
 });
-wire!(enum Duty { 0 => Write(command), 1 => Read(query), 2 => Steer(voters), 3 => Serve(call) });
+wire!(enum LeaderCall { 0 => Write(command), 1 => Read(query), 2 => Reconfigure(voters), 3 => Execute(call) });
 wire!(enum Outcome {
-    0 => Answer(answer), 1 => Done, 2 => Underway, 3 => Survey(survey), 4 => Roster(roster),
+    0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report), 4 => ClusterView(view),
 });
 wire!(enum CallError {
     0 => NotLeader(leader), 1 => NoReplica, 2 => Unreachable, 3 => Overloaded, 4 => DiskFull,
     5 => Malformed, 6 => Unknown,
 });
-wire!(struct Survey { is_full, highest, replicas });
-wire!(struct Report { group, leads, rests, remembers, applied, voters, learners, calls, summary });
-wire!(struct Roster { leads, has_groups, members });
+wire!(struct HostReport { is_full, highest, replicas });
+wire!(struct ReplicaReport { group, leads, rests, remembers, applied, voters, learners, calls, summary });
+wire!(struct ClusterView { leads, has_groups, members });
 wire!(struct Member { id, name, is_learner, peer_urls, client_urls });

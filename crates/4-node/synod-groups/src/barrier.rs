@@ -1,9 +1,9 @@
-//! Read barriers: rounds that prove, for a batch of waiting requests, up to where this node must have
-//! applied to answer them linearizably (Raft dissertation, section 6.4).
+//! Read barriers. A ReadIndex round finds the index that this node must have applied to answer a batch of
+//! requests linearizably (Raft dissertation, section 6.4).
 //!
-//! One round is in flight at a time; what arrives meanwhile forms the next. A round's context is unique
-//! for ever; a round that gets no answer is asked again under a *new* context, and an answer to an old
-//! one is ignored (a reused context gives stale reads: etcd #20418).
+//! One round is in flight at a time, and requests that arrive meanwhile form the next. A context is never
+//! reused, because that gives stale reads (etcd #20418): an unanswered round is retried under a new
+//! context, and responses to old ones are ignored.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use std::time::Duration;
 use synod_base::{Instant, LogIndex, NodeId};
 use synod_consensus::ReadContext;
 
-/// How long to wait for a round before asking again.
-const ASK_AGAIN_AFTER: Duration = Duration::from_millis(300);
+/// How long to wait for a round's response before retrying.
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// One request at the barrier.
 #[derive(Debug)]
 struct Waiting<T> {
     deadline: Instant,
-    what: T,
+    request: T,
 }
 
 #[derive(Debug)]
 struct Round<T> {
     context: ReadContext,
-    ask_again: Instant,
+    retry_at: Instant,
     requests: Vec<Waiting<T>>,
 }
 
@@ -36,12 +36,12 @@ pub struct Barrier<T> {
     counter: u64,
     queued: Vec<Waiting<T>>,
     round: Option<Round<T>>,
-    /// Proven, waiting until the index is applied.
-    proven: VecDeque<(LogIndex, Vec<Waiting<T>>)>,
+    /// Batches that wait for their read index to be applied.
+    confirmed: VecDeque<(LogIndex, Vec<Waiting<T>>)>,
 }
 
 impl<T> Barrier<T> {
-    /// No requests yet.
+    /// Creates an empty barrier. `node` and `start_number` make its contexts unique.
     #[must_use]
     pub fn new(node: NodeId, start_number: u32) -> Self {
         Barrier {
@@ -50,13 +50,13 @@ impl<T> Barrier<T> {
             counter: 0,
             queued: Vec::new(),
             round: None,
-            proven: VecDeque::new(),
+            confirmed: VecDeque::new(),
         }
     }
 
-    /// A request joins the next round.
-    pub fn push(&mut self, deadline: Instant, what: T) {
-        self.queued.push(Waiting { deadline, what });
+    /// Queues a request for the next round.
+    pub fn push(&mut self, deadline: Instant, request: T) {
+        self.queued.push(Waiting { deadline, request });
     }
 
     /// How many requests wait.
@@ -64,7 +64,7 @@ impl<T> Barrier<T> {
     pub fn waiting_count(&self) -> usize {
         self.queued.len()
             + self.round.as_ref().map_or(0, |round| round.requests.len())
-            + self.proven.iter().map(|(_, requests)| requests.len()).sum::<usize>()
+            + self.confirmed.iter().map(|(_, requests)| requests.len()).sum::<usize>()
     }
 
     /// Whether requests wait for a round, and none is under way.
@@ -72,13 +72,13 @@ impl<T> Barrier<T> {
         self.round.is_none() && !self.queued.is_empty()
     }
 
-    /// Starts a round if one is due: `ask` tries to start it and says whether it could.
-    pub fn start_round(&mut self, now: Instant, ask: impl FnOnce(ReadContext) -> bool) {
+    /// Starts a round if one is due. `read_index` returns whether the core accepted it.
+    pub fn start_round(&mut self, now: Instant, read_index: impl FnOnce(ReadContext) -> bool) {
         if let Some(round) = &mut self.round {
-            if now < round.ask_again {
+            if now < round.retry_at {
                 return;
             }
-            // What waits in the unanswered round and what came since go on together.
+            // The retry also covers the requests that have arrived since.
             let mut requests = std::mem::take(&mut round.requests);
             requests.append(&mut self.queued);
             self.queued = requests;
@@ -90,57 +90,57 @@ impl<T> Barrier<T> {
         self.counter += 1;
         let context =
             ReadContext { node: self.node, start_number: self.start_number, counter: self.counter };
-        if ask(context) {
+        if read_index(context) {
             let requests = std::mem::take(&mut self.queued);
-            self.round = Some(Round { context, ask_again: now + ASK_AGAIN_AFTER, requests });
+            self.round = Some(Round { context, retry_at: now + RETRY_INTERVAL, requests });
         }
     }
 
-    /// Leadership changed: what was asked is lost. The requests join the next round.
+    /// Makes the round in flight due for a retry, because a leader change loses it.
     pub fn on_term_change(&mut self) {
         if let Some(round) = &mut self.round {
-            round.ask_again = Instant::ZERO;
+            round.retry_at = Instant::ZERO;
         }
     }
 
-    /// A round was answered.
+    /// Completes the round in flight, if the context matches.
     pub fn on_answer(&mut self, context: ReadContext, index: LogIndex) {
         if self.round.as_ref().is_some_and(|round| round.context == context)
             && let Some(round) = self.round.take()
         {
-            self.proven.push_back((index, round.requests));
+            self.confirmed.push_back((index, round.requests));
         }
     }
 
-    /// Requests that may be answered now.
+    /// Removes the requests whose read index is applied.
     pub fn take_ready(&mut self, applied: LogIndex) -> Vec<T> {
         let mut ready = Vec::new();
         // A later round never has a smaller index, except across a change of leader, where waiting a
         // little longer does no harm.
-        while self.proven.front().is_some_and(|(index, _)| *index <= applied) {
-            if let Some((_, requests)) = self.proven.pop_front() {
-                ready.extend(requests.into_iter().map(|waiting| waiting.what));
+        while self.confirmed.front().is_some_and(|(index, _)| *index <= applied) {
+            if let Some((_, requests)) = self.confirmed.pop_front() {
+                ready.extend(requests.into_iter().map(|waiting| waiting.request));
             }
         }
         ready
     }
 
-    /// Requests whose time is over.
+    /// Removes the requests whose deadline has passed.
     pub fn take_overdue(&mut self, now: Instant) -> Vec<T> {
         let mut overdue = Vec::new();
         let lists = std::iter::once(&mut self.queued)
             .chain(self.round.iter_mut().map(|round| &mut round.requests))
-            .chain(self.proven.iter_mut().map(|(_, requests)| requests));
+            .chain(self.confirmed.iter_mut().map(|(_, requests)| requests));
         for list in lists {
-            overdue.extend(list.extract_if(.., |w| w.deadline <= now).map(|w| w.what));
+            overdue.extend(list.extract_if(.., |w| w.deadline <= now).map(|w| w.request));
         }
         overdue
     }
 
-    /// When a round must be asked again.
+    /// When the round in flight is retried.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
-        self.round.as_ref().map(|round| round.ask_again)
+        self.round.as_ref().map(|round| round.retry_at)
     }
 }
 

@@ -30,11 +30,11 @@ pub struct HostConfig {
 pub struct Timing {
     /// Length of a consensus tick.
     pub tick: Duration,
-    /// Leader's heartbeat, in ticks.
+    /// The leader's heartbeat interval.
     pub heartbeat_ticks: u32,
     /// Shortest election timeout, in ticks; the longest is just under twice that.
     pub election_ticks: u32,
-    /// A request that has no answer by then gets an error.
+    /// A request that is not answered within this time fails.
     pub request_timeout: Duration,
 }
 
@@ -56,9 +56,8 @@ impl Timing {
         self.tick * self.election_ticks
     }
 
-    /// The shortest time to live of a lease that is granted here, in seconds; who asks for less gets
-    /// this. As in etcd it is one and a half election timeouts, rounded up: a lease that ended sooner
-    /// could not be renewed in time by an owner who has to wait for a new leader.
+    /// The minimum lease TTL. Shorter requests are raised to it. As in etcd it is 1.5 election timeouts,
+    /// rounded up, so that an owner who has to wait for a new leader can still renew in time.
     #[must_use]
     pub fn min_lease_seconds(&self) -> i64 {
         let nanos = self.election_timeout().as_nanos() * 3 / 2;

@@ -1,9 +1,8 @@
-//! Which proposals this leader has already taken from followers in its term.
+//! Deduplicates the proposals that followers forward to a leader.
 //!
-//! A network may deliver a frame twice; proposing it twice would apply it twice. Frames name the term
-//! (another term's are dropped), and within the term this memory answers. A leader that refuses a
-//! proposal remembers it here like one that it took, so a repeated frame cannot make it happen later
-//! and the refusal can be acted on.
+//! The network can deliver a frame twice, which must not apply it twice. Frames of other terms are
+//! dropped, and this filter covers the current term. Rejected proposals are recorded too, so that a
+//! repeated frame cannot apply one later and the rejection is final.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,19 +19,19 @@ struct Origin {
     seen: BTreeSet<u64>,
 }
 
-/// The proposals taken in one term.
+/// The proposal IDs seen in one term.
 #[derive(Debug, Default)]
 pub struct Duplicates {
     origins: BTreeMap<(NodeId, u32), Origin>,
 }
 
 impl Duplicates {
-    /// Forgets everything: a new term.
+    /// Resets the filter for a new term.
     pub fn clear(&mut self) {
         self.origins.clear();
     }
 
-    /// Whether the proposal is new; from now on it is not.
+    /// Records the ID, and returns whether it was new.
     pub fn first_time(&mut self, id: ProposalId) -> bool {
         // The term's first proposal of an origin may carry any counter.
         let origin = self.origins.entry((id.node, id.start_number)).or_insert_with(|| Origin {

@@ -11,7 +11,7 @@ use thiserror::Error;
 pub struct LogBatch {
     /// Given back to `Node::on_log_durable`.
     pub number: u64,
-    /// What to append; may be empty (then nothing is written, but the order holds).
+    /// If empty, nothing is written, but the batch still completes in order.
     pub records: Vec<LogRecord>,
     /// Frames that may leave only once this batch is durable.
     pub send_after: Vec<(NodeId, Bytes)>,
@@ -20,16 +20,15 @@ pub struct LogBatch {
 /// Why a node stopped. It takes no further part; the operator must act.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum StopReason {
-    /// It was removed from the cluster.
     #[error("this member was removed from the cluster")]
     Removed,
     /// The engine's files are damaged or unreachable.
     #[error("storage failed: {0}")]
     Storage(String),
-    /// The log holds what no replica may hold.
+    /// A committed entry does not decode.
     #[error("cannot decode the Raft log: {0}")]
     DamagedEntry(String),
-    /// A leader knows of more of this replica than its log holds: it lost durable data.
+    /// The leader's match index for this replica is beyond the end of its log.
     #[error("this replica has lost entries that it had acknowledged: {0}")]
     LogLost(String),
 }

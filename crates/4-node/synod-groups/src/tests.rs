@@ -8,7 +8,7 @@ use synod_base::disk::VirtualDisk;
 use synod_base::{ClusterId, Decoder, GroupId, Instant, LogStart, NodeId, Wire};
 use synod_request::RequestToken;
 use synod_request::groups::ConsensusProtocol::Raft;
-use synod_request::groups::{Call, CallError, CallResult, Duty, Outcome, PartitionKind};
+use synod_request::groups::{Call, CallError, CallResult, LeaderCall, Outcome, PartitionKind};
 use synod_request::rows::{Command, Span, Txn};
 use synod_resp::partition::{self, Answer, Ask, Batch, Ticket};
 use synod_storage::engine::{Engine, EngineError, MemoryEngine, Space, WriteBatch};
@@ -154,8 +154,8 @@ impl Fixture {
         self.results.remove(&token)
     }
 
-    fn ask(&mut self, duty: Duty) -> Result<Bytes, CallError> {
-        match self.call(ME, Call::Leader { group: GROUP, duty }).unwrap()? {
+    fn ask(&mut self, call: LeaderCall) -> Result<Bytes, CallError> {
+        match self.call(ME, Call::Leader { group: GROUP, call }).unwrap()? {
             Outcome::Answer(bytes) => Ok(bytes),
             other => panic!("{other:?}"),
         }
@@ -166,7 +166,7 @@ impl Fixture {
             (Ticket { lane: 0, number }, vec![vec!["incr".into(), "n".into()]]);
         let ask = Ask::Run(Batch { ticket, commands, ..Batch::default() });
         let call = partition::Call { place: 0, partitions: 1, ask };
-        match Answer::from_bytes(self.ask(Duty::Serve(call.to_bytes()))?) {
+        match Answer::from_bytes(self.ask(LeaderCall::Execute(call.to_bytes()))?) {
             Ok(Answer::Ran(ran)) => Ok(ran.replies),
             other => panic!("{other:?}"),
         }
@@ -184,17 +184,17 @@ fn create(kind: PartitionKind, node: NodeId) -> Call {
     Call::Create { kind, protocol: Raft, groups: vec![(GROUP, vec![node])] }
 }
 
-fn append(record: &str) -> Duty {
-    Duty::Write(record.to_owned().to_bytes())
+fn append(record: &str) -> LeaderCall {
+    LeaderCall::Write(record.to_owned().to_bytes())
 }
 
-fn put() -> Duty {
-    Duty::Write(Command::Txn(Txn::default().put(1, "x")).to_bytes())
+fn put() -> LeaderCall {
+    LeaderCall::Write(Command::Txn(Txn::default().put(1, "x")).to_bytes())
 }
 
 fn untyped() -> Fixture {
     let mut fixture = Fixture::with(Call::CreateUntyped(vec![(GROUP, vec![ME])]));
-    fixture.ask(Duty::Write(Command::Own(Span::default()).to_bytes())).unwrap();
+    fixture.ask(LeaderCall::Write(Command::Own(Span::default()).to_bytes())).unwrap();
     assert_eq!(fixture.record().kind, None);
     fixture
 }
@@ -205,7 +205,7 @@ fn a_new_kind_needs_only_the_trait_and_is_refused_by_a_host_without_it() {
     assert_eq!(fixture.ask(append("first")), Ok(0u64.to_bytes()));
     let mut fixture = fixture.restart(WITH_TOPICS).unwrap();
     assert_eq!(fixture.ask(append("second")), Ok(1u64.to_bytes()));
-    assert_eq!(fixture.ask(Duty::Read(0u64.to_bytes())).unwrap(), "first");
+    assert_eq!(fixture.ask(LeaderCall::Read(0u64.to_bytes())).unwrap(), "first");
     assert_eq!(fixture.call(ME, create(PartitionKind(100), ME)), Some(Err(CallError::Malformed)));
     let error = fixture.restart(KINDS).err().unwrap().to_string();
     assert!(error.contains("kind 99, which needs a newer version"), "{error}");
@@ -227,7 +227,7 @@ fn a_partition_rejects_the_calls_of_another_kind() {
 fn a_task_that_finds_no_space_is_finished_later_and_applies_its_entries_once() {
     let mut fixture = Fixture::with(create(TOPIC, ME));
     fixture.engine.set_full(true);
-    assert_eq!(fixture.call(ME, Call::Leader { group: GROUP, duty: append("first") }), None);
+    assert_eq!(fixture.call(ME, Call::Leader { group: GROUP, call: append("first") }), None);
     fixture.run(20);
     assert_eq!(fixture.ask(append("rejected")), Err(CallError::DiskFull));
     fixture.engine.set_full(false);
@@ -264,7 +264,8 @@ fn a_peer_of_version_2_gets_only_messages_that_it_can_decode() {
         [(&[0, 1, 0, 0], false), (&[0, 1, 0, 0, 6, 0, 1, 3], true)];
     for (heartbeat, knows_kinds) in heartbeats {
         let mut fixture = Fixture::with(create(PartitionKind::REDIS, ME));
-        fixture.call(ME, Call::Leader { group: GROUP, duty: Duty::Steer(vec![ME, PEER]) });
+        fixture
+            .call(ME, Call::Leader { group: GROUP, call: LeaderCall::Reconfigure(vec![ME, PEER]) });
         let frame = [heartbeat, &Message::NoReplica(GROUP).to_bytes()].concat();
         fixture.host.on_frame(fixture.now, PEER, frame.into()).unwrap().unwrap();
         fixture.call(PEER, create(PartitionKind::REDIS, PEER));

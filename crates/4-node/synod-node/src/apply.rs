@@ -1,8 +1,8 @@
-//! Applying committed entries: the one place where the replicated state changes.
+//! Applies committed entries. This is the only place where the replicated state changes.
 //!
-//! Invariants: entries are applied in order, each once; one that the engine holds already (replay after a
-//! restart, or an installed snapshot) is passed over; a payload that does not decode stops the replica,
-//! since no other replica could go on either.
+//! Entries are applied in order, each once. An entry that the engine already holds (after a restart or a
+//! snapshot) is skipped. A payload that does not decode stops the replica, because no other replica could
+//! apply it either.
 
 use synod_base::{Entry, EntryKind, Instant, LogStart, ProposalId};
 use synod_state::Machine;
@@ -19,24 +19,24 @@ impl Node {
     pub(crate) fn apply(&mut self, now: Instant, entries: Vec<Entry>) {
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
         for entry in entries {
-            if entry.index <= self.machine.applied.position.index {
+            if entry.index <= self.state.applied.position.index {
                 continue;
             }
-            self.machine.applied.position = LogStart { index: entry.index, term: entry.term };
-            self.machine.position_moved = true;
+            self.state.applied.position = LogStart { index: entry.index, term: entry.term };
+            self.state.position_moved = true;
             match entry.kind {
                 EntryKind::Membership => self.apply_change(&entry),
                 EntryKind::Normal => self.apply_items(now, &entry),
             }
-            if self.host.stopped.is_some() {
+            if self.io.stopped.is_some() {
                 return;
             }
         }
-        self.replica.core.on_applied(last);
+        self.consensus.core.on_applied(last);
     }
 
     fn apply_items(&mut self, now: Instant, entry: &Entry) {
-        self.forget_refused_change(entry);
+        self.fail_rejected_change(entry);
         let items = match item::unpack(entry.payload.clone()) {
             Ok(items) => items,
             Err(error) => return self.stop_on_entry(entry, &error),
@@ -51,7 +51,7 @@ impl Node {
                 Ok(other) => self.apply_member_item(id, other),
                 Err(error) => return self.stop_on_entry(entry, &error),
             }
-            if self.host.stopped.is_some() {
+            if self.io.stopped.is_some() {
                 return;
             }
         }
@@ -64,7 +64,7 @@ impl Node {
         who: &Identity,
         command: &Command,
     ) {
-        match self.machine.auth.check_command(who, command, &self.machine.kv) {
+        match self.state.auth.check_command(who, command, &self.state.kv) {
             Ok(()) => self.apply_command(now, id, command),
             Err(refusal) => self.refuse_command(now, id, command, refusal),
         }
@@ -78,10 +78,10 @@ impl Node {
         refusal: AuthRefusal,
     ) {
         if let Command::LeaseGrant { id: lease, .. } = command {
-            self.machine.lease_clock.release(*lease, id);
+            self.state.lease_clock.release(*lease, id);
         }
-        let Some(token) = self.replica.proposals.finish(id) else { return };
-        // This node's own, from before it knew that there are users: now it says who it is.
+        let Some(token) = self.consensus.proposals.finish(id) else { return };
+        // The node proposed this before it knew that users exist. Propose it again with its identity.
         if refusal == AuthRefusal::UserEmpty && *self.identities.of(token) == Identity::Node {
             let deadline = now + self.config.timing.request_timeout;
             if let Err(error) = self.write(deadline, token, command.clone()) {
@@ -93,13 +93,12 @@ impl Node {
     }
 
     fn apply_auth(&mut self, id: ProposalId, who: &Identity, command: &AuthCommand) {
-        let auth = &mut self.machine.auth;
-        let answer =
-            auth.check_root(who).and_then(|()| auth.apply(command, &mut self.machine.batch));
+        let auth = &mut self.state.auth;
+        let answer = auth.check_root(who).and_then(|()| auth.apply(command, &mut self.state.batch));
         if answer.is_ok() {
             self.on_auth_changed();
         }
-        if let Some(token) = self.replica.proposals.finish(id) {
+        if let Some(token) = self.consensus.proposals.finish(id) {
             let reply = answer.map(|answer| (self.header(), Response::Auth(answer)));
             self.reply(token, reply.map_err(RequestError::from));
         }
@@ -107,34 +106,32 @@ impl Node {
 
     fn apply_command(&mut self, now: Instant, id: ProposalId, command: &Command) {
         if matches!(command, Command::Compact { .. }) {
-            // Whoever has kept up must not lose, to a compaction in the same turn, what came before it.
+            // Synced watchers must get this turn's earlier events before they are compacted.
             let header = self.header();
-            if let Err(error) = self.machine.hub.before_compaction(
-                header,
-                &self.machine.kv,
-                &mut self.host.deliveries,
-            ) {
+            if let Err(error) =
+                self.state.hub.before_compaction(header, &self.state.kv, &mut self.io.deliveries)
+            {
                 return self.stop_on(error);
             }
         }
-        let outcome = match self.machine.kv.execute(command, &mut self.machine.batch) {
+        let outcome = match self.state.kv.execute(command, &mut self.state.batch) {
             Ok(outcome) => outcome,
             Err(error) => return self.stop_on(error),
         };
         if let Command::LeaseGrant { id: lease, .. } = command {
-            self.machine.lease_clock.release(*lease, id);
+            self.state.lease_clock.release(*lease, id);
         }
-        if self.machine.leading.is_some() && outcome.is_ok() {
+        if self.state.leading.is_some() && outcome.is_ok() {
             match command {
                 Command::LeaseGrant { id, .. } => {
-                    let granted = self.machine.kv.lease(*id).map_or(0, |lease| lease.ttl_seconds);
-                    self.machine.lease_clock.start(now, *id, granted);
+                    let granted = self.state.kv.lease(*id).map_or(0, |lease| lease.ttl_seconds);
+                    self.state.lease_clock.start(now, *id, granted);
                 }
-                Command::LeaseRevoke { id } => self.machine.lease_clock.remove(*id),
+                Command::LeaseRevoke { id } => self.state.lease_clock.remove(*id),
                 _ => {}
             }
         }
-        if let Some(token) = self.replica.proposals.finish(id) {
+        if let Some(token) = self.consensus.proposals.finish(id) {
             let reply: Reply = match outcome {
                 Ok(result) => Ok((self.header(), Response::Write(result))),
                 Err(refusal) => Err(RequestError::Refused(refusal)),

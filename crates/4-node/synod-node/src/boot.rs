@@ -1,12 +1,12 @@
-//! Starting a node: what log and engine hold is brought together, or the start is refused.
+//! Starts a node: reconciles the WAL with the engine, or refuses to start.
 //!
-//! The order of durable steps is what makes every crash in between harmless:
-//! - *Bootstrap*: first state and a note to the engine, durable; then the log's start, durable. A crash
-//!   in between finds the note and an empty log, and goes on.
-//! - *Installed snapshot*: the engine is durable at the snapshot before the log's new start is. A crash
-//!   in between finds the engine ahead of the log at exactly the installed position, and goes on.
-//! - Everything else where the engine is ahead of the log means that the log lost durable entries: the
-//!   replica must not vote, so it does not start.
+//! The order of the durable steps makes a crash between them harmless:
+//! - *Bootstrap*: the initial state and a marker are synced to the engine, then the log's start to the
+//!   WAL. After a crash in between, the marker and the empty log let the bootstrap resume.
+//! - *Installed snapshot*: the engine is durable at the snapshot before the log's new start is. After a
+//!   crash in between, the engine is ahead of the log at exactly the installed position.
+//! - In any other case, an engine ahead of the log means that the log lost durable entries. The replica
+//!   must not vote, so it does not start.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use thiserror::Error;
 
 use crate::frame::COORDINATION;
 use crate::member::Member;
-use crate::meta::{Applied, MetaError, Notes};
+use crate::meta::{Applied, MetaError, RecoveryMarkers};
 use crate::node::{Node, NodeParts};
 use crate::rules::Rules;
 use crate::snapshot;
@@ -41,8 +41,8 @@ const WAL_DIR: &str = "wal";
 /// How much log a node keeps.
 #[derive(Clone, Copy, Debug)]
 pub struct LogRetention {
-    /// Once the log holds more payload than this, in bytes, the engine is made durable and the older
-    /// three quarters of the applied entries are forgotten. A follower that needs them gets a snapshot.
+    /// Once the log's payloads exceed this, the engine is made durable and the older three quarters of
+    /// the applied entries are truncated. A follower that needs them gets a snapshot.
     pub compact_above_bytes: usize,
 }
 
@@ -52,28 +52,22 @@ impl Default for LogRetention {
     }
 }
 
-/// What a node is told at its start.
+/// A node's settings, fixed at startup.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// Its id.
     pub node: NodeId,
-    /// Its cluster.
     pub cluster: ClusterId,
-    /// Its name, published to the others.
+    /// Published to the other members.
     pub name: String,
-    /// Where clients reach it, published to the others.
+    /// Published to the other members.
     pub client_urls: Vec<String>,
     /// Seeds election timeouts and lease ids.
     pub seed: u64,
-    /// Its clockwork.
     pub timing: Timing,
-    /// How it treats its clients.
     pub rules: Rules,
-    /// How much log it keeps.
     pub log_retention: LogRetention,
-    /// The write-ahead log's sizes.
     pub wal_limits: WalLimits,
-    /// How much of a large range is done in one go.
+    /// Limits one step of a large range, and a chunk of a partition's snapshot.
     pub piece: PieceSize,
 }
 
@@ -94,33 +88,27 @@ impl NodeConfig {
 /// What kind of start this is.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Start {
-    /// The first start of a new cluster; all of its first members, with equal lists everywhere. Does
-    /// nothing where it was done before.
+    /// The first start of a new cluster, with the same initial members on every node. Idempotent.
     Bootstrap(Vec<Member>),
-    /// The first start of a member that was added to a running cluster. Does nothing where it was done
-    /// before.
+    /// The first start of a member that was added to a running cluster. Idempotent.
     Join,
-    /// Any later start; refused when the log is not there. (A first start that a crash cut short is asked
-    /// for again as what it was.)
+    /// Any later start. Fails if the log is missing. A first start that crashed must be repeated as
+    /// `Bootstrap` or `Join`.
     Restart,
 }
 
 /// Why a node does not start. Nothing on disk was changed that a later start would miss.
 #[derive(Debug, Error)]
 pub enum BootError {
-    /// The log does not open.
     #[error(transparent)]
     Log(#[from] WalError),
-    /// The engine fails.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The engine's notes are damaged.
     #[error(transparent)]
     Meta(#[from] MetaError),
-    /// The key-value state does not open.
     #[error(transparent)]
     State(#[from] OpenError),
-    /// Log and engine do not fit together.
+    /// The log and the engine are inconsistent.
     #[error(
         "{0}. This replica must not vote again: remove the member, empty its data directory, and \
          add it again"
@@ -138,7 +126,6 @@ pub enum BootError {
     /// A bootstrap or join over existing state.
     #[error("the data directory already contains a member's state")]
     NotEmpty,
-    /// This node is not among the first members.
     #[error("this node is not among the initial members")]
     NotAMember,
 }
@@ -152,7 +139,7 @@ impl From<synod_groups::OpenError> for BootError {
     }
 }
 
-/// Opens log and state and makes a node of them.
+/// Recovers the WAL and the state, and builds the node.
 pub fn boot(
     disk: Arc<dyn Disk>,
     engine: Arc<dyn Engine>,
@@ -162,10 +149,10 @@ pub fn boot(
 ) -> Result<(Node, Wal), BootError> {
     let identity = WalIdentity { cluster: config.cluster, node: config.node };
     let (mut wal, recovered) = Wal::open(disk, WAL_DIR, identity, config.wal_limits)?;
-    let notes = Notes::load(&*engine)?;
-    match notes.installing {
+    let markers = RecoveryMarkers::load(&*engine)?;
+    match markers.installing {
         Some(position) => snapshot::install(&*engine, position)?,
-        // A transfer that ended early: nobody goes on with it.
+        // An interrupted transfer is never resumed.
         None => match snapshot::clear_staging(&*engine) {
             // The next transfer tries again.
             Ok(()) | Err(EngineError::NoSpace(_)) => {}
@@ -183,9 +170,9 @@ pub fn boot(
         Start::Restart => {}
     }
     // Read again: a bootstrap has just written them.
-    let notes = Notes::load(&*engine)?;
+    let markers = RecoveryMarkers::load(&*engine)?;
     let applied = Applied::load(&*engine)?;
-    let group = reconcile(&applied, &notes, recovered.groups.get(&COORDINATION), &mut records);
+    let group = reconcile(&applied, &markers, recovered.groups.get(&COORDINATION), &mut records);
     let start_number = recovered.start_number + 1;
     records.push(LogRecord::NodeStart { start_number });
     let mut groups = PartitionHost::new(config.for_host(start_number), Arc::clone(&engine));
@@ -228,7 +215,7 @@ fn bootstrap(
         return Ok(());
     }
     let applied = Applied::load(engine)?;
-    if applied != Applied::default() && !Notes::load(engine)?.bootstrapping {
+    if applied != Applied::default() && !RecoveryMarkers::load(engine)?.bootstrapping {
         return Err(BootError::NotEmpty);
     }
     if !members.iter().any(|member| member.id == config.node) {
@@ -240,13 +227,13 @@ fn bootstrap(
     let mut batch = WriteBatch::default();
     applied.save_position(&mut batch);
     applied.save_members(&mut batch);
-    Notes { bootstrapping: true, ..Notes::default() }.save(&mut batch);
+    RecoveryMarkers { bootstrapping: true, ..RecoveryMarkers::default() }.save(&mut batch);
     engine.write(batch)?;
     engine.persist()?;
     Ok(())
 }
 
-/// An empty log that says so: from here on, an empty log folder is a lost one.
+/// Records an empty log explicitly, so that an empty WAL directory later means a lost log.
 fn join(
     applied: &Applied,
     recovered: &Recovered,
@@ -262,21 +249,21 @@ fn join(
     Ok(())
 }
 
-/// The group's log as consensus shall see it; adds the records that bring the stored log in line.
+/// Returns the log to start consensus with, and adds the records that make the WAL match it.
 fn reconcile(
     applied: &Applied,
-    notes: &Notes,
+    markers: &RecoveryMarkers,
     recovered: Option<&RecoveredGroup>,
     records: &mut Vec<LogRecord>,
 ) -> RecoveredGroup {
     let mut group = recovered.cloned().unwrap_or_default();
     let last = group.entries.last().map_or(group.start.index, |entry| entry.index);
     let fresh = recovered.is_none();
-    let restart_at = if fresh && notes.bootstrapping && applied.position == BOOTSTRAP {
+    let restart_at = if fresh && markers.bootstrapping && applied.position == BOOTSTRAP {
         Some(BOOTSTRAP)
     } else {
         // Only the very position of an installed snapshot may lie past the log.
-        notes.installed.filter(|installed| {
+        markers.installed.filter(|installed| {
             applied.position.index >= installed.index
                 && (last < installed.index
                     || term_at(&group, installed.index).is_some_and(|t| t != installed.term))

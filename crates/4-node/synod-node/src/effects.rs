@@ -1,5 +1,6 @@
-//! What a node wants done. The executor does it in this order: `send`; then each `log` batch: append,
-//! sync, `Node::on_log_durable`, its `send_after`. Replies and watch deliveries wait for no batch.
+//! The output of a turn. The executor handles it in this order: `send`; then for each `log` batch:
+//! append, sync, `Node::on_log_durable`, its `send_after`. Replies and watch deliveries wait for no
+//! batch.
 
 use bytes::Bytes;
 use synod_base::NodeId;
@@ -10,22 +11,23 @@ use synod_storage::engine::EngineError;
 use crate::request::{Header, Reply, RequestToken, Response};
 use crate::watch::WatchDelivery;
 
-/// Values to read, on any thread, because it may take long. What comes of it answers a request.
+/// The slow part of a range request: reading its values. It can run on any thread.
 #[derive(Debug)]
-pub struct Reading {
-    /// Whose answer it is.
+pub struct DeferredRead {
     pub token: RequestToken,
     pub(crate) header: Header,
     pub(crate) range: RangeReading,
-    /// It answers a [`Request::RangePart`](crate::Request::RangePart), and this is what remains.
+    /// Whether this answers a [`Request::RangePart`](crate::Request::RangePart). Only then is `rest`
+    /// used.
     pub(crate) part: bool,
     pub(crate) rest: Option<RangeRest>,
 }
 
-impl Reading {
-    /// Reads, and makes the answer. With an error the node must stop: its engine is damaged or unreachable.
+impl DeferredRead {
+    /// Reads the values and builds the reply. An error means that the engine failed, and the node must
+    /// stop.
     pub fn read(self) -> Result<Reply, EngineError> {
-        let Reading { header, range, part, rest, .. } = self;
+        let DeferredRead { header, range, part, rest, .. } = self;
         let result = range.read()?;
         let response = match part {
             true => Response::RangePart(RangePart { kvs: result.kvs, rest }),
@@ -42,11 +44,9 @@ pub struct Effects {
     pub send: Vec<(NodeId, Bytes)>,
     /// Writes to the log, in order.
     pub log: Vec<LogBatch>,
-    /// Answers.
     pub replies: Vec<(RequestToken, Reply)>,
-    /// Answers that are still to be read.
-    pub readings: Vec<Reading>,
-    /// To watch streams.
+    /// To run outside the node's thread. Each yields one reply.
+    pub deferred_reads: Vec<DeferredRead>,
     pub watch: Vec<WatchDelivery>,
     /// Make the engine durable (on any thread), then call `Node::on_engine_persisted` with this.
     pub persist_engine: Option<u64>,
@@ -65,7 +65,7 @@ impl Effects {
         self.send.is_empty()
             && self.log.is_empty()
             && self.replies.is_empty()
-            && self.readings.is_empty()
+            && self.deferred_reads.is_empty()
             && self.watch.is_empty()
             && self.persist_engine.is_none()
             && !self.members_changed

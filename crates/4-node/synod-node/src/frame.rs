@@ -1,5 +1,5 @@
-//! Frames between nodes: one message each, already addressed. The executor adds length and checksum
-//! and knows who is at the other end; everything else is decided here.
+//! The coordination group's peer messages, one per frame. The executor adds the length and checksum, and
+//! identifies the sender.
 
 use bytes::Bytes;
 use synod_base::{DecodeError, Decoder, Encoder, LeaseId, NodeId, ProposalId, Term};
@@ -10,12 +10,12 @@ use crate::request::RequestError;
 
 pub use synod_groups::COORDINATION;
 
-/// What a follower asks of the leader about leases, whose clock only the leader keeps.
+/// A lease operation that only the leader can perform, because it alone tracks expiry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LeaseAsk {
-    /// Start its time anew.
+pub enum LeaseOp {
+    /// Resets the TTL.
     KeepAlive(LeaseId),
-    /// How long has it left.
+    /// Reads the remaining TTL.
     Remaining(LeaseId),
 }
 
@@ -25,63 +25,54 @@ pub type LeaseAnswer = Option<(i64, i64)>;
 /// A message from one node to another.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Frame {
-    /// The consensus core's own, opaque here.
+    /// A message of the consensus core, opaque here.
     Consensus(Bytes),
     /// Proposals of a follower's clients. `term` is the term in which the sender follows the receiver;
     /// in any other term the receiver drops them, so that a delayed duplicate is never proposed twice.
     Propose {
-        /// The sender's term.
         term: Term,
         /// Item encodings (`item.rs`), each under its id.
         items: Vec<(ProposalId, Bytes)>,
     },
-    /// A question to the leader; asked again until answered.
-    AskLease {
-        /// The sender's counter.
-        question: u64,
-        /// What.
-        ask: LeaseAsk,
+    /// Sent to the leader, and repeated until it responds.
+    LeaseRequest {
+        /// The sender's query number, echoed in the response.
+        query: u64,
+        op: LeaseOp,
     },
-    /// Its answer.
-    AnswerLease {
-        /// As asked.
-        question: u64,
-        /// What.
+    LeaseResponse {
+        query: u64,
         answer: LeaseAnswer,
     },
-    /// A piece of a state on its way to a follower that is too far behind for the log.
+    /// A part of a snapshot, for a follower that needs truncated entries.
     SnapshotChunk {
         /// Names the transfer: unique per sender and start.
         transfer: u64,
-        /// Counts pieces, from 0.
+        /// Numbers the chunks from 0.
         sequence: u64,
         /// Keys and values (`snapshot.rs`).
         body: Bytes,
     },
-    /// The last piece was the previous one; this is the consensus message that goes with the state.
+    /// Follows the last chunk, and carries the snapshot's consensus message.
     SnapshotEnd {
-        /// As in the chunks.
         transfer: u64,
-        /// Number of pieces.
+        /// The number of chunks.
         sequence: u64,
         /// For `Core::step`.
         message: Bytes,
     },
     /// The receiver has everything below `next` of this transfer.
     SnapshotAck {
-        /// As in the chunks.
         transfer: u64,
-        /// The next piece it wants.
         next: u64,
     },
     /// The receiver cannot take this transfer (any more).
     SnapshotRefused {
-        /// As in the chunks.
         transfer: u64,
     },
-    /// Proposals that the leader did not take and never will: they did not happen.
+    /// Proposals that the leader has rejected. They will never be applied.
     Refuse {
-        /// Which, and why; the reason is one of [`REFUSALS`].
+        /// Each reason is one of `REFUSALS`.
         items: Vec<(ProposalId, RequestError)>,
     },
 }
@@ -124,15 +115,15 @@ impl Frame {
                 }
                 &mut out
             }
-            Frame::AskLease { question, ask } => {
-                let (kind, id) = match ask {
-                    LeaseAsk::KeepAlive(id) => (0, id),
-                    LeaseAsk::Remaining(id) => (1, id),
+            Frame::LeaseRequest { query, op } => {
+                let (kind, id) = match op {
+                    LeaseOp::KeepAlive(id) => (0, id),
+                    LeaseOp::Remaining(id) => (1, id),
                 };
-                out.u8(2).var(*question).u8(kind).var_i64(id.0)
+                out.u8(2).var(*query).u8(kind).var_i64(id.0)
             }
-            Frame::AnswerLease { question, answer } => {
-                out.u8(3).var(*question).bool(answer.is_some());
+            Frame::LeaseResponse { query, answer } => {
+                out.u8(3).var(*query).bool(answer.is_some());
                 if let Some((granted, remaining)) = answer {
                     out.var_i64(*granted).var_i64(*remaining);
                 }
@@ -178,12 +169,12 @@ impl Frame {
                 Frame::Propose { term, items }
             }
             2 => {
-                let question = input.var("question")?;
+                let query = input.var("question")?;
                 let kind = input.u8("lease question")?;
                 let id = LeaseId(input.var_i64("lease id")?);
-                let ask = match kind {
-                    0 => LeaseAsk::KeepAlive(id),
-                    1 => LeaseAsk::Remaining(id),
+                let op = match kind {
+                    0 => LeaseOp::KeepAlive(id),
+                    1 => LeaseOp::Remaining(id),
                     v => {
                         return Err(DecodeError::Invalid {
                             what: "lease question",
@@ -191,16 +182,16 @@ impl Frame {
                         });
                     }
                 };
-                Frame::AskLease { question, ask }
+                Frame::LeaseRequest { query, op }
             }
             3 => {
-                let question = input.var("question")?;
+                let query = input.var("question")?;
                 let answer = if input.bool("lease found")? {
                     Some((input.var_i64("granted")?, input.var_i64("remaining")?))
                 } else {
                     None
                 };
-                Frame::AnswerLease { question, answer }
+                Frame::LeaseResponse { query, answer }
             }
             4 => Frame::SnapshotChunk {
                 transfer: input.var("transfer")?,
@@ -269,10 +260,10 @@ mod tests {
         vec![
             Frame::Consensus(Bytes::from_static(b"raft")),
             Frame::Propose { term: Term(3), items: vec![(id, Bytes::from_static(b"item"))] },
-            Frame::AskLease { question: 1, ask: LeaseAsk::KeepAlive(LeaseId(-5)) },
-            Frame::AskLease { question: 2, ask: LeaseAsk::Remaining(LeaseId(5)) },
-            Frame::AnswerLease { question: 2, answer: Some((10, 3)) },
-            Frame::AnswerLease { question: 2, answer: None },
+            Frame::LeaseRequest { query: 1, op: LeaseOp::KeepAlive(LeaseId(-5)) },
+            Frame::LeaseRequest { query: 2, op: LeaseOp::Remaining(LeaseId(5)) },
+            Frame::LeaseResponse { query: 2, answer: Some((10, 3)) },
+            Frame::LeaseResponse { query: 2, answer: None },
             Frame::SnapshotChunk { transfer: 9, sequence: 0, body: Bytes::from_static(b"kv") },
             Frame::SnapshotEnd { transfer: 9, sequence: 1, message: Bytes::from_static(b"m") },
             Frame::SnapshotAck { transfer: 9, next: 1 },

@@ -1,8 +1,8 @@
-//! On whose behalf each request and each watch stream is here, and what that means for it.
+//! Tracks the identity behind each request and watch stream, and authorizes them.
 //!
-//! What changes the state is judged when its entry is applied, by the users and roles that every replica has
-//! there; what reads it, when it is answered, behind the barrier. So a change of rights holds from its
-//! acknowledgement on, whichever node is asked.
+//! A write is authorized when its entry is applied, against the users and roles that every replica has at
+//! that index. A read is authorized when it is answered, after the read barrier. A permission change
+//! therefore holds on every node once it is acknowledged.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use synod_base::Instant;
 use synod_state::auth::{Access, AuthCommand, AuthRefusal, Identity};
 use synod_state::kv::{Command, KeyRange};
 
-use crate::frame::LeaseAsk;
+use crate::frame::LeaseOp;
 use crate::item::Item;
 use crate::node::Node;
 use crate::request::{Request, RequestError, RequestToken};
-use crate::requests::{LeaseAsker, Read};
+use crate::requests::{LeaseRequester, Read};
 use crate::watch::{StreamId, WatchRequest};
 
-/// Who asks. Whoever is not here is nobody.
+/// The identities of pending requests and open streams. A missing entry means `Identity::Nobody`.
 #[derive(Debug, Default)]
 pub(crate) struct Identities {
     requests: BTreeMap<RequestToken, Identity>,
@@ -25,28 +25,25 @@ pub(crate) struct Identities {
 }
 
 impl Identities {
-    /// A request has come.
-    pub fn note(&mut self, token: RequestToken, who: Identity) {
+    pub fn insert(&mut self, token: RequestToken, who: Identity) {
         if who != Identity::Nobody {
             self.requests.insert(token, who);
         }
     }
 
-    /// A request is answered.
-    pub fn forget(&mut self, token: RequestToken) {
+    pub fn remove(&mut self, token: RequestToken) {
         if !self.requests.is_empty() {
             self.requests.remove(&token);
         }
     }
 
-    /// Whose request it is.
     pub fn of(&self, token: RequestToken) -> &Identity {
         self.requests.get(&token).unwrap_or(&Identity::Nobody)
     }
 }
 
 impl Node {
-    /// Somebody asks; exactly one reply with this token will come.
+    /// Submits a request on behalf of `who`. Exactly one reply with this token follows.
     pub fn on_request_by(
         &mut self,
         now: Instant,
@@ -59,27 +56,27 @@ impl Node {
                 self.on_call(now, token, node, call);
             }
             request => {
-                self.identities.note(token, who);
-                self.take(now, token, request);
+                self.identities.insert(token, who);
+                self.admit_request(now, token, request);
             }
         }
     }
 
-    /// What is judged before anything is done for it.
-    pub(crate) fn may_ask(
+    /// The permission checks made when a request arrives.
+    pub(crate) fn authorize_request(
         &self,
         token: RequestToken,
         request: &Request,
     ) -> Result<(), AuthRefusal> {
-        let (auth, who) = (&self.machine.auth, self.identities.of(token));
+        let (auth, who) = (&self.state.auth, self.identities.of(token));
         match request {
             Request::Status => auth.check_known(who),
             Request::LeaseKeepAlive { id } => {
-                auth.check_lease(who, *id, Access::Write, &self.machine.kv)
+                auth.check_lease(who, *id, Access::Write, &self.state.kv)
             }
             Request::LeaseTimeToLive { .. } => auth.check_known(who),
             Request::HashKv { .. } | Request::DisarmQuota => auth.check_root(who),
-            // They are judged when they are applied or answered.
+            // These are authorized when they are applied or answered.
             Request::Write(_)
             | Request::Range { .. }
             | Request::RangeInParts { .. }
@@ -94,18 +91,18 @@ impl Node {
             | Request::ChangeAuth(_)
             | Request::Groups { .. }
             | Request::AskAuth(_) => Ok(()),
-            // Only whoever was allowed the whole has something to ask this with.
+            // Only a client that was authorized for the whole range has a continuation.
             Request::RangePart(_) => Ok(()),
         }
     }
 
-    /// What is judged when it could be answered.
-    pub(crate) fn may_read(&self, read: &Read) -> Result<(), AuthRefusal> {
-        let (auth, kv) = (&self.machine.auth, &self.machine.kv);
+    /// The permission checks made just before a read is answered.
+    pub(crate) fn authorize_read(&self, read: &Read) -> Result<(), AuthRefusal> {
+        let (auth, kv) = (&self.state.auth, &self.state.kv);
         if !auth.is_enabled() {
             return Ok(());
         }
-        // A question of another node was judged there.
+        // A forwarded lease query was authorized by the node that sent it.
         let Some(token) = read.token() else { return Ok(()) };
         let who = self.identities.of(token);
         match read {
@@ -123,21 +120,19 @@ impl Node {
             Read::Members(_) => auth.check_known(who),
             Read::Change(_, Request::Write(_)) => auth.check_known(who),
             Read::Change(..) => auth.check_root(who),
-            Read::Lease { asker: LeaseAsker::Here(question), .. }
-            | Read::LeaseKeys(question, _) => match question.ask {
-                LeaseAsk::Remaining(id) if question.keys => {
-                    auth.check_lease(who, id, Access::Read, kv)
-                }
+            Read::Lease { requester: LeaseRequester::Here(query), .. }
+            | Read::LeaseKeys(query, _) => match query.op {
+                LeaseOp::Remaining(id) if query.keys => auth.check_lease(who, id, Access::Read, kv),
                 _ => auth.check_known(who),
             },
             Read::Lease { .. } | Read::Auth(..) => Ok(()),
         }
     }
 
-    /// A change of the keys as an item. Until there are users it looks as it always did, for the sake of
-    /// members of older versions.
+    /// Wraps a command as an item. Until users exist it omits the identity, so that members of older
+    /// versions can decode it.
     pub(crate) fn item_by(&self, who: &Identity, command: Command) -> Item {
-        let has_users = self.machine.auth.revision().0 > 1;
+        let has_users = self.state.auth.revision().0 > 1;
         match who {
             Identity::Nobody => Item::Kv(command),
             _ if !has_users => Item::Kv(command),
@@ -145,17 +140,18 @@ impl Node {
         }
     }
 
-    /// Whether a change is to wait behind the barrier until it is certain that it may be made. A write says
-    /// in the log whose it is: only what nobody may do is kept from filling it. A change of members does not.
-    pub(crate) fn is_doubtful(&self, token: RequestToken, request: &Request) -> bool {
+    /// Whether a change must pass a read barrier and be authorized before it is proposed. A write carries
+    /// its identity in the log, so only anonymous ones are checked early, to keep them from filling it. A
+    /// membership change carries no identity.
+    pub(crate) fn needs_auth_barrier(&self, token: RequestToken, request: &Request) -> bool {
         let who = self.identities.of(token);
         match request {
-            Request::Write(_) => self.machine.auth.is_enabled() && *who == Identity::Nobody,
+            Request::Write(_) => self.state.auth.is_enabled() && *who == Identity::Nobody,
             _ => *who != Identity::Node,
         }
     }
 
-    /// A change of users and roles.
+    /// Proposes a change of users or roles.
     pub(crate) fn change_auth(
         &mut self,
         deadline: Instant,
@@ -165,50 +161,50 @@ impl Node {
         if self.is_full() {
             return Err(RequestError::DiskFull);
         }
-        if !self.machine.auth.is_within_limits(&command) {
+        if !self.state.auth.is_within_limits(&command) {
             return Err(RequestError::TooLarge);
         }
         let item = Item::Auth(self.identities.of(token).clone(), command).encode();
         self.propose_item(deadline, token, item, None)
     }
 
-    /// A stream says whose it is, or asks for a watch that it must be allowed.
-    pub(crate) fn may_watch(&mut self, request: &WatchRequest) -> Result<(), AuthRefusal> {
+    /// Tracks the stream's identity, and authorizes the creation of a watch.
+    pub(crate) fn authorize_watch(&mut self, request: &WatchRequest) -> Result<(), AuthRefusal> {
         match request {
             WatchRequest::Identify { stream, who } => {
                 self.identities.streams.insert(*stream, who.clone());
             }
             WatchRequest::Close { stream } => drop(self.identities.streams.remove(stream)),
             WatchRequest::Create { stream, spec } => {
-                return self.may_watch_range(*stream, &spec.range);
+                return self.authorize_watch_range(*stream, &spec.range);
             }
             _ => {}
         }
         Ok(())
     }
 
-    /// Users or roles are others: whoever has to hears of it, and watches that are no longer allowed end.
+    /// Notifies the executor, and cancels the watches that are no longer permitted.
     pub(crate) fn on_auth_changed(&mut self) {
-        self.machine.auth_changed = true;
-        if !self.machine.auth.is_enabled() {
+        self.state.auth_changed = true;
+        if !self.state.auth.is_enabled() {
             return;
         }
-        let watches: Vec<_> = self.machine.hub.watches().collect();
+        let watches: Vec<_> = self.state.hub.watches().collect();
         let refused: Vec<_> = watches
             .into_iter()
             .filter_map(|(stream, id, range)| {
-                let refusal = self.may_watch_range(stream, range).err()?;
+                let refusal = self.authorize_watch_range(stream, range).err()?;
                 Some((stream, id, refusal))
             })
             .collect();
         let header = self.header();
         for (stream, id, refusal) in refused {
-            self.machine.hub.end(header, (stream, id), refusal, &mut self.host.deliveries);
+            self.state.hub.end(header, (stream, id), refusal, &mut self.io.deliveries);
         }
     }
 
-    fn may_watch_range(&self, stream: StreamId, range: &KeyRange) -> Result<(), AuthRefusal> {
+    fn authorize_watch_range(&self, stream: StreamId, range: &KeyRange) -> Result<(), AuthRefusal> {
         let who = self.identities.streams.get(&stream).unwrap_or(&Identity::Nobody);
-        self.machine.auth.check(who, Access::Read, range)
+        self.state.auth.check(who, Access::Read, range)
     }
 }

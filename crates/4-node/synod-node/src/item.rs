@@ -16,39 +16,26 @@ use crate::queue::ITEM_OVERHEAD_BYTES;
 /// One replicated change.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Item {
-    /// Of the key-value state.
+    /// A key-value command without an identity, applied as `Identity::Nobody`.
     Kv(Command),
-    /// A member tells its name and where clients reach it; made by each node after its start.
-    Attributes {
-        /// Who.
-        member: NodeId,
-        /// Its name.
-        name: String,
-        /// URLs.
-        client_urls: Vec<String>,
-    },
-    /// A member moves.
-    PeerUrls {
-        /// Who.
-        member: NodeId,
-        /// Where it listens for peers from now on.
-        peer_urls: Vec<String>,
-    },
-    /// A change of membership. Forwarded as an item; the leader makes a membership entry of it, so it
-    /// never stands in a normal one.
+    /// A member's name and client URLs, published by each node after it starts.
+    Attributes { member: NodeId, name: String, client_urls: Vec<String> },
+    /// Replaces a member's peer URLs.
+    PeerUrls { member: NodeId, peer_urls: Vec<String> },
+    /// A membership change. It is forwarded as an item, but the leader turns it into a membership entry,
+    /// so it never appears in a normal one.
     Change(ChangeOp),
-    /// Of the key-value state, on somebody's behalf. One without a name is nobody's.
+    /// A key-value command on behalf of an identity.
     KvBy(Identity, Command),
-    /// Of users and roles.
+    /// A change of users or roles.
     Auth(Identity, AuthCommand),
 }
 
 /// A change of membership, as clients ask for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ChangeOp {
-    /// A new member, learner or voter as it says.
+    /// Adds a learner or a voter, according to `is_learner`.
     Add(Member),
-    /// A member leaves.
     Remove(NodeId),
     /// A learner becomes a voter.
     Promote(NodeId),

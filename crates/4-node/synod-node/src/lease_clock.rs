@@ -1,13 +1,13 @@
-//! The lease clock: when each lease runs out. Only the leader has one, over its own monotonic time.
+//! Lease expiry. Only the leader tracks it, on its own monotonic clock.
 //!
-//! Invariants: a lease never expires before its granted time has passed since the last renewal that was
-//! answered; a new leader starts every lease in full (`restart`), because what its predecessor answered
-//! is not known; an expired lease is reported once, and stays expired until its replicated revoke has
-//! removed it. Once is enough: a leader never loses a proposal while it leads, and twice would be wrong,
-//! because the second revoke could hit a later lease of the same id. For the same reason a lease is not
-//! reported while a grant of its id is in the log and not yet applied: behind that grant the revoke
-//! would hit the new lease. Renewals are answered after a read barrier (`reads.rs`): a leader that was
-//! deposed without knowing it cannot promise time that its successor does not grant.
+//! - A lease never expires before its TTL has passed since the last acknowledged renewal.
+//! - A new leader gives every lease its full TTL (`restart`), because it does not know which renewals its
+//!   predecessor acknowledged.
+//! - An expired lease is reported once, and stays expired until its revoke is applied. A leader never
+//!   loses a proposal while it leads, and a second revoke could hit a later lease with the same ID.
+//! - For the same reason, a lease is not reported while a grant of its ID is in the log but not applied.
+//! - Renewals are answered after a read barrier (`requests.rs`), so that a deposed leader cannot promise
+//!   time that its successor does not honor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -52,7 +52,7 @@ impl LeaseClock {
         }
     }
 
-    /// The grant was applied, whatever came of it.
+    /// Ends the hold of a grant that was applied, successfully or not.
     pub fn release(&mut self, id: LeaseId, grant: ProposalId) {
         let Some(grants) = self.held.get_mut(&id) else { return };
         grants.remove(&grant);
@@ -62,14 +62,13 @@ impl LeaseClock {
         }
     }
 
-    /// Another leader, or another term: what was in the log may never be applied.
-    pub fn forget_holds(&mut self) {
+    /// Ends all holds when the leader or term changes, because their grants may never be applied.
+    pub fn clear_holds(&mut self) {
         for id in std::mem::take(&mut self.held).into_keys() {
             self.enqueue(id);
         }
     }
 
-    /// The lease is gone.
     pub fn remove(&mut self, id: LeaseId) {
         if let Some(deadline) = self.deadline.remove(&id) {
             self.reported.remove(&id);
@@ -77,7 +76,7 @@ impl LeaseClock {
         }
     }
 
-    /// A new leader: every lease starts in full. What it has proposed already stays held.
+    /// Gives every lease its full TTL when this node becomes leader. Holds are kept.
     pub fn restart(&mut self, now: Instant, leases: impl Iterator<Item = (LeaseId, i64)>) {
         self.clear();
         for (id, ttl_seconds) in leases {
@@ -85,13 +84,13 @@ impl LeaseClock {
         }
     }
 
-    /// No longer leader.
+    /// Drops all deadlines. Holds are kept.
     pub fn clear(&mut self) {
         let held = std::mem::take(&mut self.held);
         *self = LeaseClock { held, ..LeaseClock::default() };
     }
 
-    /// Leases whose time is over: revoke them.
+    /// Returns the newly expired leases, which the caller must revoke.
     pub fn expired(&mut self, now: Instant) -> Vec<LeaseId> {
         let mut expired = Vec::new();
         while expired.len() < MAX_EXPIRED_PER_TURN {
@@ -114,7 +113,7 @@ impl LeaseClock {
         Some(i64::try_from(deadline.saturating_since(now).as_secs()).unwrap_or(i64::MAX))
     }
 
-    /// When to look again.
+    /// The earliest expiry.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Instant> {
         self.queue.first().map(|&(at, _)| at)
@@ -185,7 +184,7 @@ mod tests {
         clock.release(LeaseId(1), grant(2));
         assert_eq!(clock.expired(at(5)), vec![LeaseId(1)]);
         clock.hold(LeaseId(1), grant(3));
-        clock.forget_holds();
+        clock.clear_holds();
         assert!(clock.expired(at(9)).is_empty(), "reported once");
     }
 }

@@ -6,27 +6,27 @@
 
 mod apply;
 pub mod boot;
+mod disk_full;
 pub mod effects;
 pub mod frame;
-mod full;
 mod full_peers;
 mod hashes;
 mod identities;
+mod install;
 mod item;
 mod lease_clock;
+mod lease_queries;
 mod membership;
+mod membership_gate;
 pub mod meta;
-mod moving_in;
 pub mod node;
 mod proposals;
-mod questions;
 mod queue;
 mod ranges;
 mod requests;
 mod reserved;
 mod retention;
 mod rules;
-mod showing;
 mod snapshot;
 #[cfg(test)]
 mod tests;
@@ -34,7 +34,7 @@ mod transfer;
 pub mod watch;
 
 pub use boot::{BootError, LogRetention, NodeConfig, Start, Timing, boot};
-pub use effects::{Effects, LogBatch, Reading, StopReason};
+pub use effects::{DeferredRead, Effects, LogBatch, StopReason};
 pub use node::{FrameError, Node};
 pub use rules::Rules;
 pub use synod_groups::{Task, run_tasks};

@@ -1,8 +1,8 @@
-//! Who takes part: asking for a change, proposing it, applying it.
+//! Membership changes and leader transfers: validating, proposing and applying them.
 //!
-//! A change is checked twice: by the node that was asked, behind nothing but its own state, so that the
-//! client gets a precise error, and by the leader when it makes the entry. The leader proposes one
-//! change at a time, so what it checked is what every replica applies.
+//! A change is validated twice: by the node that received it, against its local state, so that the client
+//! gets a precise error, and by the leader when it creates the entry. The leader proposes one change at a
+//! time, so what it validated is what every replica applies.
 
 use bytes::Bytes;
 use synod_base::address::{self, host_and_port};
@@ -20,7 +20,7 @@ use crate::request::{Request, RequestError, RequestToken, Response};
 const LEARNER_READY_PERCENT: u64 = 90;
 
 /// Clients that wait for leadership to move; one more is refused.
-const MAX_WAITING_MOVES: usize = 64;
+const MAX_LEADER_TRANSFERS: usize = 64;
 
 /// Peer URLs of one member together, in bytes. A node names its URL in the peer handshake, which
 /// has at most 4 KiB; with a longer one, no peer would accept its connections.
@@ -32,14 +32,14 @@ const MAX_CLUSTER_URL_BYTES: usize = 64 * 1024;
 
 /// A client waits until `to` leads.
 #[derive(Debug)]
-pub(crate) struct Move {
+pub(crate) struct LeaderTransfer {
     pub token: RequestToken,
     pub to: NodeId,
     pub deadline: Instant,
 }
 
 impl Node {
-    /// A client wants to change who takes part, or who leads.
+    /// Handles a client's membership change or leader transfer.
     pub(crate) fn change_members(
         &mut self,
         deadline: Instant,
@@ -61,46 +61,46 @@ impl Node {
                 self.check_urls_fit(&peer_urls, id)?;
                 self.check_urls_free(&peer_urls, id)?;
                 let item = Item::PeerUrls { member: id, peer_urls }.encode();
-                return self.replica.proposals.push(token, deadline, item, None);
+                return self.consensus.proposals.push(token, deadline, item, None);
             }
             Request::MoveLeader { to } => return self.move_leader(deadline, token, to),
             _ => return Err(RequestError::MemberNotFound),
         };
         self.check_change(&op)?;
         self.check_steady(&op)?;
-        let leads = self.replica.view.role == Role::Leader;
-        if leads && self.replica.change_in_progress.is_some() {
+        let leads = self.consensus.view.role == Role::Leader;
+        if leads && self.consensus.change_in_progress.is_some() {
             return Err(RequestError::ChangeInProgress);
         }
-        if self.replica.view.leader == NodeId::NONE {
+        if self.consensus.view.leader == NodeId::NONE {
             return Err(RequestError::NoLeader);
         }
-        let removes_leader = op == ChangeOp::Remove(self.replica.view.leader);
-        let id = self.replica.proposals.wait_for_change(token, deadline, removes_leader)?;
+        let removes_leader = op == ChangeOp::Remove(self.consensus.view.leader);
+        let id = self.consensus.proposals.wait_for_change(token, deadline, removes_leader)?;
         if leads {
             if let Err(error) = self.propose_change(id, op) {
-                self.replica.proposals.finish(id);
+                self.consensus.proposals.finish(id);
                 return Err(error);
             }
         } else {
             let item = Item::Change(op).encode();
-            self.forward(self.replica.view.leader, self.replica.view.term, vec![(id, item)]);
+            self.forward(self.consensus.view.leader, self.consensus.view.term, vec![(id, item)]);
         }
         Ok(())
     }
 
-    /// Leader: makes the entry, if the change is still right here and now.
+    /// On the leader: validates the change again and proposes it.
     pub(crate) fn propose_change(
         &mut self,
         id: ProposalId,
         op: ChangeOp,
     ) -> Result<(), RequestError> {
-        if self.replica.change_in_progress.is_some() {
+        if self.consensus.change_in_progress.is_some() {
             return Err(RequestError::ChangeInProgress);
         }
         self.check_change(&op)?;
         if op == ChangeOp::Remove(self.config.node) {
-            self.hand_removal_over(id, op);
+            self.defer_own_removal(id, op);
             return Ok(());
         }
         let change = match &op {
@@ -113,11 +113,11 @@ impl Node {
         encode_proposal_id(id, &mut context);
         op.encode(&mut context);
         let change = MembershipChange { changes: vec![change], context: context.into_bytes() };
-        match self.replica.core.propose_change(&change) {
+        match self.consensus.core.propose_change(&change) {
             Ok(()) => {
-                self.replica.proposals.change_sent(id);
-                let index = self.replica.core.status().last_index;
-                self.replica.change_in_progress = Some((index, self.replica.view.term, id));
+                self.consensus.proposals.change_sent(id);
+                let index = self.consensus.core.status().last_index;
+                self.consensus.change_in_progress = Some((index, self.consensus.view.term, id));
                 Ok(())
             }
             // Appended nowhere: this node no longer leads, or hands leadership over.
@@ -128,66 +128,66 @@ impl Node {
     /// A leader does not remove itself: it would stop before the others know that the entry is committed,
     /// and of two voters the one that stays would then need the vote of the one that is gone. The next
     /// leader removes it.
-    fn hand_removal_over(&mut self, id: ProposalId, op: ChangeOp) {
-        let until = self.host.latest + self.config.timing.request_timeout;
-        self.replica.parked_removal = Some((id, op, until));
+    fn defer_own_removal(&mut self, id: ProposalId, op: ChangeOp) {
+        let until = self.io.now + self.config.timing.request_timeout;
+        self.consensus.own_removal = Some((id, op, until));
     }
 
-    /// Moves leadership on, and sends the removal after it.
-    pub(crate) fn pursue_removal(&mut self) {
-        self.replica.parked_removal.take_if(|(_, _, until)| *until <= self.host.latest);
-        let Some((id, op, _)) = &self.replica.parked_removal else { return };
-        if self.replica.view.role == Role::Leader {
-            let mut progress = self.replica.core.progress();
+    /// Transfers leadership, then forwards this node's removal to the new leader.
+    pub(crate) fn advance_own_removal(&mut self) {
+        self.consensus.own_removal.take_if(|(_, _, until)| *until <= self.io.now);
+        let Some((id, op, _)) = &self.consensus.own_removal else { return };
+        if self.consensus.view.role == Role::Leader {
+            let mut progress = self.consensus.core.progress();
             progress.retain(|p| {
-                self.machine.applied.membership.voters.contains(&p.node) && self.is_alive(p.node)
+                self.state.applied.membership.voters.contains(&p.node) && self.is_alive(p.node)
             });
-            if let Some(heir) = progress.iter().max_by_key(|p| p.matched) {
-                self.replica.core.transfer_leader(heir.node);
+            if let Some(transferee) = progress.iter().max_by_key(|p| p.matched) {
+                self.consensus.core.transfer_leader(transferee.node);
             }
-        } else if self.replica.view.leader != NodeId::NONE {
+        } else if self.consensus.view.leader != NodeId::NONE {
             let items = vec![(*id, Item::Change(op.clone()).encode())];
-            self.replica.parked_removal = None;
-            self.forward(self.replica.view.leader, self.replica.view.term, items);
+            self.consensus.own_removal = None;
+            self.forward(self.consensus.view.leader, self.consensus.view.term, items);
         }
     }
 
-    /// Leader: a member sends its own removal. If it has just handed leadership over, the other voters may
-    /// not have answered here yet, so they get some time to show that they are alive.
-    pub(crate) fn on_asked_to_go(&mut self, id: ProposalId, node: NodeId) {
+    /// On the leader: a member has forwarded its own removal. Right after a transfer, the other voters
+    /// may not have responded to this leader yet, so they get an election timeout to do so.
+    pub(crate) fn on_self_removal_request(&mut self, id: ProposalId, node: NodeId) {
         match self.propose_change(id, ChangeOp::Remove(node)) {
             Ok(()) => {}
-            Err(RequestError::NotEnoughMembers) if self.replica.doubted_removal.is_none() => {
-                let until = self.host.latest + self.config.timing.election_timeout();
-                self.replica.doubted_removal = Some((id, node, until));
+            Err(RequestError::NotEnoughMembers) if self.consensus.deferred_removal.is_none() => {
+                let until = self.io.now + self.config.timing.election_timeout();
+                self.consensus.deferred_removal = Some((id, node, until));
             }
             Err(error) => self.refuse_change(id, error),
         }
     }
 
-    /// Proposes it once enough voters were heard, or refuses it when their time is over.
-    pub(crate) fn judge_doubted_removal(&mut self) {
-        let Some((id, node, until)) = self.replica.doubted_removal else { return };
-        if self.could_do_without(node) || until <= self.host.latest {
-            self.replica.doubted_removal = None;
+    /// Proposes the deferred removal once enough voters have responded, or rejects it at its deadline.
+    pub(crate) fn resolve_deferred_removal(&mut self) {
+        let Some((id, node, until)) = self.consensus.deferred_removal else { return };
+        if self.has_quorum_without(node) || until <= self.io.now {
+            self.consensus.deferred_removal = None;
             if let Err(error) = self.propose_change(id, ChangeOp::Remove(node)) {
                 self.refuse_change(id, error);
             }
         }
     }
 
-    /// A normal entry stands in the place of the change that this leader proposed: consensus refused
-    /// the change, and whoever asked for it must hear so.
-    pub(crate) fn forget_refused_change(&mut self, entry: &Entry) {
-        let Some((index, term, id)) = self.replica.change_in_progress else { return };
+    /// Consensus rejects a change by putting a normal entry in its place. Reports that to the requester.
+    pub(crate) fn fail_rejected_change(&mut self, entry: &Entry) {
+        let Some((index, term, id)) = self.consensus.change_in_progress else { return };
         if (index, term) != (entry.index, entry.term) {
             return;
         }
-        self.replica.change_in_progress = None;
+        self.consensus.change_in_progress = None;
         self.refuse_change(id, RequestError::ChangeInProgress);
     }
 
-    /// To the node whose client waits, which need not be the one that has sent it here.
+    /// Sends the error to the node whose client waits, which need not be the one that forwarded the
+    /// change.
     fn refuse_change(&mut self, id: ProposalId, error: RequestError) {
         let items = vec![(id, error)];
         if id.node == self.config.node {
@@ -197,16 +197,16 @@ impl Node {
         }
     }
 
-    /// A committed change.
+    /// Applies a committed membership entry.
     pub(crate) fn apply_change(&mut self, entry: &Entry) {
-        self.replica
+        self.consensus
             .change_in_progress
             .take_if(|(index, term, _)| (*index, *term) == (entry.index, entry.term));
         let change = match MembershipChange::decode(&mut Decoder::new(entry.payload.clone())) {
             Ok(change) => change,
             Err(error) => return self.stop_on_entry(entry, &error),
         };
-        self.machine.applied.membership = self.replica.core.apply_change(&change);
+        self.state.applied.membership = self.consensus.core.apply_change(&change);
         let mut finished = None;
         // An empty context: consensus itself leaves a joint configuration.
         if !change.context.is_empty() {
@@ -218,21 +218,21 @@ impl Node {
                 Err(error) => return self.stop_on_entry(entry, &error),
             }
         }
-        self.machine.applied.save_members(&mut self.machine.batch);
-        self.replica.members_changed = true;
-        // Who restarts with the members of before may need the vote of one that has gone for good, see
-        // `showing.rs`.
-        self.replica.members_changed_at = entry.index;
-        self.machine.persist_now = true;
+        self.state.applied.save_members(&mut self.state.batch);
+        self.consensus.members_changed = true;
+        // A node that restarted with the old membership could need the vote of a member that is gone. See
+        // `membership_gate.rs`.
+        self.consensus.members_changed_at = entry.index;
+        self.state.persist_now = true;
         if let Some((id, subject)) = finished
-            && let Some(token) = self.replica.proposals.finish(id)
+            && let Some(token) = self.consensus.proposals.finish(id)
         {
             let response = Response::Members { members: self.members(), subject };
             self.reply(token, Ok((self.header(), response)));
         }
         let me = self.config.node;
-        if !self.machine.applied.membership.contains(me)
-            && !self.machine.applied.members.contains_key(&me)
+        if !self.state.applied.membership.contains(me)
+            && !self.state.applied.members.contains_key(&me)
         {
             self.stop(StopReason::Removed);
         }
@@ -244,7 +244,7 @@ impl Node {
             Item::Attributes { member, .. } | Item::PeerUrls { member, .. } => *member,
             _ => return,
         };
-        let known = self.machine.applied.members.get_mut(&member);
+        let known = self.state.applied.members.get_mut(&member);
         let found = known.is_some();
         if let Some(known) = known {
             match item {
@@ -255,11 +255,11 @@ impl Node {
                 Item::PeerUrls { peer_urls, .. } => known.peer_urls = peer_urls,
                 _ => {}
             }
-            self.machine.applied.save_members(&mut self.machine.batch);
-            self.replica.members_changed = true;
+            self.state.applied.save_members(&mut self.state.batch);
+            self.consensus.members_changed = true;
         }
-        if let Some(token) = self.replica.proposals.finish(id) {
-            let subject = self.machine.applied.members.get(&member).cloned();
+        if let Some(token) = self.consensus.proposals.finish(id) {
+            let subject = self.state.applied.members.get(&member).cloned();
             let response = Response::Members { members: self.members(), subject };
             let header = self.header();
             let reply =
@@ -271,14 +271,14 @@ impl Node {
     /// Tells the others this node's name and client addresses, if they do not know them yet.
     pub(crate) fn publish_attributes(&mut self) {
         let me = self.config.node;
-        let Some(known) = self.machine.applied.members.get(&me) else {
-            // Not brought up yet; the snapshot or the log will show this node itself.
+        let Some(known) = self.state.applied.members.get(&me) else {
+            // This node has not yet applied its own addition.
             return;
         };
         let (name, client_urls) = (self.config.name.clone(), self.config.client_urls.clone());
         if known.name != name || known.client_urls != client_urls {
             let item = Item::Attributes { member: me, name, client_urls };
-            self.replica.proposals.push_own(item.encode());
+            self.consensus.proposals.push_own(item.encode());
         }
     }
 
@@ -288,15 +288,15 @@ impl Node {
                 check_urls(&member.peer_urls)?;
                 self.check_urls_fit(&member.peer_urls, member.id)?;
                 self.check_urls_free(&member.peer_urls, member.id)?;
-                if self.machine.applied.members.contains_key(&member.id) {
+                if self.state.applied.members.contains_key(&member.id) {
                     return Err(RequestError::MemberExists);
                 }
                 Ok(())
             }
             ChangeOp::Remove(node) => {
                 self.check_known(*node)?;
-                let voters = &self.machine.applied.membership.voters;
-                let is_needed = voters.contains(node) && !self.could_do_without(*node);
+                let voters = &self.state.applied.membership.voters;
+                let is_needed = voters.contains(node) && !self.has_quorum_without(*node);
                 if is_needed || self.groups.has_replicas_on(*node) {
                     return Err(RequestError::NotEnoughMembers);
                 }
@@ -304,7 +304,7 @@ impl Node {
             }
             ChangeOp::Promote(node) => {
                 self.check_known(*node)?;
-                if !self.machine.applied.membership.learners.contains(node) {
+                if !self.state.applied.membership.learners.contains(node) {
                     return Err(RequestError::NotLearner);
                 }
                 self.check_caught_up(*node)
@@ -312,22 +312,22 @@ impl Node {
         }
     }
 
-    /// Whether the voters have been connected for as long as the operator wants it. Only the node that was
-    /// asked looks, as in etcd: every member is connected to all others, whoever leads.
+    /// Checks that the voters have been connected for `Rules::steady_for`. As in etcd, only the node that
+    /// received the request checks, because every member is connected to all others.
     fn check_steady(&self, op: &ChangeOp) -> Result<(), RequestError> {
         let wanted = self.config.rules.steady_for;
-        let voters = &self.machine.applied.membership.voters;
+        let voters = &self.state.applied.membership.voters;
         let connected = |id: &NodeId| {
             *id == self.config.node
-                || self.host.connected.get(id).is_some_and(|at| *at + wanted <= self.host.latest)
+                || self.io.connected.get(id).is_some_and(|at| *at + wanted <= self.io.now)
         };
         let steady = voters.iter().filter(|id| connected(id)).count();
         let is_steady = match op {
             _ if wanted.is_zero() => true,
             ChangeOp::Add(_) => steady == voters.len(),
-            // Without one that is not there the group is no weaker.
+            // Removing a disconnected member does not weaken the group.
             ChangeOp::Remove(node) => {
-                let is_there = *node == self.config.node || self.host.connected.contains_key(node);
+                let is_there = *node == self.config.node || self.io.connected.contains_key(node);
                 !voters.contains(node) || !is_there || steady > voters.len().div_ceil(2)
             }
             ChangeOp::Promote(_) => true,
@@ -335,22 +335,22 @@ impl Node {
         if is_steady { Ok(()) } else { Err(RequestError::Unsteady) }
     }
 
-    /// Whether the other voters are a group, and, as far as a leader knows, enough of them are alive.
-    fn could_do_without(&self, voter: NodeId) -> bool {
-        let others = self.machine.applied.membership.voters.iter().filter(|id| **id != voter);
+    /// Whether other voters remain and, if this node leads, a majority of them is alive.
+    fn has_quorum_without(&self, voter: NodeId) -> bool {
+        let others = self.state.applied.membership.voters.iter().filter(|id| **id != voter);
         let count = others.clone().count();
-        let leads = self.replica.view.role == Role::Leader;
+        let leads = self.consensus.view.role == Role::Leader;
         let alive = others.filter(|id| !leads || self.is_alive(**id)).count();
         count > 0 && alive > count / 2
     }
 
-    /// The leader knows how far a learner is; elsewhere the question is left to it.
+    /// Only the leader knows a learner's progress, so the check passes on other nodes.
     fn check_caught_up(&self, learner: NodeId) -> Result<(), RequestError> {
-        if self.replica.view.role != Role::Leader {
+        if self.consensus.view.role != Role::Leader {
             return Ok(());
         }
-        let last = self.replica.core.status().last_index.0;
-        let progress = self.replica.core.progress().into_iter().find(|p| p.node == learner);
+        let last = self.consensus.core.status().last_index.0;
+        let progress = self.consensus.core.progress().into_iter().find(|p| p.node == learner);
         let matched = progress.map_or(0, |progress| progress.matched.0);
         if matched * 100 >= last * LEARNER_READY_PERCENT {
             Ok(())
@@ -360,7 +360,7 @@ impl Node {
     }
 
     fn check_known(&self, node: NodeId) -> Result<(), RequestError> {
-        let known = self.machine.applied.members.contains_key(&node);
+        let known = self.state.applied.members.contains_key(&node);
         if known { Ok(()) } else { Err(RequestError::MemberNotFound) }
     }
 
@@ -371,7 +371,7 @@ impl Node {
         if bytes(urls) > MAX_MEMBER_URL_BYTES {
             return Err(RequestError::MemberUrlInvalid);
         }
-        let members = &self.machine.applied.members;
+        let members = &self.state.applied.members;
         let total: usize = members.values().map(|member| bytes(&member.peer_urls)).sum();
         let replaced = members.get(&id).map_or(0, |member| bytes(&member.peer_urls));
         let added = bytes(urls).saturating_sub(replaced);
@@ -383,7 +383,7 @@ impl Node {
 
     fn check_urls_free(&self, urls: &[String], except: NodeId) -> Result<(), RequestError> {
         let taken = |url: &String| {
-            self.machine.applied.members.values().any(|member| {
+            self.state.applied.members.values().any(|member| {
                 member.id != except
                     && member.peer_urls.iter().any(|u| host_and_port(u) == host_and_port(url))
             })
@@ -391,33 +391,33 @@ impl Node {
         if urls.iter().any(taken) { Err(RequestError::MemberExists) } else { Ok(()) }
     }
 
-    /// Writes a change into the member table; returns whom it was about.
+    /// Updates the member table, and returns the affected member.
     fn record_change(&mut self, op: ChangeOp) -> Option<Member> {
         let subject = match op {
             ChangeOp::Add(member) => {
-                self.machine.applied.members.insert(member.id, member.clone());
+                self.state.applied.members.insert(member.id, member.clone());
                 Some(member)
             }
-            ChangeOp::Remove(node) => self.machine.applied.members.remove(&node),
+            ChangeOp::Remove(node) => self.state.applied.members.remove(&node),
             ChangeOp::Promote(node) => {
-                let member = self.machine.applied.members.get_mut(&node)?;
+                let member = self.state.applied.members.get_mut(&node)?;
                 member.is_learner = false;
                 Some(member.clone())
             }
         };
         if let Some(gone) =
-            subject.as_ref().filter(|m| !self.machine.applied.members.contains_key(&m.id))
+            subject.as_ref().filter(|m| !self.state.applied.members.contains_key(&m.id))
         {
-            self.replica.outgoing.remove(&gone.id);
-            self.replica.installing.remove(&gone.id);
+            self.consensus.outgoing.remove(&gone.id);
+            self.consensus.catching_up.remove(&gone.id);
         }
         subject
     }
 
     fn new_member_id(&mut self) -> NodeId {
         loop {
-            let id = NodeId(self.host.rng.u64(1..));
-            if !self.machine.applied.members.contains_key(&id) {
+            let id = NodeId(self.io.rng.u64(1..));
+            if !self.state.applied.members.contains_key(&id) {
                 return id;
             }
         }
@@ -429,31 +429,36 @@ impl Node {
         token: RequestToken,
         to: NodeId,
     ) -> Result<(), RequestError> {
-        if self.replica.view.role != Role::Leader {
+        if self.consensus.view.role != Role::Leader {
             return Err(RequestError::NotLeader);
         }
-        if !self.machine.applied.membership.voters.contains(&to) {
+        if !self.state.applied.membership.voters.contains(&to) {
             return Err(RequestError::BadTransferee);
         }
-        if self.replica.moves.len() >= MAX_WAITING_MOVES {
+        if self.consensus.leader_transfers.len() >= MAX_LEADER_TRANSFERS {
             return Err(RequestError::Overloaded);
         }
-        self.replica.core.transfer_leader(to);
-        self.replica.moves.push(Move { token, to, deadline });
+        self.consensus.core.transfer_leader(to);
+        self.consensus.leader_transfers.push(LeaderTransfer { token, to, deadline });
         Ok(())
     }
 
-    /// Answers those who wanted the present leader to lead.
-    pub(crate) fn finish_moves(&mut self) {
-        let leader = self.replica.view.leader;
-        for moved in self.replica.moves.extract_if(.., |m| m.to == leader).collect::<Vec<_>>() {
+    /// Answers the transfer requests whose transferee now leads.
+    pub(crate) fn finish_leader_transfers(&mut self) {
+        let leader = self.consensus.view.leader;
+        for moved in
+            self.consensus.leader_transfers.extract_if(.., |m| m.to == leader).collect::<Vec<_>>()
+        {
             self.reply(moved.token, Ok((self.header(), Response::Moved)));
         }
     }
 
-    /// Hand-overs that did not happen in time.
-    pub(crate) fn take_overdue_moves(&mut self, now: Instant) -> Vec<RequestToken> {
-        self.replica.moves.extract_if(.., |m| m.deadline <= now).map(|m| m.token).collect()
+    pub(crate) fn take_overdue_leader_transfers(&mut self, now: Instant) -> Vec<RequestToken> {
+        self.consensus
+            .leader_transfers
+            .extract_if(.., |m| m.deadline <= now)
+            .map(|m| m.token)
+            .collect()
     }
 }
 
@@ -469,7 +474,7 @@ fn check_urls(urls: &[String]) -> Result<(), RequestError> {
     let valid = |url: &String| {
         host_and_port(url)
             .rsplit_once(':')
-            .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+            .is_some_and(|(hostname, port)| !hostname.is_empty() && port.parse::<u16>().is_ok())
     };
     if urls.is_empty() || !urls.iter().all(valid) {
         return Err(RequestError::MemberUrlInvalid);

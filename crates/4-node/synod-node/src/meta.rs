@@ -1,8 +1,8 @@
-//! What a node keeps in its engine beside the key-value state: how far it has applied, who takes part,
-//! and its own notes about a bootstrap or an installation that a crash may have cut short.
+//! The node's metadata in the engine: the applied position, the membership, and the markers that let an
+//! interrupted bootstrap or snapshot installation resume.
 //!
 //! Everything in `Space::Meta` is written in the same batch as the data it describes, so that replay
-//! after a crash starts exactly where the engine stands.
+//! after a crash starts exactly at the engine's position.
 
 use std::collections::BTreeMap;
 
@@ -22,46 +22,38 @@ const BOOTSTRAPPING: &[u8] = b"bootstrapping";
 const INSTALLING: &[u8] = b"installing";
 const INSTALLED: &[u8] = b"installed";
 
-/// Where the engine stands.
+/// The engine's applied position, and the membership at that position.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Applied {
     /// Last applied entry: its index and term.
     pub position: LogStart,
-    /// Who takes part, as of that entry.
     pub membership: Membership,
-    /// Their names and addresses, as of that entry.
+    /// The members' names and URLs.
     pub members: BTreeMap<NodeId, Member>,
 }
 
-/// What a crash may have left half done.
+/// Marks the multi-step operations that a crash may have interrupted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Notes {
+pub struct RecoveryMarkers {
     /// The first state was written, but perhaps not the log's start.
     pub bootstrapping: bool,
-    /// A complete snapshot of this position lies in `Space::Staging` and is being moved in.
+    /// A complete snapshot at this position is in `Space::Staging` and is being installed.
     pub installing: Option<LogStart>,
-    /// The last snapshot that was moved in; the log's start may not have been written.
+    /// The last installed snapshot. The log's start may not have been written.
     pub installed: Option<LogStart>,
 }
 
-/// Why the engine's notes cannot be read.
+/// Why the metadata cannot be read.
 #[derive(Debug, Error)]
 pub enum MetaError {
-    /// The engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// A record does not decode.
     #[error("the storage engine's record {record} is corrupt: {source}")]
-    Damaged {
-        /// Which.
-        record: &'static str,
-        /// How.
-        source: DecodeError,
-    },
+    Damaged { record: &'static str, source: DecodeError },
 }
 
 impl Applied {
-    /// Reads where the engine stands; all zero for an empty one.
+    /// Reads the record. An empty engine yields the default.
     pub fn load(engine: &dyn EngineRead) -> Result<Self, MetaError> {
         let position = load_position(engine, Space::Meta, APPLIED, "applied")?.unwrap_or_default();
         let membership = match engine.get(Space::Meta, MEMBERSHIP)? {
@@ -96,17 +88,17 @@ impl Applied {
     }
 }
 
-impl Notes {
-    /// Reads the notes.
+impl RecoveryMarkers {
+    /// Reads the markers from `Space::Local`.
     pub fn load(engine: &dyn EngineRead) -> Result<Self, MetaError> {
-        Ok(Notes {
+        Ok(RecoveryMarkers {
             bootstrapping: engine.get(Space::Local, BOOTSTRAPPING)?.is_some(),
             installing: load_position(engine, Space::Local, INSTALLING, "installing")?,
             installed: load_position(engine, Space::Local, INSTALLED, "installed")?,
         })
     }
 
-    /// Adds them to a batch.
+    /// Adds all markers to a batch, deleting those that are not set.
     pub fn save(&self, batch: &mut WriteBatch) {
         let positions = [(INSTALLING, self.installing), (INSTALLED, self.installed)];
         for (key, position) in positions {
@@ -129,7 +121,7 @@ fn encode_position(position: LogStart) -> Bytes {
     out.into_bytes()
 }
 
-/// Reads a position that [`Applied`] or [`Notes`] wrote.
+/// Reads a position that [`Applied`] or [`RecoveryMarkers`] wrote.
 pub fn load_position(
     engine: &dyn EngineRead,
     space: Space,

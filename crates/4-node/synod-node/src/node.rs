@@ -1,19 +1,16 @@
-//! The node: consensus, state, clocks and clients' requests brought together, one turn at a time.
+//! The node: combines consensus, the state machine, timers and client requests, one turn at a time.
 //!
-//! Inputs (`on_…`) only note what happened; [`Node::turn`] does the work: ticks, proposals, read rounds,
-//! then everything consensus asks for, then answers. All commands that arrived since the last turn
-//! become one log entry, one message per follower and one sync.
+//! Inputs (`on_…`) only record what happened. [`Node::turn`] does the work: ticks, proposals, read
+//! rounds, the output of consensus, then replies. All commands that arrived since the last turn become
+//! one log entry, one message per follower and one sync.
 //!
-//! Invariants: an answer to a write leaves only after its entry was applied here; nothing is applied
-//! before consensus called it committed; what must be durable before a frame may leave travels in the
-//! same [`LogBatch`](crate::LogBatch) as the frame; every request is answered exactly once, at the
-//! latest at its deadline.
+//! - A write is answered only after its entry was applied here, and only committed entries are applied.
+//! - A frame that depends on a durable write is in the same [`LogBatch`](crate::LogBatch) as that write.
+//! - Every request is answered exactly once, at the latest at its deadline.
 //!
-//! The parts: `node/turn.rs` (the steps of a turn), `requests.rs` (what each request needs),
-//! `proposals.rs` (writes under way), `apply.rs` (committed entries),
-//! `membership.rs`, `showing.rs` (not before it is remembered), `lease_clock.rs`, `full.rs` (no room),
-//! `ranges.rs`, `transfer.rs` (snapshots), `identities.rs` (who may ask what), `watch/`. All that is the
-//! group of coordination; the others are in `synod-groups`, and join in `node/hosting.rs`.
+//! `node/turn.rs` lists the steps of a turn. A write passes through `requests.rs`, `proposals.rs` and
+//! `apply.rs`. This crate implements the coordination group. All other groups are in `synod-groups`, and
+//! are connected in `node/hosting.rs`.
 
 mod hosting;
 mod turn;
@@ -32,55 +29,46 @@ use synod_storage::wal::LogRecord;
 use thiserror::Error;
 
 use crate::boot::NodeConfig;
-use crate::effects::{Effects, Reading, StopReason};
+use crate::disk_full::FullDiskTransfer;
+use crate::effects::{DeferredRead, Effects, StopReason};
 use crate::frame::Frame;
-use crate::full::Yielding;
-use crate::hashes::Hashing;
+use crate::hashes::PendingHash;
 use crate::identities::Identities;
+use crate::install::PendingInstall;
 use crate::item::ChangeOp;
 use crate::lease_clock::LeaseClock;
+use crate::lease_queries::LeaseQueries;
 use crate::member::Member;
-use crate::membership::Move;
+use crate::membership::LeaderTransfer;
+use crate::membership_gate::HeldOutput;
 use crate::meta::Applied;
-use crate::moving_in::MovingIn;
 use crate::proposals::Proposals;
-use crate::questions::Questions;
 use crate::ranges::Ranges;
 use crate::request::{Header, NodeStatus, Reply, RequestError, RequestToken, Response};
 use crate::requests::Read;
 use crate::reserved;
-use crate::showing::Note;
 use crate::snapshot::{Incoming, Outgoing};
 use crate::watch::{WatchDelivery, WatchHub, WatchRequest};
 
-/// What a frame from a peer did wrong. The node is unharmed; the connection should be closed.
+/// Why a peer's frame was rejected. The node is unaffected, but the connection should be closed.
 #[derive(Debug, Error)]
 pub enum FrameError {
-    /// It does not decode.
     #[error("malformed frame: {0}")]
     Malformed(#[from] DecodeError),
-    /// Consensus does not take it.
     #[error(transparent)]
     Consensus(StepError),
 }
 
-/// What a node is made of at its start (`boot.rs`).
+/// The recovered components from which `boot.rs` builds a node.
 pub struct NodeParts {
-    /// What it was told.
     pub config: NodeConfig,
     /// How often it has been started, this time included.
     pub start_number: u32,
-    /// Its consensus.
     pub core: Box<dyn Core + Send>,
-    /// Where its state lives.
     pub engine: Arc<dyn Engine>,
-    /// Its state.
     pub kv: Kv,
-    /// Its users and roles.
     pub auth: Auth,
-    /// How far it has applied, and who takes part.
     pub applied: Applied,
-    /// Where its log begins.
     pub log_start: LogIndex,
 }
 
@@ -92,122 +80,121 @@ pub(crate) struct View {
     pub role: Role,
 }
 
-/// One node. See the module's text.
+/// One cluster member as a deterministic state machine, driven by [`Node::turn`].
 pub struct Node {
     pub(crate) config: NodeConfig,
-    pub(crate) host: Host,
-    pub(crate) replica: Replica,
-    pub(crate) machine: Machine,
+    pub(crate) io: IoState,
+    pub(crate) consensus: ConsensusState,
+    pub(crate) state: StateMachine,
     pub(crate) identities: Identities,
     /// The original commands of the pending writes that `reserved.rs` has rewritten.
     pub(crate) rewritten: BTreeMap<RequestToken, Command>,
     pub(crate) groups: PartitionHost,
 }
 
-/// What a node shares with the world around it: clocks, the log's writes, the disk, and what leaves with the
-/// next turn.
-pub(crate) struct Host {
+/// The node's view of its executor: time, connections, WAL writes, disk space, and buffered output.
+pub(crate) struct IoState {
     pub rng: fastrand::Rng,
-    /// When the last input came.
-    pub latest: Instant,
+    /// The time of the latest frame or turn.
+    pub now: Instant,
     /// When a frame of each peer last came.
-    pub heard: BTreeMap<NodeId, Instant>,
-    /// Since when there is a connection to each peer that has one, as far as the executor has told.
+    pub last_contact: BTreeMap<NodeId, Instant>,
+    /// When each current peer connection was established, as reported by the executor.
     pub connected: BTreeMap<NodeId, Instant>,
     next_tick: Instant,
     next_publication: Instant,
 
-    /// Log batches on their way: our number, consensus' number, since when.
+    /// WAL batches in flight: the batch number, the core's write number, and the start time.
     writes: VecDeque<(u64, u64, Instant)>,
     log_numbers: u64,
     log_bytes: u64,
-    /// Since too long a write to the log does not become durable.
+    /// A WAL write has been in flight for an election timeout or longer.
     pub log_stuck: bool,
     pub disk_full: bool,
     /// When to repeat the report of a full disk. `None` while there is space.
     pub next_disk_report: Option<Instant>,
-    pub room_bytes: Option<u64>,
-    /// A write was refused for the quota, and neither has one fitted since, nor has the operator taken note.
+    pub free_bytes: Option<u64>,
+    /// Set when a write exceeds the quota. Cleared when one fits, or when the operator disarms it.
     pub quota_alarm: bool,
-    pub yielding: Yielding,
+    pub full_disk_transfer: FullDiskTransfer,
 
     pub send: Vec<(NodeId, Bytes)>,
     pub replies: Vec<(RequestToken, Reply)>,
-    pub readings: Vec<Reading>,
+    pub deferred_reads: Vec<DeferredRead>,
     pub deliveries: Vec<WatchDelivery>,
     pub stopped: Option<StopReason>,
     stop_reported: bool,
 }
 
-/// This node's part in the group's agreement: consensus, members, and who has asked for what.
-pub(crate) struct Replica {
+/// This node's replica of the coordination group: the core, and the operations that wait for it.
+pub(crate) struct ConsensusState {
     pub core: Box<dyn Core + Send>,
     pub view: View,
     pub proposals: Proposals,
     pub duplicates: Duplicates,
     pub barrier: Barrier<Read>,
-    pub questions: Questions,
+    pub lease_queries: LeaseQueries,
     /// Where this replica's log begins.
     pub log_start: LogIndex,
     pub marks: Marks,
-    /// Says so in the log, with the next batch.
-    pub forgotten: Option<LogRecord>,
-    /// Where the log ended at the start, if the engine was not that far (see `requests.rs`).
-    pub behind_itself: Option<LogIndex>,
+    /// The record of a new log start, written with the next batch.
+    pub pending_truncation: Option<LogRecord>,
+    /// The log's last index at startup, until it is applied or a read barrier is passed (`requests.rs`).
+    pub replay_until: Option<LogIndex>,
 
     pub members_changed: bool,
-    /// The last change of membership that was applied, and the last one that was noted in the log.
+    /// The last applied membership change. `logged_change_at` is the last one that has a commit record.
     pub members_changed_at: LogIndex,
-    pub noted: LogIndex,
-    pub note: Option<Note>,
+    pub logged_change_at: LogIndex,
+    pub held: Option<HeldOutput>,
     /// The change of membership that this leader has proposed and not yet seen applied.
     pub change_in_progress: Option<(LogIndex, Term, ProposalId)>,
-    /// This leader's own removal, for the next leader, and when it is given up.
-    pub parked_removal: Option<(ProposalId, ChangeOp, Instant)>,
-    /// The removal of a member that this leader may not know enough for yet, and when it is refused.
-    pub doubted_removal: Option<(ProposalId, NodeId, Instant)>,
+    /// This leader's own removal, to be forwarded to the next leader, and its deadline.
+    pub own_removal: Option<(ProposalId, ChangeOp, Instant)>,
+    /// A removal that waits for enough voters to respond to this leader, and its deadline.
+    pub deferred_removal: Option<(ProposalId, NodeId, Instant)>,
     /// Clients that wait until another member leads.
-    pub moves: Vec<Move>,
+    pub leader_transfers: Vec<LeaderTransfer>,
 
-    /// States on their way to others and from them.
+    /// Snapshots being sent, by follower.
     pub outgoing: BTreeMap<NodeId, Outgoing>,
     pub incoming: Option<Incoming>,
-    pub moving_in: Option<MovingIn>,
-    pub transfers: u64,
-    /// Followers that were sent the whole state: its position, and how long to keep the log for them.
-    pub installing: BTreeMap<NodeId, (LogIndex, Instant)>,
+    pub pending_install: Option<PendingInstall>,
+    pub last_snapshot_id: u64,
+    /// Followers that were sent a snapshot: its index, and until when the log is retained for them.
+    pub catching_up: BTreeMap<NodeId, (LogIndex, Instant)>,
 }
 
-/// What the group's entries are applied to, and what goes with it: leases' time, watches, hashes.
-pub(crate) struct Machine {
+/// The coordination group's applied state, and what derives from it: lease expiry, watches and reads.
+pub(crate) struct StateMachine {
     pub engine: Arc<dyn Engine>,
     pub kv: Kv,
     pub auth: Auth,
-    /// Somebody may do something else than before: the executor is to hear of it.
+    /// Users or roles have changed, and the executor has not been notified yet.
     pub auth_changed: bool,
     pub applied: Applied,
     /// Applied in memory, not yet in the engine; longer than a turn only while the engine is full.
     pub batch: WriteBatch,
     pub position_moved: bool,
     pub engine_retry: Option<Instant>,
-    /// The engine, or a note in the log, must be durable before anything more leaves this node.
+    /// The engine, or a commit record in the WAL, must be durable before any more output leaves.
     pub persist_now: bool,
-    /// Engine made durable: the ticket and what was applied when it was asked for.
+    /// The engine sync in flight: its ticket, and the applied index when it was requested.
     pub persisting: Option<(u64, LogIndex)>,
     pub persist_tickets: u64,
     /// That ticket is for a mark of the log that all groups share.
     pub is_marking: bool,
 
     pub lease_clock: LeaseClock,
-    /// The term in which this node counts leases: it leads and has applied an entry of that term.
+    /// The term in which this node expires leases: it leads and has applied an entry of that term.
     pub leading: Option<Term>,
     pub hub: WatchHub,
-    pub hashes: VecDeque<Hashing>,
+    pub hashes: VecDeque<PendingHash>,
     pub ranges: Ranges,
 }
 
 impl Node {
-    /// A node at the start of its life; a lone voter campaigns at once.
+    /// A sole voter campaigns immediately.
     #[must_use]
     pub(crate) fn new(parts: NodeParts, groups: PartitionHost, now: Instant) -> Self {
         let NodeParts { config, start_number, mut core, engine, kv, auth, applied, log_start } =
@@ -216,16 +203,16 @@ impl Node {
             core.campaign();
         }
         let last_index = core.status().last_index;
-        // Nobody talks to a removed member any more, so it must remember by itself. A member that joins
-        // has applied nothing yet.
+        // Peers no longer contact a removed member, so it must detect the removal from its own state. A
+        // joining member has applied nothing yet.
         let removed = applied.position.index.0 > 0
             && !applied.members.contains_key(&config.node)
             && !applied.membership.contains(config.node);
         let seed = config.seed ^ u64::from(start_number).rotate_left(32);
-        let host = Host {
+        let io = IoState {
             rng: fastrand::Rng::with_seed(seed),
-            latest: now,
-            heard: BTreeMap::new(),
+            now,
+            last_contact: BTreeMap::new(),
             connected: BTreeMap::new(),
             next_tick: now + config.timing.tick,
             next_publication: now,
@@ -235,42 +222,42 @@ impl Node {
             log_stuck: false,
             disk_full: false,
             next_disk_report: None,
-            room_bytes: None,
+            free_bytes: None,
             quota_alarm: false,
-            yielding: Yielding::default(),
+            full_disk_transfer: FullDiskTransfer::default(),
             send: Vec::new(),
             replies: Vec::new(),
-            readings: Vec::new(),
+            deferred_reads: Vec::new(),
             deliveries: Vec::new(),
             stopped: removed.then_some(StopReason::Removed),
             stop_reported: false,
         };
-        let replica = Replica {
+        let consensus = ConsensusState {
             core,
             view: View { term: Term(0), leader: NodeId::NONE, role: Role::Follower },
             proposals: Proposals::new(config.node, start_number),
             duplicates: Duplicates::default(),
             barrier: Barrier::new(config.node, start_number),
-            questions: Questions::new(start_number),
+            lease_queries: LeaseQueries::new(start_number),
             log_start,
             marks: Marks::default(),
-            forgotten: None,
-            behind_itself: Some(last_index).filter(|last| *last > applied.position.index),
+            pending_truncation: None,
+            replay_until: Some(last_index).filter(|last| *last > applied.position.index),
             members_changed: true,
             members_changed_at: LogIndex(0),
-            noted: LogIndex(0),
-            note: None,
+            logged_change_at: LogIndex(0),
+            held: None,
             change_in_progress: None,
-            parked_removal: None,
-            doubted_removal: None,
-            moves: Vec::new(),
+            own_removal: None,
+            deferred_removal: None,
+            leader_transfers: Vec::new(),
             outgoing: BTreeMap::new(),
             incoming: None,
-            moving_in: None,
-            transfers: u64::from(start_number) << 32,
-            installing: BTreeMap::new(),
+            pending_install: None,
+            last_snapshot_id: u64::from(start_number) << 32,
+            catching_up: BTreeMap::new(),
         };
-        let machine = Machine {
+        let state = StateMachine {
             hub: WatchHub::new(kv.revision(), config.rules.progress_interval),
             engine,
             kv,
@@ -290,23 +277,23 @@ impl Node {
             ranges: Ranges::default(),
         };
         let (identities, rewritten) = (Identities::default(), BTreeMap::new());
-        Node { config, host, replica, machine, identities, rewritten, groups }
+        Node { config, io, consensus, state, identities, rewritten, groups }
     }
 
     /// A frame from a peer, whose identity the connection has established.
     pub fn on_frame(&mut self, now: Instant, from: NodeId, frame: Bytes) -> Result<(), FrameError> {
-        if self.host.stopped.is_some() {
+        if self.io.stopped.is_some() {
             return Ok(());
         }
-        self.host.latest = now;
+        self.io.now = now;
         if frame.first() == Some(&HOST_FRAME_TAG) {
             if let Err(reason) = self.groups.on_frame(now, from, frame)? {
                 self.stop(reason);
             }
             return Ok(());
         }
-        self.host.heard.insert(from, now);
-        if self.is_moving_in() {
+        self.io.last_contact.insert(from, now);
+        if self.is_installing() {
             return Ok(());
         }
         match Frame::decode(frame)? {
@@ -316,8 +303,8 @@ impl Node {
                 self.on_disk_report(from, &items);
                 self.on_refused(items);
             }
-            Frame::AskLease { question, ask } => self.on_lease_asked(now, from, question, ask),
-            Frame::AnswerLease { question, answer } => self.on_lease_answered(question, answer),
+            Frame::LeaseRequest { query, op } => self.on_lease_request(now, from, query, op),
+            Frame::LeaseResponse { query, answer } => self.on_lease_response(query, answer),
             Frame::SnapshotChunk { transfer, sequence, body } => {
                 self.on_snapshot_chunk(from, transfer, sequence, body);
             }
@@ -332,109 +319,107 @@ impl Node {
         Ok(())
     }
 
-    /// A watch stream asks.
+    /// Handles a request of a watch stream.
     pub fn on_watch(&mut self, now: Instant, request: WatchRequest) {
         let header = self.header();
-        let allowed = self.may_watch(&request);
-        let out = &mut self.host.deliveries;
+        let allowed = self.authorize_watch(&request);
+        let out = &mut self.io.deliveries;
         match allowed {
-            Ok(()) => self.machine.hub.on_request(now, header, request, out),
-            Err(refusal) => self.machine.hub.refuse(header, &request, refusal, out),
+            Ok(()) => self.state.hub.on_request(now, header, request, out),
+            Err(refusal) => self.state.hub.refuse(header, &request, refusal, out),
         }
     }
 
     /// The log batch of this number, and all before it, are durable.
     pub fn on_log_durable(&mut self, number: u64) {
-        while let Some(&(ours, core_number, _)) = self.host.writes.front() {
+        while let Some(&(ours, core_number, _)) = self.io.writes.front() {
             if ours > number {
                 break;
             }
-            self.host.writes.pop_front();
-            self.replica.core.on_persisted(core_number);
+            self.io.writes.pop_front();
+            self.consensus.core.on_persisted(core_number);
         }
-        self.on_note_durable(number);
+        self.on_commit_record_durable(number);
         self.groups.on_log_durable(number);
     }
 
     /// The disk has filled up (writes are refused from now on) or has room again.
     pub fn on_disk_full(&mut self, full: bool) {
-        self.host.disk_full = full;
+        self.io.disk_full = full;
         self.groups.is_full = full;
     }
 
-    /// The log's files have this size now: the executor owns them, the node only tells it on.
+    /// Reports the size of the WAL's files, which the executor owns, for [`Node::status`].
     pub fn on_log_bytes(&mut self, bytes: u64) {
-        self.host.log_bytes = bytes;
+        self.io.log_bytes = bytes;
     }
 
-    /// All peers that there is a connection to, and since when. It matters to those who change members, so it
-    /// is told before their requests.
+    /// Reports the connected peers, and since when. Call it before submitting a membership change.
     pub fn on_connections(&mut self, connected: BTreeMap<NodeId, Instant>) {
-        self.host.connected = connected;
+        self.io.connected = connected;
     }
 
     /// The connection to a peer broke, or frames to it were dropped.
     pub fn on_peer_unreachable(&mut self, peer: NodeId) {
-        self.replica.core.report_unreachable(peer);
+        self.consensus.core.report_unreachable(peer);
         self.groups.on_peer_unreachable(peer);
     }
 
-    /// Does everything there is to do now; the executor does what `effects` says and calls again until
-    /// there is nothing left.
+    /// Does all pending work. The executor carries out `effects`, and calls again until they are empty.
     pub fn turn(&mut self, now: Instant, effects: &mut Effects) {
         let earlier_batches = effects.log.len();
-        if self.host.stopped.is_none() && self.is_moving_in() {
-            self.host.latest = now;
-            self.go_on_moving_in(now);
+        if self.io.stopped.is_none() && self.is_installing() {
+            self.io.now = now;
+            self.retry_install(now);
             self.answer_overdue(now);
         }
-        if self.host.stopped.is_none() && !self.is_moving_in() {
+        if self.io.stopped.is_none() && !self.is_installing() {
             self.run(now, effects);
-            self.show_members_late(now, effects);
+            self.hold_until_membership_durable(now, effects);
         }
         if self.groups.is_in_use {
             self.turn_groups(now, effects, earlier_batches);
         }
-        if let Some(reason) = self.host.stopped.clone()
-            && !self.host.stop_reported
+        if let Some(reason) = self.io.stopped.clone()
+            && !self.io.stop_reported
         {
-            if reason != StopReason::Removed && self.machine.persist_now {
-                self.show_nothing();
+            if reason != StopReason::Removed && self.state.persist_now {
+                self.discard_held();
             }
-            self.host.stop_reported = true;
-            self.refuse_everything();
+            self.io.stop_reported = true;
+            self.fail_pending_requests();
             effects.stopped = Some(reason);
         }
-        effects.send.append(&mut self.host.send);
-        effects.replies.append(&mut self.host.replies);
-        for reading in &self.host.readings {
-            self.identities.forget(reading.token);
+        effects.send.append(&mut self.io.send);
+        effects.replies.append(&mut self.io.replies);
+        for read in &self.io.deferred_reads {
+            self.identities.remove(read.token);
         }
-        effects.readings.append(&mut self.host.readings);
-        effects.watch.append(&mut self.host.deliveries);
-        effects.members_changed |= std::mem::take(&mut self.replica.members_changed);
-        effects.auth_changed |= std::mem::take(&mut self.machine.auth_changed);
+        effects.deferred_reads.append(&mut self.io.deferred_reads);
+        effects.watch.append(&mut self.io.deliveries);
+        effects.members_changed |= std::mem::take(&mut self.consensus.members_changed);
+        effects.auth_changed |= std::mem::take(&mut self.state.auth_changed);
     }
 
     /// When the node wants its next turn, if nothing happens before.
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
-        if let Some(next_try) = self.next_move_in() {
-            return next_try;
+        if let Some(retry_at) = self.next_install_retry() {
+            return retry_at;
         }
-        let mut next = self.host.next_tick;
-        let scrubs = self.machine.kv.needs_scrub() && self.machine.engine_retry.is_none();
-        let reads = self.machine.ranges.is_busy() || !self.machine.hashes.is_empty();
-        if self.machine.hub.is_busy() || scrubs || reads || self.groups.is_busy() {
+        let mut next = self.io.next_tick;
+        let scrubs = self.state.kv.needs_scrub() && self.state.engine_retry.is_none();
+        let reads = self.state.ranges.is_busy() || !self.state.hashes.is_empty();
+        if self.state.hub.is_busy() || scrubs || reads || self.groups.is_busy() {
             return Instant::ZERO;
         }
         let others = [
-            self.machine
+            self.state
                 .lease_clock
                 .next_deadline()
-                .filter(|_| self.machine.leading.is_some() && !self.host.log_stuck),
-            self.replica.barrier.next_deadline(),
-            self.machine.engine_retry,
+                .filter(|_| self.state.leading.is_some() && !self.io.log_stuck),
+            self.consensus.barrier.next_deadline(),
+            self.state.engine_retry,
             self.groups.next_deadline(),
         ];
         for deadline in others.into_iter().flatten() {
@@ -446,50 +431,49 @@ impl Node {
     /// All members, by id.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        self.machine.applied.members.values().cloned().collect()
+        self.state.applied.members.values().cloned().collect()
     }
 
-    /// The header an answer made now carries.
+    /// The current response header.
     #[must_use]
     pub fn header(&self) -> Header {
         Header {
             cluster: self.config.cluster,
             member: self.config.node,
-            revision: self.machine.kv.revision(),
-            term: self.replica.view.term,
+            revision: self.state.kv.revision(),
+            term: self.consensus.view.term,
         }
     }
 
-    /// Whether the cluster has a leader, as far as can be told from here. One that has lost its majority
-    /// stops leading by itself, and voters look for another when theirs is silent; a learner does not, so
-    /// its leader counts only while it is heard.
+    /// Whether this node knows of a leader. A leader without a majority steps down, and voters campaign
+    /// when their leader is silent. A learner does not, so its leader counts only while it is alive.
     #[must_use]
     pub fn has_leader(&self) -> bool {
-        let View { leader, .. } = self.replica.view;
-        let votes = || !self.machine.applied.membership.learners.contains(&self.config.node);
-        leader != NodeId::NONE && !self.is_moving_in() && (votes() || self.is_alive(leader))
+        let View { leader, .. } = self.consensus.view;
+        let votes = || !self.state.applied.membership.learners.contains(&self.config.node);
+        leader != NodeId::NONE && !self.is_installing() && (votes() || self.is_alive(leader))
     }
 
-    /// What this node knows of itself.
+    /// This node's local status.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
-        let status = self.replica.core.status();
-        let state_bytes = self.machine.engine.disk_bytes();
-        let (stored_bytes, quota) = (self.machine.kv.stored_bytes(), self.config.rules.quota_bytes);
+        let status = self.consensus.core.status();
+        let state_bytes = self.state.engine.disk_bytes();
+        let (stored_bytes, quota) = (self.state.kv.stored_bytes(), self.config.rules.quota_bytes);
         NodeStatus {
             leader: status.leader,
             term: status.term,
             commit_index: status.commit_index,
-            applied_index: self.machine.applied.position.index,
-            is_learner: self.machine.applied.membership.learners.contains(&self.config.node),
-            disk_bytes: state_bytes + self.host.log_bytes,
+            applied_index: self.state.applied.position.index,
+            is_learner: self.state.applied.membership.learners.contains(&self.config.node),
+            disk_bytes: state_bytes + self.io.log_bytes,
             state_bytes,
             stored_bytes,
             quota_bytes: quota
-                .unwrap_or(stored_bytes.saturating_add(self.host.room_bytes.unwrap_or(0))),
-            quota_alarm: self.host.quota_alarm,
-            key_count: self.machine.kv.key_count() as u64,
-            compact_revision: self.machine.kv.compacted_revision(),
+                .unwrap_or(stored_bytes.saturating_add(self.io.free_bytes.unwrap_or(0))),
+            quota_alarm: self.io.quota_alarm,
+            key_count: self.state.kv.key_count() as u64,
+            compact_revision: self.state.kv.compacted_revision(),
             disk_full: self.is_full(),
         }
     }
@@ -497,43 +481,39 @@ impl Node {
     /// The state, for checks and metrics.
     #[must_use]
     pub fn kv(&self) -> &Kv {
-        &self.machine.kv
+        &self.state.kv
     }
 
     /// The users and roles, as far as this node knows.
     #[must_use]
     pub fn auth(&self) -> &Auth {
-        &self.machine.auth
+        &self.state.auth
     }
 
-    /// Asserts what must always hold.
+    /// Asserts the node's invariants.
     pub fn check(&self) {
-        self.replica.core.check();
+        self.consensus.core.check();
         self.groups.check();
-        let status = self.replica.core.status();
+        let status = self.consensus.core.status();
+        assert!(self.state.applied.position.index <= status.commit_index, "applied beyond commit");
         assert!(
-            self.machine.applied.position.index <= status.commit_index,
-            "applied beyond commit"
-        );
-        assert!(
-            self.machine.applied.position.term <= status.term,
+            self.state.applied.position.term <= status.term,
             "applied an entry of a later term"
         );
     }
 
-    /// Since when the oldest write to the log that is not durable is under way.
+    /// The start time of the oldest WAL write in flight.
     pub(crate) fn oldest_write(&self) -> Option<Instant> {
-        self.host.writes.front().map(|(_, _, since)| *since)
+        self.io.writes.front().map(|(_, _, since)| *since)
     }
 
-    /// Of the next batch to the log.
     pub(crate) fn next_log_number(&mut self) -> u64 {
-        self.host.log_numbers += 1;
-        self.host.log_numbers
+        self.io.log_numbers += 1;
+        self.io.log_numbers
     }
 
     pub(crate) fn stop(&mut self, reason: StopReason) {
-        self.host.stopped.get_or_insert(reason);
+        self.io.stopped.get_or_insert(reason);
     }
 
     pub(crate) fn stop_on(&mut self, error: EngineError) {
@@ -541,7 +521,7 @@ impl Node {
     }
 
     pub(crate) fn step(&mut self, from: NodeId, body: Bytes) -> Result<(), FrameError> {
-        match self.replica.core.step(from, body) {
+        match self.consensus.core.step(from, body) {
             Ok(()) => Ok(()),
             Err(error @ StepError::LogLost { .. }) => {
                 self.stop(StopReason::LogLost(error.to_string()));
@@ -552,31 +532,31 @@ impl Node {
     }
 
     pub(crate) fn send_frame(&mut self, to: NodeId, frame: &Frame) {
-        self.host.send.push((to, frame.encode()));
+        self.io.send.push((to, frame.encode()));
     }
 
     pub(crate) fn reply(&mut self, token: RequestToken, mut reply: Reply) {
-        self.identities.forget(token);
+        self.identities.remove(token);
         if let Some(original) = self.rewritten.remove(&token)
             && let Ok((_, Response::Write(result))) = &mut reply
         {
             reserved::merge_results(&original, result);
         }
-        self.host.replies.push((token, reply));
+        self.io.replies.push((token, reply));
     }
 
-    fn refuse_everything(&mut self) {
+    fn fail_pending_requests(&mut self) {
         let end_of_time = Instant::from_nanos(u64::MAX);
-        let tokens = self.replica.proposals.take_all().into_iter();
-        let tokens = tokens.chain(self.replica.questions.take_all());
+        let tokens = self.consensus.proposals.take_all().into_iter();
+        let tokens = tokens.chain(self.consensus.lease_queries.take_all());
         let tokens = tokens.chain(self.take_overdue_hashes(end_of_time));
         let tokens = tokens.chain(self.take_overdue_ranges(end_of_time));
-        let tokens = tokens.chain(self.take_noted());
-        let tokens = tokens.chain(self.replica.moves.drain(..).map(|m| m.token));
+        let tokens = tokens.chain(self.take_held_tokens());
+        let tokens = tokens.chain(self.consensus.leader_transfers.drain(..).map(|m| m.token));
         for token in tokens.collect::<Vec<_>>() {
             self.reply(token, Err(RequestError::Stopped));
         }
-        for read in self.replica.barrier.take_overdue(end_of_time) {
+        for read in self.consensus.barrier.take_overdue(end_of_time) {
             if let Some(token) = read.token() {
                 self.reply(token, Err(RequestError::Stopped));
             }

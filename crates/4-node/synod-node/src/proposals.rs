@@ -1,9 +1,8 @@
-//! Writes under way: queued until there is a leader, then proposed or forwarded, then waited for until
-//! their entry is applied here.
+//! Pending writes. Each is queued until there is a leader, proposed or forwarded, and answered when its
+//! entry is applied here.
 //!
-//! A write that was never sent anywhere did not happen (`NoLeader`). One that was sent and whose
-//! leader is gone may have happened (`LeaderChanged`), as may one without an answer (`TimedOut`). None
-//! is ever sent twice.
+//! A write that was never sent did not happen (`NoLeader`). One that was sent may have happened if its
+//! leader is gone (`LeaderChanged`) or does not respond (`TimedOut`). No write is sent twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +29,7 @@ const FORWARD_FRAME_BYTES: usize = MAX_ENTRY_BYTES;
 struct Waiter {
     token: RequestToken,
     deadline: Instant,
-    /// It is about the leader's own removal, which the next leader takes over.
+    /// Set for the leader's own removal, which the next leader proposes.
     outlives_leader: bool,
 }
 
@@ -48,7 +47,6 @@ pub struct Proposals {
 }
 
 impl Proposals {
-    /// None yet.
     #[must_use]
     pub fn new(node: NodeId, start_number: u32) -> Self {
         Proposals {
@@ -78,19 +76,19 @@ impl Proposals {
         Ok(())
     }
 
-    /// The node's own, nobody waits for it.
+    /// Queues an item of the node itself, for which no client waits.
     pub fn push_own(&mut self, item: Bytes) {
         let id = self.next_id();
         self.queue.push(Queued { id, item, source: Source::Own, grants: None });
     }
 
-    /// A lease's time is over: its revoke.
+    /// Queues the revoke of an expired lease.
     pub fn push_expiry(&mut self, item: Bytes) {
         let id = self.next_id();
         self.queue.push(Queued { id, item, source: Source::Expiry, grants: None });
     }
 
-    /// A follower's, for this leader in this term.
+    /// Queues a follower's proposal, which is valid only for this leader and term.
     pub fn push_forwarded(
         &mut self,
         id: ProposalId,
@@ -125,7 +123,7 @@ impl Proposals {
         self.mark_sent(std::iter::once(id));
     }
 
-    /// The entry with this proposal was applied: who waits for it here.
+    /// Completes a proposal, and returns the local request that waits for it.
     pub fn finish(&mut self, id: ProposalId) -> Option<RequestToken> {
         if id.node != self.node || id.start_number != self.start_number {
             return None;
@@ -142,7 +140,6 @@ impl Proposals {
             .collect()
     }
 
-    /// Writes whose time is over.
     pub fn take_overdue(&mut self, now: Instant) -> Vec<(RequestToken, RequestError)> {
         let mut overdue = Vec::new();
         let mut unsent = BTreeSet::new();
@@ -164,7 +161,7 @@ impl Proposals {
         overdue
     }
 
-    /// Everybody who waits; the node stops.
+    /// Removes all proposals when the node stops.
     pub fn take_all(&mut self) -> Vec<RequestToken> {
         self.queue = Queue::default();
         std::mem::take(&mut self.waiting).into_values().map(|waiter| waiter.token).collect()
@@ -179,7 +176,7 @@ impl Proposals {
         ProposalId { node: self.node, start_number: self.start_number, counter: self.counter }
     }
 
-    /// Expiries are not counted: they overtake.
+    /// Skips expiries, because they overtake proposals with lower counters.
     fn mark_queued_sent(&mut self, taken: &[Queued]) {
         self.mark_sent(taken.iter().filter(|q| q.source != Source::Expiry).map(|q| q.id));
     }
@@ -196,15 +193,15 @@ impl Proposals {
 impl Node {
     /// Proposes or forwards what is queued.
     pub(crate) fn propose(&mut self, _now: Instant) {
-        if self.replica.proposals.queue.is_empty() {
+        if self.consensus.proposals.queue.is_empty() {
             return;
         }
-        if self.replica.view.role == Role::Leader {
+        if self.consensus.view.role == Role::Leader {
             self.propose_here();
-        } else if self.replica.view.leader != NodeId::NONE
-            && self.replica.view.leader != self.config.node
+        } else if self.consensus.view.leader != NodeId::NONE
+            && self.consensus.view.leader != self.config.node
         {
-            self.forward_to(self.replica.view.leader);
+            self.forward_to(self.consensus.view.leader);
         }
     }
 
@@ -215,25 +212,25 @@ impl Node {
         term: Term,
         items: Vec<(ProposalId, Bytes)>,
     ) {
-        if self.replica.view.role != Role::Leader || term != self.replica.view.term {
+        if self.consensus.view.role != Role::Leader || term != self.consensus.view.term {
             return;
         }
         let mut refused = Vec::new();
         for (id, bytes) in items {
             // What does not decode must never become an entry: every replica would stop on it.
             let Ok(item) = Item::decode(bytes.clone()) else { continue };
-            if !self.replica.duplicates.first_time(id) {
+            if !self.consensus.duplicates.first_time(id) {
                 continue;
             }
             let taken = match item {
                 Item::Change(ChangeOp::Remove(node)) if node == from => {
-                    self.on_asked_to_go(id, node);
+                    self.on_self_removal_request(id, node);
                     continue;
                 }
                 Item::Change(op) => self.propose_change(id, op),
                 // An older follower checks no limits, and the entry could crash it. The protocol
                 // has no rejection for this, so its client gets a timeout.
-                Item::Auth(_, command) if !self.machine.auth.is_within_limits(&command) => continue,
+                Item::Auth(_, command) if !self.state.auth.is_within_limits(&command) => continue,
                 Item::PeerUrls { member, peer_urls }
                     if self.check_urls_fit(&peer_urls, member).is_err() =>
                 {
@@ -245,9 +242,9 @@ impl Node {
                     Err(RequestError::DiskFull)
                 }
                 Item::Kv(command) | Item::KvBy(_, command) => {
-                    self.replica.proposals.push_forwarded(id, bytes, granted_lease(&command))
+                    self.consensus.proposals.push_forwarded(id, bytes, granted_lease(&command))
                 }
-                _ => self.replica.proposals.push_forwarded(id, bytes, None),
+                _ => self.consensus.proposals.push_forwarded(id, bytes, None),
             };
             if let Err(error) = taken {
                 refused.push((id, error));
@@ -261,39 +258,39 @@ impl Node {
     /// The leader did not take these proposals of this node, and never will.
     pub(crate) fn on_refused(&mut self, items: Vec<(ProposalId, RequestError)>) {
         for (id, error) in items {
-            if let Some(token) = self.replica.proposals.finish(id) {
+            if let Some(token) = self.consensus.proposals.finish(id) {
                 self.reply(token, Err(error));
             }
         }
     }
 
     fn propose_here(&mut self) {
-        // The rest stays as it is: what is made into payloads is proposed.
-        let taken = self.replica.proposals.queue.take_front(self.replica.core.proposal_room());
+        // Take only as much as the core accepts, so that nothing is packed in vain.
+        let taken = self.consensus.proposals.queue.take_front(self.consensus.core.proposal_room());
         if taken.is_empty() {
             return;
         }
         let items: Vec<_> = taken.iter().map(|q| (q.id, q.item.clone())).collect();
-        match self.replica.core.propose(item::pack(&items)) {
+        match self.consensus.core.propose(item::pack(&items)) {
             Ok(()) => {
-                self.replica.proposals.mark_queued_sent(&taken);
+                self.consensus.proposals.mark_queued_sent(&taken);
                 for queued in taken {
                     if let Some(lease) = queued.grants {
-                        self.machine.lease_clock.hold(lease, queued.id);
+                        self.state.lease_clock.hold(lease, queued.id);
                     }
                 }
             }
-            // They were appended nowhere: another turn, another leader, or their deadline.
+            // Nothing was appended. The items wait for a later turn or leader, until their deadline.
             Err(
                 ProposeError::Overloaded | ProposeError::Transferring | ProposeError::NotLeader,
-            ) => self.replica.proposals.queue.put_back(taken),
+            ) => self.consensus.proposals.queue.put_back(taken),
         }
     }
 
     fn forward_to(&mut self, leader: NodeId) {
-        let term = self.replica.view.term;
-        let taken = self.replica.proposals.queue.take_front(usize::MAX);
-        self.replica.proposals.mark_queued_sent(&taken);
+        let term = self.consensus.view.term;
+        let taken = self.consensus.proposals.queue.take_front(usize::MAX);
+        self.consensus.proposals.mark_queued_sent(&taken);
         let mut items = Vec::new();
         let mut bytes = 0;
         for queued in taken {
@@ -310,7 +307,7 @@ impl Node {
 
     /// Sends proposals to the leader of `term`.
     pub(crate) fn forward(&mut self, leader: NodeId, term: Term, items: Vec<(ProposalId, Bytes)>) {
-        self.replica.proposals.mark_sent(items.iter().map(|(id, _)| *id));
+        self.consensus.proposals.mark_sent(items.iter().map(|(id, _)| *id));
         self.send_frame(leader, &Frame::Propose { term, items });
     }
 }

@@ -1,8 +1,7 @@
-//! Items on their way into an entry of the leader's log: in order, and what they are besides bytes.
+//! The queue of items that wait to be proposed or forwarded.
 //!
-//! Expiries of leases go first. What is queued here was not proposed yet, so the lease whose time is over
-//! is an older one than any that a queued grant would make; behind such a grant the revoke would hit
-//! the new one.
+//! Lease expiries go first. An expired lease is older than any lease that a queued grant would create,
+//! and a revoke behind such a grant would hit the new lease.
 
 use std::collections::VecDeque;
 
@@ -20,14 +19,11 @@ pub enum Source {
     Expiry,
 }
 
-/// One item.
 #[derive(Debug)]
 pub struct Queued {
-    /// Its proposal.
     pub id: ProposalId,
     /// Its encoding (`item.rs`).
     pub item: Bytes,
-    /// Whose it is.
     pub source: Source,
     /// The lease that it grants, if it is a grant.
     pub grants: Option<LeaseId>,
@@ -37,7 +33,7 @@ pub struct Queued {
 #[derive(Debug, Default)]
 pub struct Queue {
     items: VecDeque<Queued>,
-    /// Of all items' encodings.
+    /// The total size of the encoded items.
     bytes: usize,
 }
 
@@ -51,7 +47,7 @@ impl Queue {
         }
     }
 
-    /// Takes from the front what fits into payloads of so many bytes together.
+    /// Takes as many items from the front as fit into `room` bytes of payload.
     pub fn take_front(&mut self, mut room: usize) -> Vec<Queued> {
         let mut taken = Vec::new();
         while let Some(first) = self.items.front() {
@@ -66,7 +62,7 @@ impl Queue {
         taken
     }
 
-    /// What was taken from the front and could not be proposed goes there again.
+    /// Returns items that could not be proposed to the front, in their original order.
     pub fn put_back(&mut self, taken: Vec<Queued>) {
         for queued in taken.into_iter().rev() {
             self.bytes += queued.item.len();
@@ -74,23 +70,19 @@ impl Queue {
         }
     }
 
-    /// Drops what `keep` does not want.
     pub fn retain(&mut self, keep: impl FnMut(&Queued) -> bool) {
         self.items.retain(keep);
         self.bytes = self.items.iter().map(|queued| queued.item.len()).sum();
     }
 
-    /// How many bytes the items have.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.items.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.items.is_empty()
     }

@@ -1,10 +1,9 @@
-//! Ranges: small ones are answered at once, large ones in steps, one a turn, so that they hold up nothing
-//! else. Values of large ones are read on other threads ([`Reading`]), and those for a reader that takes
-//! parts only when it takes them.
+//! Range requests. Small ones are answered immediately. Large ones are scanned in bounded steps, so that
+//! they block nothing else. Their values are read on other threads ([`DeferredRead`]), and on demand if
+//! the client reads in parts.
 //!
-//! What a range reads is of the revision at which it began, and so is its header: a client that watches
-//! from there on misses nothing. A compaction leaves that history in place until the range has ended,
-//! or its reader has not asked for too long.
+//! A range and its header have the revision at which it began, so a client that watches from there misses
+//! nothing. Compaction retains that history until the range ends or its reader times out.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -17,65 +16,63 @@ use synod_state::kv::{
 };
 use synod_storage::engine::EngineError;
 
-use crate::effects::Reading;
+use crate::effects::DeferredRead;
 use crate::node::Node;
 use crate::request::{Header, Reply, RequestError, RequestToken, Response};
 
 /// Large ranges that may be under way; one more is refused.
 const MAX_LARGE_RANGES: usize = 1024;
 
-/// Work on ranges in one turn, in keys that are gone through: one or two milliseconds. What is left waits
-/// for the next turn.
+/// The scan budget of a turn, in visited keys: one or two milliseconds.
 const WORK_PER_TURN: u64 = 8192;
 
-/// Reading a value takes so many times as long as going by.
+/// The cost of reading a value, in visited keys.
 const WORK_PER_VALUE: u64 = 16;
 
-/// A range may take so much longer than other requests: it may go through many millions of keys.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Added to the request timeout, because a range can scan many millions of keys.
+const EXTRA_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Who has not asked for the next part for so long loses it, if it has been compacted.
-const READER_PATIENCE: Duration = Duration::from_secs(60);
+/// A reader that requests no part for this long no longer holds back compaction.
+const READER_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// So long a reader that asks again and again, but slowly, can keep compacted history in place.
-const LONGEST_HOLD: Duration = Duration::from_secs(600);
+/// How long even an active reader can retain compacted history.
+const MAX_HOLD: Duration = Duration::from_secs(600);
 
-/// What the state says to a read.
 type Outcome = Result<Result<RangeResult, Refusal>, EngineError>;
 
-/// A range whose keys are being gone through.
+/// A range whose keys are being scanned.
 #[derive(Debug)]
-struct Walking {
+struct Scan {
     token: RequestToken,
     deadline: Instant,
     header: Header,
     walk: RangeWalk,
-    /// Taken when it had to wait.
+    /// Acquired when the scan is first deferred.
     hold: Option<Arc<Hold>>,
 }
 
 /// All ranges that are under way.
 #[derive(Debug, Default)]
 pub(crate) struct Ranges {
-    walking: VecDeque<Walking>,
-    /// Done since the last turn.
+    scans: VecDeque<Scan>,
+    /// The part of `WORK_PER_TURN` that is spent.
     work: u64,
     held: Vec<Held>,
 }
 
-/// History that somebody reads.
+/// A reader's hold on history.
 #[derive(Debug)]
 struct Held {
     hold: Weak<Hold>,
-    /// Unless its reader asks before.
+    /// The idle deadline, extended by each request.
     until: Instant,
-    /// Even if it does.
+    /// Never extended.
     at_most_until: Instant,
 }
 
 impl Held {
     fn new(now: Instant, hold: &Arc<Hold>) -> Self {
-        let (until, at_most_until) = (now + READER_PATIENCE, now + LONGEST_HOLD);
+        let (until, at_most_until) = (now + READER_IDLE_TIMEOUT, now + MAX_HOLD);
         Held { hold: Arc::downgrade(hold), until, at_most_until }
     }
 }
@@ -83,7 +80,7 @@ impl Held {
 impl Ranges {
     /// Whether there is something to do at once.
     pub fn is_busy(&self) -> bool {
-        !self.walking.is_empty()
+        !self.scans.is_empty()
     }
 
     fn hold(&mut self, now: Instant, revision: Revision) -> Arc<Hold> {
@@ -92,7 +89,7 @@ impl Ranges {
         hold
     }
 
-    /// Its owner is still there. Refused if what it held has been given up, and is compacted.
+    /// Extends a hold. Fails if it has expired and its revision is compacted.
     fn renew(
         &mut self,
         now: Instant,
@@ -101,19 +98,19 @@ impl Ranges {
     ) -> Result<(), Refusal> {
         let held = self.held.iter_mut().find(|held| held.hold.as_ptr() == Arc::as_ptr(hold));
         match held {
-            Some(held) => held.until = now + READER_PATIENCE,
+            Some(held) => held.until = now + READER_IDLE_TIMEOUT,
             None if hold.revision < compacted => return Err(Refusal::Compacted { compacted }),
             None => self.held.push(Held::new(now, hold)),
         }
         Ok(())
     }
 
-    /// The state was replaced by that of another replica, which may have removed what was held here.
+    /// Drops all holds after a snapshot, whose sender may have compacted their history.
     pub fn on_store_replaced(&mut self) {
         self.held.clear();
     }
 
-    /// The lowest revision that is held. Forgets those whose owner has gone, or rests.
+    /// The lowest held revision. Removes the holds that were dropped or have expired.
     fn lowest_held(&mut self, now: Instant) -> Option<Revision> {
         self.held.retain(|held| {
             held.hold.strong_count() > 0 && now < held.until.min(held.at_most_until)
@@ -132,105 +129,116 @@ impl Node {
         in_parts: bool,
     ) {
         if request.range.is_single() {
-            let outcome = self.machine.kv.range(&request);
+            let outcome = self.state.kv.range(&request);
             return self.answer_range(token, self.header(), outcome);
         }
-        let walk = match self.machine.kv.start_range(request, in_parts) {
+        let walk = match self.state.kv.start_range(request, in_parts) {
             Ok(walk) => walk,
             Err(refusal) => return self.reply(token, Err(refusal.into())),
         };
-        let deadline = now + self.config.timing.request_timeout + PATIENCE;
-        let walking = Walking { token, deadline, header: self.header(), walk, hold: None };
-        if self.machine.ranges.work < WORK_PER_TURN {
-            self.go_through(now, walking);
+        let deadline = now + self.config.timing.request_timeout + EXTRA_TIMEOUT;
+        let scan = Scan { token, deadline, header: self.header(), walk, hold: None };
+        if self.state.ranges.work < WORK_PER_TURN {
+            self.step_scan(now, scan);
         } else {
-            self.put_off(now, walking);
+            self.defer_scan(now, scan);
         }
     }
 
     /// Reads the next keys of a large answer.
     pub(crate) fn read_part(&mut self, now: Instant, token: RequestToken, rest: RangeRest) {
-        let compacted = self.machine.kv.compacted_revision();
-        if let Err(refusal) = self.machine.ranges.renew(now, &rest.hold, compacted) {
+        let compacted = self.state.kv.compacted_revision();
+        if let Err(refusal) = self.state.ranges.renew(now, &rest.hold, compacted) {
             return self.reply(token, Err(refusal.into()));
         }
-        match self.machine.kv.next_part(rest, self.config.piece) {
+        match self.state.kv.next_part(rest, self.config.piece) {
             Ok((range, rest)) => {
                 let header = self.header();
-                self.host.readings.push(Reading { token, header, range, part: true, rest });
+                self.io.deferred_reads.push(DeferredRead {
+                    token,
+                    header,
+                    range,
+                    part: true,
+                    rest,
+                });
             }
             Err(error) => self.fail_range(token, error),
         }
     }
 
-    /// Goes on with those that wait, one after the other.
+    /// Advances the deferred scans round-robin, within the turn's budget.
     pub(crate) fn step_ranges(&mut self, now: Instant) {
-        self.machine.ranges.work = 0;
-        while self.machine.ranges.work < WORK_PER_TURN
-            && let Some(walking) = self.machine.ranges.walking.pop_front()
+        self.state.ranges.work = 0;
+        while self.state.ranges.work < WORK_PER_TURN
+            && let Some(scan) = self.state.ranges.scans.pop_front()
         {
-            self.go_through(now, walking);
+            self.step_scan(now, scan);
         }
     }
 
     /// Tells the state which history is still read.
-    pub(crate) fn keep_what_is_read(&mut self, now: Instant) {
-        let lowest = self.machine.ranges.lowest_held(now);
-        self.machine.kv.keep_history(lowest);
+    pub(crate) fn pin_read_history(&mut self, now: Instant) {
+        let lowest = self.state.ranges.lowest_held(now);
+        self.state.kv.keep_history(lowest);
     }
 
-    /// Those whose time is over.
     pub(crate) fn take_overdue_ranges(&mut self, now: Instant) -> Vec<RequestToken> {
-        let walking = &mut self.machine.ranges.walking;
-        let overdue = walking.iter().filter(|w| w.deadline <= now).map(|w| w.token).collect();
-        walking.retain(|w| w.deadline > now);
+        let scans = &mut self.state.ranges.scans;
+        let overdue = scans.iter().filter(|w| w.deadline <= now).map(|w| w.token).collect();
+        scans.retain(|w| w.deadline > now);
         overdue
     }
 
-    fn go_through(&mut self, now: Instant, mut walking: Walking) {
+    fn step_scan(&mut self, now: Instant, mut scan: Scan) {
         let piece = self.config.piece;
-        let compacted = self.machine.kv.compacted_revision();
-        if let Some(hold) = &walking.hold
-            && let Err(refusal) = self.machine.ranges.renew(now, hold, compacted)
+        let compacted = self.state.kv.compacted_revision();
+        if let Some(hold) = &scan.hold
+            && let Err(refusal) = self.state.ranges.renew(now, hold, compacted)
         {
-            return self.reply(walking.token, Err(refusal.into()));
+            return self.reply(scan.token, Err(refusal.into()));
         }
-        let visited_before = walking.walk.visited_keys();
-        let is_done = self.machine.kv.step_range(&mut walking.walk, piece);
-        self.machine.ranges.work += 1 + walking.walk.visited_keys() - visited_before;
+        let visited_before = scan.walk.visited_keys();
+        let is_done = self.state.kv.step_range(&mut scan.walk, piece);
+        self.state.ranges.work += 1 + scan.walk.visited_keys() - visited_before;
         if !is_done {
-            return self.put_off(now, walking);
+            return self.defer_scan(now, scan);
         }
-        let Walking { token, header, walk, hold, .. } = walking;
-        let ranges = &mut self.machine.ranges;
+        let Scan { token, header, walk, hold, .. } = scan;
+        let ranges = &mut self.state.ranges;
         let hold = |revision| hold.unwrap_or_else(|| ranges.hold(now, revision));
-        match self.machine.kv.finish_range(walk, piece, hold) {
+        match self.state.kv.finish_range(walk, piece, hold) {
             Ok(RangeAnswer::Here(result)) => {
-                self.machine.ranges.work += WORK_PER_VALUE * result.kvs.len() as u64;
+                self.state.ranges.work += WORK_PER_VALUE * result.kvs.len() as u64;
                 self.reply(token, Ok((header, Response::Range(result))));
             }
             Ok(RangeAnswer::InParts(large)) => {
                 self.reply(token, Ok((header, Response::LargeRange(large))));
             }
             Ok(RangeAnswer::Elsewhere(range)) => {
-                self.host.readings.push(Reading { token, header, range, part: false, rest: None });
+                self.io.deferred_reads.push(DeferredRead {
+                    token,
+                    header,
+                    range,
+                    part: false,
+                    rest: None,
+                });
             }
             Err(error) => self.fail_range(token, error),
         }
     }
 
-    fn put_off(&mut self, now: Instant, mut walking: Walking) {
-        let ranges = &mut self.machine.ranges;
-        // Those that have not begun wait like any other read.
-        let most = match walking.walk.visited_keys() {
+    fn defer_scan(&mut self, now: Instant, mut scan: Scan) {
+        let ranges = &mut self.state.ranges;
+        // Scans that have not started share the limit of other waiting reads.
+        let most = match scan.walk.visited_keys() {
             0 => MAX_WAITING_PROPOSALS,
             _ => MAX_LARGE_RANGES,
         };
-        if ranges.walking.len() >= most {
-            return self.reply(walking.token, Err(RequestError::Overloaded));
+        if ranges.scans.len() >= most {
+            return self.reply(scan.token, Err(RequestError::Overloaded));
         }
-        walking.hold.get_or_insert_with(|| ranges.hold(now, walking.walk.revision()));
-        ranges.walking.push_back(walking);
+        scan.hold.get_or_insert_with(|| ranges.hold(now, scan.walk.revision()));
+        ranges.scans.push_back(scan);
     }
 
     fn answer_range(&mut self, token: RequestToken, header: Header, outcome: Outcome) {

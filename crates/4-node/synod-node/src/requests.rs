@@ -1,7 +1,7 @@
-//! Clients' requests: what each one needs before it can be answered, and the answers.
+//! Routes client requests, and builds their replies.
 //!
-//! Writes become proposals; linearizable reads wait at the barrier; serializable reads are answered at
-//! once from what this node has applied; questions about leases go to the leader's clock.
+//! Writes become proposals. Linearizable reads wait at the read barrier. Serializable reads are answered
+//! immediately from the applied state. Lease renewals and TTL queries go to the leader.
 
 use bytes::Bytes;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
@@ -13,59 +13,51 @@ use synod_state::kv::{
     Command, Kv, RangeRequest, TxnRequest, validate, validate_ops_of, validate_range, validate_txn,
 };
 
-use crate::frame::{Frame, LeaseAnswer, LeaseAsk};
+use crate::frame::{Frame, LeaseAnswer, LeaseOp};
+use crate::lease_queries::LeaseQuery;
 use crate::node::Node;
 use crate::proposals::granted_lease;
-use crate::questions::LeaseQuestion;
 use crate::request::{LeaseTimeToLive, Request, RequestError, RequestToken, Response};
 use crate::reserved;
 
-/// Who wants to know about a lease.
+/// The origin of a lease query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LeaseAsker {
+pub enum LeaseRequester {
     /// A client of this node.
-    Here(LeaseQuestion),
+    Here(LeaseQuery),
     /// A client of another node.
     Peer {
-        /// Which node.
         node: NodeId,
-        /// Its number for the question.
-        question: u64,
+        /// That node's query number.
+        query: u64,
     },
 }
 
 /// What waits at the read barrier.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Read {
-    /// A range.
     Range(RequestToken, RangeRequest),
-    /// A range whose reader takes parts.
+    /// A range whose result is fetched in parts.
     RangeInParts(RequestToken, RangeRequest),
     /// A transaction that only reads.
     Txn(RequestToken, TxnRequest),
-    /// A change that somebody else than the node itself wants, and of whom it is not certain here whether it
-    /// may.
+    /// A client's change that must be authorized against current permissions before it is proposed.
     Change(RequestToken, Request),
-    /// Users and roles.
     Auth(RequestToken, AuthQuestion),
-    /// All leases.
     Leases(RequestToken),
-    /// The member table.
     Members(RequestToken),
-    /// A renewal of, or a look at, a lease; only a leader's barrier holds these.
+    /// A renewal or TTL query. Only a leader's barrier holds these.
     Lease {
-        /// Who asks.
-        asker: LeaseAsker,
-        /// What.
-        ask: LeaseAsk,
+        requester: LeaseRequester,
+        op: LeaseOp,
     },
     /// The leader's answer about a lease, for a client that also wants its keys: this node must have
     /// applied what the leader had.
-    LeaseKeys(LeaseQuestion, LeaseAnswer),
+    LeaseKeys(LeaseQuery, LeaseAnswer),
 }
 
 impl Read {
-    /// The client of this node that waits, if it is one.
+    /// The waiting request, unless it belongs to another node.
     #[must_use]
     pub fn token(&self) -> Option<RequestToken> {
         match self {
@@ -76,25 +68,25 @@ impl Read {
             | Read::Auth(token, _)
             | Read::Leases(token)
             | Read::Members(token)
-            | Read::Lease { asker: LeaseAsker::Here(LeaseQuestion { token, .. }), .. }
-            | Read::LeaseKeys(LeaseQuestion { token, .. }, _) => Some(*token),
-            Read::Lease { asker: LeaseAsker::Peer { .. }, .. } => None,
+            | Read::Lease { requester: LeaseRequester::Here(LeaseQuery { token, .. }), .. }
+            | Read::LeaseKeys(LeaseQuery { token, .. }, _) => Some(*token),
+            Read::Lease { requester: LeaseRequester::Peer { .. }, .. } => None,
         }
     }
 }
 
 impl Node {
-    /// The program that holds this node asks; exactly one reply with this token will come.
+    /// Submits a request as `Identity::Node`. Exactly one reply with this token follows.
     pub fn on_request(&mut self, now: Instant, token: RequestToken, request: Request) {
         self.on_request_by(now, Identity::Node, token, request);
     }
 
-    pub(crate) fn take(&mut self, now: Instant, token: RequestToken, request: Request) {
-        if self.host.stopped.is_some() {
+    pub(crate) fn admit_request(&mut self, now: Instant, token: RequestToken, request: Request) {
+        if self.io.stopped.is_some() {
             return self.reply(token, Err(RequestError::Stopped));
         }
-        if self.is_moving_in() && request != Request::Status {
-            // Others may have room, and lead.
+        if self.is_installing() && request != Request::Status {
+            // Another member may have space and be able to serve it.
             let is_write = matches!(request, Request::Write(_));
             let error = if is_write { RequestError::DiskFull } else { RequestError::NoLeader };
             return self.reply(token, Err(error));
@@ -111,7 +103,7 @@ impl Node {
         token: RequestToken,
         request: Request,
     ) -> Result<(), RequestError> {
-        self.may_ask(token, &request)?;
+        self.authorize_request(token, &request)?;
         match request {
             Request::Write(_)
             | Request::MemberAdd { .. }
@@ -119,16 +111,16 @@ impl Node {
             | Request::MemberUpdate { .. }
             | Request::MemberPromote { .. }
             | Request::MoveLeader { .. }
-                if self.is_doubtful(token, &request) =>
+                if self.needs_auth_barrier(token, &request) =>
             {
                 self.read(deadline, Read::Change(token, request), true)?;
             }
             Request::Write(command) => return self.write(deadline, token, command),
             Request::ChangeAuth(command) => return self.change_auth(deadline, token, command),
-            Request::AskAuth(question) => {
-                // Who asks for itself is about to ask this very node, which may have no leader.
-                let own = matches!(question, AuthQuestion::IsRoot | AuthQuestion::IsPermitted(_));
-                self.read(deadline, Read::Auth(token, question), !own)?;
+            Request::AskAuth(query) => {
+                // These checks precede a request to this same node, so they must work without a leader.
+                let own = matches!(query, AuthQuestion::IsRoot | AuthQuestion::IsPermitted(_));
+                self.read(deadline, Read::Auth(token, query), !own)?;
             }
             Request::Range { request, linearizable } => {
                 validate_range(&request)?;
@@ -138,7 +130,7 @@ impl Node {
                 validate_range(&request)?;
                 self.read(deadline, Read::RangeInParts(token, request), linearizable)?;
             }
-            Request::RangePart(rest) => self.read_part(self.host.latest, token, rest),
+            Request::RangePart(rest) => self.read_part(self.io.now, token, rest),
             Request::ReadTxn { request, linearizable } => {
                 validate_txn(&request)?;
                 self.read(deadline, Read::Txn(token, request), linearizable)?;
@@ -148,12 +140,12 @@ impl Node {
                 self.read(deadline, Read::Members(token), linearizable)?;
             }
             Request::LeaseKeepAlive { id } => {
-                self.ask_lease(deadline, token, LeaseAsk::KeepAlive(id), false)?;
+                self.query_lease(deadline, token, LeaseOp::KeepAlive(id), false)?;
             }
             Request::LeaseTimeToLive { id, keys } => {
-                self.ask_lease(deadline, token, LeaseAsk::Remaining(id), keys)?;
+                self.query_lease(deadline, token, LeaseOp::Remaining(id), keys)?;
             }
-            // Those of the node itself do not come here.
+            // The node's own calls are handled in `on_request_by`.
             Request::Groups { .. } => return Err(AuthRefusal::PermissionDenied.into()),
             Request::HashKv { revision } => return self.start_hash(deadline, token, revision),
             Request::Status => {
@@ -162,7 +154,7 @@ impl Node {
             }
             Request::DisarmQuota => {
                 let before = Response::Status(self.status());
-                self.host.quota_alarm = false;
+                self.io.quota_alarm = false;
                 self.reply(token, Ok((self.header(), before)));
             }
             Request::MemberAdd { .. }
@@ -194,8 +186,8 @@ impl Node {
             self.rewritten.insert(token, std::mem::replace(&mut command, rewritten));
         }
         if Kv::needs_room(&command) {
-            self.host.quota_alarm = self.is_over_quota();
-            if self.lacks_space() || self.host.quota_alarm {
+            self.io.quota_alarm = self.is_over_quota();
+            if self.lacks_space() || self.io.quota_alarm {
                 return Err(RequestError::DiskFull);
             }
         }
@@ -214,13 +206,13 @@ impl Node {
         if item.len() > self.config.rules.max_request_bytes {
             return Err(RequestError::TooLarge);
         }
-        self.replica.proposals.push(token, deadline, item, grants)
+        self.consensus.proposals.push(token, deadline, item, grants)
     }
 
     fn new_lease_id(&mut self) -> LeaseId {
         loop {
-            let id = LeaseId(self.host.rng.i64(1..i64::MAX));
-            if self.machine.kv.lease(id).is_none() {
+            let id = LeaseId(self.io.rng.i64(1..i64::MAX));
+            if self.state.kv.lease(id).is_none() {
                 return id;
             }
         }
@@ -232,66 +224,63 @@ impl Node {
         read: Read,
         linearizable: bool,
     ) -> Result<(), RequestError> {
-        // A restarted node that has not caught up with itself would show an older state than it did before.
-        if !linearizable && self.caught_up_with_itself() {
-            self.finish_read(self.host.latest, read);
+        // Until replay is complete, a restarted node would serve older state than it did before.
+        if !linearizable && self.is_replay_complete() {
+            self.finish_read(self.io.now, read);
         } else if self.has_room_for_reads() {
-            self.replica.barrier.push(deadline, read);
+            self.consensus.barrier.push(deadline, read);
         } else {
             return Err(RequestError::Overloaded);
         }
         Ok(())
     }
 
-    fn ask_lease(
+    fn query_lease(
         &mut self,
         deadline: Instant,
         token: RequestToken,
-        ask: LeaseAsk,
+        op: LeaseOp,
         keys: bool,
     ) -> Result<(), RequestError> {
-        if self.replica.questions.len() >= MAX_WAITING_PROPOSALS {
+        if self.consensus.lease_queries.len() >= MAX_WAITING_PROPOSALS {
             return Err(RequestError::Overloaded);
         }
-        self.replica.questions.push(LeaseQuestion { token, ask, keys, deadline });
+        self.consensus.lease_queries.push(LeaseQuery { token, op, keys, deadline });
         Ok(())
     }
 
     pub(crate) fn has_room_for_reads(&self) -> bool {
-        self.replica.barrier.waiting_count() < MAX_WAITING_PROPOSALS
+        self.consensus.barrier.waiting_count() < MAX_WAITING_PROPOSALS
     }
 
     /// Answers what has passed the barrier.
     pub(crate) fn finish_reads(&mut self, now: Instant) {
-        for read in self.replica.barrier.take_ready(self.machine.applied.position.index) {
-            // Whoever has passed a barrier here has seen everything that was ever answered.
-            self.replica.behind_itself = None;
+        for read in self.consensus.barrier.take_ready(self.state.applied.position.index) {
+            // After a barrier, the applied state includes everything that any reply has shown.
+            self.consensus.replay_until = None;
             self.finish_read(now, read);
         }
     }
 
     /// Whether everything that was applied before the last restart is applied again. The engine may have
-    /// lost batches that were not durable; their entries stand in the log, but which of those are
-    /// committed only the leader knows. Until then a serializable read waits for a barrier, so that
-    /// what one node shows never goes back.
-    fn caught_up_with_itself(&mut self) -> bool {
-        if self
-            .replica
-            .behind_itself
-            .is_some_and(|last| self.machine.applied.position.index >= last)
+    /// lost unsynced batches. Their entries are in the log, but only the leader knows which are
+    /// committed. Until then a serializable read waits for a barrier, so that one node's reads stay
+    /// monotonic.
+    fn is_replay_complete(&mut self) -> bool {
+        if self.consensus.replay_until.is_some_and(|last| self.state.applied.position.index >= last)
         {
-            self.replica.behind_itself = None;
+            self.consensus.replay_until = None;
         }
-        self.replica.behind_itself.is_none()
+        self.consensus.replay_until.is_none()
     }
 
     fn finish_read(&mut self, now: Instant, read: Read) {
-        if let (Err(refusal), Some(token)) = (self.may_read(&read), read.token()) {
+        if let (Err(refusal), Some(token)) = (self.authorize_read(&read), read.token()) {
             return self.reply(token, Err(refusal.into()));
         }
         let (token, reply) = match read {
             Read::Change(token, request) => {
-                let deadline = now.max(self.host.latest) + self.config.timing.request_timeout;
+                let deadline = now.max(self.io.now) + self.config.timing.request_timeout;
                 let made = match request {
                     Request::Write(command) => self.write(deadline, token, command),
                     change => self.change_members(deadline, token, change),
@@ -301,15 +290,15 @@ impl Node {
                 }
                 return;
             }
-            Read::Auth(token, question) => {
-                let answer = self.machine.auth.ask(self.identities.of(token), &question);
+            Read::Auth(token, query) => {
+                let answer = self.state.auth.ask(self.identities.of(token), &query);
                 (token, answer.map(Response::Auth).map_err(RequestError::from))
             }
             Read::Range(token, request) => return self.read_range(now, token, request, false),
             Read::RangeInParts(token, request) => {
                 return self.read_range(now, token, request, true);
             }
-            Read::Txn(token, request) => match self.machine.kv.read_txn(&request) {
+            Read::Txn(token, request) => match self.state.kv.read_txn(&request) {
                 Ok(Ok(txn)) => (token, Ok(Response::Txn(txn))),
                 Ok(Err(refusal)) => (token, Err(refusal.into())),
                 Err(error) => {
@@ -318,55 +307,55 @@ impl Node {
                 }
             },
             Read::Leases(token) => {
-                let ids = self.machine.kv.leases().map(|(id, _)| id).collect();
+                let ids = self.state.kv.leases().map(|(id, _)| id).collect();
                 (token, Ok(Response::LeaseList(ids)))
             }
             Read::Members(token) => {
                 (token, Ok(Response::Members { members: self.members(), subject: None }))
             }
-            Read::Lease { asker, ask } => return self.finish_lease_read(now, asker, ask),
-            Read::LeaseKeys(question, answer) => return self.answer_lease(question, answer),
+            Read::Lease { requester, op } => return self.finish_lease_read(now, requester, op),
+            Read::LeaseKeys(query, answer) => return self.answer_lease(query, answer),
         };
         let reply = reply.map(|response| (self.header(), response));
         self.reply(token, reply);
     }
 
-    /// A question about a lease has passed the leader's barrier: it led after the question came, so the
-    /// time it grants now will be respected by every later leader.
-    fn finish_lease_read(&mut self, now: Instant, asker: LeaseAsker, ask: LeaseAsk) {
-        if self.machine.leading.is_none() {
-            // Leadership went meanwhile: the question goes to the next leader.
-            if let LeaseAsker::Here(question) = asker {
-                self.replica.questions.push(question);
+    /// Answers a lease query that has passed the leader's barrier. This node led after the query arrived,
+    /// so every later leader will honor the time that it grants now.
+    fn finish_lease_read(&mut self, now: Instant, requester: LeaseRequester, op: LeaseOp) {
+        if self.state.leading.is_none() {
+            // Leadership was lost meanwhile. The query goes to the next leader.
+            if let LeaseRequester::Here(query) = requester {
+                self.consensus.lease_queries.push(query);
             }
             return;
         }
-        let (LeaseAsk::KeepAlive(id) | LeaseAsk::Remaining(id)) = ask;
-        let granted = self.machine.kv.lease(id).map(|lease| lease.ttl_seconds);
-        let answer: LeaseAnswer = granted.and_then(|granted| match ask {
-            LeaseAsk::KeepAlive(_) => {
-                self.machine.lease_clock.start(now, id, granted).then_some((granted, granted))
+        let (LeaseOp::KeepAlive(id) | LeaseOp::Remaining(id)) = op;
+        let granted = self.state.kv.lease(id).map(|lease| lease.ttl_seconds);
+        let answer: LeaseAnswer = granted.and_then(|granted| match op {
+            LeaseOp::KeepAlive(_) => {
+                self.state.lease_clock.start(now, id, granted).then_some((granted, granted))
             }
-            LeaseAsk::Remaining(_) => {
-                self.machine.lease_clock.remaining_seconds(now, id).map(|left| (granted, left))
+            LeaseOp::Remaining(_) => {
+                self.state.lease_clock.remaining_seconds(now, id).map(|left| (granted, left))
             }
         });
-        match asker {
-            LeaseAsker::Here(question) => self.answer_lease(question, answer),
-            LeaseAsker::Peer { node, question } => {
-                self.send_frame(node, &Frame::AnswerLease { question, answer });
+        match requester {
+            LeaseRequester::Here(query) => self.answer_lease(query, answer),
+            LeaseRequester::Peer { node, query } => {
+                self.send_frame(node, &Frame::LeaseResponse { query, answer });
             }
         }
     }
 
     /// The leader's answer goes to the client of this node.
-    pub(crate) fn answer_lease(&mut self, question: LeaseQuestion, answer: LeaseAnswer) {
-        let response = match question.ask {
-            LeaseAsk::KeepAlive(_) => {
+    pub(crate) fn answer_lease(&mut self, query: LeaseQuery, answer: LeaseAnswer) {
+        let response = match query.op {
+            LeaseOp::KeepAlive(_) => {
                 Response::LeaseKeepAlive { ttl_seconds: answer.map_or(0, |(granted, _)| granted) }
             }
-            LeaseAsk::Remaining(id) => {
-                let keys = self.machine.kv.lease(id).filter(|_| question.keys && answer.is_some());
+            LeaseOp::Remaining(id) => {
+                let keys = self.state.kv.lease(id).filter(|_| query.keys && answer.is_some());
                 Response::LeaseTimeToLive(LeaseTimeToLive {
                     remaining_seconds: answer.map_or(-1, |(_, left)| left),
                     granted_seconds: answer.map_or(0, |(granted, _)| granted),
@@ -376,18 +365,18 @@ impl Node {
                 })
             }
         };
-        self.reply(question.token, Ok((self.header(), response)));
+        self.reply(query.token, Ok((self.header(), response)));
     }
 
-    /// Errors for everything whose time is over.
+    /// Fails every request whose deadline has passed.
     pub(crate) fn answer_overdue(&mut self, now: Instant) {
-        for (token, error) in self.replica.proposals.take_overdue(now) {
+        for (token, error) in self.consensus.proposals.take_overdue(now) {
             self.reply(token, Err(error));
         }
-        for token in self.replica.questions.take_overdue(now) {
+        for token in self.consensus.lease_queries.take_overdue(now) {
             self.reply(token, Err(self.no_quorum()));
         }
-        for read in self.replica.barrier.take_overdue(now) {
+        for read in self.consensus.barrier.take_overdue(now) {
             if let Some(token) = read.token() {
                 self.reply(token, Err(self.no_quorum()));
             }
@@ -398,14 +387,14 @@ impl Node {
         for token in self.take_overdue_ranges(now) {
             self.reply(token, Err(RequestError::ReadTimedOut));
         }
-        for token in self.take_overdue_moves(now) {
+        for token in self.take_overdue_leader_transfers(now) {
             self.reply(token, Err(RequestError::TimedOut));
         }
     }
 
     fn no_quorum(&self) -> RequestError {
         let led =
-            self.replica.view.role == Role::Leader || self.replica.view.leader != NodeId::NONE;
+            self.consensus.view.role == Role::Leader || self.consensus.view.leader != NodeId::NONE;
         if led { RequestError::ReadTimedOut } else { RequestError::NoLeader }
     }
 }

@@ -1,11 +1,10 @@
-//! What an operator may set of how a node treats its clients. Where members differ, the one that is asked
-//! decides.
+//! Operator settings for client requests. If members differ, the one that receives the request decides.
 
 use std::time::Duration;
 
 use synod_base::limits::{MAX_REQUEST_BYTES, MAX_TXN_OPS};
 
-/// The defaults are Synod's own.
+/// Limits and intervals for client requests. The defaults are Synod's, not etcd's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rules {
     /// Members are added and removed only if the voters have been connected for so long. Zero: whenever a
@@ -17,7 +16,7 @@ pub struct Rules {
     pub max_txn_ops: usize,
     /// Writes are refused while keys and values, their history included, have more bytes than this.
     pub quota_bytes: Option<u64>,
-    /// How often a quiet watch with `progress_notify` is told how far it is.
+    /// How often an idle watch with `progress_notify` gets a progress notification.
     pub progress_interval: Duration,
 }
 

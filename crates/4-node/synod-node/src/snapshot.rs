@@ -1,10 +1,10 @@
-//! Bringing the whole state to a follower for which the log no longer reaches back far enough.
+//! Snapshots of the coordination state, for followers that need truncated entries.
 //!
-//! The sender reads a frozen view of its engine and sends it in pieces, one on its way at a time, each
-//! acknowledged; a piece without an answer is sent again. The receiver collects in `Space::Staging`; only
-//! when everything has arrived does it touch its own state ([`install`]): a durable note first, then
-//! move, then a durable note that it is done, so a crash anywhere is finished at the next start. Only
-//! after that does the consensus core hear of the snapshot, and the log of its new start.
+//! The sender reads a frozen view of its engine and sends it in chunks, one at a time, resending each
+//! until it is acknowledged. The receiver collects them in `Space::Staging`, and changes its own state
+//! only when all have arrived ([`install`]). It syncs a marker before the copy and another after it, so
+//! the next start can finish after a crash at any point. Only then does the consensus core get the
+//! snapshot, and the log its new start.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -16,51 +16,48 @@ use synod_consensus::Membership;
 use synod_storage::engine::{Engine, EngineError, EngineRead, Space, WriteBatch};
 
 use crate::frame::Frame;
-use crate::meta::{APPLIED, Applied, MetaError, Notes, load_position};
+use crate::meta::{APPLIED, Applied, MetaError, RecoveryMarkers, load_position};
 
-/// How long to wait for an acknowledgement before the piece goes out again.
+/// How long to wait for an acknowledgment before resending a chunk.
 const RESEND_AFTER: Duration = Duration::from_millis(500);
 
-/// A piece with a large value takes longer to arrive, and copies of it would only delay heartbeats.
-fn resend_after(piece: &Frame) -> Duration {
-    let Frame::SnapshotChunk { body, .. } = piece else { return RESEND_AFTER };
+/// A chunk with a large value takes longer to arrive, and copies of it would only delay heartbeats.
+fn resend_after(chunk: &Frame) -> Duration {
+    let Frame::SnapshotChunk { body, .. } = chunk else { return RESEND_AFTER };
     RESEND_AFTER * (body.len() / SNAPSHOT_CHUNK_BYTES).max(1) as u32
 }
 
-/// Pieces without an answer after which the transfer is given up; consensus then asks anew.
+/// After this many resends of a chunk the transfer is aborted, and consensus requests a new one.
 const MAX_RESENDS: u32 = 20;
 
-/// A state on its way to a follower.
+/// A snapshot that is being sent.
 pub struct Outgoing {
     transfer: u64,
     view: Box<dyn EngineRead + Send>,
     /// The state's position.
     pub at: LogStart,
-    /// Its membership.
     pub membership: Membership,
-    /// Index into `Space::REPLICATED`, and the first key of the next piece.
+    /// Index into `Space::REPLICATED`, and the first key of the next chunk.
     cursor: Option<(usize, Vec<u8>)>,
     sequence: u64,
-    /// The piece on its way, until acknowledged.
-    piece: Frame,
+    /// The chunk in flight, kept until it is acknowledged.
+    chunk: Frame,
     resend_at: Instant,
     resends: u32,
 }
 
-/// What an acknowledgement or a look at the clock leads to.
+/// The sender's next action after an acknowledgment or a timer check.
 pub enum Step {
-    /// Nothing now.
     Wait,
-    /// Send this.
     Send(Frame),
-    /// Every piece has arrived: send the end (see [`Outgoing::end`]).
+    /// All chunks are acknowledged: send [`Outgoing::end`].
     Complete,
-    /// No answer for too long.
-    GivenUp,
+    /// `MAX_RESENDS` was exceeded.
+    TimedOut,
 }
 
 impl Outgoing {
-    /// Starts a transfer of `view`; the first piece is the second value.
+    /// Starts a transfer of `view`, and returns it with its first chunk.
     pub fn start(
         now: Instant,
         transfer: u64,
@@ -74,14 +71,14 @@ impl Outgoing {
             membership: applied.membership,
             cursor: Some((0, Vec::new())),
             sequence: 0,
-            piece: Frame::SnapshotRefused { transfer },
+            chunk: Frame::SnapshotRefused { transfer },
             resend_at: now + RESEND_AFTER,
             resends: 0,
         };
-        // The first piece always exists: the position itself is in it.
-        let first = outgoing.next_piece()?;
+        // The first chunk always exists, because it contains the applied position.
+        let first = outgoing.next_chunk()?;
         let first = first.unwrap_or(Frame::SnapshotRefused { transfer });
-        outgoing.piece = first.clone();
+        outgoing.chunk = first.clone();
         outgoing.resend_at = now + resend_after(&first);
         Ok((outgoing, first))
     }
@@ -94,43 +91,42 @@ impl Outgoing {
         self.sequence = next;
         self.resends = 0;
         self.resend_at = now + RESEND_AFTER;
-        match self.next_piece()? {
-            Some(piece) => {
-                self.piece = piece.clone();
-                self.resend_at = now + resend_after(&piece);
-                Ok(Step::Send(piece))
+        match self.next_chunk()? {
+            Some(chunk) => {
+                self.chunk = chunk.clone();
+                self.resend_at = now + resend_after(&chunk);
+                Ok(Step::Send(chunk))
             }
             None => Ok(Step::Complete),
         }
     }
 
-    /// Time passed.
+    /// Resends the chunk in flight if that is due.
     pub fn on_time(&mut self, now: Instant) -> Step {
         if now < self.resend_at {
             return Step::Wait;
         }
         self.resends += 1;
         if self.resends > MAX_RESENDS {
-            return Step::GivenUp;
+            return Step::TimedOut;
         }
-        self.resend_at = now + resend_after(&self.piece);
-        Step::Send(self.piece.clone())
+        self.resend_at = now + resend_after(&self.chunk);
+        Step::Send(self.chunk.clone())
     }
 
     /// The last frame, with the consensus message that goes with this state.
     pub fn end(&mut self, message: Bytes) -> Frame {
         let end = Frame::SnapshotEnd { transfer: self.transfer, sequence: self.sequence, message };
-        self.piece = end.clone();
+        self.chunk = end.clone();
         end
     }
 
-    /// Whether this transfer is meant.
     #[must_use]
     pub fn is(&self, transfer: u64) -> bool {
         self.transfer == transfer
     }
 
-    fn next_piece(&mut self) -> Result<Option<Frame>, EngineError> {
+    fn next_chunk(&mut self) -> Result<Option<Frame>, EngineError> {
         let Some((mut space, mut from)) = self.cursor.take() else { return Ok(None) };
         let mut out = Encoder::with_capacity(SNAPSHOT_CHUNK_BYTES + 4096);
         while space < Space::REPLICATED.len() {
@@ -158,31 +154,27 @@ impl Outgoing {
     }
 }
 
-/// A state that is arriving.
+/// A snapshot that is being received.
 #[derive(Debug)]
 pub struct Incoming {
-    /// From whom.
     pub from: NodeId,
-    /// Which transfer.
     pub transfer: u64,
-    /// The next piece that is wanted.
+    /// The sequence number of the next expected chunk.
     pub next: u64,
     /// What has arrived, in bytes.
     pub bytes: u64,
 }
 
-/// Why an arriving piece is not taken.
+/// Why a chunk could not be staged.
 #[derive(Debug, thiserror::Error)]
 pub enum StageError {
-    /// It does not decode.
     #[error("malformed snapshot chunk: {0}")]
     Malformed(#[from] DecodeError),
-    /// The engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
 }
 
-/// Puts one piece into staging.
+/// Writes one chunk to `Space::Staging`.
 pub fn stage(engine: &dyn Engine, body: Bytes) -> Result<(), StageError> {
     let mut input = Decoder::new(body);
     let mut batch = WriteBatch::default();
@@ -214,38 +206,43 @@ pub fn staged_position(engine: &dyn Engine) -> Result<Option<LogStart>, MetaErro
 /// Replaces this replica's state by the staged one, durably. Finishes what a crash interrupted when
 /// called again with the same position.
 pub fn install(engine: &dyn Engine, position: LogStart) -> Result<(), EngineError> {
-    Installation::new(position).go_on(engine)
+    Installation::new(position).resume(engine)
 }
 
-/// The replacement of the state, as far as it is done. Where the engine finds no room it can go on later.
+/// The progress of an installation, which can resume after the engine has run out of space.
 #[derive(Debug)]
 pub struct Installation {
     position: LogStart,
-    noted: bool,
-    /// Index into `Space::REPLICATED` of the space that is being moved in.
+    is_marked: bool,
+    /// Index into `Space::REPLICATED` of the space that is being copied.
     space: usize,
-    /// What stood in that space before is gone, and everything staged before this key is there.
-    moved_to: Option<Vec<u8>>,
+    /// Set once that space is cleared. All staged keys before this one have been copied.
+    copied_to: Option<Vec<u8>>,
 }
 
 impl Installation {
-    /// Nothing done yet.
     pub fn new(position: LogStart) -> Self {
-        Installation { position, noted: false, space: 0, moved_to: None }
+        Installation { position, is_marked: false, space: 0, copied_to: None }
     }
 
-    /// Does what is left to do.
-    pub fn go_on(&mut self, engine: &dyn Engine) -> Result<(), EngineError> {
-        if !self.noted {
-            write_notes(engine, Notes { installing: Some(self.position), ..Notes::default() })?;
-            self.noted = true;
+    /// Runs the remaining steps.
+    pub fn resume(&mut self, engine: &dyn Engine) -> Result<(), EngineError> {
+        if !self.is_marked {
+            write_markers(
+                engine,
+                RecoveryMarkers { installing: Some(self.position), ..RecoveryMarkers::default() },
+            )?;
+            self.is_marked = true;
         }
         while let Some(space) = Space::REPLICATED.get(self.space) {
-            self.move_in(engine, *space)?;
+            self.copy_space(engine, *space)?;
             self.space += 1;
-            self.moved_to = None;
+            self.copied_to = None;
         }
-        write_notes(engine, Notes { installed: Some(self.position), ..Notes::default() })?;
+        write_markers(
+            engine,
+            RecoveryMarkers { installed: Some(self.position), ..RecoveryMarkers::default() },
+        )?;
         match clear_staging(engine) {
             // Installed all the same; the next transfer, or the next start, clears it.
             Err(EngineError::NoSpace(_)) => Ok(()),
@@ -253,14 +250,14 @@ impl Installation {
         }
     }
 
-    fn move_in(&mut self, engine: &dyn Engine, space: Space) -> Result<(), EngineError> {
+    fn copy_space(&mut self, engine: &dyn Engine, space: Space) -> Result<(), EngineError> {
         let number = self.space as u8;
-        if self.moved_to.is_none() {
+        if self.copied_to.is_none() {
             engine.clear(space)?;
         }
-        let mut from = self.moved_to.take().unwrap_or_else(|| vec![number]);
+        let mut from = self.copied_to.take().unwrap_or_else(|| vec![number]);
         loop {
-            self.moved_to = Some(from.clone());
+            self.copied_to = Some(from.clone());
             let mut batch = WriteBatch::default();
             let mut bytes = 0;
             let mut stopped_at = None;
@@ -282,9 +279,9 @@ impl Installation {
     }
 }
 
-fn write_notes(engine: &dyn Engine, notes: Notes) -> Result<(), EngineError> {
+fn write_markers(engine: &dyn Engine, markers: RecoveryMarkers) -> Result<(), EngineError> {
     let mut batch = WriteBatch::default();
-    notes.save(&mut batch);
+    markers.save(&mut batch);
     engine.write(batch)?;
     engine.persist()
 }

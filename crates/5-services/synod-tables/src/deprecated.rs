@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_base::GroupId;
+use synod_request::groups::{HostReport, ReplicaReport};
 
 use crate::error::TableError;
 use crate::overview::{GroupStatus, Overview};
@@ -12,6 +13,14 @@ use crate::router::Router;
 /// The former name of [`GroupStatus`].
 #[deprecated(note = "renamed to `GroupStatus`")]
 pub type Standing<'a> = GroupStatus<'a>;
+
+/// The former name of [`HostReport`].
+#[deprecated(note = "renamed to `HostReport`")]
+pub type Survey = HostReport;
+
+/// The former name of [`ReplicaReport`].
+#[deprecated(note = "renamed to `ReplicaReport`")]
+pub type Report = ReplicaReport;
 
 /// The former name of [`reconcile`].
 #[deprecated(note = "renamed to `reconcile`")]

@@ -21,14 +21,14 @@ pub use ask::{Ask, Reply};
 pub use catalog::{CATALOG_PREFIX, Catalog, Ledger, MAX_PARTITIONS, Removed, Site, SiteChange};
 pub use client::Tables;
 #[allow(deprecated, reason = "released names")]
-pub use deprecated::{Standing, keep};
+pub use deprecated::{Report, Standing, Survey, keep};
 pub use error::TableError;
 pub use overview::{GroupStatus, Move, Overview};
 pub use reconciler::reconcile;
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use router::Router;
 pub use synod_base::GroupId;
-pub use synod_request::groups::{Report, Survey};
+pub use synod_request::groups::{HostReport, ReplicaReport};
 pub use synod_request::rows::{
     Expect, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page,
     Span, Summary, Txn, TxnResult,

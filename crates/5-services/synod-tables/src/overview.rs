@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_base::{GroupId, NodeId, Wire, wire};
 use synod_request::Member;
-use synod_request::groups::{Report, Survey};
+use synod_request::groups::{HostReport, ReplicaReport};
 use synod_request::rows::Summary;
 
 use crate::catalog::Catalog;
@@ -17,7 +17,7 @@ pub struct Overview {
     /// Sorted by ID.
     pub members: Vec<Member>,
     /// The reports of the nodes that responded. Empty until a table exists.
-    pub surveys: Vec<(NodeId, Survey)>,
+    pub surveys: Vec<(NodeId, HostReport)>,
 }
 
 /// The state of a group as reported by its leader, or else by its most advanced replica.
@@ -25,7 +25,7 @@ pub struct Overview {
 pub struct GroupStatus<'a> {
     /// The node that sent the report.
     pub node: NodeId,
-    pub report: &'a Report,
+    pub report: &'a ReplicaReport,
 }
 
 /// A pending change to the replicas of a partition.
@@ -60,7 +60,8 @@ impl Overview {
     /// The status of every group for which a replica has responded.
     #[must_use]
     pub fn group_statuses(&self) -> BTreeMap<GroupId, GroupStatus<'_>> {
-        let rank = |report: &Report| (report.applied.term, report.leads, report.applied.index);
+        let rank =
+            |report: &ReplicaReport| (report.applied.term, report.leads, report.applied.index);
         let mut best = BTreeMap::new();
         for (node, survey) in &self.surveys {
             for report in &survey.replicas {
@@ -76,7 +77,7 @@ impl Overview {
 
     /// `None` if that node has not answered.
     #[must_use]
-    pub fn survey(&self, node: NodeId) -> Option<&Survey> {
+    pub fn survey(&self, node: NodeId) -> Option<&HostReport> {
         self.surveys.iter().find(|(id, _)| *id == node).map(|(_, survey)| survey)
     }
 

@@ -138,7 +138,7 @@ impl FaultPlan {
         let fault = self.enabled[self.rng.usize(..self.enabled.len())];
         let hosts: Vec<NodeId> = world.hosts.keys().copied().collect();
         let victim = hosts[self.rng.usize(..hosts.len())];
-        let leader = hosts.iter().copied().find(|id| world.hosts[id].believes_it_leads());
+        let leader = hosts.iter().copied().find(|id| world.hosts[id].claims_leadership());
         let end = world.now + self.rng.u64(100 * MILLIS..5_000 * MILLIS);
         *self.struck.entry(fault).or_default() += 1;
         match fault {
@@ -179,7 +179,7 @@ impl FaultPlan {
             Fault::Pause => world.pause(victim, end - world.now),
             Fault::LeaderPause => world.pause(leader.unwrap_or(victim), end - world.now),
             Fault::ClockJump => {
-                if !world.hosts[&victim].believes_it_leads() {
+                if !world.hosts[&victim].claims_leadership() {
                     world.jump_clock(victim, Duration::from_millis(self.rng.u64(100..20_000)));
                 }
             }

@@ -22,7 +22,7 @@ use crate::history::TrueTime;
 /// The cluster all simulated hosts belong to.
 pub const CLUSTER: ClusterId = ClusterId(0x5ee0);
 
-/// Few keys are many here: what reads several is answered in parts.
+/// Tiny limits, so that ranges of a few keys are already answered in parts.
 const SMALL_PIECE: PieceSize = PieceSize { visited_keys: 4, keys: 2, bytes: 200 };
 
 /// A host's monotonic clock against true time: starts anywhere, runs a little fast or slow, may jump
@@ -42,7 +42,7 @@ impl Clock {
         Clock { offset, drift, since: 0 }
     }
 
-    /// What it shows.
+    /// The clock's value at true time `now`.
     #[must_use]
     pub fn at(&self, now: TrueTime) -> Instant {
         let elapsed = i128::from(now - self.since);
@@ -67,35 +67,28 @@ impl Clock {
 
 /// A running node and its open log.
 pub struct Process {
-    /// The node.
     pub node: Node,
-    /// Its client port.
+    /// The simulated etcd API server.
     pub front: Front,
-    /// Those that did not come through it, and wait.
+    /// Pending requests from within the process, which bypass `front`.
     pub own_requests: BTreeSet<RequestToken>,
-    /// Its log.
     pub wal: Wal,
     /// Appended, not yet synced; in order.
     pub syncing: VecDeque<LogBatch>,
-    /// Not even appended: the disk was full.
+    /// Not appended yet, because the disk was full.
     pub refused: VecDeque<LogBatch>,
 }
 
 /// One virtual machine.
 pub struct Host {
-    /// Its node's id.
     pub id: NodeId,
-    /// Its disk.
     pub disk: VirtualDisk,
-    /// Its engine.
     pub engine: MemoryEngine,
-    /// Its clock.
     pub clock: Clock,
     /// What runs on it; `None` while it is down.
     pub process: Option<Process>,
-    /// Counts its starts; things under way for an older process are void.
+    /// Incremented by each start. Events scheduled for an older generation are ignored.
     pub generation: u32,
-    /// Sleeps until then.
     pub paused_until: TrueTime,
     /// The earliest wake-up that is scheduled.
     pub wake_at: Option<TrueTime>,
@@ -173,7 +166,7 @@ impl Host {
         Ok(())
     }
 
-    /// The machine stops where it stands.
+    /// Kills the process. `crash` decides which unsynced writes survive.
     pub fn crash(&mut self, crash: Crash, rng: &mut fastrand::Rng) {
         self.process = None;
         self.disk.crash(crash);
@@ -186,9 +179,9 @@ impl Host {
         self.process.is_some()
     }
 
-    /// Whether this node counts leases now (its clock must then not jump).
+    /// Whether the node considers itself leader. It then expires leases, so its clock must not jump.
     #[must_use]
-    pub fn believes_it_leads(&self) -> bool {
+    pub fn claims_leadership(&self) -> bool {
         self.process.as_ref().is_some_and(|p| p.node.status().leader == self.id)
     }
 }
@@ -201,7 +194,7 @@ impl Process {
         effects
     }
 
-    /// Appends a batch, unless earlier ones still wait for room. Whether it was appended.
+    /// Appends a batch, unless earlier ones still wait for space. Returns whether it was appended.
     pub fn append(&mut self, batch: LogBatch) -> Result<bool, WalError> {
         if !self.refused.is_empty() {
             self.refused.push_back(batch);
@@ -232,19 +225,19 @@ pub fn members(count: u64) -> Vec<Member> {
     (1..=count).map(member).collect()
 }
 
-/// Where the machine with this number listens for peers. (Frames travel by id; a URL just names.)
+/// A host's peer URL. It is only a label, because frames are routed by node ID.
 #[must_use]
 pub fn peer_url(number: u64) -> String {
     format!("http://10.0.0.{number}:2380")
 }
 
-/// The wall clocks of two hosts differ by less.
+/// An exclusive bound on the difference between two hosts' wall clocks.
 pub(crate) const MAX_WALL_SKEW: Duration = Duration::from_millis(50);
 
 /// When every run begins, since 1970.
 const WALL_EPOCH: Duration = Duration::from_hours(500_000);
 
-/// A host's time since 1970. Its skew takes no dice, so it changes no run that does not look at it.
+/// A host's Unix time. The skew uses no randomness, so it affects only the runs that read it.
 pub(crate) fn wall_clock(host: NodeId, now: TrueTime) -> Duration {
     WALL_EPOCH + Duration::from_nanos(now) + MAX_WALL_SKEW / 5 * (host.0 % 5) as u32
 }

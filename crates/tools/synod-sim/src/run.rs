@@ -27,7 +27,7 @@ use crate::faults::{Cure, FaultPlan, MILLIS};
 use crate::history::{Applied, Operation, TrueTime, Violation};
 use crate::host::{Clock, Host, members};
 use crate::network::Weather;
-use crate::world::{News, World};
+use crate::world::{World, WorldOutput};
 
 use jobs::{JobAlarm, Jobs};
 use kv_clients::KvClient;
@@ -218,7 +218,7 @@ impl Run {
             // A run may find that it can stop early.
             let end = end.min(self.stop_at + REST);
             let more = self.world.step(end);
-            for news in self.world.take_news() {
+            for news in self.world.take_outputs() {
                 self.hear(news);
             }
             if !more || self.world.violations.len() > 20 {
@@ -244,25 +244,25 @@ impl Run {
         self.alarm_at(self.world.now + LATE_CHANGES, Alarm::OperatorLooksAgain);
     }
 
-    fn hear(&mut self, news: News) {
+    fn hear(&mut self, news: WorldOutput) {
         match news {
-            News::Alarm(number) => {
+            WorldOutput::Alarm(number) => {
                 if let Some(alarm) = self.alarms.remove(&number) {
                     self.on_alarm(alarm);
                 }
             }
-            News::Answer(host, token, answer) => self.on_answer(host, token, answer),
-            News::Reply(host, token, reply) => self.on_table_reply(host, token, *reply),
-            News::Watch { host, stream, message, bytes } => {
+            WorldOutput::Answer(host, token, answer) => self.on_answer(host, token, answer),
+            WorldOutput::Reply(host, token, reply) => self.on_table_reply(host, token, *reply),
+            WorldOutput::Watch { host, stream, message, bytes } => {
                 if !self.on_program_watch(host, stream, &message, bytes)
                     && !self.on_job_watch(host, stream, &message, bytes)
                 {
                     self.on_watch_message(host, stream, message, bytes);
                 }
             }
-            News::Applied(host, events) => self.on_applied(host, events),
-            News::Ended(host, reason) => self.on_end(host, &reason),
-            News::LostPower(host) => {
+            WorldOutput::Applied(host, events) => self.on_applied(host, events),
+            WorldOutput::Ended(host, reason) => self.on_end(host, &reason),
+            WorldOutput::LostPower(host) => {
                 self.connections_break(host);
                 self.alarm_in(30, Alarm::Cure(Cure::Start(host)));
             }
@@ -283,7 +283,7 @@ impl Run {
             Alarm::Programs(alarm) => self.on_program_alarm(alarm),
             Alarm::Tables => self.tables_tick(),
             Alarm::Scrap(host) => {
-                self.world.scrap(host);
+                self.world.remove_host(host);
                 self.connections_break(host);
             }
             Alarm::Fault => self.strike(),

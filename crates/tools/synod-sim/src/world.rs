@@ -1,8 +1,8 @@
-//! The world: hosts, network and time, moved on event by event, all from one seed.
+//! The discrete-event simulation of hosts, network and time, determined by one seed.
 //!
-//! What a process does at an event is in `world/turns.rs`. The world knows nothing of clients or checks:
-//! it delivers answers, watch messages and what replicas applied to whoever asks
-//! ([`World::take_news`]), and it obeys the fault plan.
+//! `world/turns.rs` runs a process at an event. The world knows nothing of clients or checkers: it
+//! injects the faults it is given, and returns replies, watch messages and applied events from
+//! [`World::take_outputs`].
 
 mod tasks;
 mod turns;
@@ -15,7 +15,7 @@ use fastrand::Rng;
 use synod_base::disk::Crash;
 use synod_base::{NodeId, checksum};
 use synod_node::{
-    BootError, Reading, Reply, Request, RequestToken, StopReason, StreamId, Task, WatchRequest,
+    BootError, DeferredRead, Reply, Request, RequestToken, StopReason, StreamId, Task, WatchRequest,
 };
 use synod_state::kv::Event;
 
@@ -24,31 +24,29 @@ use crate::history::{TrueTime, Violation};
 use crate::host::{Host, Process};
 use crate::network::{Network, Weather};
 
-/// Something that will happen.
+/// An entry of the event queue.
 #[derive(Debug)]
-enum Happening {
+enum SimEvent {
     Frame { from: NodeId, to: NodeId, frame: Bytes },
     Wake { host: NodeId, generation: u32 },
     Synced { host: NodeId, generation: u32 },
     Persisted { host: NodeId, generation: u32, ticket: u64 },
     RetryLog { host: NodeId, generation: u32 },
-    Read { host: NodeId, generation: u32, reading: Box<Reading> },
+    Read { host: NodeId, generation: u32, read: Box<DeferredRead> },
     Task { host: NodeId, generation: u32, task: Task, has_run: bool },
     Alarm { number: u64 },
 }
 
-/// What came out of the hosts.
+/// An output of the simulation, for its driver.
 #[derive(Debug)]
-pub enum News {
+pub enum WorldOutput {
     /// An answer to a client's call.
     Answer(NodeId, RequestToken, WireAnswer),
     /// An answer to a request from within a process.
     Reply(NodeId, RequestToken, Box<Reply>),
     /// A message to a watch stream.
     Watch {
-        /// From this host.
         host: NodeId,
-        /// To this stream.
         stream: StreamId,
         /// The encoded message.
         message: Bytes,
@@ -65,39 +63,31 @@ pub enum News {
     Ended(NodeId, StopReason),
 }
 
-/// What the world did to the hosts.
+/// Counts of faults and events in a run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WorldCounts {
-    /// Crashes.
     pub crashes: u64,
     /// Starts after the first.
     pub restarts: u64,
-    /// Pauses.
     pub pauses: u64,
-    /// Clock jumps.
     pub clock_jumps: u64,
     /// Writes to a full log.
     pub disk_full: u64,
-    /// Events.
     pub events: u64,
 }
 
-/// Everything there is.
+/// All hosts, the network and the event queue.
 pub struct World {
-    /// True time.
     pub now: TrueTime,
-    /// The machines.
     pub hosts: BTreeMap<NodeId, Host>,
-    /// Between them.
     pub network: Network,
-    /// What happened to them.
     pub counts: WorldCounts,
-    /// Promises that were broken while it ran.
+    /// The guarantees violated so far.
     pub violations: Vec<Violation>,
     rng: Rng,
-    queue: BTreeMap<(TrueTime, u64), Happening>,
+    queue: BTreeMap<(TrueTime, u64), SimEvent>,
     sequence: u64,
-    news: Vec<News>,
+    outputs: Vec<WorldOutput>,
     trace: u32,
 }
 
@@ -114,7 +104,7 @@ impl World {
             rng: rng.fork(),
             queue: BTreeMap::new(),
             sequence: 0,
-            news: Vec::new(),
+            outputs: Vec::new(),
             trace: 0,
         }
     }
@@ -125,12 +115,12 @@ impl World {
         self.trace
     }
 
-    /// What came out since the last call.
-    pub fn take_news(&mut self) -> Vec<News> {
-        std::mem::take(&mut self.news)
+    /// Returns the outputs since the last call.
+    pub fn take_outputs(&mut self) -> Vec<WorldOutput> {
+        std::mem::take(&mut self.outputs)
     }
 
-    /// Moves on by one event, not beyond `end`; false when nothing happens until then.
+    /// Runs the next event. If none is due by `end`, advances to `end` and returns false.
     pub fn step(&mut self, end: TrueTime) -> bool {
         match self.queue.first_key_value() {
             Some((&(at, _), _)) if at <= end => {}
@@ -139,17 +129,17 @@ impl World {
                 return false;
             }
         }
-        if let Some(((at, _), happening)) = self.queue.pop_first() {
+        if let Some(((at, _), event)) = self.queue.pop_first() {
             self.now = self.now.max(at);
             self.counts.events += 1;
-            self.happen(happening);
+            self.dispatch(event);
         }
         true
     }
 
-    /// Asks for a [`News::Alarm`] at a later time.
+    /// Asks for a [`WorldOutput::Alarm`] at a later time.
     pub fn set_alarm(&mut self, at: TrueTime, number: u64) {
-        self.schedule(at, Happening::Alarm { number });
+        self.schedule(at, SimEvent::Alarm { number });
     }
 
     /// Starts a host's node.
@@ -163,23 +153,23 @@ impl World {
             self.counts.restarts += 1;
         }
         host.start(now)?;
-        self.note(b"start", id.0);
+        self.record_trace(b"start", id.0);
         self.drive(id);
         Ok(())
     }
 
-    /// Stops a host where it stands.
+    /// Crashes a host, if it is up.
     pub fn crash(&mut self, id: NodeId, crash: Crash) {
         if let Some(host) = self.hosts.get_mut(&id)
             && host.is_up()
         {
             host.crash(crash, &mut self.rng);
             self.counts.crashes += 1;
-            self.note(b"crash", id.0);
+            self.record_trace(b"crash", id.0);
         }
     }
 
-    /// Lets a host sleep for a while; what arrives meanwhile waits for it.
+    /// Pauses a host. Its events are deferred until the pause ends.
     pub fn pause(&mut self, id: NodeId, nanos: u64) {
         if let Some(host) = self.hosts.get_mut(&id) {
             host.paused_until = self.now + nanos;
@@ -196,19 +186,19 @@ impl World {
         }
     }
 
-    /// A client's call reaches a host; false when nobody is there.
+    /// Delivers a client's call. Returns false if the host is down.
     pub fn call(&mut self, id: NodeId, token: RequestToken, call: Call) -> bool {
         let mut refused = None;
         let reached =
             self.with_process(id, |process, now| match process.front.accept(token, call) {
                 Ok(request) => process.node.on_request(now, token, request),
-                Err(words) => refused = Some(words),
+                Err(error) => refused = Some(error),
             });
-        self.news.extend(refused.map(|words| News::Answer(id, token, Err(words))));
+        self.outputs.extend(refused.map(|error| WorldOutput::Answer(id, token, Err(error))));
         reached
     }
 
-    /// A program in a host's process asks its node; false when there is none.
+    /// Submits a request from within a host's process. Returns false if the host is down.
     pub fn ask(&mut self, id: NodeId, token: RequestToken, request: Request) -> bool {
         self.with_process(id, |process, now| {
             process.own_requests.insert(token);
@@ -216,16 +206,16 @@ impl World {
         })
     }
 
-    /// A watch stream's message reaches a host; false when nobody is there.
+    /// Delivers a watch stream's message. Returns false if the host is down.
     pub fn watch(&mut self, id: NodeId, stream: StreamId, message: Bytes) -> bool {
         let mut refused = None;
         let reached =
             self.with_process(id, |process, now| match server::watch_request(stream, message) {
                 Ok(request) => process.node.on_watch(now, request),
-                Err(words) => refused = Some(words),
+                Err(error) => refused = Some(error),
             });
-        if let Some(words) = refused {
-            let what = format!("{id} refuses a watch: {words}");
+        if let Some(error) = refused {
+            let what = format!("{id} refuses a watch: {error}");
             self.violations.push(Violation { promise: "etcd-api", what });
         }
         reached
@@ -245,8 +235,8 @@ impl World {
         });
     }
 
-    /// Takes a machine away for good.
-    pub fn scrap(&mut self, id: NodeId) {
+    /// Removes a host permanently.
+    pub fn remove_host(&mut self, id: NodeId) {
         self.crash(id, Crash::LoseUnsynced);
         self.hosts.remove(&id);
     }
@@ -265,10 +255,10 @@ impl World {
         true
     }
 
-    fn happen(&mut self, happening: Happening) {
-        match happening {
-            Happening::Frame { from, to, frame } => self.deliver(from, to, frame),
-            Happening::Wake { host: id, generation } => {
+    fn dispatch(&mut self, event: SimEvent) {
+        match event {
+            SimEvent::Frame { from, to, frame } => self.deliver(from, to, frame),
+            SimEvent::Wake { host: id, generation } => {
                 // An earlier wake-up may have taken this one's place.
                 if self.is_current(id, generation)
                     && let Some(host) = self.hosts.get_mut(&id)
@@ -278,50 +268,50 @@ impl World {
                     self.drive(id);
                 }
             }
-            Happening::Synced { host, generation } => {
+            SimEvent::Synced { host, generation } => {
                 if self.is_current(host, generation) {
                     self.synced(host);
                 }
             }
-            Happening::Persisted { host, generation, ticket } => {
+            SimEvent::Persisted { host, generation, ticket } => {
                 if self.is_current(host, generation) {
                     self.persisted(host, ticket);
                 }
             }
-            Happening::RetryLog { host, generation } => {
+            SimEvent::RetryLog { host, generation } => {
                 if self.is_current(host, generation) {
                     self.retry_log(host);
                 }
             }
-            Happening::Read { host, generation, reading } => {
+            SimEvent::Read { host, generation, read } => {
                 if self.is_current(host, generation) {
-                    self.read(host, generation, reading);
+                    self.read(host, generation, read);
                 }
             }
-            Happening::Task { host, generation, task, has_run } => {
+            SimEvent::Task { host, generation, task, has_run } => {
                 if self.is_current(host, generation) {
                     self.continue_task(host, generation, task, has_run);
                 }
             }
-            Happening::Alarm { number } => self.news.push(News::Alarm(number)),
+            SimEvent::Alarm { number } => self.outputs.push(WorldOutput::Alarm(number)),
         }
     }
 
-    /// Puts a happening off while its host sleeps; true if it was put off.
-    fn put_off(&mut self, id: NodeId, happening: &mut Option<Happening>) -> bool {
+    /// Reschedules the event for the end of its host's pause, and returns whether it did.
+    fn defer_if_paused(&mut self, id: NodeId, event: &mut Option<SimEvent>) -> bool {
         let until = self.hosts.get(&id).map_or(0, |host| host.paused_until);
         if until <= self.now {
             return false;
         }
-        if let Some(happening) = happening.take() {
-            self.schedule(until, happening);
+        if let Some(event) = event.take() {
+            self.schedule(until, event);
         }
         true
     }
 
     fn deliver(&mut self, from: NodeId, to: NodeId, frame: Bytes) {
-        let mut again = Some(Happening::Frame { from, to, frame: frame.clone() });
-        if self.put_off(to, &mut again) {
+        let mut again = Some(SimEvent::Frame { from, to, frame: frame.clone() });
+        if self.defer_if_paused(to, &mut again) {
             return;
         }
         let now = self.now;
@@ -334,14 +324,14 @@ impl World {
             self.violations.push(Violation { promise: "frames", what });
         }
         self.network.counts.delivered += 1;
-        self.note(b"frame", from.0 ^ (to.0 << 16) ^ (length << 32));
+        self.record_trace(b"frame", from.0 ^ (to.0 << 16) ^ (length << 32));
         self.drive(to);
     }
 
     fn send(&mut self, from: NodeId, frames: Vec<(NodeId, Bytes)>) {
         for (to, frame) in frames {
             for at in self.network.arrivals(self.now, from, to) {
-                self.schedule(at, Happening::Frame { from, to, frame: frame.clone() });
+                self.schedule(at, SimEvent::Frame { from, to, frame: frame.clone() });
             }
         }
     }
@@ -364,7 +354,7 @@ impl World {
         if host.wake_at.is_none_or(|wake| at < wake) {
             host.wake_at = Some(at);
             let generation = host.generation;
-            self.schedule(at, Happening::Wake { host: id, generation });
+            self.schedule(at, SimEvent::Wake { host: id, generation });
         }
     }
 
@@ -372,12 +362,12 @@ impl World {
         self.hosts.get(&id).is_some_and(|host| host.is_up() && host.generation == generation)
     }
 
-    fn schedule(&mut self, at: TrueTime, happening: Happening) {
+    fn schedule(&mut self, at: TrueTime, event: SimEvent) {
         self.sequence += 1;
-        self.queue.insert((at.max(self.now), self.sequence), happening);
+        self.queue.insert((at.max(self.now), self.sequence), event);
     }
 
-    fn note(&mut self, what: &[u8], number: u64) {
+    fn record_trace(&mut self, what: &[u8], number: u64) {
         self.trace = checksum::crc32c_append(self.trace, what);
         self.trace = checksum::crc32c_append(self.trace, &number.to_le_bytes());
         self.trace = checksum::crc32c_append(self.trace, &self.now.to_le_bytes());

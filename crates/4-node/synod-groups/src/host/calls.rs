@@ -9,7 +9,7 @@ use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_base::{GroupId, Instant, NodeId, ProposalId};
 use synod_request::RequestToken;
 use synod_request::groups::{
-    Call, CallError, CallResult, ConsensusProtocol, Duty, Outcome, Survey,
+    Call, CallError, CallResult, ConsensusProtocol, HostReport, LeaderCall, Outcome,
 };
 
 use super::PartitionHost;
@@ -108,27 +108,27 @@ impl PartitionHost {
         call: Call,
     ) -> Result<(), StopReason> {
         let result = match call {
-            Call::Leader { group, duty } => self.serve_as_leader(now, id, group, duty).transpose(),
+            Call::Leader { group, call } => self.serve_as_leader(now, id, group, call).transpose(),
             Call::Create { kind, protocol, groups } => {
                 Some(self.create(Some(kind), protocol, groups)?)
             }
             Call::CreateUntyped(groups) => {
                 Some(self.create(None, ConsensusProtocol::Raft, groups)?)
             }
-            Call::Dismiss(groups) => return self.remove((id, groups)),
-            Call::Survey => Some(Ok(Outcome::Survey(self.survey()))),
+            Call::Remove(groups) => return self.remove((id, groups)),
+            Call::HostReport => Some(Ok(Outcome::HostReport(self.host_report()))),
             // The node answers that before it comes here.
-            Call::Roster => Some(Err(CallError::Malformed)),
+            Call::ClusterView => Some(Err(CallError::Malformed)),
         };
         self.out.answers.extend(result.map(|result| (id, result)));
         Ok(())
     }
 
     /// Reports all replicas without waking them.
-    fn survey(&self) -> Survey {
+    fn host_report(&self) -> HostReport {
         let last = [self.replicas.keys().next_back(), self.tombstones.keys().next_back()];
         let reports = self.replicas.iter().map(|(id, one)| one.report(!self.awake.contains(id)));
-        Survey {
+        HostReport {
             is_full: self.is_full,
             highest: last.into_iter().flatten().max().copied().unwrap_or_default(),
             replicas: reports.collect(),
@@ -141,7 +141,7 @@ impl PartitionHost {
         now: Instant,
         id: ProposalId,
         group: GroupId,
-        duty: Duty,
+        call: LeaderCall,
     ) -> Result<Option<Outcome>, CallError> {
         // A follower wakes too, to find out whether the leader that it names is still alive.
         self.wake(group);
@@ -149,21 +149,23 @@ impl PartitionHost {
         if !replica.is_leader() {
             return Err(CallError::NotLeader(replica.core.status().leader));
         }
-        replica.infer_kind(|| inference::from_call(&duty));
-        match duty {
-            Duty::Write(command) => {
+        replica.infer_kind(|| inference::from_call(&call));
+        match call {
+            LeaderCall::Write(command) => {
                 let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
                 replica.write(id, command, is_full).map(|()| None)
             }
-            Duty::Read(query) => replica.read(id, query).map(|()| None),
-            Duty::Serve(call) => {
+            LeaderCall::Read(query) => replica.read(id, query).map(|()| None),
+            LeaderCall::Execute(call) => {
                 let deadline = now + self.config.timing.request_timeout;
                 replica.execute(deadline, id, call, &mut self.out).map(|()| None)
             }
-            Duty::Steer(voters) if voters.is_empty() || voters.contains(&NodeId::NONE) => {
+            LeaderCall::Reconfigure(voters)
+                if voters.is_empty() || voters.contains(&NodeId::NONE) =>
+            {
                 Err(CallError::Malformed)
             }
-            Duty::Steer(voters) => Ok(Some(replica.reconfigure(&voters, &self.peers))),
+            LeaderCall::Reconfigure(voters) => Ok(Some(replica.reconfigure(&voters, &self.peers))),
         }
     }
 }

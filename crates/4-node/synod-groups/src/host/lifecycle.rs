@@ -37,7 +37,7 @@ pub enum OpenError {
     Consensus(#[from] CoreStartError),
 }
 
-/// A `Call::Dismiss` with the groups that are still to be removed.
+/// A `Call::Remove` with the groups that are still to be removed.
 pub(super) type Removal = (ProposalId, Vec<(GroupId, Option<LogStart>)>);
 
 impl PartitionHost {

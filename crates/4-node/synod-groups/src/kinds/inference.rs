@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use synod_base::{Decoder, Wire};
 use synod_keyspace::Cells;
-use synod_request::groups::{ConsensusProtocol, Duty, PartitionKind};
+use synod_request::groups::{ConsensusProtocol, LeaderCall, PartitionKind};
 use synod_request::rows::Command;
 use synod_storage::engine::{Engine, EngineError};
 
@@ -36,6 +36,6 @@ pub(crate) fn from_entry(payload: &Bytes) -> Option<Kind> {
     }
 }
 
-pub(crate) fn from_call(call: &Duty) -> Option<Kind> {
-    matches!(call, Duty::Serve(_)).then_some(redis::KIND)
+pub(crate) fn from_call(call: &LeaderCall) -> Option<Kind> {
+    matches!(call, LeaderCall::Execute(_)).then_some(redis::KIND)
 }

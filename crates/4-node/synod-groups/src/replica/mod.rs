@@ -18,7 +18,7 @@ use synod_base::{
     Entry, EntryKind, GroupId, HardState, Instant, LogIndex, LogStart, NodeId, ProposalId, Term,
 };
 use synod_consensus::{Core, Membership, Role};
-use synod_request::groups::{CallError, Report};
+use synod_request::groups::{CallError, ReplicaReport};
 
 use crate::barrier::Barrier;
 use crate::config::HostConfig;
@@ -202,8 +202,8 @@ impl Replica {
             || self.leader.as_ref().is_some_and(LeaderState::has_callers)
     }
 
-    pub fn report(&self, is_quiesced: bool) -> Report {
-        Report {
+    pub fn report(&self, is_quiesced: bool) -> ReplicaReport {
+        ReplicaReport {
             group: self.group,
             leads: self.is_leader(),
             rests: is_quiesced,

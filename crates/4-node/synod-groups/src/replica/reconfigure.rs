@@ -18,7 +18,7 @@ impl Replica {
             || applied < self.last_change
             || self.is_proposing_batch()
         {
-            return Outcome::Underway;
+            return Outcome::InProgress;
         }
         let members = self.membership.clone();
         let is_unwanted = |node: &&NodeId| !wanted.contains(node);
@@ -47,7 +47,7 @@ impl Replica {
             // Refused while leadership is handed over: the next leader is asked again.
             let _accepted = self.core.propose_change(&MembershipChange::of(vec![change]));
         }
-        Outcome::Underway
+        Outcome::InProgress
     }
 
     /// Transfers to the first of these voters that has caught up. Returns whether there is one.

@@ -2,20 +2,20 @@
 
 use synod_base::{Instant, NodeId};
 use synod_groups::Task;
-use synod_request::groups::{Call, CallError, Outcome, Roster};
+use synod_request::groups::{Call, CallError, ClusterView, Outcome};
 
 use super::Node;
 use crate::effects::{Effects, LogBatch};
 use crate::request::{RequestError, RequestToken, Response};
 
 impl Node {
-    /// The node is about to stop: other nodes are to lead its partitions. To be called between turns for as
-    /// long as it says that there is something to wait for.
+    /// Transfers the leadership of this node's partitions before a shutdown. Call it between turns for as
+    /// long as it returns true.
     pub fn leave_groups(&mut self) -> bool {
         self.groups.is_in_use && self.groups.prepare_stop()
     }
 
-    /// The time since 1970, before each turn: Redis's keys expire by their leader's.
+    /// Sets the Unix time. Call it before each turn: Redis keys expire by their leader's wall clock.
     pub fn on_wall_clock(&mut self, since_1970: std::time::Duration) {
         self.groups.wall_clock_ms = since_1970.as_millis() as u64;
     }
@@ -29,7 +29,7 @@ impl Node {
     /// Appends the partitions' tasks that are ready. Call it after a turn, pass the tasks to
     /// [`run_tasks`](crate::run_tasks) on any thread, and return each with [`Node::on_task_done`].
     pub fn take_tasks(&mut self, now: Instant, tasks: &mut Vec<Task>) {
-        if self.groups.is_in_use && self.host.stopped.is_none() {
+        if self.groups.is_in_use && self.io.stopped.is_none() {
             self.groups.take_tasks(now, tasks);
         }
     }
@@ -42,13 +42,14 @@ impl Node {
     }
 
     pub(crate) fn on_call(&mut self, now: Instant, token: RequestToken, node: NodeId, call: Call) {
-        if self.host.stopped.is_some() {
+        if self.io.stopped.is_some() {
             self.reply(token, Err(RequestError::Stopped));
-        } else if call == Call::Roster {
-            let (leads, has_groups) = (self.machine.leading.is_some(), self.groups.is_in_use);
-            let roster = Outcome::Roster(Roster { leads, has_groups, members: self.members() });
-            self.reply(token, Ok((self.header(), Response::Groups(Ok(roster)))));
-        } else if !self.machine.applied.members.contains_key(&node) {
+        } else if call == Call::ClusterView {
+            let (leads, has_groups) = (self.state.leading.is_some(), self.groups.is_in_use);
+            let view =
+                Outcome::ClusterView(ClusterView { leads, has_groups, members: self.members() });
+            self.reply(token, Ok((self.header(), Response::Groups(Ok(view)))));
+        } else if !self.state.applied.members.contains_key(&node) {
             self.reply(token, Ok((self.header(), Response::Groups(Err(CallError::Unreachable)))));
         } else if let Err(reason) = self.groups.on_call(now, token, node, call) {
             self.stop(reason);
@@ -62,13 +63,13 @@ impl Node {
         effects: &mut Effects,
         earlier_batches: usize,
     ) {
-        if self.host.stopped.is_none() {
+        if self.io.stopped.is_none() {
             let is_shared = effects.log.len() > earlier_batches;
             let mut log = match effects.log.pop_if(|_| is_shared) {
                 Some(log) => log,
                 None => LogBatch { number: self.next_log_number(), ..LogBatch::default() },
             };
-            let members = self.machine.applied.members.keys().copied();
+            let members = self.state.applied.members.keys().copied();
             if let Err(reason) = self.groups.turn(now, members, &mut effects.send, &mut log) {
                 self.stop(reason);
             }
@@ -78,7 +79,7 @@ impl Node {
             }
             self.mark_shared_log(effects);
         }
-        let until = if self.host.stopped.is_some() { Instant::from_nanos(u64::MAX) } else { now };
+        let until = if self.io.stopped.is_some() { Instant::from_nanos(u64::MAX) } else { now };
         let header = self.header();
         let reply = |(token, result)| (token, Ok((header, Response::Groups(result))));
         effects.replies.extend(self.groups.finished(until).map(reply));

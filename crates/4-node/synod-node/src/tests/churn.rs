@@ -34,7 +34,7 @@ impl Churn {
     /// Any node that is up.
     fn anyone(&mut self) -> NodeId {
         let world = &self.world;
-        let up: Vec<_> = world.machines.keys().copied().filter(|id| world.is_up(*id)).collect();
+        let up: Vec<_> = world.hosts.keys().copied().filter(|id| world.is_up(*id)).collect();
         up[self.rng.usize(..up.len())]
     }
 
@@ -81,7 +81,7 @@ impl Churn {
     }
 
     fn up(&self) -> usize {
-        self.world.machines.keys().filter(|id| self.world.is_up(**id)).count()
+        self.world.hosts.keys().filter(|id| self.world.is_up(**id)).count()
     }
 
     fn restart(&mut self) {
@@ -97,7 +97,7 @@ impl Churn {
                 None => self.additions.push(token),
                 Some(Ok((_, Response::Members { subject: Some(member), .. }))) => {
                     let id = member.id;
-                    self.world.add_machine(id, Start::Join);
+                    self.world.add_host(id, Start::Join);
                 }
                 Some(_) => {}
             }
@@ -113,7 +113,7 @@ impl Churn {
         self.start_added();
         let world = &mut self.world;
         let newest = |world: &World| {
-            let up = world.machines.keys().copied().filter(|id| world.is_up(*id));
+            let up = world.hosts.keys().copied().filter(|id| world.is_up(*id));
             let leads = |id: &NodeId| world.node(*id).status().leader == *id;
             up.filter(leads).max_by_key(|id| world.node(*id).status().term)
         };
@@ -129,8 +129,7 @@ impl Churn {
         }
         world.write(leader, "last", "v");
         let members: Vec<_> = world.node(leader).members().into_iter().map(|m| m.id).collect();
-        let live: Vec<_> =
-            members.into_iter().filter(|id| world.machines.contains_key(id)).collect();
+        let live: Vec<_> = members.into_iter().filter(|id| world.hosts.contains_key(id)).collect();
         for id in &live {
             let (id, leader) = (*id, leader);
             world.until("all members to be equal", |world| {

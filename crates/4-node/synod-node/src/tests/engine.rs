@@ -1,5 +1,4 @@
-//! An engine that breaks, or fills up, at a chosen write: what a crash in the middle of several writes
-//! leaves.
+//! An engine that fails or fills up at a chosen write, to simulate a crash within a series of writes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,19 +8,18 @@ use synod_storage::engine::{
     Engine, EngineError, EngineRead, MemoryEngine, Space, Visit, WriteBatch,
 };
 
-/// Passes everything on until its writes are used up.
+/// Delegates to an engine until its write budget is spent.
 #[derive(Clone)]
-pub struct FragileEngine {
+pub struct FaultyEngine {
     inner: MemoryEngine,
     writes_left: Arc<AtomicU64>,
-    /// What is left then is an engine without room, not a broken one.
+    /// Whether writes then fail with `NoSpace`.
     fills_up: Arc<AtomicBool>,
 }
 
-impl FragileEngine {
-    /// Whole.
+impl FaultyEngine {
     pub fn new(inner: MemoryEngine) -> Self {
-        FragileEngine {
+        FaultyEngine {
             inner,
             writes_left: Arc::new(AtomicU64::new(u64::MAX)),
             fills_up: Arc::default(),
@@ -45,8 +43,7 @@ impl FragileEngine {
         self.writes_left.load(Ordering::Relaxed) == 0
     }
 
-    /// Whole again.
-    pub fn mend(&self) {
+    pub fn clear_faults(&self) {
         self.break_after(u64::MAX);
     }
 
@@ -63,7 +60,7 @@ impl FragileEngine {
     }
 }
 
-impl EngineRead for FragileEngine {
+impl EngineRead for FaultyEngine {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.inner.get(space, key)
     }
@@ -79,7 +76,7 @@ impl EngineRead for FragileEngine {
     }
 }
 
-impl Engine for FragileEngine {
+impl Engine for FaultyEngine {
     fn write(&self, batch: WriteBatch) -> Result<(), EngineError> {
         self.spend()?;
         self.inner.write(batch)

@@ -56,14 +56,14 @@ fn a_full_engine_keeps_what_was_applied_until_there_is_room() {
     let mut world = World::new(1);
     let node = NodeId(1);
     world.write(node, "a", "1");
-    world.machines[&node].engine.set_full(true);
+    world.hosts[&node].engine.set_full(true);
     world.write(node, "b", "2");
     assert_eq!(world.ask(node, put("c", "3")), Err(RequestError::DiskFull));
     assert_eq!(world.read(node, "b"), Some("2".into()), "applied, though not in the engine");
     let revision = world.node(node).kv().revision();
     world.ask(node, Request::Write(Command::Compact { revision })).unwrap();
     world.advance(seconds(1));
-    world.machines[&node].engine.set_full(false);
+    world.hosts[&node].engine.set_full(false);
     world.advance(seconds(1));
     world.write(node, "c", "3");
     world.crash(node, Crash::LoseUnsynced);
@@ -77,7 +77,7 @@ fn a_full_engine_keeps_what_was_applied_until_there_is_room() {
 fn a_crash_while_the_engine_is_full_loses_nothing() {
     let mut world = World::new(1);
     let node = NodeId(1);
-    world.machines[&node].engine.set_full(true);
+    world.hosts[&node].engine.set_full(true);
     for n in 0..5 {
         let token = world.request(node, put(&format!("k{n}"), "v"));
         world.wait_for(token).ok();
@@ -167,7 +167,7 @@ fn leases_live_on_while_the_leaders_log_is_stuck_and_nobody_can_renew_them() {
     let lease = LeaseId(7);
     world.ask(leader, grant(lease.0, 4)).unwrap();
     world.ask(leader, put_with("k", "v", lease)).unwrap();
-    world.machines.get_mut(&leader).unwrap().log_stuck = true;
+    world.hosts.get_mut(&leader).unwrap().log_stuck = true;
     // The others commit it; the leader cannot apply it.
     let write = world.request(leader, put("l", "v"));
     world.advance(seconds(1));
@@ -175,7 +175,7 @@ fn leases_live_on_while_the_leaders_log_is_stuck_and_nobody_can_renew_them() {
     world.advance(seconds(10));
     assert_eq!(world.reply(write), Some(&Err(RequestError::TimedOut)));
     assert_eq!(world.reply(renewal), Some(&Err(RequestError::ReadTimedOut)));
-    world.machines.get_mut(&leader).unwrap().log_stuck = false;
+    world.hosts.get_mut(&leader).unwrap().log_stuck = false;
     world.advance(seconds(1));
     assert_eq!(world.leader(), Some(leader));
     let renewed = world.ask(leader, Request::LeaseKeepAlive { id: lease });

@@ -4,7 +4,7 @@ use crate::{Effects, Identity, Request, RequestError, RequestToken, Response};
 use synod_base::disk::Crash;
 use synod_base::{GroupId, NodeId, Wire};
 use synod_request::groups::ConsensusProtocol::Raft;
-use synod_request::groups::{Call, CallResult, Duty, Outcome, PartitionKind, Report};
+use synod_request::groups::{Call, CallResult, LeaderCall, Outcome, PartitionKind, ReplicaReport};
 use synod_request::rows::{Command, Span, Txn};
 
 use crate::tests::seconds;
@@ -14,7 +14,7 @@ pub const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub const FIRST: GroupId = GroupId(2);
 
 fn write(group: GroupId, command: &Command) -> Call {
-    Call::Leader { group, duty: Duty::Write(command.to_bytes()) }
+    Call::Leader { group, call: LeaderCall::Write(command.to_bytes()) }
 }
 
 fn groups(count: u32) -> impl Iterator<Item = GroupId> {
@@ -29,11 +29,11 @@ impl World {
         }
     }
 
-    pub fn replicas(&mut self, node: NodeId) -> Vec<Report> {
-        let Ok(Outcome::Survey(survey)) = self.call(node, Call::Survey) else {
+    pub fn replicas(&mut self, node: NodeId) -> Vec<ReplicaReport> {
+        let Ok(Outcome::HostReport(host_report)) = self.call(node, Call::HostReport) else {
             panic!("no survey")
         };
-        survey.replicas
+        host_report.replicas
     }
 
     /// The first node leads them all.
@@ -50,8 +50,8 @@ impl World {
         self
     }
 
-    pub fn steer(&mut self, voters: &[NodeId]) {
-        let call = Call::Leader { group: FIRST, duty: Duty::Steer(voters.to_vec()) };
+    pub fn reconfigure(&mut self, voters: &[NodeId]) {
+        let call = Call::Leader { group: FIRST, call: LeaderCall::Reconfigure(voters.to_vec()) };
         let is_there = (0..10).any(|_| {
             self.advance(seconds(1));
             self.call(ALL[0], call.clone()) == Ok(Outcome::Done)
@@ -102,15 +102,15 @@ fn groups_at_rest_do_not_keep_the_log_of_a_busy_one() {
 #[test]
 fn late_orders_neither_found_a_replica_again_nor_dismiss_one_that_is_back() {
     let mut world = World::new(3).with_groups(1);
-    world.steer(&ALL[..2]);
-    let dismiss = Call::Dismiss(vec![(FIRST, Some(world.replicas(ALL[0])[0].applied))]);
-    world.call(ALL[2], dismiss.clone()).unwrap();
+    world.reconfigure(&ALL[..2]);
+    let remove = Call::Remove(vec![(FIRST, Some(world.replicas(ALL[0])[0].applied))]);
+    world.call(ALL[2], remove.clone()).unwrap();
     world.crash(ALL[2], Crash::LoseUnsynced);
     world.start(ALL[2]);
     let mut world = world.with_groups(1);
     assert_eq!(world.replicas(ALL[2]), []);
-    world.steer(&ALL);
-    world.call(ALL[2], dismiss).unwrap();
+    world.reconfigure(&ALL);
+    world.call(ALL[2], remove).unwrap();
     assert_eq!(world.replicas(ALL[2])[0].voters, ALL);
 }
 
@@ -125,7 +125,7 @@ fn a_live_member_with_replicas_is_not_removed() {
 fn nobody_but_the_node_itself_calls_groups() {
     let mut world = World::new(1);
     let (now, token) = (world.now, RequestToken(u64::MAX));
-    let request = Request::Groups { node: ALL[0], call: Call::Survey };
+    let request = Request::Groups { node: ALL[0], call: Call::HostReport };
     world.node_mut(ALL[0]).on_request_by(now, Identity::Nobody, token, request);
     assert!(matches!(world.wait_for(token), Err(RequestError::Forbidden(_))));
 }

@@ -1,4 +1,4 @@
-//! A partition of Redis's data: whom its leader speaks to when it is busy, and whose clock counts.
+//! A Redis partition: which followers a busy leader replicates to, and whose clock expires keys.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_base::NodeId;
 use synod_base::Wire;
 use synod_base::disk::Crash;
-use synod_request::groups::{Call, CallError, Duty, Outcome, PartitionKind};
+use synod_request::groups::{Call, CallError, LeaderCall, Outcome, PartitionKind};
 use synod_resp::partition::{self, Answer, Ask, Batch, Ticket};
 
 use crate::tests::groups::{ALL, FIRST};
@@ -34,8 +34,8 @@ impl Client {
         let ticket = Ticket { lane: 0, number: self.number };
         let commands = vec![command.split(' ').map(Bytes::from).collect()];
         let ask = Ask::Run(Batch { ticket, commands, ..Batch::default() });
-        let duty = Duty::Serve(partition::Call { place: 0, partitions: 1, ask }.to_bytes());
-        let call = Call::Leader { group: FIRST, duty };
+        let call = LeaderCall::Execute(partition::Call { place: 0, partitions: 1, ask }.to_bytes());
+        let call = Call::Leader { group: FIRST, call };
         self.world.request(self.leader, Request::Groups { node: self.leader, call })
     }
 
@@ -52,7 +52,7 @@ impl Client {
     }
 
     /// Counts to twenty in no time. The follower that was spoken to, and the one that was spared.
-    fn rush(&mut self) -> [NodeId; 2] {
+    fn burst(&mut self) -> [NodeId; 2] {
         let began = self.world.now;
         for count in 1..=20 {
             self.world.record_frames = count > 2;
@@ -80,7 +80,7 @@ impl Client {
 #[test]
 fn a_spared_follower_has_everything_ten_milliseconds_later() {
     let mut client = Client::new();
-    let ([_, spared], world) = (client.rush(), &mut client.world);
+    let ([_, spared], world) = (client.burst(), &mut client.world);
     let deadline = world.node(ALL[0]).next_deadline();
     assert!(deadline <= world.now + Duration::from_millis(10));
     world.now = deadline;
@@ -108,7 +108,7 @@ fn followers_hear_of_the_last_commit_by_a_heartbeat_and_then_rest() {
 fn a_spared_follower_takes_the_place_of_one_that_dies_within_a_tick() {
     for (command, reply) in [("incr n", ":21"), ("exists n", ":1")] {
         let mut client = Client::new();
-        let ([needed, _], began) = (client.rush(), client.world.now);
+        let ([needed, _], began) = (client.burst(), client.world.now);
         client.world.crash(needed, Crash::LoseUnsynced);
         assert_eq!(client.ask(command), reply);
         (0..10).for_each(|_| _ = client.ask(command));
@@ -130,7 +130,7 @@ fn a_leader_whose_followers_are_full_adds_nothing_but_reads_and_deletes() {
 #[test]
 fn what_a_dead_leader_has_held_back_is_not_lost() {
     let mut client = Client::new();
-    client.rush();
+    client.burst();
     client.lose_leader();
     assert_eq!(client.ask("incr n"), ":21");
 }
@@ -153,14 +153,14 @@ fn a_key_that_a_wrong_clock_has_ended_stays_gone_and_later_ones_expire_in_time()
 impl Client {
     /// The leader's task for this command does not finish until `finish_command`.
     fn start_long_command(&mut self, command: &'static str) -> RequestToken {
-        self.world.machines.get_mut(&ALL[0]).unwrap().tasks_stuck = true;
+        self.world.hosts.get_mut(&ALL[0]).unwrap().tasks_stuck = true;
         let token = self.send(command);
         self.world.settle();
         token
     }
 
     fn finish_command(&mut self, token: RequestToken) -> Result<Outcome, CallError> {
-        self.world.machines.get_mut(&ALL[0]).unwrap().tasks_stuck = false;
+        self.world.hosts.get_mut(&ALL[0]).unwrap().tasks_stuck = false;
         match self.world.wait_for(token) {
             Ok((_, Response::Groups(result))) => result,
             other => panic!("{other:?}"),
@@ -187,8 +187,8 @@ fn a_command_that_outlasts_its_term_has_no_effect_even_if_the_node_leads_again()
     let mut client = Client::new();
     let token = client.start_long_command("incr n");
     for (from, to) in [(ALL[0], ALL[1]), (ALL[1], ALL[0])] {
-        let duty = Duty::Steer(vec![to, from, ALL[2]]);
-        client.world.call(from, Call::Leader { group: FIRST, duty }).unwrap();
+        let call = LeaderCall::Reconfigure(vec![to, from, ALL[2]]);
+        client.world.call(from, Call::Leader { group: FIRST, call }).unwrap();
         client.world.advance(seconds(1));
         assert!(client.world.replicas(to)[0].leads);
     }
@@ -210,7 +210,7 @@ fn a_call_that_times_out_behind_a_long_command_is_not_executed() {
 fn a_replica_is_removed_after_its_running_task_and_stays_removed() {
     let mut client = Client::new();
     client.start_long_command("incr n");
-    let call = Call::Dismiss(vec![(FIRST, None)]);
+    let call = Call::Remove(vec![(FIRST, None)]);
     let token = client.world.request(ALL[0], Request::Groups { node: ALL[0], call });
     client.world.advance(seconds(1));
     assert_eq!(client.world.reply(token), None);

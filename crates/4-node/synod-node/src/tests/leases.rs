@@ -145,12 +145,12 @@ fn an_answer_to_a_question_from_before_a_restart_answers_no_later_question() {
     world.crash(follower, Crash::LoseUnsynced);
     world.start(follower);
     world.advance(seconds(3));
-    world.passes = Some(Box::new(|_, _, frame| !matches!(frame, Frame::AskLease { .. })));
+    world.passes = Some(Box::new(|_, _, frame| !matches!(frame, Frame::LeaseRequest { .. })));
     let token = world.request(follower, Request::LeaseKeepAlive { id: LEASE });
     world.settle();
     // The first question of the earlier start was about another lease, which lives.
-    for question in 0..4 {
-        let late = Frame::AnswerLease { question, answer: Some((10, 10)) };
+    for query in 0..4 {
+        let late = Frame::LeaseResponse { query, answer: Some((10, 10)) };
         world.deliver(leader, follower, late.encode());
     }
     world.passes = None;

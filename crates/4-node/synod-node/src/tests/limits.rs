@@ -65,7 +65,7 @@ fn every_replica_skips_the_logged_names_that_crashed_older_releases_and_keeps_th
     // As a leader of an older release does, which checks nothing.
     for command in [65_524, 65_525, 70_000].into_iter().flat_map(additions) {
         let item = Item::Auth(Identity::Nobody, command).encode();
-        world.node_mut(leader).replica.proposals.push_own(item);
+        world.node_mut(leader).consensus.proposals.push_own(item);
     }
     world.write(leader, "k", "v");
     let nodes = [1, 2, 3].map(NodeId);

@@ -1,4 +1,4 @@
-//! Members that come, learn, vote and go; the leader among them.
+//! Adding, promoting and removing members, including the leader.
 
 use crate::frame::Frame;
 use crate::{Request, RequestError, Response, Start, StopReason};
@@ -20,7 +20,7 @@ fn join(world: &mut World, number: u64, learner: bool) -> NodeId {
     else {
         panic!("the member was not added")
     };
-    world.add_machine(member.id, Start::Join);
+    world.add_host(member.id, Start::Join);
     member.id
 }
 
@@ -78,7 +78,7 @@ fn a_leader_that_removes_itself_answers_and_the_others_go_on() {
     let mut world = World::new(3);
     let old = world.leader().unwrap();
     world.ask(old, Request::MemberRemove { id: old }).unwrap();
-    assert_eq!(world.machines[&old].stopped, Some(StopReason::Removed));
+    assert_eq!(world.hosts[&old].stopped, Some(StopReason::Removed));
     world.until("another leader", |world| world.leader().is_some());
     let leader = world.leader().unwrap();
     assert_eq!(world.node(leader).members().len(), 2);
@@ -104,7 +104,7 @@ fn a_leaders_removal_is_answered_though_its_heir_hears_the_third_late_or_never()
         world.passes = Some(Box::new(move |from, to, _| from == old || to == old));
         world.advance(seconds(3));
         // The one that does not become the heir could not be told.
-        let asked = world.machines.keys().copied().rfind(|id| *id != old).unwrap();
+        let asked = world.hosts.keys().copied().rfind(|id| *id != old).unwrap();
         let token = world.request(asked, Request::MemberRemove { id: old });
         world.until("an heir", |world| world.node(old).status().leader == asked);
         world.advance(seconds(1) / 4);
@@ -121,12 +121,12 @@ fn a_removed_member_stops_and_stops_again_when_it_is_restarted() {
     let (leader, gone) = (world.leader().unwrap(), world.follower());
     world.ask(gone, Request::MemberRemove { id: gone }).unwrap();
     world.advance(seconds(1));
-    assert_eq!(world.machines[&gone].stopped, Some(StopReason::Removed));
+    assert_eq!(world.hosts[&gone].stopped, Some(StopReason::Removed));
     assert_eq!(world.node(leader).members().len(), 2);
     world.crash(gone, Crash::KeepEverything);
     world.start(gone);
     world.advance(seconds(1));
-    assert_eq!(world.machines[&gone].stopped, Some(StopReason::Removed));
+    assert_eq!(world.hosts[&gone].stopped, Some(StopReason::Removed));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn members_change_once_the_voters_have_been_connected_for_as_long_as_asked() {
     let mut world = World::new(3);
     world.rules.steady_for = seconds(4);
     let (asked, leader) = (world.follower(), world.leader().unwrap());
-    let other = *world.machines.keys().find(|id| **id != asked && **id != leader).unwrap();
+    let other = *world.hosts.keys().find(|id| **id != asked && **id != leader).unwrap();
     world.crash(asked, Crash::KeepEverything);
     world.start(asked);
     world.advance(seconds(2));
@@ -162,7 +162,7 @@ fn the_last_voter_stays() {
 fn a_live_voter_stays_while_too_few_others_live() {
     let mut world = World::new(3);
     let (leader, dead) = (world.leader().unwrap(), world.follower());
-    let live = *world.machines.keys().find(|id| **id != leader && **id != dead).unwrap();
+    let live = *world.hosts.keys().find(|id| **id != leader && **id != dead).unwrap();
     world.crash(dead, Crash::LoseUnsynced);
     world.advance(seconds(2));
     for at in [leader, live] {
@@ -203,16 +203,16 @@ fn a_change_that_consensus_refuses_is_answered_at_once() {
     world.until("leadership", |world| world.node(node).status().leader == node);
     world.crash(node, Crash::LoseUnsynced);
     world.start(node);
-    world.machines.get_mut(&node).unwrap().log_stuck = false;
+    world.hosts.get_mut(&node).unwrap().log_stuck = false;
     let mut token = None;
     for _ in 0..200 {
-        world.machines.get_mut(&node).unwrap().log_stuck = true;
+        world.hosts.get_mut(&node).unwrap().log_stuck = true;
         world.drive(node);
         let leads = world.node(node).status().leader == node;
         if leads && token.is_none() {
             token = Some(world.request(node, add(2, true)));
         }
-        world.machines.get_mut(&node).unwrap().log_stuck = false;
+        world.hosts.get_mut(&node).unwrap().log_stuck = false;
         world.drive(node);
         world.now = world.now + std::time::Duration::from_millis(20);
         if token.is_some() {
@@ -335,9 +335,9 @@ fn consensus(frame: &Frame) -> Option<(u8, u64)> {
 fn a_dead_member_can_be_removed_though_the_engine_of_another_is_full() {
     let mut world = World::new(3);
     let (leader, full) = (world.leader().unwrap(), world.follower());
-    let dead = *world.machines.keys().find(|id| **id != leader && **id != full).unwrap();
+    let dead = *world.hosts.keys().find(|id| **id != leader && **id != full).unwrap();
     world.crash(dead, Crash::LoseUnsynced);
-    world.machines[&full].engine.set_full(true);
+    world.hosts[&full].engine.set_full(true);
     world.write(leader, "a", "1");
     world.ask(leader, Request::MemberRemove { id: dead }).unwrap();
     assert_eq!(world.read(full, "a"), Some("1".into()), "applied, though not in the engine");
@@ -353,7 +353,7 @@ fn who_stays_alone_with_a_full_engine_needs_no_vote_of_those_that_left() {
         [(1, Crash::LoseUnsynced), (1, Crash::KeepEverything), (2, Crash::LoseUnsynced)]
     {
         let mut world = World::new(removals + 1);
-        for engine in world.machines.values().map(|machine| &machine.engine) {
+        for engine in world.hosts.values().map(|host| &host.engine) {
             engine.set_full(true);
         }
         for _ in 0..removals {
@@ -365,7 +365,7 @@ fn who_stays_alone_with_a_full_engine_needs_no_vote_of_those_that_left() {
         let stays = world.leader().unwrap();
         world.crash(stays, crash);
         world.start(stays);
-        world.machines[&stays].engine.set_full(false);
+        world.hosts[&stays].engine.set_full(false);
         world.write(stays, "k", "v");
         assert_eq!(world.node(stays).members().len(), 1);
     }
@@ -376,13 +376,13 @@ fn a_removal_is_not_shown_where_the_engine_breaks_before_it_remembers_it() {
     let mut world = World::new(2);
     let breaks = world.leader().unwrap();
     let gone = NodeId(3 - breaks.0);
-    world.machines[&breaks].fragile.break_after(0);
+    world.hosts[&breaks].faulty.break_after(0);
     let reply = world.ask(breaks, Request::MemberRemove { id: gone });
     assert_eq!(reply, Err(RequestError::Stopped));
-    assert!(matches!(world.machines[&breaks].stopped, Some(StopReason::Storage(_))));
+    assert!(matches!(world.hosts[&breaks].stopped, Some(StopReason::Storage(_))));
     world.advance(seconds(3));
     assert!(world.is_up(gone), "it was not told, and is needed");
-    world.machines[&breaks].fragile.mend();
+    world.hosts[&breaks].faulty.clear_faults();
     world.start(breaks);
     world.advance(seconds(8));
     world.write(breaks, "k", "v");

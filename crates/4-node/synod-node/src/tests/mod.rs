@@ -1,5 +1,5 @@
-//! Nodes as their executor sees them, one or a few together, through stories that random faults seldom
-//! tell: membership, snapshots, leases, full disks, leadership that moves.
+//! Tests nodes through the executor's interface, in scenarios that random faults seldom produce:
+//! membership changes, snapshots, leases, full disks and leader transfers.
 
 #![allow(missing_docs, reason = "tests are read, not documented")]
 

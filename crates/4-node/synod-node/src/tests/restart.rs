@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::meta::{Applied, Notes};
+use crate::meta::{Applied, RecoveryMarkers};
 use crate::{BootError, LogRetention, Member, NodeConfig, PieceSize, Rules, Start, Timing, boot};
 use synod_base::disk::VirtualDisk;
 use synod_base::{ClusterId, Instant, LogIndex, LogStart, NodeId, Term};
@@ -24,7 +24,7 @@ fn a_restart_without_a_log_is_refused_also_where_the_state_stands_at_a_start() {
     let applied = Applied { position, ..Applied::load(&engine).unwrap() };
     let mut batch = WriteBatch::default();
     applied.save_position(&mut batch);
-    Notes { installed: Some(position), ..Notes::default() }.save(&mut batch);
+    RecoveryMarkers { installed: Some(position), ..RecoveryMarkers::default() }.save(&mut batch);
     engine.write(batch).unwrap();
     assert_eq!(without_log(&engine), LogIndex(500));
 

@@ -73,7 +73,7 @@ fn a_follower_that_needs_forgotten_entries_gets_the_state() {
         matches!(Frame::decode(frame.clone()).unwrap(), Frame::SnapshotEnd { .. })
     };
     assert_eq!(world.sent.iter().filter(ends).count(), 1);
-    assert_eq!(keys_in(&world.machines[&behind].engine, Space::Staging), 0);
+    assert_eq!(keys_in(&world.hosts[&behind].engine, Space::Staging), 0);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn an_installation_that_breaks_at_any_step_is_finished_at_the_next_start() {
     for crash in [Crash::LoseUnsynced, Crash::KeepEverything] {
         for steps in 0..40 {
             let (mut world, behind) = with_one_behind();
-            world.machines[&behind].fragile.break_after(steps);
+            world.hosts[&behind].faulty.break_after(steps);
             world.cut.clear();
             world.until("the break or the end", |world| {
                 let there = world.leader().is_some_and(|leader| {
@@ -90,11 +90,11 @@ fn an_installation_that_breaks_at_any_step_is_finished_at_the_next_start() {
                 there || !world.is_up(behind)
             });
             let broke = !world.is_up(behind);
-            world.machines[&behind].fragile.mend();
+            world.hosts[&behind].faulty.clear_faults();
             world.crash(behind, crash);
             world.start(behind);
             catch_up(&mut world, behind);
-            assert_eq!(keys_in(&world.machines[&behind].engine, Space::Staging), 0);
+            assert_eq!(keys_in(&world.hosts[&behind].engine, Space::Staging), 0);
             if !broke {
                 assert!(steps > 6, "it takes some steps");
                 break;
@@ -110,10 +110,10 @@ fn what_a_transfer_that_ended_early_left_is_gone_after_a_restart() {
     world.passes = Some(Box::new(|_, _, frame| !matches!(frame, Frame::SnapshotEnd { .. })));
     world.cut.clear();
     world.advance(seconds(1));
-    assert!(keys_in(&world.machines[&behind].engine, Space::Staging) > 0);
+    assert!(keys_in(&world.hosts[&behind].engine, Space::Staging) > 0);
     world.crash(behind, Crash::KeepEverything);
     world.start(behind);
-    assert_eq!(keys_in(&world.machines[&behind].engine, Space::Staging), 0);
+    assert_eq!(keys_in(&world.hosts[&behind].engine, Space::Staging), 0);
     world.passes = None;
     catch_up(&mut world, behind);
 }
@@ -121,14 +121,14 @@ fn what_a_transfer_that_ended_early_left_is_gone_after_a_restart() {
 #[test]
 fn a_full_follower_refuses_the_state_and_gets_it_once_there_is_room() {
     let (mut world, behind) = with_one_behind();
-    let engine = world.machines[&behind].engine.clone();
+    let engine = world.hosts[&behind].engine.clone();
     let mut leftover = WriteBatch::default();
     leftover.put(Space::Staging, Bytes::from_static(b"\x00left"), Bytes::from_static(b"over"));
     engine.write(leftover).unwrap();
     engine.set_full(true);
     world.cut.clear();
     world.advance(seconds(5));
-    assert!(world.is_up(behind), "stopped: {:?}", world.machines[&behind].stopped);
+    assert!(world.is_up(behind), "stopped: {:?}", world.hosts[&behind].stopped);
     engine.set_full(false);
     catch_up(&mut world, behind);
 }
@@ -139,10 +139,10 @@ fn an_installation_that_finds_no_room_at_any_step_goes_on_once_there_is_some() {
         let mut half_way = 0;
         for steps in 0.. {
             let (mut world, behind) = with_one_behind();
-            world.machines[&behind].fragile.fill_after(steps);
+            world.hosts[&behind].faulty.fill_after(steps);
             world.cut.clear();
             world.advance(seconds(3));
-            assert!(world.is_up(behind), "stopped: {:?}", world.machines[&behind].stopped);
+            assert!(world.is_up(behind), "stopped: {:?}", world.hosts[&behind].stopped);
             let leader = world.leader().unwrap();
             let is_full = world.node(behind).status().disk_full;
             if is_full && world.applied(behind) < world.applied(leader) {
@@ -152,8 +152,8 @@ fn an_installation_that_finds_no_room_at_any_step_goes_on_once_there_is_some() {
                 }
                 assert_eq!(world.ask(behind, put("k0", "v")), Err(RequestError::DiskFull));
             }
-            let filled = world.machines[&behind].fragile.is_used_up();
-            world.machines[&behind].fragile.mend();
+            let filled = world.hosts[&behind].faulty.is_used_up();
+            world.hosts[&behind].faulty.clear_faults();
             if crash {
                 world.crash(behind, Crash::LoseUnsynced);
                 world.start(behind);
@@ -172,7 +172,7 @@ fn an_installation_that_finds_no_room_at_any_step_goes_on_once_there_is_some() {
 fn an_installation_goes_on_where_it_found_no_room_and_meanwhile_takes_part_in_nothing() {
     // Some pieces long.
     let (mut world, behind) = with_one_behind_by(24 << 10);
-    let engine = world.machines[&behind].fragile.clone();
+    let engine = world.hosts[&behind].faulty.clone();
     world.passes = Some(Box::new(move |_, _, frame| {
         if matches!(frame, Frame::SnapshotEnd { .. }) {
             // All of it is staged.
@@ -194,13 +194,13 @@ fn an_installation_goes_on_where_it_found_no_room_and_meanwhile_takes_part_in_no
     // A little room at a time; each attempt keeps what it has done.
     let mut attempts = 0;
     while half_way(&world) {
-        world.machines[&behind].fragile.fill_after(3);
+        world.hosts[&behind].faulty.fill_after(3);
         world.advance(seconds(1));
         attempts += 1;
         assert!(attempts < 20, "it does not come to an end");
     }
     assert!(attempts > 2, "{attempts}");
-    world.machines[&behind].fragile.mend();
+    world.hosts[&behind].faulty.clear_faults();
     catch_up(&mut world, behind);
 }
 
@@ -210,7 +210,7 @@ fn a_state_that_does_not_fit_is_refused_while_the_old_one_is_whole() {
     world.record_frames = true;
     let before = world.applied(behind);
     // Enough to stage it, not to move it in beside that.
-    world.node_mut(behind).on_disk_room(300_000);
+    world.node_mut(behind).on_free_space(300_000);
     world.cut.clear();
     world.advance(seconds(2));
     assert!(world.sent.iter().any(|(from, _, frame)| {
@@ -218,8 +218,8 @@ fn a_state_that_does_not_fit_is_refused_while_the_old_one_is_whole() {
             && matches!(Frame::decode(frame.clone()).unwrap(), Frame::SnapshotRefused { .. })
     }));
     assert_eq!(world.applied(behind), before);
-    assert_eq!(keys_in(&world.machines[&behind].engine, Space::Staging), 0);
-    world.node_mut(behind).on_disk_room(u64::MAX);
+    assert_eq!(keys_in(&world.hosts[&behind].engine, Space::Staging), 0);
+    world.node_mut(behind).on_free_space(u64::MAX);
     catch_up(&mut world, behind);
 }
 
@@ -231,7 +231,7 @@ fn a_member_below_its_reserve_takes_no_piece_of_a_state() {
     world.cut.clear();
     world.advance(seconds(2));
     assert_eq!(world.applied(behind), before);
-    assert_eq!(keys_in(&world.machines[&behind].engine, Space::Staging), 0);
+    assert_eq!(keys_in(&world.hosts[&behind].engine, Space::Staging), 0);
     world.node_mut(behind).on_disk_full(false);
     catch_up(&mut world, behind);
 }
@@ -311,7 +311,7 @@ fn the_largest_values_there_are_fit_the_pieces() {
 fn the_largest_configurable_request_is_forwarded_replicated_and_sent_in_a_snapshot() {
     let mut world = World::with_sizes(3, RETENTION, 8 << 20);
     world.rules.max_request_bytes = LARGEST_REQUEST_BYTES;
-    let ids: Vec<NodeId> = world.machines.keys().copied().collect();
+    let ids: Vec<NodeId> = world.hosts.keys().copied().collect();
     for &id in &ids {
         world.crash(id, Crash::LoseUnsynced);
         world.start(id);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::frame::Frame;
 use crate::{
-    Effects, LogRetention, Member, Node, NodeConfig, PieceSize, Reading, Reply, Request,
+    DeferredRead, Effects, LogRetention, Member, Node, NodeConfig, PieceSize, Reply, Request,
     RequestToken, Rules, Start, StopReason, Timing, WatchDelivery, WatchRequest, boot,
 };
 use bytes::Bytes;
@@ -20,18 +20,18 @@ use synod_base::{ClusterId, Instant, LogIndex, NodeId};
 use synod_storage::engine::MemoryEngine;
 use synod_storage::wal::{Wal, WalLimits};
 
-use crate::tests::engine::FragileEngine;
+use crate::tests::engine::FaultyEngine;
 
 /// How long a test waits for something that must happen.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One machine and, while it is up, its node.
-pub struct Machine {
+/// A simulated host, and its node while it is up.
+pub struct TestHost {
     disk: VirtualDisk,
     /// Survives crashes of the node.
     pub engine: MemoryEngine,
     /// Breaks the engine on demand.
-    pub fragile: FragileEngine,
+    pub faulty: FaultyEngine,
     process: Option<(Node, Wal)>,
     first_start: Start,
     started: bool,
@@ -48,10 +48,10 @@ pub struct Machine {
 /// Whether a frame from one node to another gets through.
 type Filter = Box<dyn Fn(NodeId, NodeId, &Frame) -> bool>;
 
-/// Everything.
+/// The test cluster.
 pub struct World {
     pub now: Instant,
-    pub machines: BTreeMap<NodeId, Machine>,
+    pub hosts: BTreeMap<NodeId, TestHost>,
     /// Nodes without a network.
     pub cut: BTreeSet<NodeId>,
     /// Frames that get through; all of them if `None`.
@@ -60,7 +60,7 @@ pub struct World {
     pub sent: Vec<(NodeId, NodeId, Bytes)>,
     pub record_frames: bool,
     pub deliveries: Vec<WatchDelivery>,
-    /// Of nodes that are started from now on.
+    /// Applies to nodes that are started from now on.
     pub rules: Rules,
     wire: VecDeque<(NodeId, NodeId, Bytes)>,
     replies: BTreeMap<RequestToken, Reply>,
@@ -79,7 +79,7 @@ impl World {
     pub fn with_sizes(count: u64, retention: usize, segment_bytes: u64) -> Self {
         let mut world = World {
             now: Instant::ZERO + Duration::from_secs(1),
-            machines: BTreeMap::new(),
+            hosts: BTreeMap::new(),
             cut: BTreeSet::new(),
             passes: None,
             sent: Vec::new(),
@@ -94,19 +94,19 @@ impl World {
         };
         let members: Vec<Member> = (1..=count).map(member).collect();
         for member in &members {
-            world.add_machine(member.id, Start::Bootstrap(members.clone()));
+            world.add_host(member.id, Start::Bootstrap(members.clone()));
         }
         world.until("a leader", |world| world.leader().is_some());
         world.advance(Duration::from_secs(3));
         world
     }
 
-    /// A machine more, started.
-    pub fn add_machine(&mut self, id: NodeId, first_start: Start) {
+    /// Adds and starts a host.
+    pub fn add_host(&mut self, id: NodeId, first_start: Start) {
         let engine = MemoryEngine::new();
-        let machine = Machine {
+        let host = TestHost {
             disk: VirtualDisk::new(id.0),
-            fragile: FragileEngine::new(engine.clone()),
+            faulty: FaultyEngine::new(engine.clone()),
             engine,
             process: None,
             first_start,
@@ -117,7 +117,7 @@ impl World {
             tasks: Vec::new(),
             stopped: None,
         };
-        self.machines.insert(id, machine);
+        self.hosts.insert(id, host);
         self.start(id);
     }
 
@@ -135,16 +135,16 @@ impl World {
             wal_limits: WalLimits { segment_bytes: self.segment_bytes, max_spares: 1 },
             piece: PieceSize { visited_keys: 8, keys: 4, bytes: 4096 },
         };
-        let machine = self.machines.get_mut(&id).unwrap();
-        assert!(machine.process.is_none(), "{id} is up already");
-        let start = if machine.started { Start::Restart } else { machine.first_start.clone() };
-        let disk = Arc::new(machine.disk.clone());
-        let engine = Arc::new(machine.fragile.clone());
+        let host = self.hosts.get_mut(&id).unwrap();
+        assert!(host.process.is_none(), "{id} is up already");
+        let start = if host.started { Start::Restart } else { host.first_start.clone() };
+        let disk = Arc::new(host.disk.clone());
+        let engine = Arc::new(host.faulty.clone());
         let started = boot(disk, engine, config, start, self.now).unwrap();
-        machine.tasks.clear();
-        machine.started = true;
-        machine.stopped = None;
-        machine.process = Some(started);
+        host.tasks.clear();
+        host.started = true;
+        host.stopped = None;
+        host.process = Some(started);
     }
 
     /// A node has had connections to these for so long.
@@ -152,32 +152,32 @@ impl World {
         let now = self.now - Instant::ZERO;
         let since = |time: Duration| Instant::ZERO + now.saturating_sub(time);
         let connected = peers.iter().map(|(peer, time)| (*peer, since(*time))).collect();
-        let (node, _) = self.machines.get_mut(&id).unwrap().process.as_mut().unwrap();
+        let (node, _) = self.hosts.get_mut(&id).unwrap().process.as_mut().unwrap();
         node.on_connections(connected);
     }
 
     /// The machine loses power, or the process dies.
     pub fn crash(&mut self, id: NodeId, crash: Crash) {
-        let machine = self.machines.get_mut(&id).unwrap();
-        machine.process = None;
-        machine.stuck.clear();
-        machine.log_stuck = false;
-        machine.disk.crash(crash);
-        machine.engine.crash(crash, &mut fastrand::Rng::with_seed(id.0));
+        let host = self.hosts.get_mut(&id).unwrap();
+        host.process = None;
+        host.stuck.clear();
+        host.log_stuck = false;
+        host.disk.crash(crash);
+        host.engine.crash(crash, &mut fastrand::Rng::with_seed(id.0));
         self.wire.retain(|(from, to, _)| *from != id && *to != id);
     }
 
     pub fn node(&self, id: NodeId) -> &Node {
-        &self.machines[&id].process.as_ref().expect("the node is up").0
+        &self.hosts[&id].process.as_ref().expect("the node is up").0
     }
 
     pub fn is_up(&self, id: NodeId) -> bool {
-        self.machines[&id].process.is_some()
+        self.hosts[&id].process.is_some()
     }
 
     /// Whom a majority of the nodes that are up and connected follow, itself included.
     pub fn leader(&self) -> Option<NodeId> {
-        let up = || self.machines.keys().filter(|id| self.is_up(**id) && !self.cut.contains(id));
+        let up = || self.hosts.keys().filter(|id| self.is_up(**id) && !self.cut.contains(id));
         let mut leaders = up().filter(|id| self.node(**id).status().leader == **id);
         let leader = *leaders.next()?;
         let term = self.node(leader).status().term;
@@ -188,7 +188,7 @@ impl World {
     /// A member that is up and does not lead.
     pub fn follower(&self) -> NodeId {
         let leader = self.leader().unwrap();
-        let mut others = self.machines.keys().filter(|id| self.is_up(**id) && **id != leader);
+        let mut others = self.hosts.keys().filter(|id| self.is_up(**id) && **id != leader);
         *others.next().unwrap()
     }
 
@@ -206,7 +206,7 @@ impl World {
         self.replies.get(&token)
     }
 
-    /// Lets go of all answers, and of what they hold.
+    /// Drops all replies, which releases their holds on history.
     pub fn forget_replies(&mut self) {
         self.replies.clear();
     }
@@ -229,7 +229,7 @@ impl World {
     }
 
     pub fn node_mut(&mut self, id: NodeId) -> &mut Node {
-        &mut self.machines.get_mut(&id).unwrap().process.as_mut().expect("the node is up").0
+        &mut self.hosts.get_mut(&id).unwrap().process.as_mut().expect("the node is up").0
     }
 
     /// A frame arrives outside the usual order.
@@ -247,9 +247,9 @@ impl World {
         }
     }
 
-    /// Lets time pass until something is so.
+    /// Advances time until the condition holds.
     pub fn until(&mut self, what: &str, so: impl Fn(&World) -> bool) {
-        let end = self.now + PATIENCE;
+        let end = self.now + TIMEOUT;
         self.settle();
         while !so(self) {
             assert!(self.now < end, "waited in vain for {what}");
@@ -260,7 +260,7 @@ impl World {
     /// Does everything that needs no time.
     pub fn settle(&mut self) {
         loop {
-            let ids: Vec<NodeId> = self.machines.keys().copied().collect();
+            let ids: Vec<NodeId> = self.hosts.keys().copied().collect();
             for id in ids {
                 self.drive(id);
             }
@@ -276,7 +276,7 @@ impl World {
             .passes
             .as_ref()
             .is_none_or(|passes| passes(from, to, &Frame::decode(frame.clone()).unwrap()));
-        if cut || !passes || self.machines.get(&to).is_none_or(|m| m.process.is_none()) {
+        if cut || !passes || self.hosts.get(&to).is_none_or(|m| m.process.is_none()) {
             return;
         }
         if self.record_frames {
@@ -286,28 +286,28 @@ impl World {
         self.node_mut(to).on_frame(now, from, frame).unwrap();
     }
 
-    /// Turns one node until it rests, and does what it wants.
+    /// Runs a node's turns until it is idle, and carries out their effects.
     pub fn drive(&mut self, id: NodeId) {
         for _ in 0..100_000 {
             let now = self.now;
-            let machine = self.machines.get_mut(&id).unwrap();
-            let Some((node, wal)) = &mut machine.process else { return };
+            let host = self.hosts.get_mut(&id).unwrap();
+            let Some((node, wal)) = &mut host.process else { return };
             let mut effects = Effects::default();
             node.turn(now, &mut effects);
             node.check();
-            node.take_tasks(now, &mut machine.tasks);
-            if !machine.tasks_stuck {
-                crate::run_tasks(&mut machine.tasks);
-                machine.tasks.drain(..).for_each(|task| node.on_task_done(now, task));
+            node.take_tasks(now, &mut host.tasks);
+            if !host.tasks_stuck {
+                crate::run_tasks(&mut host.tasks);
+                host.tasks.drain(..).for_each(|task| node.on_task_done(now, task));
             }
             if effects.is_empty() && node.next_deadline() > now {
                 return;
             }
             let addressed = |(to, frame)| (id, to, frame);
             self.wire.extend(effects.send.into_iter().map(addressed));
-            machine.stuck.extend(effects.log);
-            while !machine.log_stuck
-                && let Some(batch) = machine.stuck.pop_front()
+            host.stuck.extend(effects.log);
+            while !host.log_stuck
+                && let Some(batch) = host.stuck.pop_front()
             {
                 wal.append(&batch.records).unwrap();
                 wal.sync().unwrap();
@@ -315,19 +315,19 @@ impl World {
                 self.wire.extend(batch.send_after.into_iter().map(addressed));
             }
             if let Some(ticket) = effects.persist_engine {
-                synod_storage::engine::Engine::persist(&machine.engine).unwrap();
+                synod_storage::engine::Engine::persist(&host.engine).unwrap();
                 node.on_engine_persisted(ticket);
             }
             self.deliveries.extend(effects.watch);
-            let read = |reading: Reading| (reading.token, reading.read().unwrap());
-            let readings: Vec<_> = effects.readings.into_iter().map(read).collect();
-            for (token, reply) in effects.replies.into_iter().chain(readings) {
+            let read = |read: DeferredRead| (read.token, read.read().unwrap());
+            let deferred_reads: Vec<_> = effects.deferred_reads.into_iter().map(read).collect();
+            for (token, reply) in effects.replies.into_iter().chain(deferred_reads) {
                 let before = self.replies.insert(token, reply);
                 assert_eq!(before, None, "request {token:?} was answered twice");
             }
             if let Some(reason) = effects.stopped {
-                machine.stopped = Some(reason);
-                machine.process = None;
+                host.stopped = Some(reason);
+                host.process = None;
                 return;
             }
         }
@@ -336,7 +336,7 @@ impl World {
 
     /// Bytes of a node's log on its disk.
     pub fn log_bytes(&self, id: NodeId) -> u64 {
-        let (_, wal) = self.machines[&id].process.as_ref().expect("the node is up");
+        let (_, wal) = self.hosts[&id].process.as_ref().expect("the node is up");
         wal.disk_bytes()
     }
 
@@ -346,7 +346,7 @@ impl World {
     }
 }
 
-/// A first member.
+/// An initial member.
 pub fn member(number: u64) -> Member {
     Member {
         id: NodeId(number),

@@ -1,14 +1,13 @@
-//! The watch hub: which watcher wants which events, and how far each has got.
+//! The watch hub: matches events to watchers, and tracks the progress of each.
 //!
-//! Every watcher has its own cursor, the revision of the next event it has not been given. A *synced* watcher
-//! has everything there is and gets new revisions as they are applied; one that starts in the past,
-//! or whose stream had no room, is *behind* and reads history in bounded steps until it has caught up.
-//! A slow client therefore costs a cursor, never a queue; only when history is compacted under its
-//! cursor is it cancelled, with the revision to resume at.
+//! Every watcher has a cursor: the revision of its next undelivered event. As in etcd, a *synced* watcher
+//! gets new revisions as they are applied. One that starts in the past, or whose stream was full, is
+//! *unsynced*, and reads history in bounded steps until it has caught up. A slow client therefore costs a
+//! cursor, never a queue. It is canceled only if its cursor is compacted, with the revision to resume at.
 //!
-//! Invariants: a watcher is in exactly one of the synced indexes or in `behind`; synced watchers have
-//! been given everything up to `seen`; a stream with at least `MAX_STREAM_OUTSTANDING_BYTES` on their
-//! way gets no further events.
+//! Invariants: a watcher is in exactly one of the synced indexes or in `unsynced`; synced watchers have
+//! received everything up to `seen`; a stream with at least `MAX_STREAM_OUTSTANDING_BYTES` in flight gets
+//! no further events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,7 +42,7 @@ type WatcherKey = (StreamId, i64);
 #[derive(Debug)]
 struct Watcher {
     spec: WatchSpec,
-    /// Events below are not wanted, or were given.
+    /// The cursor. Earlier events were delivered or not requested.
     next: Revision,
     next_progress: Instant,
 }
@@ -64,30 +63,30 @@ pub struct WatchHub {
     by_key: BTreeMap<Bytes, BTreeSet<WatcherKey>>,
     /// Synced watchers of a range.
     by_range: BTreeSet<WatcherKey>,
-    behind: BTreeSet<WatcherKey>,
-    /// Where the round over `behind` goes on.
-    behind_cursor: Option<WatcherKey>,
+    unsynced: BTreeSet<WatcherKey>,
+    /// Where the round-robin over `unsynced` resumes.
+    unsynced_cursor: Option<WatcherKey>,
     /// Synced watchers have everything up to here.
     seen: Revision,
-    /// Streams that asked how far they are.
+    /// Streams with a pending progress request.
     progress_asked: BTreeSet<StreamId>,
     /// When quiet watches are looked for next.
     next_progress: Instant,
-    /// How often `progress_notify` says how far a quiet watch is.
+    /// How often an idle watch with `progress_notify` is notified.
     progress_interval: Duration,
 }
 
 impl WatchHub {
-    /// A hub over a store that stands at `revision`; it tells quiet watches of their progress so often.
+    /// Creates a hub for a store at `revision`.
     #[must_use]
     pub fn new(revision: Revision, progress_interval: Duration) -> Self {
         WatchHub { seen: revision, progress_interval, ..WatchHub::default() }
     }
 
-    /// The store was replaced by a newer snapshot: everybody reads on from history.
+    /// Marks all watchers as unsynced after a snapshot has replaced the store.
     pub fn on_store_replaced(&mut self, revision: Revision) {
         for (key, watcher) in &mut self.watchers {
-            if self.behind.insert(*key) {
+            if self.unsynced.insert(*key) {
                 watcher.next = watcher.next.max(self.seen.next());
             }
         }
@@ -96,7 +95,7 @@ impl WatchHub {
         self.seen = revision;
     }
 
-    /// A stream asks.
+    /// Handles an authorized request of a stream.
     pub fn on_request(
         &mut self,
         now: Instant,
@@ -134,7 +133,7 @@ impl WatchHub {
         }
     }
 
-    /// A watch that the asker may not have.
+    /// Rejects the creation of a watch that is not permitted.
     pub fn refuse(
         &mut self,
         header: Header,
@@ -148,7 +147,7 @@ impl WatchHub {
         }
     }
 
-    /// Ends a watch that the asker may have no longer.
+    /// Cancels a watch that is no longer permitted.
     pub fn end(
         &mut self,
         header: Header,
@@ -166,7 +165,7 @@ impl WatchHub {
         self.watchers.iter().map(|(key, watcher)| (key.0, key.1, &watcher.spec.range))
     }
 
-    /// Gives out what is new in the store.
+    /// Delivers new events, catch-up history and progress notifications.
     pub fn turn(
         &mut self,
         now: Instant,
@@ -174,26 +173,26 @@ impl WatchHub {
         kv: &Kv,
         out: &mut Vec<WatchDelivery>,
     ) -> Result<(), EngineError> {
-        self.give_new(header, kv, out)?;
+        self.notify_synced(header, kv, out)?;
         self.catch_up(header, kv, out)?;
         self.report_progress(now, header, out);
         Ok(())
     }
 
-    /// History is about to be compacted: those who have kept up get what is new first.
+    /// Delivers pending events to synced watchers before their history is compacted.
     pub fn before_compaction(
         &mut self,
         header: Header,
         kv: &Kv,
         out: &mut Vec<WatchDelivery>,
     ) -> Result<(), EngineError> {
-        self.give_new(header, kv, out)
+        self.notify_synced(header, kv, out)
     }
 
     /// Whether another turn has work to do at once.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        self.behind.iter().any(|key| self.has_room(key.0))
+        self.unsynced.iter().any(|key| self.has_room(key.0))
     }
 
     /// How many watches there are.
@@ -236,7 +235,7 @@ impl WatchHub {
         if next > self.seen {
             self.index_synced(key);
         } else {
-            self.behind.insert(key);
+            self.unsynced.insert(key);
         }
         self.deliver(header, key, WatchKind::Created, out);
     }
@@ -268,7 +267,7 @@ impl WatchHub {
         if !self.watchers.contains_key(&key) {
             return false;
         }
-        if !self.behind.remove(&key) {
+        if !self.unsynced.remove(&key) {
             self.unindex_synced(key);
         }
         self.watchers.remove(&key);
@@ -284,8 +283,7 @@ impl WatchHub {
             .is_some_and(|s| s.outstanding_bytes < MAX_STREAM_OUTSTANDING_BYTES)
     }
 
-    /// New revisions to synced watchers.
-    fn give_new(
+    fn notify_synced(
         &mut self,
         header: Header,
         kv: &Kv,
@@ -321,7 +319,7 @@ impl WatchHub {
                     self.deliver_events(header, key, events, out);
                 } else {
                     self.unindex_synced(key);
-                    self.behind.insert(key);
+                    self.unsynced.insert(key);
                     if let Some(watcher) = self.watchers.get_mut(&key) {
                         watcher.next = watcher.next.max(first);
                     }
@@ -339,16 +337,16 @@ impl WatchHub {
         keys
     }
 
-    /// A bounded step of history for some of those behind, in turn.
+    /// Advances some unsynced watchers, round-robin, by a bounded step of history.
     fn catch_up(
         &mut self,
         header: Header,
         kv: &Kv,
         out: &mut Vec<WatchDelivery>,
     ) -> Result<(), EngineError> {
-        let start = self.behind_cursor.take();
-        let after = self.behind.iter().filter(|key| start.is_none_or(|start| **key > start));
-        let before = self.behind.iter().filter(|key| start.is_some_and(|start| **key <= start));
+        let start = self.unsynced_cursor.take();
+        let after = self.unsynced.iter().filter(|key| start.is_none_or(|start| **key > start));
+        let before = self.unsynced.iter().filter(|key| start.is_some_and(|start| **key <= start));
         let chosen: Vec<WatcherKey> = after
             .chain(before)
             .filter(|key| self.has_room(key.0))
@@ -356,7 +354,7 @@ impl WatchHub {
             .copied()
             .collect();
         for key in chosen {
-            self.behind_cursor = Some(key);
+            self.unsynced_cursor = Some(key);
             if self.has_room(key.0) {
                 self.catch_up_one(header, key, kv, out)?;
             }
@@ -404,20 +402,20 @@ impl WatchHub {
             self.deliver_events(header, key, events, out);
         }
         if next > self.seen {
-            self.behind.remove(&key);
+            self.unsynced.remove(&key);
             self.index_synced(key);
         }
         Ok(())
     }
 
     fn report_progress(&mut self, now: Instant, header: Header, out: &mut Vec<WatchDelivery>) {
-        let is_behind = |stream: StreamId| {
-            self.behind.range((stream, i64::MIN)..=(stream, i64::MAX)).next().is_some()
+        let is_unsynced = |stream: StreamId| {
+            self.unsynced.range((stream, i64::MIN)..=(stream, i64::MAX)).next().is_some()
         };
         let asked: Vec<StreamId> =
-            self.progress_asked.iter().copied().filter(|id| !is_behind(*id)).collect();
+            self.progress_asked.iter().copied().filter(|id| !is_unsynced(*id)).collect();
         for id in asked {
-            // Several questions that wait together have one answer: the newest.
+            // One notification answers all pending progress requests of a stream.
             self.progress_asked.remove(&id);
             self.deliver(header, (id, -1), WatchKind::Progress, out);
         }
@@ -429,7 +427,7 @@ impl WatchHub {
             .watchers
             .iter()
             .filter(|(key, w)| {
-                w.spec.progress_notify && w.next_progress <= now && !self.behind.contains(*key)
+                w.spec.progress_notify && w.next_progress <= now && !self.unsynced.contains(*key)
             })
             .map(|(key, _)| *key)
             .collect();

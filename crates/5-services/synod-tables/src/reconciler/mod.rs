@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use synod_base::{GroupId, NodeId};
 use synod_request::Member;
-use synod_request::groups::{Call, Duty, Outcome};
+use synod_request::groups::{Call, LeaderCall, Outcome};
 use synod_request::rows::TxnId;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
@@ -126,12 +126,13 @@ async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
             router.retry_context(&table).resolve_txn(group, id).await
         }
         Operation::RemoveReplicas(node, groups) => {
-            let calls = router.call(node, Call::Dismiss(groups)).await;
+            let calls = router.call(node, Call::Remove(groups)).await;
             calls.map(drop).map_err(|error| TableError::Unavailable(error.to_string()))
         }
         Operation::Reconfigure { table, group, voters } => {
-            let (context, duty) = (router.retry_context(&table), Duty::Steer(voters));
-            while context.call_leader(group, duty.clone(), false).await? == Some(Outcome::Underway)
+            let (context, call) = (router.retry_context(&table), LeaderCall::Reconfigure(voters));
+            while context.call_leader(group, call.clone(), false).await?
+                == Some(Outcome::InProgress)
             {
                 context.backoff("the replicas are still being moved").await?;
             }

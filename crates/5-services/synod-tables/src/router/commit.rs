@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
 use synod_base::{GroupId, Wire};
-use synod_request::groups::Duty;
+use synod_request::groups::LeaderCall;
 use synod_request::rows::{Answer, Command, MAX_TXN_BYTES, TxnId, TxnResult};
 
 use super::RetryContext;
@@ -74,7 +74,7 @@ impl RetryContext<'_> {
     /// Returns false if another router has already aborted the transaction.
     async fn decide(self, id: TxnId, commit: bool) -> Result<bool, TableError> {
         let command = Command::Decide { id, commit };
-        match self.call_leader(id.primary, Duty::Write(command.to_bytes()), true).await {
+        match self.call_leader(id.primary, LeaderCall::Write(command.to_bytes()), true).await {
             Ok(outcome) => Ok(decode_answer(outcome)? == Answer::Done),
             Err(unknown @ TableError::Unknown(_)) => match self.write(id.primary, &command).await {
                 Ok(Answer::Done | Answer::Committed(_)) => Ok(true),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_base::{GroupId, NodeId};
 use synod_request::Request;
-use synod_request::groups::{Call, CallError, Duty, Outcome};
+use synod_request::groups::{Call, CallError, LeaderCall, Outcome};
 
 use super::Router;
 use super::retry::call_result;
@@ -50,7 +50,7 @@ impl Router {
         if let Some(node) = self.last_leader(group) {
             let reply = self.kv.node().begin(Request::Groups {
                 node,
-                call: Call::Leader { group, duty: Duty::Serve(call.clone()) },
+                call: Call::Leader { group, call: LeaderCall::Execute(call.clone()) },
             });
             match call_result(reply.await) {
                 Ok(Outcome::Answer(answer)) => return Ok(answer),
@@ -61,8 +61,12 @@ impl Router {
                 Err(_) => {}
             }
         }
-        match Box::pin(self.retry_context(REDIS_TABLE).call_leader(group, Duty::Serve(call), true))
-            .await?
+        match Box::pin(self.retry_context(REDIS_TABLE).call_leader(
+            group,
+            LeaderCall::Execute(call),
+            true,
+        ))
+        .await?
         {
             Some(Outcome::Answer(answer)) => Ok(answer),
             Some(_) => Err(TableError::unexpected()),

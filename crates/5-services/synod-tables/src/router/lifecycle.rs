@@ -67,7 +67,7 @@ impl Router {
 
     /// Asks every member to delete these groups, and forgets them once all have acknowledged.
     pub(crate) async fn retire(&self, groups: Vec<GroupId>) -> Result<(), TableError> {
-        let call = Call::Dismiss(groups.iter().map(|group| (*group, None)).collect());
+        let call = Call::Remove(groups.iter().map(|group| (*group, None)).collect());
         let members = self.roster().await?.members;
         let started = members.iter().filter(|member| !member.name.is_empty());
         let calls: Vec<_> = started.map(|member| self.call(member.id, call.clone())).collect();

@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use synod_base::{NodeId, Revision, Wire};
 use synod_client::{Consistency, Kv};
 use synod_request::Member;
-use synod_request::groups::{Call, CallError, LEDGER_KEY, Outcome, Survey};
+use synod_request::groups::{Call, CallError, HostReport, LEDGER_KEY, Outcome};
 use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest};
 use tokio::time::timeout;
 
@@ -109,11 +109,11 @@ impl Router {
         Ok(Overview { catalog, members: roster.members, surveys })
     }
 
-    pub(super) async fn surveys(&self, members: &[Member]) -> Vec<(NodeId, Survey)> {
+    pub(super) async fn surveys(&self, members: &[Member]) -> Vec<(NodeId, HostReport)> {
         let survey = |node| async move {
-            let asked = timeout(SURVEY_TIMEOUT, self.call(node, Call::Survey)).await;
+            let asked = timeout(SURVEY_TIMEOUT, self.call(node, Call::HostReport)).await;
             match asked.unwrap_or(Err(CallError::Unknown)) {
-                Ok(Outcome::Survey(survey)) => Some((node, survey)),
+                Ok(Outcome::HostReport(survey)) => Some((node, survey)),
                 _ => None,
             }
         };

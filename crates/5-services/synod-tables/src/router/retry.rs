@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_base::{GroupId, NodeId, Wire};
-use synod_request::groups::{Call, CallError, CallResult, Duty, Outcome, Roster};
+use synod_request::groups::{Call, CallError, CallResult, ClusterView, LeaderCall, Outcome};
 use synod_request::rows::{Answer, Command, Query};
 use synod_request::{Happened, Reply, Request, Response};
 use tokio::time::{Instant, sleep, timeout};
@@ -30,9 +30,9 @@ impl Router {
         call_result(self.kv.node().begin(Request::Groups { node, call }).await)
     }
 
-    pub(crate) async fn roster(&self) -> Result<Roster, TableError> {
-        match self.call(NodeId::NONE, Call::Roster).await {
-            Ok(Outcome::Roster(roster)) => Ok(roster),
+    pub(crate) async fn roster(&self) -> Result<ClusterView, TableError> {
+        match self.call(NodeId::NONE, Call::ClusterView).await {
+            Ok(Outcome::ClusterView(roster)) => Ok(roster),
             _ => Err(TableError::Unavailable("this node is shutting down or overloaded".into())),
         }
     }
@@ -73,12 +73,14 @@ impl RetryContext<'_> {
     ) -> Result<Answer, TableError> {
         let at_most_once =
             matches!(command, Command::Txn(_) | Command::Begin { .. } | Command::Prepare { .. });
-        decode_answer(self.call_leader(group, Duty::Write(command.to_bytes()), at_most_once).await?)
+        decode_answer(
+            self.call_leader(group, LeaderCall::Write(command.to_bytes()), at_most_once).await?,
+        )
     }
 
     /// Like `write`, answers `Moved` for a group that the table no longer has.
     pub(super) async fn read(self, group: GroupId, query: &Query) -> Result<Answer, TableError> {
-        let outcome = self.call_leader(group, Duty::Read(query.to_bytes()), false).await;
+        let outcome = self.call_leader(group, LeaderCall::Read(query.to_bytes()), false).await;
         decode_answer(outcome.map_err(TableError::into_retryable)?)
     }
 
@@ -86,7 +88,7 @@ impl RetryContext<'_> {
     pub(crate) async fn call_leader(
         self,
         group: GroupId,
-        duty: Duty,
+        call: LeaderCall,
         at_most_once: bool,
     ) -> Result<Option<Outcome>, TableError> {
         let known = self.router.cache().leaders.get(&group).copied();
@@ -100,7 +102,7 @@ impl RetryContext<'_> {
                 },
             };
             let error =
-                match self.router.call(node, Call::Leader { group, duty: duty.clone() }).await {
+                match self.router.call(node, Call::Leader { group, call: call.clone() }).await {
                     Ok(outcome) => {
                         if known != Some(node) {
                             self.router.cache().leaders.insert(group, node);

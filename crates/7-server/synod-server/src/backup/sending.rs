@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_backup::{Export, ExportError, Origin, STORAGE_VERSION};
 use synod_client::{NodeHandle, SnapshotPiece, SnapshotPieces, SnapshotSource};
-use synod_node::meta::{Applied, MetaError, Notes};
+use synod_node::meta::{Applied, MetaError, RecoveryMarkers};
 use synod_node::{Request, RequestError};
 use synod_state::kv::{FrozenKv, KeyRange, OpenError, RangeRequest};
 use synod_storage::engine::{Engine, EngineError};
@@ -79,7 +79,7 @@ impl Snapshots {
     fn send(&self, pieces: mpsc::Sender<SnapshotPiece>) -> Result<(), SendingError> {
         let view = self.engine.snapshot()?;
         // While another member's state is being moved in, this one is neither the old nor the new.
-        if Notes::load(&*view)?.installing.is_some() {
+        if RecoveryMarkers::load(&*view)?.installing.is_some() {
             return Err(SendingError::MovingIn);
         }
         let applied = Applied::load(&*view)?;

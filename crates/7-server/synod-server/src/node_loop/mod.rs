@@ -415,7 +415,7 @@ impl NodeLoop {
             self.transport.drop_removed(&self.node.members());
         }
         self.answer(effects);
-        for reading in effects.readings.drain(..) {
+        for reading in effects.deferred_reads.drain(..) {
             let request = self.waiting.take(reading.token);
             self.readings.start(reading, request.expect("the node answers each request once"));
         }
@@ -521,7 +521,7 @@ impl NodeLoop {
             self.tell_room();
         }
         if let Some(bytes) = self.room.room_bytes() {
-            self.node.on_disk_room(bytes);
+            self.node.on_free_space(bytes);
         }
     }
 

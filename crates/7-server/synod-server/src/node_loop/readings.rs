@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use synod_node::{Reading, RequestError};
+use synod_node::{DeferredRead, RequestError};
 use synod_storage::engine::EngineError;
 use tokio::sync::{Semaphore, mpsc};
 
@@ -29,7 +29,7 @@ impl Readings {
     }
 
     /// Reads, and answers the request.
-    pub(super) fn start(&self, reading: Reading, request: WaitingRequest) {
+    pub(super) fn start(&self, reading: DeferredRead, request: WaitingRequest) {
         let (turns, metrics) = (self.turns.clone(), self.metrics.clone());
         let on_failure = self.on_failure.clone();
         tokio::spawn(async move {

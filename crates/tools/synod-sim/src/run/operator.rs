@@ -123,7 +123,7 @@ impl Run {
     }
 
     fn some_leader(&mut self) -> NodeId {
-        let leader = self.world.hosts.values().find(|host| host.believes_it_leads());
+        let leader = self.world.hosts.values().find(|host| host.claims_leadership());
         leader.map(|host| host.id).unwrap_or_else(|| self.some_host())
     }
 

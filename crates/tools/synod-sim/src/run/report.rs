@@ -158,7 +158,7 @@ impl Run {
 
     /// The members that the newest leader knows.
     fn members(&self) -> Vec<Member> {
-        let leaders = self.world.hosts.values().filter(|host| host.believes_it_leads());
+        let leaders = self.world.hosts.values().filter(|host| host.claims_leadership());
         let nodes = leaders.filter_map(|host: &Host| Some(&host.process.as_ref()?.node));
         let newest = nodes.max_by_key(|node| node.status().term);
         newest.map(|node| node.members()).unwrap_or_default()

@@ -4,7 +4,7 @@
 use synod_base::NodeId;
 use synod_node::{Task, run_tasks};
 
-use super::{Happening, World};
+use super::{SimEvent, World};
 
 impl World {
     pub(super) fn start_tasks(&mut self, host: NodeId, generation: u32, mut tasks: Vec<Task>) {
@@ -15,7 +15,7 @@ impl World {
         }
         for task in tasks {
             let at = self.now + self.task_delay_nanos();
-            self.schedule(at, Happening::Task { host, generation, task, has_run: false });
+            self.schedule(at, SimEvent::Task { host, generation, task, has_run: false });
         }
     }
 
@@ -28,14 +28,14 @@ impl World {
     ) {
         let paused_until = self.hosts.get(&host).map_or(0, |host| host.paused_until);
         if paused_until > self.now {
-            self.schedule(paused_until, Happening::Task { host, generation, task, has_run });
+            self.schedule(paused_until, SimEvent::Task { host, generation, task, has_run });
         } else if has_run {
             self.return_task(host, task);
             self.drive(host);
         } else {
             run_tasks(std::slice::from_mut(&mut task));
             let at = self.now + self.task_delay_nanos();
-            self.schedule(at, Happening::Task { host, generation, task, has_run: true });
+            self.schedule(at, SimEvent::Task { host, generation, task, has_run: true });
         }
     }
 

@@ -3,19 +3,19 @@
 
 use synod_base::NodeId;
 use synod_base::disk::Crash;
-use synod_node::{LogBatch, Reading, Reply, RequestToken, StopReason, WatchDelivery};
+use synod_node::{DeferredRead, LogBatch, Reply, RequestToken, StopReason, WatchDelivery};
 use synod_storage::engine::Engine;
 use synod_storage::wal::LogRecord;
 
-use super::{Happening, News, World};
+use super::{SimEvent, World, WorldOutput};
 use crate::etcd::server::{self, Answered};
 use crate::history::Violation;
 use crate::host::wall_clock;
 
-/// Turns of one node without time passing after which it is called a livelock.
+/// A node that takes this many turns without time passing is livelocked.
 const MAX_TURNS: u32 = 10_000;
 
-/// The node's own invariants are checked at every so many events: a check walks the whole log.
+/// Events between checks of a node's invariants. A check scans the whole log.
 const CHECK_EVERY: u64 = 64;
 
 /// How long making the engine durable takes.
@@ -30,7 +30,7 @@ const RETRY_NANOS: u64 = 100_000_000;
 impl World {
     pub(super) fn synced(&mut self, id: NodeId) {
         let generation = self.hosts.get(&id).map_or(0, |host| host.generation);
-        if self.put_off(id, &mut Some(Happening::Synced { host: id, generation })) {
+        if self.defer_if_paused(id, &mut Some(SimEvent::Synced { host: id, generation })) {
             return;
         }
         let mut frames = Vec::new();
@@ -50,7 +50,7 @@ impl World {
                 return self.end(id, reason);
             }
         }
-        self.note(b"sync", id.0);
+        self.record_trace(b"sync", id.0);
         self.send(id, frames);
         self.drive(id);
     }
@@ -74,7 +74,7 @@ impl World {
         self.drive(id);
     }
 
-    /// Turns of a node until it wants nothing more now.
+    /// Runs a node's turns until it is idle.
     pub(super) fn drive(&mut self, id: NodeId) {
         for _ in 0..MAX_TURNS {
             let now = self.now;
@@ -96,21 +96,21 @@ impl World {
             let busy = !tasks.is_empty() || process.node.next_deadline() <= local;
             let generation = host.generation;
             self.start_tasks(id, generation, tasks);
-            self.watch_applied(id);
+            self.report_applied(id);
             self.send(id, std::mem::take(&mut effects.send));
             for (token, reply) in effects.replies {
                 self.answer(id, token, reply);
             }
-            for reading in effects.readings {
+            for read in effects.deferred_reads {
                 let at = now + self.rng.u64(..=READ_NANOS);
-                let reading = Box::new(reading);
-                self.schedule(at, Happening::Read { host: id, generation, reading });
+                let read = Box::new(read);
+                self.schedule(at, SimEvent::Read { host: id, generation, read });
             }
             for delivery in effects.watch {
                 self.deliver_watch(id, delivery);
             }
             if let Some(ticket) = effects.persist_engine {
-                let done = Happening::Persisted { host: id, generation, ticket };
+                let done = SimEvent::Persisted { host: id, generation, ticket };
                 self.schedule(now + PERSIST_NANOS, done);
             }
             self.append(id, effects.log);
@@ -125,14 +125,14 @@ impl World {
         self.violations.push(Violation { promise: "progress", what });
     }
 
-    /// Another thread of a host has time for the values that an answer needs.
-    pub(super) fn read(&mut self, id: NodeId, generation: u32, reading: Box<Reading>) {
+    /// Runs a deferred read, as a reader thread would.
+    pub(super) fn read(&mut self, id: NodeId, generation: u32, read: Box<DeferredRead>) {
         let until = self.hosts.get(&id).map_or(0, |host| host.paused_until);
         if until > self.now {
-            return self.schedule(until, Happening::Read { host: id, generation, reading });
+            return self.schedule(until, SimEvent::Read { host: id, generation, read });
         }
-        let token = reading.token;
-        match reading.read() {
+        let token = read.token;
+        match read.read() {
             Ok(reply) => self.answer(id, token, reply),
             Err(error) => return self.end(id, StopReason::Storage(error.to_string())),
         }
@@ -140,16 +140,18 @@ impl World {
     }
 
     fn answer(&mut self, id: NodeId, token: RequestToken, reply: Reply) {
-        self.note(b"reply", token.0 ^ u64::from(reply.is_ok()) << 63);
+        self.record_trace(b"reply", token.0 ^ u64::from(reply.is_ok()) << 63);
         let now = self.now;
         let Some(host) = self.hosts.get_mut(&id) else { return };
         let local = host.clock.at(now);
         let Some(process) = &mut host.process else { return };
         if process.own_requests.remove(&token) {
-            return self.news.push(News::Reply(id, token, Box::new(reply)));
+            return self.outputs.push(WorldOutput::Reply(id, token, Box::new(reply)));
         }
         match process.front.answer(token, reply) {
-            Some(Answered::Call(answer)) => self.news.push(News::Answer(id, token, answer)),
+            Some(Answered::Call(answer)) => {
+                self.outputs.push(WorldOutput::Answer(id, token, answer))
+            }
             Some(Answered::Part(next)) => process.node.on_request(local, token, next),
             None => {
                 let what = format!("{id} answers {token:?}, which does not wait (any more)");
@@ -161,7 +163,7 @@ impl World {
     fn deliver_watch(&mut self, host: NodeId, delivery: WatchDelivery) {
         let (stream, bytes) = (delivery.stream, delivery.bytes);
         let message = server::watch_response(delivery);
-        self.news.push(News::Watch { host, stream, message, bytes });
+        self.outputs.push(WorldOutput::Watch { host, stream, message, bytes });
     }
 
     fn append(&mut self, id: NodeId, batches: Vec<LogBatch>) {
@@ -173,7 +175,7 @@ impl World {
             let votes = batch.records.iter().any(|r| matches!(r, LogRecord::HardState { .. }));
             if votes && host.vote_crashes > 0 {
                 host.vote_crashes -= 1;
-                self.news.push(News::LostPower(id));
+                self.outputs.push(WorldOutput::LostPower(id));
                 return self.crash(id, Crash::LoseUnsynced);
             }
             match process.append(batch) {
@@ -182,13 +184,13 @@ impl World {
                     let nanos = self.rng.u64(host.sync_nanos / 4..=host.sync_nanos);
                     host.sync_ends = host.sync_ends.max(now) + nanos;
                     let at = host.sync_ends;
-                    self.schedule(at, Happening::Synced { host: id, generation });
+                    self.schedule(at, SimEvent::Synced { host: id, generation });
                 }
                 Ok(false) => {
                     process.node.on_disk_full(true);
                     if process.refused.len() == 1 {
                         self.counts.disk_full += 1;
-                        let again = Happening::RetryLog { host: id, generation };
+                        let again = SimEvent::RetryLog { host: id, generation };
                         self.schedule(now + RETRY_NANOS, again);
                     }
                 }
@@ -199,17 +201,17 @@ impl World {
         }
     }
 
-    /// A process ends by itself: as a crash of the process alone.
+    /// Ends a process that has stopped itself. The host stays on, so no write is lost.
     fn end(&mut self, id: NodeId, reason: StopReason) {
         if let Some(host) = self.hosts.get_mut(&id) {
             host.crash(Crash::KeepEverything, &mut self.rng);
         }
-        self.note(b"end", id.0);
-        self.news.push(News::Ended(id, reason));
+        self.record_trace(b"end", id.0);
+        self.outputs.push(WorldOutput::Ended(id, reason));
     }
 
-    /// Hands out what the replica has applied since the last look.
-    fn watch_applied(&mut self, id: NodeId) {
+    /// Outputs the events that the replica has applied since the last call.
+    fn report_applied(&mut self, id: NodeId) {
         let Some(host) = self.hosts.get_mut(&id) else { return };
         let Some(process) = &host.process else { return };
         let kv = process.node.kv();
@@ -225,13 +227,13 @@ impl World {
         // seen long since, so what is left of the history is all that can be new.
         let from = host.seen.next().max(kv.compacted_revision());
         match kv.history(from, usize::MAX) {
-            Ok(Ok(page)) => self.news.push(News::Applied(id, page.events)),
+            Ok(Ok(page)) => self.outputs.push(WorldOutput::Applied(id, page.events)),
             refused => {
                 let what = format!("{id} does not show its history from {from}: {refused:?}");
                 self.violations.push(Violation { promise: "history", what });
             }
         }
         host.seen = revision;
-        self.note(b"applied", revision.0.unsigned_abs());
+        self.record_trace(b"applied", revision.0.unsigned_abs());
     }
 }
