@@ -5,13 +5,16 @@
 //! one after the other, because a machine's speed drifts; what is compared and how durable each side is,
 //! docs/BENCHMARKS.md says.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value};
 
-use crate::{apart, coordination, kills, kv, mapreduce, partitions, redis, services, workplace};
+use crate::partitions::threads;
+use crate::{
+    apart, coordination, isolation, kills, kv, mapreduce, partitions, redis, services, workplace,
+};
 
 /// What to compare, and how.
 #[derive(clap::Args)]
@@ -27,6 +30,8 @@ use crate::{apart, coordination, kills, kv, mapreduce, partitions, redis, servic
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
     cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
+    cargo xtask bench isolation                      coordination during slow Redis commands\n  \
+    cargo xtask bench threads                        puts with one and two partition threads\n  \
     cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
     cargo xtask bench kills --kill-at phases         the coordinator's node, in each phase\n  \
     cargo xtask bench apart                          a network between workers, as root\n  \
@@ -64,6 +69,36 @@ pub struct Arguments {
 enum Part {
     /// Redis's protocol beside redis-server.
     Redis(redis::RedisOptions),
+    /// Latency of etcd puts and lease renewals, and leader changes, during slow Redis commands.
+    Isolation(isolation::IsolationOptions),
+    /// Table puts with one and with two partition threads, and their CPU time by thread.
+    Threads(threads::ThreadOptions),
+}
+
+impl Part {
+    /// The parts that this machine can run, with their default options.
+    fn all() -> Vec<Part> {
+        let mut parts = Vec::new();
+        match redis::impossible() {
+            Some(why) => println!("bench: Redis's protocol is not measured: {why}"),
+            None => parts.push(Part::Redis(Parser::parse_from(["redis"]))),
+        }
+        parts.push(Part::Isolation(Parser::parse_from(["isolation"])));
+        parts.push(Part::Threads(Parser::parse_from(["threads"])));
+        parts
+    }
+
+    /// Returns the part's key in the JSON file, and its figures.
+    fn run(&self, synod: &Path, work: &workplace::Workplace) -> Result<(&'static str, Value)> {
+        Ok(match self {
+            Part::Redis(options) => match redis::impossible() {
+                Some(why) => bail!("{why}"),
+                None => ("redis", redis::run(options, synod, work)?),
+            },
+            Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),
+            Part::Threads(options) => ("threads", threads::run(options, synod, work)?),
+        })
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -119,17 +154,10 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
     if wanted(What::Partitions) {
         figures.insert("partitions".into(), partitions::run(&arguments.partitions, &synod, &work)?);
     }
-    match (&arguments.part, redis::impossible()) {
-        (Some(Part::Redis(_)), Some(why)) => bail!("{why}"),
-        (Some(Part::Redis(options)), None) => {
-            figures.insert("redis".into(), redis::run(options, &synod, &work)?);
-        }
-        (None, _) if !wants_all => {}
-        (None, Some(why)) => println!("bench: Redis's protocol is not measured: {why}"),
-        (None, None) => {
-            let options = redis::RedisOptions::parse_from(["redis"]);
-            figures.insert("redis".into(), redis::run(&options, &synod, &work)?);
-        }
+    let defaults = if wants_all { Part::all() } else { Vec::new() };
+    for part in arguments.part.iter().chain(&defaults) {
+        let (name, measured) = part.run(&synod, &work)?;
+        figures.insert(name.into(), measured);
     }
     if wanted(What::Mapreduce) {
         figures.insert("mapreduce".into(), mapreduce::run(&arguments.mapreduce, &synod, &work)?);

@@ -8,6 +8,7 @@ use clap::Parser;
 mod apart;
 mod bench;
 mod coordination;
+mod isolation;
 mod kills;
 mod kv;
 mod mapreduce;

@@ -17,6 +17,14 @@ pub struct Process {
     log: PathBuf,
 }
 
+/// A thread of a [`Process`].
+pub struct Thread {
+    /// Linux keeps the first 15 bytes.
+    pub name: String,
+    /// User and system time since the thread started.
+    pub cpu: Duration,
+}
+
 impl Process {
     /// Starts `program`; what it says goes to the file `log`, its standard output where `stdout` says.
     pub fn start(
@@ -89,6 +97,17 @@ impl Process {
     /// Processor time it has used.
     pub fn cpu(&self) -> Duration {
         cpu(&self.child.id().to_string())
+    }
+
+    /// The running threads, with their IDs.
+    pub fn threads(&self) -> impl Iterator<Item = (u32, Thread)> {
+        let process = self.child.id();
+        let tasks = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+        tasks.filter_map(move |task| {
+            let id = task.file_name().to_str()?.parse().ok()?;
+            let name = fs::read_to_string(task.path().join("comm")).ok()?.trim_end().to_owned();
+            Some((id, Thread { name, cpu: cpu(&format!("{process}/task/{id}")) }))
+        })
     }
 
     /// Memory it has now, in bytes.
@@ -180,6 +199,7 @@ mod tests {
         assert!(!process.has_ended());
         let own = PathBuf::from(format!("/proc/{}", process.child().id()));
         assert!(own.exists());
+        assert_eq!(process.threads().count(), 1);
         drop(process);
         assert!(!own.exists());
         fs::remove_file(log).unwrap();

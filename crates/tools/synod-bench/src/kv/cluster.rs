@@ -1,5 +1,6 @@
 //! A cluster of one system: processes of this machine, on fresh folders, until dropped.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -11,7 +12,7 @@ use super::certificate::Certificate;
 use super::generator::probe;
 use super::grpc::{Endpoint, Transport};
 use super::requests::Requests;
-use crate::process::Process;
+use crate::process::{Process, Thread};
 use crate::workplace::Workplace;
 
 /// Who is compared.
@@ -74,14 +75,14 @@ impl Cluster {
         Cluster::start_with(system, program, count, transport, work, &[])
     }
 
-    /// The same, with more arguments for the first node.
+    /// Like [`Cluster::start`]; node `i` also gets `extra_flags[i]`, if that exists.
     pub fn start_with(
         system: System,
         program: &Path,
         count: usize,
         transport: Transport,
         work: &Workplace,
-        of_first: &[String],
+        extra_flags: &[&[String]],
     ) -> Result<Self> {
         let folder = work.fresh(system.name())?;
         let addresses = free_addresses(2 * count)?;
@@ -102,7 +103,7 @@ impl Cluster {
                 arguments.extend(Certificate::make(&folder)?.flags(flags));
                 arguments.push("--peer-auto-tls".to_owned());
             }
-            arguments.extend_from_slice(if number == 0 { of_first } else { &[] });
+            arguments.extend_from_slice(extra_flags.get(number).copied().unwrap_or_default());
             let log = folder.join(format!("{}.log", name(number)));
             starts.push(Start { program: program.to_owned(), arguments, log });
         }
@@ -174,6 +175,11 @@ impl Cluster {
     /// Processor time of each node.
     pub fn cpu(&self) -> Vec<Duration> {
         self.nodes.iter().map(Process::cpu).collect()
+    }
+
+    /// The running threads of all nodes, by thread ID.
+    pub fn threads(&self) -> BTreeMap<u32, Thread> {
+        self.nodes.iter().flat_map(Process::threads).collect()
     }
 
     /// Memory of each node now.

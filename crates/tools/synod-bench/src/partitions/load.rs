@@ -140,7 +140,13 @@ impl Stretch {
         })
     }
 
-    fn rate(&self) -> f64 {
+    /// Failed attempts, all of which were retried.
+    pub fn error_count(&self) -> usize {
+        self.errors.len()
+    }
+
+    /// Puts per second.
+    pub fn rate(&self) -> f64 {
         self.puts() / self.took.as_secs_f64()
     }
 

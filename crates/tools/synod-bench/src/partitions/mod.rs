@@ -7,6 +7,7 @@ mod moving;
 mod puts;
 mod reshaping;
 mod resting;
+pub mod threads;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -45,7 +46,7 @@ enum Part {
 /// Measures, prints each part as it ends, and returns the figures.
 pub fn run(options: &PartitionOptions, synod: &Path, work: &Workplace) -> Result<Value> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (bench, mut figures) = (Bench { synod, work }, Map::new());
+    let (bench, mut figures) = (Bench { synod, work, flags: &[] }, Map::new());
     for part in &options.parts {
         let name = format!("{part:?}").to_lowercase();
         let measured = match part {
@@ -63,6 +64,8 @@ pub fn run(options: &PartitionOptions, synod: &Path, work: &Workplace) -> Result
 struct Bench<'a> {
     synod: &'a Path,
     work: &'a Workplace,
+    /// Added to the command line of every initial node.
+    flags: &'a [String],
 }
 
 impl Bench<'_> {
@@ -73,8 +76,14 @@ impl Bench<'_> {
         scheme: Option<Scheme>,
         work: impl AsyncFnOnce(&mut Cluster, &[Remote]) -> Result<T>,
     ) -> Result<T> {
-        let mut cluster =
-            Cluster::start(System::Synod, self.synod, nodes, Transport::Plain, self.work)?;
+        let mut cluster = Cluster::start_with(
+            System::Synod,
+            self.synod,
+            nodes,
+            Transport::Plain,
+            self.work,
+            &vec![self.flags; nodes],
+        )?;
         let done = Box::pin(async {
             let mut clients = Vec::new();
             for node in &cluster.endpoints {
@@ -94,7 +103,7 @@ impl Bench<'_> {
 }
 
 /// Waits until so many nodes take replicas, and all replicas and leaders are only where they belong.
-async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
+pub async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
     let look = async || {
         let seen = client.overview().await?;
         let there = seen.catalog.hosts(&seen.members).len();
@@ -116,7 +125,7 @@ async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
 }
 
 /// Tries until it works; the last error if that takes too long.
-async fn patiently<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+pub async fn patiently<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         match attempt().await {
@@ -126,7 +135,7 @@ async fn patiently<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     }
 }
 
-fn print_target(target: &str, found: &str, is_met: bool) {
+pub fn print_target(target: &str, found: &str, is_met: bool) {
     println!("{target}: {} ({found})", if is_met { "met" } else { "NOT MET" });
 }
 

@@ -6,7 +6,7 @@
 
 mod bare;
 mod cases;
-mod client;
+pub mod client;
 mod memory;
 pub mod servers;
 

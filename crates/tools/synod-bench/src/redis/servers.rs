@@ -17,7 +17,10 @@ use crate::workplace::Workplace;
 /// Processes that hold the same keys.
 pub struct Servers {
     nodes: Vec<Process>,
-    ports: Vec<u16>,
+    /// The Redis port of each node.
+    pub ports: Vec<u16>,
+    /// Empty for Redis.
+    pub etcd_addresses: Vec<SocketAddr>,
     folder: PathBuf,
     is_synod: bool,
 }
@@ -39,7 +42,7 @@ impl Servers {
         nodes.iter_mut().try_for_each(|node| node.wait_until_ready().map(drop))?;
         let ports: Vec<u16> = redis.iter().map(SocketAddr::port).collect();
         Client::connect(ports[0])?.call(&["DEL", "nothing"]).context("the first command")?;
-        Ok(Servers { nodes, ports, folder, is_synod: true })
+        Ok(Servers { nodes, ports, etcd_addresses: clients.to_vec(), folder, is_synod: true })
     }
 
     /// A Redis and `count - 1` replicas. Each syncs what it writes; the first waits for no other.
@@ -64,7 +67,7 @@ impl Servers {
             node.wait_until_said(is_ready)?;
             nodes.push(node);
         }
-        Ok(Servers { nodes, ports, folder, is_synod: false })
+        Ok(Servers { nodes, ports, etcd_addresses: Vec::new(), folder, is_synod: false })
     }
 
     /// The port of the node that runs the commands.

@@ -29,7 +29,8 @@ pub fn run(synod: &Path, work: &Workplace) -> Result<Value> {
     rustix::process::setrlimit(rustix::process::Resource::Nofile, raised)?;
     let dns = free_addresses(1)?[0];
     let of_first = ["--listen-dns".to_owned(), dns.to_string()];
-    let cluster = Cluster::start_with(System::Synod, synod, 3, Transport::Plain, work, &of_first)?;
+    let cluster =
+        Cluster::start_with(System::Synod, synod, 3, Transport::Plain, work, &[&of_first])?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(Box::pin(measure(&cluster, dns)))
 }
