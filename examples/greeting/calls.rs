@@ -39,11 +39,11 @@ async fn greet(mut channel: Channel, name: &str) -> Outcome {
     let mut greeter = GreeterClient::new(channel);
     let one = Name { name: name.into() };
     let both = || stream::iter([one.clone(), Name { name: "friends".into() }]);
-    let mut said = vec![greeter.greet(one.clone()).await?.into_inner()];
-    said.append(&mut greeter.greet_thrice(one.clone()).await?.into_inner().try_collect().await?);
-    said.push(greeter.greet_all(both()).await?.into_inner());
-    said.append(&mut greeter.greet_each(both()).await?.into_inner().try_collect().await?);
-    said.iter().for_each(|Greeting { text, instance }| println!("{text} ({instance})"));
+    let mut replies = vec![greeter.greet(one.clone()).await?.into_inner()];
+    replies.append(&mut greeter.greet_thrice(one.clone()).await?.into_inner().try_collect().await?);
+    replies.push(greeter.greet_all(both()).await?.into_inner());
+    replies.append(&mut greeter.greet_each(both()).await?.into_inner().try_collect().await?);
+    replies.iter().for_each(|Greeting { text, instance }| println!("{text} ({instance})"));
     Ok(())
 }
 

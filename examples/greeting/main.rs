@@ -21,14 +21,14 @@ async fn main() -> Outcome {
     let registry = Registry::new(&Remote::new(&[endpoints], RemoteOptions::default())?);
     let words: Vec<String> = std::env::args().skip(1).collect();
     match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["serve", address] => server::serve(&registry, address, told_to_stop()?).await,
+        ["serve", address] => server::serve(&registry, address, shutdown_signal()?).await,
         ["call", name] => calls::each_kind(&registry, name).await,
-        ["load", rate] => calls::load(&registry, rate.parse()?, told_to_stop()?).await,
+        ["load", rate] => calls::load(&registry, rate.parse()?, shutdown_signal()?).await,
         _ => Err("expected one of: serve HOST:PORT, call NAME, load CALLS_PER_SECOND".into()),
     }
 }
 
-fn told_to_stop() -> std::io::Result<impl Future<Output = ()>> {
+fn shutdown_signal() -> std::io::Result<impl Future<Output = ()>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     Ok(async move {

@@ -33,7 +33,8 @@ pub async fn serve(registry: &Registry<Remote>, address: &str, stop: impl Future
         }
         drop(is_drained);
     };
-    let grpc = Routes::new(GreeterServer::new(Polite { id: instance.id })).into_axum_router();
+    let grpc =
+        Routes::new(GreeterServer::new(GreeterService { id: instance.id })).into_axum_router();
     let routes = Routes::from(grpc.route("/greeting", get(over_http)));
     let server = Server::builder().accept_http1(true).timeout(TIMEOUT);
     let serving = Box::pin(server.serve_with_incoming_shutdown(routes, socket, drained));
@@ -55,11 +56,11 @@ fn hello(name: &str) -> String {
 }
 
 #[derive(Clone)]
-struct Polite {
+struct GreeterService {
     id: String,
 }
 
-impl Polite {
+impl GreeterService {
     fn greeting(&self, name: &str) -> Greeting {
         Greeting { text: hello(name), instance: self.id.clone() }
     }
@@ -69,7 +70,7 @@ type Answer<T> = Result<Response<T>, Status>;
 type Greetings = BoxStream<'static, Result<Greeting, Status>>;
 
 #[tonic::async_trait]
-impl Greeter for Polite {
+impl Greeter for GreeterService {
     type GreetThriceStream = Greetings;
     type GreetEachStream = Greetings;
 

@@ -33,9 +33,9 @@ const HUGE_PAGES_FROM_BYTES: u64 = 256 << 20;
 
 /// Has the first failure to get memory say why, if somebody has limited it: the process may end by that with
 /// nothing but a number of bytes.
-pub fn tell_of_limits() {
+pub fn install_error_handler() {
     #[cfg(feature = "mimalloc")]
-    mimalloc_option::on_error(limits::tell);
+    mimalloc_option::on_error(limits::report_error);
 }
 
 #[cfg(feature = "mimalloc")]
@@ -47,15 +47,15 @@ mod limits {
     use rustix::io::Errno;
     use synod::jobs::memory_limit::{MemoryLimit, can_do_without};
 
-    static TOLD: AtomicBool = AtomicBool::new(false);
+    static REPORTED: AtomicBool = AtomicBool::new(false);
 
     /// Called by the allocator, so it must not need memory itself.
-    pub extern "C" fn tell(code: c_int, _: *mut c_void) {
+    pub extern "C" fn report_error(code: c_int, _: *mut c_void) {
         if code != Errno::NOMEM.raw_os_error() || can_do_without() {
             return;
         }
         let Some(limit) = MemoryLimit::of_this_process() else { return };
-        if TOLD.swap(true, Relaxed) {
+        if REPORTED.swap(true, Relaxed) {
             return;
         }
         let mut line = [0; 256];
@@ -84,9 +84,9 @@ mod mimalloc_option {
         unsafe { mi_option_set(option, value.into()) };
     }
 
-    pub fn on_error(tell: extern "C" fn(c_int, *mut c_void)) {
+    pub fn on_error(report_error: extern "C" fn(c_int, *mut c_void)) {
         // SAFETY: any thread may set it at any time; it is given nothing but what is handed over here.
-        unsafe { mi_register_error(Some(tell), std::ptr::null_mut()) };
+        unsafe { mi_register_error(Some(report_error), std::ptr::null_mut()) };
     }
 
     #[cfg(test)]

@@ -9,6 +9,6 @@ mod cli;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    allocator::tell_of_limits();
+    allocator::install_error_handler();
     cli::main(std::env::args_os().collect())
 }

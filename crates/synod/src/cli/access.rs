@@ -1,4 +1,4 @@
-//! The flags that say who a command is to a cluster, and how it knows whom it talks to. They are etcdctl's.
+//! The authentication and TLS flags of client commands, compatible with etcdctl's.
 
 use std::path::{Path, PathBuf};
 

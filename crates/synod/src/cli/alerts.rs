@@ -133,7 +133,7 @@ impl AlertsCommand {
                 };
                 board.and_then(|board| board.ok_or_else(none)).map_err(Failure::Failed)
             };
-            let said = match command.unwrap_or(Action::List { json: false }) {
+            let message = match command.unwrap_or(Action::List { json: false }) {
                 Action::List { json: true } => serde_json::json!(board.await?).to_string(),
                 Action::List { json: false } => return Ok(print_alerts(&board.await?)?),
                 Action::Rules(Rules::List) => return Ok(print_rules(&board.await?)?),
@@ -168,7 +168,7 @@ impl AlertsCommand {
                     format!("{name} is silenced until {} UTC", date(until_ms))
                 }
             };
-            Ok(writeln!(io::stdout(), "{said}")?)
+            Ok(writeln!(io::stdout(), "{message}")?)
         })
     }
 }
@@ -177,13 +177,13 @@ impl AlertsCommand {
 pub async fn board(
     endpoints: &[String],
     access: &Access,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Option<Board>, String> {
     let mut reason = String::new();
     for endpoint in address::endpoints(endpoints) {
         let user = access.credentials.as_ref();
         let asked = http::ask(&endpoint, "/alerts", access, user, MAX_BOARD_BYTES);
-        let answer = tokio::time::timeout(patience, asked).await;
+        let answer = tokio::time::timeout(timeout, asked).await;
         match answer.unwrap_or_else(|_| Err("request timed out".into())) {
             Ok((StatusCode::OK, body)) => {
                 let read = serde_json::from_slice(&body);

@@ -1,4 +1,4 @@
-//! Jobs that are left to a cluster: submitted, named, and not waited for. `synod jobs wait` waits later.
+//! Submits a job to a cluster and prints its ID without waiting. `synod jobs wait` can wait later.
 
 use std::io::Write;
 
@@ -12,7 +12,10 @@ use super::connect::{Cluster, block_on};
 use super::failure::Failure;
 
 /// Submits a job; its name, or why there is none.
-pub fn leave(spec: &JobSpec, cluster: &Cluster) -> Result<Result<JobId, SubmitError>, Failure> {
+pub fn submit_detached(
+    spec: &JobSpec,
+    cluster: &Cluster,
+) -> Result<Result<JobId, SubmitError>, Failure> {
     block_on(async {
         let kv = cluster.connect()?;
         Ok(submit_job(&kv, spec).await)
@@ -21,24 +24,24 @@ pub fn leave(spec: &JobSpec, cluster: &Cluster) -> Result<Result<JobId, SubmitEr
 
 /// How much is said of a job that was left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Words {
+pub enum OutputStyle {
     /// Its name on stdout, on stderr how to wait for it.
     Usual,
-    /// Its name.
-    Few,
+    /// Only the job ID.
+    Quiet,
     /// An object with its name.
     Json,
 }
 
-/// Says what a job is called that was left.
-pub fn tell(id: &JobId, words: Words) -> Outcome {
+/// Prints the ID of a submitted job.
+pub fn print_job_id(id: &JobId, style: OutputStyle) -> Outcome {
     let mut out = std::io::stdout().lock();
-    match words {
-        Words::Json => writeln!(out, "{}", json!({ "id": id }))?,
-        Words::Usual | Words::Few => writeln!(out, "{id}")?,
+    match style {
+        OutputStyle::Json => writeln!(out, "{}", json!({ "id": id }))?,
+        OutputStyle::Usual | OutputStyle::Quiet => writeln!(out, "{id}")?,
     }
     out.flush()?;
-    if words == Words::Usual {
+    if style == OutputStyle::Usual {
         eprintln!("synod: job {id} is running in the background; wait with: synod jobs wait {id}");
     }
     Ok(())

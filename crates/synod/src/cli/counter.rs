@@ -77,17 +77,17 @@ enum Action {
 
 impl CounterCommand {
     pub fn run(self) -> Outcome {
-        let say = |number: i64| Ok(writeln!(std::io::stdout(), "{number}")?);
+        let print = |number: i64| Ok(writeln!(std::io::stdout(), "{number}")?);
         block_on(async move {
             match self.command {
                 Action::Add { name, delta, at_least, at_most, once, cluster } => {
                     let counter = counter(name, &cluster)?;
                     if let Some(request) = once {
-                        return say(counter.add_once(&request, delta).await?);
+                        return print(counter.add_once(&request, delta).await?);
                     }
                     let bounds = at_least.unwrap_or(i64::MIN)..=at_most.unwrap_or(i64::MAX);
                     match counter.add_within(delta, bounds).await? {
-                        Some(sum) => say(sum),
+                        Some(sum) => print(sum),
                         None => {
                             let value = counter.value().await?;
                             Err(Failure::Failed(format!(
@@ -96,19 +96,19 @@ impl CounterCommand {
                         }
                     }
                 }
-                Action::Get { name, cluster } => say(counter(name, &cluster)?.value().await?),
+                Action::Get { name, cluster } => print(counter(name, &cluster)?.value().await?),
                 Action::Watch { name, cluster } => {
                     let mut stop = StopSignals::listen()?;
                     let mut watch = counter(name, &cluster)?.watch().await?;
                     loop {
                         tokio::select! {
-                            value = watch.next() => say(value?)?,
+                            value = watch.next() => print(value?)?,
                             () = stop.next() => return Ok(()),
                         }
                     }
                 }
                 Action::Wait { name, value, cluster } => {
-                    say(counter(name, &cluster)?.wait_until(|now| now >= value).await?)
+                    print(counter(name, &cluster)?.wait_until(|now| now >= value).await?)
                 }
             }
         })

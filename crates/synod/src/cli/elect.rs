@@ -1,4 +1,4 @@
-//! `synod elect`: leads, or follows who leads.
+//! `synod elect`: campaigns in an election, or observes its leader.
 
 use std::io::Write;
 

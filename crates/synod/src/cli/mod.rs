@@ -1,4 +1,4 @@
-//! The command line: one file per command. This one knows them all, picks one, and says how it ended.
+//! The command line, one file per command. This file dispatches to them and sets the exit code.
 //!
 //! Every command has an example in its help. An error is one line on stderr that says what to do.
 

@@ -1,8 +1,8 @@
-//! How many files this process may have open: as many as it may have without asking anybody.
+//! Raises the soft limit on open files, within the hard limit.
 //!
-//! What a login gives (1,024 often) is meant for programs that use `select`. A node has connections, its
-//! store and the merges of its tasks, so commands that work raise their own limit at the start. Merges take
-//! no more than their part of whatever it is then.
+//! The usual default of 1,024 is meant for programs that use `select`. A node needs descriptors for
+//! connections, its store and the merges of its tasks, so such commands raise the limit at startup. Merges
+//! use only a share of the resulting limit.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

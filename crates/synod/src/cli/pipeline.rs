@@ -12,12 +12,14 @@ use synod::jobs::{JobError, JobSpec, JobSummary, NoLog, Progress, only_pass, run
 
 use super::Outcome;
 use super::access::AccessFlags;
-use super::background::{Words, leave, tell};
+use super::background::{OutputStyle, print_job_id, submit_detached};
 use super::connect::Cluster;
 use super::failure::Failure;
 use super::progress::View;
 use super::run::{failure, of_job, submit};
-use super::running_job::{AtStop, CLUSTER_RATE_WINDOW, Here, NODE_TIMEOUT, RATE_WINDOW, run_here};
+use super::running_job::{
+    CLUSTER_RATE_WINDOW, LocalContext, NODE_TIMEOUT, OnInterrupt, RATE_WINDOW, run_locally,
+};
 use super::store_flags::StoreFlags;
 use super::summary::{Done, warn_of_given_up};
 
@@ -81,7 +83,7 @@ impl Pipeline {
             eprintln!("synod: fields ignored without a cluster: priority");
         }
         if self.background {
-            return leave_all(&stages, specs, &cluster, &self.store);
+            return submit_all_detached(&stages, specs, &cluster, &self.store);
         }
         for mut spec in specs {
             spec.staging_folder.clone_from(&self.store.staging);
@@ -110,7 +112,7 @@ impl Pipeline {
 }
 
 /// Leaves the jobs to the cluster.
-fn leave_all(
+fn submit_all_detached(
     stages: &Stages,
     specs: Vec<JobSpec>,
     cluster: &Cluster,
@@ -129,8 +131,8 @@ fn leave_all(
     for mut spec in specs {
         spec.staging_folder.clone_from(&store.staging);
         spec.after.extend(before);
-        let id = leave(&spec, cluster)?.map_err(failure)?;
-        tell(&id, Words::Few)?;
+        let id = submit_detached(&spec, cluster)?.map_err(failure)?;
+        print_job_id(&id, OutputStyle::Quiet)?;
         before = Some(id);
     }
     if let Some(last) = before {
@@ -149,9 +151,15 @@ fn run_stage(
 ) -> Result<(Option<JobId>, JobSummary), Failure> {
     let progress = Arc::new(Progress::new());
     if cluster.endpoints.is_empty() {
-        let here = Here { stores: store.stores(&cluster.access)?, only_maps: None, log: NoLog };
-        let result =
-            run_here(spec.clone(), here, &progress, View::new(RATE_WINDOW), AtStop::Cancel)?;
+        let here =
+            LocalContext { stores: store.stores(&cluster.access)?, only_maps: None, log: NoLog };
+        let result = run_locally(
+            spec.clone(),
+            here,
+            &progress,
+            View::new(RATE_WINDOW),
+            OnInterrupt::Cancel,
+        )?;
         return Ok((None, result.map_err(of_job)?));
     }
     let mut id = None;

@@ -1,6 +1,6 @@
 //! How a running job is shown: a bar on a terminal, a line now and then elsewhere; both on stderr.
 //!
-//! What is not known is left out: no rate and no time left before there was time to see one.
+//! The rate and the remaining time are omitted until there are enough samples.
 
 use std::io::IsTerminal;
 use std::ops::RangeInclusive;
@@ -64,11 +64,11 @@ impl View {
 
     /// The job is like this now.
     pub fn show(&mut self, now: &Snapshot) {
-        self.show_saying(now, "");
+        self.show_with_status(now, "");
     }
 
     /// The same, and on a terminal what one of its tasks has said last of how it does.
-    pub fn show_saying(&mut self, now: &Snapshot, status: &str) {
+    pub fn show_with_status(&mut self, now: &Snapshot, status: &str) {
         let pace = self.forecast.look(self.began.elapsed(), now);
         match &mut self.kind {
             Kind::Nothing => {}
@@ -87,11 +87,11 @@ impl View {
         }
     }
 
-    /// For whoever prints on stderr while the job is shown.
-    pub fn beside(&self) -> Beside {
+    /// A handle for printing on stderr without corrupting the bar.
+    pub fn printer(&self) -> StderrPrinter {
         match &self.kind {
-            Kind::Bar(bar) => Beside(Some(bar.clone())),
-            Kind::Nothing | Kind::Lines { .. } => Beside(None),
+            Kind::Bar(bar) => StderrPrinter(Some(bar.clone())),
+            Kind::Nothing | Kind::Lines { .. } => StderrPrinter(None),
         }
     }
 
@@ -105,9 +105,9 @@ impl View {
 
 /// Lets others print on stderr: the bar, if there is one, makes room for what they print.
 #[derive(Clone, Default)]
-pub struct Beside(Option<ProgressBar>);
+pub struct StderrPrinter(Option<ProgressBar>);
 
-impl Beside {
+impl StderrPrinter {
     /// Has something printed.
     pub fn print(&self, print: impl FnOnce()) {
         match &self.0 {
@@ -223,8 +223,11 @@ mod tests {
         assert_eq!(line(&at(Phase::Map), &pace, "", 500).len(), 87);
         let narrow = line(&at(Phase::Map), &pace, "", 40);
         assert!(narrow.contains("[====>   ] 50 %  4 min 10 s left  "), "{narrow}");
-        let saying = line(&at(Phase::Map), &pace, "read \u{1b}[2J7", 85);
-        assert!(saying.ends_with("/s  read \\u{1b}[2J7") && saying.len() == 85, "{saying}");
+        let with_status = line(&at(Phase::Map), &pace, "read \u{1b}[2J7", 85);
+        assert!(
+            with_status.ends_with("/s  read \\u{1b}[2J7") && with_status.len() == 85,
+            "{with_status}"
+        );
     }
 
     #[test]

@@ -11,13 +11,14 @@ use synod::jobs::{JobError, JobSpec, JobSummary, NoLog, Progress, only_pass, run
 use synod::server::{SubmitError, follow_job, submit_job};
 
 use super::access::AccessFlags;
-use super::background::{Words, leave, tell};
+use super::background::{OutputStyle, print_job_id, submit_detached};
 use super::connect::Cluster;
 use super::failure::Failure;
 use super::progress::View;
 use super::run_flags::RunFlags;
 use super::running_job::{
-    AtStop, CLUSTER_RATE_WINDOW, Here, NODE_TIMEOUT, RATE_WINDOW, on_cluster, run_here,
+    CLUSTER_RATE_WINDOW, LocalContext, NODE_TIMEOUT, OnInterrupt, RATE_WINDOW, on_cluster,
+    run_locally,
 };
 use super::signals::INTERRUPTED;
 use super::store_flags::StoreFlags;
@@ -87,13 +88,14 @@ impl Run {
         let spec = self.spec()?;
         let progress = Arc::new(Progress::new());
         if self.background {
-            return self.leave(&spec, &progress);
+            return self.submit_detached(&spec, &progress);
         }
         let mut id = None;
         let summary = if self.endpoints.is_empty() {
             let only_maps = self.flags.only_maps();
-            let here = Here { stores: self.store.stores(&self.access)?, only_maps, log: NoLog };
-            run_here(spec, here, &progress, self.view(RATE_WINDOW), AtStop::Cancel)?
+            let here =
+                LocalContext { stores: self.store.stores(&self.access)?, only_maps, log: NoLog };
+            run_locally(spec, here, &progress, self.view(RATE_WINDOW), OnInterrupt::Cancel)?
                 .map_err(of_job)?
         } else {
             let cluster = self.cluster();
@@ -128,15 +130,15 @@ impl Run {
     }
 
     /// Leaves the job to the cluster.
-    fn leave(&self, spec: &JobSpec, progress: &Progress) -> Outcome {
+    fn submit_detached(&self, spec: &JobSpec, progress: &Progress) -> Outcome {
         let spec = only_pass(spec, progress)?;
-        let id = leave(&spec, &self.cluster())?.map_err(failure)?;
+        let id = submit_detached(&spec, &self.cluster())?.map_err(failure)?;
         let words = match () {
-            () if self.json => Words::Json,
-            () if self.quiet => Words::Few,
-            () => Words::Usual,
+            () if self.json => OutputStyle::Json,
+            () if self.quiet => OutputStyle::Quiet,
+            () => OutputStyle::Usual,
         };
-        tell(&id, words)
+        print_job_id(&id, words)
     }
 
     fn view(&self, window: Duration) -> View {
@@ -173,7 +175,7 @@ pub fn submit(
     progress: &Progress,
     view: View,
 ) -> Result<(JobId, JobSummary), Failure> {
-    on_cluster(cluster, progress, view, AtStop::Cancel, async |kv| {
+    on_cluster(cluster, progress, view, OnInterrupt::Cancel, async |kv| {
         let id = submit_job(kv, spec).await.map_err(failure)?;
         let result = follow_job(kv, id.clone(), progress).await;
         let summary = result.map_err(|error| failure_of(&id, error))?;

@@ -1,4 +1,4 @@
-//! Has a job run, in this process or by the nodes of a cluster, shows how far it is, and hears Ctrl-C.
+//! Runs a job locally or on a cluster, shows its progress, and handles Ctrl-C.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -19,7 +19,7 @@ use super::threads;
 use crate::allocator;
 
 /// How often the progress is looked at.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long one node of a cluster may take to answer.
 pub const NODE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -50,27 +50,27 @@ impl Watcher for View {
 
 /// What becomes of a job at Ctrl-C.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AtStop {
+pub enum OnInterrupt {
     /// It is cancelled; at the second one it is not waited for any longer.
     Cancel,
     /// It is cancelled and waited for, however often that is asked: programs pass on signals that the
     /// terminal has sent to the job already.
     CancelAndWait,
     /// It goes on and is not waited for any longer.
-    GoOn,
+    Detach,
 }
 
 /// Waits for a job, and shows how far it is.
 pub async fn while_showing<T>(
     progress: &Progress,
     mut watcher: impl Watcher,
-    at_stop: AtStop,
+    on_interrupt: OnInterrupt,
     job: impl Future<Output = T>,
 ) -> Result<T, Failure> {
     let mut stop = StopSignals::listen()?;
     // Not at once: a job that is refused says nothing but why.
-    let first_look = tokio::time::Instant::now() + LOOK_INTERVAL;
-    let mut look = tokio::time::interval_at(first_look, LOOK_INTERVAL);
+    let first_look = tokio::time::Instant::now() + POLL_INTERVAL;
+    let mut look = tokio::time::interval_at(first_look, POLL_INTERVAL);
     tokio::pin!(job);
     let result = loop {
         tokio::select! {
@@ -78,7 +78,9 @@ pub async fn while_showing<T>(
             _ = look.tick() => watcher.look(progress),
             () = stop.next() => {
                 let is_cancelled = progress.check_cancelled().is_err();
-                if at_stop == AtStop::GoOn || at_stop == AtStop::Cancel && is_cancelled {
+                if on_interrupt == OnInterrupt::Detach
+                    || on_interrupt == OnInterrupt::Cancel && is_cancelled
+                {
                     break Err(Failure::Code(INTERRUPTED));
                 }
                 progress.cancel();
@@ -90,7 +92,7 @@ pub async fn while_showing<T>(
 }
 
 /// What a job is given that runs in this process.
-pub struct Here<L> {
+pub struct LocalContext<L> {
     /// What it may read and write.
     pub stores: Stores,
     /// The map tasks to run, if not all.
@@ -100,19 +102,19 @@ pub struct Here<L> {
 }
 
 /// Runs a job on threads of its own while this one shows its progress.
-pub fn run_here(
+pub fn run_locally(
     spec: JobSpec,
-    here: Here<impl TaskLog + 'static>,
+    here: LocalContext<impl TaskLog + 'static>,
     progress: &Arc<Progress>,
     watcher: impl Watcher,
-    at_stop: AtStop,
+    on_interrupt: OnInterrupt,
 ) -> Result<Result<JobSummary, JobError>, Failure> {
     allocator::avoid_huge_pages_if_tight(spec.memory_bytes);
     let (done, finished) = oneshot::channel();
     let work = {
         let progress = Arc::clone(progress);
         move || {
-            let Here { stores, only_maps, log } = &here;
+            let LocalContext { stores, only_maps, log } = &here;
             let options = LocalOptions { stores, log, only_maps: only_maps.as_ref() };
             let result = run_built_in_with(&spec, &progress, &options);
             // The other side waits until the thread has ended.
@@ -127,7 +129,7 @@ pub fn run_here(
         finished.await.ok();
         Ok::<_, Failure>(worker)
     };
-    let worker = block_on(while_showing(progress, watcher, at_stop, job))??;
+    let worker = block_on(while_showing(progress, watcher, on_interrupt, job))??;
     worker.join().map_err(|_| Failure::Failed("the job panicked; please report this".into()))
 }
 
@@ -136,11 +138,11 @@ pub fn on_cluster<T>(
     cluster: &Cluster,
     progress: &Progress,
     watcher: impl Watcher,
-    at_stop: AtStop,
+    on_interrupt: OnInterrupt,
     job: impl AsyncFnOnce(&Remote) -> T,
 ) -> Result<T, Failure> {
     block_on(async {
         let kv = cluster.connect()?;
-        while_showing(progress, watcher, at_stop, job(&kv)).await
+        while_showing(progress, watcher, on_interrupt, job(&kv)).await
     })
 }

@@ -1,4 +1,4 @@
-//! Being asked to stop.
+//! The signals that stop a command.
 
 use std::io;
 

@@ -122,9 +122,9 @@ pub fn facts(counted: &Counters, report: &JobReport, files: u64) -> Vec<(&'stati
     let written = size(counted.reduce_bytes_out);
     let records = count(counted.reduce_records_out);
     facts.push(("output", format!("{records} records, {written} in {files} files")));
-    let trouble = trouble(counted, report);
-    if !trouble.is_empty() {
-        facts.push(("trouble", trouble.join(", ")));
+    let warnings = warnings(counted, report);
+    if !warnings.is_empty() {
+        facts.push(("trouble", warnings.join(", ")));
     }
     facts.extend(left_out::warnings(counted).into_iter().map(|warning| ("warning", warning)));
     facts
@@ -141,7 +141,7 @@ fn mapped(counted: &Counters) -> String {
 }
 
 /// What did not go well although the job is done.
-fn trouble(counted: &Counters, report: &JobReport) -> Vec<String> {
+fn warnings(counted: &Counters, report: &JobReport) -> Vec<String> {
     let all = [
         (counted.maps_given_up, "maps given up"),
         (counted.reduces_given_up, "reduces given up"),

@@ -49,7 +49,7 @@ enum Action {
         #[arg(long, value_name = "NAME,..", value_delimiter = ',')]
         after: Vec<String>,
         #[command(flatten)]
-        how: How,
+        how: TaskFlags,
     },
     /// Show the number of tasks in a queue by state
     #[command(after_help = "Example:\n  synod tasks status mails")]
@@ -106,7 +106,7 @@ enum Action {
         #[arg(long, conflicts_with = "times", requires = "name")]
         remove: bool,
         #[command(flatten)]
-        how: How,
+        how: TaskFlags,
     },
     /// Set the concurrency and rate limits of a queue; without options, remove the limits
     #[command(after_help = "Example:\n  synod tasks limit crawl --running 10 --per-second 2")]
@@ -123,7 +123,7 @@ enum Action {
 }
 
 #[derive(Args, Debug)]
-struct How {
+struct TaskFlags {
     /// Priority from 0 to 9; lower numbers run first
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u8).range(0..=9))]
     priority: u8,
@@ -135,9 +135,9 @@ struct How {
     backoff: Duration,
 }
 
-impl How {
+impl TaskFlags {
     fn task(&self, payload: String) -> NewTask {
-        let How { priority, attempts, backoff } = *self;
+        let TaskFlags { priority, attempts, backoff } = *self;
         NewTask { priority, attempts, backoff, ..NewTask::new(payload) }
     }
 }

@@ -1,4 +1,4 @@
-//! Threads that a command starts: where the system gives none, that is an error like any other.
+//! Starts threads for commands. A failure to start one is an error, not a panic.
 
 use std::thread::{Builder, JoinHandle};
 

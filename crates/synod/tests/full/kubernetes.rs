@@ -11,7 +11,7 @@ use synod_testkit::clients::libraries;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, succeed, wait_for};
+use synod_testkit::{TIMEOUT, succeed, wait_for};
 
 /// The default: lists and watches come from a cache, which relies on Synod's progress notifications.
 #[test]
@@ -55,7 +55,7 @@ fn survives_a_failover(watch_cache: &str) {
     let leader = cluster.wait_for_leader();
     cluster.nodes[leader].kill();
     assert_ne!(cluster.wait_for_leader(), leader);
-    let list = wait_for("a list after the failover", PATIENCE, || {
+    let list = wait_for("a list after the failover", TIMEOUT, || {
         api.request("GET", CONFIG_MAPS, &Value::Null).filter(|(status, _)| *status == 200)
     });
     assert_eq!(list.1["items"], objects);
@@ -108,7 +108,7 @@ impl ApiServer {
 
     /// Waits for `/readyz`, which includes kube-apiserver's own checks of its store.
     fn wait_ready(&mut self) {
-        wait_for("kube-apiserver to be ready", 3 * PATIENCE, || {
+        wait_for("kube-apiserver to be ready", 3 * TIMEOUT, || {
             assert!(self.process.is_running(), "kube-apiserver exited");
             let response = self.request("GET", "/readyz", &Value::Null);
             let ready = response.filter(|(status, _)| *status == 200);

@@ -7,8 +7,8 @@ mod writers;
 
 use std::collections::BTreeMap;
 
-use synod_testkit::load::{self, Fate, Load};
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::load::{self, Load, WriteOutcome};
+use synod_testkit::{TIMEOUT, wait_for};
 
 use cluster::{Cluster, NODES, Stop};
 use writers::{TABLE, Workload, Writer};
@@ -62,12 +62,12 @@ impl Clients {
         self.keys.begin_round(self.round);
         self.keys.expect_pause();
         let before: Vec<usize> = self.writers.iter().map(Writer::acknowledged).collect();
-        wait_for(&format!("writes of keys {state}"), PATIENCE, || {
+        wait_for(&format!("writes of keys {state}"), TIMEOUT, || {
             let all_resumed = self.keys.resumed().iter().all(Option::is_some);
             (all_resumed && self.keys.acknowledged(self.round) >= WRITES_PER_STATE).then_some(())
         });
         for (writer, before) in self.writers.iter().zip(before) {
-            wait_for(&format!("writes of {writer} {state}"), PATIENCE, || {
+            wait_for(&format!("writes of {writer} {state}"), TIMEOUT, || {
                 (writer.acknowledged() >= before + WRITES_PER_STATE).then_some(())
             });
         }
@@ -75,13 +75,13 @@ impl Clients {
 
     /// Compares what each node returns with the replies that the clients received.
     fn stop_and_verify(self, cluster: &Cluster) {
-        let fates: BTreeMap<String, Fate> = self.keys.stop();
+        let outcomes: BTreeMap<String, WriteOutcome> = self.keys.stop();
         let histories: Vec<_> = self.writers.into_iter().map(Writer::stop).collect();
         for node in 0..NODES {
             let address = cluster.address(node);
             // A key that was written twice would not have the acknowledged revision.
             let stored = load::read_all(std::slice::from_ref(&address.client), "load/");
-            assert_eq!(load::check_against(&fates, &stored), Ok(()), "on node {node}");
+            assert_eq!(load::check_against(&outcomes, &stored), Ok(()), "on node {node}");
             for history in &histories {
                 history.verify(&address);
             }

@@ -5,7 +5,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, binary, leave_out, wait_for};
+use synod_testkit::{TIMEOUT, binary, leave_out, wait_for};
 use tempfile::TempDir;
 
 /// How `unshare` gets a network that nobody else is in, and how `nsenter` enters it.
@@ -77,7 +77,7 @@ impl Network {
             assert!(ran.exists());
             return;
         }
-        wait_for("the job to be planned", PATIENCE, || {
+        wait_for("the job to be planned", TIMEOUT, || {
             let listed = self.synod(&["jobs", "list", "--json"]).output().unwrap().stdout;
             String::from_utf8(listed).unwrap().contains(r#""state":"running""#).then_some(())
         });

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use serde_json::Value;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 struct Bench {
     cluster: Cluster,
@@ -72,11 +72,11 @@ fn jobs_that_are_done_and_that_failed_are_listed_and_shown() {
     let bench = Bench::new();
     assert_eq!(bench.jobs(&["list"]).lines().count(), 1, "a heading");
     let done = bench.count("out");
-    let said = bench.fail("none");
+    let message = bench.fail("none");
     for part in
         ["long: the record at offset 6 exceeds the limit", "task m000000, attempt 0", "(job "]
     {
-        assert!(said.contains(part), "{part} is not in {said}");
+        assert!(message.contains(part), "{part} is not in {message}");
     }
 
     let rows = bench.json(&["list"]);
@@ -96,9 +96,9 @@ fn jobs_that_are_done_and_that_failed_are_listed_and_shown() {
     for part in ["state     failed: input ", "offset 6", "failed    m000000 attempt 0 on n1: "] {
         assert!(shown.contains(part), "{part} is not in\n{shown}");
     }
-    let said = bench.jobs(&["logs", failed, "m0"]);
-    assert!(said.starts_with("==> m000000 attempt 0 on n1 <==\n"), "{said}");
-    assert!(said.contains("the record at offset 6"), "{said}");
+    let message = bench.jobs(&["logs", failed, "m0"]);
+    assert!(message.starts_with("==> m000000 attempt 0 on n1 <==\n"), "{message}");
+    assert!(message.contains("the record at offset 6"), "{message}");
     let detail = &bench.json(&["show", failed])[0];
     assert_eq!(detail["report"]["failures"][0]["task"], "m000000");
     assert_eq!(detail["report"]["failed_attempts"], 1);
@@ -114,9 +114,12 @@ fn a_job_that_went_on_without_a_task_says_so_wherever_it_is_shown() {
     let more = ["--reduces", "1", "--split-mib", "8", "--allow-failed-maps", "50"];
     let run = [&run[..], &more, &["--endpoints", &bench.client]].concat();
     let ran = synod(&run).stdin(Stdio::null()).output().unwrap();
-    let said = String::from_utf8(ran.stderr).unwrap();
-    assert!(ran.status.success(), "{said}");
-    assert!(said.contains("synod: warning: the job continued without 1 map task: "), "{said}");
+    let message = String::from_utf8(ran.stderr).unwrap();
+    assert!(ran.status.success(), "{message}");
+    assert!(
+        message.contains("synod: warning: the job continued without 1 map task: "),
+        "{message}"
+    );
     let row = &bench.json(&["list"])[0];
     assert_eq!((&row["state"], &row["maps_given_up"]), (&"done".into(), &1.into()));
     assert_eq!((&row["maps_done"], &row["maps_total"]), (&1.into(), &2.into()));
@@ -165,7 +168,7 @@ fn a_job_that_failed_is_tried_again_as_a_new_one_and_others_are_not() {
     let again = bench.json(&["retry", &failed]);
     let again = again[0]["id"].as_str().unwrap();
     assert_ne!(again, failed);
-    wait_for("the end of the second try", PATIENCE, || {
+    wait_for("the end of the second try", TIMEOUT, || {
         (bench.json(&["show", again])[0]["state"] == "failed").then_some(())
     });
     for (arguments, why) in [
@@ -174,8 +177,8 @@ fn a_job_that_failed_is_tried_again_as_a_new_one_and_others_are_not() {
         (["cancel", "none-such"], "not found; see `synod jobs list`"),
         (["show", "none-such"], "not found; see `synod jobs list`"),
     ] {
-        let said = bench.refused(&arguments);
-        assert!(said.contains(why), "{said}");
+        let message = bench.refused(&arguments);
+        assert!(message.contains(why), "{message}");
     }
     let odd = ["jobs", "show", "../x", "--endpoints", &bench.client];
     assert!(refused(&odd, 2).contains("invalid job, task or worker name"));
@@ -192,12 +195,12 @@ fn a_running_job_shows_its_attempts_and_can_be_cancelled() {
     let mut client = synod(&run);
     client.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut client = client.spawn().unwrap();
-    let id = wait_for("a running attempt", PATIENCE, || {
+    let id = wait_for("a running attempt", TIMEOUT, || {
         let rows = bench.json(&["list"]);
         let row = rows.first().filter(|row| row["attempts_running"].as_u64() > Some(0))?;
         Some(row["id"].as_str().unwrap().to_owned())
     });
-    let shown = wait_for("the attempt in a table", PATIENCE, || {
+    let shown = wait_for("the attempt in a table", TIMEOUT, || {
         let shown = bench.jobs(&["show", &id]);
         shown.contains("  TASK ").then_some(shown)
     });
@@ -205,7 +208,7 @@ fn a_running_job_shows_its_attempts_and_can_be_cancelled() {
     assert!(shown.lines().any(|line| line.starts_with("  m0") && line.contains(" n1 ")), "{shown}");
     assert!(bench.jobs(&["cancel", &id]).contains(&format!("cancellation of job {id} requested")));
     assert_eq!(client.wait().unwrap().code(), Some(130));
-    wait_for("the end of the job", PATIENCE, || {
+    wait_for("the end of the job", TIMEOUT, || {
         (bench.json(&["show", &id])[0]["state"] == "cancelled").then_some(())
     });
     assert!(!bench.path("out").exists());
@@ -254,14 +257,17 @@ fn a_job_in_the_background_is_named_at_once_and_can_be_waited_for_by_anybody() {
     assert_eq!(bench.jobs(&["wait", id, "--quiet"]), "");
     let failing: Value = serde_json::from_str(&leave(&long, "none", &["--json"])).unwrap();
     let failing = failing["id"].as_str().unwrap();
-    let said = bench.refused(&["wait", failing, "--quiet"]);
-    assert!(said.contains("offset 0 exceeds the limit") && said.contains(failing), "{said}");
+    let message = bench.refused(&["wait", failing, "--quiet"]);
+    assert!(
+        message.contains("offset 0 exceeds the limit") && message.contains(failing),
+        "{message}"
+    );
     assert!(bench.refused(&["wait", "none-such"]).contains("not found; see `synod jobs list`"));
     let run = ["run", "wordcount", &input, "--output", &bench.text_of("here"), "--background"];
     assert!(refused(&run, 2).contains("--endpoints"));
     let passes = ["run", "top-k", &input, "--output", &bench.text_of("top"), "--background"];
-    let said = refused(&[&passes[..], &["--endpoints", &bench.client]].concat(), 2);
-    assert!(said.contains("runs in multiple passes"), "{said}");
+    let message = refused(&[&passes[..], &["--endpoints", &bench.client]].concat(), 2);
+    assert!(message.contains("runs in multiple passes"), "{message}");
 }
 
 #[test]
@@ -278,13 +284,13 @@ fn whoever_waits_for_a_job_can_go_away_and_hears_that_it_was_cancelled() {
     let start = || Process::start("wait", &mut synod(&wait), &bench.path(""));
     let mut waits = start();
     // It says how far the job is once there is a plan.
-    wait_for("a line of progress", PATIENCE, || waits.stderr().contains("map: ").then_some(()));
+    wait_for("a line of progress", TIMEOUT, || waits.stderr().contains("map: ").then_some(()));
     assert_eq!(waits.interrupt().code(), Some(130));
     assert!(waits.stderr().contains(&format!("job {id} is still running")), "{}", waits.stderr());
     assert_eq!(bench.json(&["show", &id])[0]["state"], "running");
     let mut waits = start();
     bench.jobs(&["cancel", &id]);
-    assert_eq!(waits.wait(PATIENCE).code(), Some(130));
+    assert_eq!(waits.wait(TIMEOUT).code(), Some(130));
     assert!(waits.stderr().contains("was cancelled"), "{}", waits.stderr());
     assert!(!bench.path("out").exists());
 }
@@ -316,6 +322,6 @@ fn the_jobs_of_a_pipeline_in_the_background_run_one_after_the_other() {
     assert_eq!(fs::read(path("sorted/part-00000")).unwrap(), b"a\t1\nb\t3\nc\t2\n");
     // What the first one writes is there already: the second one is not even tried.
     let printed = succeed(&run);
-    let said = bench.refused(&["wait", printed.lines().nth(1).unwrap(), "--quiet"]);
-    assert!(said.contains(printed.lines().next().unwrap()), "{said}");
+    let message = bench.refused(&["wait", printed.lines().nth(1).unwrap(), "--quiet"]);
+    assert!(message.contains(printed.lines().next().unwrap()), "{message}");
 }

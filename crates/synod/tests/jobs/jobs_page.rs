@@ -20,7 +20,7 @@ use synod::kv::PutRequest;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::load::{remote, runtime};
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, http, leave_out, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, leave_out, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 /// What somebody may call a job, or a program may say when it fails.
@@ -220,7 +220,7 @@ fn the_metrics_of_a_node_count_its_jobs() {
         "synod_job_tasks{kind=\"map\",state=\"running\"} 0",
         "synod_job_workers 1",
     ] {
-        wait_for(line, PATIENCE, || metric(line).then_some(()));
+        wait_for(line, TIMEOUT, || metric(line).then_some(()));
     }
 }
 
@@ -229,7 +229,7 @@ fn without_a_script_the_pages_show_the_jobs_and_no_text_of_a_job_is_markup() {
     let bench = Bench::new();
     let large = bench.store_large();
     bench.fail();
-    let list = wait_for("both jobs", PATIENCE, || {
+    let list = wait_for("both jobs", TIMEOUT, || {
         let (_, page) = bench.get("/jobs");
         (page.contains(&large.to_string()) && page.matches(">failed<").count() == 2).then_some(page)
     });
@@ -260,7 +260,7 @@ fn every_node_and_every_worker_of_a_cluster_shows_its_jobs() {
     let nodes = bench.cluster.nodes.iter().map(|node| node.client());
     for (address, name) in nodes.chain([address]).zip(["n1", "n2", "n3", "w1"]) {
         // A follower may be behind for a moment.
-        wait_for(&format!("the job at {name}"), PATIENCE, || {
+        wait_for(&format!("the job at {name}"), TIMEOUT, || {
             let (status, body) = http::get(&address, "/jobs/api/v1/jobs")?;
             assert_eq!(status, 200, "{name}: {body}");
             let listed: Value = serde_json::from_str(&body).unwrap();
@@ -275,7 +275,7 @@ fn every_node_and_every_worker_of_a_cluster_shows_its_jobs() {
 
 /// Says something of itself that wants to be markup, a command to a terminal and longer than all else, and
 /// waits until it is let go.
-const SAYS: &str = r#"#!/bin/sh
+const LOGGING_SCRIPT: &str = r#"#!/bin/sh
 printf 'reporter:status:first\nreporter:status:half \033[2J%s%01000d\n' "$1" 7 >&2
 while [ ! -e "$2" ]; do sleep 0.05; done
 cat
@@ -285,7 +285,7 @@ cat
 fn what_a_running_program_says_of_itself_is_shown_beside_its_task_as_text() {
     let bench = Bench::new();
     let (script, evil, go) = (bench.path("says.sh"), bench.path("evil.sh"), bench.path("go"));
-    fs::write(&script, SAYS).unwrap();
+    fs::write(&script, LOGGING_SCRIPT).unwrap();
     // In a file of its own: a mapper's arguments know no escapes.
     let call = format!("sh {} \"{EVIL}\" {}\n", script.display(), go.display());
     fs::write(&evil, call).unwrap();
@@ -295,7 +295,7 @@ fn what_a_running_program_says_of_itself_is_shown_beside_its_task_as_text() {
     let mut job = synod(&["streaming", "--endpoints", &bench.client, "-mapper", &mapper]);
     job.args(["-numReduceTasks", "0", "-input"]).arg(&input).arg("-output").arg(&output);
     let mut job = Process::start("the job", &mut job, bench.cluster.folder());
-    let (id, status) = wait_for("the status", PATIENCE, || {
+    let (id, status) = wait_for("the status", TIMEOUT, || {
         let id = bench.json("/jobs/api/v1/jobs")["jobs"].get(0)?["id"].as_str()?.to_owned();
         let job = bench.json(&format!("/jobs/api/v1/jobs/{id}"));
         let status = job["job"]["running"].get(0)?["status"].as_str()?.to_owned();
@@ -315,7 +315,7 @@ fn what_a_running_program_says_of_itself_is_shown_beside_its_task_as_text() {
         assert!(!document.contains("<img"), "{document}");
     }
     fs::write(&go, "").unwrap();
-    assert!(job.wait(PATIENCE).success(), "{}", job.stderr());
+    assert!(job.wait(TIMEOUT).success(), "{}", job.stderr());
     // It was said of an attempt that runs.
     let detail = bench.json(&format!("/jobs/api/v1/jobs/{id}"));
     assert_eq!(detail["job"]["running"], Value::Array(Vec::new()));
@@ -448,7 +448,7 @@ fn a_browser_shows_a_running_job_and_its_timeline_moves_with_it() {
     let mut job = start_waiting_job(&bench);
     let maps = |running: u64, done: u64| {
         let what = format!("{running} running maps and {done} done");
-        wait_for(&what, PATIENCE, || {
+        wait_for(&what, TIMEOUT, || {
             let listed = bench.json("/jobs/api/v1/jobs");
             let row = listed["jobs"].get(0)?;
             let is_so = row["attempts_running"] == running && row["maps_done"] == done;
@@ -471,7 +471,7 @@ fn a_browser_shows_a_running_job_and_its_timeline_moves_with_it() {
     assert_eq!((bars(&document, "map-runs"), bars(&document, "map")), (1, 1), "{document}");
     assert!(document.contains("1 attempts running") && document.contains("1 of 2"), "{document}");
     fs::write(bench.path("go-b"), "").unwrap();
-    assert!(job.wait(PATIENCE).success());
+    assert!(job.wait(TIMEOUT).success());
     let document = rendered(&bench.client, &page).unwrap();
     assert_eq!((bars(&document, "map-runs"), bars(&document, "map")), (0, 2), "{document}");
     assert!(document.contains("chip-done") && !document.contains("running for"), "{document}");

@@ -205,9 +205,9 @@ fn check_output(endpoints: &[String], on_cluster: bool) {
         let job = ["streaming", "-input", text(&twice), "-output", &output];
         let job = [&job[..], &["-mapper", "cut -f 1", "-reducer", "cat"], place].concat();
         let ran = synod_testkit::synod(&job).stdin(std::process::Stdio::null()).output().unwrap();
-        let said = String::from_utf8_lossy(&ran.stderr).into_owned();
-        assert_eq!(ran.status.code(), Some(1), "{said}");
-        assert!(said.contains("3/same already exists"), "{said}");
+        let printed = String::from_utf8_lossy(&ran.stderr).into_owned();
+        assert_eq!(ran.status.code(), Some(1), "{printed}");
+        assert!(printed.contains("3/same already exists"), "{printed}");
         assert_eq!(pairs_in(endpoints, &format!("{name}3/")), BTreeMap::new());
         assert_eq!(std::fs::read_dir(&staging).unwrap().count(), 0, "nothing is left there");
     }

@@ -21,9 +21,9 @@ fn the_summary_the_manifest_and_the_pages_tell_of_lines_that_were_left_out() {
     let job = ["run", "k-means", &path("points.csv"), "--set", "k=2", "--no-sync", "--output"];
     for (name, more) in [("here", &[][..]), ("there", &["--endpoints", &client])] {
         let output = path(name);
-        let said = succeed(&[&job[..], &[&output], more].concat());
-        assert!(said.contains(&format!("  warning   {WARNING}")), "{said}");
-        assert!(said.contains("3 malformed_lines"), "{said}");
+        let printed = succeed(&[&job[..], &[&output], more].concat());
+        assert!(printed.contains(&format!("  warning   {WARNING}")), "{printed}");
+        assert!(printed.contains("3 malformed_lines"), "{printed}");
         assert!(marker(&output).contains("\"malformed_lines\": 3"), "{}", marker(&output));
 
         // Who does not read the summary is told on stderr.

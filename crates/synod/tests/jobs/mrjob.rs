@@ -57,9 +57,9 @@ impl Bench {
     /// The folder of the package's own examples.
     fn examples(&self) -> PathBuf {
         let ask = "import os, mrjob.examples as e; print(os.path.dirname(e.__file__), end='')";
-        let told = Command::new(&self.python).args(["-c", ask]).output().unwrap();
-        assert!(told.status.success(), "{}", String::from_utf8_lossy(&told.stderr));
-        PathBuf::from(String::from_utf8(told.stdout).unwrap())
+        let reported = Command::new(&self.python).args(["-c", ask]).output().unwrap();
+        assert!(reported.status.success(), "{}", String::from_utf8_lossy(&reported.stderr));
+        PathBuf::from(String::from_utf8(reported.stdout).unwrap())
     }
 
     /// Runs a script, of ours unless its path is whole, with a runner.
@@ -86,12 +86,12 @@ impl Bench {
     /// The lines that a runner gives, ascending, and what it said.
     fn lines(&self, script: &str, runner: &str, more: &[&str]) -> (Vec<String>, String) {
         let output = self.output(script, runner, more);
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(output.status.success(), "{script} -r {runner}: {said}");
+        let printed = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{script} -r {runner}: {printed}");
         let mut lines: Vec<String> =
             String::from_utf8(output.stdout).unwrap().lines().map(str::to_owned).collect();
         lines.sort();
-        (lines, said)
+        (lines, printed)
     }
 
     /// What of HDFS is left: mrjob puts its own there and takes it away.
@@ -110,16 +110,16 @@ impl Bench {
 #[test]
 fn the_hadoop_runner_counts_words_as_the_inline_runner_does() {
     let Some(bench) = Bench::new() else { return };
-    let (inline, said) = bench.lines("word_frequency.py", "inline", &[]);
+    let (inline, printed) = bench.lines("word_frequency.py", "inline", &[]);
     assert!(inline.contains(&"\"the\"\t4003".to_owned()), "{inline:?}");
-    assert!(said.contains("\t\twords="), "{said}");
-    let counted = said.lines().find(|line| line.trim().starts_with("words=")).unwrap().trim();
+    assert!(printed.contains("\t\twords="), "{printed}");
+    let counted = printed.lines().find(|line| line.trim().starts_with("words=")).unwrap().trim();
     for more in [&[][..], &["-D", "mapreduce.job.reduces=3"]] {
-        let (hadoop, said) = bench.lines("word_frequency.py", "hadoop", more);
-        assert_eq!(hadoop, inline, "{more:?}: {said}");
+        let (hadoop, printed) = bench.lines("word_frequency.py", "hadoop", more);
+        assert_eq!(hadoop, inline, "{more:?}: {printed}");
         // It has read the job's counters from the messages, its own among them.
-        assert!(said.contains("\tvocabulary\n") && said.contains(counted), "{said}");
-        assert!(said.contains("Running job: job_"), "{said}");
+        assert!(printed.contains("\tvocabulary\n") && printed.contains(counted), "{printed}");
+        assert!(printed.contains("Running job: job_"), "{printed}");
         bench.assert_tidy();
     }
 }
@@ -129,9 +129,9 @@ fn jobs_of_several_steps_give_what_the_inline_runner_gives() {
     let Some(bench) = Bench::new() else { return };
     let (inline, _) = bench.lines("most_used_word.py", "inline", &[]);
     assert_eq!(inline, ["\"the\"\t4003"]);
-    let (hadoop, said) = bench.lines("most_used_word.py", "hadoop", &[]);
-    assert_eq!(hadoop, inline, "{said}");
-    assert!(said.contains("Running step 2 of 2"), "{said}");
+    let (hadoop, printed) = bench.lines("most_used_word.py", "hadoop", &[]);
+    assert_eq!(hadoop, inline, "{printed}");
+    assert!(printed.contains("Running step 2 of 2"), "{printed}");
     bench.assert_tidy();
 }
 
@@ -140,10 +140,10 @@ fn the_hadoop_runner_sees_that_a_job_failed_and_why() {
     let Some(mut bench) = Bench::new() else { return };
     bench.input("bad.txt", "fine\npoison\nfine\n");
     let output = bench.output("fails_in_its_mapper.py", "hadoop", &[]);
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && output.stdout.is_empty(), "{said}");
-    assert!(said.contains("ValueError: a line that nobody can digest"), "{said}");
-    assert!(said.contains("Step 1 of 1 failed"), "{said}");
+    let printed = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && output.stdout.is_empty(), "{printed}");
+    assert!(printed.contains("ValueError: a line that nobody can digest"), "{printed}");
+    assert!(printed.contains("Step 1 of 1 failed"), "{printed}");
 }
 
 /// The package's examples that need no network: name, the runner that does the same without Hadoop (`inline`
@@ -171,7 +171,7 @@ fn the_packages_own_examples_give_what_they_give_without_hadoop() {
         let script = script.to_str().unwrap();
         let (expected, _) = bench.lines(script, runner, more);
         assert!(!expected.is_empty(), "{name} gives nothing");
-        let (found, said) = bench.lines(script, "hadoop", &[more, FEW_TASKS].concat());
+        let (found, printed) = bench.lines(script, "hadoop", &[more, FEW_TASKS].concat());
         let same = |line: &str| {
             // A line without a key gets a tab at its end, as Hadoop's text format gives it one.
             let line = line.strip_suffix('\t').unwrap_or(line);
@@ -182,7 +182,7 @@ fn the_packages_own_examples_give_what_they_give_without_hadoop() {
             }
         };
         let of = |lines: &[String]| lines.iter().map(|line| same(line)).collect::<Vec<_>>();
-        assert_eq!(of(&found), of(&expected), "{name}: {said}");
+        assert_eq!(of(&found), of(&expected), "{name}: {printed}");
         bench.assert_tidy();
     }
 }
@@ -201,8 +201,11 @@ fn an_example_of_four_steps_whose_mappers_fetch_their_files_by_hadoop_fs_gives_t
     let script = script.to_str().unwrap();
     let more = ["--min-df", "1", "--no-test-set"];
     let (expected, _) = bench.lines(script, "inline", &more);
-    let (found, said) = bench.lines(script, "hadoop", &[&more, FEW_TASKS].concat());
-    assert!(said.contains("Running step 4 of 4") && said.contains("-copyToLocal"), "{said}");
+    let (found, printed) = bench.lines(script, "hadoop", &[&more, FEW_TASKS].concat());
+    assert!(
+        printed.contains("Running step 4 of 4") && printed.contains("-copyToLocal"),
+        "{printed}"
+    );
     // Values come in another order, so sums of fractions differ in their last digits.
     let of = |lines: &[String]| lines.iter().map(|line| rounded(line)).collect::<Vec<_>>();
     assert!(expected.len() > 100);

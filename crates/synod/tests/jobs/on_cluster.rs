@@ -16,7 +16,7 @@ use synod_testkit::cluster::Cluster;
 use synod_testkit::load::{remote, runtime};
 use synod_testkit::parts::{assert_same, parts};
 use synod_testkit::text::Text;
-use synod_testkit::{PATIENCE, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 /// A cluster, an input for it, and where outputs go.
@@ -83,7 +83,7 @@ impl Bench {
 
     /// Waits until `look` finds something in the records of the running job.
     fn wait_for_job<T>(&self, what: &str, look: impl Fn(&View, &JobView, &str) -> Option<T>) -> T {
-        wait_for(what, PATIENCE, || {
+        wait_for(what, TIMEOUT, || {
             let (view, coordinator) = self.records().unwrap();
             let (_, job, _) = view.active().next()?;
             look(&view, job, &coordinator?)
@@ -103,7 +103,7 @@ fn a_word_count_on_three_nodes_equals_a_naive_one_and_a_local_run() {
     bench.text.check_count(found.values().map(Vec::as_slice));
     assert_same(&found, &bench.count_here("local"));
     for node in &bench.cluster.nodes {
-        wait_for("map outputs to be removed", PATIENCE, || {
+        wait_for("map outputs to be removed", TIMEOUT, || {
             let left = fs::read_dir(node.data().join("jobs")).map_or(0, Iterator::count);
             (left == 0).then_some(())
         });
@@ -164,7 +164,7 @@ fn whoever_waits_for_a_cluster_that_is_gone_can_leave() {
     bench.cluster.nodes.iter_mut().for_each(|node| node.kill());
     let pid = rustix::process::Pid::from_child(&job);
     // The first one is a wish to end the job; the second one does not wait for an answer.
-    let ended = wait_for("the end of the client", PATIENCE, || {
+    let ended = wait_for("the end of the client", TIMEOUT, || {
         let ended = job.try_wait().unwrap();
         if ended.is_none() {
             rustix::process::kill_process(pid, rustix::process::Signal::INT).unwrap();
@@ -237,7 +237,7 @@ fn kill_half_way(bench: &mut Bench, fits: impl Fn(&str, &str) -> bool) -> Killed
     let node = bench.node(&node);
     bench.cluster.nodes[node].kill();
     // Without a leader for a moment nobody may be able to answer; the job stands still then, too.
-    let after = wait_for("the records after the kill", PATIENCE, || bench.records().ok());
+    let after = wait_for("the records after the kill", TIMEOUT, || bench.records().ok());
     let job = &after.0.jobs[&killed.job];
     let unfinished = job.tasks.values().filter(|task| task.record.done.is_none()).count();
     assert!(unfinished > 0, "the job was over before its worker was killed");

@@ -205,25 +205,25 @@ fn spark_gets_a_driver_and_the_job_and_both_are_gone_afterwards() {
     .concat();
     let ran = bench.run(&job);
     assert_eq!((ran.code, &ran.out[..]), (Some(3), ""), "{}", ran.err);
-    for said in [
+    for printed in [
         "properties ignored in favor of Spark's own settings: mapreduce.task.timeout",
         "properties that Synod does not interpret: my.own",
         "the combiner is not run on Spark",
     ] {
-        assert!(ran.err.contains(said), "{said} is not in {}", ran.err);
+        assert!(ran.err.contains(printed), "{printed} is not in {}", ran.err);
     }
     let words = recorded(&bench);
     let start = ["--deploy-mode", "client", "--name", "n 1", "--conf", "spark.executor.cores=2"];
     assert_eq!(words[..6], start);
     assert!(words[6].ends_with("/driver.py") && words.len() == 8, "{words:?}");
-    let told: Value = serde_json::from_str(&bench.read("job.json")).unwrap();
-    assert_eq!(told["inputs"], serde_json::json!(["hdfs:///a/{b,c}", "d", "e"]));
-    assert_eq!((&told["output"], &told["reduces"]), (&"s3a://f/g".into(), &4.into()));
-    let mapper = &told["map"];
+    let reported: Value = serde_json::from_str(&bench.read("job.json")).unwrap();
+    assert_eq!(reported["inputs"], serde_json::json!(["hdfs:///a/{b,c}", "d", "e"]));
+    assert_eq!((&reported["output"], &reported["reduces"]), (&"s3a://f/g".into(), &4.into()));
+    let mapper = &reported["map"];
     assert_eq!(mapper["arguments"], serde_json::json!(["awk", "{print}", "-"]));
     assert_eq!((&mapper["key_fields"], &mapper["variables"]["A"]), (&2.into(), &"b c".into()));
-    assert_eq!(told["files"][0]["name"], "w");
-    let environment = &told["environment"];
+    assert_eq!(reported["files"][0]["name"], "w");
+    let environment = &reported["environment"];
     assert_eq!(
         (&environment["my_own"], &environment["mapred_reduce_tasks"]),
         (&"1".into(), &"4".into())
@@ -240,8 +240,8 @@ fn a_job_on_spark_that_is_told_to_stop_tells_spark() {
     bench.program("bin/spark-submit", waits);
     let job = ["streaming", "--on", "spark", "-input", "x", "-output", "y", "-mapper", "cat"];
     let mut running = bench.synod(&job).stderr(Stdio::piped()).spawn().unwrap();
-    let mut said = BufReader::new(running.stderr.take().unwrap()).lines();
-    assert!(said.any(|line| line.unwrap() == "ready"));
+    let mut printed = BufReader::new(running.stderr.take().unwrap()).lines();
+    assert!(printed.any(|line| line.unwrap() == "ready"));
     kill_process(Pid::from_child(&running), Signal::TERM).unwrap();
     assert_eq!(running.wait().unwrap().code(), Some(9));
     assert!(bench.left_over().is_empty());
@@ -348,8 +348,8 @@ fn spark_and_synod_give_equal_part_files() {
 }
 
 /// What commands have counted, as it is said at the end: groups with names and amounts.
-fn counters(said: &str) -> Vec<String> {
-    let rows = said.lines().skip_while(|row| !row.starts_with("Counters: "));
+fn counters(printed: &str) -> Vec<String> {
+    let rows = printed.lines().skip_while(|row| !row.starts_with("Counters: "));
     let rows = rows.take_while(|row| row.starts_with("Counters: ") || row.starts_with('\t'));
     let own = |row: &&str| ["\tGröße", "\tMy group"].contains(row);
     rows.skip_while(|row| !own(row)).map(str::to_owned).collect()
@@ -415,8 +415,8 @@ fn a_command_that_fails_on_spark_fails_the_job_with_its_name_and_code() {
     let job = ["-input", "in", "-output", "out", "-mapper", "sh -c 'cat; exit 23'"];
     let ran = run_on_spark(&bench, &spark, &job);
     assert_eq!(ran.code, Some(1), "{}", ran.err);
-    let said = "synod: the job failed on Spark: mapper `sh` of task_";
-    let line = ran.err.lines().find(|line| line.starts_with(said));
+    let printed = "synod: the job failed on Spark: mapper `sh` of task_";
+    let line = ran.err.lines().find(|line| line.starts_with(printed));
     assert!(line.is_some_and(|line| line.ends_with("it failed with exit code 23")), "{}", ran.err);
     assert!(!bench.path("out/_SUCCESS").exists());
 }

@@ -17,7 +17,7 @@ use synod_testkit::cluster::Cluster;
 use synod_testkit::load::{remote, runtime};
 use synod_testkit::parts::{assert_same, parts};
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 fn example() -> PathBuf {
     synod_testkit::example("own_job")
@@ -188,7 +188,7 @@ fn what_a_program_does_not_know_is_refused_by_name_and_tried_again_by_the_one_th
     let failed = bench.own_jobs();
     let [(id, ..)] = failed.as_slice() else { panic!("{} jobs", failed.len()) };
     succeed(&["jobs", "retry", id, "--endpoints", endpoint]);
-    let why = wait_for("the end of the second try", PATIENCE, || {
+    let why = wait_for("the end of the second try", TIMEOUT, || {
         let mut again = bench.own_jobs().into_iter().filter(|(other, ..)| other != id);
         let (.., record) = again.next()?;
         assert_eq!(record.build, failed[0].2.build);

@@ -41,12 +41,12 @@ fn records_are_what_the_format_says_and_memory_is_given_in_sizes() {
         "--quiet",
     ]);
     assert_eq!(fs::read(output.join("part-00000")).unwrap(), b"\na\nb\nc\n");
-    let said = fail(&["run", "sort", text(&input), "--output", "out", "--format", "delimiter:"]);
-    assert!(said.contains("delimiter must not be empty"), "{said}");
-    let said = fail(&["run", "sort", text(&input), "--output", "out", "--memory", "much"]);
-    assert!(said.contains("invalid size `much`"), "{said}");
-    let said = fail(&["run", "sort", text(&input), "--output", "out", "--memory", "1023K"]);
-    assert!(said.contains("the minimum is 1M"), "{said}");
+    let printed = fail(&["run", "sort", text(&input), "--output", "out", "--format", "delimiter:"]);
+    assert!(printed.contains("delimiter must not be empty"), "{printed}");
+    let printed = fail(&["run", "sort", text(&input), "--output", "out", "--memory", "much"]);
+    assert!(printed.contains("invalid size `much`"), "{printed}");
+    let printed = fail(&["run", "sort", text(&input), "--output", "out", "--memory", "1023K"]);
+    assert!(printed.contains("the minimum is 1M"), "{printed}");
     let help = succeed(&["run", "--help"]);
     let help: Vec<&str> = help.split_whitespace().collect();
     assert!(help.join(" ").contains("512M or 4G, minimum 1M"), "{help:?}");
@@ -61,24 +61,24 @@ fn a_job_goes_on_without_as_many_failed_maps_as_are_allowed_and_warns_of_it_howe
         let output = folder.path().join(output);
         let job = ["run", "wordcount", text(&good), text(&torn), "--output", text(&output)];
         let ran = synod(&[&job, more].concat()).output().unwrap();
-        let said = |bytes| String::from_utf8(bytes).unwrap();
-        (ran.status.code(), said(ran.stdout), said(ran.stderr), output)
+        let printed = |bytes| String::from_utf8(bytes).unwrap();
+        (ran.status.code(), printed(ran.stdout), printed(ran.stderr), output)
     };
-    let (code, _, said, output) = run("none", &[]);
-    assert!(code == Some(1) && said.contains("torn.gz") && !output.exists(), "{said}");
-    let (code, _, said, output) = run("few", &["--allow-failed-maps", "49"]);
-    assert!(code == Some(1) && !output.exists(), "{said}");
+    let (code, _, printed, output) = run("none", &[]);
+    assert!(code == Some(1) && printed.contains("torn.gz") && !output.exists(), "{printed}");
+    let (code, _, printed, output) = run("few", &["--allow-failed-maps", "49"]);
+    assert!(code == Some(1) && !output.exists(), "{printed}");
     assert!(
-        said.contains("1 of 2 map tasks have failed, which exceeds the limit of 49 percent"),
-        "{said}"
+        printed.contains("1 of 2 map tasks have failed, which exceeds the limit of 49 percent"),
+        "{printed}"
     );
     let allowed = ["--allow-failed-maps", "50", "--allow-failed-reduces", "0"];
-    let (code, shown, said, output) = run("half", &allowed);
-    assert_eq!(code, Some(0), "{said}");
+    let (code, shown, printed, output) = run("half", &allowed);
+    assert_eq!(code, Some(0), "{printed}");
     let warning = "synod: warning: the job continued without 1 map task: ";
     assert!(
-        said.lines().any(|line| line.starts_with(warning) && line.contains("torn.gz")),
-        "{said}"
+        printed.lines().any(|line| line.starts_with(warning) && line.contains("torn.gz")),
+        "{printed}"
     );
     for part in
         ["trouble   1 maps given up, ", "given up  m000001: input ", "output    2 records, "]
@@ -89,10 +89,10 @@ fn a_job_goes_on_without_as_many_failed_maps_as_are_allowed_and_warns_of_it_howe
     let manifest: serde_json::Value = serde_json::from_str(&manifest).unwrap();
     assert_eq!(manifest["given_up"][0]["task"], "m000001");
     assert_eq!(manifest["counters"]["maps_given_up"], 1);
-    let (code, shown, said, _) = run("quiet", &["--allow-failed-maps", "100", "--quiet"]);
-    assert!(code == Some(0) && shown.is_empty() && said.starts_with(warning), "{said}");
-    let (code, _, said, _) = run("more", &["--allow-failed-maps", "101"]);
-    assert!(code == Some(2) && said.contains("--help"), "{said}");
+    let (code, shown, printed, _) = run("quiet", &["--allow-failed-maps", "100", "--quiet"]);
+    assert!(code == Some(0) && shown.is_empty() && printed.starts_with(warning), "{printed}");
+    let (code, _, printed, _) = run("more", &["--allow-failed-maps", "101"]);
+    assert!(code == Some(2) && printed.contains("--help"), "{printed}");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn chosen_map_tasks_run_here_and_nowhere_else() {
         "0,2",
     ]);
     assert_eq!(fs::read(output.join("part-00000")).unwrap(), b"a\t1\nc\t1\n");
-    let said = fail(&[
+    let printed = fail(&[
         "run",
         "wordcount",
         "in",
@@ -123,7 +123,7 @@ fn chosen_map_tasks_run_here_and_nowhere_else() {
         "--endpoints",
         "127.0.0.1:9",
     ]);
-    assert!(said.contains("--endpoints"), "{said}");
+    assert!(printed.contains("--endpoints"), "{printed}");
 }
 
 #[test]
@@ -152,18 +152,18 @@ fn a_pipeline_hands_on_outputs_and_removes_those_that_were_steps_on_the_way() {
         path("sorted"),
     );
     let file = written(&folder, "pipeline.toml", stages.as_bytes());
-    let said = succeed(&["pipeline", text(&file)]);
-    assert!(said.contains("wordcount:") && said.contains("sort:"), "{said}");
+    let printed = succeed(&["pipeline", text(&file)]);
+    assert!(printed.contains("wordcount:") && printed.contains("sort:"), "{printed}");
     let sorted = fs::read(folder.path().join("sorted/part-00000")).unwrap();
     assert_eq!(sorted, b"a\t1\nb\t3\nc\t2\n");
     assert!(!folder.path().join("counts").exists());
 
     // If the second one fails, the output of the first stays.
-    let said = fail(&["pipeline", text(&file)]);
-    assert!(said.contains("sorted already exists"), "{said}");
+    let printed = fail(&["pipeline", text(&file)]);
+    assert!(printed.contains("sorted already exists"), "{printed}");
     assert!(folder.path().join("counts/_SUCCESS").is_file());
-    let said = fail(&["pipeline", text(&input)]);
-    assert!(said.contains("invalid pipeline file"), "{said}");
+    let printed = fail(&["pipeline", text(&input)]);
+    assert!(printed.contains("invalid pipeline file"), "{printed}");
 }
 
 #[test]
@@ -186,8 +186,11 @@ fn a_stage_of_a_pipeline_goes_on_without_as_many_failed_maps_as_it_may() {
         let ran = synod(&["pipeline", text(&file)]).output().unwrap();
         (ran.status.code(), String::from_utf8(ran.stderr).unwrap())
     };
-    let (code, said) = run("allow_failed_maps = 49");
-    assert!(code == Some(1) && said.contains("which exceeds the limit of 49 percent"), "{said}");
+    let (code, printed) = run("allow_failed_maps = 49");
+    assert!(
+        code == Some(1) && printed.contains("which exceeds the limit of 49 percent"),
+        "{printed}"
+    );
     assert!(!folder.path().join("counts").exists() && !folder.path().join("sorted").exists());
     for (field, why) in [
         (
@@ -199,12 +202,15 @@ fn a_stage_of_a_pipeline_goes_on_without_as_many_failed_maps_as_it_may() {
             "the priority must be very-high, high, normal, low or very-low, or a number",
         ),
     ] {
-        let (code, said) = run(field);
-        assert!(code == Some(2) && said.contains(why), "{code:?}: {said}");
+        let (code, printed) = run(field);
+        assert!(code == Some(2) && printed.contains(why), "{code:?}: {printed}");
     }
-    let (code, said) = run("allow_failed_maps = 50\npriority = 5");
-    assert_eq!(code, Some(0), "{said}");
-    assert!(said.contains("synod: warning: the job continued without 1 map task: "), "{said}");
-    assert!(said.contains("synod: fields ignored without a cluster: priority"), "{said}");
+    let (code, printed) = run("allow_failed_maps = 50\npriority = 5");
+    assert_eq!(code, Some(0), "{printed}");
+    assert!(
+        printed.contains("synod: warning: the job continued without 1 map task: "),
+        "{printed}"
+    );
+    assert!(printed.contains("synod: fields ignored without a cluster: priority"), "{printed}");
     assert_eq!(fs::read(path("sorted/part-00000")).unwrap(), b"a\t2\nb\t1\n");
 }

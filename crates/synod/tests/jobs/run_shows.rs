@@ -129,8 +129,8 @@ fn names_that_are_no_text_are_read_and_written_and_shown_as_far_as_they_are_text
         let mut run = synod(&["run", "wordcount", "--reduces", "1"]);
         run.args(more).arg(odd(b"in/*")).arg("--output").arg(odd(output));
         let ran = run.stdin(Stdio::null()).output().unwrap();
-        let (said, shown) = (String::from_utf8_lossy(&ran.stderr), ran.stdout);
-        assert!(ran.status.success(), "{said}");
+        let (printed, shown) = (String::from_utf8_lossy(&ran.stderr), ran.stdout);
+        assert!(ran.status.success(), "{printed}");
         let shown = String::from_utf8(shown).unwrap();
         let name =
             output[..1].iter().map(|&byte| char::from(byte)).collect::<String>() + "\u{fffd}";

@@ -19,7 +19,7 @@ use synod_testkit::mount::way_to_mount;
 use synod_testkit::parts::{assert_same, parts};
 use synod_testkit::process::Process;
 use synod_testkit::text::Text;
-use synod_testkit::{PATIENCE, may_have_huge_pages, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, may_have_huge_pages, refused, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 /// Workers of one cluster, an input for them, and where outputs go.
@@ -119,7 +119,7 @@ impl Bench {
 
     /// Waits until `look` finds something in the records of the running job.
     fn wait_for_job<T>(&self, what: &str, look: impl Fn(&View, &JobView) -> Option<T>) -> T {
-        wait_for(what, PATIENCE, || {
+        wait_for(what, TIMEOUT, || {
             let view = self.view();
             let (_, job, _) = view.active().next()?;
             look(&view, job)
@@ -188,13 +188,13 @@ fn workers_run_a_script_that_they_never_saw() {
     command.args(["-mapper", "m.sh", "-reducer", "NONE"]);
     command.arg("-input").arg(&input).arg("-output").arg(&output);
     let submitted = command.current_dir(theirs.path()).output().unwrap();
-    let said = String::from_utf8_lossy(&submitted.stderr).into_owned();
-    assert!(submitted.status.success(), "{said}");
+    let printed = String::from_utf8_lossy(&submitted.stderr).into_owned();
+    assert!(submitted.status.success(), "{printed}");
     theirs.close().unwrap();
     for name in ["w1", "w2"] {
         bench.add_worker(name, &[]);
     }
-    wait_for("the job", PATIENCE, || {
+    wait_for("the job", TIMEOUT, || {
         let view = bench.view();
         let job = view.jobs.values().next()?.job.as_ref()?;
         job.record.state.is_final().then_some(())
@@ -237,7 +237,7 @@ fn survive(bench: &mut Bench, seed: u64, undisturbed: &BTreeMap<String, Vec<u8>>
     let (mut next, mut killed) = (0, 0);
     for number in 0..=draw(3) {
         next += 1 + draw(4);
-        let reached = wait_for("progress", PATIENCE, || {
+        let reached = wait_for("progress", TIMEOUT, || {
             let ended = job.try_wait().unwrap().is_some();
             (ended || events(bench) >= next).then_some(!ended)
         });
@@ -280,7 +280,7 @@ fn a_worker_that_is_told_to_leave_serves_its_outputs_first() {
     let pid = Pid::from_raw(bench.workers[0].id().try_into().unwrap()).unwrap();
     kill_process(pid, Signal::TERM).unwrap();
     assert!(job.wait().unwrap().success());
-    assert!(bench.workers[0].wait(PATIENCE).success());
+    assert!(bench.workers[0].wait(TIMEOUT).success());
     assert_same(&undisturbed, &parts(&bench.path("out")));
     let view = bench.view();
     let report = view.jobs.values().next().unwrap().report().unwrap();

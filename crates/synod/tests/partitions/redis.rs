@@ -18,7 +18,7 @@ fn same(reply: &Reply, wanted: &Reply, when: &str) {
 fn until_blocked(client: &mut Client, count: usize) {
     let (line, began) = (format!("blocked_clients:{count}"), std::time::Instant::now());
     while !format!("{:?}", client.ask("info clients")).contains(&line) {
-        assert!(began.elapsed() < synod_testkit::PATIENCE, "never {line}");
+        assert!(began.elapsed() < synod_testkit::TIMEOUT, "never {line}");
     }
 }
 
@@ -96,13 +96,13 @@ fn a_long_reply_that_is_lost_with_its_leader_is_read_again_and_what_follows_runs
 }
 
 #[test]
-fn all_tries_of_a_write_whose_fate_is_unknown_share_one_deadline() {
+fn all_tries_of_a_write_with_unknown_outcome_share_one_deadline() {
     let mut nodes = Nodes::start(3);
     let leader = nodes.leader();
     let mut client = nodes.client(leader);
     assert_eq!(client.ask("incr n"), Reply::Int(1));
     [1, 2].into_iter().for_each(|next| nodes.kill((leader + next) % 3));
-    // A search that ends by its own patience has other words, and ends too late for go-redis.
+    // A search that times out has another message, and ends too late for go-redis.
     refuses(
         client.ask("incr n"),
         "UNKNOWN the command may have been executed: the partition leader did not respond",
@@ -139,12 +139,12 @@ fn keys_of_several_partitions_are_one_keyspace_and_who_knows_the_map_is_redirect
     other.ask("lpush {b}1 job");
     assert_eq!(one.receive(), Reply::array(["{b}1", "job"]));
 
-    let told = (0..3).map(|node| {
+    let reported = (0..3).map(|node| {
         let mut client = nodes.client(node);
         client.ask("cluster slots");
         client.ask("get a")
     });
-    let moved = Vec::from_iter(told.filter(|reply| *reply != "1".into()));
+    let moved = Vec::from_iter(reported.filter(|reply| *reply != "1".into()));
     assert!(!moved.is_empty());
     moved.into_iter().for_each(|reply| refuses(reply, "MOVED 15495 127.0.0.1:"));
 }

@@ -8,7 +8,7 @@ use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
 use synod_testkit::redis::{Client, Nodes};
-use synod_testkit::{PATIENCE, http, leave_out, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, leave_out, refused, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 fn text(reply: &Reply) -> String {
@@ -27,8 +27,8 @@ fn text(reply: &Reply) -> String {
 fn talk(client: &mut Client, lines: &str) {
     for line in lines.lines() {
         let (command, wanted) = line.trim().split_once(" -> ").unwrap();
-        let said = text(&client.ask(command));
-        assert!(said.starts_with(wanted), "{command}: {said}");
+        let printed = text(&client.ask(command));
+        assert!(printed.starts_with(wanted), "{command}: {printed}");
     }
 }
 
@@ -55,7 +55,7 @@ fn up_opens_a_port_for_each_node_and_the_first_map_names_them_all() {
         Process::start("up", up.current_dir(folder.path()), folder.path())
     };
     let mut three = up("3", 0);
-    three.wait_for_output(|said| said.matches("Redis's protocol at").count() == 3);
+    three.wait_for_output(|printed| printed.matches("Redis's protocol at").count() == 3);
     assert_eq!(succeed(&["get", "synod/", "--prefix", "--endpoints", &ports.address(0)]), "");
     let mut client = Client::connect(ports.number(12));
     let map = text(&client.ask("CLUSTER SLOTS"));
@@ -64,7 +64,7 @@ fn up_opens_a_port_for_each_node_and_the_first_map_names_them_all() {
     }
     let (_, metrics) = http::get(&ports.address(10), "/metrics").unwrap();
     assert!(metrics.contains("synod_redis_connections 1\n"));
-    up("1", 23).wait_for_output(|said| said.contains("Redis's protocol not at"));
+    up("1", 23).wait_for_output(|printed| printed.contains("Redis's protocol not at"));
     assert!(three.interrupt().success());
 }
 
@@ -80,8 +80,8 @@ fn addresses_beyond_loopback_must_be_asked_for() {
     ] {
         let own = "listen_client = ['127.0.0.1:0']\nlisten_peer = ['127.0.0.1:0']";
         std::fs::write(&file, format!("data = {data:?}\n{own}\n{setting}")).unwrap();
-        let said = refused(&["server", "--config", file.to_str().unwrap()], 2);
-        assert!(said.contains(reason), "{said}");
+        let printed = refused(&["server", "--config", file.to_str().unwrap()], 2);
+        assert!(printed.contains(reason), "{printed}");
     }
 }
 
@@ -91,10 +91,10 @@ fn clients_and_operators_are_told_the_same_slots() {
     let at = nodes.endpoints();
     nodes.create_table(4);
     talk(&mut nodes.client(0), "CLUSTER SLOTS -> 0 16383 cache.invalid 7");
-    let said = succeed(&["locate", "redis", "foo", "--endpoints", &at]);
-    assert!(said.contains("2, by slot: 12182, among the slots 8192 to 12287"), "{said}");
-    let (_, said) = http::get(&at, "/synod/v1/tables/redis/locate/foo").unwrap();
-    assert!(said.contains(r#""slot":12182"#) && said.contains("[8192,12287]"), "{said}");
+    let printed = succeed(&["locate", "redis", "foo", "--endpoints", &at]);
+    assert!(printed.contains("2, by slot: 12182, among the slots 8192 to 12287"), "{printed}");
+    let (_, printed) = http::get(&at, "/synod/v1/tables/redis/locate/foo").unwrap();
+    assert!(printed.contains(r#""slot":12182"#) && printed.contains("[8192,12287]"), "{printed}");
 }
 
 #[test]
@@ -183,12 +183,12 @@ fn a_node_that_has_missed_that_users_are_asked_for_lets_nobody_in() {
     let mut nodes = Nodes::start(3);
     nodes.kill(2);
     let mut first = nodes.client(0);
-    wait_for("a leader", PATIENCE, || (text(&first.ask("ACL USERS")) == "default").then_some(()));
+    wait_for("a leader", TIMEOUT, || (text(&first.ask("ACL USERS")) == "default").then_some(()));
     ask_for_users(&nodes);
     nodes.kill(0);
     nodes.kill(1);
     nodes.nodes[2].start();
-    let mut early = wait_for("the port", PATIENCE, || Client::try_connect(nodes.port(2)).ok());
+    let mut early = wait_for("the port", TIMEOUT, || Client::try_connect(nodes.port(2)).ok());
     talk(&mut early, "GET a -> LOADING");
     nodes.restart(0);
     nodes.nodes[2].wait_ready();

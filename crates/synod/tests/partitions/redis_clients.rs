@@ -17,7 +17,7 @@ use synod_resp::Reply;
 use synod_testkit::clients::{libraries, program};
 use synod_testkit::process::Process;
 use synod_testkit::redis::{Nodes, RealRedis};
-use synod_testkit::{PATIENCE, leave_out};
+use synod_testkit::{TIMEOUT, leave_out};
 use tempfile::TempDir;
 
 const ALL: [Program; 8] = [RedisCli, GoRedis, Redsync, Rueidis, RedisPy, Celery, Ioredis, BullMq];
@@ -154,7 +154,7 @@ impl Running {
         std::fs::write(self.folder.path().join("stop"), "").unwrap();
         for process in &mut self.processes {
             process.wait_for_output(|output| output.contains("all held"));
-            assert!(process.wait(PATIENCE).success(), "{process:?}");
+            assert!(process.wait(TIMEOUT).success(), "{process:?}");
         }
     }
 }

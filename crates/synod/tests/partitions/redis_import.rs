@@ -13,7 +13,7 @@ use synod_resp::{Reply, encode_request};
 use synod_testkit::certificates::Authority;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, leave_out, refused, synod, wait_for};
+use synod_testkit::{TIMEOUT, leave_out, refused, synod, wait_for};
 
 const LATER: u64 = 4_000_000_000_000;
 
@@ -47,8 +47,8 @@ struct Server {
 impl Server {
     fn at(ports: Ports, running: impl Any) -> Server {
         let address = ports.address(0);
-        let socket = wait_for("the port", PATIENCE, || TcpStream::connect(&address).ok());
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        let socket = wait_for("the port", TIMEOUT, || TcpStream::connect(&address).ok());
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         Server { address, socket, _running: (Box::new(running), ports) }
     }
 
@@ -159,19 +159,22 @@ fn assert_same(source: &Server, target: &Server) {
             assert!(source.content(&key) == target.content(&key), "{key} differs");
             let times = [source, target].map(|server| server.call(&["PEXPIRETIME", &key]));
             let [Reply::Int(a), Reply::Int(b)] = times else { panic!("{times:?}") };
-            assert!(u128::from(a.abs_diff(b)) < PATIENCE.as_millis(), "{key}: {times:?}");
+            assert!(u128::from(a.abs_diff(b)) < TIMEOUT.as_millis(), "{key}: {times:?}");
         }
     }
 }
 
 /// It must end with this code, say all of this, and never a password.
 #[track_caller]
-fn import(source: &str, to: &str, flags: &[&str], code: i32, says: &[&str]) {
+fn import(source: &str, to: &str, flags: &[&str], code: i32, expected: &[&str]) {
     let mut command = synod(&["import", "redis", source, "--to", to]);
     let output = command.args(flags).stdin(Stdio::null()).output().unwrap();
-    let said = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{said}");
-    assert!(says.iter().all(|words| said.contains(words)) && !said.contains("secret"), "{said}");
+    let printed = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{printed}");
+    assert!(
+        expected.iter().all(|words| printed.contains(words)) && !printed.contains("secret"),
+        "{printed}"
+    );
 }
 
 #[test]
@@ -265,10 +268,10 @@ fn what_is_left_out_is_named_with_its_reason() {
         b"\xfe\x10",
         &plain("far"),
     ]);
-    let says =
+    let expected =
         ["1 key in", "1: expired", "ReJSON-RL", "name longer", "MiB (wide)", "15 (far)", "4 could"];
     let target = target();
-    import(file.to_str().unwrap(), &target.url(), &[], 1, &says);
+    import(file.to_str().unwrap(), &target.url(), &[], 1, &expected);
     assert_eq!(target.run("KEYS *"), Reply::array(["fine"]));
 }
 
@@ -293,8 +296,9 @@ fn every_unreadable_key_is_named_and_leaves_nothing_behind() {
     records.extend((0..5).map(|number| record(&format!("set{number}"), &twice)));
     records.push(record("fine", &Value::String("v".into())));
     let (file, target) = (file_of(&[&records.concat()]), target());
-    let says = ["skipped large: unreadable: a score", "skipped set4: unreadable", "6 could not"];
-    import(file.to_str().unwrap(), &target.url(), &[], 1, &says);
+    let expected =
+        ["skipped large: unreadable: a score", "skipped set4: unreadable", "6 could not"];
+    import(file.to_str().unwrap(), &target.url(), &[], 1, &expected);
     assert_eq!(target.run("KEYS *"), Reply::array(["fine"]));
 }
 
@@ -369,8 +373,8 @@ fn a_bad_file_is_refused_with_its_cause_before_the_target_is_asked() {
         (&sound, "cannot reach the target"),
     ] {
         fs::write(path, bytes).unwrap();
-        let said = refusal(path);
-        assert!(said.contains(cause), "{cause}: {said}");
+        let printed = refusal(path);
+        assert!(printed.contains(cause), "{cause}: {printed}");
     }
     assert!(refusal(".").contains("it is a directory"));
 }

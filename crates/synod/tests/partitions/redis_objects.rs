@@ -7,7 +7,7 @@ use synod::client::{Kv, Remote, RemoteOptions, lock};
 use synod::tasks::{NewTask, Queue};
 use synod_resp::Reply::{self, Int, Nil};
 use synod_testkit::redis::{Client, Nodes};
-use synod_testkit::{PATIENCE, succeed, wait_for};
+use synod_testkit::{TIMEOUT, succeed, wait_for};
 
 fn start() -> (Nodes, Client, Remote) {
     let nodes = Nodes::start(1);
@@ -33,9 +33,7 @@ async fn both_stand_in_one_line_and_who_leaves_is_not_waited_for() {
     let (nodes, mut redis, kv) = start();
     let wait_for_line = |length| {
         let line = || succeed(&["get", "door/", "--prefix", "--endpoints", &nodes.endpoints()]);
-        wait_for("the line", PATIENCE, || {
-            (line().matches("door/").count() == length).then_some(())
-        });
+        wait_for("the line", TIMEOUT, || (line().matches("door/").count() == length).then_some(()));
     };
     let held = lock::lock(&kv, b"door", lease(&kv).await).await.unwrap();
     assert_eq!(redis.ask("SYNOD.LOCK door 600"), Nil);
@@ -138,7 +136,7 @@ async fn wrong_arguments_are_errors() {
         "SUBMIT a x PRIORITY 256",
         "DONE a b lease",
     ] {
-        let said = text(&redis.ask(&format!("SYNOD.{line}")));
-        assert!(said.starts_with("ERR "), "{line}: {said}");
+        let printed = text(&redis.ask(&format!("SYNOD.{line}")));
+        assert!(printed.starts_with("ERR "), "{line}: {printed}");
     }
 }

@@ -6,7 +6,7 @@ use synod_resp::Reply;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
 use synod_testkit::redis::{Client, Nodes};
-use synod_testkit::{PATIENCE, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 const KEYS: usize = 40;
@@ -76,7 +76,7 @@ fn the_mode_is_set_in_the_settings_file_and_for_synod_up() {
     let run = |line: &str, nodes: usize, check: fn(&mut Client)| {
         let mut command = synod(&Vec::from_iter(line.split_whitespace()));
         let mut process = Process::start("synod", command.current_dir(&folder), folder.path());
-        process.wait_for_output(|said| said.matches("Redis's protocol at").count() == nodes);
+        process.wait_for_output(|printed| printed.matches("Redis's protocol at").count() == nodes);
         check(&mut Client::connect(ports.number(2)));
         assert!(process.interrupt().success());
     };
@@ -173,7 +173,7 @@ fn filled(mode: &str, partitions: usize) -> Nodes {
 
 /// Measures while at least so many masters stay the same. Leaders move in a new cluster.
 fn while_stable<T>(nodes: &Nodes, masters: usize, measure: impl Fn(&Roles) -> T) -> (Roles, T) {
-    wait_for("a stable topology", PATIENCE, || {
+    wait_for("a stable topology", TIMEOUT, || {
         let slots = nodes.client(0).ask("CLUSTER SLOTS");
         let roles = Roles::agreed(nodes).filter(|roles| roles.masters.len() >= masters)?;
         let measured = measure(&roles);
@@ -242,19 +242,22 @@ fn in_cluster_mode_each_master_answers_for_its_own_slots() {
 
     // An import through one node still reads and writes all keys.
     let [from, to] = [0, 1].map(|node| format!("redis://{}", nodes.address(node)));
-    let said = succeed(&["import", "redis", &from, "--to", &to, "--scan", "--replace"]);
-    assert!(said.contains(&format!("imported {KEYS} keys and 1 library")), "{said}");
+    let printed = succeed(&["import", "redis", &from, "--to", &to, "--scan", "--replace"]);
+    assert!(printed.contains(&format!("imported {KEYS} keys and 1 library")), "{printed}");
 }
 
 #[test]
 fn in_cluster_mode_a_node_that_leads_nothing_says_that_it_is_a_replica() {
     let nodes = filled("cluster", 1);
     assert_adds_up(&nodes, 1);
-    let (roles, said) = while_stable(&nodes, 1, |roles| {
+    let (roles, printed) = while_stable(&nodes, 1, |roles| {
         let mut client = Client::connect(*roles.replicas.first().unwrap());
         ["ROLE", "INFO replication", "HELLO"].map(|command| text(&client.ask(command)))
     });
     let master = roles.masters.first().unwrap();
-    assert_eq!(said[0], format!("slave 127.0.0.1 {master} connected 0"));
-    assert!(said[1].contains("role:slave") && said[2].contains("role replica"), "{said:?}");
+    assert_eq!(printed[0], format!("slave 127.0.0.1 {master} connected 0"));
+    assert!(
+        printed[1].contains("role:slave") && printed[2].contains("role replica"),
+        "{printed:?}"
+    );
 }

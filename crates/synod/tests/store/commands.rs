@@ -11,7 +11,7 @@ use synod_testkit::cluster::Cluster;
 use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, binary, http, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, binary, http, refused, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 /// One node, and where it is.
@@ -136,13 +136,13 @@ fn a_lease_is_granted_shown_kept_alive_and_revoked() {
     let granted = bench.run(&["lease", "grant", "2"]);
     let id = granted.split(' ').next().unwrap();
     bench.run(&["put", "kept", "x", "--lease", id]);
-    let mut keeper = bench.start(&["lease", "keep-alive", id], &[]);
+    let mut holder = bench.start(&["lease", "keep-alive", id], &[]);
     // It renews three times in the lease's life, so without it the lease were over by then.
-    keeper.wait_for_output(|output| output.lines().count() == 6);
+    holder.wait_for_output(|output| output.lines().count() == 6);
     assert_eq!(bench.keys("kept"), ["kept"]);
     bench.run(&["lease", "revoke", id]);
-    assert_eq!(keeper.wait(PATIENCE).code(), Some(1));
-    assert!(keeper.stderr().contains(&format!("lease {id} not found")), "{}", keeper.stderr());
+    assert_eq!(holder.wait(TIMEOUT).code(), Some(1));
+    assert!(holder.stderr().contains(&format!("lease {id} not found")), "{}", holder.stderr());
 }
 
 #[test]
@@ -155,8 +155,8 @@ fn a_lock_is_held_while_a_command_runs_whose_exit_code_becomes_ours() {
         let output = bench.lock_and_run("door", script);
         assert_eq!(output.status.code(), Some(7), "{}", text(&output.stderr));
         let printed = text(&output.stdout);
-        let (told, found) = printed.split_once('\n').unwrap();
-        let (key, token) = told.split_once(' ').unwrap();
+        let (reported, found) = printed.split_once('\n').unwrap();
+        let (key, token) = reported.split_once(' ').unwrap();
         let found: Value = serde_json::from_str(found).expect("the key is there");
         assert!(key.starts_with("door/") && found["key"] == key, "{printed}");
         assert_eq!(found["create_revision"].to_string(), token, "it is the fencing token");
@@ -177,18 +177,18 @@ fn a_lock_is_handed_on_and_its_loss_ends_the_command() {
     let held = holder.wait_for_output(|output| output.ends_with('\n'));
     assert!(held.starts_with("door/") && held.contains(" token "), "{held}");
     let mut impatient = bench.start(&["lock", "door"], &["true"]);
-    wait_for("a second place", PATIENCE, || (bench.keys("door/").len() == 2).then_some(()));
+    wait_for("a second place", TIMEOUT, || (bench.keys("door/").len() == 2).then_some(()));
     assert_eq!(impatient.interrupt().code(), Some(130), "{}", impatient.stderr());
-    wait_for("the place to be left", PATIENCE, || (bench.keys("door/").len() == 1).then_some(()));
+    wait_for("the place to be left", TIMEOUT, || (bench.keys("door/").len() == 1).then_some(()));
 
     let mut next = bench.start(&["lock", "door"], &["sh", "-c", "echo inside; exec sleep 600"]);
-    wait_for("a second place", PATIENCE, || (bench.keys("door/").len() == 2).then_some(()));
+    wait_for("a second place", TIMEOUT, || (bench.keys("door/").len() == 2).then_some(()));
     assert_eq!(next.stdout(), "", "one at a time");
     assert_eq!(holder.interrupt().code(), Some(0), "{}", holder.stderr());
     next.wait_for_output(|output| output == "inside\n");
     let key = bench.keys("door/").pop().unwrap();
     bench.run(&["lease", "revoke", key.strip_prefix("door/").unwrap()]);
-    assert_eq!(next.wait(PATIENCE).code(), Some(1));
+    assert_eq!(next.wait(TIMEOUT).code(), Some(1));
     assert!(next.stderr().contains("the lock was lost"), "{}", next.stderr());
 }
 
@@ -200,10 +200,10 @@ fn etcds_lock_and_ours_are_one_line() {
     let held = holder.wait_for_output(|output| output.ends_with('\n'));
     assert!(held.starts_with("door/"), "{held}");
     let mut ours = bench.start(&["lock", "door"], &["sh", "-c", "echo $SYNOD_LOCK_TOKEN; exit 3"]);
-    wait_for("our place", PATIENCE, || (bench.keys("door/").len() == 2).then_some(()));
+    wait_for("our place", TIMEOUT, || (bench.keys("door/").len() == 2).then_some(()));
     assert!(ours.is_running() && ours.stdout().is_empty(), "{}", ours.stdout());
     assert!(holder.interrupt().success(), "{}", holder.stderr());
-    assert_eq!(ours.wait(PATIENCE).code(), Some(3), "{}", ours.stderr());
+    assert_eq!(ours.wait(TIMEOUT).code(), Some(3), "{}", ours.stderr());
     assert!(ours.stdout().trim().parse::<i64>().is_ok_and(|token| token > 0));
 }
 
@@ -216,7 +216,7 @@ fn an_election_has_one_leader_at_a_time_whom_listeners_are_told() {
     assert!(won.starts_with("captain/") && won.ends_with("\nanne\n"), "{won}");
     listener.wait_for_output(|output| output == won);
     let mut second = bench.start(&["elect", "captain", "mary"], &[]);
-    wait_for("a second place", PATIENCE, || (bench.keys("captain/").len() == 2).then_some(()));
+    wait_for("a second place", TIMEOUT, || (bench.keys("captain/").len() == 2).then_some(()));
     assert_eq!(second.stdout(), "", "one at a time");
     assert_eq!(first.interrupt().code(), Some(0), "{}", first.stderr());
     let then = second.wait_for_output(|output| output.ends_with("\nmary\n"));
@@ -248,7 +248,7 @@ fn a_learner_is_added_promoted_and_removed() {
 
     // Refused until it has caught up.
     let promote = ["member", "promote", id, "--endpoints", &bench.client];
-    let promoted = wait_for("the promotion", PATIENCE, || {
+    let promoted = wait_for("the promotion", TIMEOUT, || {
         let output = synod(&promote).output().unwrap();
         output.status.success().then(|| text(&output.stdout))
     });
@@ -290,8 +290,8 @@ fn our_etcd_is_started_with_etcds_flags_and_keeps_its_data() {
         command.env("ETCD_NAME", "infra0").current_dir(folder.path());
         let mut server = Process::start("etcd", &mut command, folder.path());
         server.wait_for_output(|output| output.contains("infra0 ready"));
-        let told = server.stderr();
-        assert!(told.contains("\"msg\":\"ready to serve client requests\""), "{told}");
+        let reported = server.stderr();
+        assert!(reported.contains("\"msg\":\"ready to serve client requests\""), "{reported}");
         if !called_etcd {
             succeed(&["put", "greeting", "hello", "--endpoints", &client]);
         }
@@ -314,9 +314,9 @@ fn blanks_in_lists_of_addresses_do_not_count_wherever_the_list_stands() {
     let cluster = format!(", n1 = http://{peer} ,");
     let file = format!("listen_client = [\"{first}, http://{second}\"]\n");
     std::fs::write(&settings, format!("{file}initial_cluster = \"{cluster}\"\n")).unwrap();
-    let (told, peers) = (format!("http://{first}, http://{second}/"), format!(" {peer} "));
+    let (reported, peers) = (format!("http://{first}, http://{second}/"), format!(" {peer} "));
     let mut command = synod(&["server", "--config", settings.to_str().unwrap()]);
-    command.args(["--advertise-client", &told, "--listen-peer", &peers]);
+    command.args(["--advertise-client", &reported, "--listen-peer", &peers]);
     command.current_dir(folder.path());
     let mut server = Process::start("n1", &mut command, folder.path());
     server.wait_for_output(|output| output.contains("n1 ready"));

@@ -38,13 +38,13 @@ fn commands_take_a_user_and_say_what_it_may_not() {
     let endpoint = etcd.endpoint();
     succeed(&[&put("a1", &endpoint)[..], &["--user", "ann:secret"]].concat());
     succeed(&[&put("a2", &endpoint)[..], &["--user", "ann", "--password", "secret"]].concat());
-    for (key, user, said) in [
+    for (key, user, printed) in [
         ("b", &["--user", "ann:secret"][..], "permission denied"),
         ("a", &["--user", "ann:wrong"], "invalid user ID or password"),
         ("a", &[], "user name is empty"),
     ] {
         let line = refused(&[&put(key, &endpoint)[..], user].concat(), 1);
-        assert!(line.contains(said), "{line}");
+        assert!(line.contains(printed), "{line}");
     }
 }
 

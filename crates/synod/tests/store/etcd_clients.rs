@@ -11,7 +11,7 @@ use synod_testkit::clients::{libraries, program};
 use synod_testkit::cluster::Node;
 use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, leave_out};
+use synod_testkit::{TIMEOUT, leave_out};
 use tempfile::TempDir;
 
 #[test]
@@ -78,7 +78,7 @@ fn all_holds(language: &str, has_library: bool, mut program: Command) {
     }
     program.args([&node.client(), &authority.file]);
     let mut client = Process::start(language, &mut program, folder.path());
-    let status = client.wait(PATIENCE);
+    let status = client.wait(TIMEOUT);
     // A program of Node that waits for what cannot come any more ends well.
     assert!(status.success() && client.stdout().contains("all held"), "{language}: {status}");
 }

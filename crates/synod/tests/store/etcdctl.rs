@@ -33,7 +33,7 @@ fn a_key_put_through_one_node_is_read_through_another() {
     assert_eq!(answer["header"]["revision"], kv["mod_revision"]);
 
     ranges_are_limited_and_ordered(&first);
-    deletions_say_what_went(&third);
+    deletions_report_the_deleted_keys(&third);
     transactions_choose_one_branch(&third);
 }
 
@@ -59,7 +59,7 @@ fn ranges_are_limited_and_ordered(etcdctl: &Etcdctl) {
     assert_eq!(get(&["no such key"]), "");
 }
 
-fn deletions_say_what_went(etcdctl: &Etcdctl) {
+fn deletions_report_the_deleted_keys(etcdctl: &Etcdctl) {
     let gone = etcdctl.run(&["del", "--prefix", "--prev-kv", "fruit/"]);
     assert_eq!(gone, "3\nfruit/a\n3\nfruit/b\n2\nfruit/c\n1\n");
     assert_eq!(etcdctl.run(&["del", "fruit/a"]), "0\n");
@@ -159,7 +159,7 @@ fn a_lease_keeps_its_keys_until_it_is_revoked_or_runs_out() {
 
     let mut watch = second.start(&["watch", "--prefix", "session/"], cluster.folder());
     // It watches from now on, so it is known to stand when it tells a change.
-    synod_testkit::wait_for("the watch", synod_testkit::PATIENCE, || {
+    synod_testkit::wait_for("the watch", synod_testkit::TIMEOUT, || {
         first.run(&["put", &lease, "session/b", "2"]);
         (!watch.stdout().is_empty()).then_some(())
     });
@@ -170,7 +170,7 @@ fn a_lease_keeps_its_keys_until_it_is_revoked_or_runs_out() {
 
     let short = grant(&second, "2");
     first.run(&["put", &format!("--lease={short}"), "short", "x"]);
-    synod_testkit::wait_for("the lease's end", synod_testkit::PATIENCE, || {
+    synod_testkit::wait_for("the lease's end", synod_testkit::TIMEOUT, || {
         first.run(&["get", "short"]).is_empty().then_some(())
     });
     let over = first.run(&["lease", "timetolive", &short]);
@@ -200,7 +200,7 @@ fn a_lock_is_held_by_one_and_handed_to_the_next() {
     let held = holder.wait_for_output(|output| output.ends_with('\n'));
     assert!(held.starts_with("door/"), "{held}");
     let mut contender = third.start(&["lock", "door"], cluster.folder());
-    synod_testkit::wait_for("the contender in the queue", synod_testkit::PATIENCE, || {
+    synod_testkit::wait_for("the contender in the queue", synod_testkit::TIMEOUT, || {
         let queue = first.run(&["get", "--prefix", "door/", "--keys-only"]);
         (queue.lines().filter(|line| !line.is_empty()).count() == 2).then_some(())
     });
@@ -223,7 +223,7 @@ fn an_election_has_one_winner_at_a_time(cluster: &Cluster, first: &Etcdctl, thir
     let mut follower = third.start(&["elect", "-l", "captain"], cluster.folder());
     follower.wait_for_output(|output| output.ends_with("\nanne\n"));
     let mut candidate = third.start(&["elect", "captain", "mary"], cluster.folder());
-    synod_testkit::wait_for("the candidate in the queue", synod_testkit::PATIENCE, || {
+    synod_testkit::wait_for("the candidate in the queue", synod_testkit::TIMEOUT, || {
         let queue = first.json(&["get", "--prefix", "captain/"]);
         (number(&queue["count"]) == 2).then_some(())
     });
@@ -279,11 +279,11 @@ fn an_endpoint_may_be_written_as_a_url() {
     for (endpoints, answers) in [(&urls[0], 1), (&urls.join(","), 3)] {
         let etcdctl = first.at(endpoints);
         for command in ["status", "hashkv"] {
-            let told = etcdctl.json(&["endpoint", command]);
-            assert_eq!(told.as_array().map(Vec::len), Some(answers), "{told}");
+            let reported = etcdctl.json(&["endpoint", command]);
+            assert_eq!(reported.as_array().map(Vec::len), Some(answers), "{reported}");
         }
-        let told = etcdctl.json(&["endpoint", "status", "--cluster"]);
-        assert_eq!(told.as_array().map(Vec::len), Some(3), "{told}");
+        let reported = etcdctl.json(&["endpoint", "status", "--cluster"]);
+        assert_eq!(reported.as_array().map(Vec::len), Some(3), "{reported}");
         assert_eq!(etcdctl.run(&["defrag"]).lines().count(), answers);
     }
     let (leader, other) = (cluster.wait_for_leader(), first.at(&urls.join(",")));
@@ -298,13 +298,13 @@ fn an_endpoint_may_be_written_as_a_url() {
 fn a_watch_ends_on_a_node_that_has_lost_the_others() {
     let Some((mut cluster, first)) = three_nodes() else { return };
     let mut watch = first.start(&["watch", "w"], cluster.folder());
-    synod_testkit::wait_for("the watch", synod_testkit::PATIENCE, || {
+    synod_testkit::wait_for("the watch", synod_testkit::TIMEOUT, || {
         first.run(&["put", "w", "1"]);
         (!watch.stdout().is_empty()).then_some(())
     });
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
-    assert!(!watch.wait(synod_testkit::PATIENCE).success());
-    let told = watch.stderr();
-    assert!(told.contains("etcdserver: no leader"), "{told}");
+    assert!(!watch.wait(synod_testkit::TIMEOUT).success());
+    let reported = watch.stderr();
+    assert!(reported.contains("etcdserver: no leader"), "{reported}");
 }

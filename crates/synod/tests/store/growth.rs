@@ -6,7 +6,7 @@ use std::process::Command;
 
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, binary, http, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, binary, http, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 const KEYS: usize = 200;
@@ -23,12 +23,12 @@ fn one_node_grows_to_three_in_place_and_the_first_may_die() {
     for (name, ports) in [("n2", &ports[1]), ("n3", &ports[2])] {
         let added =
             succeed(&["member", "add", name, &ports.address(1), "--endpoints", &clients[0]]);
-        let mut node = start_as_told(name, &added, folder.path());
+        let mut node = start_with_printed_command(name, &added, folder.path());
         node.wait_for_output(|output| output.contains(" ready"));
         others.push(node);
         write(&clients[0], name, KEYS / 4);
     }
-    let members = wait_for("the members' names", PATIENCE, || {
+    let members = wait_for("the members' names", TIMEOUT, || {
         let members = succeed(&["member", "list", "--endpoints", &clients[2]]);
         (!members.contains("(not started)")).then_some(members)
     });
@@ -39,7 +39,7 @@ fn one_node_grows_to_three_in_place_and_the_first_may_die() {
 
     first.kill();
     for client in &clients[1..] {
-        wait_for("health without the first", PATIENCE, || http::is_healthy(client).then_some(()));
+        wait_for("health without the first", TIMEOUT, || http::is_healthy(client).then_some(()));
         for (prefix, keys) in [("alone", KEYS), ("n2", KEYS / 4), ("n3", KEYS / 4)] {
             check(client, prefix, keys);
         }
@@ -55,11 +55,11 @@ fn one_node_grows_to_three_in_place_and_the_first_may_die() {
     let last = members.lines().find(|line| line.contains(" n3 ")).unwrap();
     let id = last.split(' ').next().unwrap();
     // If it leads, whoever removes it hears of a change of leader, and asks again.
-    wait_for("the end of who is removed", PATIENCE, || {
+    wait_for("the end of who is removed", TIMEOUT, || {
         drop(synod(&["member", "remove", id, "--endpoints", &clients[0]]).output());
         (!others[1].is_running()).then_some(())
     });
-    assert!(!others[1].wait(PATIENCE).success(), "who is removed ends by itself");
+    assert!(!others[1].wait(TIMEOUT).success(), "who is removed ends by itself");
     assert!(others[1].stderr().contains("removed from the cluster"), "{}", others[1].stderr());
 }
 
@@ -74,7 +74,7 @@ fn up(ports: &Ports, folder: &Path) -> Process {
 }
 
 /// Runs the command that `synod member add` has printed.
-fn start_as_told(name: &str, printed: &str, folder: &Path) -> Process {
+fn start_with_printed_command(name: &str, printed: &str, folder: &Path) -> Process {
     let line = printed.lines().find(|line| line.starts_with("synod server ")).expect(printed);
     let mut command = Command::new(binary());
     command.args(line.split(' ').skip(1)).current_dir(folder);
@@ -105,7 +105,7 @@ fn check(client: &str, prefix: &str, keys: usize) {
 
 /// Waits until the node itself has every key, without asking the leader.
 fn wait_until_caught_up(client: &str) {
-    wait_for("the new node to catch up", PATIENCE, || {
+    wait_for("the new node to catch up", TIMEOUT, || {
         let own = ["get", "", "--prefix", "--keys-only", "--serializable", "--endpoints", client];
         (succeed(&own).lines().count() == KEYS + 2 * (KEYS / 4)).then_some(())
     });

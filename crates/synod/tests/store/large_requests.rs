@@ -6,7 +6,7 @@ use synod::client::{ClientError, Kv, RequestError, WatchSpec};
 use synod::kv::{KeyRange, PutRequest};
 use synod_testkit::cluster::{Cluster, Node};
 use synod_testkit::load::remote;
-use synod_testkit::{PATIENCE, refused, succeed};
+use synod_testkit::{TIMEOUT, refused, succeed};
 
 const LIMIT_BYTES: usize = 10 << 20;
 
@@ -30,11 +30,11 @@ async fn a_value_of_ten_mebibytes_is_replicated_watched_recovered_and_restored()
     // A loaded machine may change leaders while it handles this much data.
     let started = std::time::Instant::now();
     while let Err(error) = clients[follower].put(put(value.clone())).await {
-        assert!(started.elapsed() < PATIENCE, "{error}");
+        assert!(started.elapsed() < TIMEOUT, "{error}");
     }
     let from_history = WatchSpec { start_revision: Revision(1), ..spec };
     for mut watcher in [live, clients[follower].watch(from_history).await.unwrap()] {
-        let batch = tokio::time::timeout(PATIENCE, watcher.next()).await.unwrap().unwrap();
+        let batch = tokio::time::timeout(TIMEOUT, watcher.next()).await.unwrap().unwrap();
         assert!(batch.events[0].event.kv.value == value);
     }
 

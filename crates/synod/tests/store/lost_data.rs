@@ -3,7 +3,7 @@
 use std::fs;
 
 use synod_testkit::cluster::Cluster;
-use synod_testkit::{PATIENCE, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, succeed, synod, wait_for};
 
 #[test]
 fn two_clusters_under_one_name_are_kept_apart_and_reported() {
@@ -14,10 +14,10 @@ fn two_clusters_under_one_name_are_kept_apart_and_reported() {
         (output.status.success(), String::from_utf8_lossy(&output.stdout).into_owned())
     };
     let put = |node, value| {
-        wait_for("a put", PATIENCE, || run(node, &["put", "key", value]).0.then_some(()));
+        wait_for("a put", TIMEOUT, || run(node, &["put", "key", value]).0.then_some(()));
     };
     put(0, "old");
-    wait_for("the IDs of both peers", PATIENCE, || {
+    wait_for("the IDs of both peers", TIMEOUT, || {
         let ids = fs::read_to_string(cluster.nodes[0].data().join("directory-ids.toml")).unwrap();
         (ids.matches('=').count() == 3).then_some(())
     });
@@ -30,7 +30,7 @@ fn two_clusters_under_one_name_are_kept_apart_and_reported() {
     cluster.nodes[0].start();
 
     for node in 0..3 {
-        let report = wait_for("the doctor's finding", PATIENCE, || {
+        let report = wait_for("the doctor's finding", TIMEOUT, || {
             let (is_healthy, report) = run(node, &["doctor"]);
             (!is_healthy && report.contains("n2, n3")).then_some(report)
         });

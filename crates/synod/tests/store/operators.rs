@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use synod_testkit::cluster::Cluster;
-use synod_testkit::{PATIENCE, http, refused, succeed, wait_for};
+use synod_testkit::{TIMEOUT, http, refused, succeed, wait_for};
 
 #[test]
 fn status_shows_the_disk_and_the_memory_that_a_node_really_takes() {
@@ -17,7 +17,7 @@ fn status_shows_the_disk_and_the_memory_that_a_node_really_takes() {
     succeed(&["put", "large", &large, "--endpoints", &client]);
     let data = cluster.nodes[0].data();
     // The node prepares its next log file in the background, so both sides grow for a moment.
-    let row = wait_for("a DISK that is the folder's", PATIENCE, || {
+    let row = wait_for("a DISK that is the folder's", TIMEOUT, || {
         let row = status_row(&client);
         let in_files = bytes_below(&data.join("wal")) + bytes_below(&data.join("engine"));
         about(size(&row[DISK]), in_files, 5).then_some(row)

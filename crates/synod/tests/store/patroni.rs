@@ -38,6 +38,6 @@ fn patroni_elects_a_leader_and_another_one() {
     }
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/patroni/two_members.py");
     let output = Command::new(&python).args([script, &node.client()]).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{told}");
+    let reported = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{reported}");
 }

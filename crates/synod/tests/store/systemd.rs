@@ -7,12 +7,12 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use synod_testkit::cluster::Node;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, http, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, synod, wait_for};
 use tempfile::TempDir;
 
 fn expect_ready(manager: &UnixDatagram) {
     manager.set_nonblocking(false).unwrap();
-    manager.set_read_timeout(Some(PATIENCE)).unwrap();
+    manager.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut message = [0; 64];
     let length = manager.recv(&mut message).unwrap();
     assert_eq!(&message[..length], b"READY=1");
@@ -30,15 +30,15 @@ fn a_server_reports_readiness_only_when_its_cluster_has_a_majority() {
         node.wrapper = vec!["env".into(), format!("NOTIFY_SOCKET={}", socket.display())];
     }
     first.start();
-    wait_for("the client port", PATIENCE, || http::get(&first.client(), "/version"));
+    wait_for("the client port", TIMEOUT, || http::get(&first.client(), "/version"));
     manager.set_nonblocking(true).unwrap();
     assert_eq!(manager.recv(&mut [0; 64]).unwrap_err().kind(), ErrorKind::WouldBlock);
 
     second.start();
     expect_ready(&manager);
     let warned = || second.process().stderr().contains("cannot send READY=1").then_some(());
-    wait_for("a warning about the missing socket", PATIENCE, warned);
-    wait_for("the node to serve", PATIENCE, || http::is_healthy(&second.client()).then_some(()));
+    wait_for("a warning about the missing socket", TIMEOUT, warned);
+    wait_for("the node to serve", TIMEOUT, || http::is_healthy(&second.client()).then_some(()));
 }
 
 #[test]

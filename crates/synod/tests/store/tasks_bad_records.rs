@@ -8,7 +8,7 @@ use synod::client::{Embedded, Kv};
 use synod::kv::PutRequest;
 use synod::server::{Server, ServerOptions};
 use synod::tasks::{Limits, NewTask, Queue, TaskCounts, TaskError, TaskState};
-use synod_testkit::PATIENCE;
+use synod_testkit::TIMEOUT;
 use tempfile::TempDir;
 
 /// 2026-12-24 19:52:00 UTC.
@@ -17,7 +17,7 @@ const NOW_MS: u64 = 1_798_141_920_000;
 fn start() -> (Embedded, Server, TempDir) {
     let data = TempDir::new().unwrap();
     let server = Server::start(ServerOptions::new(data.path(), "n1")).unwrap();
-    assert!(server.wait_ready(PATIENCE));
+    assert!(server.wait_ready(TIMEOUT));
     (Embedded::new(server.node().clone()), server, data)
 }
 

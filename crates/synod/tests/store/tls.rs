@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use synod_testkit::certificates::{Authority, Certificate, own_authority};
 use synod_testkit::cluster::Node;
 use synod_testkit::etcdctl::Etcdctl;
-use synod_testkit::{PATIENCE, refused, succeed, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, wait_for};
 use tempfile::TempDir;
 
 /// A node with a certificate for 127.0.0.1, and these arguments.
@@ -25,13 +25,13 @@ fn curl(node: &Node, arguments: &[&str]) -> Result<String, String> {
     let output =
         Command::new("curl").args(["-sS", "--max-time", "20", &url]).args(arguments).output();
     let output = output.expect("curl can be run");
-    let said = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    if output.status.success() { Ok(said(&output.stdout)) } else { Err(said(&output.stderr)) }
+    let printed = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(printed(&output.stdout)) } else { Err(printed(&output.stderr)) }
 }
 
 /// Waits until the node has complained in these words.
 fn wait_for_complaint(node: &mut Node, words: &str) {
-    wait_for(words, PATIENCE, || node.process().stderr().contains(words).then_some(()));
+    wait_for(words, TIMEOUT, || node.process().stderr().contains(words).then_some(()));
 }
 
 #[test]
@@ -49,8 +49,8 @@ fn clients_that_know_the_authority_are_served_and_others_are_told_why_not() {
     assert!(members.contains(&format!("https://{}", node.client())), "{members}");
 
     let stranger = Authority::new("stranger", folder.path());
-    let told = curl(&node, &["--cacert", &stranger.file]).unwrap_err();
-    assert!(told.contains("certificate"), "{told}");
+    let reported = curl(&node, &["--cacert", &stranger.file]).unwrap_err();
+    assert!(reported.contains("certificate"), "{reported}");
     wait_for_complaint(&mut node, "the peer does not trust the CA of our certificate");
 }
 

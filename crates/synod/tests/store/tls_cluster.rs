@@ -7,7 +7,7 @@ use synod_testkit::cluster::{Cluster, Node};
 use synod_testkit::mount::way_to_mount;
 use synod_testkit::parts::{assert_same, parts};
 use synod_testkit::text::Text;
-use synod_testkit::{PATIENCE, refused, succeed, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, wait_for};
 use tempfile::TempDir;
 
 /// What a node is told that shows this certificate on both ports, and demands one of the authority.
@@ -75,7 +75,7 @@ fn nodes_with_certificates_form_a_cluster_and_let_no_stranger_in() {
         arguments.into_iter().filter(|argument| *argument != "--stop-with-stdin").collect();
     let line = refused(&arguments, 1);
     assert!(line.contains("does not trust the CA of our certificate"), "{line}");
-    wait_for("a complaint", PATIENCE, || {
+    wait_for("a complaint", TIMEOUT, || {
         let log = cluster.nodes[0].process().stderr();
         log.contains("the peer's certificate is signed by an untrusted CA").then_some(())
     });

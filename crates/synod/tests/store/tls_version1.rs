@@ -14,7 +14,7 @@ use synod::client::tls::{Trust, provider};
 use synod_testkit::cluster::Node;
 use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, fixture, refused, succeed, synod};
+use synod_testkit::{TIMEOUT, fixture, refused, succeed, synod};
 use tempfile::TempDir;
 
 fn file(name: &str) -> String {
@@ -54,7 +54,7 @@ fn outcome(node: &Node, chain: Vec<CertificateDer<'static>>, key: &str) -> Strin
             .with_client_cert_resolver(identity.clone());
         let session = ClientConnection::new(Arc::new(config), "127.0.0.1".try_into().unwrap());
         let socket = TcpStream::connect(node.client()).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut stream = StreamOwned::new(session.unwrap(), socket);
         let mut status = [0; 12];
         let sent = stream.write_all(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n");

@@ -13,7 +13,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use synod_testkit::{PATIENCE, binary, leave_out};
+use synod_testkit::{TIMEOUT, binary, leave_out};
 use tempfile::TempDir;
 
 #[test]
@@ -98,7 +98,7 @@ impl Shell {
         let Step { command, output: expected } = step;
         let in_background = command.ends_with('&');
         let is_polled = POLLED.iter().any(|query| command.contains(query));
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         let mut run = self.send(command);
         loop {
             let is_done = self.directory.path().join(format!("{run}.done")).exists();

@@ -2,7 +2,7 @@
 
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, http, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 /// A cluster of three by `synod up`, and where its clients connect.
@@ -29,7 +29,7 @@ impl Up {
 
     fn wait_until_all_are_gone(&self) {
         for client in &self.clients {
-            wait_for("a node to go with its parent", PATIENCE, || {
+            wait_for("a node to go with its parent", TIMEOUT, || {
                 http::get(client, "/health").is_none().then_some(())
             });
         }

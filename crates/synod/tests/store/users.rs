@@ -3,7 +3,7 @@
 use synod_testkit::certificates::Authority;
 use synod_testkit::cluster::Node;
 use synod_testkit::etcdctl::Etcdctl;
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 use tempfile::TempDir;
 
 #[test]
@@ -53,7 +53,7 @@ fn a_user_is_who_knows_the_password_or_has_the_certificate() {
     let watch: Vec<_> = watch.iter().map(String::as_str).collect();
     let watching = etcdctl.start(&watch, folder.path());
     run(with(&nobody, &["--user", "root:r", "user", "revoke-role", "bob", "cook"]));
-    wait_for("the watch to end", PATIENCE, || {
+    wait_for("the watch to end", TIMEOUT, || {
         watching.stderr().contains("permission denied").then_some(())
     });
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use synod_testkit::cluster::Node;
 use synod_testkit::mount::way_to_mount;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, http, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, refused, succeed, synod, wait_for};
 use tempfile::TempDir;
 
 fn has_segment(directory: &Path) -> bool {
@@ -70,7 +70,7 @@ fn the_disk_reserve_applies_to_the_disk_of_the_log() {
     node.wrapper = wrapper.into_iter().map(str::to_owned).collect();
     node.arguments = vec!["--wal-dir".into(), wal.into()];
     node.start();
-    wait_for("NOSPACE", PATIENCE, || {
+    wait_for("NOSPACE", TIMEOUT, || {
         http::get(&node.client(), "/health").filter(|(_, body)| body.contains("NOSPACE"))
     });
     let (_, metrics) = http::get(&node.client(), "/metrics").unwrap();

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use synod::Revision;
 use synod_testkit::cluster::{Cluster, Node};
-use synod_testkit::load::{Fate, Load, Stored, check_against, read_all, round_prefix, value_of};
-use synod_testkit::{PATIENCE, say_loudly, wait_for};
+use synod_testkit::load::{
+    Load, Stored, WriteOutcome, check_against, read_all, round_prefix, value_of,
+};
+use synod_testkit::{TIMEOUT, print_uncaptured, wait_for};
 
 /// Who is killed in a cycle.
 #[derive(Clone, Copy, Debug)]
@@ -34,24 +36,24 @@ fn no_acknowledged_write_is_lost_by_kills_and_writes_resume() {
         let outage = kill_and_restart(&mut cluster, victim, &load);
         wait_for_writes(&load, cycle, WRITES_BEFORE_KILL + load.acknowledged(cycle));
         load.begin_round(cycle + 1);
-        // The fates first: what is acknowledged while the read is under way need not be in it.
-        let fates = load.fates(cycle);
+        // Outcomes first: what is acknowledged while the read is under way need not be in it.
+        let outcomes = load.outcomes(cycle);
         let stored = read_all(&cluster.clients(), &round_prefix(cycle));
-        assert_eq!(check_against(&fates, &stored), Ok(()), "after cycle {cycle}, {victim:?}");
+        assert_eq!(check_against(&outcomes, &stored), Ok(()), "after cycle {cycle}, {victim:?}");
         let Outage { first, every } = outage;
         println!(
             "cycle {cycle}: {victim:?} killed; a write acknowledged after {first:.1?}, every client \
              served after {every:.1?}; {} writes checked",
-            fates.len()
+            outcomes.len()
         );
         if first > PROMISE {
             late.push(format!("cycle {cycle}, {victim:?}: {first:.1?}"));
         }
     }
-    let fates = load.stop();
+    let outcomes = load.stop();
     for node in &cluster.nodes {
         let stored = read_all(&[node.client()], "load/");
-        assert_eq!(check_against(&fates, &stored), Ok(()), "at the end, {}", node.name);
+        assert_eq!(check_against(&outcomes, &stored), Ok(()), "at the end, {}", node.name);
     }
     check_promise(&late, cycles);
 }
@@ -61,7 +63,7 @@ fn check_promise(late: &[String], cycles: u32) {
     let verdict = format!("writes resumed later than {PROMISE:?} in {} of {cycles}", late.len());
     if std::env::var("SYNOD_KILL_LENIENT").is_ok_and(|value| value == "1") {
         if !late.is_empty() {
-            say_loudly(&format!("{verdict}, let pass by SYNOD_KILL_LENIENT=1: {late:?}"));
+            print_uncaptured(&format!("{verdict}, let pass by SYNOD_KILL_LENIENT=1: {late:?}"));
         }
         return;
     }
@@ -75,23 +77,21 @@ fn the_check_of_this_test_notices_what_it_is_there_for() {
         let mod_revision = Revision(revision);
         BTreeMap::from([(key.clone(), Stored { value, mod_revision })])
     };
-    let fates = |fate| BTreeMap::from([(key.clone(), fate)]);
-    let acknowledged = fates(Fate::Acknowledged(Revision(7)));
+    let outcomes = |outcome| BTreeMap::from([(key.clone(), outcome)]);
+    let acknowledged = outcomes(WriteOutcome::Acknowledged(Revision(7)));
     assert!(check_against(&acknowledged, &stored(value_of(&key), 7)).is_ok());
-    for (fates, stored) in [
+    for (outcomes, stored) in [
         (&acknowledged, BTreeMap::new()),
         (&acknowledged, stored(value_of(&key), 8)),
         (&acknowledged, stored("another value".to_owned(), 7)),
-        (&fates(Fate::NotDone), stored(value_of(&key), 7)),
+        (&outcomes(WriteOutcome::NotDone), stored(value_of(&key), 7)),
     ] {
-        assert!(check_against(fates, &stored).is_err(), "{fates:?} {stored:?}");
+        assert!(check_against(outcomes, &stored).is_err(), "{outcomes:?} {stored:?}");
     }
 }
 
 fn wait_for_writes(load: &Load, round: u32, writes: usize) {
-    wait_for("acknowledged writes", PATIENCE, || {
-        (load.acknowledged(round) >= writes).then_some(())
-    });
+    wait_for("acknowledged writes", TIMEOUT, || (load.acknowledged(round) >= writes).then_some(()));
 }
 
 /// How long nobody, and somebody, was not served.
@@ -121,7 +121,7 @@ fn kill_and_restart(cluster: &mut Cluster, victim: Victim, load: &Load) -> Outag
     let first = wait_for("a write after the kill", HARD_BOUND, || {
         load.resumed().into_iter().flatten().min()
     });
-    let every = wait_for("a write of every client", PATIENCE, || {
+    let every = wait_for("a write of every client", TIMEOUT, || {
         load.resumed().into_iter().collect::<Option<Vec<_>>>()?.into_iter().max()
     });
     if !matches!(victim, Victim::All) {

@@ -13,7 +13,7 @@ use serde_json::{Map, Value};
 
 use crate::partitions::threads;
 use crate::{
-    apart, coordination, isolation, kills, kv, mapreduce, partitions, redis, services, workplace,
+    apart, coordination, isolation, kills, kv, mapreduce, partitions, redis, services, work_dir,
 };
 
 /// What to compare, and how.
@@ -79,7 +79,7 @@ impl Part {
     /// The parts that this machine can run, with their default options.
     fn all() -> Vec<Part> {
         let mut parts = Vec::new();
-        match redis::impossible() {
+        match redis::missing_prerequisite() {
             Some(why) => println!("bench: Redis's protocol is not measured: {why}"),
             None => parts.push(Part::Redis(Parser::parse_from(["redis"]))),
         }
@@ -89,9 +89,9 @@ impl Part {
     }
 
     /// Returns the part's key in the JSON file, and its figures.
-    fn run(&self, synod: &Path, work: &workplace::Workplace) -> Result<(&'static str, Value)> {
+    fn run(&self, synod: &Path, work: &work_dir::WorkDir) -> Result<(&'static str, Value)> {
         Ok(match self {
-            Part::Redis(options) => match redis::impossible() {
+            Part::Redis(options) => match redis::missing_prerequisite() {
                 Some(why) => bail!("{why}"),
                 None => ("redis", redis::run(options, synod, work)?),
             },
@@ -129,9 +129,9 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
             "bench: the load generator is not optimized, so the figures understate Synod's speed"
         );
     }
-    let work = workplace::Workplace::new(arguments.data.as_deref())?;
+    let work = work_dir::WorkDir::new(arguments.data.as_deref())?;
     let synod = match &arguments.synod_bin {
-        None => workplace::build_synod()?,
+        None => work_dir::build_synod()?,
         Some(path) if path.is_file() => path.clone(),
         Some(path) => bail!("{} is not a program", path.display()),
     };
@@ -166,7 +166,7 @@ pub fn bench(arguments: &Arguments) -> Result<()> {
         figures.insert("kills".into(), kills::run(&arguments.kills, &synod, &work)?);
     }
     if wanted(What::Apart) {
-        match apart::impossible() {
+        match apart::missing_prerequisite() {
             None => {
                 figures.insert("apart".into(), apart::run(&arguments.apart, &synod, &work)?);
             }

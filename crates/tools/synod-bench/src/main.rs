@@ -20,7 +20,7 @@ mod services;
 mod statistics;
 mod table;
 mod targets;
-mod workplace;
+mod work_dir;
 
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]

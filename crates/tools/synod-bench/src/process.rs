@@ -1,4 +1,4 @@
-//! A process that cannot outlive the bench, and what the system knows of its cost.
+//! A child process that cannot outlive the benchmark, and its resource usage from `/proc`.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::workplace::installed;
+use super::work_dir::installed;
 
 /// Killed when dropped. Where `setpriv` is installed it also dies with us however we end.
 pub struct Process {
@@ -60,11 +60,11 @@ impl Process {
 
     /// Waits until a Synod has said on its standard output, which must be piped, that it is ready: when.
     pub fn wait_until_ready(&mut self) -> Result<Instant> {
-        self.wait_until_said("ready")
+        self.wait_for_output("ready")
     }
 
-    /// The same for a program that says so in these words.
-    pub fn wait_until_said(&mut self, words: &'static str) -> Result<Instant> {
+    /// Waits for a line with these words on the piped standard output, and returns when it arrived.
+    pub fn wait_for_output(&mut self, words: &'static str) -> Result<Instant> {
         let stdout = self.child.stdout.take().context("its output is piped")?;
         let (ready, is_ready) = mpsc::channel();
         // It ends with the process, when the pipe does.
@@ -72,13 +72,13 @@ impl Process {
             let mut lines = BufReader::new(stdout).lines().map_while(std::io::Result::ok);
             if lines.any(|line| line.contains(words)) {
                 // Too late is as good as never.
-                let _heard: Result<(), _> = ready.send(Instant::now());
+                let _sent: Result<(), _> = ready.send(Instant::now());
             }
             // Read on, so that it never waits for us.
             lines.for_each(drop);
         });
-        let heard = is_ready.recv_timeout(READY_TIMEOUT);
-        heard.with_context(|| format!("it does not get ready; it said: {}", self.last_words()))
+        let ready_at = is_ready.recv_timeout(READY_TIMEOUT);
+        ready_at.with_context(|| format!("it does not get ready; it said: {}", self.log_tail()))
     }
 
     /// Whether it has ended by itself.
@@ -86,8 +86,8 @@ impl Process {
         !matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// The last lines it said.
-    pub fn last_words(&self) -> String {
+    /// The last three lines of its standard error.
+    pub fn log_tail(&self) -> String {
         let log = fs::read(&self.log).unwrap_or_default();
         let text = String::from_utf8_lossy(&log);
         let lines: Vec<&str> = text.lines().collect();
@@ -121,7 +121,7 @@ impl Process {
     }
 
     /// From now on [`Process::max_resident_bytes`] is the most since now.
-    pub fn forget_max_resident_bytes(&self) {
+    pub fn reset_max_resident_bytes(&self) {
         // Where the system does not do that, the most is that of the whole run.
         drop(fs::write(format!("/proc/{}/clear_refs", self.child.id()), "5"));
     }

@@ -25,7 +25,6 @@ impl Spread {
         Some(Spread { median, min, max })
     }
 
-    /// As JSON.
     pub fn json(self) -> serde_json::Value {
         serde_json::json!({ "median": self.median, "min": self.min, "max": self.max })
     }

@@ -1,5 +1,4 @@
-//! What the figures have to reach, said beside each of them: met or not. docs/BENCHMARKS.md has the same
-//! table.
+//! The targets that the reports mark as met or not met. docs/BENCHMARKS.md has the same table.
 //!
 //! A figure is judged by its median (memory by the node that has most). The targets of the key-value
 //! store are for one load; a figure of another load is not judged. Those of jobs are not for small inputs.
@@ -10,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::kv::requests::Load;
 use super::mapreduce::peers::{BY_HAND, DUCKDB, GNU_SORT, MAWK, POLARS, PYSPARK, SHELL};
-use super::mapreduce::works::{EVEN_INPUT, ONE_PROCESS};
+use super::mapreduce::workloads::{EVEN_INPUT, ONE_PROCESS};
 
 /// A bound on one figure.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -33,13 +32,13 @@ pub const IDLE_MEGABYTES: Target = Target::Below(60.0);
 pub const OVER_REDIS: Target = Target::AtLeast(1.0);
 
 /// The load that the ratios to etcd are demanded for.
-pub struct Demanded {
+pub struct TargetLoad {
     pub clients: u32,
     pub value_bytes: u32,
 }
 
-/// See [`Demanded`].
-pub const DEMANDED: Demanded = Demanded { clients: 64, value_bytes: 256 };
+/// See [`TargetLoad`].
+pub const TARGET_LOAD: TargetLoad = TargetLoad { clients: 64, value_bytes: 256 };
 
 /// A figure of Synod over the same of another server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -30,10 +30,10 @@ pub struct SimArgs {
 const HOUR: f64 = 3.6e12;
 
 /// Violations printed per seed.
-const SHOWN: usize = 5;
+const MAX_PRINTED_VIOLATIONS: usize = 5;
 
-/// In so many seeds everything that can happen has happened.
-const ENOUGH_FOR_ALL: u64 = 100;
+/// With this many seeds, every fault and every counted event must have occurred.
+const FULL_COVERAGE_SEEDS: u64 = 100;
 
 /// Runs the seeds; the exit code is 1 if any promise was broken.
 #[must_use]
@@ -55,7 +55,7 @@ pub fn run_seeds(args: &SimArgs) -> i32 {
         seeds += 1;
         !(args.until_failure && violations > 0)
     });
-    if seeds >= ENOUGH_FOR_ALL {
+    if seeds >= FULL_COVERAGE_SEEDS {
         for (name, _) in counters.iter().filter(|(_, count)| **count == 0) {
             println!("sim: in {seeds} seeds there was not one {name}: nothing was learnt about it");
             violations += 1;
@@ -69,9 +69,9 @@ pub fn run_seeds(args: &SimArgs) -> i32 {
     i32::from(violations > 0)
 }
 
-/// Runs the seeds, as many at a time as there are processors, and tells of each in their order until the
-/// answer is that no more are wanted.
-fn in_order(args: &SimArgs, mut tell: impl FnMut(Report) -> bool) {
+/// Runs one seed per core at a time, and passes the reports to `on_report` in seed order until it asks to
+/// stop.
+fn in_order(args: &SimArgs, mut on_report: impl FnMut(Report) -> bool) {
     let SimArgs { kind, first, seeds, .. } = *args;
     let next = AtomicU64::new(first);
     let threads = thread::available_parallelism().map_or(1, |threads| threads.get() as u64);
@@ -95,7 +95,7 @@ fn in_order(args: &SimArgs, mut tell: impl FnMut(Report) -> bool) {
         for report in reports {
             early.insert(report.seed, report);
             while let Some(report) = early.remove(&due) {
-                if !tell(report) {
+                if !on_report(report) {
                     return;
                 }
                 due += 1;
@@ -104,7 +104,7 @@ fn in_order(args: &SimArgs, mut tell: impl FnMut(Report) -> bool) {
     });
 }
 
-/// Runs a seed; a panic in it is a broken promise, as any other, and does not end the seeds after it.
+/// Runs a seed. A panic becomes a violation, so later seeds still run.
 fn run_or_panic(kind: Kind, seed: u64) -> Report {
     std::panic::catch_unwind(|| run(kind, seed)).unwrap_or_else(|cause| {
         let words = cause.downcast_ref::<String>().map(String::as_str);
@@ -115,7 +115,7 @@ fn run_or_panic(kind: Kind, seed: u64) -> Report {
     })
 }
 
-/// Runs one seed twice: every event at the same time, in the same order, or nothing here is worth much.
+/// Runs one seed twice and compares the traces. Replaying a failure depends on their being equal.
 fn is_deterministic(kind: Kind, seed: u64) -> bool {
     let (first, second) = thread::scope(|scope| {
         let first = scope.spawn(|| run_or_panic(kind, seed));
@@ -141,7 +141,7 @@ fn show(args: &SimArgs, report: &Report) {
             report.violations.len()
         );
     }
-    for violation in report.violations.iter().take(SHOWN) {
+    for violation in report.violations.iter().take(MAX_PRINTED_VIOLATIONS) {
         println!("sim: seed {}: {}: {}", report.seed, violation.promise, violation.what);
     }
     if !report.violations.is_empty() {

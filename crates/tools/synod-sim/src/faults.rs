@@ -1,4 +1,4 @@
-//! The fault plan: which faults a seed has, when they strike, how they end.
+//! The fault plan: which faults a seed injects, when, and how they end.
 //!
 //! Each seed draws its own mix (some have crashes only, others only a bad network), so that rare
 //! combinations come up. Faults stop at the end of the plan; then everything is healed.
@@ -11,7 +11,7 @@ use synod_base::NodeId;
 use synod_base::disk::Crash;
 
 use crate::history::TrueTime;
-use crate::network::Weather;
+use crate::network::LinkQuality;
 use crate::world::World;
 
 /// Milliseconds in nanoseconds.
@@ -20,14 +20,14 @@ pub const MILLIS: u64 = 1_000_000;
 /// Every kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Fault {
-    /// Two sides that do not hear each other.
+    /// Two sets of hosts cannot reach each other.
     Partition,
-    /// One host hears nobody and is heard by nobody.
+    /// One host is cut off in both directions.
     Isolation,
     /// One direction between two hosts is dead.
     OneWay,
     /// Some frames are lost, doubled, late.
-    BadWeather,
+    LossyNetwork,
     /// A machine loses power; un-synced writes are lost or half kept.
     PowerLoss,
     /// A process dies; its writes survive.
@@ -39,7 +39,7 @@ pub enum Fault {
     Blackout,
     /// A process is stopped for a while, then goes on as if nothing had been.
     Pause,
-    /// The leader is.
+    /// Like `Pause`, for the leader.
     LeaderPause,
     /// A follower's clock jumps ahead.
     ClockJump,
@@ -57,7 +57,7 @@ impl Fault {
         Fault::Partition,
         Fault::Isolation,
         Fault::OneWay,
-        Fault::BadWeather,
+        Fault::LossyNetwork,
         Fault::PowerLoss,
         Fault::ProcessCrash,
         Fault::VoteCrash,
@@ -77,7 +77,7 @@ impl Fault {
             Fault::Partition => "partition",
             Fault::Isolation => "isolation",
             Fault::OneWay => "one_way",
-            Fault::BadWeather => "bad_weather",
+            Fault::LossyNetwork => "bad_weather",
             Fault::PowerLoss => "power_loss",
             Fault::ProcessCrash => "process_crash",
             Fault::VoteCrash => "vote_crash",
@@ -92,17 +92,17 @@ impl Fault {
     }
 }
 
-/// What to do at a later moment.
+/// The action that ends a fault.
 #[derive(Clone, Copy, Debug)]
-pub enum Cure {
+pub enum Recovery {
     /// Start this host again.
     Start(NodeId),
-    /// End partitions and bad weather.
-    MendNetwork,
+    /// End partitions, and restore the link quality.
+    HealNetwork,
     /// Give this host's disk and engine room.
-    MakeRoom(NodeId),
+    FreeSpace(NodeId),
     /// Let this host's disk be fast again.
-    SpeedUp(NodeId),
+    RestoreDiskSpeed(NodeId),
 }
 
 /// One seed's faults.
@@ -112,8 +112,8 @@ pub struct FaultPlan {
     enabled: Vec<Fault>,
     /// Longest pause between two faults, nanoseconds.
     pub max_gap: u64,
-    /// How often each struck.
-    pub struck: BTreeMap<Fault, u64>,
+    /// Injections per kind of fault.
+    pub injected: BTreeMap<Fault, u64>,
 }
 
 impl FaultPlan {
@@ -125,22 +125,22 @@ impl FaultPlan {
             enabled.push(Fault::PowerLoss);
         }
         let max_gap = rng.u64(300..6_000) * MILLIS;
-        FaultPlan { rng, enabled, max_gap, struck: BTreeMap::new() }
+        FaultPlan { rng, enabled, max_gap, injected: BTreeMap::new() }
     }
 
-    /// When the next fault strikes.
+    /// The time of the next injection.
     pub fn next_at(&mut self, now: TrueTime) -> TrueTime {
         now + self.rng.u64(50 * MILLIS..=self.max_gap)
     }
 
-    /// Strikes; returns the hosts that crashed and what ends the fault, when.
-    pub fn strike(&mut self, world: &mut World) -> (Vec<NodeId>, Vec<(TrueTime, Cure)>) {
+    /// Injects a fault. Returns the hosts that crashed, and the recoveries with their times.
+    pub fn inject_fault(&mut self, world: &mut World) -> (Vec<NodeId>, Vec<(TrueTime, Recovery)>) {
         let fault = self.enabled[self.rng.usize(..self.enabled.len())];
         let hosts: Vec<NodeId> = world.hosts.keys().copied().collect();
         let victim = hosts[self.rng.usize(..hosts.len())];
         let leader = hosts.iter().copied().find(|id| world.hosts[id].claims_leadership());
         let end = world.now + self.rng.u64(100 * MILLIS..5_000 * MILLIS);
-        *self.struck.entry(fault).or_default() += 1;
+        *self.injected.entry(fault).or_default() += 1;
         match fault {
             Fault::Partition => self.partition(world, &hosts),
             Fault::Isolation => isolate(world, &hosts, leader.unwrap_or(victim)),
@@ -153,28 +153,29 @@ impl FaultPlan {
                     }
                 }
             }
-            Fault::BadWeather => world.network.weather = self.weather(),
+            Fault::LossyNetwork => world.network.quality = self.quality(),
             Fault::PowerLoss | Fault::ProcessCrash => {
                 let crash = self.crash_mode(fault);
                 world.crash(victim, crash);
-                return (vec![victim], vec![(end, Cure::Start(victim))]);
+                return (vec![victim], vec![(end, Recovery::Start(victim))]);
             }
             Fault::VoteCrash => {
                 // A new election, with late frames, so that more than one candidate asks in a term.
-                world.network.weather = self.weather();
+                world.network.quality = self.quality();
                 for host in world.hosts.values_mut() {
                     host.vote_crashes = self.rng.u32(0..4);
                 }
                 world.pause(leader.unwrap_or(victim), end - world.now);
             }
             Fault::Blackout => {
-                let mut cures = Vec::new();
+                let mut recoveries = Vec::new();
                 for id in &hosts {
                     let crash = self.crash_mode(Fault::PowerLoss);
                     world.crash(*id, crash);
-                    cures.push((world.now + self.rng.u64(1..3_000) * MILLIS, Cure::Start(*id)));
+                    recoveries
+                        .push((world.now + self.rng.u64(1..3_000) * MILLIS, Recovery::Start(*id)));
                 }
-                return (hosts, cures);
+                return (hosts, recoveries);
             }
             Fault::Pause => world.pause(victim, end - world.now),
             Fault::LeaderPause => world.pause(leader.unwrap_or(victim), end - world.now),
@@ -186,20 +187,20 @@ impl FaultPlan {
             Fault::DiskFull => {
                 let disk = &world.hosts[&victim].disk;
                 disk.set_capacity(Some(disk.used_bytes()));
-                return (Vec::new(), vec![(end, Cure::MakeRoom(victim))]);
+                return (Vec::new(), vec![(end, Recovery::FreeSpace(victim))]);
             }
             Fault::EngineFull => {
                 world.hosts[&victim].engine.set_full(true);
-                return (Vec::new(), vec![(end, Cure::MakeRoom(victim))]);
+                return (Vec::new(), vec![(end, Recovery::FreeSpace(victim))]);
             }
             Fault::SlowDisk => {
                 if let Some(host) = world.hosts.get_mut(&victim) {
                     host.sync_nanos = self.rng.u64(1..200) * MILLIS;
                 }
-                return (Vec::new(), vec![(end, Cure::SpeedUp(victim))]);
+                return (Vec::new(), vec![(end, Recovery::RestoreDiskSpeed(victim))]);
             }
         }
-        (Vec::new(), vec![(end, Cure::MendNetwork)])
+        (Vec::new(), vec![(end, Recovery::HealNetwork)])
     }
 
     fn crash_mode(&mut self, fault: Fault) -> Crash {
@@ -223,30 +224,30 @@ impl FaultPlan {
         }
     }
 
-    fn weather(&mut self) -> Weather {
+    fn quality(&mut self) -> LinkQuality {
         let mut sometimes = |most: u32| if self.rng.bool() { self.rng.u32(0..most) } else { 0 };
         let (loss, duplicates, stragglers) = (sometimes(3_000), sometimes(3_000), sometimes(2_000));
         let max_delay = self.rng.u64(1..40) * MILLIS;
-        Weather { loss, duplicates, min_delay: 100_000, max_delay, stragglers }
+        LinkQuality { loss, duplicates, min_delay: 100_000, max_delay, stragglers }
     }
 }
 
-impl Cure {
-    /// Does it; a host that is to be started is left to the caller.
+impl Recovery {
+    /// Ends the fault. Restarting a host is left to the caller.
     pub fn apply(self, world: &mut World) -> Option<NodeId> {
         match self {
-            Cure::Start(id) => return Some(id),
-            Cure::MendNetwork => {
-                world.network.mend();
-                world.network.weather = Weather::CALM;
+            Recovery::Start(id) => return Some(id),
+            Recovery::HealNetwork => {
+                world.network.heal();
+                world.network.quality = LinkQuality::HEALTHY;
             }
-            Cure::MakeRoom(id) => {
+            Recovery::FreeSpace(id) => {
                 if let Some(host) = world.hosts.get(&id) {
                     host.disk.set_capacity(None);
                     host.engine.set_full(false);
                 }
             }
-            Cure::SpeedUp(id) => {
+            Recovery::RestoreDiskSpeed(id) => {
                 if let Some(host) = world.hosts.get_mut(&id) {
                     host.sync_nanos = 200_000;
                 }

@@ -1,4 +1,4 @@
-//! What clients asked and were told, and what the replicas applied: the checkers' only input.
+//! The clients' requests and responses, and the events that the replicas applied: the checkers' only input.
 //!
 //! Times are on the simulator's one true clock, in nanoseconds; nodes and clients never see it.
 
@@ -15,7 +15,7 @@ pub type TrueTime = u64;
 /// One request of one client, from its call to its answer.
 #[derive(Clone, Debug)]
 pub struct Operation {
-    /// Which client; each has at most one request under way.
+    /// Which client; each has at most one request in flight.
     pub client: u32,
     /// The node it was sent to.
     pub node: NodeId,
@@ -69,7 +69,6 @@ pub struct Applied {
 /// A lease as its client saw it.
 #[derive(Clone, Debug)]
 pub struct LeaseLog {
-    /// Which.
     pub id: LeaseId,
     /// As granted, seconds.
     pub ttl_seconds: i64,
@@ -83,17 +82,17 @@ pub struct LeaseLog {
     pub keys: Vec<Bytes>,
 }
 
-/// A broken promise.
+/// A guarantee that a run did not keep.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
-    /// Which promise, as a short stable name: `lost-write`, `stale-read`, `watch-gap`, ...
+    /// The guarantee's short, stable name: `lost-write`, `stale-read`, `watch-gap`, ...
     pub promise: &'static str,
     /// What was seen.
     pub what: String,
 }
 
 impl Violation {
-    /// A broken promise and what was seen of it.
+    /// From the guarantee's name and the evidence.
     #[must_use]
     pub fn new(promise: &'static str, what: impl Into<String>) -> Self {
         Violation { promise, what: what.into() }

@@ -1,8 +1,8 @@
 //! The simulator: whole nodes on a virtual network, clock and disk, driven by one seed.
 //!
-//! Everything that a `Node` can see is made here: time, delay, loss, crashes, full disks. Clients run a
-//! random workload and note what they asked and what they were told ([`history`]); the checkers compare
-//! that with what the replicas agreed on. Same seed, same trace.
+//! The simulator produces every input of a `Node`: time, delays, message loss, crashes and full disks.
+//! Clients run a random workload and record their requests and responses ([`history`]); the checkers compare
+//! these with what the replicas applied. The same seed always gives the same trace.
 
 pub mod check;
 pub mod cli;

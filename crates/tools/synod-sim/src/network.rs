@@ -10,9 +10,9 @@ use synod_base::NodeId;
 
 use crate::history::TrueTime;
 
-/// How a network treats its frames.
+/// Loss, duplication and delay of frames.
 #[derive(Clone, Copy, Debug)]
-pub struct Weather {
+pub struct LinkQuality {
     /// Lost frames, per 10,000.
     pub loss: u32,
     /// Duplicated frames, per 10,000.
@@ -25,22 +25,25 @@ pub struct Weather {
     pub stragglers: u32,
 }
 
-impl Weather {
+impl LinkQuality {
     /// A quiet local network.
-    pub const CALM: Weather =
-        Weather { loss: 0, duplicates: 0, min_delay: 100_000, max_delay: 500_000, stragglers: 0 };
+    pub const HEALTHY: LinkQuality = LinkQuality {
+        loss: 0,
+        duplicates: 0,
+        min_delay: 100_000,
+        max_delay: 500_000,
+        stragglers: 0,
+    };
 }
 
 /// What the network has done.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NetworkCounts {
-    /// Frames delivered.
     pub delivered: u64,
     /// Lost at random.
     pub lost: u64,
-    /// Delivered twice.
     pub duplicated: u64,
-    /// Held up.
+    /// Stragglers; see [`LinkQuality::stragglers`].
     pub delayed: u64,
     /// Overtaken by a later frame of the same direction.
     pub reordered: u64,
@@ -53,20 +56,19 @@ pub struct NetworkCounts {
 pub struct Network {
     rng: Rng,
     /// How it treats frames now.
-    pub weather: Weather,
+    pub quality: LinkQuality,
     cuts: BTreeSet<(NodeId, NodeId)>,
     newest_arrival: std::collections::BTreeMap<(NodeId, NodeId), TrueTime>,
-    /// What it has done.
     pub counts: NetworkCounts,
 }
 
 impl Network {
-    /// A network in this weather.
+    /// A network without partitions.
     #[must_use]
-    pub fn new(rng: Rng, weather: Weather) -> Self {
+    pub fn new(rng: Rng, quality: LinkQuality) -> Self {
         Network {
             rng,
-            weather,
+            quality,
             cuts: BTreeSet::new(),
             newest_arrival: std::collections::BTreeMap::new(),
             counts: NetworkCounts::default(),
@@ -79,7 +81,7 @@ impl Network {
     }
 
     /// Ends all partitions.
-    pub fn mend(&mut self) {
+    pub fn heal(&mut self) {
         self.cuts.clear();
     }
 
@@ -95,18 +97,18 @@ impl Network {
             self.counts.cut += 1;
             return Vec::new();
         }
-        if self.chance(self.weather.loss) {
+        if self.chance(self.quality.loss) {
             self.counts.lost += 1;
             return Vec::new();
         }
-        let copies = if self.chance(self.weather.duplicates) { 2 } else { 1 };
+        let copies = if self.chance(self.quality.duplicates) { 2 } else { 1 };
         self.counts.duplicated += copies - 1;
         (0..copies).map(|_| self.one_arrival(now, from, to)).collect()
     }
 
     fn one_arrival(&mut self, now: TrueTime, from: NodeId, to: NodeId) -> TrueTime {
-        let mut delay = self.rng.u64(self.weather.min_delay..=self.weather.max_delay);
-        if self.chance(self.weather.stragglers) {
+        let mut delay = self.rng.u64(self.quality.min_delay..=self.quality.max_delay);
+        if self.chance(self.quality.stragglers) {
             delay *= self.rng.u64(2..=100);
             self.counts.delayed += 1;
         }

@@ -1,7 +1,7 @@
 //! One seed: a world, clients, watchers, lease holders, an operator and faults; then healing, and the
 //! checks.
 //!
-//! Here is the loop that hands to each what concerns it; who they are is a file each in `run/`.
+//! This file has the event loop. Each kind of actor has a module in `run/`.
 
 mod jobs;
 mod kv_clients;
@@ -23,10 +23,10 @@ use synod_storage::engine::EngineError;
 use synod_storage::wal::WalError;
 
 use crate::etcd::WireAnswer;
-use crate::faults::{Cure, FaultPlan, MILLIS};
+use crate::faults::{FaultPlan, MILLIS, Recovery};
 use crate::history::{Applied, Operation, TrueTime, Violation};
 use crate::host::{Clock, Host, members};
-use crate::network::Weather;
+use crate::network::LinkQuality;
 use crate::world::{World, WorldOutput};
 
 use jobs::{JobAlarm, Jobs};
@@ -38,17 +38,17 @@ use tables::Tables;
 use watchers::Watcher;
 
 /// How long after healing everything must work again and be equal.
-const HEALING: u64 = 15_000 * MILLIS;
+const RECOVERY_TIMEOUT: u64 = 15_000 * MILLIS;
 
-/// A worker leaves a task that it has failed to others for two minutes, after each of at most four failures
-/// anew, if these have room by the records: a run with jobs goes on for so long.
-const LEFT: u64 = 500_000 * MILLIS;
+/// Extra time for a run with jobs. After each of a task's at most four failures, the worker leaves it to
+/// other workers for two minutes, if the records show that they have free slots.
+const TASK_RETRY_WINDOW: u64 = 500_000 * MILLIS;
 
-/// Clients rest this long at the very end, so that everything under way ends.
-const REST: u64 = 9_000 * MILLIS;
+/// Clients send nothing for this long at the end, so that all requests in flight complete.
+const DRAIN_TIME: u64 = 9_000 * MILLIS;
 
 /// A change of members whose answer got lost happens within this time after healing, or never: leaders keep
-/// their own removal for the next leader, and frames were under way.
+/// their own removal for the next leader, and frames were in flight.
 const LATE_CHANGES: u64 = 10_000 * MILLIS;
 
 /// After healing there is an undisturbed leader within this time.
@@ -60,7 +60,6 @@ const LEASE_BOUND: u64 = 2_000 * MILLIS;
 /// What one seed gave.
 #[derive(Debug)]
 pub struct Report {
-    /// The seed.
     pub seed: u64,
     /// Checksum of everything that happened.
     pub trace: u32,
@@ -68,27 +67,27 @@ pub struct Report {
     pub simulated: TrueTime,
     /// How often each fault struck, by name, and what the network did.
     pub counters: BTreeMap<&'static str, u64>,
-    /// Broken promises.
+    /// Empty if the seed passed.
     pub violations: Vec<Violation>,
 }
 
-/// What the driver wants to be reminded of.
+/// A timer of the driver.
 #[derive(Clone, Copy, Debug)]
 enum Alarm {
     Client(usize),
-    GiveUp(usize, RequestToken),
+    Timeout(usize, RequestToken),
     Watcher(usize),
     Drained(usize, StreamId, usize),
     Lease(usize),
     Operator,
-    OperatorLooksAgain,
-    OperatorGivesUp(RequestToken),
+    OperatorRefresh,
+    OperatorTimeout(RequestToken),
     Jobs(JobAlarm),
     Programs(ProgramAlarm),
     Tables,
-    Scrap(NodeId),
+    RemoveHost(NodeId),
     Fault,
-    Cure(Cure),
+    Recovery(Recovery),
 }
 
 /// The driver of one seed.
@@ -117,7 +116,7 @@ struct Run {
     answered_after_healing: u64,
 }
 
-/// Who uses the simulated cluster.
+/// The workload of a simulation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// Clients of keys, watchers, lease holders, an operator.
@@ -140,7 +139,7 @@ pub fn run(kind: Kind, seed: u64) -> Report {
     run.until(run.heal_at);
     run.heal();
     run.until(run.stop_at);
-    let end = run.stop_at + REST;
+    let end = run.stop_at + DRAIN_TIME;
     run.until(end);
     run.finish()
 }
@@ -148,14 +147,14 @@ pub fn run(kind: Kind, seed: u64) -> Report {
 impl Run {
     fn new(kind: Kind, seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
-        let mut world = World::new(&mut rng, Weather::CALM);
+        let mut world = World::new(&mut rng, LinkQuality::HEALTHY);
         // Partitions need nodes to move to.
         let moves = matches!(kind, Kind::Tables | Kind::Redis);
         let counts = if moves { [3, 3, 4, 4, 5, 5, 1] } else { [3, 3, 3, 3, 3, 5, 1] };
         let count = counts[rng.usize(..7)];
         let retention = [2_000, 20_000, 1 << 30][rng.usize(..3)];
         for member in members(count) {
-            let clock = some_clock(&mut rng);
+            let clock = random_clock(&mut rng);
             let first_start = Start::Bootstrap(members(count));
             let host = Host::new(member.id, rng.u64(..), clock, first_start, retention);
             world.hosts.insert(member.id, host);
@@ -164,8 +163,8 @@ impl Run {
         let plan = FaultPlan::new(rng.fork());
         let left = match kind {
             Kind::Keys => 0,
-            Kind::Jobs => LEFT,
-            Kind::Programs => programs::CLEARING,
+            Kind::Jobs => TASK_RETRY_WINDOW,
+            Kind::Programs => programs::COMPLETION_TIMEOUT,
             Kind::Tables | Kind::Redis => tables::SETTLING,
         };
         Run {
@@ -187,7 +186,7 @@ impl Run {
             next_number: 0,
             next_stream: 0,
             heal_at,
-            stop_at: heal_at + HEALING + left,
+            stop_at: heal_at + RECOVERY_TIMEOUT + left,
             answered_after_healing: 0,
             rng,
         }
@@ -216,10 +215,10 @@ impl Run {
     fn until(&mut self, end: TrueTime) {
         loop {
             // A run may find that it can stop early.
-            let end = end.min(self.stop_at + REST);
+            let end = end.min(self.stop_at + DRAIN_TIME);
             let more = self.world.step(end);
-            for news in self.world.take_outputs() {
-                self.hear(news);
+            for output in self.world.take_outputs() {
+                self.on_output(output);
             }
             if !more || self.world.violations.len() > 20 {
                 self.world.now = self.world.now.max(end);
@@ -229,23 +228,23 @@ impl Run {
     }
 
     fn heal(&mut self) {
-        Cure::MendNetwork.apply(&mut self.world);
+        Recovery::HealNetwork.apply(&mut self.world);
         for host in self.world.hosts.values_mut() {
             host.vote_crashes = 0;
         }
         let ids: Vec<NodeId> = self.world.hosts.keys().copied().collect();
         for id in ids {
-            for cure in [Cure::MakeRoom(id), Cure::SpeedUp(id)] {
-                cure.apply(&mut self.world);
+            for recovery in [Recovery::FreeSpace(id), Recovery::RestoreDiskSpeed(id)] {
+                recovery.apply(&mut self.world);
             }
             self.world.pause(id, 0);
             self.start_host(id);
         }
-        self.alarm_at(self.world.now + LATE_CHANGES, Alarm::OperatorLooksAgain);
+        self.alarm_at(self.world.now + LATE_CHANGES, Alarm::OperatorRefresh);
     }
 
-    fn hear(&mut self, news: WorldOutput) {
-        match news {
+    fn on_output(&mut self, output: WorldOutput) {
+        match output {
             WorldOutput::Alarm(number) => {
                 if let Some(alarm) = self.alarms.remove(&number) {
                     self.on_alarm(alarm);
@@ -263,48 +262,48 @@ impl Run {
             WorldOutput::Applied(host, events) => self.on_applied(host, events),
             WorldOutput::Ended(host, reason) => self.on_end(host, &reason),
             WorldOutput::LostPower(host) => {
-                self.connections_break(host);
-                self.alarm_in(30, Alarm::Cure(Cure::Start(host)));
+                self.disconnect_all(host);
+                self.alarm_in(30, Alarm::Recovery(Recovery::Start(host)));
             }
         }
     }
 
     fn on_alarm(&mut self, alarm: Alarm) {
         match alarm {
-            Alarm::Client(number) => self.client_goes_on(number),
-            Alarm::GiveUp(number, token) => self.client_gives_up(number, token),
+            Alarm::Client(number) => self.step_client(number),
+            Alarm::Timeout(number, token) => self.on_client_timeout(number, token),
             Alarm::Watcher(number) => self.open_watch(number),
-            Alarm::Drained(number, stream, bytes) => self.watcher_takes(number, stream, bytes),
-            Alarm::Lease(number) => self.lease_goes_on(number),
-            Alarm::Operator => self.operator_goes_on(),
-            Alarm::OperatorLooksAgain => self.operator_looks_again(),
-            Alarm::OperatorGivesUp(token) => self.operator_gives_up(token),
+            Alarm::Drained(number, stream, bytes) => self.drain_watcher(number, stream, bytes),
+            Alarm::Lease(number) => self.step_lease_holder(number),
+            Alarm::Operator => self.step_operator(),
+            Alarm::OperatorRefresh => self.refresh_operator(),
+            Alarm::OperatorTimeout(token) => self.on_operator_timeout(token),
             Alarm::Jobs(alarm) => self.on_job_alarm(alarm),
             Alarm::Programs(alarm) => self.on_program_alarm(alarm),
             Alarm::Tables => self.tables_tick(),
-            Alarm::Scrap(host) => {
+            Alarm::RemoveHost(host) => {
                 self.world.remove_host(host);
-                self.connections_break(host);
+                self.disconnect_all(host);
             }
-            Alarm::Fault => self.strike(),
-            Alarm::Cure(cure) => {
-                if let Some(host) = cure.apply(&mut self.world) {
+            Alarm::Fault => self.inject_fault(),
+            Alarm::Recovery(recovery) => {
+                if let Some(host) = recovery.apply(&mut self.world) {
                     self.start_host(host);
                 }
             }
         }
     }
 
-    fn strike(&mut self) {
+    fn inject_fault(&mut self) {
         if self.world.now >= self.heal_at {
             return;
         }
-        let (crashed, cures) = self.plan.strike(&mut self.world);
+        let (crashed, recoveries) = self.plan.inject_fault(&mut self.world);
         for host in crashed {
-            self.connections_break(host);
+            self.disconnect_all(host);
         }
-        for (at, cure) in cures {
-            self.alarm_at(at, Alarm::Cure(cure));
+        for (at, recovery) in recoveries {
+            self.alarm_at(at, Alarm::Recovery(recovery));
         }
         let at = self.plan.next_at(self.world.now);
         self.alarm_at(at, Alarm::Fault);
@@ -326,24 +325,24 @@ impl Run {
 
     /// A process ended by itself: fine for a removed member, never otherwise.
     fn on_end(&mut self, host: NodeId, reason: &StopReason) {
-        self.connections_break(host);
+        self.disconnect_all(host);
         if *reason == StopReason::Removed && self.removal_was_asked(host) {
             return self.retire(host);
         }
         let what = format!("{host} stopped: {reason}");
         self.world.violations.push(Violation { promise: "stopped", what });
-        self.alarm_in(500, Alarm::Cure(Cure::Start(host)));
+        self.alarm_in(500, Alarm::Recovery(Recovery::Start(host)));
     }
 
-    /// Whoever talks to this host notices that it is gone.
-    fn connections_break(&mut self, host: NodeId) {
-        self.clients_lose(host);
-        self.watchers_lose(host);
-        self.lease_holders_lose(host);
-        self.operator_loses(host);
-        self.job_workers_lose(host);
-        self.programs_lose(host);
-        self.tables_lose(host);
+    /// Breaks all client connections to this host.
+    fn disconnect_all(&mut self, host: NodeId) {
+        self.disconnect_clients(host);
+        self.disconnect_watchers(host);
+        self.disconnect_lease_holders(host);
+        self.disconnect_operator(host);
+        self.disconnect_workers(host);
+        self.disconnect_programs(host);
+        self.disconnect_tables(host);
     }
 
     /// Starts a host. One without room on its disk says so and is started again later.
@@ -351,7 +350,7 @@ impl Run {
         match self.world.start(id) {
             Ok(()) => {}
             Err(error) if is_no_space(&error) => {
-                self.alarm_in(500, Alarm::Cure(Cure::Start(id)));
+                self.alarm_in(500, Alarm::Recovery(Recovery::Start(id)));
             }
             Err(error) => {
                 let what = format!("{id} does not start: {error}");
@@ -360,7 +359,7 @@ impl Run {
         }
     }
 
-    fn some_host(&mut self) -> NodeId {
+    fn random_host(&mut self) -> NodeId {
         let ids: Vec<NodeId> = self.world.hosts.keys().copied().collect();
         ids[self.rng.usize(..ids.len())]
     }
@@ -395,6 +394,6 @@ fn is_no_space(error: &BootError) -> bool {
 
 /// A clock that runs a little slow: true time is the fastest clock's, because a lease is promised in
 /// the leader's seconds.
-fn some_clock(rng: &mut Rng) -> Clock {
+fn random_clock(rng: &mut Rng) -> Clock {
     Clock::new(rng.u64(1..1 << 40), rng.i64(-200..=0))
 }

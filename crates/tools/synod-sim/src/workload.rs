@@ -1,5 +1,5 @@
-//! What the clients ask: puts, reads, deletions, guarded writes and transactions over few keys, so that
-//! they meet. Every put has a value that no other put has.
+//! The clients' requests: puts, reads, deletes, guarded writes and transactions, over few keys so that they
+//! conflict. Every put writes a unique value.
 
 use std::collections::BTreeMap;
 

@@ -22,7 +22,7 @@ use synod_state::kv::Event;
 use crate::etcd::{Call, WireAnswer, server};
 use crate::history::{TrueTime, Violation};
 use crate::host::{Host, Process};
-use crate::network::{Network, Weather};
+use crate::network::{LinkQuality, Network};
 
 /// An entry of the event queue.
 #[derive(Debug)]
@@ -94,11 +94,11 @@ pub struct World {
 impl World {
     /// A world without hosts.
     #[must_use]
-    pub fn new(rng: &mut Rng, weather: Weather) -> Self {
+    pub fn new(rng: &mut Rng, quality: LinkQuality) -> Self {
         World {
             now: 0,
             hosts: BTreeMap::new(),
-            network: Network::new(rng.fork(), weather),
+            network: Network::new(rng.fork(), quality),
             counts: WorldCounts::default(),
             violations: Vec::new(),
             rng: rng.fork(),

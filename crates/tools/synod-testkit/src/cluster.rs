@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::port::Ports;
 use crate::process::Process;
-use crate::{PATIENCE, synod, wait_for};
+use crate::{TIMEOUT, synod, wait_for};
 
 /// A node: its name, its ports, its folder, and the process if one runs.
 #[derive(Debug)]
@@ -152,7 +152,7 @@ impl Cluster {
     /// Number of the node that leads, once `synod status` shows one.
     pub fn wait_for_leader(&self) -> usize {
         let endpoints = self.endpoints();
-        wait_for("a leader", PATIENCE, || {
+        wait_for("a leader", TIMEOUT, || {
             let mut status = synod(&["status", "--timeout", "1s", "--endpoints", &endpoints]);
             let status = String::from_utf8(status.output().ok()?.stdout).ok()?;
             let leads = |row: &&str| row.split_whitespace().any(|cell| cell == "leader");

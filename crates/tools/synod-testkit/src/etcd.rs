@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use crate::port::Ports;
 use crate::process::Process;
-use crate::{PATIENCE, leave_out, wait_for};
+use crate::{TIMEOUT, leave_out, wait_for};
 
 /// A running etcd; it ends with this value.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ fn run(binary: &str, ports: &Ports, folder: &Path) -> Process {
         .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
         .args(["--initial-cluster", &format!("default={peer}")]);
     let process = Process::start("etcd", &mut command, folder);
-    wait_for("etcd to serve", PATIENCE, || {
+    wait_for("etcd to serve", TIMEOUT, || {
         process.stderr().contains("ready to serve client requests").then_some(())
     });
     process

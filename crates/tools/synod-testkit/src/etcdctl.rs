@@ -7,8 +7,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
+use crate::print_uncaptured;
 use crate::process::Process;
-use crate::say_loudly;
 
 /// `etcdctl`, pointed at endpoints.
 #[derive(Clone, Debug)]
@@ -21,14 +21,14 @@ impl Etcdctl {
     pub fn find(endpoints: &str) -> Option<Etcdctl> {
         let wanted = |name: &str| std::env::var(name).is_ok_and(|value| value == "1");
         if wanted("SYNOD_TEST_WITHOUT_ETCDCTL") {
-            say_loudly("SKIPPED: tests with etcdctl (SYNOD_TEST_WITHOUT_ETCDCTL=1)");
+            print_uncaptured("SKIPPED: tests with etcdctl (SYNOD_TEST_WITHOUT_ETCDCTL=1)");
             return None;
         }
         if Command::new("etcdctl").arg("version").env("ETCDCTL_API", "3").output().is_ok() {
             return Some(Etcdctl { endpoints: endpoints.to_owned() });
         }
         assert!(!wanted("SYNOD_TEST_REQUIRE_ETCDCTL"), "etcdctl is not there: {INSTALL}");
-        say_loudly(&format!("SKIPPED: tests with etcdctl, which is not there: {INSTALL}"));
+        print_uncaptured(&format!("SKIPPED: tests with etcdctl, which is not there: {INSTALL}"));
         None
     }
 

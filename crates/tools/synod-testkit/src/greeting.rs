@@ -16,6 +16,6 @@ pub fn greeting(cluster: &Cluster, words: &[&str]) -> Process {
 /// An instance that serves, and its id.
 pub fn instance(cluster: &Cluster, address: &str) -> (Process, String) {
     let mut process = greeting(cluster, &["serve", address]);
-    let said = process.wait_for_output(|said| said.ends_with('\n'));
-    (process, said.split(' ').next().unwrap().to_owned())
+    let printed = process.wait_for_output(|printed| printed.ends_with('\n'));
+    (process, printed.split(' ').next().unwrap().to_owned())
 }

@@ -1,11 +1,10 @@
 //! What the tests of the real binary share: processes that never outlive their test, ports that no
 //! two tests use at once, a cluster, `etcdctl`, and waiting with a bound.
 //!
-//! Nothing here waits for a length of time to pass: it looks again until something has happened, and
-//! fails the test with a sentence if it does not happen in time.
+//! Nothing here sleeps for a fixed time. It polls for a condition, and fails the test with a message after a
+//! timeout.
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
-#![allow(missing_docs, reason = "not a public API")]
 
 pub mod certificates;
 pub mod clients;
@@ -26,7 +25,7 @@ pub mod redis;
 pub mod s3;
 pub mod text;
 pub mod unpack;
-pub mod visitor;
+pub mod web_client;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -112,15 +111,15 @@ pub fn refused(arguments: &[&str], code: i32) -> String {
     stderr
 }
 
-/// Looks until `look` finds something; fails the test if that takes longer than `patience`.
-pub fn wait_for<T>(what: &str, patience: Duration, mut look: impl FnMut() -> Option<T>) -> T {
+/// Polls `look` until it returns a value; fails the test after `timeout`.
+pub fn wait_for<T>(what: &str, timeout: Duration, mut look: impl FnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(found) = look() {
             return found;
         }
-        assert!(started.elapsed() < patience, "waited {patience:?} in vain for {what}");
-        std::thread::sleep(LOOK_INTERVAL);
+        assert!(started.elapsed() < timeout, "waited {timeout:?} in vain for {what}");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -133,20 +132,20 @@ pub fn may_have_huge_pages(status: impl AsRef<Path>) -> bool {
 
 /// Says something that is seen although the test passes: the test harness shows what is printed only
 /// when a test fails.
-pub fn say_loudly(line: &str) {
+pub fn print_uncaptured(line: &str) {
     use std::io::Write;
     // If nobody can read it, nothing is to be done.
     drop(writeln!(std::io::stderr(), "\n*** {line}"));
 }
 
-/// Leaves a check out where it cannot be done, and says so; fails if this variable is 1.
+/// Reports that a check is skipped; fails instead if this environment variable is 1.
 pub fn leave_out(what: &str, variable: &str) {
     let demanded = std::env::var(variable).is_ok_and(|value| value == "1");
     assert!(!demanded, "{variable}=1, but this cannot be done here: {what}");
-    say_loudly(&format!("SKIPPED: {what}"));
+    print_uncaptured(&format!("SKIPPED: {what}"));
 }
 
 /// Nothing that a test waits for takes this long on the slowest machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);

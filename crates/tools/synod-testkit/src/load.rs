@@ -1,8 +1,7 @@
-//! Clients that write without a pause, and remember what they were told.
+//! Clients that write continuously and record the outcome of each write.
 //!
-//! Every write has a key of its own, so afterwards its fate can be read: an acknowledged one must be
-//! there, with the revision of its acknowledgement; one that was refused as not done must not be
-//! there; one of unknown outcome may be.
+//! Every write has its own key, so it can be verified afterwards. An acknowledged write must exist at the
+//! acknowledged revision, a rejected one must not exist, and one with an unknown outcome may.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -17,7 +16,7 @@ use tokio::runtime::Runtime;
 
 /// What became of a write, as its client knows it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum WriteOutcome {
     /// Under way, or nobody knows.
     Unknown,
     /// Acknowledged with this revision.
@@ -44,7 +43,7 @@ struct Shared {
 #[derive(Debug)]
 struct Record {
     /// By key, the round first.
-    fates: BTreeMap<String, Fate>,
+    outcomes: BTreeMap<String, WriteOutcome>,
     /// Where the present pause began, see `expect_pause`.
     since: Instant,
     /// When each client was first acknowledged a write that it had sent after `since`.
@@ -54,8 +53,11 @@ struct Record {
 impl Load {
     /// Starts this many clients, each of which prefers another of the endpoints.
     pub fn start(clients: usize, endpoints: &[String]) -> Load {
-        let record =
-            Record { fates: BTreeMap::new(), since: Instant::now(), resumed: vec![None; clients] };
+        let record = Record {
+            outcomes: BTreeMap::new(),
+            since: Instant::now(),
+            resumed: vec![None; clients],
+        };
         let shared = Arc::new(Shared {
             stop: AtomicBool::new(false),
             round: AtomicU32::new(0),
@@ -88,18 +90,19 @@ impl Load {
     }
 
     /// What has become of the writes of a round so far.
-    pub fn fates(&self, round: u32) -> BTreeMap<String, Fate> {
+    pub fn outcomes(&self, round: u32) -> BTreeMap<String, WriteOutcome> {
         let prefix = round_prefix(round);
         let record = self.shared.record();
-        let round = record.fates.range(prefix.clone()..);
+        let round = record.outcomes.range(prefix.clone()..);
         let round = round.take_while(|(key, _)| key.starts_with(&prefix));
-        round.map(|(key, fate)| (key.clone(), *fate)).collect()
+        round.map(|(key, outcome)| (key.clone(), *outcome)).collect()
     }
 
     /// How many writes of a round have been acknowledged.
     pub fn acknowledged(&self, round: u32) -> usize {
-        let is_acknowledged = |fate: &Fate| matches!(fate, Fate::Acknowledged(_));
-        self.fates(round).values().filter(|fate| is_acknowledged(fate)).count()
+        let is_acknowledged =
+            |outcome: &WriteOutcome| matches!(outcome, WriteOutcome::Acknowledged(_));
+        self.outcomes(round).values().filter(|outcome| is_acknowledged(outcome)).count()
     }
 
     /// Watches for acknowledgements of writes that are sent from now on.
@@ -116,10 +119,10 @@ impl Load {
         record.resumed.iter().map(|at| at.map(|at| at.duration_since(since))).collect()
     }
 
-    /// Stops the clients, and waits for what they have under way; the fates of all writes.
-    pub fn stop(mut self) -> BTreeMap<String, Fate> {
+    /// Stops the clients, waits for the writes in flight, and returns all outcomes.
+    pub fn stop(mut self) -> BTreeMap<String, WriteOutcome> {
         self.join();
-        std::mem::take(&mut self.shared.record().fates)
+        std::mem::take(&mut self.shared.record().outcomes)
     }
 
     fn join(&mut self) {
@@ -149,7 +152,7 @@ async fn write_on(shared: Arc<Shared>, client: usize, remote: Remote) {
         number += 1;
         let round = shared.round.load(Ordering::SeqCst);
         let key = format!("{}{client:02}/{number:08}", round_prefix(round));
-        shared.record().fates.insert(key.clone(), Fate::Unknown);
+        shared.record().outcomes.insert(key.clone(), WriteOutcome::Unknown);
         let sent = Instant::now();
         let value = value_of(&key);
         let put =
@@ -158,14 +161,14 @@ async fn write_on(shared: Arc<Shared>, client: usize, remote: Remote) {
             Ok((header, _)) => {
                 let mut record = shared.record();
                 let now = Instant::now();
-                record.fates.insert(key, Fate::Acknowledged(header.revision));
+                record.outcomes.insert(key, WriteOutcome::Acknowledged(header.revision));
                 if sent >= record.since && record.resumed[client].is_none() {
                     record.resumed[client] = Some(now);
                 }
             }
             Err(error) => {
                 if error.happened() == Happened::No {
-                    shared.record().fates.insert(key, Fate::NotDone);
+                    shared.record().outcomes.insert(key, WriteOutcome::NotDone);
                 }
                 // Nobody serves it now; without a break it would ask thousands of times a second.
                 tokio::time::sleep(RETRY_PAUSE).await;
@@ -175,24 +178,26 @@ async fn write_on(shared: Arc<Shared>, client: usize, remote: Remote) {
 }
 
 /// Compares what is in the store with what the clients were told; the first thing that does not fit.
-/// The fates must be older than the read: what was acknowledged while it was under way need not be in
-/// it.
+/// Take the outcomes before the read, which may miss writes that are acknowledged while it runs.
 pub fn check_against(
-    fates: &BTreeMap<String, Fate>,
+    outcomes: &BTreeMap<String, WriteOutcome>,
     stored: &BTreeMap<String, Stored>,
 ) -> Result<(), String> {
-    for (key, fate) in fates {
-        match (fate, stored.get(key)) {
-            (Fate::Acknowledged(revision), None) => {
+    for (key, outcome) in outcomes {
+        match (outcome, stored.get(key)) {
+            (WriteOutcome::Acknowledged(revision), None) => {
                 return Err(format!("{key}, acknowledged at {revision:?}, is lost"));
             }
-            (Fate::Acknowledged(revision), Some(found)) if found.mod_revision != *revision => {
+            (WriteOutcome::Acknowledged(revision), Some(found))
+                if found.mod_revision != *revision =>
+            {
                 return Err(format!("{key}, acknowledged at {revision:?}, is {found:?}"));
             }
-            (Fate::NotDone, Some(_)) => {
+            (WriteOutcome::NotDone, Some(_)) => {
                 return Err(format!("{key} was refused as not done, but is there"));
             }
-            (Fate::Acknowledged(_) | Fate::Unknown, _) | (Fate::NotDone, None) => {}
+            (WriteOutcome::Acknowledged(_) | WriteOutcome::Unknown, _)
+            | (WriteOutcome::NotDone, None) => {}
         }
     }
     match stored.iter().find(|(key, found)| found.value != value_of(key)) {
@@ -241,7 +246,7 @@ async fn read(
         match remote.range(request.clone(), Consistency::Linearizable).await {
             Ok(answer) => return answer,
             Err(error) => {
-                assert!(started.elapsed() < super::PATIENCE, "cannot read: {error}");
+                assert!(started.elapsed() < super::TIMEOUT, "cannot read: {error}");
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }

@@ -1,5 +1,5 @@
-//! Processes to which file permissions apply. Root passes over them, by capabilities that it can be
-//! started without; everybody else is bound anyway.
+//! Starts processes that are subject to file permissions. For root, this drops the capabilities that
+//! override them.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;

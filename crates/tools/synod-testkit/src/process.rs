@@ -1,4 +1,4 @@
-//! A process of a test: what it prints goes to files, and it ends with the value that stands for it.
+//! A child process of a test. Its output goes to files, and it is killed on drop.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{PATIENCE, wait_for};
+use crate::{TIMEOUT, wait_for};
 
 /// A running process. Dropped, it is killed, also when the test panics; if the test process itself is
 /// killed, its standard input ends.
@@ -55,7 +55,7 @@ impl Process {
     /// Waits until what it has printed satisfies `enough`; that output.
     pub fn wait_for_output(&mut self, enough: impl Fn(&str) -> bool) -> String {
         let what = format!("output of {}", self.what);
-        wait_for(&what, PATIENCE, || {
+        wait_for(&what, TIMEOUT, || {
             let ended = self.child.try_wait().expect("a child can be waited for");
             let output = self.stdout();
             if enough(&output) {
@@ -69,9 +69,9 @@ impl Process {
     }
 
     /// Waits until it ends of itself.
-    pub fn wait(&mut self, patience: Duration) -> ExitStatus {
+    pub fn wait(&mut self, timeout: Duration) -> ExitStatus {
         let what = format!("the end of {}", self.what);
-        wait_for(&what, patience, || self.child.try_wait().expect("a child can be waited for"))
+        wait_for(&what, timeout, || self.child.try_wait().expect("a child can be waited for"))
     }
 
     /// Whether it still runs.
@@ -89,7 +89,7 @@ impl Process {
     pub fn interrupt(&mut self) -> ExitStatus {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, Signal::INT).expect("a child can be interrupted");
-        self.wait(PATIENCE)
+        self.wait(TIMEOUT)
     }
 
     /// Resident memory, bytes.

@@ -1,4 +1,4 @@
-//! Stands between a client and a server, and does what networks and servers do to a chosen request.
+//! A proxy that injects a network or server fault into a chosen request.
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -34,7 +34,7 @@ struct State {
     /// The chosen request has come.
     happened: AtomicBool,
     /// Nothing happens to requests any more.
-    tame: AtomicBool,
+    faults_disabled: AtomicBool,
     gone: AtomicBool,
     connections: Mutex<Vec<TcpStream>>,
 }
@@ -48,7 +48,7 @@ impl Proxy {
             server: server.to_owned(),
             fault,
             happened: AtomicBool::new(false),
-            tame: AtomicBool::new(false),
+            faults_disabled: AtomicBool::new(false),
             gone: AtomicBool::new(false),
             connections: Mutex::default(),
         });
@@ -71,8 +71,8 @@ impl Proxy {
     }
 
     /// Lets everything pass from now on.
-    pub fn tame(&self) {
-        self.state.tame.store(true, SeqCst);
+    pub fn faults_disabled(&self) {
+        self.state.faults_disabled.store(true, SeqCst);
     }
 
     /// Whether the chosen request has come.
@@ -116,7 +116,7 @@ impl State {
         while let Ok(read @ 1..) = from.read(&mut buffer) {
             let text = String::from_utf8_lossy(&buffer[..read]);
             match self.fault {
-                _ if self.tame.load(SeqCst) => {}
+                _ if self.faults_disabled.load(SeqCst) => {}
                 Fault::Hold(chosen) if text.contains(chosen) => {
                     self.happened.store(true, SeqCst);
                     // The connection stays open as long as the client likes.

@@ -1,4 +1,4 @@
-//! A program on a pseudo-terminal of its own: what it shows to a person.
+//! Runs a program on a pseudo-terminal and captures what it displays.
 
 use std::fs::File;
 use std::io::Read;

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::cluster::Node;
 use crate::port::Ports;
 use crate::process::Process;
-use crate::{PATIENCE, leave_out, succeed, wait_for};
+use crate::{TIMEOUT, leave_out, succeed, wait_for};
 
 /// Nodes of Synod that speak Redis's protocol, numbered from 0.
 #[derive(Debug)]
@@ -96,7 +96,7 @@ impl Nodes {
 
     /// The node that leads the partition of this slot, once all that run name the same one of them.
     pub fn leader_of(&self, slot: u16) -> usize {
-        wait_for("a leader in CLUSTER SLOTS", PATIENCE, || {
+        wait_for("a leader in CLUSTER SLOTS", TIMEOUT, || {
             let ask = |node| Some((node, Client::try_connect(self.port(node)).ok()?.leader(slot)));
             let views: Vec<_> = (0..self.nodes.len()).filter_map(ask).collect();
             let is_named = |node: &usize| views.iter().all(|view| view.1 == Some(self.port(*node)));
@@ -167,8 +167,8 @@ impl Client {
     pub fn try_connect(port: u16) -> io::Result<Client> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         Ok(Client { stream, unread: Vec::new() })
     }
 

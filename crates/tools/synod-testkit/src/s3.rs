@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::port::Ports;
 use crate::process::Process;
-use crate::{PATIENCE, leave_out, synod, wait_for};
+use crate::{TIMEOUT, leave_out, synod, wait_for};
 
 /// A running server with one bucket, `jobs`; it ends with this value.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl S3 {
         let port = ports.number(0).to_string();
         command.args(["-m", "moto.server", "-H", "127.0.0.1", "-p", &port]);
         let s3 = S3 { _process: Process::start("moto", &mut command, folder), ports };
-        wait_for("moto to serve", PATIENCE, || {
+        wait_for("moto to serve", TIMEOUT, || {
             request(&s3.address(), "GET", "/moto-api/data.json", b"")
         });
         s3.expect("PUT", "/jobs", b"");

@@ -1,5 +1,5 @@
-//! `synod doctor`: asks the nodes (`nodes.rs`) and the store (`work.rs`), and prints what `synod-alerts`
-//! makes of that, and what is wrong with partitions (`tables.rs`). It writes nothing.
+//! `synod doctor`: queries the nodes (`nodes.rs`), the store (`work.rs`) and the partitions (`tables.rs`),
+//! and prints the findings, most of which `synod-alerts` derives. It writes nothing.
 
 mod nodes;
 mod tables;
@@ -78,10 +78,10 @@ impl Doctor {
 
 /// The answer, or in words why there is none by then.
 async fn within<T, E: ToString>(
-    patience: Duration,
+    timeout: Duration,
     question: impl Future<Output = Result<T, E>>,
 ) -> Result<T, String> {
-    match tokio::time::timeout(patience, question).await {
+    match tokio::time::timeout(timeout, question).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
         Err(_) => Err("request timed out".to_owned()),
     }

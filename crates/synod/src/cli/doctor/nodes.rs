@@ -21,7 +21,7 @@ pub(super) async fn examine(cluster: &Cluster) -> Result<Examination, Failure> {
     let nodes = places.iter().zip(first).map(|((endpoint, member), first)| async {
         let pages = async {
             let first = first?;
-            tokio::time::sleep(BETWEEN_LOOKS).await;
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
             Ok([first, page(endpoint).await?])
         };
         Examined { endpoint: endpoint.clone(), member: member.clone(), pages: pages.await }
@@ -65,5 +65,5 @@ async fn metrics(endpoint: &str, access: &Access) -> Result<Page, String> {
     }
 }
 
-const BETWEEN_LOOKS: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_METRICS_BYTES: usize = 4 * 1024 * 1024;

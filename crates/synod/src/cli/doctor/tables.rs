@@ -8,7 +8,7 @@ use synod::tables::{GroupId, Overview, Tables};
 use super::within;
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
-use crate::cli::partitions::{has_tables, listed, those, voters};
+use crate::cli::partitions::{has_tables, listed, matching_partitions, voters};
 
 pub(super) async fn examine(
     cluster: &Cluster,
@@ -65,7 +65,7 @@ fn findings(overview: &Overview) -> Vec<Finding> {
         }
     };
     // A leader at rest may not have noticed that its majority is gone.
-    let unled = those(overview, |partition, standing| {
+    let unled = matching_partitions(overview, |partition, standing| {
         let voters = voters(partition, standing);
         let live = voters.iter().filter(|voter| overview.survey(**voter).is_some()).count();
         2 * live <= voters.len() || !standing.is_some_and(|standing| standing.report.leads)
@@ -76,7 +76,9 @@ fn findings(overview: &Overview) -> Vec<Finding> {
     for member in overview.members.iter().filter(|member| overview.survey(member.id).is_none()) {
         let name = overview.name(member.id);
         report(
-            those(overview, |partition, standing| voters(partition, standing).contains(&member.id)),
+            matching_partitions(overview, |partition, standing| {
+                voters(partition, standing).contains(&member.id)
+            }),
             &format!("{name} is down and hosts replicas of"),
             format!("Start the node, or replace its replicas with `synod member drain {name}`."),
         );

@@ -1,4 +1,4 @@
-//! Asks the nodes for services, drains, tasks and alerts; without a leader for what they last knew.
+//! Reads services, drains, tasks and alerts. Without a leader, it uses the nodes' last known state.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(super) async fn examine(cluster: &Cluster, all: &mut Examination) -> Outcome
     if let Some(view) = all.seen("services", view) {
         all.services = view.read(|catalog| catalog.services().clone());
         if has_leader {
-            let drains = within(DRAIN + cluster.timeout, hanging(&registry, &view)).await;
+            let drains = within(DRAIN + cluster.timeout, stuck_drains(&registry, &view)).await;
             all.drains = all.seen("drains", drains).unwrap_or_default();
         }
     }
@@ -50,33 +50,33 @@ pub(super) async fn examine(cluster: &Cluster, all: &mut Examination) -> Outcome
 }
 
 /// The drains that do not end while they are watched, and who holds each up.
-async fn hanging(
+async fn stuck_drains(
     registry: &Registry<Remote>,
     view: &View,
 ) -> Result<Vec<(String, Vec<String>)>, ClientError> {
     let mut draining: Vec<_> = view.read(|catalog| catalog.draining().cloned().collect());
     draining.sort_by_key(|listed| std::cmp::Reverse(listed.modified));
-    let latest = draining.iter().take(MOST_DRAINS).map(|listed| &listed.instance);
-    let mut hanging = Vec::new();
+    let latest = draining.iter().take(MAX_DRAINS).map(|listed| &listed.instance);
+    let mut stuck_drains = Vec::new();
     for end in join_all(latest.map(|one| registry.drained(&one.service, &one.id, DRAIN))).await {
         match end {
-            Err(RegistryError::StillInUse { id, routers }) => hanging.push((id, routers)),
+            Err(RegistryError::StillInUse { id, routers }) => stuck_drains.push((id, routers)),
             Err(RegistryError::Client(error)) => return Err(error),
             // It is over, one way or another.
             _ => {}
         }
     }
-    Ok(hanging)
+    Ok(stuck_drains)
 }
 
 /// Goes from the first key of one queue to that of the next, and counts the dead of each.
-async fn dead_tasks(kv: &Remote, patience: Duration) -> Result<Vec<(String, u64)>, String> {
+async fn dead_tasks(kv: &Remote, timeout: Duration) -> Result<Vec<(String, u64)>, String> {
     let first = |range| {
         let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
-        within(patience, kv.range(request, Consistency::Serializable))
+        within(timeout, kv.range(request, Consistency::Serializable))
     };
     let (mut rest, mut found) = (KeyRange::prefix(TASKS), Vec::new());
-    for _ in 0..=MOST_QUEUES {
+    for _ in 0..=MAX_QUEUES {
         let Some(next) = first(rest.clone()).await?.1.kvs.pop() else { return Ok(found) };
         let Some(length) = next.key.iter().skip(TASKS.len()).position(|byte| *byte == b'/') else {
             rest.key = [&next.key[..], b"\0"].concat().into();
@@ -90,11 +90,11 @@ async fn dead_tasks(kv: &Remote, patience: Duration) -> Result<Vec<(String, u64)
         }
         rest.key = KeyRange::prefix(queue).range_end;
     }
-    Err(format!("the number of queues exceeds the limit of {MOST_QUEUES} that can be checked"))
+    Err(format!("the number of queues exceeds the limit of {MAX_QUEUES} that can be checked"))
 }
 
 /// A drain that takes longer hangs.
 const DRAIN: Duration = Duration::from_secs(3);
-const MOST_DRAINS: usize = 100;
+const MAX_DRAINS: usize = 100;
 const TASKS: &str = "synod/tasks/";
-const MOST_QUEUES: usize = 10_000;
+const MAX_QUEUES: usize = 10_000;

@@ -112,7 +112,7 @@ pub fn start(outputs: &Outputs, level: Level, format: Format) {
 }
 
 /// A line that does not depend on the level: others wait for it.
-pub fn say(mut outputs: &Outputs, text: &str) {
+pub fn write_message(mut outputs: &Outputs, text: &str) {
     let mut time = String::new();
     // A string takes everything.
     let _written: fmt::Result = SystemTime.format_time(&mut Writer::new(&mut time));
@@ -198,7 +198,7 @@ mod tests {
         tracing::subscriber::with_default(log.finish(), || {
             tracing::warn!(suppressed = 3, peer = "n2", "no \"connection\"");
         });
-        say(&outputs, "ready");
+        write_message(&outputs, "ready");
         let text = std::fs::read_to_string(&path).unwrap();
         let lines: Vec<Value> =
             text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();

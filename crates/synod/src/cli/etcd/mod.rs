@@ -1,13 +1,13 @@
 //! `synod etcd`: etcd's own settings, so that Synod can stand in for the `etcd` binary.
 //!
 //! What has a meaning here is a field of `Etcd`, whether it comes as a flag, from the environment or from a
-//! settings file (`settings.rs`); `absent.rs` has the rest.
+//! settings file (`settings.rs`); `unsupported.rs` has the rest.
 
-mod absent;
 mod log;
 mod settings;
 mod settings_file;
 mod tls;
+mod unsupported;
 mod users;
 
 use std::ffi::OsString;
@@ -167,7 +167,7 @@ impl Etcd {
         // As in etcd, an empty value means the default.
         let wal_dir = self.wal_dir.clone().filter(|dir| !dir.is_empty()).map(PathBuf::from);
         serve_and_tell(self.into_options()?, Default::default(), wal_dir, start_log, || {
-            log::say(&outputs, READY)
+            log::write_message(&outputs, READY)
         })
     }
 

@@ -1,8 +1,8 @@
 //! etcd's settings from where etcd takes them: flags, `ETCD_..` variables, or a settings file alone.
 //!
-//! One rule holds for all three. A setting that is known here is heeded; of one that only etcd knows,
-//! `absent.rs` says whether the node may run without it. As with etcd, the last of equal flags counts, a flag
-//! outdoes its variable, an empty variable is not set, and a settings file makes all others void.
+//! All three are treated alike: a known setting is applied, and `unsupported.rs` decides about those that
+//! only etcd knows. As in etcd, the last of repeated flags wins, a flag overrides its variable, an empty
+//! variable is unset, and a settings file disables all other sources.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -10,8 +10,8 @@ use std::path::Path;
 
 use clap::{Args, Command};
 
-use super::absent::EXPERIMENTAL;
-use super::{Etcd, Failure, absent, settings_file};
+use super::unsupported::EXPERIMENTAL;
+use super::{Etcd, Failure, settings_file, unsupported};
 
 /// One setting, and where it was found.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,14 +64,15 @@ pub fn gather(
         let given = settings.clone();
         let is_given = |flag: &str| given.iter().any(|setting| setting.flag == flag);
         let of_variables = from_variables(variables);
-        settings.extend(of_variables.filter(|setting| !is_given(&known.today(&setting.flag))));
+        settings
+            .extend(of_variables.filter(|setting| !is_given(&known.canonical_name(&setting.flag))));
     }
     let mut heeded = Vec::new();
     for mut setting in settings {
-        setting.flag = known.today(&setting.flag);
+        setting.flag = known.canonical_name(&setting.flag);
         match known.kind(&setting.flag) {
             Some(Kind::Value | Kind::Switch) => {
-                tell_of_variable(&setting);
+                warn_of_variable(&setting);
                 heeded.push(setting.as_argument());
             }
             Some(Kind::Alone) => match setting.value.as_deref().map(switch) {
@@ -82,7 +83,7 @@ pub fn gather(
                     return Err(Failure::WrongUse(what));
                 }
             },
-            None => absent::judge(&setting)?,
+            None => unsupported::warn_or_reject(&setting)?,
         }
     }
     heeded.extend(unread);
@@ -90,7 +91,7 @@ pub fn gather(
 }
 
 /// In etcd's words, for those who look for them.
-fn tell_of_variable(setting: &Setting) {
+fn warn_of_variable(setting: &Setting) {
     if setting.written.starts_with("ETCD_") {
         let what = r#""level":"info","msg":"recognized and used environment variable""#;
         eprintln!("{{{what},\"variable-name\":\"{}\"}}", setting.written);
@@ -145,8 +146,8 @@ impl Known {
         Known(flags.collect())
     }
 
-    /// Flags begin as experiments and lose that word later: both are the same setting.
-    fn today(&self, flag: &str) -> String {
+    /// etcd drops the `experimental-` prefix when a flag becomes stable. Both names are the same setting.
+    fn canonical_name(&self, flag: &str) -> String {
         let name = flag.strip_prefix(EXPERIMENTAL).filter(|name| self.0.contains_key(*name));
         name.unwrap_or(flag).to_owned()
     }
@@ -164,8 +165,8 @@ impl Known {
                 unread.push(argument);
                 continue;
             };
-            let flag = self.today(&flag);
-            let kind = self.kind(&flag).or_else(|| match absent::is_switch(&flag)? {
+            let flag = self.canonical_name(&flag);
+            let kind = self.kind(&flag).or_else(|| match unsupported::is_switch(&flag)? {
                 true => Some(Kind::Switch),
                 false => Some(Kind::Value),
             });

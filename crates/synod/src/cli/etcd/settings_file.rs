@@ -1,4 +1,4 @@
-//! etcd's settings file: YAML whose keys are the flags' names, but for what is said of certificates.
+//! etcd's settings file: YAML whose keys are the flag names, except for the TLS settings.
 
 use std::path::Path;
 

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use synod_rdb::{Key, RdbError, Reader, Record};
 use synod_resp::Reply;
 
-use super::link::shown;
-use super::meter::Meter;
+use super::connection::shown;
+use super::meter::ProgressMeter;
 use super::snapshot::Spool;
-use super::{Address, Failure, Link, Outcome, Snapshot, Target, now};
+use super::{Address, Connection, Failure, Outcome, Snapshot, Target, now};
 use crate::cli::output;
 
 /// The source holds the dumps of so many keys until they are read.
@@ -21,7 +21,7 @@ const MAX_HEAD_BYTES: usize = 1024;
 
 /// Says so if the source has only a part of the keys.
 pub fn warn_of_cluster(from: &Address) -> Outcome {
-    let about = info(&mut Link::open(from)?, "cluster")?;
+    let about = info(&mut Connection::open(from)?, "cluster")?;
     if about.is_some_and(|about| about.contains("cluster_enabled:1")) {
         eprintln!("note: {from} is one node of a cluster; import from each master to get all keys");
     }
@@ -30,9 +30,9 @@ pub fn warn_of_cluster(from: &Address) -> Outcome {
 
 /// `None`, and says why, if the source gives none.
 pub fn sync(from: &Address) -> Result<Option<Snapshot>, Failure> {
-    let mut link = Link::open(from)?;
+    let mut connection = Connection::open(from)?;
     eprintln!("requesting a snapshot from {from}");
-    let head = match ask_for_snapshot(&mut link) {
+    let head = match ask_for_snapshot(&mut connection) {
         // Some proxies hang up on what they do not know, so any failure is a refusal.
         Err(Failure::Failed(why)) => {
             eprintln!("{why}");
@@ -45,33 +45,33 @@ pub fn sync(from: &Address) -> Result<Option<Snapshot>, Failure> {
     if let Some(mark) = head.strip_prefix("EOF:") {
         let mut tail = Vec::new();
         while tail != mark.as_bytes() {
-            let bytes = link.raw(usize::MAX)?;
+            let bytes = connection.raw(usize::MAX)?;
             spool.add(&bytes)?;
             tail.extend_from_slice(&bytes);
             tail.drain(..tail.len().saturating_sub(mark.len()));
         }
     } else {
-        let total: u64 = head.parse().map_err(|_| link.unexpected("SYNC", &Reply::Nil))?;
+        let total: u64 = head.parse().map_err(|_| connection.unexpected("SYNC", &Reply::Nil))?;
         while spool.length < total {
-            spool.add(&link.raw((total - spool.length).try_into().unwrap_or(usize::MAX))?)?;
+            spool.add(&connection.raw((total - spool.length).try_into().unwrap_or(usize::MAX))?)?;
         }
     }
     // An old server gathers its writes for a replica as long as that is connected.
-    drop(link);
+    drop(connection);
     spool.finish(format!("the snapshot of {from}")).map(Some)
 }
 
 /// What comes before it: its length, or `EOF:` and the mark that follows it.
-fn ask_for_snapshot(link: &mut Link) -> Result<String, Failure> {
+fn ask_for_snapshot(connection: &mut Connection) -> Result<String, Failure> {
     // They spare the source its disk and a buffer. It works without them.
-    link.call(&["REPLCONF", "capa", "eof"])?;
-    link.call(&["REPLCONF", "rdb-only", "1"])?;
+    connection.call(&["REPLCONF", "capa", "eof"])?;
+    connection.call(&["REPLCONF", "rdb-only", "1"])?;
     // Valkey sends no times of fields to who is older, and breaks off at the first.
-    link.call(&["REPLCONF", "version", "9.0.0"])?;
-    link.send(&["SYNC"]);
+    connection.call(&["REPLCONF", "version", "9.0.0"])?;
+    connection.send(&["SYNC"]);
     let mut line = Vec::new();
     while !line.ends_with(b"\r\n") && line.len() < MAX_HEAD_BYTES {
-        line.extend(link.raw(1)?);
+        line.extend(connection.raw(1)?);
         // A sign of life while the snapshot is made.
         if line == b"\n" {
             line.clear();
@@ -79,17 +79,17 @@ fn ask_for_snapshot(link: &mut Link) -> Result<String, Failure> {
     }
     match line.strip_prefix(b"$") {
         Some(head) => Ok(String::from_utf8_lossy(head).trim().to_owned()),
-        None => Err(link.failure(format!("rejected SYNC: {}", shown(&line[1..])))),
+        None => Err(connection.failure(format!("rejected SYNC: {}", shown(&line[1..])))),
     }
 }
 
 /// Gives the target every library, and every key that is there all the while.
 pub fn scan(from: &Address, target: &mut Target) -> Outcome {
     eprintln!("copying with SCAN and DUMP, one key at a time: concurrent writes may be missed");
-    let link = &mut Link::open(from)?;
-    libraries(link, target)?;
-    let sizes: Option<Vec<(u64, u64)>> =
-        info(link, "keyspace")?.map(|text| text.lines().filter_map(database_and_size).collect());
+    let connection = &mut Connection::open(from)?;
+    libraries(connection, target)?;
+    let sizes: Option<Vec<(u64, u64)>> = info(connection, "keyspace")?
+        .map(|text| text.lines().filter_map(database_and_size).collect());
     let (databases, total): (Vec<u64>, _) = match &sizes {
         Some(sizes) => (
             sizes.iter().map(|(database, _)| *database).collect(),
@@ -97,23 +97,23 @@ pub fn scan(from: &Address, target: &mut Target) -> Outcome {
         ),
         None => ((0..MAX_DATABASES_TRIED).collect(), None),
     };
-    let (mut meter, mut done) = (Meter::new("import", total, output::count), 0);
+    let (mut meter, mut done) = (ProgressMeter::new("import", total, output::count), 0);
     for database in databases {
         // A connection begins in database 0, and some servers have no other, nor the command.
         if database != 0 {
-            match link.call(&["SELECT", &database.to_string()])? {
+            match connection.call(&["SELECT", &database.to_string()])? {
                 Reply::Status(_) => {}
                 Reply::Error(why) if sizes.is_none() && why.starts_with(b"ERR") => break,
-                other => return Err(link.unexpected("SELECT", &other)),
+                other => return Err(connection.unexpected("SELECT", &other)),
             }
         }
         let mut cursor = Some(Bytes::from("0"));
         while let Some(at) = cursor {
-            let reply = link.call(&[b"SCAN", &at[..], b"COUNT", SCAN_COUNT.as_bytes()])?;
+            let reply = connection.call(&[b"SCAN", &at[..], b"COUNT", SCAN_COUNT.as_bytes()])?;
             let [Reply::Bulk(next), Reply::Array(names)] = items(&reply) else {
-                return Err(link.unexpected("SCAN", &reply));
+                return Err(connection.unexpected("SCAN", &reply));
             };
-            keys(link, database, names, target)?;
+            keys(connection, database, names, target)?;
             done += names.len() as u64;
             meter.show(done);
             cursor = Some(next.clone()).filter(|next| next != "0");
@@ -122,13 +122,18 @@ pub fn scan(from: &Address, target: &mut Target) -> Outcome {
     Ok(())
 }
 
-fn keys(link: &mut Link, database: u64, names: &[Reply], target: &mut Target) -> Outcome {
+fn keys(
+    connection: &mut Connection,
+    database: u64,
+    names: &[Reply],
+    target: &mut Target,
+) -> Outcome {
     let names = || names.iter().filter_map(bulk);
     // The times first and apart, so that they do not grow old behind large values.
-    names().for_each(|name| link.send(&[b"PTTL", &name[..]]));
+    names().for_each(|name| connection.send(&[b"PTTL", &name[..]]));
     let mut keys = Vec::new();
     for name in names().cloned() {
-        let expires_at = match link.reply()? {
+        let expires_at = match connection.reply()? {
             Reply::Int(-2) => continue,
             // The time of the round trip must not push the latest possible time out of range.
             Reply::Int(left) => {
@@ -138,19 +143,19 @@ fn keys(link: &mut Link, database: u64, names: &[Reply], target: &mut Target) ->
                 target.skip_unreadable(&name, shown(&why))?;
                 continue;
             }
-            other => return Err(link.unexpected("PTTL", &other)),
+            other => return Err(connection.unexpected("PTTL", &other)),
         };
         keys.push(Key { database, name, expires_at });
     }
-    keys.iter().for_each(|key| link.send(&[b"DUMP", &key.name[..]]));
+    keys.iter().for_each(|key| connection.send(&[b"DUMP", &key.name[..]]));
     for key in keys {
-        match link.reply()? {
+        match connection.reply()? {
             Reply::Nil => {}
             Reply::Bulk(payload) => value(key, &payload, target)?,
             Reply::Error(why) if is_about_key(&why) => {
                 target.skip_unreadable(&key.name, shown(&why))?;
             }
-            other => return Err(link.unexpected("DUMP", &other)),
+            other => return Err(connection.unexpected("DUMP", &other)),
         }
     }
     Ok(())
@@ -177,8 +182,8 @@ fn value(key: Key, payload: &[u8], target: &mut Target) -> Outcome {
     }
 }
 
-fn libraries(link: &mut Link, target: &mut Target) -> Outcome {
-    let reply = link.call(&["FUNCTION", "LIST", "WITHCODE"])?;
+fn libraries(connection: &mut Connection, target: &mut Target) -> Outcome {
+    let reply = connection.call(&["FUNCTION", "LIST", "WITHCODE"])?;
     if let Reply::Error(why) = &reply {
         eprintln!("note: cannot list the source's functions, so none are copied: {}", shown(why));
     }
@@ -192,8 +197,8 @@ fn libraries(link: &mut Link, target: &mut Target) -> Outcome {
     Ok(())
 }
 
-fn info(link: &mut Link, section: &str) -> Result<Option<String>, Failure> {
-    Ok(bulk(&link.call(&["INFO", section])?).map(|text| String::from_utf8_lossy(text).into()))
+fn info(connection: &mut Connection, section: &str) -> Result<Option<String>, Failure> {
+    Ok(bulk(&connection.call(&["INFO", section])?).map(|text| String::from_utf8_lossy(text).into()))
 }
 
 /// Of a line like `db3:keys=7,expires=0`.

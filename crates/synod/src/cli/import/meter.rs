@@ -1,4 +1,5 @@
-//! [`Meter`]: how far a step of an import is, on stderr: a bar on a terminal, a line now and then elsewhere.
+//! [`ProgressMeter`]: the progress of an import step on stderr, as a bar on a terminal and as periodic lines
+//! otherwise.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ const BAR_INTERVAL: Duration = Duration::from_millis(100);
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Its bar goes when it does.
-pub struct Meter {
+pub struct ProgressMeter {
     step: &'static str,
     total: Option<u64>,
     unit: fn(u64) -> String,
@@ -18,15 +19,15 @@ pub struct Meter {
     shown: Instant,
 }
 
-impl Meter {
+impl ProgressMeter {
     /// `unit` puts an amount into words.
-    pub fn new(step: &'static str, total: Option<u64>, unit: fn(u64) -> String) -> Meter {
+    pub fn new(step: &'static str, total: Option<u64>, unit: fn(u64) -> String) -> ProgressMeter {
         let bar = ProgressBar::new(total.unwrap_or(0)).with_prefix(step);
         let template = total.map_or("{prefix} {wide_msg}", |_| "{prefix} [{bar:20}] {wide_msg}");
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style.progress_chars("=> "));
         }
-        Meter { step, total, unit, bar, shown: Instant::now() }
+        ProgressMeter { step, total, unit, bar, shown: Instant::now() }
     }
 
     /// So much is done now.

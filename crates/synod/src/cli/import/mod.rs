@@ -1,14 +1,15 @@
-//! `synod import redis`: a snapshot, or what a running Redis holds, into a node's port for Redis's clients.
+//! `synod import redis`: copies an RDB file or a running Redis to a node's Redis port.
 //!
-//! `live.rs` and `snapshot.rs` yield records, `target.rs` writes them, `tally.rs` says what became of them.
+//! `live.rs` and `snapshot.rs` produce records, `target.rs` writes them, and `summary.rs` counts the
+//! results.
 
 mod address;
-mod link;
+mod connection;
+mod large_values;
 mod live;
 mod meter;
-mod pieces;
 mod snapshot;
-mod tally;
+mod summary;
 mod target;
 
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ use synod::client::tls::{Tls, Trust, authorities, certified_key};
 use super::access::AccessFlags;
 use super::{Failure, Outcome, parse};
 use address::Address;
-use link::Link;
+use connection::Connection;
 use snapshot::Snapshot;
 use target::Target;
 
@@ -81,7 +82,6 @@ struct Redis {
 }
 
 impl Import {
-    /// Does it.
     pub fn run(self) -> Outcome {
         let Command::Redis(command) = self.command;
         command.run()
@@ -108,7 +108,7 @@ impl Redis {
             )));
         }
         // A snapshot is work for the source: not for a target that is not there.
-        Link::open(&to)?;
+        Connection::open(&to)?;
         live::warn_of_cluster(&from)?;
         match if self.scan { None } else { live::sync(&from)? } {
             Some(snapshot) => self.fill(&to, |target| snapshot.copy(target)),
@@ -118,14 +118,14 @@ impl Redis {
 
     /// Says what was done, however the copy ends.
     fn fill(&self, to: &Address, copy: impl FnOnce(&mut Target) -> Outcome) -> Outcome {
-        let mut target = Target::new(Link::open(to)?, self.replace);
+        let mut target = Target::new(Connection::open(to)?, self.replace);
         let outcome = copy(&mut target).and_then(|()| target.flush());
-        let printed = target.tally.print();
+        let printed = target.summary.print();
         match outcome {
             Err(Failure::Failed(why)) => Err(Failure::Failed(format!(
                 "{why}; the import is incomplete and can be run again"
             ))),
-            other => other.and(target.tally.verdict()).and(printed),
+            other => other.and(target.summary.verdict()).and(printed),
         }
     }
 

@@ -10,8 +10,8 @@ use std::path::Path;
 use flate2::bufread::MultiGzDecoder;
 use synod_rdb::{RdbError, Reader, Record};
 
-use super::link::shown;
-use super::meter::Meter;
+use super::connection::shown;
+use super::meter::ProgressMeter;
 use super::{Failure, Outcome, Target};
 use crate::cli::output;
 
@@ -120,7 +120,7 @@ impl Snapshot {
     fn unpacked(&self, step: &'static str) -> io::Result<Box<dyn BufRead + '_>> {
         let mut file = &self.file;
         file.rewind()?;
-        let meter = Meter::new(step, Some(file.metadata()?.len()), output::size);
+        let meter = ProgressMeter::new(step, Some(file.metadata()?.len()), output::size);
         let mut bytes = BufReader::with_capacity(BUFFER_BYTES, Metered { file, meter });
         if bytes.fill_buf()?.starts_with(GZIP) {
             return Ok(Box::new(BufReader::new(MultiGzDecoder::new(bytes))));
@@ -153,7 +153,7 @@ fn refusal(name: &str, why: impl std::fmt::Display) -> Failure {
 
 struct Metered<'a> {
     file: &'a File,
-    meter: Meter,
+    meter: ProgressMeter,
 }
 
 impl Read for Metered<'_> {
@@ -166,7 +166,7 @@ impl Read for Metered<'_> {
 /// A temporary file without a name, which goes however the process ends.
 pub struct Spool {
     file: File,
-    meter: Meter,
+    meter: ProgressMeter,
     /// Bytes so far.
     pub length: u64,
 }
@@ -174,15 +174,14 @@ pub struct Spool {
 impl Spool {
     /// For so many bytes, if that is known.
     pub fn new(total: Option<u64>) -> Result<Spool, Failure> {
-        let file = tempfile::tempfile().map_err(no_room)?;
-        Ok(Spool { file, meter: Meter::new("receive", total, output::size), length: 0 })
+        let file = tempfile::tempfile().map_err(write_failure)?;
+        Ok(Spool { file, meter: ProgressMeter::new("receive", total, output::size), length: 0 })
     }
 
-    /// Appends.
     pub fn add(&mut self, bytes: &[u8]) -> Outcome {
         self.length += bytes.len() as u64;
         self.meter.show(self.length);
-        self.file.write_all(bytes).map_err(no_room)
+        self.file.write_all(bytes).map_err(write_failure)
     }
 
     /// Checks what has come.
@@ -192,7 +191,7 @@ impl Spool {
     }
 }
 
-fn no_room(error: io::Error) -> Failure {
+fn write_failure(error: io::Error) -> Failure {
     let folder = std::env::temp_dir().display().to_string();
     Failure::Failed(format!(
         "cannot store the snapshot in {folder}: {error}; set TMPDIR to another directory"

@@ -1,6 +1,6 @@
 //! [`Target`]: writes records to a server so that every key appears whole or not at all.
 //!
-//! A small key is one `RESTORE`. A large one is built as a [`Draft`] under another name, and renamed.
+//! A small key is one `RESTORE`. A large one is built as a [`TemporaryKey`] under another name, and renamed.
 
 use std::hash::{DefaultHasher, Hasher};
 use std::mem;
@@ -10,10 +10,10 @@ use synod_rdb::{Key, Piece, Record, Value};
 use synod_resp::limits::{DATABASES, MAX_COMMAND_BYTES, MAX_KEY_BYTES};
 use synod_resp::{Reply, slot};
 
-use super::link::shown;
-use super::pieces::{self, COMMAND_BYTES, Words};
-use super::tally::{Reason, Tally};
-use super::{Failure, Link, Outcome, now};
+use super::connection::shown;
+use super::large_values::{self, COMMAND_BYTES, Words};
+use super::summary::{Reason, Summary};
+use super::{Connection, Failure, Outcome, now};
 
 /// Under way at once. Their replies must fit into the sockets' buffers: nothing is read during a write.
 const WINDOW_COMMANDS: usize = 1000;
@@ -21,21 +21,21 @@ const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 
 /// The server that is filled.
 pub struct Target {
-    link: Link,
+    connection: Connection,
     replace: bool,
     database: u64,
     /// Whose `RESTORE` has no reply yet.
     awaited: Vec<Key>,
     /// `None` also while the rest of a key that is left out goes by.
-    draft: Option<Draft>,
+    temporary: Option<TemporaryKey>,
     /// The slots that were being migrated to the source.
     importing: Vec<RangeInclusive<u64>>,
     /// What became of the records so far.
-    pub tally: Tally,
+    pub summary: Summary,
 }
 
 /// A large key that is being built.
-struct Draft {
+struct TemporaryKey {
     name: String,
     length: usize,
     /// The command that must answer `length` in the end.
@@ -57,16 +57,16 @@ impl From<Failure> for Stop {
 
 impl Target {
     /// With `replace`, what is there is overwritten.
-    pub fn new(link: Link, replace: bool) -> Target {
-        let (awaited, importing, tally) = (Vec::new(), Vec::new(), Tally::new());
-        Target { link, replace, database: 0, awaited, draft: None, importing, tally }
+    pub fn new(connection: Connection, replace: bool) -> Target {
+        let (awaited, importing, summary) = (Vec::new(), Vec::new(), Summary::new());
+        Target { connection, replace, database: 0, awaited, temporary: None, importing, summary }
     }
 
     /// Writes it, now or at the latest with [`Target::flush`].
     pub fn take(&mut self, record: Record) -> Outcome {
         match record {
             Record::Property(..) => {}
-            Record::Foreign(key, kind) => self.tally.leave_out(Reason::Foreign(kind), &key.name),
+            Record::Foreign(key, kind) => self.summary.leave_out(Reason::Foreign(kind), &key.name),
             Record::Invalid(key, why) => self.skip_unreadable(&key.name, why)?,
             Record::ImportingSlots(ranges) => self.importing.extend(ranges),
             Record::Library(code) => {
@@ -78,7 +78,7 @@ impl Target {
                 let is_over = piece.is_last || written.is_err();
                 self.note(&piece.key.name, written)?;
                 if is_over {
-                    self.remove_draft()?;
+                    self.remove_temporary()?;
                 }
             }
         }
@@ -87,13 +87,13 @@ impl Target {
 
     /// Skips a key that the source cannot deliver, and removes what was written of it.
     pub fn skip_unreadable(&mut self, name: &[u8], why: impl ToString) -> Outcome {
-        self.tally.leave_out(Reason::Unreadable(why.to_string()), name);
-        self.remove_draft()
+        self.summary.leave_out(Reason::Unreadable(why.to_string()), name);
+        self.remove_temporary()
     }
 
-    fn remove_draft(&mut self) -> Outcome {
-        if let Some(draft) = self.draft.take() {
-            self.link.call(&["UNLINK", &draft.name])?;
+    fn remove_temporary(&mut self) -> Outcome {
+        if let Some(temporary) = self.temporary.take() {
+            self.connection.call(&["UNLINK", &temporary.name])?;
         }
         Ok(())
     }
@@ -101,8 +101,8 @@ impl Target {
     /// Waits for all that is under way.
     pub fn flush(&mut self) -> Outcome {
         for key in mem::take(&mut self.awaited) {
-            let reply = self.link.reply()?;
-            let written = self.judge(reply).map(|_| self.tally.keys += 1);
+            let reply = self.connection.reply()?;
+            let written = self.check_reply(reply).map(|_| self.summary.keys += 1);
             self.note(&key.name, written)?;
         }
         Ok(())
@@ -111,14 +111,14 @@ impl Target {
     fn note(&mut self, name: &[u8], written: Result<(), Stop>) -> Outcome {
         match written {
             Ok(()) => {}
-            Err(Stop::Key(reason)) => self.tally.leave_out(reason, name),
+            Err(Stop::Key(reason)) => self.summary.leave_out(reason, name),
             Err(Stop::Import(failure)) => return Err(failure),
         }
         Ok(())
     }
 
     /// `ERR` is about one value. Other codes (`OOM`, `TRYAGAIN`, `NOPERM`) would meet the next ones too.
-    fn judge(&self, reply: Reply) -> Result<Reply, Stop> {
+    fn check_reply(&self, reply: Reply) -> Result<Reply, Stop> {
         let Reply::Error(why) = &reply else { return Ok(reply) };
         Err(
             if why.starts_with(b"BUSYKEY")
@@ -128,22 +128,22 @@ impl Target {
             } else if why.starts_with(b"ERR") {
                 Stop::Key(Reason::Refused(shown(why)))
             } else {
-                Stop::Import(self.link.unexpected("a write", &reply))
+                Stop::Import(self.connection.unexpected("a write", &reply))
             },
         )
     }
 
     fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Reply, Stop> {
         self.flush()?;
-        let reply = self.link.call(words)?;
-        self.judge(reply)
+        let reply = self.connection.call(words)?;
+        self.check_reply(reply)
     }
 
     fn library(&mut self, code: &[u8]) -> Result<(), Stop> {
         let mut words = vec![&b"FUNCTION"[..], b"LOAD"];
         words.extend(self.replace.then_some(&b"REPLACE"[..]));
         words.push(code);
-        self.call(&words).map(|_| self.tally.libraries += 1)
+        self.call(&words).map(|_| self.summary.libraries += 1)
     }
 
     fn piece(&mut self, piece: &mut Piece) -> Result<(), Stop> {
@@ -152,7 +152,7 @@ impl Target {
             fields.retain(|field| !is_past(field.expires_at));
         }
         if *is_first {
-            self.turn_to(key)?;
+            self.select_database(key)?;
             // The length spares a huge string a copy.
             if *is_last && value.length() <= COMMAND_BYTES {
                 unless(value.is_nothing(), Reason::Expired)?;
@@ -161,17 +161,18 @@ impl Target {
                     return Ok(self.restore(key, &payload)?);
                 }
             }
-            let name = draft_name(&key.name);
+            let name = temporary_name(&key.name);
             self.call(&["UNLINK", &name])?;
             let is_kept = !self.replace && self.call(&[b"EXISTS", &key.name[..]])? != Reply::Int(0);
             unless(is_kept, Reason::Existed)?;
-            self.draft = Some(Draft { name, length: 0, measure: pieces::measure(value) });
+            self.temporary =
+                Some(TemporaryKey { name, length: 0, measure: large_values::measure(value) });
         }
-        let Some(draft) = &mut self.draft else { return Ok(()) };
-        draft.length += value.length();
-        draft.measure = draft.measure.and(pieces::measure(value));
-        let (name, length, measure) = (draft.name.clone(), draft.length, draft.measure);
-        self.extend(&pieces::commands(&name, value, *is_last))?;
+        let Some(temporary) = &mut self.temporary else { return Ok(()) };
+        temporary.length += value.length();
+        temporary.measure = temporary.measure.and(large_values::measure(value));
+        let (name, length, measure) = (temporary.name.clone(), temporary.length, temporary.measure);
+        self.extend(&large_values::commands(&name, value, *is_last))?;
         if !*is_last {
             return Ok(());
         }
@@ -182,7 +183,7 @@ impl Target {
     }
 
     /// Selects its database, if it can be imported at all.
-    fn turn_to(&mut self, key: &Key) -> Result<(), Stop> {
+    fn select_database(&mut self, key: &Key) -> Result<(), Stop> {
         unless(is_past(key.expires_at), Reason::Expired)?;
         let has_key = |slots: &RangeInclusive<u64>| slots.contains(&slot::of_key(&key.name).into());
         unless(self.importing.iter().any(has_key), Reason::Migrating)?;
@@ -199,44 +200,47 @@ impl Target {
         let at = key.expires_at.unwrap_or(0).to_string();
         let mut words = vec![&b"RESTORE"[..], &key.name, at.as_bytes(), payload, b"ABSTTL"];
         words.extend(self.replace.then_some(&b"REPLACE"[..]));
-        self.link.send(&words);
+        self.connection.send(&words);
         self.awaited.push(key.clone());
         if self.is_full(self.awaited.len()) { self.flush() } else { Ok(()) }
     }
 
     fn is_full(&self, commands: usize) -> bool {
-        commands >= WINDOW_COMMANDS || self.link.queued() >= WINDOW_BYTES
+        commands >= WINDOW_COMMANDS || self.connection.queued() >= WINDOW_BYTES
     }
 
     fn extend(&mut self, mut commands: &[Words]) -> Result<(), Stop> {
-        let is_too_long = commands.iter().any(|words| pieces::size(words) > MAX_COMMAND_BYTES);
+        let is_too_long =
+            commands.iter().any(|words| large_values::size(words) > MAX_COMMAND_BYTES);
         unless(is_too_long, Reason::LongElement)?;
         while !commands.is_empty() {
             let mut sent = 0;
             while !self.is_full(sent)
                 && let Some(words) = commands.split_off_first()
             {
-                self.link.send(words);
+                self.connection.send(words);
                 sent += 1;
             }
             // All are read before one is judged, or the rest would be taken for the next key's.
-            for reply in (0..sent).map(|_| self.link.reply()).collect::<Result<Vec<_>, _>>()? {
-                let nothing_claimed = self.judge(reply)? == Reply::Array(Vec::new());
-                self.tally.pending_dropped += u64::from(nothing_claimed);
+            for reply in
+                (0..sent).map(|_| self.connection.reply()).collect::<Result<Vec<_>, _>>()?
+            {
+                let nothing_claimed = self.check_reply(reply)? == Reply::Array(Vec::new());
+                self.summary.pending_dropped += u64::from(nothing_claimed);
             }
         }
         Ok(())
     }
 
-    fn publish(&mut self, draft: &str, key: &Key) -> Result<(), Stop> {
+    fn publish(&mut self, temporary: &str, key: &Key) -> Result<(), Stop> {
         if let Some(at) = key.expires_at {
-            self.call(&["PEXPIREAT", draft, &at.to_string()])?;
+            self.call(&["PEXPIREAT", temporary, &at.to_string()])?;
         }
         let rename = if self.replace { "RENAME" } else { "RENAMENX" };
-        match self.link.call(&[rename.as_bytes(), draft.as_bytes(), &key.name])? {
+        match self.connection.call(&[rename.as_bytes(), temporary.as_bytes(), &key.name])? {
             Reply::Error(why) if why == "ERR no such key" => Err(Stop::Key(Reason::Expired)),
             Reply::Int(0) => Err(Stop::Key(Reason::Existed)),
-            reply => self.judge(reply).map(|_| self.tally.keys += 1),
+            reply => self.check_reply(reply).map(|_| self.summary.keys += 1),
         }
     }
 }
@@ -251,7 +255,7 @@ fn is_past(time: Option<u64>) -> bool {
 
 /// In the key's slot, so that renaming stays in one partition; the same in every run, so that the next one
 /// removes what an interrupted one has left.
-fn draft_name(key: &[u8]) -> String {
+fn temporary_name(key: &[u8]) -> String {
     let (mut hasher, slot, mut tag) = (DefaultHasher::new(), slot::of_key(key), 0_u32);
     hasher.write(key);
     while slot::of_key(tag.to_string().as_bytes()) != slot {

@@ -1,4 +1,4 @@
-//! `synod jobs logs`: what attempts have said, fetched from the workers that ran them.
+//! `synod jobs logs`: fetches the logs of task attempts from the workers that ran them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IsTerminal, Write};
@@ -19,9 +19,8 @@ use crate::cli::{Outcome, http};
 /// Longest log that is read; a worker keeps less.
 const MAX_LOG_BYTES: usize = 4 << 20;
 
-/// Whose log.
-pub struct Wanted {
-    /// The job.
+/// Selects the attempts whose logs are printed.
+pub struct LogQuery {
     pub job: JobId,
     /// The task; all if there is none.
     pub task: Option<TaskId>,
@@ -36,7 +35,7 @@ type Attempt = (TaskId, u32, String);
 pub async fn logs(
     out: &mut impl Write,
     cluster: &Cluster,
-    wanted: &Wanted,
+    wanted: &LogQuery,
     as_json: bool,
 ) -> Outcome {
     let (kv, access) = (cluster.connect()?, cluster.access.read()?);
@@ -107,7 +106,7 @@ fn print_log(
 }
 
 /// The attempts that are known, by task and number.
-fn attempts(job: &JobDetail, wanted: &Wanted) -> BTreeSet<Attempt> {
+fn attempts(job: &JobDetail, wanted: &LogQuery) -> BTreeSet<Attempt> {
     let report = &job.report;
     let running = job.running.iter().map(|row| (row.task, row.attempt, row.node.clone()));
     let failed =

@@ -44,7 +44,7 @@ enum Command {
     #[command(after_help = "Example:\n  synod jobs list --endpoints 127.0.0.1:2379")]
     List {
         #[command(flatten)]
-        how: How,
+        how: CommonFlags,
     },
     /// Show a job's tasks and running attempts, or its results
     #[command(after_help = "Example:\n  synod jobs show 01937a5c2e10-9be2f314")]
@@ -52,7 +52,7 @@ enum Command {
         /// Job ID, as shown by `synod jobs list`
         id: JobId,
         #[command(flatten)]
-        how: How,
+        how: CommonFlags,
     },
     /// Wait for a job to finish and exit as synod run would; Ctrl-C stops waiting but does not cancel the job
     #[command(after_help = "Example:\n  synod jobs wait 01937a5c2e10-9be2f314")]
@@ -63,7 +63,7 @@ enum Command {
         #[arg(long, short)]
         quiet: bool,
         #[command(flatten)]
-        how: How,
+        how: CommonFlags,
     },
     /// Print the logs of a job's task attempts; the workers that ran them must be reachable
     #[command(after_help = "Examples:
@@ -79,7 +79,7 @@ enum Command {
         #[arg(long, value_name = "N", requires = "task")]
         attempt: Option<u32>,
         #[command(flatten)]
-        how: How,
+        how: CommonFlags,
     },
     /// Cancel a job and remove its output
     #[command(after_help = "Example:\n  synod jobs cancel 01937a5c2e10-9be2f314")]
@@ -87,7 +87,7 @@ enum Command {
         /// Job ID
         id: JobId,
         #[command(flatten)]
-        how: How,
+        how: CommonFlags,
     },
     /// Resubmit a failed or canceled job as a new job
     #[command(after_help = "Example:\n  synod jobs retry 01937a5c2e10-9be2f314")]
@@ -95,13 +95,13 @@ enum Command {
         /// Job ID
         id: JobId,
         #[command(flatten)]
-        how: How,
+        how: CommonFlags,
     },
 }
 
 /// Where to ask, and how to answer.
 #[derive(Args, Debug)]
-struct How {
+struct CommonFlags {
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -122,7 +122,7 @@ impl Jobs {
                     wait::wait(&mut out, &how.cluster.connect()?, &id, quiet, how.json).await?;
                 }
                 Command::Logs { id, task, attempt, how } => {
-                    let wanted = logs::Wanted { job: id, task, attempt };
+                    let wanted = logs::LogQuery { job: id, task, attempt };
                     logs::logs(&mut out, &how.cluster, &wanted, how.json).await?;
                 }
                 Command::Cancel { id, how } => {

@@ -14,7 +14,7 @@ use crate::cli::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::progress::View;
 use crate::cli::run::failure_of;
-use crate::cli::running_job::{AtStop, CLUSTER_RATE_WINDOW, while_showing};
+use crate::cli::running_job::{CLUSTER_RATE_WINDOW, OnInterrupt, while_showing};
 use crate::cli::summary::{Done, warn_of_given_up, warn_of_left_out};
 
 /// Waits, shows how far the job is, and prints what it has done.
@@ -31,14 +31,15 @@ pub async fn wait(
     let progress = Progress::new();
     let shown = if is_quiet { View::nothing() } else { View::new(CLUSTER_RATE_WINDOW) };
     let ended = wait_for_job(kv, id.clone(), &progress);
-    let ended =
-        while_showing(&progress, shown, AtStop::GoOn, ended).await.inspect_err(|stopped| {
+    let ended = while_showing(&progress, shown, OnInterrupt::Detach, ended).await.inspect_err(
+        |stopped| {
             if matches!(stopped, Failure::Code(_)) {
                 eprintln!(
                     "synod: job {id} is still running; cancel it with synod jobs cancel {id}"
                 );
             }
-        })?;
+        },
+    )?;
     let summary = ended.map_err(|error| {
         if matches!(error, SubmitError::Job(JobError::Cancelled)) {
             eprintln!("synod: job {id} was cancelled");

@@ -1,4 +1,4 @@
-//! `synod member place|drain|remove`: no member goes while rows depend on it.
+//! `synod member place|drain|remove`. A member is not removed while a partition depends on it.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use synod::client::{ClientError, Member, Remote, RequestError};
 use synod::tables::{Overview, SiteChange, TableError, Tables};
 
 use super::wait::Wait;
-use super::{cell, has_tables, listed, member_called, those, voters};
+use super::{cell, has_tables, listed, matching_partitions, member_called, voters};
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::{Outcome, parse};
@@ -102,12 +102,12 @@ impl Remove {
     /// The members that are left.
     pub async fn run(self) -> Result<Vec<Member>, Failure> {
         let remote = self.cluster.connect()?;
-        let had_rows = has_tables(&remote).await? && self.set_free(&remote).await?;
+        let had_rows = has_tables(&remote).await? && self.evacuate(&remote).await?;
         let began = Instant::now();
         loop {
             match remote.member_remove(self.id).await {
                 Err(ClientError::Request(RequestError::NotEnoughMembers))
-                    if had_rows && began.elapsed() < NEWS_TRAVEL =>
+                    if had_rows && began.elapsed() < PROPAGATION_TIMEOUT =>
                 {
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -116,8 +116,8 @@ impl Remove {
         }
     }
 
-    /// Sees to it that no partition needs the member. Whether it is one that may have had some.
-    async fn set_free(&self, remote: &Remote) -> Result<bool, Failure> {
+    /// Moves all partitions off the member. Returns whether it may have held any.
+    async fn evacuate(&self, remote: &Remote) -> Result<bool, Failure> {
         let overview = match remote.overview().await {
             // An etcd that was restored from a snapshot of Synod has the keys of tables, too.
             Err(TableError::Invalid(_)) => return Ok(false),
@@ -153,7 +153,7 @@ fn drained(is_drained: bool) -> SiteChange {
 
 /// A node that is down may have any partition that no other tells of, whatever the catalog says by now.
 fn held_by(overview: &Overview, node: NodeId) -> usize {
-    let unseen = those(overview, |partition, standing| {
+    let unseen = matching_partitions(overview, |partition, standing| {
         standing.is_none() && overview.survey(node).is_none() && !partition.nodes.contains(&node)
     });
     overview.held_by(node) + unseen.len()
@@ -161,13 +161,13 @@ fn held_by(overview: &Overview, node: NodeId) -> usize {
 
 /// The partitions that cannot replace this dead node: a change of voters needs a majority of the old ones.
 fn stranded(overview: &Overview, node: NodeId) -> Vec<String> {
-    those(overview, |partition, standing| {
+    matching_partitions(overview, |partition, standing| {
         let voters = voters(partition, standing);
         let live = voters.iter().filter(|voter| overview.survey(**voter).is_some()).count();
         standing.is_none() || (voters.contains(&node) && 2 * live <= voters.len())
     })
 }
 
-/// The leader hears a little later that a member has nothing left, or is down.
-const NEWS_TRAVEL: Duration = Duration::from_secs(5);
+/// How long the leader may take to learn that a member is empty or down.
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The commands that show where partitions lie and make them move, and the words that they share.
+//! The commands that show and change the placement of partitions, and their shared formatting.
 
 mod locate;
 mod members;
@@ -33,7 +33,7 @@ pub fn voters<'a>(partition: &'a Partition, standing: Option<&GroupStatus<'a>>) 
 }
 
 /// The partitions of which this holds, each as `users/3`.
-pub fn those(
+pub fn matching_partitions(
     overview: &Overview,
     holds: impl Fn(&Partition, Option<&GroupStatus<'_>>) -> bool,
 ) -> Vec<String> {
@@ -50,8 +50,8 @@ pub fn those(
 
 /// How many partitions, and the first of them.
 pub fn listed(partitions: &[String]) -> String {
-    let first = partitions[..partitions.len().min(MOST_NAMED)].join(", ");
-    let more = if partitions.len() > MOST_NAMED { ", …" } else { "" };
+    let first = partitions[..partitions.len().min(MAX_NAMED)].join(", ");
+    let more = if partitions.len() > MAX_NAMED { ", …" } else { "" };
     format!("{} ({first}{more})", counted(partitions.len(), "partition"))
 }
 
@@ -107,4 +107,4 @@ fn member_called(overview: &Overview, name: &str) -> Result<NodeId, Failure> {
     found.map(|member| member.id).ok_or_else(none)
 }
 
-const MOST_NAMED: usize = 5;
+const MAX_NAMED: usize = 5;

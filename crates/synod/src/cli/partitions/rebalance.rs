@@ -9,7 +9,7 @@ use synod::tables::placement::{bound, shares};
 use synod::tables::{Overview, Tables};
 
 use super::wait::Wait;
-use super::{cell, counted, heading, member_called, names, percent, those};
+use super::{cell, counted, heading, matching_partitions, member_called, names, percent};
 use crate::cli::Outcome;
 use crate::cli::connect::{Cluster, block_on};
 use crate::cli::failure::Failure;
@@ -45,16 +45,18 @@ impl Rebalance {
             let mut now = remote.overview().await?;
             if !self.dry_run {
                 // Of a partition that nobody tells of it is not known where it is.
-                let left = |o: &Overview| o.moves().len() + those(o, |_, s| s.is_none()).len();
+                let left = |o: &Overview| {
+                    o.moves().len() + matching_partitions(o, |_, s| s.is_none()).len()
+                };
                 now = self.wait.until_none(&remote, left).await?;
             }
-            let then = self.suppose(&now)?;
+            let then = self.simulate(&now)?;
             now.members.extend(then.members.iter().cloned());
             Ok(print_plan(&mut io::stdout().lock(), &then, &now)?)
         })
     }
 
-    fn suppose(&self, now: &Overview) -> Result<Overview, Failure> {
+    fn simulate(&self, now: &Overview) -> Result<Overview, Failure> {
         let mut then = now.clone();
         for name in &self.remove {
             let id = member_called(now, name)?;

@@ -24,7 +24,8 @@ impl Wait {
         remote: &Remote,
         left: impl Fn(&Overview) -> usize,
     ) -> Result<Overview, Failure> {
-        let (mut least, mut progress, mut said) = (usize::MAX, Instant::now(), String::new());
+        let (mut least, mut progress, mut last_message) =
+            (usize::MAX, Instant::now(), String::new());
         loop {
             let state = match remote.overview().await {
                 Ok(overview) => {
@@ -44,11 +45,11 @@ impl Wait {
                 let advice = "the cluster keeps retrying in the background, see `synod doctor`";
                 return Err(Failure::Failed(format!("stopped waiting: {state}; {advice}")));
             }
-            if state != said {
+            if state != last_message {
                 eprintln!("{state}");
-                said = state;
+                last_message = state;
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -65,4 +66,4 @@ fn obstacles(overview: &Overview) -> String {
     text
 }
 
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);

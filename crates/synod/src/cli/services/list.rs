@@ -14,7 +14,7 @@ use crate::cli::signals::StopSignals;
 use crate::cli::{Outcome, output};
 
 #[derive(Args, Debug)]
-pub struct Chosen {
+pub struct InstanceFilter {
     /// Show only this service
     service: Option<String>,
     /// Show only instances with this tag; may be repeated
@@ -33,7 +33,7 @@ pub struct Chosen {
 /// By service and id.
 type Instances = BTreeMap<(String, String), Arc<Listed>>;
 
-impl Chosen {
+impl InstanceFilter {
     pub async fn list(self) -> Outcome {
         let all = self.view().await?.read(|all| self.of(all));
         let heading = ["SERVICE", "ID", "ADDRESS", "STATE", "ZONE", "WEIGHT", "TAGS", "WHY"];

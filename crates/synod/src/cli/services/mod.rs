@@ -32,10 +32,10 @@ enum Action {
     Register(Box<register::Register>),
     /// List instances and their health
     #[command(after_help = "Example:\n  synod services list web --healthy")]
-    List(list::Chosen),
+    List(list::InstanceFilter),
     /// List instances, then print each change
     #[command(after_help = "Example:\n  synod services watch web --json")]
-    Watch(list::Chosen),
+    Watch(list::InstanceFilter),
     /// Stop routing new requests to an instance
     #[command(after_help = "Example:\n  synod services drain web-1 --wait=30s --reason upgrade")]
     Drain {
@@ -47,14 +47,14 @@ enum Action {
         #[arg(long, default_value = "")]
         reason: String,
         #[command(flatten)]
-        which: Which,
+        which: InstanceArgs,
     },
     /// Resume routing requests to a drained instance
     #[command(after_help = "Example:\n  synod services resume web-1")]
-    Resume(Which),
+    Resume(InstanceArgs),
     /// Remove an instance immediately
     #[command(after_help = "Example:\n  synod services deregister web-1")]
-    Deregister(Which),
+    Deregister(InstanceArgs),
     /// Report the health of an instance that was registered with --ttl
     #[command(after_help = "Example:\n  synod services report web-1 --status warning")]
     Report {
@@ -68,7 +68,7 @@ enum Action {
         #[arg(long, default_value = "ttl")]
         check: String,
         #[command(flatten)]
-        which: Which,
+        which: InstanceArgs,
     },
     /// Run the health checks of a registry stored in etcd, until Ctrl-C (Synod nodes run them
     /// automatically)
@@ -84,7 +84,7 @@ enum Action {
 
 /// One instance.
 #[derive(Args, Debug)]
-struct Which {
+struct InstanceArgs {
     /// Instance ID
     id: String,
     /// Service of the instance; if omitted, all services are searched, which requires read
@@ -110,8 +110,8 @@ impl Action {
             Action::Drain { wait, reason, which } => {
                 let (registry, service) = which.find().await?;
                 registry.drain(&service, &which.id, &reason).await?;
-                if let Some(patience) = wait {
-                    registry.drained(&service, &which.id, patience).await?;
+                if let Some(timeout) = wait {
+                    registry.drained(&service, &which.id, timeout).await?;
                 }
             }
             Action::Resume(which) => {
@@ -141,7 +141,7 @@ impl Action {
     }
 }
 
-impl Which {
+impl InstanceArgs {
     /// The registry, and the instance's service.
     async fn find(&self) -> Result<(Registry<Remote>, String), Failure> {
         let registry = Registry::new(&self.cluster.connect()?);

@@ -15,14 +15,14 @@ use rustix::fs::Access;
 use synod::jobs::streaming::files::open_text;
 use synod::jobs::streaming::locations::Locations;
 
-use super::listing::{Item, Look, named, sized};
+use super::listing::{Item, ListOptions, named, sized};
 use crate::cli::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::streaming::run::locations;
 use options::Options;
 
 /// `-rm -safely` asks before it removes a folder of more files.
-const MOST_FILES_UNASKED: u64 = 100;
+const SAFE_DELETE_MAX_FILES: u64 = 100;
 
 /// `fs WORDS`.
 pub fn run(words: &[String]) -> Outcome {
@@ -96,19 +96,19 @@ impl Shell<'_> {
     }
 
     /// Says what is wrong with an argument, in Hadoop's words.
-    fn complain(&self, shown: &str, what: &str) {
+    fn print_error(&self, shown: &str, what: &str) {
         self.failed.set(true);
         eprintln!("{}: `{shown}': {what}", self.name);
     }
 
-    fn complain_of(&self, shown: &str, error: &io::Error) {
+    fn print_path_error(&self, shown: &str, error: &io::Error) {
         let what = match error.kind() {
             io::ErrorKind::NotFound => "No such file or directory".to_owned(),
             io::ErrorKind::AlreadyExists => "File exists".to_owned(),
             io::ErrorKind::PermissionDenied => "Permission denied".to_owned(),
             _ => error.to_string(),
         };
-        self.complain(shown, &what);
+        self.print_error(shown, &what);
     }
 
     fn resolve(&self, word: &str) -> io::Result<PathBuf> {
@@ -119,7 +119,7 @@ impl Shell<'_> {
     fn items(&self, word: &str) -> io::Result<Vec<Item>> {
         let items = named(word, &self.locations).map_err(io::Error::other)?;
         if items.is_empty() {
-            self.complain(word, "No such file or directory");
+            self.print_error(word, "No such file or directory");
         }
         Ok(items)
     }
@@ -134,7 +134,7 @@ impl Shell<'_> {
             for item in self.items(word)? {
                 match act(&item) {
                     Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Err(error),
-                    Err(error) => self.complain_of(&item.shown, &error),
+                    Err(error) => self.print_path_error(&item.shown, &error),
                     Ok(()) => {}
                 }
             }
@@ -144,7 +144,7 @@ impl Shell<'_> {
 
     fn list(&self, recursive: bool) -> io::Result<()> {
         let mut out = io::stdout().lock();
-        let look = Look {
+        let look = ListOptions {
             only_names: self.has("C"),
             short_sizes: self.has("h"),
             access_time: self.has("u"),
@@ -176,7 +176,7 @@ impl Shell<'_> {
             let made =
                 if self.has("p") { fs::create_dir_all(&path) } else { fs::create_dir(&path) };
             if let Err(error) = made {
-                self.complain_of(word, &error);
+                self.print_path_error(word, &error);
             }
         }
         Ok(())
@@ -186,7 +186,7 @@ impl Shell<'_> {
         let mut out = io::stdout().lock();
         self.for_each(&self.options.arguments, |item| {
             if item.metadata()?.is_dir() {
-                self.complain(&item.shown, "Is a directory");
+                self.print_error(&item.shown, "Is a directory");
                 return Ok(());
             }
             if unpacked {
@@ -203,19 +203,19 @@ impl Shell<'_> {
         for word in &self.options.arguments {
             let items = named(word, &self.locations).map_err(io::Error::other)?;
             if items.is_empty() && !self.has("f") {
-                self.complain(word, "No such file or directory");
+                self.print_error(word, "No such file or directory");
             }
             for item in items {
                 let is_folder = item.path.symlink_metadata()?.is_dir();
                 let is_root = self.locations.hdfs_root.as_deref() == Some(item.path.as_path());
                 if is_root || item.path == Path::new("/") {
-                    self.complain(&item.shown, "cannot remove the root directory");
+                    self.print_error(&item.shown, "cannot remove the root directory");
                 } else if is_folder && !with_folders {
-                    self.complain(&item.shown, "Is a directory");
+                    self.print_error(&item.shown, "Is a directory");
                 } else if self.has("safely") && !may_remove(&item)? {
                     eprintln!("Delete aborted at user request.");
                 } else if let Err(error) = remove(&item.path) {
-                    self.complain_of(&item.shown, &error);
+                    self.print_path_error(&item.shown, &error);
                 } else {
                     writeln!(io::stdout(), "Deleted {}", item.shown)?;
                 }
@@ -277,11 +277,11 @@ impl Shell<'_> {
             let path = self.resolve(word)?;
             match path.metadata() {
                 Ok(metadata) if metadata.len() > 0 || metadata.is_dir() => {
-                    self.complain(word, "Not a zero-length file");
+                    self.print_error(word, "Not a zero-length file");
                 }
                 _ => {
                     if let Err(error) = File::create(&path) {
-                        self.complain_of(word, &error);
+                        self.print_path_error(word, &error);
                     }
                 }
             }
@@ -290,7 +290,7 @@ impl Shell<'_> {
     }
 }
 
-fn list_below(item: &Item, look: &Look, out: &mut impl Write) -> io::Result<()> {
+fn list_below(item: &Item, look: &ListOptions, out: &mut impl Write) -> io::Result<()> {
     for child in look.sorted(item.children()?)? {
         writeln!(out, "{}", child.line(look)?)?;
         if child.path.symlink_metadata()?.is_dir() {
@@ -303,7 +303,7 @@ fn list_below(item: &Item, look: &Look, out: &mut impl Write) -> io::Result<()> 
 /// Whether something may be removed: a folder of many files only if whoever is there says so.
 fn may_remove(item: &Item) -> io::Result<bool> {
     let files = item.files()?;
-    if files <= MOST_FILES_UNASKED {
+    if files <= SAFE_DELETE_MAX_FILES {
         return Ok(true);
     }
     loop {

@@ -1,4 +1,4 @@
-//! Has a streaming job run, in this process or by a cluster, and watches it.
+//! Runs a streaming job locally or on a cluster, and shows its progress.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -11,12 +11,12 @@ use synod::server::{SubmitError, local_stores_with};
 use super::log;
 use super::run::{Stop, Style};
 use crate::cli::access::AccessFlags;
-use crate::cli::background::leave;
+use crate::cli::background::submit_detached;
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::output::plain;
-use crate::cli::progress::{Beside, View as Bar};
-use crate::cli::running_job::{AtStop, NODE_TIMEOUT, Watcher, on_cluster};
+use crate::cli::progress::{StderrPrinter, View as Bar};
+use crate::cli::running_job::{NODE_TIMEOUT, OnInterrupt, Watcher, on_cluster};
 use crate::cli::store_flags::ENDPOINTS_VARIABLE;
 
 fn cluster(endpoints: &str) -> Cluster {
@@ -26,7 +26,7 @@ fn cluster(endpoints: &str) -> Cluster {
 
 /// `-background`: has the nodes of a cluster run the job, and says how to ask for it.
 pub fn submit_only(spec: &JobSpec, endpoints: &str, style: Style) -> Result<(), Stop> {
-    let id = leave(spec, &cluster(endpoints))?.map_err(|error| match error {
+    let id = submit_detached(spec, &cluster(endpoints))?.map_err(|error| match error {
         SubmitError::Job(error) => Stop::Job(error),
         SubmitError::Cluster(error) => error.into(),
     })?;
@@ -50,7 +50,7 @@ pub fn submit(
     view: View,
 ) -> Result<JobSummary, Stop> {
     let submitted =
-        on_cluster(&cluster(endpoints), progress, view, AtStop::CancelAndWait, async |kv| {
+        on_cluster(&cluster(endpoints), progress, view, OnInterrupt::CancelAndWait, async |kv| {
             synod::server::submit(kv, spec, progress).await
         });
     submitted?.map_err(|error| match error {
@@ -61,9 +61,9 @@ pub fn submit(
 
 /// What a job that runs here may read.
 pub fn stores(arguments: &Arguments) -> Result<Stores, Failure> {
-    let told = arguments.value("store").map(str::to_owned);
-    let told = told.or_else(|| std::env::var(ENDPOINTS_VARIABLE).ok());
-    Ok(local_stores_with(told.as_slice(), AccessFlags::from_environment().read()?))
+    let configured = arguments.value("store").map(str::to_owned);
+    let configured = configured.or_else(|| std::env::var(ENDPOINTS_VARIABLE).ok());
+    Ok(local_stores_with(configured.as_slice(), AccessFlags::from_environment().read()?))
 }
 
 /// What is seen of a running job: a bar for a person at a terminal; else lines, and always for scripts that
@@ -87,9 +87,9 @@ impl View {
         View { style, job_id, bar, last: None, is_verbose, status: None }
     }
 
-    /// For whoever prints on stderr meanwhile.
-    pub fn beside(&self) -> Beside {
-        self.bar.as_ref().map(Bar::beside).unwrap_or_default()
+    /// A handle for printing on stderr without corrupting the bar.
+    pub fn printer(&self) -> StderrPrinter {
+        self.bar.as_ref().map(Bar::printer).unwrap_or_default()
     }
 
     /// `-verbose`: what a task says of how it does, if that is new.
@@ -106,7 +106,7 @@ impl View {
     }
 
     /// A line, if the percentages have changed.
-    fn say(&mut self, now: &Snapshot) {
+    fn print_progress(&mut self, now: &Snapshot) {
         if now.phase == Phase::Planning {
             return;
         }
@@ -137,10 +137,10 @@ impl Watcher for View {
     fn look(&mut self, progress: &Progress) {
         let (now, status) = (progress.snapshot(), progress.status());
         match &mut self.bar {
-            Some(bar) => bar.show_saying(&now, status.as_deref().unwrap_or_default()),
+            Some(bar) => bar.show_with_status(&now, status.as_deref().unwrap_or_default()),
             None => {
                 self.pass_on(status.filter(|_| self.is_verbose));
-                self.say(&now);
+                self.print_progress(&now);
             }
         }
     }

@@ -63,7 +63,7 @@ impl Item {
     }
 
     /// The line of `-ls`.
-    pub fn line(&self, look: &Look) -> io::Result<String> {
+    pub fn line(&self, look: &ListOptions) -> io::Result<String> {
         if look.only_names {
             return Ok(self.shown.clone());
         }
@@ -85,7 +85,7 @@ impl Item {
 
 /// How things are listed: `-ls` and its options.
 #[derive(Debug, Default)]
-pub struct Look {
+pub struct ListOptions {
     /// Nothing but names.
     pub only_names: bool,
     /// Sizes as in `1.5 K`.
@@ -100,7 +100,7 @@ pub struct Look {
     pub reversed: bool,
 }
 
-impl Look {
+impl ListOptions {
     /// Seconds and nanoseconds.
     fn time(&self, of: &Metadata) -> (i64, i64) {
         match self.access_time {
@@ -250,6 +250,6 @@ mod tests {
         let folder = &named("hdfs:///d", &locations).unwrap()[0];
         assert_eq!(folder.bytes().unwrap(), 5);
         assert_eq!(folder.children().unwrap()[0].shown, "hdfs:///d/e");
-        assert!(folder.line(&Look::default()).unwrap().starts_with('d'));
+        assert!(folder.line(&ListOptions::default()).unwrap().starts_with('d'));
     }
 }

@@ -7,7 +7,7 @@ use synod::jobs::commit::Manifest;
 use synod::jobs::{Counters, JobSummary, TaskLog};
 
 use crate::cli::dates::Date;
-use crate::cli::progress::Beside;
+use crate::cli::progress::StderrPrinter;
 
 /// A line of the log, on stderr.
 pub fn line(level: &str, logger: &str, text: &str) {
@@ -26,7 +26,7 @@ pub struct CommandLog {
     /// Whether each line is one of Hadoop's log; else they are printed as they are.
     pub as_log: bool,
     /// The bar that they stand above.
-    pub beside: Beside,
+    pub printer: StderrPrinter,
 }
 
 impl TaskLog for CommandLog {
@@ -36,7 +36,7 @@ impl TaskLog for CommandLog {
         }
         let mut line = bytes.to_vec();
         line.push(b'\n');
-        self.beside.print(|| {
+        self.printer.print(|| {
             let _ = std::io::stderr().lock().write_all(&line);
         });
     }

@@ -24,7 +24,9 @@ use super::on::{HandOver, refuse_what_was_meant_for_another};
 use crate::cli::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::output::plain;
-use crate::cli::running_job::{AtStop, CLUSTER_RATE_WINDOW, Here, RATE_WINDOW, run_here};
+use crate::cli::running_job::{
+    CLUSTER_RATE_WINDOW, LocalContext, OnInterrupt, RATE_WINDOW, run_locally,
+};
 use crate::cli::signals::INTERRUPTED;
 use crate::cli::summary::Done;
 
@@ -41,7 +43,6 @@ pub enum Style {
 pub enum Stop {
     /// The job was refused or failed.
     Job(JobError),
-    /// Something else.
     Other(Failure),
 }
 
@@ -53,7 +54,7 @@ impl<F: Into<Failure>> From<F> for Stop {
 
 /// Does what the arguments say.
 pub fn streaming(words: &[String], style: Style) -> Outcome {
-    let outcome = here_or_elsewhere(words, style);
+    let outcome = dispatch(words, style);
     outcome.map_err(|stop| match (style, stop) {
         (_, Stop::Job(JobError::Cancelled)) => Failure::Code(INTERRUPTED),
         (Style::Hadoop, stop) => as_hadoop(stop),
@@ -62,7 +63,7 @@ pub fn streaming(words: &[String], style: Style) -> Outcome {
     })
 }
 
-fn here_or_elsewhere(words: &[String], style: Style) -> Result<(), Stop> {
+fn dispatch(words: &[String], style: Style) -> Result<(), Stop> {
     refuse_what_was_meant_for_another()?;
     if let Some(wanted) = HandOver::wanted(words) {
         return wanted.run();
@@ -82,7 +83,7 @@ fn with_arguments(arguments: &Arguments, style: Style) -> Result<(), Stop> {
         return check(arguments, &submission);
     }
     for notice in notices(arguments, &submission.properties) {
-        say(style, "WARN", &notice);
+        print_message(style, "WARN", &notice);
     }
     if arguments.has("verbose") {
         let mut out = std::io::stdout().lock();
@@ -116,7 +117,7 @@ fn shipped(path: &Path) -> std::io::Result<Shipped> {
     Ok(Shipped { first, may_execute: mode & 0o111 != 0 })
 }
 
-fn say(style: Style, level: &str, text: &str) {
+fn print_message(style: Style, level: &str, text: &str) {
     match style {
         Style::Synod => eprintln!("synod: {text}"),
         Style::Hadoop => log::line(level, "streaming.StreamJob", text),
@@ -193,10 +194,10 @@ fn run(submission: &Submission, arguments: &Arguments, style: Style) -> Result<(
         }
         Some(endpoints) => submit(spec, endpoints, &progress, view),
         None => {
-            let log = CommandLog { as_log: style == Style::Hadoop, beside: view.beside() };
+            let log = CommandLog { as_log: style == Style::Hadoop, printer: view.printer() };
             let only_maps = submission.only_maps.clone();
-            let here = Here { stores: stores(arguments)?, only_maps, log };
-            run_here(spec.clone(), here, &progress, view, AtStop::CancelAndWait)
+            let here = LocalContext { stores: stores(arguments)?, only_maps, log };
+            run_locally(spec.clone(), here, &progress, view, OnInterrupt::CancelAndWait)
                 .map_err(Stop::Other)
                 .and_then(|result| result.map_err(Stop::Job))
         }
@@ -206,7 +207,7 @@ fn run(submission: &Submission, arguments: &Arguments, style: Style) -> Result<(
     }
     let summary = result?;
     if let Some(lost) = warning(&summary.manifest.counters, &summary.manifest.given_up) {
-        say(style, "WARN", &plain(&lost));
+        print_message(style, "WARN", &plain(&lost));
     }
     let combines = Settings::read(&submission.properties).map_err(Stop::Job)?.combiner.is_some();
     let counted = log::counters(&summary, combines);

@@ -127,11 +127,11 @@ impl Command {
             }
             Command::Split(Row { table, key, cluster }) => {
                 let remote = cluster.connect()?;
-                show::headline(&patiently(|| remote.split(&table, key.as_str())).await?)
+                show::headline(&with_retries(|| remote.split(&table, key.as_str())).await?)
             }
             Command::Merge(Row { table, key, cluster }) => {
                 let remote = cluster.connect()?;
-                show::headline(&patiently(|| remote.merge(&table, key.as_str())).await?)
+                show::headline(&with_retries(|| remote.merge(&table, key.as_str())).await?)
             }
         };
         Ok(writeln!(std::io::stdout(), "{line}")?)
@@ -139,14 +139,14 @@ impl Command {
 }
 
 /// Asks again, for a while, as long as nothing has happened and another try may help.
-async fn patiently<T, F>(ask: impl Fn() -> F) -> Result<T, TableError>
+async fn with_retries<T, F>(ask: impl Fn() -> F) -> Result<T, TableError>
 where
     F: Future<Output = Result<T, TableError>>,
 {
     let began = Instant::now();
     loop {
         match ask().await {
-            Err(TableError::Unavailable(_)) if began.elapsed() < PATIENCE => {
+            Err(TableError::Unavailable(_)) if began.elapsed() < RETRY_TIMEOUT => {
                 tokio::time::sleep(PAUSE).await;
             }
             answer => return answer,
@@ -155,5 +155,5 @@ where
 }
 
 /// Enough for an election.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_millis(100);

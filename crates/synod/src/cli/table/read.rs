@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::Map;
 use synod::tables::{Key, MAX_PAGE_ROWS, Span, Tables};
 
-use super::{Named, Row, patiently};
+use super::{Named, Row, with_retries};
 use crate::cli::{Outcome, output};
 
 /// Read a row and print its key and value on separate lines; prints nothing if it does not exist
@@ -68,7 +68,7 @@ impl Scan {
 
     pub async fn run(self) -> Outcome {
         let (remote, table) = (self.named.cluster.connect()?, &self.named.table);
-        // A wrong address is told at once; patience is for a cluster that has answered.
+        // A wrong address fails at once; requests are retried only after the cluster has responded.
         let mut has_answered = false;
         let border = |text: Option<String>| text.filter(|text| !text.is_empty()).map(Key::from);
         let mut span = Span { from: border(self.from).unwrap_or_default(), to: border(self.to) };
@@ -76,7 +76,7 @@ impl Scan {
         let mut out = io::BufWriter::new(io::stdout());
         while left > 0 {
             let ask = || remote.scan(table, span.clone(), left.min(MAX_PAGE_ROWS) as u32);
-            let page = if has_answered { patiently(ask).await? } else { ask().await? };
+            let page = if has_answered { with_retries(ask).await? } else { ask().await? };
             has_answered = true;
             for (key, value) in &page.rows {
                 self.form.print(&mut out, key, value)?;

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 use synod_testkit::cluster::Node;
 use synod_testkit::port::Ports;
-use synod_testkit::{PATIENCE, binary, http, wait_for};
+use synod_testkit::{TIMEOUT, binary, http, wait_for};
 use tempfile::TempDir;
 
 pub const NODES: usize = 3;
@@ -74,7 +74,7 @@ impl Cluster {
 
     /// Makes a node the leader of the key-value store. Partitions choose their own leaders.
     pub fn move_leader_to(&self, target: usize) {
-        wait_for(&format!("node {target} to become the leader"), PATIENCE, || {
+        wait_for(&format!("node {target} to become the leader"), TIMEOUT, || {
             let status = self.post(target, "/v3/maintenance/status", &json!({}))?;
             let id = &status["header"]["member_id"];
             if id.is_string() && status["leader"] == *id {

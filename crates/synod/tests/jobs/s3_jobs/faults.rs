@@ -11,10 +11,10 @@ use synod_testkit::parts::{assert_same, parts};
 use synod_testkit::process::Process;
 use synod_testkit::proxy::{Fault, Proxy};
 use synod_testkit::s3::S3;
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 /// A program that says that it runs, and passes its lines on once `go` is there.
-fn patient_mapper(folder: &Path, go: &Path) -> String {
+fn waiting_mapper(folder: &Path, go: &Path) -> String {
     let script = folder.join("mapper");
     let text = format!("while [ ! -e {} ]; do sleep 0.05; done\ncat\n", go.display());
     std::fs::write(&script, text).unwrap();
@@ -33,14 +33,14 @@ fn one_node_that_may_not_read_leaves_the_tasks_to_the_others() {
     ways.push(Proxy::start(&s3.address(), Fault::Forbid("nothing is")));
     let at = |node: usize| env(ways[node].address());
     let cluster = Cluster::start_within(2, at, &["--job-slots", "1"]);
-    let (endpoints, mapper) = (cluster.endpoints(), patient_mapper(folder.path(), &go));
+    let (endpoints, mapper) = (cluster.endpoints(), waiting_mapper(folder.path(), &go));
     let job = ["streaming", "-endpoints", &endpoints, "-input", "s3://jobs/in", "-output"];
     let job = [&job[..], &[text(&output), "-mapper", &mapper, "-reducer", "NONE"]].concat();
     let mut job = Process::start("job", &mut S3::command(&s3.address(), &job), folder.path());
     // The other node can do one of the four until then.
-    wait_for("the node without rights", PATIENCE, || ways[0].has_happened().then_some(()));
+    wait_for("the node without rights", TIMEOUT, || ways[0].has_happened().then_some(()));
     std::fs::write(&go, "").unwrap();
-    let status = job.wait(PATIENCE);
+    let status = job.wait(TIMEOUT);
     assert!(status.success(), "{}", job.stderr());
     let lines: Vec<u8> = parts(&output).into_values().flatten().collect();
     assert_eq!(lines.split(|&byte| byte == b'\n').filter(|line| !line.is_empty()).count(), 4);
@@ -125,12 +125,12 @@ fn an_output_within_that_of_a_running_job_is_refused() {
     let file = folder.path().join("file");
     std::fs::write(&file, "a line\n").unwrap();
     let (at, go) = (s3.address(), folder.path().join("go"));
-    let mapper = patient_mapper(folder.path(), &go);
+    let mapper = waiting_mapper(folder.path(), &go);
     let job = ["streaming", "-input", text(&file), "-output", "s3://jobs/a/out"];
     let job = [&job[..], &["-mapper", &mapper, "-reducer", "NONE"]].concat();
     let mut first = Process::start("job", &mut S3::command(&at, &job), folder.path());
     let mark = ["a/out/_temporary".to_owned()];
-    wait_for("its mark", PATIENCE, || (s3.keys("") == mark).then_some(()));
+    wait_for("its mark", TIMEOUT, || (s3.keys("") == mark).then_some(()));
     for (output, why) in [
         ("s3://jobs/a/out/sub", "it is inside s3://jobs/a/out,"),
         ("s3://jobs/a/out/sub/sub/", "it is inside s3://jobs/a/out,"),
@@ -146,7 +146,7 @@ fn an_output_within_that_of_a_running_job_is_refused() {
     let beside = ["run", "wordcount", "--quiet", text(&file), "--output", "s3://jobs/a/out2"];
     succeed(&at, &beside);
     std::fs::write(&go, "").unwrap();
-    let status = first.wait(PATIENCE);
+    let status = first.wait(TIMEOUT);
     assert!(status.success(), "{}", first.stderr());
     assert_eq!(s3.keys("a/out/"), ["a/out/_SUCCESS", "a/out/part-00000"]);
 }

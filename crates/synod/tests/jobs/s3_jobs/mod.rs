@@ -18,7 +18,7 @@ use synod_testkit::parts::{assert_same, parts};
 use synod_testkit::process::Process;
 use synod_testkit::proxy::{Fault, Proxy};
 use synod_testkit::s3::S3;
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 use tempfile::TempDir;
 
 fn text(path: &Path) -> &str {
@@ -249,10 +249,10 @@ fn an_object_that_is_changed_after_planning_fails_the_job_by_name() {
         ],
     );
     let mut job = Process::start("job", &mut command, folder.path());
-    wait_for("the first task", PATIENCE, || began.exists().then_some(()));
+    wait_for("the first task", TIMEOUT, || began.exists().then_some(()));
     s3.put("in/b", b"third!\n");
     std::fs::write(&go, "").unwrap();
-    assert!(!job.wait(PATIENCE).success());
+    assert!(!job.wait(TIMEOUT).success());
     let error = job.stderr();
     assert!(error.contains("s3://jobs/in/b") && error.contains("ETag"), "{error}");
     assert!(!output.exists());
@@ -317,7 +317,7 @@ fn a_job_that_is_killed_while_it_publishes_leaves_no_success_and_runs_again_once
     let run = [&["run"], COUNT, &run[..], &[text(&staging)]].concat();
     let proxy = Proxy::start(&s3.address(), Fault::Hold("PUT /jobs/out/part-00002"));
     let mut job = Process::start("job", &mut S3::command(proxy.address(), &run), folder.path());
-    wait_for("the third part", PATIENCE, || proxy.has_happened().then_some(()));
+    wait_for("the third part", TIMEOUT, || proxy.has_happened().then_some(()));
     job.kill();
     let left = ["out/_temporary", "out/part-00000", "out/part-00001"];
     assert_eq!(s3.keys("out"), left);
@@ -346,11 +346,11 @@ fn an_output_whose_coordinator_dies_while_it_publishes_is_finished_by_the_next_o
     let run = ["s3://jobs/in", "--output", "s3://jobs/out", "--endpoints", &endpoints];
     let run = [&["run"], COUNT, &run[..], &["--staging", text(&staging)]].concat();
     let mut job = Process::start("job", &mut S3::command(&s3.address(), &run), folder.path());
-    let dead = wait_for("the third part", PATIENCE, || ways.iter().position(Proxy::has_happened));
+    let dead = wait_for("the third part", TIMEOUT, || ways.iter().position(Proxy::has_happened));
     assert_eq!(s3.keys("out"), ["out/_temporary", "out/part-00000", "out/part-00001"]);
-    ways.iter().for_each(Proxy::tame);
+    ways.iter().for_each(Proxy::faults_disabled);
     cluster.nodes[dead].kill();
-    let status = job.wait(2 * PATIENCE);
+    let status = job.wait(2 * TIMEOUT);
     assert!(status.success(), "{}", job.stderr());
     assert_same(&parts_in(&s3, "out"), &expected);
     assert_eq!(std::fs::read_dir(&staging).unwrap().count(), 0, "nothing is left there");
@@ -368,5 +368,5 @@ fn a_binary_without_the_feature_says_what_it_can_read_and_write() {
     let job = ["run", "wordcount", text(&file), "--output", "s3://jobs/out"];
     let error = synod_testkit::refused(&job, 2);
     assert!(error.contains("s3://jobs/out is not supported here; supported outputs"), "{error}");
-    synod_testkit::say_loudly("SKIPPED: jobs over objects: built without the feature s3");
+    synod_testkit::print_uncaptured("SKIPPED: jobs over objects: built without the feature s3");
 }

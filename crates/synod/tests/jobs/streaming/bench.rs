@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 use tempfile::TempDir;
 
 use synod_testkit::parts::parts;
-use synod_testkit::{PATIENCE, synod, wait_for};
+use synod_testkit::{TIMEOUT, synod, wait_for};
 
 /// A folder with inputs and scripts; commands run in it.
 pub struct Bench {
@@ -82,7 +82,7 @@ impl Bench {
 
     /// The processes that have said who they are, when there are this many.
     pub fn wait_for_pids(&self, many: usize) -> Vec<String> {
-        wait_for("programs that run", PATIENCE, || {
+        wait_for("programs that run", TIMEOUT, || {
             let files = fs::read_dir(self.path("pids")).ok()?;
             let texts = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
             // One that is being written has no end yet.
@@ -185,7 +185,7 @@ pub fn is_alive(pid: &str) -> bool {
 
 /// Waits until none of the processes runs.
 pub fn wait_until_gone(pids: &[String]) {
-    wait_for("the programs to be gone", PATIENCE, || {
+    wait_for("the programs to be gone", TIMEOUT, || {
         pids.iter().all(|pid| !is_alive(pid)).then_some(())
     });
 }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::bench::{Bench, wait_until_gone};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, succeed, wait_for};
+use synod_testkit::{TIMEOUT, succeed, wait_for};
 
 /// Jobs that hang as a mapper, a combiner and a reducer.
 fn hanging(program: &str) -> [Vec<&str>; 3] {
@@ -70,15 +70,15 @@ fn a_job_that_is_cancelled_on_a_cluster_ends_its_programs_and_leaves_nothing() {
                 client.interrupt()
             } else {
                 succeed(&["jobs", "cancel", &id, "--endpoints", &endpoints]);
-                client.wait(PATIENCE)
+                client.wait(TIMEOUT)
             };
             assert_eq!(status.code(), Some(130), "{}", client.stderr());
-            wait_for("the end of the job", PATIENCE, || (state(&id) == "cancelled").then_some(()));
+            wait_for("the end of the job", TIMEOUT, || (state(&id) == "cancelled").then_some(()));
             wait_until_gone(&pids);
             assert!(!bench.path("out").exists());
             // What the node keeps of the job is its log.
             let kept = cluster.folder().join("n1/jobs").join(&id);
-            wait_for("the node to clear up", PATIENCE, || {
+            wait_for("the node to clear up", TIMEOUT, || {
                 let left = fs::read_dir(&kept).into_iter().flatten().flatten();
                 left.map(|entry| entry.file_name()).all(|name| name == "logs").then_some(())
             });

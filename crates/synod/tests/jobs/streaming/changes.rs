@@ -31,9 +31,9 @@ fn an_input_that_changes_while_programs_read_it_fails_the_job_by_name() {
             let changes = format!("if rm '{place}flag' 2>/dev/null; then {change}; fi; exec cat");
             let changes = bench.script("changes.sh", &changes);
             let words = [&splits[..], &["-mapper", &changes, "-reducer", "cat"], where_].concat();
-            let said = bench.fail(&words);
+            let printed = bench.fail(&words);
             let path = bench.path("in").display().to_string();
-            assert!(said.contains(&path) && !bench.path("flag").exists(), "{what}: {said}");
+            assert!(printed.contains(&path) && !bench.path("flag").exists(), "{what}: {printed}");
             fs::read_dir(bench.path("")).unwrap().for_each(|entry| {
                 let name = entry.unwrap().file_name();
                 assert!(!name.to_string_lossy().starts_with("out"), "{what} has left {name:?}");

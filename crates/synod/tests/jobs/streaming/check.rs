@@ -19,24 +19,24 @@ fn shipped_scripts_are_looked_at_before_they_are_run_anywhere() {
         let done = bench.command(&words).output().unwrap();
         (done.status.code(), String::from_utf8(done.stdout).unwrap())
     };
-    let (code, said) = check(&job);
-    assert!(code == Some(0) && said.contains("no problems found"), "{said}");
+    let (code, printed) = check(&job);
+    assert!(code == Some(0) && printed.contains("no problems found"), "{printed}");
     // Each of these is one thing to look at.
     fs::set_permissions(bench.path("m.py"), PermissionsExt::from_mode(0o644)).unwrap();
     bench.script("sorted.sh", "sort | uniq -c");
-    let (code, said) = check(&job);
-    assert_eq!((code, said.lines().count()), (Some(1), 2), "{said}");
+    let (code, printed) = check(&job);
+    assert_eq!((code, printed.lines().count()), (Some(1), 2), "{printed}");
     assert!(
-        said.contains("m.py: the file is not executable") && said.contains("sorted.sh: sort"),
-        "{said}"
+        printed.contains("m.py: the file is not executable") && printed.contains("sorted.sh: sort"),
+        "{printed}"
     );
     bench.put("m.py", portable);
     assert!(check(&job).1.contains("m.py: cannot be executed without a #! line"));
     bench.put("m.py", "#!/usr/bin/env python3\nimport random\nprint(random.random())\n");
-    let (_, said) = check(&job);
+    let (_, printed) = check(&job);
     assert!(
-        said.contains("does not appear to read standard input") && said.contains("random."),
-        "{said}"
+        printed.contains("does not appear to read standard input") && printed.contains("random."),
+        "{printed}"
     );
     assert!(!bench.path("out").exists(), "it runs nothing");
 }

@@ -44,8 +44,9 @@ fn a_map_task_is_told_who_it_is_and_what_it_reads() {
     assert_eq!(all.len(), 2);
     let folder = fs::canonicalize(bench.path("in")).unwrap();
     let mut inputs = Vec::new();
-    for (number, told) in all.iter().enumerate() {
-        let get = |name: &str| told.get(name).unwrap_or_else(|| panic!("{name}: {told:#?}"));
+    for (number, exported) in all.iter().enumerate() {
+        let get =
+            |name: &str| exported.get(name).unwrap_or_else(|| panic!("{name}: {exported:#?}"));
         for (name, shape) in [
             ("mapreduce_job_id", "job_#_#".to_owned()),
             ("mapreduce_task_id", format!("task_#_#_m_00000{number}")),
@@ -104,13 +105,16 @@ fn a_reduce_task_is_told_who_it_is() {
     let settings = properties(&["mapreduce.job.reduces=2"]);
     let reducer = "sh -c \"cat >/dev/null; env\"";
     let ran = bench.run(&[&settings[..], &["-mapper", "cat", "-reducer", reducer]].concat());
-    for (number, told) in variables(&ran).iter().enumerate() {
-        assert_eq!(told["mapreduce_task_ismap"], "false");
-        assert_eq!(told["mapreduce_job_reduces"], "2");
-        assert_eq!(told["mapreduce_task_partition"], number.to_string());
+    for (number, exported) in variables(&ran).iter().enumerate() {
+        assert_eq!(exported["mapreduce_task_ismap"], "false");
+        assert_eq!(exported["mapreduce_job_reduces"], "2");
+        assert_eq!(exported["mapreduce_task_partition"], number.to_string());
         let shape = format!("attempt_#_#_r_00000{number}_0");
-        assert!(has_shape(&told["mapreduce_task_attempt_id"], &shape));
-        assert!(!told.contains_key("map_input_file") && told.contains_key("TMPDIR"), "{told:#?}");
+        assert!(has_shape(&exported["mapreduce_task_attempt_id"], &shape));
+        assert!(
+            !exported.contains_key("map_input_file") && exported.contains_key("TMPDIR"),
+            "{exported:#?}"
+        );
     }
 }
 

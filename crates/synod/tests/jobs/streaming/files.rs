@@ -77,8 +77,8 @@ fn the_files_of_libjars_are_there_for_programs_as_other_files_are() {
         assert_eq!(ran.text(), "first\t\nsecond\t\nx\t\n", "{stage}");
     }
     let none = ["-libjars", "lib/none.jar", "-mapper", "cat", "-reducer", "NONE"];
-    let said = String::from_utf8(bench.try_run(&none).1.stderr).unwrap();
-    assert!(said.contains("none.jar"), "{said}");
+    let printed = String::from_utf8(bench.try_run(&none).1.stderr).unwrap();
+    assert!(printed.contains("none.jar"), "{printed}");
 }
 
 #[test]
@@ -93,9 +93,9 @@ fn what_cannot_be_shipped_is_refused_before_anything_runs() {
         ("-files", "a#../b", "use a plain file name"),
         ("-archives", "broken.zip", "broken.zip"),
     ] {
-        let said = bench.try_run(&[option, value, "-mapper", "cat", "-reducer", "NONE"]);
-        let stderr = String::from_utf8(said.1.stderr).unwrap();
-        assert!(!said.1.status.success() && stderr.contains(reason), "{value}: {stderr}");
-        assert!(!said.0.exists(), "{value}");
+        let printed = bench.try_run(&[option, value, "-mapper", "cat", "-reducer", "NONE"]);
+        let stderr = String::from_utf8(printed.1.stderr).unwrap();
+        assert!(!printed.1.status.success() && stderr.contains(reason), "{value}: {stderr}");
+        assert!(!printed.0.exists(), "{value}");
     }
 }

@@ -188,8 +188,8 @@ fn a_combiner_sees_sorted_pairs_and_its_own_pairs_are_sorted_again() {
     assert_eq!(ran.counter("Map-Reduce Framework", "Reduce input records"), Some(2));
     // A combiner that fails fails the job.
     let fails = bench.script("fails.sh", "cat >/dev/null; exit 5");
-    let said = bench.fail(&["-mapper", "cat", "-combiner", &fails, "-reducer", "cat"]);
-    assert!(said.contains("combiner") && said.contains("code 5"), "{said}");
+    let printed = bench.fail(&["-mapper", "cat", "-combiner", &fails, "-reducer", "cat"]);
+    assert!(printed.contains("combiner") && printed.contains("code 5"), "{printed}");
 }
 
 #[test]

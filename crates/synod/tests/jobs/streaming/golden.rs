@@ -41,7 +41,7 @@ pub struct Case<'g> {
 /// What a job gave here.
 pub struct Given {
     pub bench: Bench,
-    pub said: String,
+    pub printed: String,
     code: Option<i32>,
     /// Unpacked; a character is a byte.
     pub parts: BTreeMap<String, String>,
@@ -105,15 +105,15 @@ impl Case<'_> {
         let words = front.into_iter().chain(words.iter().map(String::as_str)).chain(more);
         let done = bench.command(&words.collect::<Vec<_>>()).output().unwrap();
         let code = done.status.code();
-        let said = String::from_utf8_lossy(&done.stderr).into_owned();
+        let printed = String::from_utf8_lossy(&done.stderr).into_owned();
         let output = bench.path("out");
         let parts = if code == Some(0) && output.exists() {
-            assert!(output.join("_SUCCESS").exists(), "{}: {said}", self.name);
+            assert!(output.join("_SUCCESS").exists(), "{}: {printed}", self.name);
             visible_parts(&output).into_iter().map(unpacked).collect()
         } else {
             BTreeMap::new()
         };
-        Given { bench, said, code, parts }
+        Given { bench, printed, code, parts }
     }
 
     /// What should be as Hadoop has it or as the case says, and is not.
@@ -123,7 +123,7 @@ impl Case<'_> {
         let ours = &self.asked["ours"];
         let code = ours.get("code").unwrap_or(&self.recorded["code"]);
         if given.code.map(i64::from) != code.as_i64() {
-            found.push(format!("ends with {:?}, not {code}: {}", given.code, given.said));
+            found.push(format!("ends with {:?}, not {code}: {}", given.code, given.printed));
         }
         if ours.is_object() {
             let as_hadoop = ours.get("parts").is_none_or(|parts| self.recorded["parts"] == *parts)
@@ -201,7 +201,7 @@ impl Case<'_> {
 
 impl Given {
     fn counter(&self, group: &str, name: &str) -> Option<i64> {
-        let counters = self.said.split("Counters: ").last()?.lines();
+        let counters = self.printed.split("Counters: ").last()?.lines();
         let mut counters =
             counters.skip_while(|line| line.trim_end() != format!("\t{group}")).skip(1);
         let name = format!("\t\t{name}=");

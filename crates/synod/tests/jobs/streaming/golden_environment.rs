@@ -24,7 +24,7 @@ const JAVA: &str = "the name of a Java class that does not run here";
 const CLIENT: &str = "what Hadoop's client notes for itself";
 
 /// Variables that nobody is told here.
-const NOT_TOLD: &[(&str, &str)] = &[
+const NOT_EXPORTED: &[(&str, &str)] = &[
     ("HADOOP_ROOT_LOGGER", "it silences the logger of a Hadoop that a program starts"),
     ("dfs_bytes_per_checksum", "of a file system that is not here"),
     ("hadoop_http_filter_initializers", "of a daemon that is not here"),
@@ -62,7 +62,7 @@ const SECURITY: &str = "of Hadoop's tokens and lists of users";
 const BOOKS: &str = "how Hadoop stores and limits what it knows of a job";
 
 /// Defaults about jobs that nobody is told here, by the beginning of their names.
-const NOT_TOLD_DEFAULTS: &[(&str, &str)] = &[
+const NOT_EXPORTED_DEFAULTS: &[(&str, &str)] = &[
     ("mapreduce_input_fileinputformat_list_status_num_threads", BOOKS),
     ("mapreduce_job_acl_", SECURITY),
     ("mapreduce_job_cache_limit_", BOOKS),
@@ -136,19 +136,19 @@ const OF_CLUSTERS: &[&str] = &[
 ];
 
 /// What a program prints of its environment, with the marks of the recordings.
-fn told(name: &str) -> BTreeMap<String, String> {
+fn exported(name: &str) -> BTreeMap<String, String> {
     let golden = Golden::read();
     let given = golden.case(name).run();
     let lines = given.parts["part-00000"].lines();
     let pairs = lines.filter_map(|line| line.strip_suffix('\t').unwrap_or(line).split_once('='));
-    let told: BTreeMap<_, _> =
+    let exported: BTreeMap<_, _> =
         pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let folder = given.bench.path("").display().to_string();
-    let job = told["mapreduce_job_id"].strip_prefix("job_").unwrap();
+    let job = exported["mapreduce_job_id"].strip_prefix("job_").unwrap();
     let marked = |value: &String| {
         value.replace(folder.trim_end_matches('/'), "{folder}").replace(job, "{job}")
     };
-    told.iter().map(|(name, value)| (name.clone(), marked(value))).collect()
+    exported.iter().map(|(name, value)| (name.clone(), marked(value))).collect()
 }
 
 fn is_listed(list: &[(&str, &str)], name: &str) -> bool {
@@ -159,22 +159,22 @@ fn is_listed(list: &[(&str, &str)], name: &str) -> bool {
 fn compare(kind: &str) {
     let golden = Golden::read();
     let name = format!("environment-of-a-{kind}");
-    let told = told(&name);
+    let exported = exported(&name);
     let mut found = Vec::new();
     for (variable, value) in golden.case(&name).recorded["environment"].as_object().unwrap() {
         let value = value.as_str().unwrap();
-        match told.get(variable) {
-            None if is_listed(NOT_TOLD, variable) => {}
+        match exported.get(variable) {
+            None if is_listed(NOT_EXPORTED, variable) => {}
             None => found.push(format!("{variable} is not told; Hadoop's is `{value}`")),
-            Some(_) if is_listed(NOT_TOLD, variable) => {
+            Some(_) if is_listed(NOT_EXPORTED, variable) => {
                 found.push(format!("{variable} is told, and listed as if it were not"));
             }
-            Some(told) if value == "{user}" => {
-                assert!(!told.is_empty(), "{variable}");
+            Some(exported) if value == "{user}" => {
+                assert!(!exported.is_empty(), "{variable}");
             }
-            Some(told) => {
-                if (told != value) != is_listed(OF_OTHER_VALUE, variable) {
-                    found.push(format!("{variable} is `{told}`; Hadoop's is `{value}`"));
+            Some(exported) => {
+                if (exported != value) != is_listed(OF_OTHER_VALUE, variable) {
+                    found.push(format!("{variable} is `{exported}`; Hadoop's is `{value}`"));
                 }
             }
         }
@@ -196,23 +196,23 @@ fn a_reduce_is_told_what_hadoop_tells_it_but_for_what_is_listed() {
 fn defaults_that_mean_something_here_are_told_as_hadoop_has_them() {
     let golden = Golden::read();
     let defaults = &golden.recorded()["defaults"];
-    let told = told("environment-of-a-map");
+    let exported = exported("environment-of-a-map");
     let mut found = Vec::new();
     for (variable, value) in defaults["of_jobs"].as_object().unwrap() {
-        let left_out = NOT_TOLD_DEFAULTS.iter().any(|(start, _)| variable.starts_with(start));
+        let left_out = NOT_EXPORTED_DEFAULTS.iter().any(|(start, _)| variable.starts_with(start));
         let other = is_listed(OF_OTHER_VALUE, variable);
-        let here = told.get(variable).map(|value| Value::from(value.as_str()));
+        let here = exported.get(variable).map(|value| Value::from(value.as_str()));
         if left_out != here.is_none() || (!left_out && (here.as_ref() == Some(value)) == other) {
             found.push(format!("{variable} is {here:?}; Hadoop's is {value}"));
         }
     }
-    for (start, _) in NOT_TOLD_DEFAULTS {
+    for (start, _) in NOT_EXPORTED_DEFAULTS {
         let mut names = defaults["of_jobs"].as_object().unwrap().keys();
         assert!(names.any(|name| name.starts_with(start)), "{start} stands for nothing");
     }
     for variable in defaults["of_clusters"].as_array().unwrap() {
         let variable = variable.as_str().unwrap();
-        if !told.contains_key(variable)
+        if !exported.contains_key(variable)
             && !OF_CLUSTERS.iter().any(|start| variable.starts_with(start))
         {
             found.push(format!("{variable} is a default of no known kind"));

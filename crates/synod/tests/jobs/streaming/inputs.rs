@@ -104,8 +104,11 @@ fn long_lines_and_long_keys_pass_and_longer_ones_are_refused_or_left_out() {
     let long = vec![b'z'; 17 << 20];
     let bench = Bench::with_input([&b"a\n"[..], &long, b"\nb\n"].concat());
     let memory = ["--memory-mib", "64"];
-    let said = bench.fail(&[MAPS, &memory].concat());
-    assert!(said.contains("/in") && said.contains("offset 2 exceeds the limit of"), "{said}");
+    let printed = bench.fail(&[MAPS, &memory].concat());
+    assert!(
+        printed.contains("/in") && printed.contains("offset 2 exceeds the limit of"),
+        "{printed}"
+    );
     let limit = properties(&["mapreduce.input.linerecordreader.line.maxlength=1000"]);
     let ran = bench.run(&[&limit[..], MAPS, &memory].concat());
     assert_eq!(ran.text(), "a\t\nb\t\n");
@@ -157,8 +160,8 @@ fn damaged_and_unknown_packed_files_are_named_and_an_empty_one_is_empty() {
     ] {
         let bench = Bench::new();
         bench.put(name, content);
-        let said = bench.fail(&[&["-input", name][..], CAT].concat());
-        assert!(said.contains(name) && said.contains(reason), "{said}");
+        let printed = bench.fail(&[&["-input", name][..], CAT].concat());
+        assert!(printed.contains(name) && printed.contains(reason), "{printed}");
     }
     let bench = Bench::new();
     for (name, content) in [("a.gz", gz(b"")), ("b.gz", Vec::new()), ("c.snappy", Vec::new())] {
@@ -180,8 +183,8 @@ fn folders_are_read_without_their_hidden_files_and_patterns_match() {
     bench.put("deep/_no/z", "z\n");
     bench.put("deep/sub/empty", "");
     let deep = [&["-input", "deep"][..], CAT].concat();
-    let said = bench.fail(&deep);
-    assert!(said.contains("deep/sub is a nested directory"), "{said}");
+    let printed = bench.fail(&deep);
+    assert!(printed.contains("deep/sub is a nested directory"), "{printed}");
     let recursive = properties(&["mapreduce.input.fileinputformat.input.dir.recursive=true"]);
     assert_eq!(bench.run(&[&recursive[..], &deep].concat()).text(), "x\t\ny\t\n");
     for (pattern, expected) in [
@@ -193,15 +196,15 @@ fn folders_are_read_without_their_hidden_files_and_patterns_match() {
         let words = [&["-input", pattern][..], CAT].concat();
         assert_eq!(bench.run(&words).text(), expected, "{pattern}");
     }
-    let said = bench.fail(&[&["-input", "in/nothing*"][..], CAT].concat());
-    assert!(said.contains("no file matches"), "{said}");
+    let printed = bench.fail(&[&["-input", "in/nothing*"][..], CAT].concat());
+    assert!(printed.contains("no file matches"), "{printed}");
     // A folder that holds itself by a link is refused: nobody guesses how often it was meant to be read.
     std::os::unix::fs::symlink(bench.path("deep"), bench.path("deep/sub/again")).unwrap();
-    let said = bench.fail(&[&recursive[..], &deep].concat());
-    assert!(said.contains("deep/sub/again is a symbolic link to a directory"), "{said}");
+    let printed = bench.fail(&[&recursive[..], &deep].concat());
+    assert!(printed.contains("deep/sub/again is a symbolic link to a directory"), "{printed}");
     // So is a link to itself, which leads nowhere.
     std::fs::remove_file(bench.path("deep/sub/again")).unwrap();
     std::os::unix::fs::symlink("again", bench.path("deep/sub/again")).unwrap();
-    let said = bench.fail(&[&recursive[..], &deep].concat());
-    assert!(said.contains("deep/sub/again"), "{said}");
+    let printed = bench.fail(&[&recursive[..], &deep].concat());
+    assert!(printed.contains("deep/sub/again"), "{printed}");
 }

@@ -5,7 +5,7 @@ use std::fs;
 use super::bench::{Bench, CAT, is_alive, properties};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 #[test]
 fn a_command_that_hangs_does_not_outlive_synod_even_if_that_is_killed() {
@@ -20,12 +20,12 @@ fn a_command_that_hangs_does_not_outlive_synod_even_if_that_is_killed() {
     let mut command = bench.command(&[&["streaming"], &words[..]].concat());
     let mut synod = Process::start("synod", &mut command, &bench.path(""));
     // What it says is passed on by who has started it and has set everything up for its end.
-    wait_for("the command", PATIENCE, || synod.stderr().contains("ready").then_some(()));
+    wait_for("the command", TIMEOUT, || synod.stderr().contains("ready").then_some(()));
     let leader = fs::read_to_string(bench.path("leader")).unwrap();
     let child = fs::read_to_string(bench.path("child")).unwrap();
     assert!(is_alive(&leader) && is_alive(&child) && synod.is_running());
     synod.kill();
-    wait_for("the command and its child to be gone", PATIENCE, || {
+    wait_for("the command and its child to be gone", TIMEOUT, || {
         (!is_alive(&leader) && !is_alive(&child)).then_some(())
     });
 }
@@ -39,23 +39,21 @@ fn a_job_in_the_background_of_a_cluster_goes_on_and_can_be_asked_for() {
         let words = bench.words(CAT, output);
         let own = ["--endpoints", &endpoints, "-background"];
         let done = bench.command(&[front, &own, &words].concat()).output().unwrap();
-        let said = String::from_utf8(done.stderr).unwrap();
-        assert!(done.status.success(), "{said}");
-        wait_for("the job", PATIENCE, || {
-            bench.path(output).join("_SUCCESS").exists().then_some(())
-        });
+        let printed = String::from_utf8(done.stderr).unwrap();
+        assert!(done.status.success(), "{printed}");
+        wait_for("the job", TIMEOUT, || bench.path(output).join("_SUCCESS").exists().then_some(()));
         let part = fs::read_to_string(bench.path(output).join("part-00000")).unwrap();
         assert_eq!(part, "a\t\nb\t\n");
-        (String::from_utf8(done.stdout).unwrap(), said)
+        (String::from_utf8(done.stdout).unwrap(), printed)
     };
-    let (told, said) = ran(&["streaming"], "here");
-    assert!(!said.contains("no effect"), "{said}");
-    let ask: Vec<&str> = told.trim().rsplit(": synod ").next().unwrap().split(' ').collect();
+    let (reported, printed) = ran(&["streaming"], "here");
+    assert!(!printed.contains("no effect"), "{printed}");
+    let ask: Vec<&str> = reported.trim().rsplit(": synod ").next().unwrap().split(' ').collect();
     let shown = bench.command(&[&ask[..], &["--endpoints", &endpoints]].concat());
     let shown = { shown }.output().unwrap();
-    assert!(String::from_utf8(shown.stdout).unwrap().contains("streamjob"), "{told}");
-    let (told, said) = ran(&["hadoop", "streaming"], "there");
-    assert!(told.is_empty() && said.contains("Job is running in background."), "{said}");
+    assert!(String::from_utf8(shown.stdout).unwrap().contains("streamjob"), "{reported}");
+    let (reported, printed) = ran(&["hadoop", "streaming"], "there");
+    assert!(reported.is_empty() && printed.contains("Job is running in background."), "{printed}");
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::bench::{Bench, is_alive, properties, wait_until_gone};
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 /// More than pipes and buffers hold, one split.
 fn much() -> (Bench, [&'static str; 2]) {
@@ -29,9 +29,9 @@ fn a_program_that_closes_its_stdout_and_goes_on_reading_has_given_what_it_printe
     // How it ends counts all the same.
     let fails = bench.script("fails.sh", "echo first; exec >&-; cat >/dev/null; exit 6");
     for (mapper, reducer) in [(&fails[..], "NONE"), ("cat", &fails)] {
-        let said =
+        let printed =
             bench.fail(&[&one_split[..], &["-mapper", mapper, "-reducer", reducer]].concat());
-        assert!(said.contains("code 6"), "{said}");
+        assert!(printed.contains("code 6"), "{printed}");
     }
 }
 
@@ -42,8 +42,8 @@ fn a_program_that_closes_its_stdin_has_not_read_it_whatever_it_prints() {
     let allowed = properties(&["synod.streaming.unread.input.is.failure=false"]);
     for (mapper, reducer) in [(&closes[..], "NONE"), ("cat", &closes)] {
         let words = [&one_split[..], &["-mapper", mapper, "-reducer", reducer]].concat();
-        let said = bench.fail(&words);
-        assert!(said.contains("before reading all its input"), "{said}");
+        let printed = bench.fail(&words);
+        assert!(printed.contains("before reading all its input"), "{printed}");
         assert_eq!(bench.run(&[&allowed[..], &words].concat()).text(), "one\t\ntwo\t\n");
     }
 }
@@ -114,17 +114,20 @@ fn who_holds_the_output_of_a_program_that_has_ended_is_named_at_the_timeout() {
         let leaves =
             bench.script("leaves.sh", &format!("cat; sleep 600 {held} & echo $! >'{pids}/one'"));
         for words in in_each_place(&leaves) {
-            let said = bench.fail(&[&settings[..], &words].concat());
+            let printed = bench.fail(&[&settings[..], &words].concat());
             let pid = bench.wait_for_pids(1);
             let named = format!("`sleep` (process {}) kept its output open", pid[0].trim());
-            assert!(said.contains(&named) && said.contains("for 0.3 s"), "{words:?}: {said}");
+            assert!(
+                printed.contains(&named) && printed.contains("for 0.3 s"),
+                "{words:?}: {printed}"
+            );
             wait_until_gone(&pid);
         }
     }
     // One that fails by itself is not waited for: nobody wants its output.
     let fails = bench.script("fails.sh", "sleep 600 & echo last words >&2; exit 3");
-    let said = bench.fail(&["-mapper", &fails, "-reducer", "NONE"]);
-    assert!(said.contains("code 3: last words"), "{said}");
+    let printed = bench.fail(&["-mapper", &fails, "-reducer", "NONE"]);
+    assert!(printed.contains("code 3: last words"), "{printed}");
 }
 
 #[test]
@@ -159,8 +162,8 @@ fn a_child_that_holds_the_input_of_a_program_that_has_ended_does_not_hide_how_it
         let body = format!("exec 3<&0; sleep 600 & echo last words >&2; exit {code}");
         let leaves = bench.script(&format!("leaves-{code}.sh"), &body);
         for words in in_each_place(&leaves) {
-            let said = bench.fail(&[&settings[..], &one_split, &words].concat());
-            assert!(said.contains(why), "{words:?}: {said}");
+            let printed = bench.fail(&[&settings[..], &one_split, &words].concat());
+            assert!(printed.contains(why), "{words:?}: {printed}");
         }
     }
 }
@@ -181,9 +184,9 @@ fn a_program_that_hangs_is_ended_after_the_tasks_timeout_wherever_it_hangs() {
             ("combiner", &["-mapper", "cat", "-combiner", &hangs, "-reducer", "cat"]),
             ("reducer", &["-mapper", "cat", "-reducer", &hangs]),
         ] {
-            let said = bench.fail(&[&settings[..], &one_split, words].concat());
-            let named = said.contains(&format!("{stage} `{hangs}`"));
-            assert!(named && said.contains("no progress for 0.3 s"), "{index}: {said}");
+            let printed = bench.fail(&[&settings[..], &one_split, words].concat());
+            let named = printed.contains(&format!("{stage} `{hangs}`"));
+            assert!(named && printed.contains("no progress for 0.3 s"), "{index}: {printed}");
             let pids = bench.wait_for_pids(2);
             wait_until_gone(&pids);
             fs::remove_dir_all(bench.path("pids")).unwrap();
@@ -218,7 +221,7 @@ fn a_mapper_that_prints_for_ever_and_never_reads_fills_no_memory_and_can_be_stop
         let words = [&one_split[..], &["-mapper", &prints, "-reducer", reducer], &memory].concat();
         let words = [&["streaming"], &bench.words(&words, "out")[..]].concat();
         let mut synod = Process::start("synod", &mut bench.command(&words), &bench.path(""));
-        wait_for("output beyond all memory", PATIENCE, || {
+        wait_for("output beyond all memory", TIMEOUT, || {
             assert!(synod.is_running(), "{}", synod.stderr());
             (bytes_below(&bench.path("out")) > MEMORY_MIB << 20).then_some(())
         });
@@ -257,6 +260,6 @@ fn a_program_that_reports_a_status_or_counts_is_making_progress() {
     assert_eq!(ran.counter("G", "turns"), Some(45));
     // One that says nothing in that time is not.
     bench.put("in/c", "c\n");
-    let said = bench.fail(&[&settings[..], &words].concat());
-    assert!(said.contains("m_000002") && said.contains("no progress for 2 s"), "{said}");
+    let printed = bench.fail(&[&settings[..], &words].concat());
+    assert!(printed.contains("m_000002") && printed.contains("no progress for 2 s"), "{printed}");
 }

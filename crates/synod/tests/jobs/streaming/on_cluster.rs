@@ -13,7 +13,7 @@ use synod::jobs::cluster::names::PREFIX;
 use synod::kv::{KeyRange, RangeRequest};
 use synod_testkit::cluster::Cluster;
 use synod_testkit::load::{remote, runtime};
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 /// Three nodes that run a task at a time each.
 struct Nodes {
@@ -35,12 +35,12 @@ impl Nodes {
         let go = bench.path("go");
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                wait_for("three workers", PATIENCE, || (self.workers() == 3).then_some(()));
+                wait_for("three workers", TIMEOUT, || (self.workers() == 3).then_some(()));
                 fs::write(&go, "").unwrap();
             });
             let result = job();
             // The next one waits anew.
-            wait_for("all to take part", PATIENCE, || go.exists().then_some(()));
+            wait_for("all to take part", TIMEOUT, || go.exists().then_some(()));
             fs::remove_file(&go).unwrap();
             result
         })
@@ -135,14 +135,14 @@ fn inputs_that_cannot_be_read_fail_on_a_cluster_with_the_error_that_they_fail_wi
         bench.put(name, content);
         let words = [&["-input", name, "--memory-mib", "64"][..], MAPS].concat();
         for words in [words.clone(), nodes.words(&words)] {
-            let said = bench.fail(&words);
-            assert!(said.contains(name) && said.contains(reason), "{words:?}: {said}");
+            let printed = bench.fail(&words);
+            assert!(printed.contains(name) && printed.contains(reason), "{words:?}: {printed}");
         }
     }
 }
 
 /// Appends who it is, and the folder of its node, to a file, and waits for another one: a minute at most.
-const SAYS_WHERE: &str =
+const PRINT_LOCATION: &str =
     "echo \"$mapreduce_task_attempt_id $mapreduce_job_local_dir\" >> FOLDER/seen
 n=0
 while [ ! -e FOLDER/go ] && [ $n -lt 3000 ]; do sleep 0.02; n=$((n+1)); done";
@@ -163,8 +163,8 @@ fn attempts(bench: &Bench) -> BTreeMap<String, String> {
 /// A script that says where it is and goes on like this.
 fn script(bench: &Bench, name: &str, text: &str) -> String {
     let folder = bench.path("");
-    let says = SAYS_WHERE.replace("FOLDER/", folder.to_str().unwrap());
-    bench.script(name, &format!("{says}\n{text}"))
+    let prelude = PRINT_LOCATION.replace("FOLDER/", folder.to_str().unwrap());
+    bench.script(name, &format!("{prelude}\n{text}"))
 }
 
 #[test]
@@ -189,25 +189,28 @@ fn bad_records_are_left_out_by_another_node_and_kept_as_they_are_here() {
     let kept = skipped(&there.output);
     assert_eq!((kept.len(), &kept), (1, &skipped(&here.output)));
     let limit = properties(&["synod.streaming.skip.limit=2"]);
-    let said = bench.fail(&nodes.words(&[&limit[..], &words].concat()));
-    assert!(said.contains("more than 2 bad records in one task"), "{said}");
+    let printed = bench.fail(&nodes.words(&[&limit[..], &words].concat()));
+    assert!(printed.contains("more than 2 bad records in one task"), "{printed}");
 }
 
 #[test]
 fn a_task_is_tried_on_a_cluster_as_often_as_the_job_says_and_its_program_is_told_so() {
     let nodes = Nodes::start();
     let asks = "echo $mapreduce_map_maxattempts $mapred_reduce_max_attempts; cat";
-    for (settings, told) in [
+    for (settings, reported) in [
         (&[][..], ["4", "4"]),
         (&["mapreduce.map.maxattempts=1"][..], ["1", "4"]),
         (&["mapreduce.map.maxattempts=6", "mapred.reduce.max.attempts=2"][..], ["6", "2"]),
     ] {
-        let most: usize = told[0].parse().unwrap();
+        let most: usize = reported[0].parse().unwrap();
         let settings = properties(settings);
         let bench = Bench::with_input("x\n");
         let asks = bench.script("asks.sh", asks);
         let words = [&settings[..], &["-mapper", &asks, "-reducer", "NONE"]].concat();
-        assert_eq!(bench.run(&nodes.words(&words)).text(), format!("{}\t\nx\t\n", told.join(" ")));
+        assert_eq!(
+            bench.run(&nodes.words(&words)).text(),
+            format!("{}\t\nx\t\n", reported.join(" "))
+        );
         // The last one is good, or none is.
         let last = format!("cat; case $mapred_task_id in *_{}) exit 0;; esac; exit 4", most - 1);
         for (text, is_good) in [(&last[..], true), ("exit 4", false)] {
@@ -218,8 +221,8 @@ fn a_task_is_tried_on_a_cluster_as_often_as_the_job_says_and_its_program_is_told
                 if is_good {
                     assert_eq!(bench.run(&words).text(), "x\t\n");
                 } else {
-                    let said = bench.fail(&words);
-                    assert!(said.contains("code 4"), "{said}");
+                    let printed = bench.fail(&words);
+                    assert!(printed.contains("code 4"), "{printed}");
                 }
             });
             let seen = attempts(&bench);
@@ -238,8 +241,9 @@ fn reduces_are_tried_as_often_as_is_said_of_them_whatever_is_said_of_maps() {
     for (last, is_good) in [(2, true), (3, false)] {
         let bench = Bench::with_input("x\n");
         let tries = bench.path("tries");
-        let says = format!("echo $mapred_task_id >> {}", tries.display());
-        let text = format!("{says}; cat; case $mapred_task_id in *_{last}) exit 0;; esac; exit 4");
+        let script = format!("echo $mapred_task_id >> {}", tries.display());
+        let text =
+            format!("{script}; cat; case $mapred_task_id in *_{last}) exit 0;; esac; exit 4");
         let fails = bench.script("fails.sh", &text);
         let words = [&settings[..], &["-mapper", "cat", "-reducer", &fails]].concat();
         for words in [words.clone(), nodes.words(&words)] {

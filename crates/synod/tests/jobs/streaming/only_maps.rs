@@ -31,8 +31,8 @@ fn chosen_map_tasks_run_one_after_the_other_and_the_reduces_get_what_they_give()
         let ran = bench.run(&words);
         assert_eq!(ran.text(), expected);
         assert_eq!(ran.counter("Map-Reduce Framework", "Map input records"), Some(3));
-        let told = fs::read_to_string(&place).unwrap();
-        assert_eq!(told, "begin 1 8\nend 1\nbegin 5 8\nend 5\nbegin 6 8\nend 6\n");
+        let reported = fs::read_to_string(&place).unwrap();
+        assert_eq!(reported, "begin 1 8\nend 1\nbegin 5 8\nend 5\nbegin 6 8\nend 6\n");
         fs::remove_file(&place).unwrap();
     }
 }
@@ -52,8 +52,8 @@ fn what_is_no_map_task_or_is_asked_of_a_cluster_is_refused() {
         ),
     ] {
         let (output, done) = bench.try_run(&[&splits[..], more, MAPS].concat());
-        let said = String::from_utf8(done.stderr).unwrap();
-        assert_eq!(done.status.code(), Some(2), "{more:?}: {said}");
-        assert!(said.contains(reason) && !output.exists(), "{more:?}: {said}");
+        let printed = String::from_utf8(done.stderr).unwrap();
+        assert_eq!(done.status.code(), Some(2), "{more:?}: {printed}");
+        assert!(printed.contains(reason) && !output.exists(), "{more:?}: {printed}");
     }
 }

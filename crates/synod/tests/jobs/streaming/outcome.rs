@@ -51,9 +51,9 @@ fn a_command_that_fails_fails_the_job_unless_any_code_is_fine() {
     let bench = Bench::with_input("x\n");
     let fails = bench.script("fails.sh", "cat; echo last words >&2; exit 3");
     for words in [["-mapper", &fails, "-reducer", "cat"], ["-mapper", "cat", "-reducer", &fails]] {
-        let said = bench.fail(&words);
-        assert!(said.contains("code 3: last words"), "{said}");
-        assert!(said.contains("attempt_"), "{said}");
+        let printed = bench.fail(&words);
+        assert!(printed.contains("code 3: last words"), "{printed}");
+        assert!(printed.contains("attempt_"), "{printed}");
         let fine = properties(&["stream.non.zero.exit.is.failure=false"]);
         assert_eq!(bench.run(&[&fine[..], &words].concat()).text(), "x\t\n");
     }
@@ -93,8 +93,8 @@ fn a_command_that_fails_is_tried_again_as_often_as_the_job_says() {
         for words in
             [["-mapper", script, "-reducer", "cat"], ["-mapper", "cat", "-reducer", script]]
         {
-            let said = bench.fail(&[settings, &words].concat());
-            assert!(said.contains("code 4"), "{said}");
+            let printed = bench.fail(&[settings, &words].concat());
+            assert!(printed.contains("code 4"), "{printed}");
         }
     }
 }
@@ -130,9 +130,9 @@ fn the_shim_ends_with_hadoops_codes() {
         {
             std::fs::remove_dir_all(bench.path("a")).ok();
             let output = bench.command(&[front, words].concat()).output().unwrap();
-            let said = String::from_utf8(output.stderr).unwrap();
-            assert_eq!(output.status.code(), Some(code), "{words:?}: {said}");
-            assert!(said.trim_end().ends_with(last), "{words:?}: {said}");
+            let printed = String::from_utf8(output.stderr).unwrap();
+            assert_eq!(output.status.code(), Some(code), "{words:?}: {printed}");
+            assert!(printed.trim_end().ends_with(last), "{words:?}: {printed}");
             assert!(output.stdout.is_empty());
         }
     }
@@ -147,8 +147,8 @@ fn what_a_launcher_reads_from_the_messages_is_in_them() {
     let bench = Bench::with_input("x\n");
     let words = ["hadoop", "jar", "hadoop-streaming.jar", "-input", "in", "-output", "o"];
     let output = bench.command(&[&words[..], CAT].concat()).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    let id = said.split("Running job: ").nth(1).unwrap().lines().next().unwrap();
+    let printed = String::from_utf8(output.stderr).unwrap();
+    let id = printed.split("Running job: ").nth(1).unwrap().lines().next().unwrap();
     for line in [
         format!("mapreduce.Job: Job {id} completed successfully"),
         "mapreduce.Job:  map 100% reduce 100%".to_owned(),
@@ -156,10 +156,10 @@ fn what_a_launcher_reads_from_the_messages_is_in_them() {
         "\n\t\tMap input records=1\n".to_owned(),
         "streaming.StreamJob: Output directory: o\n".to_owned(),
     ] {
-        assert!(said.contains(&line), "{line} is not in {said}");
+        assert!(printed.contains(&line), "{line} is not in {printed}");
     }
     // Each line but those of counters is one of a log with its time.
-    let lines = said.lines().filter(|line| !line.starts_with('\t'));
+    let lines = printed.lines().filter(|line| !line.starts_with('\t'));
     for line in lines {
         assert!(line.starts_with("20") && line.contains(" INFO "), "{line}");
     }
@@ -191,8 +191,8 @@ fn words_of_a_command_are_split_as_hadoop_does_and_no_shell_sees_them() {
     let mapper = "sh -c 'echo \"a b\" $0 $1; cat' c 'd e'";
     let ran = bench.run(&["-mapper", mapper, "-reducer", "NONE"]);
     assert_eq!(ran.text(), "a b c d e\t\nx\t\n");
-    let said = bench.fail(&["-mapper", "cat | no-such-thing", "-reducer", "NONE"]);
-    assert!(said.contains("cat"), "{said}");
+    let printed = bench.fail(&["-mapper", "cat | no-such-thing", "-reducer", "NONE"]);
+    assert!(printed.contains("cat"), "{printed}");
     let ran = bench.run(&["-mapper", "echo $HOME * ~ a\\b", "-reducer", "NONE"]);
     assert_eq!(ran.text(), "$HOME * ~ a\\b\t\n");
     assert_eq!(bench.run(MAPS).text(), "x\t\n");

@@ -24,8 +24,11 @@ fn a_gz_whose_sum_is_wrong_is_named_and_one_without_a_byte_is_warned_of() {
         let bench = Bench::new();
         bench.put(name, content);
         for words in [MAPS, CAT] {
-            let said = bench.fail(&[&["-input", name][..], words].concat());
-            assert!(said.contains(name) && said.contains("cannot be decompressed"), "{said}");
+            let printed = bench.fail(&[&["-input", name][..], words].concat());
+            assert!(
+                printed.contains(name) && printed.contains("cannot be decompressed"),
+                "{printed}"
+            );
         }
     }
     let bench = Bench::new();
@@ -55,11 +58,14 @@ fn what_unpacks_to_a_thousand_times_its_size_is_read_and_what_unpacks_to_absurdl
     let frame = zstd::encode_all(&vec![0; 64 << 20][..], 1).unwrap();
     bench.put("bomb.zst", frame.repeat(500));
     // They are one record, which is too long; who leaves such records out is stopped by the ratio.
-    let said = bench.fail(&[&["-input", "bomb.zst"][..], MAPS].concat());
-    assert!(said.contains("bomb.zst") && said.contains("exceeds the limit of"), "{said}");
+    let printed = bench.fail(&[&["-input", "bomb.zst"][..], MAPS].concat());
+    assert!(printed.contains("bomb.zst") && printed.contains("exceeds the limit of"), "{printed}");
     let limit = properties(&["mapreduce.input.linerecordreader.line.maxlength=1000"]);
-    let said = bench.fail(&[&limit[..], &["-input", "bomb.zst"], MAPS].concat());
-    assert!(said.contains("bomb.zst") && said.contains("times its compressed size"), "{said}");
+    let printed = bench.fail(&[&limit[..], &["-input", "bomb.zst"], MAPS].concat());
+    assert!(
+        printed.contains("bomb.zst") && printed.contains("times its compressed size"),
+        "{printed}"
+    );
 }
 
 #[test]
@@ -74,8 +80,8 @@ fn names_with_newlines_are_names_and_no_name_leads_out_of_the_place_of_hdfs() {
     let tells = bench.script("tells.sh", "cat >/dev/null; echo \"$mapreduce_map_input_file\"");
     let maps = ["-mapper", &tells, "-reducer", "NONE"];
     let ran = bench.run(&[&["-input", "in/two\nlines"][..], &maps].concat());
-    let told = format!("file:{}/two\t\nlines\t\n", bench.path("in").display());
-    assert_eq!(ran.text(), told);
+    let reported = format!("file:{}/two\t\nlines\t\n", bench.path("in").display());
+    assert_eq!(ran.text(), reported);
     // A path of this machine is what the user says it is.
     let up = ["-input", "in/../in/a b"];
     assert_eq!(bench.run(&[&up[..], CAT].concat()).text(), "a b\t\n");
@@ -89,8 +95,8 @@ fn names_with_newlines_are_names_and_no_name_leads_out_of_the_place_of_hdfs() {
     for name in ["hdfs:///../secret", "hdfs:///user/../../secret", "hdfs://node/user/../../secret"]
     {
         let (output, done) = bench.try_run(&read(name));
-        let said = String::from_utf8(done.stderr).unwrap();
-        assert!(!done.status.success() && !output.exists(), "{name}: {said}");
-        assert!(said.contains("is not a path under the root directory"), "{name}: {said}");
+        let printed = String::from_utf8(done.stderr).unwrap();
+        assert!(!done.status.success() && !output.exists(), "{name}: {printed}");
+        assert!(printed.contains("is not a path under the root directory"), "{name}: {printed}");
     }
 }

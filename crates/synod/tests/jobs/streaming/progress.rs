@@ -3,7 +3,7 @@
 use super::bench::{Bench, MAPS};
 use synod_testkit::process::Process;
 use synod_testkit::pty::{OnTerminal, frames};
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 /// Says something, and goes on when it may.
 const WAITS: &str = "cat
@@ -48,8 +48,8 @@ fn elsewhere_it_says_hadoops_percentages_line_by_line_and_hadoop_does_so_everywh
     assert!(!ran.stderr.contains('\u{1b}') && !ran.stderr.contains('['), "{}", ran.stderr);
     let lines: Vec<&str> = ran.stderr.lines().filter(|line| line.contains("% reduce ")).collect();
     for line in &lines {
-        let (id, said) = line.split_once(": map ").unwrap();
-        let digits = said.replace("% reduce ", "").replace('%', "");
+        let (id, printed) = line.split_once(": map ").unwrap();
+        let digits = printed.replace("% reduce ", "").replace('%', "");
         assert!(id.starts_with("job_") && digits.parse::<u32>().is_ok(), "{line}");
     }
     assert!(lines.last().unwrap().ends_with(": map 100% reduce 100%"), "{lines:?}");
@@ -63,11 +63,11 @@ fn elsewhere_it_says_hadoops_percentages_line_by_line_and_hadoop_does_so_everywh
 fn what_a_task_says_of_itself_is_seen_on_a_terminal_and_with_verbose() {
     let bench = Bench::with_input("x\ny\n");
     let go = bench.path("go");
-    let says = format!(
+    let script = format!(
         "cat; echo 'reporter:status:half way' >&2; until [ -e '{}' ]; do sleep 0.02; done",
         go.display()
     );
-    let mapper = bench.script("says.sh", &says);
+    let mapper = bench.script("says.sh", &script);
     let words = |output: &str| {
         let words =
             ["streaming", "-mapper", &mapper, "-reducer", "NONE", "-verbose", "-input", "in"];
@@ -90,8 +90,8 @@ fn what_a_task_says_of_itself_is_seen_on_a_terminal_and_with_verbose() {
 
     std::fs::remove_file(&go).unwrap();
     let mut job = Process::start("the job", &mut command("said"), &bench.path(""));
-    wait_for("the status", PATIENCE, || job.stderr().contains(": half way\n").then_some(()));
+    wait_for("the status", TIMEOUT, || job.stderr().contains(": half way\n").then_some(()));
     std::fs::write(&go, "").unwrap();
-    assert!(job.wait(PATIENCE).success());
+    assert!(job.wait(TIMEOUT).success());
     assert_eq!(job.stderr().matches("half way").count(), 1, "{}", job.stderr());
 }

@@ -57,11 +57,14 @@ fn longer_records_are_left_out_cut_or_refused_as_the_job_says_wherever_splits_en
         run(&["synod.streaming.long.records=skip"], left_out);
         run(&["synod.streaming.long.records=truncate"], cut);
         let fail = properties(&[&size, limit, "synod.streaming.long.records=fail"]);
-        let said = bench.fail(&[&fail[..], MAPS].concat());
-        assert!(said.contains("/in") && said.contains("exceeds the limit of"), "{said}");
+        let printed = bench.fail(&[&fail[..], MAPS].concat());
+        assert!(printed.contains("/in") && printed.contains("exceeds the limit of"), "{printed}");
     }
     let wrong = properties(&["synod.streaming.long.records=cut"]);
     let (_, done) = bench.try_run(&[&wrong[..], MAPS].concat());
-    let said = String::from_utf8(done.stderr).unwrap();
-    assert!(done.status.code() == Some(2) && said.contains("fail, skip or truncate"), "{said}");
+    let printed = String::from_utf8(done.stderr).unwrap();
+    assert!(
+        done.status.code() == Some(2) && printed.contains("fail, skip or truncate"),
+        "{printed}"
+    );
 }

@@ -153,8 +153,8 @@ fn options_of_file_commands_are_done_or_refused_by_name() {
     assert!(shim.bench.path("hdfs/many/7").exists());
     for words in [["fs", "-get", "-crc", "hdfs:///a", "x"], ["fs", "-ls", "-e", "hdfs:///a", "x"]] {
         let refused = shim.output("hadoop", &words);
-        let said = String::from_utf8(refused.stderr).unwrap();
-        assert!(said.contains(&format!("unsupported option {}:", words[2])), "{said}");
+        let printed = String::from_utf8(refused.stderr).unwrap();
+        assert!(printed.contains(&format!("unsupported option {}:", words[2])), "{printed}");
         assert!(!refused.status.success() && refused.stdout.is_empty());
     }
 }

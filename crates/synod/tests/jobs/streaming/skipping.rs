@@ -73,8 +73,8 @@ fn a_mapper_that_dies_of_a_record_goes_on_without_it_if_that_is_asked_for() {
         assert_eq!(ran.counter("Synod", "bad_records_skipped"), Some(3));
     }
     // Without being asked it fails, and says where it was.
-    let said = bench.fail(&["-mapper", &dies, "-reducer", "NONE"]);
-    assert!(said.contains("code 9") && said.contains("/in"), "{said}");
+    let printed = bench.fail(&["-mapper", &dies, "-reducer", "NONE"]);
+    assert!(printed.contains("code 9") && printed.contains("/in"), "{printed}");
 }
 
 #[test]
@@ -84,8 +84,8 @@ fn too_many_bad_records_fail_the_job() {
     let dies = bench.script("dies.sh", DIES);
     let limit = properties(&["synod.streaming.skip.limit=2"]);
     let words = [&properties(SKIP)[..], &limit, &["-mapper", &dies, "-reducer", "NONE"]].concat();
-    let said = bench.fail(&words);
-    assert!(said.contains("more than 2 bad records in one task"), "{said}");
+    let printed = bench.fail(&words);
+    assert!(printed.contains("more than 2 bad records in one task"), "{printed}");
 }
 
 #[test]
@@ -116,10 +116,10 @@ fn as_many_tasks_may_fail_as_the_properties_say_and_the_log_and_the_counters_tel
     let ran = bench.run(&[&some[..], &job].concat());
     assert_eq!(ran.text(), "1\t\n2\t\n4\t\n");
     let warning = "synod: the job continued without 1 map task: ";
-    let said: Vec<&str> = ran.stderr.lines().filter(|line| line.starts_with(warning)).collect();
+    let printed: Vec<&str> = ran.stderr.lines().filter(|line| line.starts_with(warning)).collect();
     assert!(
-        said.len() == 1 && said[0].contains("m000001") && said[0].contains("code 9"),
-        "{said:?}"
+        printed.len() == 1 && printed[0].contains("m000001") && printed[0].contains("code 9"),
+        "{printed:?}"
     );
     assert!(!ran.stderr.contains("no effect here"), "{}", ran.stderr);
     for (name, number) in [
@@ -130,10 +130,10 @@ fn as_many_tasks_may_fail_as_the_properties_say_and_the_log_and_the_counters_tel
         assert_eq!(ran.counter("Job Counters", name), number, "{name}: {}", ran.stderr);
     }
     let fewer = properties(&["mapreduce.map.failures.maxpercent=33"]);
-    let said = bench.fail(&[&fewer[..], &job].concat());
+    let printed = bench.fail(&[&fewer[..], &job].concat());
     assert!(
-        said.contains("1 of 3 map tasks have failed, which exceeds the limit of 33 percent"),
-        "{said}"
+        printed.contains("1 of 3 map tasks have failed, which exceeds the limit of 33 percent"),
+        "{printed}"
     );
 
     let job = ["-input", "in", "-mapper", "cat", "-reducer", &dies, "-numReduceTasks", "8"];

@@ -3,14 +3,14 @@
 use serde_json::json;
 use synod::tables::{ASK_PATH, Tables};
 
-use super::patient::{call, done, fill, start};
-use synod_testkit::visitor::Visitor;
+use super::retrying::{call, done, fill, start};
+use synod_testkit::web_client::WebClient;
 
 #[tokio::test]
 async fn a_table_is_made_written_split_scanned_and_removed() {
     let (cluster, tables) = start(1);
-    let visitor = Visitor::at(&cluster.endpoints());
-    let done = |request: &str| done(&visitor, request);
+    let web_client = WebClient::at(&cluster.endpoints());
+    let done = |request: &str| done(&web_client, request);
     assert_eq!(done("GET"), json!({ "tables": [] }));
     assert_eq!(done(r#"PUT /t {"scheme":"range","split_rate":9000}"#)["settled"], true);
     assert_eq!(done("GET")["tables"][0]["split_rate"], 9000);
@@ -38,7 +38,7 @@ async fn a_table_is_made_written_split_scanned_and_removed() {
         let answer = done(&format!("POST /t/txn {txn}"));
         assert_eq!(answer, json!({ "succeeded": !exists, "values": ["3", null] }));
         assert_eq!(done("GET /t/rows/1"), json!({ "key": "1", "value": value }));
-        assert_eq!(call(&visitor, "GET /t/rows/20").0, status);
+        assert_eq!(call(&web_client, "GET /t/rows/20").0, status);
     }
     assert_eq!(done(r#"POST /t/merge {"at":"10"}"#)["partitions"], 1);
     done("DELETE /t/rows/1");
@@ -47,14 +47,14 @@ async fn a_table_is_made_written_split_scanned_and_removed() {
     assert_eq!(done("PUT /t")["scheme"], "hash");
     assert_eq!(done("GET /t/rows"), json!({ "rows": [], "next": null }));
     let scans = "synod_table_request_seconds_count{kind=\"scan\"} ";
-    visitor.get("/metrics").says(scans).lacks(&format!("{scans}0"));
+    web_client.get("/metrics").assert_contains(scans).assert_lacks(&format!("{scans}0"));
 }
 
 #[tokio::test]
 async fn refusals_have_names_and_change_nothing() {
     let (cluster, _) = start(1);
-    let visitor = Visitor::at(&cluster.endpoints());
-    done(&visitor, r#"PUT /t {"scheme":"modulo","partitions":2,"cross_partition":false}"#);
+    let web_client = WebClient::at(&cluster.endpoints());
+    done(&web_client, r#"PUT /t {"scheme":"modulo","partitions":2,"cross_partition":false}"#);
     let large = format!("POST /t/txn {}", " ".repeat(5 * 1024 * 1024 + 1));
     let named = [
         (r#"POST /t/txn {"get":[1],"write":[{"put":2,"value":""}]}"#, 409, "cross_partition"),
@@ -80,12 +80,12 @@ async fn refusals_have_names_and_change_nothing() {
         "GET /t/rows?form=1",
     ];
     for (request, status, code) in named.into_iter().chain(invalid.map(|r| (r, 400, "invalid"))) {
-        let (found, answer) = call(&visitor, request);
+        let (found, answer) = call(&web_client, request);
         assert_eq!((found, &answer["code"]), (status, &json!(code)), "{request:.80}: {answer}");
     }
-    let foreign = visitor.with("Origin", "http://other.test");
+    let foreign = web_client.with("Origin", "http://other.test");
     assert_eq!(call(&foreign, r#"POST /t/txn {"write":[{"put":2,"value":""}]}"#).0, 403);
     foreign.with("Content-Type", "application/grpc").send("POST", ASK_PATH, "").is(404);
-    visitor.send("POST", ASK_PATH, "").is(404);
-    assert_eq!(done(&visitor, "GET /t/rows")["rows"], json!([]));
+    web_client.send("POST", ASK_PATH, "").is(404);
+    assert_eq!(done(&web_client, "GET /t/rows")["rows"], json!([]));
 }

@@ -3,7 +3,7 @@
 mod console;
 mod failover;
 mod http;
-mod patient;
 mod restarts;
+mod retrying;
 mod rights;
 mod sdk;

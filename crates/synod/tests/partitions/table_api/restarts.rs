@@ -4,7 +4,7 @@ use std::path::Path;
 
 use synod::tables::{Scheme, Span, Tables};
 
-use super::patient::{Patient, by_range, fill, ids, start};
+use super::retrying::{Retrying, by_range, fill, ids, start};
 use synod_testkit::cluster::Node;
 use synod_testkit::load::remote;
 use synod_testkit::succeed;
@@ -45,7 +45,7 @@ async fn a_released_folder_takes_a_table_and_keeps_its_keys() {
         let keys = || succeed(&["get", "--prefix", "key/", "--json", "--endpoints", &address]);
         node.start();
         node.wait_ready();
-        let (before, tables) = (keys(), Patient(remote(&[node.client()])));
+        let (before, tables) = (keys(), Retrying(remote(&[node.client()])));
         assert!(before.contains("key/007"), "{before}");
         tables.create_table("t", Scheme::Hash(3)).await.unwrap();
         for (rows, is_orderly) in [(20, false), (40, true)] {

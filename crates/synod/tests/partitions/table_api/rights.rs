@@ -6,32 +6,32 @@ use serde_json::{Value, json};
 use synod::client::{Access, Credentials, Remote, RemoteOptions};
 use synod::tables::{Ask, Expect, SiteChange, Span, TableError, Tables, Txn};
 
-use super::patient::{Patient, by_range, call, fill, start};
+use super::retrying::{Retrying, by_range, call, fill, start};
 use synod_testkit::cluster::Cluster;
-use synod_testkit::visitor::Visitor;
+use synod_testkit::web_client::WebClient;
 
 /// Root comes last: what it may do was left undone by the others.
 const USERS: [&str; 6] = ["reader", "writer", "both", "lister", "other", "root"];
 
-fn auth(visitor: &Visitor, path: &str, body: &Value) -> Value {
-    let page = visitor.send("POST", &format!("/v3/auth/{path}"), &body.to_string());
+fn auth(web_client: &WebClient, path: &str, body: &Value) -> Value {
+    let page = web_client.send("POST", &format!("/v3/auth/{path}"), &body.to_string());
     serde_json::from_str(&page.is(200).html).unwrap()
 }
 
-fn with_token(nobody: &Visitor, name: &str) -> Visitor {
+fn with_token(nobody: &WebClient, name: &str) -> WebClient {
     let answer = auth(nobody, "authenticate", &json!({ "name": name, "password": "pw" }));
     nobody.with("Authorization", answer["token"].as_str().unwrap())
 }
 
-async fn guarded() -> (Cluster, Visitor) {
+async fn guarded() -> (Cluster, WebClient) {
     let (cluster, tables) = start(1);
     tables.create_table("t", by_range()).await.unwrap();
     fill(&tables, "t", 0..2).await;
-    let visitor = Visitor::at(&cluster.endpoints());
+    let web_client = WebClient::at(&cluster.endpoints());
     for name in USERS {
-        auth(&visitor, "user/add", &json!({ "name": name, "password": "pw" }));
-        auth(&visitor, "role/add", &json!({ "name": name }));
-        auth(&visitor, "user/grant", &json!({ "user": name, "role": name }));
+        auth(&web_client, "user/add", &json!({ "name": name, "password": "pw" }));
+        auth(&web_client, "role/add", &json!({ "name": name }));
+        auth(&web_client, "user/grant", &json!({ "user": name, "role": name }));
     }
     for (name, access, key, end) in [
         ("reader", "READ", "synod/rows/t", ""),
@@ -42,10 +42,10 @@ async fn guarded() -> (Cluster, Visitor) {
     ] {
         let [key, end] = [key, end].map(|key| STANDARD.encode(key));
         let permission = json!({ "permType": access, "key": key, "range_end": end });
-        auth(&visitor, "role/grant", &json!({ "name": name, "perm": permission }));
+        auth(&web_client, "role/grant", &json!({ "name": name, "perm": permission }));
     }
-    auth(&visitor, "enable", &json!({}));
-    (cluster, visitor)
+    auth(&web_client, "enable", &json!({}));
+    (cluster, web_client)
 }
 
 #[tokio::test]
@@ -86,11 +86,13 @@ async fn every_route_obeys_roles() {
 
 #[tokio::test]
 async fn every_request_of_the_sdk_obeys_roles_as_they_change() {
-    let (cluster, visitor) = guarded().await;
+    let (cluster, web_client) = guarded().await;
     let client = |name: Option<&str>| {
         let credentials = name.map(|name| Credentials { user: name.into(), password: "pw".into() });
         let access = Access { tls: None, credentials };
-        Patient(Remote::with_access(&cluster.clients(), RemoteOptions::default(), &access).unwrap())
+        Retrying(
+            Remote::with_access(&cluster.clients(), RemoteOptions::default(), &access).unwrap(),
+        )
     };
     let (nobody, users) = (client(None), USERS.map(|name| client(Some(name))));
     assert!(matches!(client(Some("unknown")).overview().await, Err(TableError::Forbidden(_))));
@@ -118,7 +120,7 @@ async fn every_request_of_the_sdk_obeys_roles_as_they_change() {
         }
     }
     let revoked = json!({ "name": "reader", "role": "reader" });
-    auth(&with_token(&visitor, "root"), "user/revoke", &revoked);
+    auth(&with_token(&web_client, "root"), "user/revoke", &revoked);
     assert!(matches!(users[0].get_row("t", 1).await, Err(TableError::Forbidden(_))));
     assert_eq!(users[1].put_row("t", 1, "").await, Ok(()));
 }

@@ -9,8 +9,8 @@ use synod::tables::{
 };
 use synod_base::Wire;
 
-use super::patient::{Patient, by_range, fill, ids, start};
-use synod_testkit::PATIENCE;
+use super::retrying::{Retrying, by_range, fill, ids, start};
+use synod_testkit::TIMEOUT;
 use synod_testkit::certificates::own_authority;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::etcd::Etcd;
@@ -57,8 +57,8 @@ async fn a_cluster_scans_in_order_and_does_all_of_a_transaction_or_nothing() {
 fn a_node_within_the_program_does_the_same() {
     let folder = tempfile::tempdir().unwrap();
     let server = Server::start(ServerOptions::new(folder.path(), "n1")).unwrap();
-    assert!(server.wait_ready(PATIENCE));
-    runtime().block_on(keeps_its_promises(&Patient(Router::new(server.node().clone()))));
+    assert!(server.wait_ready(TIMEOUT));
+    runtime().block_on(keeps_its_promises(&Retrying(Router::new(server.node().clone()))));
     server.stop().unwrap();
 }
 
@@ -98,7 +98,7 @@ async fn rows_travel_within_tls() {
     let cluster = Cluster::start_with(1, &["--cert", &own.certificate, "--key", &own.key]);
     let access = Access { tls: Tls::new(&Trust::Anybody, None).ok(), credentials: None };
     let client = Remote::with_access(&cluster.clients(), RemoteOptions::default(), &access);
-    let tables = Patient(client.unwrap());
+    let tables = Retrying(client.unwrap());
     tables.create_table("t", Settings::default()).await.unwrap();
     tables.put_row("t", "a", "b").await.unwrap();
     assert_eq!(tables.get_row("t", "a").await, Ok(Some("b".into())));
@@ -109,7 +109,7 @@ async fn an_etcd_is_said_to_have_no_tables() {
     let folder = tempfile::tempdir().unwrap();
     let Some(etcd) = Etcd::start(folder.path()) else { return };
     is_invalid(
-        Patient(remote(&[etcd.endpoint()])).put_row("t", 1, "").await,
+        Retrying(remote(&[etcd.endpoint()])).put_row("t", 1, "").await,
         "does not support tables",
     );
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::operator::{Operator, has};
 use super::writers::Writers;
-use synod_testkit::{PATIENCE, say_loudly, wait_for};
+use synod_testkit::{TIMEOUT, print_uncaptured, wait_for};
 
 const REBALANCE: &str = "rebalance --patience 60s";
 
@@ -43,7 +43,9 @@ fn three_nodes_grow_to_five_and_shrink_to_three_under_load_and_lose_nothing() {
     op.run(REBALANCE);
     assert_eq!(["n1", "n4", "n5"].map(|name| op.held("t", name)), [64; 3]);
     let (written, longest) = writers.check(&op);
-    say_loudly(&format!("3, 5, 3 nodes: {report}{written} writes, longest wait {longest:.2?}"));
+    print_uncaptured(&format!(
+        "3, 5, 3 nodes: {report}{written} writes, longest wait {longest:.2?}"
+    ));
 }
 
 #[test]
@@ -52,8 +54,8 @@ fn replicas_are_spread_over_zones_and_leave_a_drained_node() {
     op.create("t --by modulo --partitions 8 --replicas 2");
     op.run("table put t 1 kept");
     for (name, zone) in [("n1", "east"), ("n2", "east"), ("n3", "west")] {
-        let said = op.run(&format!("member place {name} --zone {zone}"));
-        assert_eq!(said, format!("{name}: zone {zone}, weight 1\n"));
+        let printed = op.run(&format!("member place {name} --zone {zone}"));
+        assert_eq!(printed, format!("{name}: zone {zone}, weight 1\n"));
     }
     op.run(REBALANCE);
     assert_eq!(op.held("t", "n3"), 8);
@@ -78,7 +80,7 @@ fn a_dead_member_with_the_only_copy_of_rows_is_removed_only_by_force() {
     assert!(op.held("frail", "n3") > 0);
     op.cluster.nodes[2].kill();
     op.endpoints = op.cluster.clients()[..2].join(",");
-    wait_for("the doctor's findings", PATIENCE, || {
+    wait_for("the doctor's findings", TIMEOUT, || {
         let out = op.feed("doctor --timeout 10s", "").out;
         let words = ["no leader for 1 partition (frail/", "n3 is down and hosts replicas of 3"];
         words.iter().all(|words| out.contains(words)).then_some(())

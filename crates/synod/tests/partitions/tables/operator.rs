@@ -5,7 +5,7 @@ use std::io::{Seek, Write};
 use serde_json::Value;
 
 use synod_testkit::cluster::{Cluster, Node};
-use synod_testkit::{PATIENCE, synod, wait_for};
+use synod_testkit::{TIMEOUT, synod, wait_for};
 
 pub struct Operator {
     pub cluster: Cluster,
@@ -40,7 +40,7 @@ impl Operator {
 
     /// Runs it until it ends with something else than the advice to try again.
     pub fn insist(&self, line: &str) -> End {
-        wait_for(line, PATIENCE, || {
+        wait_for(line, TIMEOUT, || {
             let end = self.feed(line, "");
             eprint!("{}", end.err);
             let passes = [
@@ -79,7 +79,7 @@ impl Operator {
     /// The id of a member, once every node that is asked knows its name.
     pub fn id_of(&self, name: &str) -> String {
         let known = self.endpoints.split(',').map(|endpoint| {
-            wait_for("a member's name", PATIENCE, || {
+            wait_for("a member's name", TIMEOUT, || {
                 let list = self.run(&format!("member list --endpoints {endpoint}"));
                 let line = list.lines().find(|line| line.contains(&format!(" {name} ")))?;
                 line.split(' ').next().map(str::to_owned)
@@ -110,7 +110,7 @@ impl Operator {
 
     /// The nodes of each partition, once all have a leader.
     pub fn replicas(&self, table: &str) -> Vec<Vec<String>> {
-        wait_for("leaders", PATIENCE, || {
+        wait_for("leaders", TIMEOUT, || {
             let nodes = |partition: &Value| {
                 partition["leader"].as_str()?;
                 serde_json::from_value(partition["nodes"].clone()).ok()

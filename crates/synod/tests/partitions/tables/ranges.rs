@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::operator::Operator;
 use super::writers::Writers;
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 fn wait_for_ranges(op: &Operator, enough: impl Fn(usize) -> bool) {
     let ranges = || op.json("table show t").len();
-    wait_for("another number of ranges", PATIENCE, || enough(ranges()).then_some(()));
+    wait_for("another number of ranges", TIMEOUT, || enough(ranges()).then_some(()));
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn a_leader_that_is_killed_repeats_no_alert_and_loses_no_resolved() {
     let (at, receiver) = watched(&cluster.nodes, &["instance critical", "member down"]);
     for service in ["stays", "ends"] {
         at[0].instance(service, Status::Critical);
-        receiver.hears(&[service], &["firing"]);
+        receiver.wait_for_notifications(&[service], &["firing"]);
     }
     at.iter().for_each(|one| one.knows_sent("instance-critical"));
     // It dies with a `resolved` that it could not get rid of.
@@ -45,22 +45,22 @@ fn a_leader_that_is_killed_repeats_no_alert_and_loses_no_resolved() {
     cluster.nodes[leader].kill();
     other.board("another sender", |board| board.sender.as_ref().is_some_and(|now| *now != name));
     receiver.record().refuses = false;
-    receiver.hears(&["ends"], BOTH);
-    receiver.hears(&["member-down", &name], &["firing"]);
+    receiver.wait_for_notifications(&["ends"], BOTH);
+    receiver.wait_for_notifications(&["member-down", &name], &["firing"]);
     other.until("doctor", 1, &[&format!("{name} is unreachable at"), "synod member remove"]);
-    receiver.hears(&["stays"], &["firing"]);
+    receiver.wait_for_notifications(&["stays"], &["firing"]);
     other.instance("stays", Status::Passing);
-    receiver.hears(&["stays"], BOTH);
+    receiver.wait_for_notifications(&["stays"], BOTH);
 
     // What it remembers is out of date.
     cluster.nodes[leader].start();
-    receiver.hears(&["member-down", &name], BOTH);
+    receiver.wait_for_notifications(&["member-down", &name], BOTH);
     at[leader].board("all to be told", |board| board.alerts.is_empty() && board.unsent == 0);
     for service in ["stays", "ends"] {
-        let heard = receiver.hears(&[service], BOTH);
-        assert_ne!(heard[0]["externalURL"], heard[1]["externalURL"]);
+        let received = receiver.wait_for_notifications(&[service], BOTH);
+        assert_ne!(received[0]["externalURL"], received[1]["externalURL"]);
         for same in ["startsAt", "fingerprint"] {
-            assert_eq!(heard[0]["alerts"][0][same], heard[1]["alerts"][0][same]);
+            assert_eq!(received[0]["alerts"][0][same], received[1]["alerts"][0][same]);
         }
     }
 }
@@ -85,9 +85,9 @@ fn a_lost_majority_is_told_once_also_by_a_node_that_starts_without_it() {
         1,
         &["The cluster has no leader", "Alert no-leader is firing"],
     );
-    receiver.hears(&[], &["firing"]);
+    receiver.wait_for_notifications(&[], &["firing"]);
     cluster.nodes[others[0]].start();
-    receiver.hears(&[], BOTH);
+    receiver.wait_for_notifications(&[], BOTH);
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn two_that_are_left_of_four_tell_it_once_between_them() {
     let words = ["needs 3 of its 4 voters but has 2 running", "n4 is unreachable", "an odd number"];
     assert!(!at[0].until("doctor", 1, &words).contains("Could not check"));
     cluster.nodes[2].start();
-    receiver.hears(&[], BOTH);
+    receiver.wait_for_notifications(&[], BOTH);
 }
 
 #[test]
@@ -108,12 +108,12 @@ fn a_store_over_its_quota_is_told_for_each_node() {
     let (at, receiver) = watched(&cluster.nodes, &["disk full"]);
     at[0].run(&format!("put large {}", "x".repeat(30_000)));
     assert!(at[0].refused("put a b", 1).contains("space exceeded"));
-    receiver.hears(&[], &["firing"; 3]);
+    receiver.wait_for_notifications(&[], &["firing"; 3]);
     at[0].run("del large");
     at[0].run("del synod/alerts/rules/disk-full");
     at[1].until("doctor", 1, &["n3 is over its quota", "`synod compact "]);
     for node in &cluster.nodes {
-        receiver.hears(&[&node.name], BOTH);
+        receiver.wait_for_notifications(&[&node.name], BOTH);
     }
 }
 
@@ -127,15 +127,15 @@ fn a_disk_without_a_free_byte_is_told_and_that_is_remembered() {
     let script = format!("mount -t tmpfs -o size=96m none '{data}' && echo mounted && exec cat");
     let mut mount = Command::new("unshare");
     mount.args(unshare).args(["sh", "-c", &script]);
-    let mut keeper = Process::start("keeper", &mut mount, folder.path());
-    keeper.wait_for_output(|output| output == "mounted\n");
-    let keeper_id = keeper.id().to_string();
-    node.wrapper = ["nsenter", "-t", &keeper_id].iter().chain(enter).map(|&s| s.into()).collect();
+    let mut holder = Process::start("keeper", &mut mount, folder.path());
+    holder.wait_for_output(|output| output == "mounted\n");
+    let holder_id = holder.id().to_string();
+    node.wrapper = ["nsenter", "-t", &holder_id].iter().chain(enter).map(|&s| s.into()).collect();
     node.arguments = vec!["--disk-reserve-bytes=4000000".into()];
     node.start();
     node.wait_ready();
     let (at, receiver) = watched(std::slice::from_ref(&node), &["disk full", "disk under 1%"]);
-    let ballast = format!("/proc/{keeper_id}/root{data}/ballast");
+    let ballast = format!("/proc/{holder_id}/root{data}/ballast");
     fs::write(&ballast, vec![0; 96 << 20]).unwrap_err();
     let names = ["disk-full", "disk-under-1-percent"];
     names.iter().for_each(|name| at[0].knows_sent(name));
@@ -144,7 +144,7 @@ fn a_disk_without_a_free_byte_is_told_and_that_is_remembered() {
     fs::remove_file(ballast).unwrap();
     node.start();
     for name in names {
-        receiver.hears(&[name], BOTH);
+        receiver.wait_for_notifications(&[name], BOTH);
     }
 }
 
@@ -167,5 +167,5 @@ fn a_sender_whose_disk_hangs_silences_nobody() {
     let id = status[0]["Status"]["header"]["member_id"].as_u64().unwrap();
     etcdctl.run(&["move-leader", &format!("{id:x}")]);
     other.instance("web", Status::Critical);
-    receiver.hears(&["web"], &["firing"]);
+    receiver.wait_for_notifications(&["web"], &["firing"]);
 }

@@ -5,7 +5,7 @@ use synod::client::Remote;
 use synod::registry::{Check, Instance, Probe, Registry, Status, Verdict};
 
 use synod_testkit::load::{remote, runtime};
-use synod_testkit::{PATIENCE, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 pub struct Operator(pub String);
 
@@ -25,18 +25,18 @@ impl Operator {
 
     /// Runs it until it ends with this code and says all that.
     pub fn until(&self, line: &str, code: i32, parts: &[&str]) -> String {
-        wait_for(&format!("`{line}` to say {parts:?}"), PATIENCE, || {
+        wait_for(&format!("`{line}` to say {parts:?}"), TIMEOUT, || {
             let output = synod(&self.words(line)).output().unwrap();
-            let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-            println!("$ {line}\n{said}");
-            let fits = parts.iter().all(|part| said.contains(part));
-            (fits && output.status.code() == Some(code)).then_some(said)
+            let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+            println!("$ {line}\n{printed}");
+            let fits = parts.iter().all(|part| printed.contains(part));
+            (fits && output.status.code() == Some(code)).then_some(printed)
         })
     }
 
     /// `/alerts` of the one endpoint, once it is like that.
     pub fn board(&self, what: &str, fits: impl Fn(&Board) -> bool) -> Board {
-        wait_for(what, PATIENCE, || {
+        wait_for(what, TIMEOUT, || {
             let (_, body) = synod_testkit::http::get(&self.0, "/alerts")?;
             Some(serde_json::from_str(&body).unwrap()).filter(&fits)
         })
@@ -53,7 +53,7 @@ impl Operator {
     pub fn instance(&self, service: &str, status: Status) {
         let (id, checks) = ("one".into(), vec![Check::new("up", Probe::Told)]);
         let instance = Instance { id, checks, ..Instance::new(service, "127.0.0.1:0").unwrap() };
-        wait_for("a registration", PATIENCE, || {
+        wait_for("a registration", TIMEOUT, || {
             runtime().block_on(async {
                 let registry = self.registry();
                 registry.register(&instance).await.ok()?;

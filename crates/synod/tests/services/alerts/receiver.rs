@@ -10,7 +10,7 @@ use serde_json::Value;
 use synod::client::tls::{certified_key, provider};
 
 use synod_testkit::certificates::Certificate;
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 pub struct Receiver {
     pub url: String,
@@ -55,18 +55,18 @@ impl Receiver {
 
     /// Waits for so many messages with all these values among their labels; they must be just these.
     #[track_caller]
-    pub fn hears(&self, labels: &[&str], statuses: &[&str]) -> Vec<Value> {
+    pub fn wait_for_notifications(&self, labels: &[&str], statuses: &[&str]) -> Vec<Value> {
         let is_meant = |message: &&Value| {
             let has = message["commonLabels"].as_object().unwrap();
             labels.iter().all(|label| has.values().any(|value| value == label))
         };
-        let heard: Vec<Value> = wait_for(&format!("{labels:?} {statuses:?}"), PATIENCE, || {
-            let heard: Vec<_> = self.record().taken.iter().filter(is_meant).cloned().collect();
-            (heard.len() >= statuses.len()).then_some(heard)
+        let received: Vec<Value> = wait_for(&format!("{labels:?} {statuses:?}"), TIMEOUT, || {
+            let received: Vec<_> = self.record().taken.iter().filter(is_meant).cloned().collect();
+            (received.len() >= statuses.len()).then_some(received)
         });
-        let found: Vec<_> = heard.iter().map(|one| one["status"].as_str().unwrap()).collect();
-        assert_eq!(found, statuses, "{heard:#?}");
-        heard
+        let found: Vec<_> = received.iter().map(|one| one["status"].as_str().unwrap()).collect();
+        assert_eq!(found, statuses, "{received:#?}");
+        received
     }
 }
 

@@ -11,7 +11,7 @@ use super::receiver::Receiver;
 use synod_testkit::certificates::Authority;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::etcdctl::Etcdctl;
-use synod_testkit::{PATIENCE, http, wait_for};
+use synod_testkit::{TIMEOUT, http, wait_for};
 
 #[test]
 fn rules_read_the_real_metrics_and_can_be_silenced() {
@@ -29,18 +29,18 @@ fn rules_read_the_real_metrics_and_can_be_silenced() {
     at.run(&format!("alerts webhook set {}", receiver.url));
     at.board("a round", |board| board.without_metric == ["typo"]);
     at.run("put synod/alerts/rules/odd nonsense");
-    receiver.hears(&["slow", "n1"], &["firing"]);
-    receiver.hears(&["busy", "n1"], &["firing"]);
-    receiver.hears(&[], &["firing"; 2]);
+    receiver.wait_for_notifications(&["slow", "n1"], &["firing"]);
+    receiver.wait_for_notifications(&["busy", "n1"], &["firing"]);
+    receiver.wait_for_notifications(&[], &["firing"; 2]);
     at.until(
         "alerts",
         0,
         &["pending", "silenced", "metric used by rule typo", "rules/odd is ignored"],
     );
     at.run("alerts silence keys --end");
-    receiver.hears(&["keys"], &["firing"]);
+    receiver.wait_for_notifications(&["keys"], &["firing"]);
     at.run("alerts rules remove keys");
-    receiver.hears(&["keys"], &["firing", "resolved"]);
+    receiver.wait_for_notifications(&["keys"], &["firing", "resolved"]);
     let rules = at.run("alerts rules list");
     assert!(rules.contains("p99 over 1us") && !rules.contains("synod_keys"), "{rules}");
     at.run("alerts webhook remove");
@@ -68,13 +68,16 @@ fn a_webhook_that_fails_gets_all_in_order_once_it_is_trusted_and_well() {
     at.instance("web", Status::Critical);
     at.run(&set);
     at.run("alerts rules add instance of web critical --name web");
-    let said = at.until("doctor", 1, &["Delivery to the webhook at https://127.0.0.1:", "boom"]);
-    assert!(!said.contains('\u{1b}') && !(said + &at.run("alerts list --json")).contains("secret"));
-    receiver.hears(&[], &[]);
+    let printed = at.until("doctor", 1, &["Delivery to the webhook at https://127.0.0.1:", "boom"]);
+    assert!(
+        !printed.contains('\u{1b}')
+            && !(printed + &at.run("alerts list --json")).contains("secret")
+    );
+    receiver.wait_for_notifications(&[], &[]);
     receiver.record().refuses = true;
     at.run(&format!("{set} --webhook-ca {}", authority.file));
     at.instance("web", Status::Passing);
-    wait_for("a second try", PATIENCE, || (receiver.record().refused >= 2).then_some(()));
+    wait_for("a second try", TIMEOUT, || (receiver.record().refused >= 2).then_some(()));
     at.until(
         "alerts",
         0,
@@ -82,16 +85,16 @@ fn a_webhook_that_fails_gets_all_in_order_once_it_is_trusted_and_well() {
     );
     receiver.record().refuses = false;
 
-    let heard = receiver.hears(&[], &["firing", "resolved"]);
+    let received = receiver.wait_for_notifications(&[], &["firing", "resolved"]);
     let head = receiver.record().head.clone();
     assert!(head.starts_with("POST /hook?key=secret ") && head.contains("authorization: secret"));
-    let (fired, resolved) = (&heard[0]["alerts"][0], &heard[1]["alerts"][0]);
+    let (fired, resolved) = (&received[0]["alerts"][0], &received[1]["alerts"][0]);
     let id = &fired["labels"]["cluster"];
     let labels = json!({ "alertname": "web", "cluster": id, "service": "web", "instance": "one" });
-    assert_eq!((&heard[0]["version"], &fired["labels"]), (&json!("4"), &labels));
+    assert_eq!((&received[0]["version"], &fired["labels"]), (&json!("4"), &labels));
     assert_eq!(fired["endsAt"], "0001-01-01T00:00:00Z");
     assert!(resolved["endsAt"].as_str() > fired["startsAt"].as_str());
-    assert_eq!(heard[0]["groupKey"], heard[1]["groupKey"]);
+    assert_eq!(received[0]["groupKey"], received[1]["groupKey"]);
     at.until("doctor", 0, &["No problems found"]);
 }
 
@@ -121,7 +124,7 @@ fn users_see_and_change_what_their_roles_allow() {
         );
         at.insist(&format!("alerts --user root:r {change}"));
     }
-    receiver.hears(&[], &["firing"; 2]);
+    receiver.wait_for_notifications(&[], &["firing"; 2]);
     assert_eq!(http::get(&at.0, "/alerts").unwrap().0, 401);
     assert!(at.refused("alerts --user bob:b", 1).contains("permission denied"));
     assert!(!at.until("alerts --user ann:a", 0, &["one of shop"]).contains("payroll"));

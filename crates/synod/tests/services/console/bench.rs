@@ -15,14 +15,14 @@ use tokio::runtime::Runtime;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::http;
 use synod_testkit::load::{remote, runtime};
-use synod_testkit::visitor::Visitor;
+use synod_testkit::web_client::WebClient;
 
 /// Wants to leave an attribute, a text area and a title, to be a script, and to add to a query.
 pub const EVIL: &str = "'\"></textarea></title><script>alert(1)</script><img src=x>&amp;id=%41+#";
 
 pub struct Bench {
     pub kv: Remote,
-    pub visitor: Visitor,
+    pub web_client: WebClient,
     pub cluster: Cluster,
     runtime: Runtime,
 }
@@ -36,7 +36,7 @@ impl Bench {
     pub fn on(cluster: Cluster) -> Bench {
         let runtime = runtime();
         let kv = runtime.block_on(async { remote(&cluster.clients()) });
-        Bench { kv, visitor: Visitor::at(&cluster.nodes[0].client()), cluster, runtime }
+        Bench { kv, web_client: WebClient::at(&cluster.nodes[0].client()), cluster, runtime }
     }
 
     pub fn run<T, E: std::fmt::Debug>(&self, work: impl Future<Output = Result<T, E>>) -> T {
@@ -73,7 +73,7 @@ impl Bench {
 
     pub fn json(&self, method: &str, path: &str, body: &Value) -> Value {
         let (status, answer) =
-            http::send(&self.visitor.address, method, path, &body.to_string()).unwrap();
+            http::send(&self.web_client.address, method, path, &body.to_string()).unwrap();
         assert_eq!(status, 200, "{path}: {answer}");
         serde_json::from_str(&answer).unwrap()
     }
@@ -86,7 +86,7 @@ impl Bench {
             tags: vec![words.into()],
             metadata: [(words.into(), words.into())].into(),
             checks: vec![Check::new(words, Probe::Told)],
-            ..Instance::new(service, &self.visitor.address).unwrap()
+            ..Instance::new(service, &self.web_client.address).unwrap()
         };
         let registry = Registry::new(&self.kv);
         self.run(registry.register(&instance));
@@ -116,7 +116,7 @@ impl Bench {
         self.line_up(words, words);
         self.put("synod/alerts/rules/sick", format!("instance of {words} critical"));
         self.put(format!("synod/alerts/rules/{words}"), words.to_owned());
-        self.visitor.wait_for("/console/alerts", ">firing<");
+        self.web_client.wait_for("/console/alerts", ">firing<");
         self.json("PUT", "/synod/v1/tables/users", &json!({ "scheme": "range" }));
         self.json("POST", "/synod/v1/tables/users/split", &json!({ "at": words }));
         self.dead_letter("mails", "welcome", words);

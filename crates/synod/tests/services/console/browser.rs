@@ -27,18 +27,18 @@ fn by_keyboard_alone_a_key_is_made_and_deleted_at_a_name_within_tls() {
     // The second time it is what the page has put into its form.
     for _ in 0..2 {
         browser.choose("Save");
-        browser.says("Value saved.");
+        browser.assert_contains("Value saved.");
         assert_eq!(browser.value("document.querySelector('textarea').value"), value);
     }
     browser.choose("Delete");
     browser.choose("Delete key");
-    browser.says("No keys found.");
+    browser.assert_contains("No keys found.");
     assert!(browser.complaints.is_empty(), "{:?}", browser.complaints);
     let action = format!("{url}/console/keys/put?key=a&value=b&revision=0");
     let style = "style='outline:solid'";
     browser.open(&format!("data:text/html,<form method=post action='{action}'><button {style}>Go"));
     browser.choose("Go");
-    browser.says("Cross-site requests are not allowed.");
+    browser.assert_contains("Cross-site requests are not allowed.");
 }
 
 #[test]
@@ -47,12 +47,12 @@ fn no_page_is_wider_than_a_phone_or_takes_text_for_markup() {
     let bench = Bench::new();
     bench.fill(&format!("{EVIL}{}", "W".repeat(120)));
     // Of each kind of page the fullest.
-    let mut pages = Vec::from_iter(bench.visitor.walk());
+    let mut pages = Vec::from_iter(bench.web_client.walk());
     pages.sort_by_key(|(_, page)| page.bytes.len());
     let kinds: BTreeMap<_, _> =
         pages.iter().map(|(path, _)| (path.split('?').next().unwrap(), path)).collect();
     for (kind, path) in kinds {
-        browser.open(&format!("http://{}{path}", bench.visitor.address));
+        browser.open(&format!("http://{}{path}", bench.web_client.address));
         assert_eq!(browser.value("document.querySelectorAll('script, img').length"), 0, "{path}");
         for width in [375, 1_100] {
             let screen =
@@ -71,6 +71,7 @@ fn no_page_is_wider_than_a_phone_or_takes_text_for_markup() {
     }
     assert!(browser.complaints.is_empty(), "{:?}", browser.complaints);
     // Without TLS the browser gets nothing by a name that the node does not know.
-    browser.open(&format!("http://{}", bench.visitor.address.replace("127.0.0.1", "synod.test")));
-    browser.says("rejects this host name");
+    browser
+        .open(&format!("http://{}", bench.web_client.address.replace("127.0.0.1", "synod.test")));
+    browser.assert_contains("rejects this host name");
 }

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use synod_testkit::{PATIENCE, leave_out};
+use synod_testkit::{TIMEOUT, leave_out};
 
 pub struct Chromium {
     child: Child,
@@ -68,7 +68,7 @@ impl Chromium {
     }
 
     fn receive(&mut self) -> Value {
-        let message = self.messages.recv_timeout(PATIENCE).expect("the browser answers");
+        let message = self.messages.recv_timeout(TIMEOUT).expect("the browser answers");
         self.has_loaded |= message["method"] == "Page.loadEventFired";
         if message["method"] == "Log.entryAdded" {
             self.complaints.push(message["params"].clone());
@@ -94,7 +94,7 @@ impl Chromium {
     }
 
     #[track_caller]
-    pub fn says(&mut self, words: &str) {
+    pub fn assert_contains(&mut self, words: &str) {
         let text = self.value("document.body.innerText");
         assert!(text.as_str().unwrap().contains(words), "no {words} in {text}");
     }
@@ -137,7 +137,7 @@ impl Drop for Chromium {
     fn drop(&mut self) {
         // It ends with its pipe, and so do its own processes.
         drop(self.child.stdin.take());
-        while self.messages.recv_timeout(PATIENCE).is_ok() {}
+        while self.messages.recv_timeout(TIMEOUT).is_ok() {}
         drop(self.child.kill());
         drop(self.child.wait());
     }

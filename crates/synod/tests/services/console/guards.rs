@@ -12,25 +12,25 @@ use synod::registry::Status;
 use super::bench::{Bench, EVIL};
 use synod_testkit::cluster::Node;
 use synod_testkit::port::Ports;
-use synod_testkit::visitor::Visitor;
+use synod_testkit::web_client::WebClient;
 
 #[test]
 fn what_is_not_meant_for_the_console_is_answered_as_before_and_looking_writes_nothing() {
     let bench = Bench::new();
-    let visitor = &bench.visitor;
+    let web_client = &bench.web_client;
     for (method, path) in [("POST", "/"), ("PUT", "/"), ("GET", "/x"), ("GET", "/console/x")] {
-        let page = visitor.send(method, path, "").is(404);
+        let page = web_client.send(method, path, "").is(404);
         assert_eq!(page.html, "404 page not found\n");
         assert!(!page.head.contains("content-security-policy"), "{}", page.head);
     }
     for path in ["/", "/console/keys", "/console/style.css", "/no.Such/Call"] {
-        let page = visitor.with("Content-Type", "application/grpc").post(path, &[]);
+        let page = web_client.with("Content-Type", "application/grpc").post(path, &[]);
         assert!(page.head.contains("grpc-status: 12"), "{}", page.head);
     }
-    visitor.post("/console/keys", &[]).is(405);
-    visitor.send("HEAD", "/", "").is(200);
-    visitor.get("/console/").says("<h1>No problems found</h1>");
-    assert!(visitor.walk().values().all(|page| page.status == 200));
+    web_client.post("/console/keys", &[]).is(405);
+    web_client.send("HEAD", "/", "").is(200);
+    web_client.get("/console/").assert_contains("<h1>No problems found</h1>");
+    assert!(web_client.walk().values().all(|page| page.status == 200));
     assert_eq!(bench.run(bench.kv.get("a")).0.revision.0, 1);
     assert_eq!(bench.run(bench.kv.lease_list()).1, []);
 }
@@ -40,8 +40,8 @@ fn hostile_text_stays_text_on_every_page() {
     let bench = Bench::new();
     bench.fill(EVIL);
     let mut showing = BTreeSet::new();
-    for (path, page) in bench.visitor.walk() {
-        let page = page.is(200).lacks("<script").lacks("<img").lacks("'\">");
+    for (path, page) in bench.web_client.walk() {
+        let page = page.is(200).assert_lacks("<script").assert_lacks("<img").assert_lacks("'\">");
         assert!(page.head.contains("default-src 'none'") && !page.head.contains("script-src"));
         if page.html.contains("&#39;&quot;&gt;&lt;") {
             showing.insert(path.split('?').next().unwrap().to_owned());
@@ -51,8 +51,8 @@ fn hostile_text_stays_text_on_every_page() {
             if !path.contains("synod/") && (path.contains(field) || !path.contains('?')) {
                 let joint = if path.contains('?') { '&' } else { '?' };
                 let path =
-                    format!("{path}{joint}{field}={}", synod_testkit::visitor::encoded(EVIL));
-                let page = bench.visitor.get(&path).lacks("<script").lacks("'\">");
+                    format!("{path}{joint}{field}={}", synod_testkit::web_client::encoded(EVIL));
+                let page = bench.web_client.get(&path).assert_lacks("<script").assert_lacks("'\">");
                 assert!(page.status < 500, "{path}");
             }
         }
@@ -68,25 +68,28 @@ fn other_sites_can_neither_act_nor_read_by_a_name_of_theirs() {
     node.arguments = vec!["--advertise-client".into(), format!("http://{name}")];
     node.start();
     node.wait_ready();
-    let visitor = Visitor::at(&node.client());
-    let put = |visitor: Visitor, key| {
-        visitor.post("/console/keys/put", &[("key", key), ("value", ""), ("revision", "0")])
+    let web_client = WebClient::at(&node.client());
+    let put = |web_client: WebClient, key| {
+        web_client.post("/console/keys/put", &[("key", key), ("value", ""), ("revision", "0")])
     };
     for origin in
         ["http://other.test", "null", "http://127.0.0.1", &format!("https://{}", node.client())]
     {
-        put(visitor.with("Origin", origin), "a").is(403);
+        put(web_client.with("Origin", origin), "a").is(403);
     }
     for site in ["cross-site", "same-site"] {
-        put(visitor.with("Sec-Fetch-Site", site), "a").is(403);
+        put(web_client.with("Sec-Fetch-Site", site), "a").is(403);
     }
-    let posing = visitor.with("Host", "other.test");
-    posing.get("/console/keys").is(403).says("--advertise-client");
+    let posing = web_client.with("Host", "other.test");
+    posing.get("/console/keys").is(403).assert_contains("--advertise-client");
     put(posing.with("Origin", "http://other.test"), "a").is(403);
-    visitor.get("/console/keys/put?key=a&value=b&revision=0").follow("Keys").says("No keys found");
-    put(visitor.with("Origin", &format!("http://{}", node.client())), "a").is(200);
-    put(visitor.with("Host", &name).with("Origin", &format!("http://{name}")), "b").is(200);
-    let by_proxy = visitor.with("Origin", "https://proxy.test");
+    web_client
+        .get("/console/keys/put?key=a&value=b&revision=0")
+        .follow("Keys")
+        .assert_contains("No keys found");
+    put(web_client.with("Origin", &format!("http://{}", node.client())), "a").is(200);
+    put(web_client.with("Host", &name).with("Origin", &format!("http://{name}")), "b").is(200);
+    let by_proxy = web_client.with("Origin", "https://proxy.test");
     put(by_proxy.with("Sec-Fetch-Site", "same-origin"), "c").is(200);
 }
 
@@ -113,7 +116,7 @@ fn nobody_sees_nothing_and_a_user_only_what_the_roles_allow() {
     bench.fill("secret");
     let unused = Ports::claim(1);
     bench.run(bench.kv.member_add(vec![unused.address(0)], true));
-    let others = bench.visitor.walk();
+    let others = bench.web_client.walk();
     bench.put("team/ann/colour", "red");
     bench.put("team/secret", "secret");
     bench.put("docs/readme", "hello");
@@ -124,14 +127,21 @@ fn nobody_sees_nothing_and_a_user_only_what_the_roles_allow() {
         ["team/ann/", "synod/services/web/", "synod/tasks/own/"].map(|own| ("READWRITE", own));
     let more = [("READ", "docs/"), ("READ", "team/ann/l"), ("WRITE", "team/s")];
     ask_for_users(&bench, &[own, more].concat());
-    let (nobody, ann) = (&bench.visitor, bench.visitor.logged_in("ann:pw"));
+    let (nobody, ann) = (&bench.web_client, bench.web_client.logged_in("ann:pw"));
     nobody.logged_in("ann:wrong").get("/").is(401);
     for (path, page) in &others {
-        assert!(nobody.get(path).is(401).lacks("secret").head.contains("www-authenticate: Basic"));
+        assert!(
+            nobody
+                .get(path)
+                .is(401)
+                .assert_lacks("secret")
+                .head
+                .contains("www-authenticate: Basic")
+        );
         let seen = ann.get(path);
         // The form for a new key only repeats its address.
         if !path.starts_with("/console/keys/put") {
-            drop(if path.contains("secret") { seen.is(403) } else { seen.lacks("secret") });
+            drop(if path.contains("secret") { seen.is(403) } else { seen.assert_lacks("secret") });
         }
         let is_posted = |to: &String| {
             page.html.contains(&format!("'post' action='{}'", to.replace('&', "&amp;")))
@@ -145,14 +155,23 @@ fn nobody_sees_nothing_and_a_user_only_what_the_roles_allow() {
     }
     ann.get("/console/keys/download?key=team/secret").is(403);
     for page in ann.walk().into_values() {
-        page.lacks("secret").lacks("mails").lacks(">Remove<");
+        page.assert_lacks("secret").assert_lacks("mails").assert_lacks(">Remove<");
     }
-    let keys = ann.get("/").says("permission denied").follow("Keys");
-    keys.follow("docs/").follow("readme").says("hello").lacks("Save").lacks("Delete");
+    let keys = ann.get("/").assert_contains("permission denied").follow("Keys");
+    keys.follow("docs/")
+        .follow("readme")
+        .assert_contains("hello")
+        .assert_lacks("Save")
+        .assert_lacks("Delete");
     keys.follow("team/").follow("ann/").follow("colour").press("Save", &[("value", "b")]).is(200);
     let asked = keys.follow("Services").follow("web").follow("Drain");
-    asked.press("Drain instance", &[]).is(200).says("Unknown. ").lacks("secret");
+    asked.press("Drain instance", &[]).is(200).assert_contains("Unknown. ").assert_lacks("secret");
     keys.follow("Locks").follow("Break").press("Break lock", &[]).is(200);
     keys.follow("Tasks").follow("own").press("Retry", &[]).is(200);
-    nobody.logged_in("root:pw").get("/").says("secret").follow("Nodes").says(">Remove<");
+    nobody
+        .logged_in("root:pw")
+        .get("/")
+        .assert_contains("secret")
+        .follow("Nodes")
+        .assert_contains(">Remove<");
 }

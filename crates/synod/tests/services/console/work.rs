@@ -7,7 +7,7 @@ use synod::tasks::{NewTask, Queue};
 use super::bench::Bench;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, synod};
+use synod_testkit::{TIMEOUT, synod};
 
 #[test]
 fn a_broken_lock_goes_to_the_next_and_an_old_page_breaks_no_later_holder() {
@@ -16,11 +16,15 @@ fn a_broken_lock_goes_to_the_next_and_an_old_page_breaks_no_later_holder() {
     let held = bench.run(lock::lock(&bench.kv, b"deploy", first));
     let second = bench.line_up("deploy", "");
     bench.line_up("synod/routers/web", "");
-    let list = bench.visitor.get("/console/locks").lacks("routers").says(&first.to_string());
-    let list = list.says(&format!("'Token'><div>{}<", held.revision));
-    list.follow("deploy").row(&second.to_string()).says("waiting").lacks("Break");
+    let list = bench
+        .web_client
+        .get("/console/locks")
+        .assert_lacks("routers")
+        .assert_contains(&first.to_string());
+    let list = list.assert_contains(&format!("'Token'><div>{}<", held.revision));
+    list.follow("deploy").row(&second.to_string()).assert_contains("waiting").assert_lacks("Break");
     let asked = list.follow("Break");
-    asked.press("Break lock", &[]).row(&second.to_string()).says(">held<");
+    asked.press("Break lock", &[]).row(&second.to_string()).assert_contains(">held<");
     let next = bench.run(lock::try_lock(&bench.kv, b"deploy", second)).unwrap();
     bench.run(lock::release(&bench.kv, &next));
     bench.run(lock::lock(&bench.kv, b"deploy", first));
@@ -33,7 +37,11 @@ fn readers_hold_together_until_a_writer_stands_between() {
     let bench = Bench::new();
     let leases = ["read", "read", "", "read"].map(|value| bench.line_up("table", value));
     for (lease, state) in leases.iter().zip(["shared", "shared", "waiting", "waiting"]) {
-        bench.visitor.get("/console/locks/view?name=table").row(&lease.to_string()).says(state);
+        bench
+            .web_client
+            .get("/console/locks/view?name=table")
+            .row(&lease.to_string())
+            .assert_contains(state);
     }
 }
 
@@ -44,13 +52,14 @@ fn dead_letters_are_retried_and_tasks_are_cancelled() {
     bench.dead_letter("mails", "two", "spam");
     let queue = Queue::new(&bench.kv, "mails").unwrap();
     bench.run(queue.submit_all((0..70).map(|number| NewTask::new(format!("mail {number}")))));
-    bench.visitor.get("/console/tasks").row(">mails<").says("'Ready'><div>70<");
-    let dead = bench.visitor.get("/").follow("Queue mails has 2 dead tasks").row("no such mailbox");
-    let page = dead.press("Retry", &[]).says("Task requeued");
+    bench.web_client.get("/console/tasks").row(">mails<").assert_contains("'Ready'><div>70<");
+    let dead =
+        bench.web_client.get("/").follow("Queue mails has 2 dead tasks").row("no such mailbox");
+    let page = dead.press("Retry", &[]).assert_contains("Task requeued");
     dead.press("Retry", &[]).is(409);
     let page = page.row("spam").follow("Cancel").press("Cancel task", &[]);
     let asked = page.follow("71 ready").follow("Next page").row("mail 60").follow("Cancel");
-    asked.press("Cancel task", &[]).says("Task canceled");
+    asked.press("Cancel task", &[]).assert_contains("Task canceled");
     asked.press("Cancel task", &[]).is(409);
     let counts = bench.run(queue.counts());
     assert_eq!((counts.ready, counts.dead), (70, 0));
@@ -62,16 +71,16 @@ fn a_running_job_is_cancelled_and_its_page_leads_back() {
     let folder = bench.cluster.folder();
     std::fs::write(folder.join("in"), "a\n").unwrap();
     let mut job =
-        synod(&["streaming", "--endpoints", &bench.visitor.address, "-mapper", "sleep 120"]);
+        synod(&["streaming", "--endpoints", &bench.web_client.address, "-mapper", "sleep 120"]);
     job.arg("-input").arg(folder.join("in")).arg("-output").arg(folder.join("out"));
     let mut job = Process::start("the job", &mut job, folder);
-    let list = bench.visitor.wait_for("/console/jobs", ">running<");
+    let list = bench.web_client.wait_for("/console/jobs", ">running<");
     let own = list.all("href").find(|to| to.starts_with("/jobs/")).unwrap();
-    bench.visitor.get(&own).is(200).follow("Overview").says("1 active");
+    bench.web_client.get(&own).is(200).follow("Overview").assert_contains("1 active");
     let asked = list.follow("Cancel");
-    asked.press("Cancel job", &[]).says("Job cancellation requested");
-    assert!(!job.wait(PATIENCE).success());
-    bench.visitor.wait_for("/console/jobs", ">cancelled<").lacks(">Cancel<");
+    asked.press("Cancel job", &[]).assert_contains("Job cancellation requested");
+    assert!(!job.wait(TIMEOUT).success());
+    bench.web_client.wait_for("/console/jobs", ">cancelled<").assert_lacks(">Cancel<");
     asked.press("Cancel job", &[]).is(409);
 }
 
@@ -81,10 +90,10 @@ fn queues_that_the_overview_has_not_read_are_not_called_well() {
     for number in 0..200 {
         bench.json("POST", &format!("/synod/v1/tasks/q{number}"), &json!({ "payload": "p" }));
     }
-    bench.visitor.wait_for("/", "<h1>No problems found</h1>");
+    bench.web_client.wait_for("/", "<h1>No problems found</h1>");
     bench.dead_letter("unseen", "one", "spam");
     bench
-        .visitor
+        .web_client
         .wait_for("/", "No problems found in the data that was read")
-        .says("the first 200 queues");
+        .assert_contains("the first 200 queues");
 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use synod_testkit::cluster::Cluster;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, leave_out, wait_for};
+use synod_testkit::{TIMEOUT, leave_out, wait_for};
 
 #[derive(Clone)]
 pub struct Agent {
@@ -53,14 +53,16 @@ pub fn column(rows: &Value, pointer: &str) -> Value {
 }
 
 pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    wait_for(what, PATIENCE, || holds().then_some(()));
+    wait_for(what, TIMEOUT, || holds().then_some(()));
 }
 
 impl Agent {
     /// At the ports that it names.
     pub fn of(process: &mut Process) -> Agent {
-        let said = process.wait_for_output(|said| said.contains("DNS at") && said.ends_with('\n'));
-        let behind = |words| said.split_once(words).unwrap().1.lines().next().unwrap().to_owned();
+        let printed = process
+            .wait_for_output(|printed| printed.contains("DNS at") && printed.ends_with('\n'));
+        let behind =
+            |words| printed.split_once(words).unwrap().1.lines().next().unwrap().to_owned();
         Agent { http: behind("Consul's API at "), dns: behind("DNS at "), headers: String::new() }
     }
 
@@ -77,7 +79,7 @@ impl Agent {
         let head = format!("{host}Connection: close\r\nContent-Length: {}", body.len());
         let request = format!("{method} {root}{path} HTTP/1.1\r\n{headers}{head}\r\n\r\n{body}");
         let mut stream = TcpStream::connect(http).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         stream.write_all(request.as_bytes()).unwrap();
         Asked(stream)
     }
@@ -119,14 +121,14 @@ impl Agent {
         let (host, port) = self.dns.split_once(':').unwrap();
         let mut dig = Command::new("dig");
         dig.args(["-r", &format!("@{host}"), "-p", port, "+time=20"]).args(arguments.split(' '));
-        let said = String::from_utf8(dig.output().unwrap().stdout).unwrap();
-        said.split_whitespace().collect::<Vec<_>>().join(" ")
+        let printed = String::from_utf8(dig.output().unwrap().stdout).unwrap();
+        printed.split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
     #[track_caller]
     pub fn digs(&self, arguments: &str, parts: &[&str]) {
-        let said = self.dig(arguments);
-        assert!(parts.iter().all(|part| said.contains(part)), "{parts:?} in {said}");
+        let printed = self.dig(arguments);
+        assert!(parts.iter().all(|part| printed.contains(part)), "{parts:?} in {printed}");
     }
 }
 

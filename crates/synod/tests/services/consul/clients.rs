@@ -8,7 +8,7 @@ use super::agent::{eventually, has, start};
 use synod_testkit::clients::{libraries, program};
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, leave_out};
+use synod_testkit::{TIMEOUT, leave_out};
 
 #[test]
 fn go_registers_watches_locks_and_counts_places() {
@@ -60,9 +60,9 @@ fn prometheus_finds_scrapes_and_forgets_targets_both_ways() {
     let _prometheus = Process::start("prometheus", &mut command, cluster.folder());
     let targets = |job: &str| {
         let url = format!("http://{}/api/v1/targets", ports.address(0));
-        let said = Command::new("curl").args(["--noproxy", "*", &url]).output().ok()?.stdout;
-        let said: Value = serde_json::from_slice(&said).ok()?;
-        let all = said["data"]["activeTargets"].as_array()?.iter();
+        let printed = Command::new("curl").args(["--noproxy", "*", &url]).output().ok()?.stdout;
+        let printed: Value = serde_json::from_slice(&printed).ok()?;
+        let all = printed["data"]["activeTargets"].as_array()?.iter();
         Some(all.filter(|one| one["scrapePool"] == job).cloned().collect::<Value>())
     };
     for (job, prefix) in [("consul", "__meta_consul_service"), ("http", "__meta_synod")] {
@@ -84,6 +84,6 @@ fn all_holds(language: &str, has_library: bool, mut program: Command) {
     let (cluster, [agent]) = start();
     program.env_remove("CONSUL_HTTP_ADDR").env_remove("CONSUL_HTTP_TOKEN").arg(&agent.http);
     let mut client = Process::start(language, &mut program, cluster.folder());
-    let status = client.wait(PATIENCE);
+    let status = client.wait(TIMEOUT);
     assert!(status.success() && client.stdout().contains("all held"), "{language}: {status}");
 }

@@ -5,7 +5,7 @@ use std::net::UdpSocket;
 use serde_json::json;
 
 use super::agent::{has, start};
-use synod_testkit::PATIENCE;
+use synod_testkit::TIMEOUT;
 
 #[test]
 fn dig_finds_services_nodes_and_addresses() {
@@ -95,9 +95,9 @@ fn srv_targets_beyond_the_reach_of_compression_pointers_have_their_addresses() {
         agent.register("web", &n.to_string(), json!({"Address": format!("::{n:x}")}));
     }
     agent.read("catalog/services?consistent");
-    let said = agent.dig("+tcp +noall +additional web.service.consul SRV");
+    let printed = agent.dig("+tcp +noall +additional web.service.consul SRV");
     for n in 1..=260 {
-        assert!(said.contains(&format!("{n:032x}.addr.dc1.consul. 0 IN AAAA ::{n:x}")), "{n}");
+        assert!(printed.contains(&format!("{n:032x}.addr.dc1.consul. 0 IN AAAA ::{n:x}")), "{n}");
     }
 }
 
@@ -106,7 +106,7 @@ fn damaged_queries_get_an_answer_and_answers_get_none() {
     let (_cluster, [agent]) = start();
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     socket.connect(&agent.dns).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let code_for = |packet: &[u8]| {
         let mut answer = [0; 2048];
         socket.send(packet).unwrap();

@@ -26,8 +26,9 @@ fn up_opens_what_is_free_and_says_what_is_not() {
     agent.get("/metrics").is(404, "");
     let [consul, dns] = [&agent.http, &agent.dns].map(|at| at.split_once(':').unwrap().1);
     let mut second = up("1", 12, consul, dns);
-    let said = second.wait_for_output(|said| said.matches("(address in use)").count() == 2);
-    assert!(said.starts_with(&format!("synod n1 ready: clients at {}\n", ports.address(12))));
+    let printed =
+        second.wait_for_output(|printed| printed.matches("(address in use)").count() == 2);
+    assert!(printed.starts_with(&format!("synod n1 ready: clients at {}\n", ports.address(12))));
     assert_eq!(http::get(&ports.address(12), "/v1/catalog/services?dc=west").unwrap().0, 200);
     assert!(first.interrupt().success());
 }

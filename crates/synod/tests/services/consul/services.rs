@@ -172,8 +172,8 @@ fn an_instance_is_critical_while_its_node_is_missing() {
     succeed(&["del", "synod/services/_consul-nodes/far", "--endpoints", &cluster.endpoints()]);
     assert_eq!(wait.answer().json(), json!([]));
     let row = &agent.read("health/service/db")[0];
-    let said = [&row["Node"]["Node"], &row["Checks"][0]["CheckID"], &row["Checks"][0]["Status"]];
-    assert_eq!(said, ["far", "_node_missing", "critical"]);
+    let printed = [&row["Node"]["Node"], &row["Checks"][0]["CheckID"], &row["Checks"][0]["Status"]];
+    assert_eq!(printed, ["far", "_node_missing", "critical"]);
     agent.put("catalog/register", &entry);
     agent.get("health/service/db?passing").is(200, "far");
 }

@@ -15,7 +15,7 @@ use tonic::codegen::{Bytes, Service};
 use tonic::{Code, Status};
 
 use super::{in_time, remote};
-use synod_testkit::PATIENCE;
+use synod_testkit::TIMEOUT;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::port::Ports;
 
@@ -95,7 +95,7 @@ async fn a_call_is_sent_again_only_if_it_was_not_begun_or_is_idempotent() {
     assert_eq!(ask(&bold, request("/busy", &large)).await.unwrap(), "busy");
     let storm =
         futures_util::future::join_all((0..2_000).map(|_| ask(&bold, request("/busy", ""))));
-    let repeated = storm.await.iter().filter(|said| said.as_deref() == Ok("well")).count();
+    let repeated = storm.await.iter().filter(|printed| printed.as_deref() == Ok("well")).count();
     assert!((190..1_300).contains(&repeated), "{repeated} of 2,000 were sent again");
 }
 
@@ -104,10 +104,10 @@ async fn the_shorter_deadline_is_passed_on_and_holds_for_the_whole_answer() {
     let (cluster, log) = (Cluster::start(1), Log::default());
     let registry = Registry::new(&remote(&cluster));
     serve(&registry, "sick", 1, &log).await;
-    let options = ChannelOptions { timeout: Some(PATIENCE * 2), ..Default::default() };
+    let options = ChannelOptions { timeout: Some(TIMEOUT * 2), ..Default::default() };
     let channel = open(&registry, "", options).await;
     ask(&channel, request("/", "")).await.unwrap();
-    assert!((PATIENCE..=PATIENCE * 2).contains(&log.lock().unwrap()[0].1.unwrap()));
+    assert!((TIMEOUT..=TIMEOUT * 2).contains(&log.lock().unwrap()[0].1.unwrap()));
     for path in ["/silent", "/endless"] {
         let mut request = request(path, "");
         request.headers_mut().insert("grpc-timeout", "200m".parse().unwrap());
@@ -131,7 +131,7 @@ async fn an_open_stream_takes_capacity_and_holds_up_a_drain() {
         other => panic!("{other:?}"),
     }
     drop(stream);
-    registry.drained("web", "sick", PATIENCE).await.unwrap();
+    registry.drained("web", "sick", TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
@@ -150,7 +150,7 @@ async fn keys_stay_with_their_instance_until_it_is_drained() {
     let before = places().await;
     assert!(before.contains(&"c".into()));
     registry.drain("web", "c", "").await.unwrap();
-    registry.drained("web", "c", PATIENCE).await.unwrap();
+    registry.drained("web", "c", TIMEOUT).await.unwrap();
     for (from, to) in before.iter().zip(places().await) {
         assert_eq!(*from == to, from != "c");
     }

@@ -2,7 +2,7 @@
 
 use synod_testkit::cluster::Cluster;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
 
 /// `_` stands for a blank within a word.
 fn with<T>(cluster: &Cluster, line: &str, run: impl FnOnce(&[&str]) -> T) -> T {
@@ -12,7 +12,7 @@ fn with<T>(cluster: &Cluster, line: &str, run: impl FnOnce(&[&str]) -> T) -> T {
 }
 
 fn shows(cluster: &Cluster, service: &str, words: [&str; 2]) {
-    wait_for(&format!("{service}: {words:?}"), PATIENCE, || {
+    wait_for(&format!("{service}: {words:?}"), TIMEOUT, || {
         let list = with(cluster, &format!("list {service} --json"), succeed);
         words.iter().all(|word| list.contains(word)).then_some(())
     });
@@ -45,15 +45,15 @@ fn instances_are_watched_drained_and_removed_and_mistakes_are_named() {
     let cluster = Cluster::start(1);
     let start = |words: &[&str]| Process::start("services", &mut synod(words), cluster.folder());
     let mut watch = with(&cluster, "watch web", start);
-    let mut says = |word| {
+    let mut wait_for_word = |word| {
         watch.wait_for_output(|all| all.lines().last().is_some_and(|last| last.contains(word)))
     };
     let mut held = with(&cluster, "register web HERE --id one --lease 30s --tag v\x1b1", start);
-    says("v\\u{1b}1");
+    wait_for_word("v\\u{1b}1");
     with(&cluster, "drain --wait one --reason new_disk", succeed);
-    says("new disk");
+    wait_for_word("new disk");
     with(&cluster, "resume one", succeed);
-    says("passing");
+    wait_for_word("passing");
     with(&cluster, "register db HERE --id one --exec true", succeed);
     shows(&cluster, "db", ["critical", "--check-commands"]);
     for (line, code, cause) in [
@@ -65,11 +65,11 @@ fn instances_are_watched_drained_and_removed_and_mistakes_are_named() {
         ("register web HERE --weight 0", 2, "weight"),
         ("register web HERE --tcp --interval 0s", 2, "interval"),
     ] {
-        let said = with(&cluster, line, |words| refused(words, code));
-        assert!(said.contains(cause), "{line}: {said}");
+        let printed = with(&cluster, line, |words| refused(words, code));
+        assert!(printed.contains(cause), "{line}: {printed}");
     }
     assert!(held.interrupt().success());
-    says("gone");
+    wait_for_word("gone");
     with(&cluster, "deregister one", succeed);
     assert_eq!(with(&cluster, "list --json", succeed), "");
 }

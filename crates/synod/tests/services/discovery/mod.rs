@@ -7,7 +7,7 @@ mod restarts;
 mod xds;
 
 use synod::client::{Remote, RemoteOptions};
-use synod_testkit::PATIENCE;
+use synod_testkit::TIMEOUT;
 use synod_testkit::cluster::Cluster;
 
 fn remote(cluster: &Cluster) -> Remote {
@@ -15,5 +15,5 @@ fn remote(cluster: &Cluster) -> Remote {
 }
 
 async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.expect(what)
+    tokio::time::timeout(TIMEOUT, future).await.expect(what)
 }

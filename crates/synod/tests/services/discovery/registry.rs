@@ -11,7 +11,7 @@ use synod::server::{Probes, Server, ServerOptions};
 use tempfile::TempDir;
 
 use super::{in_time, remote};
-use synod_testkit::PATIENCE;
+use synod_testkit::TIMEOUT;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::etcd::Etcd;
 use synod_testkit::port::Ports;
@@ -165,7 +165,7 @@ async fn an_announced_instance_comes_back_and_goes_with_its_process<K: Kv>(kv: &
     drop(former.leave(Duration::ZERO).await);
     assert!(listed(&registry.view().await.unwrap(), &one).takes_calls());
     registry.drain("leased", &one.id, "").await.unwrap();
-    registry.drained("leased", &one.id, PATIENCE).await.unwrap();
+    registry.drained("leased", &one.id, TIMEOUT).await.unwrap();
     drop(successor);
     becomes(view, &one, None).await;
 }

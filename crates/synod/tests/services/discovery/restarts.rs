@@ -9,7 +9,7 @@ use synod_testkit::cluster::Cluster;
 use synod_testkit::greeting::{greeting, instance};
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, http, say_loudly, succeed, wait_for};
+use synod_testkit::{TIMEOUT, http, print_uncaptured, succeed, wait_for};
 
 #[test]
 fn the_example_greets_over_http_and_with_four_kinds_of_call() {
@@ -18,9 +18,9 @@ fn the_example_greets_over_http_and_with_four_kinds_of_call() {
     let page = http::get(&port.address(0), "/greeting?name=Zo%C3%AB+%26+Bo");
     assert_eq!(page, Some((200, "Hello, Zoë & Bo!".to_owned())));
     let mut caller = greeting(&cluster, &["call", "A&n"]);
-    assert!(caller.wait(PATIENCE).success());
-    let said = ["Hello, A&n!", "Hello, A&n and friends!", "Hello, friends!"];
-    assert_eq!(said.map(|text| caller.stdout().matches(text).count()), [6, 1, 1]);
+    assert!(caller.wait(TIMEOUT).success());
+    let printed = ["Hello, A&n!", "Hello, A&n and friends!", "Hello, friends!"];
+    assert_eq!(printed.map(|text| caller.stdout().matches(text).count()), [6, 1, 1]);
 }
 
 #[test]
@@ -41,21 +41,21 @@ fn a_killed_instance_costs_only_its_open_calls_that_are_not_idempotent() {
     let (cluster, ports) = (Cluster::start(1), Ports::claim(4));
     let mut instances = [0, 1, 2].map(|at| instance(&cluster, &ports.address(at)));
     let mut load = greeting(&cluster, &["load", "2000"]);
-    load.wait_for_output(|said| said.matches("answered by").count() == 3);
+    load.wait_for_output(|printed| printed.matches("answered by").count() == 3);
     // Calls gather there while the next one starts.
     signal(&instances[0].0, Signal::STOP);
     let (_fourth, id) = instance(&cluster, &ports.address(3));
-    wait_for("open calls", PATIENCE, || (unread_bytes(ports.number(0)) > 200).then_some(()));
+    wait_for("open calls", TIMEOUT, || (unread_bytes(ports.number(0)) > 200).then_some(()));
     instances[0].0.kill();
-    load.wait_for_output(|said| said.contains(&id));
+    load.wait_for_output(|printed| printed.contains(&id));
     // Until its lease ends it is still listed, and tried.
-    wait_for("the end of its lease", PATIENCE, || {
+    wait_for("the end of its lease", TIMEOUT, || {
         let listed = http::get(&cluster.endpoints(), "/v1/catalog/service/greeting")?.1;
         (listed.contains(&id) && !listed.contains(&instances[0].1)).then_some(())
     });
     assert!(load.interrupt().success());
-    let said = load.stdout();
-    let failures: Vec<&str> = said.lines().filter(|line| line.contains(" failed: ")).collect();
+    let printed = load.stdout();
+    let failures: Vec<&str> = printed.lines().filter(|line| line.contains(" failed: ")).collect();
     let begins = format!("GreetAll failed: {}", ports.address(0));
     assert!(
         failures
@@ -63,7 +63,7 @@ fn a_killed_instance_costs_only_its_open_calls_that_are_not_idempotent() {
             .all(|one| one.starts_with(&begins) && one.ends_with("may have been executed"))
     );
     assert!(failures.len() <= 32, "no more are open at a time");
-    say_loudly(&format!("kill -9: {}", said.lines().last().unwrap()));
+    print_uncaptured(&format!("kill -9: {}", printed.lines().last().unwrap()));
 }
 
 fn over_xds(cluster: &Cluster, mut client: Command) -> Process {
@@ -76,19 +76,19 @@ fn roll(what: &str, cluster: &Cluster, load: impl FnOnce() -> Process) {
     let ports = Ports::claim(3 + 3 * 20);
     let mut instances = [0, 1, 2].map(|at| instance(cluster, &ports.address(at)));
     let mut load = load();
-    load.wait_for_output(|said| said.matches("answered by").count() == 3);
+    load.wait_for_output(|printed| printed.matches("answered by").count() == 3);
     for next in 3..3 + 3 * 20 {
         let (process, id) = &mut instances[usize::from(next % 3)];
         signal(process, Signal::TERM);
-        assert!(process.wait(PATIENCE).success());
+        assert!(process.wait(TIMEOUT).success());
         assert_eq!(process.stderr(), "", "its drain has come to an end");
         (*process, *id) = instance(cluster, &ports.address(next));
-        load.wait_for_output(|said| said.contains(id.as_str()));
+        load.wait_for_output(|printed| printed.contains(id.as_str()));
     }
     assert!(load.interrupt().success());
-    let said = load.stdout();
-    assert!(said.ends_with(", 0 failed\n"));
-    say_loudly(&format!("{what}: {}", said.lines().last().unwrap()));
+    let printed = load.stdout();
+    assert!(printed.ends_with(", 0 failed\n"));
+    print_uncaptured(&format!("{what}: {}", printed.lines().last().unwrap()));
 }
 
 /// What has come for a port, and was not taken by its process.

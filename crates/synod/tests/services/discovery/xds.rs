@@ -15,7 +15,7 @@ use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::greeting::instance;
 use synod_testkit::port::Ports;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, leave_out, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, leave_out, refused, succeed, synod, wait_for};
 
 /// `root`, and `ann`, who may read the service `greeting`.
 fn ask_for_users(endpoint: &str, more: &[&str]) -> Option<()> {
@@ -69,7 +69,7 @@ fn grpc_go_and_grpcio_call_their_own_zone_until_it_is_drained() {
     let start = |mut client: Command| {
         let mut client =
             Process::start("xds", client.env("GRPC_XDS_BOOTSTRAP", &file), cluster.folder());
-        client.wait_for_output(|said| said.contains(&near.1));
+        client.wait_for_output(|outgoing| outgoing.contains(&near.1));
         client
     };
     let clients: Vec<Process> = clients.map(start).collect();
@@ -77,7 +77,7 @@ fn grpc_go_and_grpcio_call_their_own_zone_until_it_is_drained() {
     run("root:r", format!("services drain {} --wait", near.1));
     assert!(near.0.interrupt().success());
     for mut client in clients {
-        client.wait_for_output(|said| said.contains(&far.1));
+        client.wait_for_output(|outgoing| outgoing.contains(&far.1));
         assert!(client.interrupt().success() && client.stdout().ends_with(", 0 failed\n"));
     }
 }
@@ -104,10 +104,10 @@ async fn open(
 ) -> (mpsc::Sender<DiscoveryRequest>, Streaming<DiscoveryResponse>) {
     let url = format!("http://{}", cluster.endpoints());
     let mut client = AggregatedDiscoveryServiceClient::connect(url).await.unwrap();
-    let (say, mut said) = mpsc::channel(1);
-    say.send(first).await.unwrap();
-    let said = futures_util::stream::poll_fn(move |context| said.poll_recv(context));
-    (say, client.stream_aggregated_resources(said).await.unwrap().into_inner())
+    let (sender, mut outgoing) = mpsc::channel(1);
+    sender.send(first).await.unwrap();
+    let outgoing = futures_util::stream::poll_fn(move |context| outgoing.poll_recv(context));
+    (sender, client.stream_aggregated_resources(outgoing).await.unwrap().into_inner())
 }
 
 #[tokio::test]
@@ -120,7 +120,7 @@ async fn a_client_hears_only_of_what_it_may_read() {
         ("greeting", &["ann", "guess"], Some(Code::Unauthenticated)),
         ("greeting", &[], Some(Code::Unauthenticated)),
     ] {
-        let (_say, mut answers) = open(&cluster, request(service, credentials)).await;
+        let (_sender, mut answers) = open(&cluster, request(service, credentials)).await;
         let answer = in_time("an answer", answers.message()).await;
         assert_eq!(answer.err().map(|status| status.code()), code, "{service} {credentials:?}");
     }
@@ -132,21 +132,22 @@ async fn a_rejection_is_shown_and_holds_up_a_drain() {
     let at = cluster.endpoints();
     succeed(&["services", "register", "web", &at, "--id", "one", "--endpoints", &at]);
     succeed(&["xds", "status", "--endpoints", &at]);
-    let (say, mut answers) = open(&cluster, request("web", &[])).await;
+    let (sender, mut answers) = open(&cluster, request("web", &[])).await;
     let response_nonce = answers.message().await.unwrap().unwrap().nonce;
     let error_detail = Some(pb::Rejection { message: "not my taste".into() });
-    say.send(DiscoveryRequest { response_nonce, error_detail, ..request("web", &[]) })
+    sender
+        .send(DiscoveryRequest { response_nonce, error_detail, ..request("web", &[]) })
         .await
         .unwrap();
     let operator = tokio::task::spawn_blocking(move || {
-        let shown = wait_for("the rejection", PATIENCE, || {
+        let shown = wait_for("the rejection", TIMEOUT, || {
             let status = synod(&["xds", "status", "--endpoints", &at]).output().unwrap();
             (!status.status.success()).then(|| String::from_utf8(status.stdout).unwrap())
         });
         assert!(shown.contains("`picky`") && shown.contains("`web`: not my taste"), "{shown}");
-        let said = refused(&["services", "drain", "one", "--wait=1s", "--endpoints", &at], 1);
-        assert!(said.contains("still in use by node n1"), "{said}");
-        drop((say, answers));
+        let outgoing = refused(&["services", "drain", "one", "--wait=1s", "--endpoints", &at], 1);
+        assert!(outgoing.contains("still in use by node n1"), "{outgoing}");
+        drop((sender, answers));
         succeed(&["services", "drain", "one", "--wait", "--endpoints", &at]);
     });
     operator.await.unwrap();

@@ -84,8 +84,8 @@ fn a_folder_that_holds_something_is_not_overwritten() {
     let snapshot = path(folder.path(), "backup.db");
     succeed(&["snapshot", "save", &snapshot, "--endpoints", &old.client()]);
     let data = path(folder.path(), "old");
-    let said = refused(&["restore", &snapshot, "--data", &data], 1);
-    assert!(said.contains("not empty"), "{said}");
+    let printed = refused(&["restore", &snapshot, "--data", &data], 1);
+    assert!(printed.contains("not empty"), "{printed}");
     // The end of the file is missing: nothing is left of the attempt.
     let whole = fs::read(&snapshot).unwrap();
     fs::write(&snapshot, &whole[..whole.len() - 5_000]).unwrap();

@@ -10,7 +10,7 @@ use super::same::assert_same;
 use synod_testkit::cluster::Node;
 use synod_testkit::etcd::Etcd;
 use synod_testkit::etcdctl::Etcdctl;
-use synod_testkit::{refused, say_loudly, succeed};
+use synod_testkit::{print_uncaptured, refused, succeed};
 
 #[tokio::test]
 async fn an_etcds_snapshot_becomes_a_node_with_all_that_the_etcd_has() {
@@ -25,12 +25,15 @@ async fn an_etcds_snapshot_becomes_a_node_with_all_that_the_etcd_has() {
     let mut node = Node::new("n1", folder.path());
     let started = Instant::now();
     let data = node.data().to_str().unwrap().to_owned();
-    let told = succeed(&["restore", &snapshot, "--data", &data]);
+    let reported = succeed(&["restore", &snapshot, "--data", &data]);
     let took = started.elapsed();
     node.start();
     node.wait_ready();
     let keys = assert_same(&old, &remote(&node.client()), compacted).await;
-    say_loudly(&format!("{keys} keys of an etcd compared; {} in {took:.1?}", told.trim()));
+    print_uncaptured(&format!(
+        "{keys} keys of an etcd compared; {} in {took:.1?}",
+        reported.trim()
+    ));
 }
 
 pub fn remote(endpoint: &str) -> Remote {
@@ -65,6 +68,6 @@ async fn users_of_an_etcd_come_along_unless_they_are_to_stay() {
     let data = folder.path().join("of-database");
     let restore = ["restore", database, "--without-auth", "--data", data.to_str().unwrap()];
     assert!(refused(&restore, 1).contains("--skip-hash-check"));
-    let told = succeed(&[&restore[..], &["--skip-hash-check"]].concat());
-    assert!(told.contains("revision 2"), "{told}");
+    let reported = succeed(&[&restore[..], &["--skip-hash-check"]].concat());
+    assert!(reported.contains("revision 2"), "{reported}");
 }

@@ -28,11 +28,11 @@ async fn an_etcd_is_made_of_our_snapshot_with_all_that_we_have() {
 
     for file in [saved, own] {
         let status = etcdctl.json(&["snapshot", "status", file]);
-        let told = succeed(&["snapshot", "status", file]);
+        let reported = succeed(&["snapshot", "status", file]);
         let hash = status["hash"].as_u64().unwrap();
         let revision = status["revision"].as_u64().unwrap();
-        assert!(told.contains(&format!("hash      {hash:x}\n")), "{told} {status}");
-        assert!(told.contains(&format!("revision  {revision}\n")), "{told} {status}");
+        assert!(reported.contains(&format!("hash      {hash:x}\n")), "{reported} {status}");
+        assert!(reported.contains(&format!("revision  {revision}\n")), "{reported} {status}");
     }
 
     // Since etcd 3.6 another program does it.

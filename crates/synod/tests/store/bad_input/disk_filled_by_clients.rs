@@ -10,7 +10,7 @@ use synod_resp::Reply;
 use synod_testkit::load::{remote, runtime};
 use synod_testkit::port::Ports;
 use synod_testkit::redis::Client;
-use synod_testkit::{PATIENCE, http, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, succeed, synod, wait_for};
 
 use super::disk_full::{MIB, SmallDisk};
 
@@ -103,7 +103,7 @@ fn fill_with_redis_keys(sizes_mib: &[u64]) {
 
 /// Leadership moves when a disk is full, so a command may have to be sent again.
 fn ask(port: u16, line: &str) -> Reply {
-    wait_for(line, PATIENCE, || {
+    wait_for(line, TIMEOUT, || {
         let reply = Client::connect(port).ask(line);
         let is_busy = matches!(&reply, Reply::Error(error) if error.starts_with(b"TRYAGAIN "));
         (!is_busy).then_some(reply)
@@ -131,7 +131,7 @@ fn start(sizes_mib: &[u64]) -> Option<(Vec<SmallDisk>, Ports)> {
 /// Writes until the cluster rejects it steadily, and returns the number of values written.
 fn fill(disks: &[SmallDisk], write: &mut dyn FnMut(u64) -> bool) -> u64 {
     let (mut written, mut accepted_at) = (0, Instant::now());
-    let report = wait_for("the disk to stay full", 3 * PATIENCE, || {
+    let report = wait_for("the disk to stay full", 3 * TIMEOUT, || {
         while write(written) {
             (written, accepted_at) = (written + 1, Instant::now());
             assert!(disks.iter().all(|disk| disk.free_bytes() >= RESERVE_BYTES / 2), "{written}");
@@ -151,9 +151,9 @@ fn fill(disks: &[SmallDisk], write: &mut dyn FnMut(u64) -> bool) -> u64 {
 /// All nodes become healthy, and a third of the deleted amount can be written again.
 fn assert_freed(disks: &[SmallDisk], deleted: u64, write: &mut dyn FnMut(u64) -> bool) {
     let is_healthy = |disk: &SmallDisk| http::is_healthy(&disk.node.client());
-    wait_for("the space to be freed", PATIENCE, || disks.iter().all(is_healthy).then_some(()));
+    wait_for("the space to be freed", TIMEOUT, || disks.iter().all(is_healthy).then_some(()));
     for number in 0..deleted / 3 {
-        wait_for("a write to be accepted", PATIENCE, || write(number).then_some(()));
+        wait_for("a write to be accepted", TIMEOUT, || write(number).then_some(()));
     }
 }
 

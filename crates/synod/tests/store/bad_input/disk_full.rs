@@ -19,13 +19,13 @@ use synod_testkit::etcdctl::Etcdctl;
 use synod_testkit::load::{read_all, remote, runtime};
 use synod_testkit::mount::way_to_mount;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, http, refused, succeed, wait_for};
+use synod_testkit::{TIMEOUT, http, refused, succeed, wait_for};
 
 pub(super) const MIB: u64 = 1024 * 1024;
 
 /// What keeps the small disk mounted; its end is the disk's.
 pub(super) struct SmallDisk {
-    keeper: Process,
+    holder: Process,
     pub node: Node,
     folder: TempDir,
 }
@@ -45,19 +45,19 @@ impl SmallDisk {
         let (unshare, enter) = way_to_mount(&data)?;
         let script =
             format!("mount -t tmpfs -o size={size_mib}m none '{data}' && echo mounted && exec cat");
-        let mut keeper = Command::new("unshare");
-        let keeper = keeper.args(unshare).args(["sh", "-c", &script]);
-        let mut keeper = Process::start("keeper", keeper, folder.path());
-        keeper.wait_for_output(|output| output == "mounted\n");
+        let mut holder = Command::new("unshare");
+        let holder = holder.args(unshare).args(["sh", "-c", &script]);
+        let mut holder = Process::start("keeper", holder, folder.path());
+        holder.wait_for_output(|output| output == "mounted\n");
         node.arguments = arguments.iter().map(|&argument| argument.to_owned()).collect();
-        node.wrapper = vec!["nsenter".to_owned(), "-t".to_owned(), keeper.id().to_string()];
+        node.wrapper = vec!["nsenter".to_owned(), "-t".to_owned(), holder.id().to_string()];
         node.wrapper.extend(enter.iter().map(|&flag| flag.to_owned()));
-        Some(SmallDisk { keeper, node, folder })
+        Some(SmallDisk { holder, node, folder })
     }
 
     /// A file on the small disk, as seen from here.
     fn path(&self, name: &str) -> PathBuf {
-        let root = PathBuf::from(format!("/proc/{}/root", self.keeper.id()));
+        let root = PathBuf::from(format!("/proc/{}/root", self.holder.id()));
         let data = self.node.data();
         root.join(data.strip_prefix("/").expect("an absolute path")).join(name)
     }
@@ -98,7 +98,7 @@ fn a_node_whose_reserve_is_touched_refuses_writes_reads_on_and_recovers() {
     succeed(&put);
 
     disk.fill(8 * MIB);
-    wait_for("the reserve to be noticed", PATIENCE, || (!http::is_healthy(&client)).then_some(()));
+    wait_for("the reserve to be noticed", TIMEOUT, || (!http::is_healthy(&client)).then_some(()));
     let line = refused(&put, 1);
     assert!(
         line.contains("database space exceeded") && line.contains("free up disk space"),
@@ -119,7 +119,7 @@ fn a_node_whose_reserve_is_touched_refuses_writes_reads_on_and_recovers() {
     succeed(&["del", "k", "--endpoints", &client]);
 
     disk.make_room();
-    wait_for("the room to be noticed", PATIENCE, || http::is_healthy(&client).then_some(()));
+    wait_for("the room to be noticed", TIMEOUT, || http::is_healthy(&client).then_some(()));
     if let Some(etcdctl) = Etcdctl::find(&client) {
         assert_eq!(etcdctl.run(&["alarm", "list"]) + &etcdctl.run(&["alarm", "disarm"]), "");
     }
@@ -140,7 +140,7 @@ fn a_disk_that_is_really_full_loses_nothing_that_was_acknowledged() {
     check(&client, &acknowledged);
 
     disk.make_room();
-    wait_for("the room to be noticed", PATIENCE, || http::is_healthy(&client).then_some(()));
+    wait_for("the room to be noticed", TIMEOUT, || http::is_healthy(&client).then_some(()));
     succeed(&["put", "after", "room", "--endpoints", &client]);
     disk.node.kill();
     disk.node.start();

@@ -22,8 +22,8 @@ fn mebibytes(variable: &str, usual: u64) -> u64 {
 /// What a command has said, whether it ended well, and the most memory it was seen to have, in MiB.
 pub(crate) fn watched(folder: &Path, mut command: Command) -> (String, bool, u64) {
     command.current_dir(folder).stdin(Stdio::null()).stdout(Stdio::null());
-    let said = folder.join("said");
-    let mut child = command.stderr(File::create(&said).unwrap()).spawn().unwrap();
+    let printed = folder.join("said");
+    let mut child = command.stderr(File::create(&printed).unwrap()).spawn().unwrap();
     let status = format!("/proc/{}/status", child.id());
     let mut most = 0;
     let ended = loop {
@@ -38,7 +38,7 @@ pub(crate) fn watched(folder: &Path, mut command: Command) -> (String, bool, u64
         std::thread::sleep(Duration::from_millis(1));
     };
     assert!(most > 0, "its memory was never seen");
-    (fs::read_to_string(said).unwrap(), ended.success(), most)
+    (fs::read_to_string(printed).unwrap(), ended.success(), most)
 }
 
 /// Text, so many zero bytes, and text.
@@ -80,7 +80,7 @@ fn a_line_far_longer_than_the_memory_is_refused_left_out_or_cut_within_it() {
         ("streaming, refused", streaming(&[]), None),
         ("streaming, left out", streaming(&limit), Some((&b"end\t\nshort\t\n"[..], 0))),
     ] {
-        let (said, good, most) = watched(folder.path(), command);
+        let (printed, good, most) = watched(folder.path(), command);
         eprintln!("a line of {} MiB, {what}: {most} MiB of memory", long >> 20);
         // A record of the largest length is held several times at once: by the reader, in the sort buffer,
         // in a block of a run, packed and unpacked, and in the pipe to a command.
@@ -88,11 +88,14 @@ fn a_line_far_longer_than_the_memory_is_refused_left_out_or_cut_within_it() {
         assert!(most < MEMORY_MIB * 5 / 4 + 60 + 6 * zeros, "{what}: {most} MiB");
         match expected {
             None => {
-                assert!(!good && said.contains("offset 6 exceeds the limit of 16777216"), "{said}");
+                assert!(
+                    !good && printed.contains("offset 6 exceeds the limit of 16777216"),
+                    "{printed}"
+                );
                 assert!(!folder.path().join("out").exists());
             }
             Some((lines, zeros)) => {
-                assert!(good, "{what}: {said}");
+                assert!(good, "{what}: {printed}");
                 let part = part(folder.path());
                 // Zeros come first.
                 let first = part.iter().position(|&byte| byte != 0).unwrap_or(part.len());
@@ -114,8 +117,8 @@ fn values_of_no_bytes_and_one_that_is_huge_pass_together() {
     let limit = format!("mapreduce.input.linerecordreader.line.maxlength={}", large + 16);
     let mut command = synod(&["streaming", "-D", &limit, "-input", "in", "-output", "out"]);
     command.args(["-mapper", "cat", "-reducer", "cat", "--memory-mib", &memory.to_string()]);
-    let (said, good, most) = watched(folder.path(), command);
-    assert!(good, "{said}");
+    let (printed, good, most) = watched(folder.path(), command);
+    assert!(good, "{printed}");
     eprintln!("a value of {} MiB with --memory-mib {memory}: {most} MiB of memory", large >> 20);
     // As docs/jobs.md says of records of a quarter of the memory; the program itself comes on top.
     assert!(

@@ -50,8 +50,8 @@ fn a_job_with_little_address_space_takes_less_memory_and_gives_the_same() {
         for mib in [768, 1_536, 4_096] {
             let to = output(&mib.to_string());
             let ran = within(mib, &words(&to).each_ref().map(String::as_str));
-            let said = String::from_utf8_lossy(&ran.stderr);
-            assert!(ran.status.success(), "{job} in {mib} MiB: {}: {said}", ran.status);
+            let printed = String::from_utf8_lossy(&ran.stderr);
+            assert!(ran.status.success(), "{job} in {mib} MiB: {}: {printed}", ran.status);
             assert!(parts(&to) == expected, "{job} in {mib} MiB");
         }
     }
@@ -65,9 +65,9 @@ fn what_does_not_fit_into_the_address_space_names_the_limit() {
         for job in JOBS {
             let to = folder.path().join(format!("{job}-{mib}"));
             let ran = within(mib, &["run", job, &input, "--output", to.to_str().unwrap()]);
-            let said = String::from_utf8_lossy(&ran.stderr);
-            let is_clear = ran.status.success() || said.contains("`ulimit -v`");
-            assert!(is_clear && !said.contains("panicked"), "{job} in {mib} MiB: {said}");
+            let printed = String::from_utf8_lossy(&ran.stderr);
+            let is_clear = ran.status.success() || printed.contains("`ulimit -v`");
+            assert!(is_clear && !printed.contains("panicked"), "{job} in {mib} MiB: {printed}");
         }
     }
 }

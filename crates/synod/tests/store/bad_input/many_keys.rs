@@ -53,8 +53,8 @@ fn check(output: &Path, counted: impl Fn(&str) -> Option<&str>) {
 
 /// The memory of a job that succeeds, MiB; its output is checked and removed.
 fn measure(folder: &Path, command: Command, counted: impl Fn(&str) -> Option<&str>) -> u64 {
-    let (said, good, most) = watched(folder, command);
-    assert!(good, "{said}");
+    let (printed, good, most) = watched(folder, command);
+    assert!(good, "{printed}");
     check(&folder.join("out"), counted);
     fs::remove_dir_all(folder.join("out")).unwrap();
     most

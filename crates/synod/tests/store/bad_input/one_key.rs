@@ -29,8 +29,8 @@ fn a_key_with_more_lines_on_the_left_of_a_join_than_fit_the_memory_is_joined_wit
     let mut command = synod(&["run", "join", "left", "right", "--set", "left=left", "--no-sync"]);
     command.args(["--output", "out", "--reduces", "1", "--slots", "2", "--memory"]);
     command.arg(format!("{MEMORY_MIB}M"));
-    let (said, good, most) = watched(folder.path(), command);
-    assert!(good, "{said}");
+    let (printed, good, most) = watched(folder.path(), command);
+    assert!(good, "{printed}");
     let line = "k\tk \tk 1\n".len() + LINE_BYTES;
     let bytes = fs::metadata(folder.path().join("out/part-00000")).unwrap().len();
     assert_eq!(bytes, LINES * line as u64);

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use synod_testkit::cluster::{Cluster, Node};
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, http, permissions, refused, succeed, synod, wait_for};
+use synod_testkit::{TIMEOUT, http, permissions, refused, succeed, synod, wait_for};
 
 /// Starts a server that must end of itself with this code and one line; the line.
 fn start_refused(node: &Node, more: &[&str], code: i32) -> String {
@@ -51,7 +51,7 @@ fn a_data_folder_that_may_not_be_read_or_written_is_named_with_what_to_do() {
     for mode in [0o000, 0o300, 0o500] {
         allow(mode);
         let mut process = Process::start("n1", &mut node.command(), folder.path());
-        let (status, line) = (process.wait(PATIENCE), process.stderr());
+        let (status, line) = (process.wait(TIMEOUT), process.stderr());
         assert_eq!((status.code(), line.lines().count()), (Some(1), 1), "{mode:o}: {line}");
         let named = format!("synod: cannot use data directory {}", node.data().display());
         assert!(line.starts_with(&named) && line.contains("Permission denied"), "{mode:o}: {line}");
@@ -203,7 +203,7 @@ fn a_node_of_another_cluster_is_turned_away_and_told_why() {
     let [first, second, third] = &mut nodes;
     first.wait_ready();
     second.wait_ready();
-    wait_for("an explanation", PATIENCE, || {
+    wait_for("an explanation", TIMEOUT, || {
         third.process().stderr().contains("different initial clusters or tokens").then_some(())
     });
     assert!(third.process().is_running() && !third.process().stdout().contains("ready"));

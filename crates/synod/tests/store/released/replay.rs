@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_resp::Reply;
 use synod_testkit::redis::Client;
-use synod_testkit::{PATIENCE, http, succeed, wait_for};
+use synod_testkit::{TIMEOUT, http, succeed, wait_for};
 
 use super::lines;
 use super::nodes::Address;
@@ -63,8 +63,7 @@ struct Exchange {
 impl Exchange {
     fn check(&self, address: &Address) {
         let Exchange { request, reply } = self;
-        let found =
-            wait_for(&format!("a reply to {request:?}"), PATIENCE, || request.send(address));
+        let found = wait_for(&format!("a reply to {request:?}"), TIMEOUT, || request.send(address));
         assert!(
             contains(&found, reply),
             "{request:?} on {address:?}\n  now: {found}\n  was: {reply}"

@@ -9,14 +9,14 @@ use anyhow::{Context, Result, ensure};
 
 use crate::mapreduce::answers::{Digest, Form, digest};
 use crate::process::Process;
-use crate::workplace::{Workplace, installed};
+use crate::work_dir::{WorkDir, installed};
 
 /// The nodes' numbers, and the client's.
 const NODES: [usize; 3] = [1, 2, 3];
 const CLIENT: usize = 4;
 
 /// Why there can be no such machines here, if there can be none.
-pub fn impossible() -> Option<String> {
+pub fn missing_prerequisite() -> Option<String> {
     if installed("ip").is_none() || installed("tc").is_none() {
         return Some("there is no ip and tc (iproute2)".to_owned());
     }
@@ -39,7 +39,7 @@ impl Machines {
     /// A cluster whose nodes send at this rate, with these flags more. `name` is of a few letters.
     pub fn start(
         synod: &Path,
-        work: &Workplace,
+        work: &WorkDir,
         name: &str,
         rate: Option<&str>,
         flags: &[&str],
@@ -79,8 +79,8 @@ impl Machines {
         let began = Instant::now();
         let status = job.status()?;
         let seconds = began.elapsed().as_secs_f64();
-        let said = || self.nodes.iter().map(Process::last_words).collect::<Vec<_>>().join("; ");
-        ensure!(status.success(), "the job failed: {status}; the nodes said: {}", said());
+        let log_tails = || self.nodes.iter().map(Process::log_tail).collect::<Vec<_>>().join("; ");
+        ensure!(status.success(), "the job failed: {status}; the nodes said: {}", log_tails());
         let answer = digest(&self.output, Form::Lines)?;
         std::fs::remove_dir_all(&self.output).context("the output is there")?;
         Ok((seconds, answer))
@@ -155,7 +155,7 @@ fn ip(arguments: &[&str]) -> Result<()> {
 
 fn run(command: &mut Command) -> Result<()> {
     let output = command.stdin(Stdio::null()).output()?;
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.success(), "{command:?}: {said}");
+    let log_tails = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.success(), "{command:?}: {log_tails}");
     Ok(())
 }

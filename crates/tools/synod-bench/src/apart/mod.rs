@@ -1,5 +1,5 @@
-//! What a network between workers costs a sort: three nodes on machines apart, with what they fetch before
-//! their reduces need it, and without.
+//! The cost of a network between workers for a sort on three nodes, with and without prefetching of map
+//! outputs.
 //!
 //! The machines are network namespaces of this one (`machines.rs`): they share its cores and disks, so a job
 //! computes no faster than on one node, but each sends no more than its link lets through. A rate is compared
@@ -16,9 +16,9 @@ use self::machines::Machines;
 use super::mapreduce::input::Input;
 use super::statistics::Spread;
 use super::table::Table;
-use super::workplace::Workplace;
+use super::work_dir::WorkDir;
 
-pub use self::machines::impossible;
+pub use self::machines::missing_prerequisite;
 
 /// How long the job is, and how often it runs.
 #[derive(clap::Args)]
@@ -37,7 +37,7 @@ const RATES: [(&str, Option<&str>); 3] =
     [("as fast as it can", None), ("1 Gbit/s", Some("1gbit")), ("300 Mbit/s", Some("300mbit"))];
 
 /// Measures, prints a table, and returns the figures.
-pub fn run(options: &ApartOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &ApartOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let input = Input::ZipfText.file(&work.kept, options.apart_input_mb * 1_000_000)?;
     let headings = ["each machine sends", "fetched ahead s", "when needed s", "ratio"];
     let mut table = Table::new(1, &headings);

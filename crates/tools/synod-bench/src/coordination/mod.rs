@@ -2,7 +2,7 @@
 //! tasks a second, the tasks beside the same queue on that etcd.
 
 mod peer;
-mod works;
+mod workloads;
 
 use std::path::Path;
 
@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use super::kv::cluster::{Cluster, System};
 use super::kv::grpc::Transport;
 use super::table::Table;
-use super::workplace::{Workplace, installed};
+use super::work_dir::{WorkDir, installed};
 use peer::Peer;
-use works::Work;
+use workloads::Workload;
 
 /// The load.
 #[derive(clap::Args)]
@@ -38,7 +38,7 @@ pub struct CoordinationOptions {
 }
 
 /// Measures, prints a table, and returns the figures.
-pub fn run(options: &CoordinationOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &CoordinationOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let seconds = options.coordination_seconds as f64;
     let etcd = installed("etcd");
     let peer = etcd.as_ref().and_then(|_| Peer::build(work));
@@ -47,7 +47,7 @@ pub fn run(options: &CoordinationOptions, synod: &Path, work: &Workplace) -> Res
     }
     let mut table = Table::new(1, &["work", "synod", "other", "ratio", "target"]);
     let mut figures = Vec::new();
-    for load in Work::ALL {
+    for load in Workload::ALL {
         let (mut ours, mut theirs) = (Vec::new(), Vec::new());
         for _ in 0..options.coordination_runs {
             let node = Cluster::start(System::Synod, synod, 1, Transport::Plain, work)?;

@@ -6,14 +6,14 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::workplace::{Workplace, root, target};
+use crate::work_dir::{WorkDir, root, target};
 
 /// The built program.
 pub struct Peer(PathBuf);
 
 impl Peer {
     /// Builds it with the packages that `.ci/run clients` has fetched; `None` if they are not there.
-    pub fn build(work: &Workplace) -> Option<Peer> {
+    pub fn build(work: &WorkDir) -> Option<Peer> {
         let clients = target().join("clients/go");
         let program = work.fresh("go").ok()?.join("recipes");
         let mut build = Command::new(clients.join("bin/go"));

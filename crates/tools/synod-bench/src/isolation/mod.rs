@@ -17,10 +17,10 @@ use synod_client::{Remote, RemoteOptions};
 use synod_tables::Tables;
 use tokio::time::sleep;
 
-use crate::partitions::{patiently, print_target, settled};
+use crate::partitions::{print_target, retry, settled};
 use crate::redis::servers::Servers;
 use crate::table::{Table, milliseconds};
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 use probes::{HeldLock, LOCK_TTL_SECONDS};
 use samples::Samples;
 
@@ -38,7 +38,7 @@ pub struct IsolationOptions {
 }
 
 /// Measures, prints the table and the targets, and returns the figures.
-pub fn run(options: &IsolationOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &IsolationOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut servers = Servers::synod(synod, options.nodes.into(), work)?;
     let figures = runtime.block_on(Box::pin(measure(options, &servers)));
@@ -57,14 +57,14 @@ async fn measure(options: &IsolationOptions, servers: &Servers) -> Result<Value>
     settled(&nodes[0], nodes.len()).await?;
     let (idle, ()) = probes::during(&nodes, sleep(IDLE)).await?;
 
-    let before = patiently(async || Terms::read(&nodes).await).await?;
+    let before = retry(async || Terms::read(&nodes).await).await?;
     let lock = HeldLock::acquire(&nodes[0]).await?;
     let start = Instant::now();
     let load = commands::run(&servers.ports, Duration::from_secs(options.seconds));
     let (loaded, commands) = probes::during(&nodes, load).await?;
     let seconds = start.elapsed().as_secs_f64();
-    let after = patiently(async || Terms::read(&nodes).await).await?;
-    let is_kept = patiently(async || lock.is_kept(&nodes[0]).await).await?;
+    let after = retry(async || Terms::read(&nodes).await).await?;
+    let is_kept = retry(async || lock.is_kept(&nodes[0]).await).await?;
 
     let (clients, keys) = (commands::CLIENTS, options.keys);
     println!("\n{clients} Redis clients, {keys} keys, {seconds:.1} s; nodes: {}", nodes.len());
@@ -121,7 +121,7 @@ impl Terms {
         let mut terms = Terms { coordination: 0, partitions: 0 };
         let overview = nodes[0].overview().await?;
         ensure!(overview.surveys.len() == nodes.len(), "a node does not report its replicas");
-        for (group, status) in overview.standings() {
+        for (group, status) in overview.group_statuses() {
             ensure!(status.report.leads, "{group:?} has no leader");
             terms.partitions += status.report.applied.term.0;
         }

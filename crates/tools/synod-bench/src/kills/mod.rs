@@ -6,9 +6,9 @@
 //! clock, which is this machine's, and of a coordinator by the epoch of whoever ended the job. A run that
 //! was over before, or in another phase, does not count and is repeated. The time that counts is that of
 //! `synod run` as a user sees it. Processes and runs are in `nodes.rs`, what is seen of a job in
-//! `following.rs`.
+//! `job_watch.rs`.
 
-mod following;
+mod job_watch;
 mod nodes;
 
 use std::path::{Path, PathBuf};
@@ -17,13 +17,13 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use self::following::Phase;
+use self::job_watch::Phase;
 use self::nodes::{Bench, Killed, Victim};
 use super::mapreduce::input::Input;
 use super::statistics::Spread;
 use super::table::Table;
 use super::targets::{AFTER_COORDINATOR_SECONDS, AFTER_WORKER};
-use super::workplace::Workplace;
+use super::work_dir::WorkDir;
 
 /// How long the job is, how often it runs, and when something is killed.
 #[derive(clap::Args)]
@@ -61,7 +61,7 @@ enum When {
 }
 
 /// Measures, prints a table, and returns the figures.
-pub fn run(options: &KillOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &KillOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let bench = Bench { synod, work, input: input(options.kill_input_mb, work)? };
     let mut table = Table::new(1, &["killed", "undisturbed s", "killed s", "more s", "ratio", ""]);
     let wanted = |what| options.kill_at.is_none_or(|at| at == what);
@@ -154,7 +154,7 @@ impl When {
 }
 
 /// A folder of links to one file: much to read, and little on the disk.
-fn input(megabytes: u64, work: &Workplace) -> Result<PathBuf> {
+fn input(megabytes: u64, work: &WorkDir) -> Result<PathBuf> {
     let one = megabytes.min(FILE_MB);
     let file = Input::ZipfText.file(&work.kept, one * 1_000_000)?;
     let folder = work.fresh("kill-input")?;

@@ -11,11 +11,11 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use super::When;
-use super::following::{Following, Phase};
+use super::job_watch::{JobWatch, Phase};
 use crate::kv::cluster::free_addresses;
 use crate::mapreduce::answers::{Digest, Form, digest};
 use crate::process::Process;
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 /// Who is killed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,12 +29,11 @@ pub enum Victim {
 /// What a job is run on.
 pub struct Bench<'a> {
     pub synod: &'a Path,
-    pub work: &'a Workplace,
+    pub work: &'a WorkDir,
     pub input: PathBuf,
 }
 
-/// One run.
-pub struct Once {
+pub struct RunResult {
     pub seconds: f64,
     pub answer: Digest,
     /// How the kill was, if one was wanted.
@@ -59,7 +58,7 @@ struct Target {
 impl Bench<'_> {
     /// One job on processes of its own. `kill` says when one of them is killed, and how many seconds a run
     /// takes otherwise.
-    pub fn once(&self, victim: Victim, kill: Option<(When, f64)>) -> Result<Once> {
+    pub fn once(&self, victim: Victim, kill: Option<(When, f64)>) -> Result<RunResult> {
         let folder = self.work.fresh("kills")?;
         let (mut processes, endpoints) = match victim {
             Victim::Worker => self.workers(&folder)?,
@@ -72,7 +71,7 @@ impl Bench<'_> {
             Victim::Worker => Target { process: 1, epoch: 0 },
             Victim::Coordinator => self.coordinator(&endpoints)?,
         };
-        let following = self.follow(&endpoints, &folder)?;
+        let job_watch = self.follow(&endpoints, &folder)?;
         let start = Instant::now();
         let mut job = self.job(&endpoints, &self.input, &output, &folder)?;
         let stdout = job.child().stdout.take().context("its output is piped")?;
@@ -87,24 +86,24 @@ impl Bench<'_> {
             match when {
                 When::Share(share) => {
                     let then = Duration::from_secs_f64(calm_seconds * share);
-                    following.wait_until_over(then.saturating_sub(start.elapsed()));
+                    job_watch.wait_until_over(then.saturating_sub(start.elapsed()));
                 }
-                When::In(phase) => following.wait_for(phase, TIMEOUT)?,
+                When::In(phase) => job_watch.wait_for(phase, TIMEOUT)?,
             }
-            let phase = following.phase();
+            let phase = job_watch.phase();
             let unix_ms = unix_ms()?;
             processes[target.process].child().kill()?;
             seen = Some((phase, unix_ms));
         }
         let took = has_ended.recv_timeout(TIMEOUT).context("the job does not end")??;
         let status = job.child().wait()?;
-        ensure!(status.success(), "the job failed: {}", job.last_words());
+        ensure!(status.success(), "the job failed: {}", job.log_tail());
         let kill = match seen {
             None => None,
             Some(seen) => Some(self.judge(&endpoints, victim, &target, seen)?),
         };
         let answer = digest(&output, Form::Lines)?;
-        Ok(Once { seconds: took.as_secs_f64(), answer, kill })
+        Ok(RunResult { seconds: took.as_secs_f64(), answer, kill })
     }
 
     /// Whether a kill in this phase, as far as it was seen, and at this time has met an unfinished job.
@@ -133,7 +132,7 @@ impl Bench<'_> {
     }
 
     /// Follows the records of the jobs that come after those that are known.
-    fn follow(&self, endpoints: &str, folder: &Path) -> Result<Following> {
+    fn follow(&self, endpoints: &str, folder: &Path) -> Result<JobWatch> {
         let known = self.ask(&["get", "synod/jobs/", "--prefix", "--json"], endpoints)?;
         let newest = known.iter().filter_map(|kv| kv["mod_revision"].as_i64()).max().unwrap_or(0);
         let jobs = self.ask(&["jobs", "list", "--json"], endpoints)?;
@@ -143,7 +142,7 @@ impl Bench<'_> {
         let words = words.into_iter().chain(["--endpoints", endpoints]);
         let arguments: Vec<String> = words.map(str::to_owned).collect();
         let log = folder.join("watch.log");
-        Following::start(Process::start(self.synod, &arguments, log, Stdio::piped())?, last)
+        JobWatch::start(Process::start(self.synod, &arguments, log, Stdio::piped())?, last)
     }
 
     fn job(&self, endpoints: &str, input: &Path, output: &Path, folder: &Path) -> Result<Process> {
@@ -160,7 +159,7 @@ impl Bench<'_> {
         std::fs::write(&input, "one word")?;
         let mut job = self.job(endpoints, &input, &output, folder)?;
         let status = job.child().wait()?;
-        ensure!(status.success(), "a small job failed: {}", job.last_words());
+        ensure!(status.success(), "a small job failed: {}", job.log_tail());
         Ok(())
     }
 
@@ -228,12 +227,12 @@ impl Bench<'_> {
 
     /// A command of the client that prints a JSON object per line.
     fn ask(&self, arguments: &[&str], endpoints: &str) -> Result<Vec<Value>> {
-        let said =
+        let printed =
             Command::new(self.synod).args(arguments).args(["--endpoints", endpoints]).output()?;
-        if !said.status.success() {
-            bail!("{arguments:?}: {}", String::from_utf8_lossy(&said.stderr));
+        if !printed.status.success() {
+            bail!("{arguments:?}: {}", String::from_utf8_lossy(&printed.stderr));
         }
-        let text = String::from_utf8(said.stdout)?;
+        let text = String::from_utf8(printed.stdout)?;
         text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
     }
 }

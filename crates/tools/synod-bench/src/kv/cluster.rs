@@ -13,7 +13,7 @@ use super::generator::probe;
 use super::grpc::{Endpoint, Transport};
 use super::requests::Requests;
 use crate::process::{Process, Thread};
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 /// Who is compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -28,7 +28,7 @@ pub enum System {
 }
 
 impl System {
-    /// Its name.
+    /// The label in the report, and the name of the data directory.
     pub fn name(self) -> &'static str {
         match self {
             System::Synod => "synod",
@@ -70,7 +70,7 @@ impl Cluster {
         program: &Path,
         count: usize,
         transport: Transport,
-        work: &Workplace,
+        work: &WorkDir,
     ) -> Result<Self> {
         Cluster::start_with(system, program, count, transport, work, &[])
     }
@@ -81,7 +81,7 @@ impl Cluster {
         program: &Path,
         count: usize,
         transport: Transport,
-        work: &Workplace,
+        work: &WorkDir,
         extra_flags: &[&[String]],
     ) -> Result<Self> {
         let folder = work.fresh(system.name())?;
@@ -149,8 +149,8 @@ impl Cluster {
     }
 
     /// From now on [`Cluster::max_resident_bytes`] is the most since now.
-    pub fn forget_max_resident_bytes(&self) {
-        self.nodes.iter().for_each(Process::forget_max_resident_bytes);
+    pub fn reset_max_resident_bytes(&self) {
+        self.nodes.iter().for_each(Process::reset_max_resident_bytes);
     }
 
     /// Waits until each node has answered a linearizable get.
@@ -163,7 +163,7 @@ impl Cluster {
                     break;
                 }
                 if node.has_ended() || Instant::now() > deadline {
-                    let words = node.last_words();
+                    let words = node.log_tail();
                     bail!("a node does not serve: {answer:?}; it said: {words}");
                 }
                 tokio::time::sleep(PROBE_PAUSE).await;
@@ -196,7 +196,7 @@ impl Cluster {
     pub fn check(&mut self) -> Result<()> {
         for node in &mut self.nodes {
             if node.has_ended() {
-                bail!("a node has ended; it said: {}", node.last_words());
+                bail!("a node has ended; it said: {}", node.log_tail());
             }
         }
         Ok(())

@@ -17,7 +17,7 @@ use crate::process::own_cpu;
 
 /// How many ask at once, through how many connections.
 #[derive(Clone, Copy)]
-pub struct Crowd {
+pub struct Concurrency {
     pub clients: usize,
     pub connections: usize,
 }
@@ -59,13 +59,13 @@ pub async fn fill(endpoints: &[Endpoint], requests: &Requests) -> Result<()> {
 /// thread.
 pub async fn run(
     endpoints: &[Endpoint],
-    crowd: Crowd,
+    concurrency: Concurrency,
     requests: &Rc<Requests>,
     load: Load,
     (warm_up, held): (Duration, Duration),
 ) -> Result<Outcome> {
     let mut connections = Vec::new();
-    for number in 0..crowd.connections.max(endpoints.len()) {
+    for number in 0..concurrency.connections.max(endpoints.len()) {
         connections.push(Connection::open(endpoints[number % endpoints.len()]).await?);
     }
     let mut watchers = None;
@@ -78,7 +78,7 @@ pub async fn run(
     let begin = Instant::now() + warm_up;
     let end = begin + held;
     let tasks = LocalSet::new();
-    for number in 0..crowd.clients {
+    for number in 0..concurrency.clients {
         let connection = connections[number % connections.len()].clone();
         let client = Client {
             put: connection.method(PUT),
@@ -98,8 +98,8 @@ pub async fn run(
         tokio::time::sleep_until(end.into()).await;
         own_cpu().saturating_sub(cpu)
     };
-    let patience = warm_up + held + CALL_TIMEOUT;
-    let loaded = tokio::time::timeout(patience, tasks.run_until(clock)).await;
+    let time_limit = warm_up + held + CALL_TIMEOUT;
+    let loaded = tokio::time::timeout(time_limit, tasks.run_until(clock)).await;
     let own_cpu = loaded.context("the load does not end")?;
     if tokio::time::timeout(CALL_TIMEOUT, tasks).await.is_err() {
         counted.borrow_mut().error(&"requests without an answer at the end");

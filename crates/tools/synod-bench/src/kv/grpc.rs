@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::gathering::Gathering;
+use super::coalescing::Coalescing;
 
 /// Why a call has no answer.
 #[derive(Debug, Error)]
@@ -98,7 +98,7 @@ impl Connection {
         let mut builder = h2::client::Builder::new();
         builder.initial_connection_window_size(WINDOW_BYTES).initial_window_size(WINDOW_BYTES);
         builder.enable_push(false);
-        let (sender, connection) = builder.handshake(Gathering(stream)).await?;
+        let (sender, connection) = builder.handshake(Coalescing(stream)).await?;
         // Its end is what the calls on it say.
         tokio::spawn(async move { drop(connection.await) });
         Ok(Connection { sender, endpoint })

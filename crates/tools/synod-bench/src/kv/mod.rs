@@ -6,7 +6,7 @@
 
 mod certificate;
 pub mod cluster;
-mod gathering;
+mod coalescing;
 mod generator;
 pub mod grpc;
 pub mod no_store;
@@ -24,9 +24,9 @@ use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 use super::targets;
-use super::workplace::{Workplace, installed};
+use super::work_dir::{WorkDir, installed};
 use cluster::{Cluster, System};
-use generator::Crowd;
+use generator::Concurrency;
 use grpc::Transport;
 use report::{Measured, Report};
 use requests::{Load, Requests};
@@ -87,24 +87,24 @@ impl LoadOptions {
     }
 
     /// Whether the targets are about this load.
-    fn is_as_demanded(&self) -> bool {
-        let targets::Demanded { clients, value_bytes } = targets::DEMANDED;
+    fn is_target_load(&self) -> bool {
+        let targets::TargetLoad { clients, value_bytes } = targets::TARGET_LOAD;
         self.clients == clients && self.value_bytes == value_bytes
     }
 
     /// What makes this load another one than the targets are about.
     fn note_on_targets(&self) -> Option<String> {
-        let targets::Demanded { clients, value_bytes } = targets::DEMANDED;
+        let targets::TargetLoad { clients, value_bytes } = targets::TARGET_LOAD;
         let load = format!("{clients} clients and {value_bytes}-byte values");
-        (!self.is_as_demanded())
+        (!self.is_target_load())
             .then(|| format!("ratios are not judged: the targets are for {load}"))
     }
 }
 
 /// Measures, prints tables, and returns the figures.
-pub fn run(options: &LoadOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &LoadOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let mut systems = systems(options, synod)?;
-    if options.only.is_none() && options.is_as_demanded() && !options.tls {
+    if options.only.is_none() && options.is_target_load() && !options.tls {
         // First, so that Synod's turn is next to both that it is compared with.
         systems.insert(0, (System::NoStore, std::env::current_exe()?));
     }
@@ -122,7 +122,7 @@ pub fn run(options: &LoadOptions, synod: &Path, work: &Workplace) -> Result<Valu
     let requests = Rc::new(Requests::new(options.keys, options.value_bytes as usize));
     let mut figures = Vec::new();
     for &nodes in &options.nodes {
-        let mut report = Report::of_nodes(nodes, options.is_as_demanded());
+        let mut report = Report::of_nodes(nodes, options.is_target_load());
         for round in 0..options.rounds {
             let mut order = systems.clone();
             if round % 2 == 1 {
@@ -174,7 +174,7 @@ impl Turn<'_> {
             report.idle(self.system, cluster.resident_bytes());
         }
         generator::fill(&cluster.endpoints, self.requests).await?;
-        let crowd = Crowd {
+        let concurrency = Concurrency {
             clients: self.options.clients as usize,
             connections: self.options.connections as usize,
         };
@@ -182,7 +182,7 @@ impl Turn<'_> {
         for &load in self.options.loads.iter().filter(|&&load| stores || load != Load::Watched) {
             let before = cluster.cpu();
             let times = (WARM_UP, held);
-            let run = generator::run(&cluster.endpoints, crowd, self.requests, load, times);
+            let run = generator::run(&cluster.endpoints, concurrency, self.requests, load, times);
             let outcome = run.await.context(load.name())?;
             cluster.check()?;
             let used = cluster.cpu().into_iter().zip(before);

@@ -19,7 +19,7 @@ pub struct Arguments {
 
 /// Serves until it is killed.
 pub fn run(arguments: &Arguments) -> Result<()> {
-    let value = vec![1; crate::targets::DEMANDED.value_bytes as usize].into();
+    let value = vec![1; crate::targets::TARGET_LOAD.value_bytes as usize].into();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let service = KvServer::new(NoStore { value });
     Ok(runtime.block_on(async { Server::builder().serve(arguments.address, service).await })?)

@@ -65,7 +65,6 @@ impl Report {
         self.all.push(measured);
     }
 
-    /// As JSON.
     pub fn json(&self) -> Value {
         let idle = self.idle.iter().map(|(system, bytes)| (system.name().to_owned(), json!(bytes)));
         let loads = self.loads().into_iter().map(|load| {

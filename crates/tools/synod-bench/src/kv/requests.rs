@@ -28,7 +28,7 @@ pub enum Load {
 }
 
 impl Load {
-    /// In words.
+    /// The label in the report.
     pub fn name(self) -> &'static str {
         match self {
             Load::Put => "durable put",
@@ -53,7 +53,6 @@ impl Load {
     }
 }
 
-/// One call.
 pub enum Call {
     Put(Bytes),
     Get(Bytes),
@@ -93,7 +92,7 @@ impl Requests {
         }
     }
 
-    /// The next call of a client with these dice.
+    /// A client's next call, drawn from its random generator.
     pub fn next(&self, load: Load, random: &mut Rng) -> Call {
         let mut pick = |frames: &[Bytes]| frames[random.usize(..frames.len())].clone();
         match load {

@@ -9,10 +9,10 @@ use anyhow::{Context, Result, bail};
 use super::cluster::free_addresses;
 use crate::process::Process;
 use crate::statistics::Spread;
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 /// From before the process is made until its `ready` line is read, in milliseconds.
-pub fn measure(synod: &Path, work: &Workplace) -> Result<Spread> {
+pub fn measure(synod: &Path, work: &WorkDir) -> Result<Spread> {
     let mut runs = Vec::new();
     for _ in 0..RUNS {
         runs.push(once(synod, work)?.as_secs_f64() * 1e3);
@@ -20,7 +20,7 @@ pub fn measure(synod: &Path, work: &Workplace) -> Result<Spread> {
     Spread::of(runs).context("no run")
 }
 
-fn once(synod: &Path, work: &Workplace) -> Result<Duration> {
+fn once(synod: &Path, work: &WorkDir) -> Result<Duration> {
     let data = work.absent("up")?;
     let log = work.fresh("up-log")?.join("log");
     let port = free_port_pair()?.to_string();

@@ -1,5 +1,5 @@
-//! Those who watch while others put. Each has a stream and a share of the keys, so a put is one event, and
-//! a store that leaves its watchers behind is found out.
+//! Watchers during the put load. Each has one stream and a share of the keys, so a put causes one event, and
+//! a store whose watchers lag is detected.
 
 use std::time::Duration;
 

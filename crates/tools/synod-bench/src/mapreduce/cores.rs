@@ -1,17 +1,17 @@
-//! Holds what is measured to two cores, however many the machine has.
+//! Pins the measured programs to two cores, however many the machine has.
 //!
-//! Each program is told to use two threads, but most have others beside these, and three nodes share two
-//! cores only if the system lets them have no more. Who starts a program hands on the cores it may use
-//! itself, so it is enough that this thread gives up the others. Nodes share what they find, one task each.
+//! Each program is configured for two threads, but most start more, and three nodes would use more than two
+//! cores together. Child processes inherit the CPU affinity, so it is enough to set it for this thread. The
+//! nodes share the available cores, one task each.
 
 use std::fs;
 use std::process::Command;
 
-use crate::workplace;
+use crate::work_dir;
 
 /// As many of the first cores as were wanted, for this thread and what it starts; all of them again when
 /// dropped.
-pub struct Held {
+pub struct CpuAffinity {
     thread: String,
     /// As the system writes it, if cores were given up.
     before: Option<String>,
@@ -21,7 +21,7 @@ pub struct Held {
 pub const CORES: usize = 2;
 
 /// Gives up all but this many cores, or says why that cannot be done.
-pub fn hold(cores: usize) -> Result<Held, String> {
+pub fn hold(cores: usize) -> Result<CpuAffinity, String> {
     let own = fs::read_link("/proc/thread-self").ok();
     let thread = own.as_ref().and_then(|path| path.file_name()?.to_str().map(str::to_owned));
     let status = fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
@@ -29,7 +29,7 @@ pub fn hold(cores: usize) -> Result<Held, String> {
     let (Some(thread), Some(allowed)) = (thread, allowed.map(str::trim)) else {
         return Err("the system does not say which cores there are".to_owned());
     };
-    let mut held = Held { thread, before: None };
+    let mut held = CpuAffinity { thread, before: None };
     if let Some(fewer) = first_of(allowed, cores) {
         held.allow(&fewer)?;
         held.before = Some(allowed.to_owned());
@@ -37,15 +37,15 @@ pub fn hold(cores: usize) -> Result<Held, String> {
     Ok(held)
 }
 
-impl Held {
+impl CpuAffinity {
     fn allow(&self, cores: &str) -> Result<(), String> {
         let mut taskset = Command::new("taskset");
-        let said = workplace::output(taskset.args(["--pid", "--cpu-list", cores, &self.thread]));
-        said.map(drop).map_err(|error| format!("{error:#}"))
+        let printed = work_dir::output(taskset.args(["--pid", "--cpu-list", cores, &self.thread]));
+        printed.map(drop).map_err(|error| format!("{error:#}"))
     }
 }
 
-impl Drop for Held {
+impl Drop for CpuAffinity {
     fn drop(&mut self) {
         if let Some(why) = self.before.as_ref().and_then(|before| self.allow(before).err()) {
             eprintln!("bench: what follows has {CORES} cores, too: {why}");
@@ -80,7 +80,7 @@ mod tests {
     fn a_program_has_the_held_cores_until_they_are_given_back() {
         let allowed = || {
             let mut grep = Command::new("grep");
-            workplace::output(grep.args(["Cpus_allowed_list", "/proc/self/status"])).unwrap()
+            work_dir::output(grep.args(["Cpus_allowed_list", "/proc/self/status"])).unwrap()
         };
         let before = allowed();
         let held = hold(1).unwrap();

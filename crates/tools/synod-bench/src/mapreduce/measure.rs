@@ -14,7 +14,7 @@ use anyhow::{Context, Result, bail};
 use wait4::Wait4;
 
 use super::answers::{Digest, Form, digest};
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 /// How a program is run that writes to this output.
 pub type MakeCommand = dyn Fn(&Path) -> Result<Command>;
@@ -41,7 +41,7 @@ pub struct Program {
 
 /// What a run took.
 #[derive(Clone, Copy, Debug)]
-pub struct Took {
+pub struct Usage {
     pub seconds: f64,
     /// User and system time, if it is known.
     pub cpu_seconds: Option<f64>,
@@ -52,7 +52,7 @@ pub struct Took {
 /// The runs of each program, in the order of the programs.
 pub struct Runs {
     /// Empty for a program that could not do the work.
-    pub took: Vec<Vec<Took>>,
+    pub took: Vec<Vec<Usage>>,
     /// Which ones that are, and why.
     pub failed: Vec<(&'static str, String)>,
     /// Of the answer, which is the same for all.
@@ -66,7 +66,7 @@ pub fn in_turns(
     programs: &[Program],
     form: Form,
     runs: u32,
-    work: &Workplace,
+    work: &WorkDir,
 ) -> Result<Runs> {
     let mut answer: Option<Digest> = None;
     let mut failed: Vec<(&'static str, String)> = Vec::new();
@@ -108,7 +108,7 @@ pub fn in_turns(
 }
 
 /// One run, and where its output is.
-fn once(program: &Program, work: &Workplace) -> Result<(Took, PathBuf)> {
+fn once(program: &Program, work: &WorkDir) -> Result<(Usage, PathBuf)> {
     let folder = work.fresh(OUTPUT)?;
     let output = folder.join("out");
     let mut command = (program.command)(&output)?;
@@ -131,7 +131,7 @@ fn once(program: &Program, work: &Workplace) -> Result<(Took, PathBuf)> {
 
 /// Runs it to its end. What it says on its standard error is read here: that pipe ends with it, so
 /// waiting for the end is bounded.
-fn timed(command: &mut Command) -> Result<Took> {
+fn timed(command: &mut Command) -> Result<Usage> {
     let what = format!("{command:?}");
     let start = Instant::now();
     let child = command
@@ -144,26 +144,26 @@ fn timed(command: &mut Command) -> Result<Took> {
     let mut stderr = stderr.context("it is piped")?;
     let (ended, has_ended) = mpsc::channel();
     std::thread::spawn(move || {
-        let mut said = Vec::new();
+        let mut printed = Vec::new();
         // What could not be read is not shown.
-        drop(stderr.read_to_end(&mut said));
-        drop(ended.send(said));
+        drop(stderr.read_to_end(&mut printed));
+        drop(ended.send(printed));
     });
-    let Ok(said) = has_ended.recv_timeout(TIMEOUT) else {
+    let Ok(printed) = has_ended.recv_timeout(TIMEOUT) else {
         bail!("{what} takes longer than {} s", TIMEOUT.as_secs());
     };
     let mut child = running.0.take().context("it was started")?;
     let used = child.wait4()?;
     let seconds = start.elapsed().as_secs_f64();
     if !used.status.success() {
-        let said = String::from_utf8_lossy(&said);
+        let printed = String::from_utf8_lossy(&printed);
         // Some end with an advice.
-        let error = said.lines().rev().find(|line| line.contains("Error"));
-        let error = error.or(said.lines().last()).unwrap_or_default();
+        let error = printed.lines().rev().find(|line| line.contains("Error"));
+        let error = error.or(printed.lines().last()).unwrap_or_default();
         bail!("{what}: {}: {error}", used.status);
     }
     let cpu = used.rusage.utime + used.rusage.stime;
-    Ok(Took {
+    Ok(Usage {
         seconds,
         cpu_seconds: Some(cpu.as_secs_f64()),
         max_resident_bytes: Some(used.rusage.maxrss),
@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn each_program_runs_as_often_and_its_time_is_counted() {
-        let work = Workplace::new(Some(&std::env::temp_dir())).unwrap();
+        let work = WorkDir::new(Some(&std::env::temp_dir())).unwrap();
         let programs = [
             shell("idle", "printf 'a\\nb\\n' > $1"),
             shell(

@@ -12,7 +12,7 @@ mod measure;
 pub mod peers;
 mod report;
 mod workers;
-pub mod works;
+pub mod workloads;
 
 use std::path::{Path, PathBuf};
 
@@ -21,11 +21,11 @@ use clap::ValueEnum;
 use serde_json::{Map, Value, json};
 
 use super::targets::JUDGED_INPUT_MB;
-use super::workplace::{Workplace, installed};
+use super::work_dir::{WorkDir, installed};
 use cores::CORES;
 use peers::{Engine, GNU_SORT, MAWK, Python};
 use report::Report;
-use works::{Maker, Name};
+use workloads::{Name, WorkloadBuilder};
 
 /// The jobs.
 #[derive(clap::Args)]
@@ -55,7 +55,7 @@ impl JobOptions {
 }
 
 /// Measures, prints tables, and returns the figures.
-pub fn run(options: &JobOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &JobOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let python = Python::look(&options.python, &options.engines)?;
     let mut versions = Map::new();
     for (engine, version) in &python.found {
@@ -76,10 +76,10 @@ pub fn run(options: &JobOptions, synod: &Path, work: &Workplace) -> Result<Value
         println!("bench: programs are not held to {CORES} cores: {why}");
     }
     let mut figures = Map::new();
-    let maker = Maker { options, synod, work, python: &python, held: held.is_ok() };
+    let builder = WorkloadBuilder { options, synod, work, python: &python, held: held.is_ok() };
     let all = Name::value_variants();
     for &name in if options.works.is_empty() { all } else { &options.works } {
-        match maker.make(name)? {
+        match builder.make(name)? {
             Err(why) => {
                 println!("bench: {name:?} is left out: {why}");
                 missing.insert(format!("{name:?}"), json!(why));

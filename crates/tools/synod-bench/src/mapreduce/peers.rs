@@ -1,4 +1,4 @@
-//! Who is compared, and how each is run: two threads, no sync of the output.
+//! The engines that are compared, and their commands: two threads, no sync of the output.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use anyhow::{Result, bail};
 
 use super::handwritten::ByHand;
 use super::measure::{Cpu, Program};
-use crate::workplace;
-use crate::workplace::installed;
+use crate::work_dir;
+use crate::work_dir::installed;
 
 /// An engine that a Python package brings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -74,15 +74,15 @@ impl Python {
     fn version(&self, engine: Engine) -> Result<String, String> {
         let package = engine.package();
         let script = format!("import {package}; print({package}.__version__)");
-        let said = workplace::output(Command::new(&self.program).arg("-c").arg(script));
-        let Ok(said) = said else {
+        let printed = work_dir::output(Command::new(&self.program).arg("-c").arg(script));
+        let Ok(printed) = printed else {
             return Err(format!("{} cannot import {package}", self.program.display()));
         };
         let has_java = std::env::var_os("JAVA_HOME").is_some() || installed("java").is_some();
         if engine == Engine::PySpark && !has_java {
             return Err("there is no java".to_owned());
         }
-        Ok(String::from_utf8_lossy(&said).trim().to_owned())
+        Ok(String::from_utf8_lossy(&printed).trim().to_owned())
     }
 
     /// A job of this engine, if it can be imported; with a limit of its memory if that is not 0.
@@ -110,7 +110,7 @@ impl Python {
 
 /// Where the scripts of the engines are.
 fn folder() -> PathBuf {
-    workplace::root().join("crates/tools/synod-bench/src/mapreduce/peers")
+    work_dir::root().join("crates/tools/synod-bench/src/mapreduce/peers")
 }
 
 /// A program written by hand: this binary, called anew.

@@ -3,15 +3,15 @@
 use anyhow::{Context, Result};
 use serde_json::{Map, Value, json};
 
-use super::measure::{Program, Runs, Took};
-use super::works::{Name, Ratio, SYNCED, Work};
+use super::measure::{Program, Runs, Usage};
+use super::workloads::{Name, Ratio, SYNCED, Workload};
 use crate::statistics::Spread;
 use crate::table::{Table, megabytes};
 use crate::targets::{self, JobTarget};
 
 /// One work and its runs.
 pub struct Report<'w> {
-    work: &'w Work,
+    work: &'w Workload,
     runs: &'w Runs,
     mb: f64,
 }
@@ -25,17 +25,17 @@ struct Own {
 }
 
 impl<'w> Report<'w> {
-    pub fn new(work: &'w Work, runs: &'w Runs) -> Result<Self> {
+    pub fn new(work: &'w Workload, runs: &'w Runs) -> Result<Self> {
         Ok(Report { work, runs, mb: work.input_mb()? })
     }
 
-    fn each(&self) -> impl Iterator<Item = (&Program, &[Took])> {
+    fn each(&self) -> impl Iterator<Item = (&Program, &[Usage])> {
         let all = self.work.programs.iter().zip(self.runs.took.iter().map(Vec::as_slice));
         all.filter(|(_, took)| !took.is_empty())
     }
 
     /// Pairs of runs of the same round: Synod's and this one's.
-    fn ratio(&self, took: &[Took], of: impl Fn(&Took) -> Option<f64>) -> Option<Spread> {
+    fn ratio(&self, took: &[Usage], of: impl Fn(&Usage) -> Option<f64>) -> Option<Spread> {
         let pairs = self.runs.took[0].iter().zip(took);
         let ratios = pairs.filter_map(|(own, other)| {
             let (own, other) = (of(own)?, of(other)?);
@@ -128,11 +128,10 @@ impl<'w> Report<'w> {
         Ok(())
     }
 
-    /// As JSON.
     pub fn json(&self) -> Result<Value> {
         let mut programs = Map::new();
         for (number, (program, took)) in self.each().enumerate() {
-            let spread = |of: &dyn Fn(&Took) -> Option<f64>| {
+            let spread = |of: &dyn Fn(&Usage) -> Option<f64>| {
                 Spread::of(took.iter().filter_map(of)).map(Spread::json)
             };
             let mut figures = json!({

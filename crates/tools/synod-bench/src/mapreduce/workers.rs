@@ -8,14 +8,14 @@ use anyhow::{Result, bail};
 
 use crate::kv::cluster::{Cluster, System};
 use crate::kv::grpc::Transport;
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 /// The nodes, until dropped.
 pub struct Workers(Cluster);
 
 impl Workers {
     /// Starts them and waits until they have done a small job.
-    pub fn start(synod: &Path, work: &Workplace) -> Result<Workers> {
+    pub fn start(synod: &Path, work: &WorkDir) -> Result<Workers> {
         let mut workers =
             Workers(Cluster::start(System::Synod, synod, NODES, Transport::Plain, work)?);
         let folder = work.fresh("first-job")?;

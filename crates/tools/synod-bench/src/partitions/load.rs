@@ -16,7 +16,7 @@ use synod_tables::{MAX_PAGE_ROWS, Span, TableError, Tables, Txn};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::{PATIENCE, TABLE, patiently, print_target};
+use super::{TABLE, TIMEOUT, print_target, retry};
 use crate::table::{Table, megabytes, milliseconds};
 
 /// What has been written to one table.
@@ -24,11 +24,11 @@ use crate::table::{Table, megabytes, milliseconds};
 pub struct Load {
     acknowledged: Vec<u64>,
     begun: Arc<AtomicU64>,
-    stretches: Vec<Stretch>,
+    phases: Vec<Phase>,
 }
 
-/// What the clients saw while something was done.
-pub struct Stretch {
+/// Latencies and errors during one step of a benchmark.
+pub struct Phase {
     name: String,
     took: Duration,
     /// Of each put, from its first try until it was acknowledged; ascending, and at least one.
@@ -47,7 +47,7 @@ impl Load {
         for some in ids.iter().flat_map(|own| own.chunks(FILLED_AT_ONCE)) {
             let txn = some.iter().fold(Txn::default(), |txn, id| txn.put(*id, value_of(*id)));
             let write = async || Ok(client.transact(TABLE, txn.clone()).await?);
-            patiently(write).await.context("filling the table")?;
+            retry(write).await.context("filling the table")?;
         }
         Ok(Load { acknowledged: ids.concat(), ..Load::default() })
     }
@@ -59,7 +59,7 @@ impl Load {
         nodes: &[Remote],
         pause: Duration,
         work: impl Future<Output = Result<()>>,
-    ) -> Result<&Stretch> {
+    ) -> Result<&Phase> {
         let (began, is_over) = (Instant::now(), Arc::new(AtomicBool::new(false)));
         let mut clients = JoinSet::new();
         for node in nodes.iter().cycle().take(CLIENTS) {
@@ -76,29 +76,31 @@ impl Load {
             errors.extend(seen.errors);
         }
         waits.sort_unstable();
-        self.stretches.push(Stretch { name: name.to_owned(), took, waits, errors });
-        Ok(&self.stretches[self.stretches.len() - 1])
+        self.phases.push(Phase { name: name.to_owned(), took, waits, errors });
+        Ok(&self.phases[self.phases.len() - 1])
     }
 
     /// Of a filled table under a gentle load: prints all stretches, reads every row back, and judges both.
     pub async fn report(&self, title: &str, client: &Remote) -> Result<Value> {
         let size = megabytes(FILLED_ROWS * VALUE_BYTES as u64);
-        println!("\n{title}, {size} at first; {CLIENTS} clients pause {GENTLE:?} after each put");
+        println!(
+            "\n{title}, {size} at first; {CLIENTS} clients pause {THINK_TIME:?} after each put"
+        );
         let mut table = Table::new(1, &["while", "took", "puts/s", "p99", "longest", "errors"]);
-        for one in &self.stretches {
+        for one in &self.phases {
             let words = [one.name.clone(), format!("{:.1} s", one.took.as_secs_f64())];
             table.row(words.into_iter().chain(one.cells()).collect());
         }
         print!("{table}");
-        let errors = self.stretches.iter().flat_map(|one| &one.errors).map(ToString::to_string);
+        let errors = self.phases.iter().flat_map(|one| &one.errors).map(ToString::to_string);
         errors.collect::<BTreeSet<_>>().iter().for_each(|error| println!("tried again: {error}"));
-        let longest = self.stretches.iter().map(Stretch::longest).max().unwrap_or_default();
+        let longest = self.phases.iter().map(Phase::longest).max().unwrap_or_default();
         let is_short = longest < Duration::from_secs(1);
         print_target("every put under 1 s, with its retries", &milliseconds(longest), is_short);
         let (lost, all) = (self.lost(client).await?, self.acknowledged.len());
         print_target("no acknowledged write lost", &format!("{lost} of {all}"), lost == 0);
-        let stretches: Vec<Value> = self.stretches.iter().map(Stretch::json).collect();
-        Ok(json!({ "acknowledged": all, "lost": lost, "stretches": stretches }))
+        let phases: Vec<Value> = self.phases.iter().map(Phase::json).collect();
+        Ok(json!({ "acknowledged": all, "lost": lost, "stretches": phases }))
     }
 
     /// How many acknowledged rows are missing, or have another value.
@@ -107,7 +109,7 @@ impl Load {
         let mut span = Span::default();
         loop {
             let read = async || Ok(client.scan(TABLE, span.clone(), MAX_PAGE_ROWS as u32).await?);
-            let page = patiently(read).await.context("reading back")?;
+            let page = retry(read).await.context("reading back")?;
             for (key, value) in page.rows {
                 if let Some(id) = key.id().filter(|id| value == value_of(*id)) {
                     missing.remove(&id);
@@ -119,7 +121,7 @@ impl Load {
     }
 }
 
-impl Stretch {
+impl Phase {
     /// How many were acknowledged.
     pub fn puts(&self) -> f64 {
         self.waits.len() as f64
@@ -131,7 +133,6 @@ impl Stretch {
         [format!("{:.0}", self.rate()), p99, longest, self.errors.len().to_string()]
     }
 
-    /// As JSON.
     pub fn json(&self) -> Value {
         json!({
             "while": self.name, "took_s": self.took.as_secs_f64(), "puts_per_s": self.rate(),
@@ -179,11 +180,11 @@ async fn put_until(
             filled_id(fastrand::u64(..FILLED_ROWS)) + 1 + begun.fetch_add(1, Ordering::Relaxed);
         let (value, began) = (value_of(id), Instant::now());
         while let Err(error) = node.put_row(TABLE, id, value.clone()).await {
-            if began.elapsed() > PATIENCE {
+            if began.elapsed() > TIMEOUT {
                 return Err(error);
             }
             seen.errors.push(error);
-            sleep(GENTLE).await;
+            sleep(THINK_TIME).await;
         }
         seen.waits.push(began.elapsed());
         seen.ids.push(id);
@@ -219,4 +220,4 @@ pub const FILLED_ROWS: u64 = 125_000;
 const FILLED_AT_ONCE: usize = 1000;
 
 /// With this pause a wait is the cluster's doing, not that of a machine without a free core.
-pub const GENTLE: Duration = Duration::from_millis(10);
+pub const THINK_TIME: Duration = Duration::from_millis(10);

@@ -2,11 +2,11 @@
 //!
 //! Each part has clusters of its own. All runs on one thread, so nothing may block while clients put.
 
+mod idle;
 mod load;
 mod moving;
 mod puts;
-mod reshaping;
-mod resting;
+mod splits;
 pub mod threads;
 
 use std::path::Path;
@@ -21,7 +21,7 @@ use tokio::time::sleep;
 
 use super::kv::cluster::{Cluster, System};
 use super::kv::grpc::Transport;
-use super::workplace::Workplace;
+use super::work_dir::WorkDir;
 
 /// What is measured of tables.
 #[derive(clap::Args)]
@@ -44,16 +44,16 @@ enum Part {
 }
 
 /// Measures, prints each part as it ends, and returns the figures.
-pub fn run(options: &PartitionOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &PartitionOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (bench, mut figures) = (Bench { synod, work, flags: &[] }, Map::new());
     for part in &options.parts {
         let name = format!("{part:?}").to_lowercase();
         let measured = match part {
             Part::Moves => runtime.block_on(moving::measure(bench)),
-            Part::Rest => runtime.block_on(resting::measure(bench)),
+            Part::Rest => runtime.block_on(idle::measure(bench)),
             Part::Puts => runtime.block_on(puts::measure(bench)),
-            Part::Splits => runtime.block_on(reshaping::measure(bench)),
+            Part::Splits => runtime.block_on(splits::measure(bench)),
         };
         figures.insert(name.clone(), measured.context(name)?);
     }
@@ -63,7 +63,7 @@ pub fn run(options: &PartitionOptions, synod: &Path, work: &Workplace) -> Result
 #[derive(Clone, Copy)]
 struct Bench<'a> {
     synod: &'a Path,
-    work: &'a Workplace,
+    work: &'a WorkDir,
     /// Added to the command line of every initial node.
     flags: &'a [String],
 }
@@ -121,15 +121,15 @@ pub async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
         }
         Ok(seen)
     };
-    patiently(look).await.context("the partitions do not settle")
+    retry(look).await.context("the partitions do not settle")
 }
 
 /// Tries until it works; the last error if that takes too long.
-pub async fn patiently<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+pub async fn retry<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         match attempt().await {
-            Err(_) if began.elapsed() < PATIENCE => sleep(Duration::from_millis(100)).await,
+            Err(_) if began.elapsed() < TIMEOUT => sleep(Duration::from_millis(100)).await,
             outcome => return outcome,
         }
     }
@@ -140,4 +140,4 @@ pub fn print_target(target: &str, found: &str, is_met: bool) {
 }
 
 const TABLE: &str = "bench";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);

@@ -10,8 +10,8 @@ use synod_client::Remote;
 use synod_tables::placement::EPSILON;
 use synod_tables::{Overview, Scheme, SiteChange, Tables};
 
-use super::load::{GENTLE, Load, nothing_for};
-use super::{Bench, patiently, print_target, settled};
+use super::load::{Load, THINK_TIME, nothing_for};
+use super::{Bench, print_target, retry, settled};
 use crate::kv::cluster::{Cluster, free_addresses};
 
 pub async fn measure(bench: Bench<'_>) -> Result<Value> {
@@ -21,14 +21,14 @@ pub async fn measure(bench: Bench<'_>) -> Result<Value> {
 async fn grow_and_shrink(cluster: &mut Cluster, nodes: &[Remote]) -> Result<Value> {
     let (client, mut joins) = (&nodes[0], Vec::new());
     let mut load = Load::filled(client).await?;
-    load.during("nothing moves", nodes, GENTLE, nothing_for(3)).await?;
+    load.during("nothing moves", nodes, THINK_TIME, nothing_for(3)).await?;
     for count in [4, 5] {
         let work = async { join(cluster, client).await.map(|done| joins.push(done)) };
-        load.during(&format!("node {count} joins"), nodes, GENTLE, work).await?;
+        load.during(&format!("node {count} joins"), nodes, THINK_TIME, work).await?;
     }
     for joined in joins.iter().rev() {
         let name = format!("node {} is drained and removed", joined.nodes);
-        load.during(&name, nodes, GENTLE, leave(cluster, client, joined)).await?;
+        load.during(&name, nodes, THINK_TIME, leave(cluster, client, joined)).await?;
     }
     let mut figures = load.report("3, 5 and 3 nodes with 64 partitions", client).await?;
     figures["joins"] = joins.iter().map(Join::report).collect();
@@ -39,7 +39,7 @@ async fn grow_and_shrink(cluster: &mut Cluster, nodes: &[Remote]) -> Result<Valu
 struct Join {
     id: NodeId,
     name: String,
-    /// With it.
+    /// Cluster size after the join.
     nodes: usize,
     replicas: usize,
     /// For each replica that has moved, where to.
@@ -52,7 +52,7 @@ async fn join(cluster: &mut Cluster, client: &Remote) -> Result<Join> {
     let addresses = free_addresses(2)?;
     let urls = vec![format!("http://{}", addresses[1])];
     let add = async || Ok(client.member_add(urls.clone(), false).await?);
-    let (_, (added, _)) = patiently(add).await.context("adding the member")?;
+    let (_, (added, _)) = retry(add).await.context("adding the member")?;
     cluster.join(addresses[0], addresses[1])?;
     let after = settled(client, nodes).await?;
     let moved = replicas(&after).difference(&before).map(|(node, _)| *node).collect();
@@ -70,7 +70,7 @@ async fn leave(cluster: &mut Cluster, client: &Remote, last: &Join) -> Result<()
         }
         Ok(())
     };
-    patiently(remove).await.context("removing the member")?;
+    retry(remove).await.context("removing the member")?;
     cluster.kill_last().await?;
     // Whoever still takes it for a leader finds out under load.
     nothing_for(2).await

@@ -10,7 +10,7 @@ use synod_client::Remote;
 use synod_tables::Scheme;
 
 use super::load::{CLIENTS, Load, VALUE_BYTES, nothing_for};
-use super::{Bench, PATIENCE};
+use super::{Bench, TIMEOUT};
 use crate::kv::cluster::Cluster;
 use crate::table::Table;
 
@@ -35,10 +35,10 @@ async fn put(cluster: &mut Cluster, nodes: &[Remote]) -> Result<(Vec<String>, Va
     load.during("warming up", nodes, Duration::ZERO, nothing_for(1)).await?;
     let used = || cluster.cpu().iter().sum::<Duration>().as_secs_f64();
     let (syncs_before, used_before) = (log_syncs(cluster)?, used());
-    let stretch = load.during("putting", nodes, Duration::ZERO, nothing_for(SECONDS)).await?;
-    let cpu = (used() - used_before) / stretch.puts();
-    let syncs = (log_syncs(cluster)? - syncs_before) / stretch.puts();
-    let (mut cells, mut figures) = (stretch.cells().to_vec(), stretch.json());
+    let phase = load.during("putting", nodes, Duration::ZERO, nothing_for(SECONDS)).await?;
+    let cpu = (used() - used_before) / phase.puts();
+    let syncs = (log_syncs(cluster)? - syncs_before) / phase.puts();
+    let (mut cells, mut figures) = (phase.cells().to_vec(), phase.json());
     cells.extend([format!("{:.0} µs", cpu * 1e6), format!("{syncs:.3}")]);
     figures["cpu_per_put_s"] = cpu.into();
     figures["syncs_per_put"] = syncs.into();
@@ -50,7 +50,7 @@ fn log_syncs(cluster: &Cluster) -> Result<f64> {
     let mut syncs = 0.0;
     for node in &cluster.endpoints {
         let (mut stream, mut text) = (TcpStream::connect(node.address)?, String::new());
-        stream.set_read_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let host = node.address;
         let request = format!("GET /metrics HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes())?;

@@ -18,7 +18,7 @@ use crate::kv::cluster::Cluster;
 use crate::process::own_cpu;
 use crate::statistics::Spread;
 use crate::table::Table;
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 #[derive(clap::Parser)]
 pub struct ThreadOptions {
@@ -37,7 +37,7 @@ pub struct ThreadOptions {
 }
 
 /// Measures, prints the table, and returns the figures.
-pub fn run(options: &ThreadOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &ThreadOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ThreadOptions { nodes, seconds, .. } = *options;
     let mut order = options.partition_threads.clone();
@@ -77,8 +77,8 @@ impl Run {
         let mut load = Load::default();
         load.during("warming up", clients, Duration::ZERO, nothing_for(1)).await?;
         let (before, generator_before) = (cluster.threads(), own_cpu());
-        let stretch = load.during("putting", clients, Duration::ZERO, nothing_for(seconds)).await?;
-        let per_put = |cpu: Duration| cpu.as_secs_f64() * 1e6 / stretch.puts();
+        let phase = load.during("putting", clients, Duration::ZERO, nothing_for(seconds)).await?;
+        let per_put = |cpu: Duration| cpu.as_secs_f64() * 1e6 / phase.puts();
         let mut cpu_us_by_thread = BTreeMap::new();
         for (id, thread) in cluster.threads() {
             let earlier = before.get(&id).map_or(Duration::ZERO, |thread| thread.cpu);
@@ -88,8 +88,8 @@ impl Run {
         }
         ensure!(!cpu_us_by_thread.is_empty(), "/proc shows no CPU time for the nodes' threads");
         Ok(Run {
-            puts_per_s: stretch.rate(),
-            errors: stretch.error_count(),
+            puts_per_s: phase.rate(),
+            errors: phase.error_count(),
             generator_cpu_us: per_put(own_cpu().saturating_sub(generator_before)),
             cpu_us: cpu_us_by_thread.values().sum(),
             serial_percent: serial_percent(&cpu_us_by_thread),

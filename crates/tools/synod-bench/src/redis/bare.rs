@@ -1,6 +1,6 @@
-//! A bare server, to show what this machine allows: it parses and stores nothing. What has come it sends to
-//! as many followers as a majority needs; each writes that over a filled file and syncs, and all get `OK`.
-//! For reads it only asks them for a word, as a leader must to know that it still leads.
+//! A minimal server that shows this machine's upper bound: it parses and stores nothing. It sends its input
+//! to as many followers as a majority needs; each overwrites a preallocated file and syncs, and the clients
+//! get `OK`. A read costs one round trip to the followers, as a leadership check does.
 
 use std::fs::File;
 use std::io::{self, Read, Write};
@@ -56,11 +56,11 @@ async fn accept(
     listener.set_nonblocking(true)?;
     let listener = tokio::net::TcpListener::from_std(listener)?;
     loop {
-        tokio::spawn(converse(listener.accept().await?.0, inbox.clone(), nodes));
+        tokio::spawn(serve_connection(listener.accept().await?.0, inbox.clone(), nodes));
     }
 }
 
-async fn converse(
+async fn serve_connection(
     mut client: tokio::net::TcpStream,
     inbox: mpsc::UnboundedSender<Request>,
     nodes: u8,

@@ -30,7 +30,6 @@ const GET: &str = "GET key:__rand_int__";
 const LOCK: &str = "if redis.call('set', KEYS[1], ARGV[1], 'NX', 'PX', 600000) then return 1 end \
     if redis.call('get', KEYS[1]) == ARGV[1] then return -redis.call('del', KEYS[1]) end return 0";
 
-/// A load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Case {
     Set,
@@ -174,7 +173,7 @@ fn sum(client: &mut Client, prefix: &str, worth: fn(&Reply) -> Result<u64>) -> R
     Ok(sum)
 }
 
-/// As `redis-benchmark` spells it.
+/// In the format of `redis-benchmark`.
 fn key(prefix: &str, number: u64) -> String {
     format!("{prefix}:{number:012}")
 }

@@ -9,13 +9,13 @@ use super::System;
 use super::cases::fill;
 use super::client::Client;
 use crate::table::{Table, megabytes};
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 /// Two sizes tell what grows with the keys from what is there anyway.
 const SIZES: [u64; 2] = [1_000_000, 4_000_000];
 
 /// Measures, prints a table, and returns the figures.
-pub fn run(synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(synod: &Path, work: &WorkDir) -> Result<Value> {
     let mut table = Table::new(1, &["system", "keys", "memory", "per key", "disk", "per key"]);
     let mut figures = Vec::new();
     for system in [System::Redis(1), System::Synod(1)] {

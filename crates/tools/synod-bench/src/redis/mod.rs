@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::statistics::Spread;
 use super::table::Table;
 use super::targets::OVER_REDIS;
-use super::workplace::{Workplace, installed};
+use super::work_dir::{WorkDir, installed};
 use cases::{CONNECTIONS, Case, Figures, KEYS};
 use servers::Servers;
 
@@ -54,7 +54,7 @@ enum System {
 }
 
 impl System {
-    fn start(self, synod: &Path, work: &Workplace) -> Result<Servers> {
+    fn start(self, synod: &Path, work: &WorkDir) -> Result<Servers> {
         match self {
             System::Redis(nodes) => Servers::redis(nodes.into(), work),
             System::Synod(nodes) => Servers::synod(synod, nodes.into(), work),
@@ -72,7 +72,7 @@ impl System {
         cases: &[Case],
         seconds: f64,
         synod: &Path,
-        work: &Workplace,
+        work: &WorkDir,
     ) -> Result<Vec<(Case, System, Figures)>> {
         if let System::Bare(nodes) = self {
             return bare::serve(nodes, &work.fresh("servers")?, |port| {
@@ -104,20 +104,20 @@ impl fmt::Display for System {
 }
 
 /// Why nothing can be measured here, if so.
-pub fn impossible() -> Option<String> {
+pub fn missing_prerequisite() -> Option<String> {
     let missing =
         ["redis-server", "redis-benchmark"].into_iter().find(|name| installed(name).is_none())?;
     Some(format!("{missing} is not installed (Debian package redis-server)"))
 }
 
 /// Measures, prints tables, and returns the figures.
-pub fn run(options: &RedisOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &RedisOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let speed = (!options.only_memory).then(|| speed(options, synod, work)).transpose()?;
     let memory = options.only.is_empty().then(|| memory::run(synod, work)).transpose()?;
     Ok(json!({ "speed": speed, "memory": memory }))
 }
 
-fn speed(options: &RedisOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+fn speed(options: &RedisOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let mut cases = Case::value_variants().to_vec();
     cases.retain(|case| options.only.is_empty() || options.only.contains(case));
     // The machine's speed drifts, so those that are compared with the lone Redis run next to it.

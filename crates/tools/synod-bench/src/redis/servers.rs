@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use super::client::{Client, items, number};
 use crate::kv::cluster::{free_addresses, synod_arguments};
 use crate::process::Process;
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 /// Processes that hold the same keys.
 pub struct Servers {
@@ -27,7 +27,7 @@ pub struct Servers {
 
 impl Servers {
     /// A cluster of Synod that has made its table.
-    pub fn synod(program: &Path, count: usize, work: &Workplace) -> Result<Servers> {
+    pub fn synod(program: &Path, count: usize, work: &WorkDir) -> Result<Servers> {
         let folder = work.fresh("servers")?;
         let addresses = free_addresses(3 * count)?;
         let (redis, others) = addresses.split_at(count);
@@ -46,7 +46,7 @@ impl Servers {
     }
 
     /// A Redis and `count - 1` replicas. Each syncs what it writes; the first waits for no other.
-    pub fn redis(count: usize, work: &Workplace) -> Result<Servers> {
+    pub fn redis(count: usize, work: &WorkDir) -> Result<Servers> {
         let folder = work.fresh("servers")?;
         let ports: Vec<u16> = free_addresses(count)?.iter().map(SocketAddr::port).collect();
         let mut nodes = Vec::new();
@@ -64,7 +64,7 @@ impl Servers {
             arguments.extend(["--save", "", "--dir", &data.to_string_lossy()].map(str::to_owned));
             let (program, log) = (Path::new("redis-server"), data.with_extension("log"));
             let mut node = Process::start(program, &arguments, log, Stdio::piped())?;
-            node.wait_until_said(is_ready)?;
+            node.wait_for_output(is_ready)?;
             nodes.push(node);
         }
         Ok(Servers { nodes, ports, etcd_addresses: Vec::new(), folder, is_synod: false })
@@ -119,7 +119,7 @@ impl Servers {
     /// Fails if a node has ended, with what it said.
     pub fn check(&mut self) -> Result<()> {
         for node in &mut self.nodes {
-            ensure!(!node.has_ended(), "a node has ended; it said: {}", node.last_words());
+            ensure!(!node.has_ended(), "a node has ended; it said: {}", node.log_tail());
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use crate::redis::servers::Servers;
-use crate::workplace::{Workplace, target};
+use crate::work_dir::{WorkDir, target};
 use known::Known;
 use outcome::Outcome;
 
@@ -103,7 +103,7 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
         source.display()
     );
     let list =
-        fs::read_to_string(crate::workplace::root().join(known::FILE)).context(known::FILE)?;
+        fs::read_to_string(crate::work_dir::root().join(known::FILE)).context(known::FILE)?;
     let known = known::parse(&list)?;
     let tested = match (arguments.port, &arguments.synod_bin) {
         (Some(port), _) => Tested::Running(port),
@@ -114,7 +114,7 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
     let is_whole = arguments.unit.is_empty();
     let is_wanted = |unit: &str| is_whole || arguments.unit.iter().any(|wanted| wanted == unit);
     let units: Vec<_> = UNITS.into_iter().filter(|(unit, _)| is_wanted(unit)).collect();
-    let (mut all, mut all_due, mut surprises) = (Outcome::default(), 0, 0);
+    let (mut all, mut all_due, mut unexpected_results) = (Outcome::default(), 0, 0);
     for UnitResult { unit, due, outcome, seconds } in suite.run(&units)? {
         let known = suite.known_in(unit);
         println!("{unit:20} {:3} of {due:3} pass {seconds:4} s", outcome.passed);
@@ -125,9 +125,9 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
                 println!("  listed, but did not fail: {name}");
             }
         }
-        for surprise in outcome.surprises(due, &known) {
+        for surprise in outcome.unexpected_results(due, &known) {
             println!("  FAILED: {surprise}");
-            surprises += 1;
+            unexpected_results += 1;
         }
         all_due += due;
         all.passed += outcome.passed;
@@ -141,8 +141,8 @@ pub fn redis_suite(arguments: &Arguments) -> Result<()> {
         "redis-suite: tags leave out {cases_left_out} cases and {groups_left_out} whole groups"
     );
     ensure!(
-        surprises == 0,
-        "{surprises} failures are not in {}; see {}",
+        unexpected_results == 0,
+        "{unexpected_results} failures are not in {}; see {}",
         known::FILE,
         suite.logs.display()
     );
@@ -180,7 +180,7 @@ impl Suite<'_> {
     fn run(&self, units: &[(&'static str, usize)]) -> Result<Vec<UnitResult>> {
         let next = AtomicUsize::new(0);
         let run_worker = |worker: u16| -> Result<Vec<UnitResult>> {
-            let work = Workplace::new(Some(&self.logs.join(format!("worker-{worker}"))))?;
+            let work = WorkDir::new(Some(&self.logs.join(format!("worker-{worker}"))))?;
             let mut results = Vec::new();
             while let Some(&(unit, due)) = units.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let began = Instant::now();
@@ -207,7 +207,7 @@ impl Suite<'_> {
         self.known.iter().filter(|known| known.unit == unit).collect()
     }
 
-    fn run_unit(&self, unit: &str, worker: u16, work: &Workplace) -> Result<Outcome> {
+    fn run_unit(&self, unit: &str, worker: u16, work: &WorkDir) -> Result<Outcome> {
         /// Held from choosing free ports until they are bound, so that no two servers get the same.
         static STARTING: Mutex<()> = Mutex::new(());
         match &self.tested {
@@ -217,7 +217,7 @@ impl Suite<'_> {
                 let mut servers = Servers::synod(synod, self.arguments.nodes.into(), work)?;
                 drop(starting);
                 let mut outcome = self.run_tcl(unit, servers.port_beside_leader()?, worker)?;
-                outcome.accidents.extend(servers.check().err().map(|error| error.to_string()));
+                outcome.suite_errors.extend(servers.check().err().map(|error| error.to_string()));
                 Ok(outcome)
             }
         }

@@ -1,4 +1,4 @@
-//! What became of a unit's cases, read from what the suite prints.
+//! The results of a unit's cases, parsed from the suite's output.
 
 use super::known::Known;
 
@@ -13,7 +13,7 @@ pub struct Outcome {
     /// Whole groups that a tag leaves out: the suite does not say how many cases they have.
     pub groups_left_out: usize,
     /// What went wrong outside of a case, or has no end.
-    pub accidents: Vec<String>,
+    pub suite_errors: Vec<String>,
 }
 
 impl Outcome {
@@ -31,10 +31,12 @@ impl Outcome {
                 Some(("[ignore", _)) => outcome.cases_left_out += 1,
                 Some(("[err", text)) => match text.rsplit_once(" in tests/unit/") {
                     Some((name, _)) => outcome.failed.push(name.to_owned()),
-                    None => outcome.accidents.push(format!("between cases: {text}")),
+                    None => outcome.suite_errors.push(format!("between cases: {text}")),
                 },
-                Some(("[exception" | "[TIMEOUT", _)) => outcome.accidents.push(line.to_owned()),
-                _ if line.contains(" => (IN PROGRESS) ") => outcome.accidents.push(line.to_owned()),
+                Some(("[exception" | "[TIMEOUT", _)) => outcome.suite_errors.push(line.to_owned()),
+                _ if line.contains(" => (IN PROGRESS) ") => {
+                    outcome.suite_errors.push(line.to_owned())
+                }
                 _ => {}
             }
         }
@@ -42,18 +44,19 @@ impl Outcome {
     }
 
     /// What the list does not excuse, in a unit of which Redis passes `due` cases.
-    pub fn surprises(&self, due: usize, known: &[&Known]) -> Vec<String> {
+    pub fn unexpected_results(&self, due: usize, known: &[&Known]) -> Vec<String> {
         let is_new = |name: &&String| known.iter().all(|known| known.name != *name);
-        let mut surprises: Vec<String> =
-            self.failed.iter().filter(is_new).chain(&self.accidents).cloned().collect();
+        let mut unexpected_results: Vec<String> =
+            self.failed.iter().filter(is_new).chain(&self.suite_errors).cloned().collect();
         let reached = self.passed + self.failed.len();
         if reached < due {
-            surprises.push(format!("{} cases were not reached", due - reached));
+            unexpected_results.push(format!("{} cases were not reached", due - reached));
         }
         if self.passed > due {
-            surprises.push(format!("more than its {due} cases pass: is this release 7.0.15?"));
+            unexpected_results
+                .push(format!("more than its {due} cases pass: is this release 7.0.15?"));
         }
-        surprises
+        unexpected_results
     }
 }
 
@@ -74,7 +77,11 @@ mod tests {
     #[test]
     fn only_listed_failures_are_excused_and_never_cases_that_were_not_reached() {
         let two = Known { is_skipped: false, unit: "scan", name: "two", reason: "why" };
-        let surprises = Outcome::read(&format!("{OUTPUT}[err]: gone")).surprises(5, &[&two]);
-        assert_eq!(surprises, ["three", "between cases: gone", "2 cases were not reached"]);
+        let unexpected_results =
+            Outcome::read(&format!("{OUTPUT}[err]: gone")).unexpected_results(5, &[&two]);
+        assert_eq!(
+            unexpected_results,
+            ["three", "between cases: gone", "2 cases were not reached"]
+        );
     }
 }

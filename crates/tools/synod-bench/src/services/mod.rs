@@ -18,19 +18,19 @@ use tokio::time::{sleep, timeout};
 use super::kv::cluster::{Cluster, System, free_addresses};
 use super::kv::grpc::Transport;
 use super::table::{Table, megabytes, milliseconds};
-use super::workplace::Workplace;
+use super::work_dir::WorkDir;
 use observers::{BlockingQuery, Observer};
 
 /// Measures, prints two tables, and returns the figures.
-pub fn run(synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(synod: &Path, work: &WorkDir) -> Result<Value> {
     // A thousand connections, where shells allow 1,024 files.
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, ..limit };
     rustix::process::setrlimit(rustix::process::Resource::Nofile, raised)?;
     let dns = free_addresses(1)?[0];
-    let of_first = ["--listen-dns".to_owned(), dns.to_string()];
+    let dns_flags = ["--listen-dns".to_owned(), dns.to_string()];
     let cluster =
-        Cluster::start_with(System::Synod, synod, 3, Transport::Plain, work, &[&of_first])?;
+        Cluster::start_with(System::Synod, synod, 3, Transport::Plain, work, &[&dns_flags])?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(Box::pin(measure(&cluster, dns)))
 }
@@ -62,7 +62,7 @@ async fn measure(cluster: &Cluster, dns: SocketAddr) -> Result<Value> {
     let mut table = Table::new(1, &["a change is seen by", "median", "p99"]);
     let mut seen = Vec::new();
     for (name, observer) in Observer::all(asked, dns).await? {
-        let times = timeout(PATIENCE, delays(&registry, name, observer)).await.context(name)??;
+        let times = timeout(TIMEOUT, delays(&registry, name, observer)).await.context(name)??;
         let (median, p99) = (times[CHANGES / 2], times[CHANGES * 99 / 100]);
         table.row(vec![name.to_owned(), milliseconds(median), milliseconds(p99)]);
         seen.push(
@@ -93,15 +93,15 @@ async fn fill(registry: &Registry<Remote>, checks: &[Check]) -> Result<()> {
     }
     writers.join_all().await.into_iter().collect::<Result<()>>()?;
     let are_well = |all: &Catalog| all.instances().all(|one| one.takes_calls()).then_some(());
-    timeout(PATIENCE, registry.view().await?.wait_for(are_well)).await.context("not all pass")
+    timeout(TIMEOUT, registry.view().await?.wait_for(are_well)).await.context("not all pass")
 }
 
 async fn at_rest(name: &str, cluster: &Cluster, table: &mut Table) -> Value {
-    sleep(REST / 2).await;
+    sleep(IDLE_TIME / 2).await;
     let before = cluster.cpu();
-    sleep(REST).await;
+    sleep(IDLE_TIME).await;
     let used = cluster.cpu().into_iter().zip(before).map(|(now, before)| now - before);
-    let cores: Vec<f64> = used.map(|used| used.div_duration_f64(REST)).collect();
+    let cores: Vec<f64> = used.map(|used| used.div_duration_f64(IDLE_TIME)).collect();
     let memory = cluster.resident_bytes();
     table.row(vec![
         name.to_owned(),
@@ -143,5 +143,5 @@ async fn delays(
 /// With ten instances and one blocking query each.
 const SERVICES: usize = 1_000;
 const CHANGES: usize = 200;
-const REST: Duration = Duration::from_secs(20);
-const PATIENCE: Duration = Duration::from_secs(120);
+const IDLE_TIME: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(120);

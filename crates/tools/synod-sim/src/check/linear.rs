@@ -3,7 +3,7 @@
 //!
 //! Wing and Gong's search with Lowe's memory and just-in-time rule: walk the calls and returns in
 //! time order; when an operation returns, it must have taken effect, perhaps after others that are
-//! under way. A request whose outcome is unknown is optional and stays under way for ever.
+//! under way. A request whose outcome is unknown is optional and stays in flight for ever.
 //! Thousands of those are affordable because a value that nobody ever saw needs no name: all puts
 //! of such values, and all unknown requests that do the same, are one class with a count.
 //! Configurations that differ only in having used more of the optional ones are dropped.
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_base::LeaseId;
 
-use self::project::{Act, Cond, Step};
+use self::project::{Action, Cond, Step};
 use crate::history::{Operation, TrueTime, Violation};
 
 mod project;
@@ -61,7 +61,7 @@ struct State {
 
 /// Optional steps that do the same.
 struct Class {
-    alternatives: Vec<Vec<Act<Value>>>,
+    alternatives: Vec<Vec<Action<Value>>>,
     /// When each of them was called, ascending.
     calls: Vec<TrueTime>,
 }
@@ -69,9 +69,9 @@ struct Class {
 struct Required {
     /// Its place in the given steps.
     number: usize,
-    alternatives: Vec<Vec<Act<Value>>>,
+    alternatives: Vec<Vec<Action<Value>>>,
     changes: bool,
-    /// Its bit while it is under way.
+    /// Its bit while it is in flight.
     slot: u32,
 }
 
@@ -85,15 +85,15 @@ struct Search {
     required: Vec<Required>,
     classes: Vec<Class>,
     moments: Vec<Moment>,
-    /// Which required steps are under way at each moment, itself included.
-    under_way: Vec<Vec<usize>>,
+    /// Which required steps are in flight at each moment, itself included.
+    in_flight: Vec<Vec<usize>>,
 }
 
 #[derive(Clone)]
 struct Configuration {
     moment: usize,
     state: State,
-    /// Which steps under way have taken effect, by slot.
+    /// Which steps in flight have taken effect, by slot.
     done: u128,
     /// How many of each class have.
     used: BTreeMap<usize, u32>,
@@ -109,16 +109,19 @@ impl Search {
     fn new(steps: &[Step<Bytes>]) -> Self {
         let names = names(steps);
         let mut required = Vec::new();
-        let mut classes: BTreeMap<Vec<Vec<Act<Value>>>, Vec<TrueTime>> = BTreeMap::new();
+        let mut classes: BTreeMap<Vec<Vec<Action<Value>>>, Vec<TrueTime>> = BTreeMap::new();
         let mut times = Vec::new();
         for (number, step) in steps.iter().enumerate() {
-            let named = |acts: &Vec<Act<Bytes>>| acts.iter().map(|act| act.named(&names)).collect();
-            let alternatives: Vec<Vec<Act<Value>>> = step.alternatives.iter().map(named).collect();
+            let named = |actions: &Vec<Action<Bytes>>| {
+                actions.iter().map(|act| act.named(&names)).collect()
+            };
+            let alternatives: Vec<Vec<Action<Value>>> =
+                step.alternatives.iter().map(named).collect();
             let Some(returned) = step.returned else {
                 classes.entry(alternatives).or_default().push(step.called);
                 continue;
             };
-            let changes = alternatives.iter().flatten().any(Act::changes);
+            let changes = alternatives.iter().flatten().any(Action::changes);
             let place = required.len();
             // At the same time, calls come first: who cannot be told apart is taken as concurrent.
             times.push((step.called, 0, Moment::Call(place)));
@@ -132,8 +135,8 @@ impl Search {
             .collect();
         classes.iter_mut().for_each(|class| class.calls.sort_unstable());
         let moments: Vec<Moment> = times.into_iter().map(|(_, _, moment)| moment).collect();
-        let under_way = give_slots(&mut required, &moments);
-        Search { required, classes, moments, under_way }
+        let in_flight = give_slots(&mut required, &moments);
+        Search { required, classes, moments, in_flight }
     }
 
     /// Depth first, the likeliest order first: a correct history is walked almost straight.
@@ -197,7 +200,7 @@ impl Search {
                 open.push(next);
             }
         }
-        let others = self.under_way[from.moment].iter().filter(|place| **place != returning);
+        let others = self.in_flight[from.moment].iter().filter(|place| **place != returning);
         for &place in others.chain([&returning]) {
             let step = &self.required[place];
             if from.done & (1 << step.slot) != 0 {
@@ -212,9 +215,9 @@ impl Search {
         }
     }
 
-    /// Steps under way that only look, and may look now, do: that never hinders another.
+    /// Steps in flight that only look, and may look now, do: that never hinders another.
     fn settle(&self, configuration: &mut Configuration) {
-        for &place in &self.under_way[configuration.moment] {
+        for &place in &self.in_flight[configuration.moment] {
             let step = &self.required[place];
             if !step.changes && after(&step.alternatives, configuration.state).next().is_some() {
                 configuration.done |= 1 << step.slot;
@@ -260,39 +263,42 @@ fn names(steps: &[Step<Bytes>]) -> BTreeMap<Bytes, Value> {
     names
 }
 
-/// Gives each required step a bit that no other has while it is under way.
+/// Gives each required step a bit that no other has while it is in flight.
 fn give_slots(required: &mut [Required], moments: &[Moment]) -> Vec<Vec<usize>> {
     let mut free: Vec<u32> = (0..u128::BITS).rev().collect();
     let mut now: Vec<usize> = Vec::new();
-    let mut under_way = Vec::with_capacity(moments.len());
+    let mut in_flight = Vec::with_capacity(moments.len());
     for moment in moments {
         match *moment {
             Moment::Call(place) => {
                 required[place].slot = free.pop().expect("a workload has at most 128 clients");
                 now.push(place);
-                under_way.push(now.clone());
+                in_flight.push(now.clone());
             }
             Moment::Return(place, _) => {
-                under_way.push(now.clone());
+                in_flight.push(now.clone());
                 now.retain(|other| *other != place);
                 free.push(required[place].slot);
             }
         }
     }
-    under_way
+    in_flight
 }
 
 /// The states that the alternatives lead to from here, as far as they are possible.
-fn after(alternatives: &[Vec<Act<Value>>], state: State) -> impl Iterator<Item = State> + use<'_> {
-    alternatives.iter().filter_map(move |acts| acts.iter().try_fold(state, State::after))
+fn after(
+    alternatives: &[Vec<Action<Value>>],
+    state: State,
+) -> impl Iterator<Item = State> + use<'_> {
+    alternatives.iter().filter_map(move |actions| actions.iter().try_fold(state, State::after))
 }
 
 impl State {
-    fn after(self, act: &Act<Value>) -> Option<State> {
+    fn after(self, act: &Action<Value>) -> Option<State> {
         match act {
-            Act::Need(cond) => self.holds(cond).then_some(self),
-            Act::NotAll(conds) => (!conds.iter().all(|cond| self.holds(cond))).then_some(self),
-            Act::Put { value, lease } => {
+            Action::Need(cond) => self.holds(cond).then_some(self),
+            Action::NotAll(conds) => (!conds.iter().all(|cond| self.holds(cond))).then_some(self),
+            Action::Put { value, lease } => {
                 let kept = value.is_none() || lease.is_none();
                 let possible = !kept || self.value.is_some();
                 possible.then(|| State {
@@ -300,11 +306,11 @@ impl State {
                     lease: lease.unwrap_or(self.lease),
                 })
             }
-            Act::Delete => Some(State::default()),
-            Act::EndLease(lease) if self.value.is_some() && self.lease == *lease => {
+            Action::Delete => Some(State::default()),
+            Action::EndLease(lease) if self.value.is_some() && self.lease == *lease => {
                 Some(State::default())
             }
-            Act::EndLease(_) => Some(self),
+            Action::EndLease(_) => Some(self),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The checkers: one file per property. Each takes what was seen and returns every broken promise.
+//! The checkers, one file per property. Each takes the recorded history and returns all violations.
 //!
 //! [`model`] is the naive store that `writes` and `order` judge by; `linear` deliberately does
 //! without it and without revisions, so that a mistake in one is caught by the other.
@@ -12,6 +12,6 @@ pub mod watches;
 pub mod writes;
 
 #[cfg(test)]
-mod story;
+mod history_builder;
 
 pub use all::{everything, everything_watched};

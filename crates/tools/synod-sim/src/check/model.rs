@@ -39,7 +39,6 @@ pub struct View<'a> {
 pub struct Effect {
     /// Its changes, in order; none if it writes nothing.
     pub events: Vec<Event>,
-    /// Its answer.
     pub result: CommandResult,
 }
 
@@ -61,7 +60,7 @@ impl Model {
                 violations.push(Violation::new("revision-gap", what));
             }
             for event in events {
-                if let Some(expected) = model.misfit(revision, event) {
+                if let Some(expected) = model.mismatch(revision, event) {
                     let what = format!("{event:?} at revision {revision}: expected {expected}");
                     violations.push(Violation::new("wrong-event", what));
                 }
@@ -74,7 +73,7 @@ impl Model {
     }
 
     /// What the event should have been, if it cannot be what it is.
-    fn misfit(&self, revision: Revision, event: &Event) -> Option<String> {
+    fn mismatch(&self, revision: Revision, event: &Event) -> Option<String> {
         let before = self.keys.get(&event.kv.key).and_then(|states| states.last()?.1.as_ref());
         let expected = match event.kind {
             EventKind::Put => KeyValue {

@@ -2,7 +2,7 @@
 //! revision it looked. So it is enough that real time never contradicts that order, and that each
 //! answer is what the model gives at its revision.
 //!
-//! Whether the writes themselves are what was asked is judged in `writes`; `linear` comes to its
+//! Whether the writes themselves are what was asked is checked in `writes`; `linear` comes to its
 //! verdict without revisions.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use synod_node::{Request, RequestError, Response};
 use synod_state::kv::{Command, EventKind, Refusal};
 
 use super::model::Model;
-use super::writes::{own_values, says_written};
+use super::writes::{own_values, reports_write};
 use crate::history::{Answer, Applied, Operation, TrueTime, Violation};
 
 /// Checks real time and answers.
@@ -72,10 +72,10 @@ fn place<'a>(
     match (&operation.request, &operation.answer) {
         (Request::Write(command), Some((returned, Ok(answer)))) => {
             let before = model.at(Revision(answer.revision.0 - 1));
-            let told = Some(&answer.response);
+            let reported = Some(&answer.response);
             let effect = before.effect(command).filter(|effect| !effect.events.is_empty());
             // A write that changed nothing is a read of the revision it found.
-            let made = effect.is_some_and(|e| Some(&Response::Write(e.result)) == told);
+            let made = effect.is_some_and(|e| Some(&Response::Write(e.result)) == reported);
             let kind = if made { Kind::Writing } else { Kind::Reading };
             point(kind, answer.revision, Some(*returned))
         }
@@ -215,7 +215,7 @@ fn wrong_answer(operation: &Operation, model: &Model) -> Option<Violation> {
             let Response::Write(result) = response else { return None };
             // A write looked at the state before its revision; one that changed nothing, at its
             // revision.
-            let wrote = says_written(result).unwrap_or(false);
+            let wrote = reports_write(result).unwrap_or(false);
             let found = if wrote { model.at(Revision(revision.0 - 1)) } else { at };
             found.effect(command).is_some_and(|effect| effect.result == *result)
         }

@@ -19,7 +19,7 @@ pub fn check(logs: &[WatchLog], applied: &Applied, compacted: Revision) -> Vec<V
     let mut violations = Vec::new();
     for log in logs {
         let wants_prev = log.deliveries.iter().any(has_prev_kv);
-        let mut walk = Walk {
+        let mut walk = WatchChecker {
             log,
             applied,
             model: &model,
@@ -46,7 +46,7 @@ fn has_prev_kv(seen: &WatchSeen) -> bool {
 }
 
 /// How far one watch is.
-struct Walk<'a> {
+struct WatchChecker<'a> {
     log: &'a WatchLog,
     applied: &'a Applied,
     model: &'a Model,
@@ -61,7 +61,7 @@ struct Walk<'a> {
     violations: Vec<Violation>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> WatchChecker<'a> {
     fn on_seen(&mut self, seen: &WatchSeen) {
         match seen {
             WatchSeen::Resumed(from) => self.on_resumed(*from),
@@ -96,7 +96,7 @@ impl<'a> Walk<'a> {
             self.report("watch-empty", "a delivery of no events".into());
         }
         if !more {
-            self.demand_whole("a delivery ended, with nothing to follow,");
+            self.require_whole_revision("a delivery ended, with nothing to follow,");
         }
     }
 
@@ -114,8 +114,8 @@ impl<'a> Walk<'a> {
             return self.report("watch-again", what);
         }
         if self.partial.is_none_or(|(partial, _)| partial != revision) {
-            self.demand_whole("the next revision began");
-            self.demand_nothing_until(revision);
+            self.require_whole_revision("the next revision began");
+            self.require_no_event_until(revision);
             self.partial = Some((revision, 0));
         }
         let (_, taken) = self.partial.unwrap_or((revision, 0));
@@ -154,8 +154,8 @@ impl<'a> Walk<'a> {
 
     /// A bookmark: nothing at or below it may be missing, nor come later.
     fn on_progress(&mut self, header: Revision) {
-        self.demand_whole("progress was told");
-        self.demand_nothing_until(header.next());
+        self.require_whole_revision("progress was told");
+        self.require_no_event_until(header.next());
         self.next = self.next.max(header.next());
     }
 
@@ -187,13 +187,13 @@ impl<'a> Walk<'a> {
 
     fn on_end(&mut self) {
         if self.log.complete {
-            self.demand_whole("the workload ended");
-            self.demand_nothing_until(self.model.last().next());
+            self.require_whole_revision("the workload ended");
+            self.require_no_event_until(self.model.last().next());
         }
     }
 
     /// No revision may be left half delivered.
-    fn demand_whole(&mut self, when: &str) {
+    fn require_whole_revision(&mut self, when: &str) {
         if let Some((revision, taken)) = self.partial.take() {
             let all = self.in_range(revision).len();
             let what = format!("{when} after {taken} of the {all} events of revision {revision}");
@@ -203,7 +203,7 @@ impl<'a> Walk<'a> {
     }
 
     /// No event of the range lies between what is delivered and `revision`.
-    fn demand_nothing_until(&mut self, revision: Revision) {
+    fn require_no_event_until(&mut self, revision: Revision) {
         if revision <= self.next {
             return;
         }

@@ -1,7 +1,7 @@
-//! Every write against what was applied: an acknowledged one is there, whole and once; a refused
-//! one is not; whatever is there was asked for; an unknown one is there at most once.
+//! Compares writes with the applied events. An acknowledged write was applied completely and once, a
+//! rejected one never, and one with an unknown outcome at most once. Every applied write was requested.
 //!
-//! An acknowledged write names its revision, so it is judged there. A revision that no
+//! An acknowledged write names its revision, so it is checked there. A revision that no
 //! acknowledgement names is matched with the writes whose outcome is unknown, as a bipartite
 //! matching: deletions carry no value that would name their request, so several may fit.
 
@@ -32,7 +32,7 @@ pub fn check(operations: &[Operation], applied: &Applied) -> Vec<Violation> {
     };
     for (number, operation) in operations.iter().enumerate() {
         if let Request::Write(command) = &operation.request {
-            check.sort_in(number, operation, command);
+            check.classify(number, operation, command);
         }
     }
     check.match_unclaimed();
@@ -41,7 +41,7 @@ pub fn check(operations: &[Operation], applied: &Applied) -> Vec<Violation> {
 
 /// A write by its place in the history.
 #[derive(Clone, Copy, Debug)]
-struct Asked<'a> {
+struct WriteRequest<'a> {
     number: usize,
     command: &'a Command,
 }
@@ -50,17 +50,17 @@ struct Check<'a> {
     applied: &'a Applied,
     model: Model,
     /// Who was told that it made this revision.
-    acknowledged: BTreeMap<Revision, Asked<'a>>,
-    unknown: Vec<Asked<'a>>,
-    refused: Vec<Asked<'a>>,
+    acknowledged: BTreeMap<Revision, WriteRequest<'a>>,
+    unknown: Vec<WriteRequest<'a>>,
+    refused: Vec<WriteRequest<'a>>,
     /// Which write has this value.
-    values: BTreeMap<Bytes, Asked<'a>>,
+    values: BTreeMap<Bytes, WriteRequest<'a>>,
     violations: Vec<Violation>,
 }
 
 impl<'a> Check<'a> {
-    fn sort_in(&mut self, number: usize, operation: &'a Operation, command: &'a Command) {
-        let asked = Asked { number, command };
+    fn classify(&mut self, number: usize, operation: &'a Operation, command: &'a Command) {
+        let asked = WriteRequest { number, command };
         for value in own_values(command) {
             let other = self.values.insert(value.clone(), asked);
             if other.is_some_and(|other| other.number != number) {
@@ -82,15 +82,15 @@ impl<'a> Check<'a> {
     }
 
     /// An acknowledged write is the events at its revision, or has none and changed nothing there.
-    fn acknowledge(&mut self, asked: Asked<'a>, revision: Revision, result: &CommandResult) {
+    fn acknowledge(&mut self, asked: WriteRequest<'a>, revision: Revision, result: &CommandResult) {
         let seen = self.applied.events.get(&revision).map_or(&[][..], |events| events);
         let written = self.model.at(Revision(revision.0 - 1)).effect(asked.command);
-        let as_told = match says_written(result) {
-            Some(told) => told,
+        let matches_response = match reports_write(result) {
+            Some(reported) => reported,
             // The end of a lease does not say whether it had keys.
             None => written.as_ref().is_some_and(|e| !e.events.is_empty() && e.events == seen),
         };
-        if !as_told {
+        if !matches_response {
             let nothing = |e: Effect| e.events.is_empty();
             if !self.model.at(revision).effect(asked.command).is_some_and(nothing) {
                 let what = format!("{asked:?} changed nothing, it says, but had to at {revision}");
@@ -141,11 +141,11 @@ impl<'a> Check<'a> {
     }
 
     /// Which of the writes would have done exactly what was done at this revision.
-    fn fitting(&self, revision: Revision, writes: &[Asked<'a>]) -> Vec<usize> {
+    fn fitting(&self, revision: Revision, writes: &[WriteRequest<'a>]) -> Vec<usize> {
         let events = &self.applied.events[&revision];
         let values: BTreeSet<_> = events.iter().map(|event| &event.kv.value).collect();
         let before = self.model.at(Revision(revision.0 - 1));
-        let fits = |asked: &&Asked<'_>| {
+        let fits = |asked: &&WriteRequest<'_>| {
             // Cheap first: a write with values of its own must show one of them, or only delete.
             let shows_value = own_values(asked.command).iter().any(|value| values.contains(value));
             let only_deletes = events.iter().all(|event| event.kind == EventKind::Delete);
@@ -169,12 +169,13 @@ impl<'a> Check<'a> {
     /// What an unclaimed revision that nothing fits breaks.
     fn explain(&self, revision: Revision, matching: &Matching) -> (&'static str, String) {
         let events = &self.applied.events[&revision];
-        let placed = |asked: &Asked<'_>| {
+        let placed = |asked: &WriteRequest<'_>| {
             matching.revision_of.contains_key(&asked.number)
                 || self.acknowledged.values().any(|other| other.number == asked.number)
         };
         let puts = events.iter().filter(|event| event.kind == EventKind::Put);
-        let refused = |asked: &&Asked<'_>| self.refused.iter().any(|r| r.number == asked.number);
+        let refused =
+            |asked: &&WriteRequest<'_>| self.refused.iter().any(|r| r.number == asked.number);
         match puts.filter_map(|event| self.values.get(&event.kv.value)).next() {
             Some(asked) if refused(&asked) => {
                 ("refused-yet-applied", format!("{asked:?} was refused, but is at {revision}"))
@@ -232,7 +233,7 @@ impl Matching {
 }
 
 /// Whether the answer tells that something was written; `None` if it leaves that open.
-pub(super) fn says_written(result: &CommandResult) -> Option<bool> {
+pub(super) fn reports_write(result: &CommandResult) -> Option<bool> {
     match result {
         CommandResult::Put { .. } => Some(true),
         CommandResult::DeleteRange { deleted, .. } => Some(*deleted > 0),

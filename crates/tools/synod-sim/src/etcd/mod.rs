@@ -13,31 +13,19 @@ use bytes::Bytes;
 /// A method of the API.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Method {
-    /// KV.Range
     Range,
-    /// KV.Put
     Put,
-    /// KV.DeleteRange
     DeleteRange,
-    /// KV.Txn
     Txn,
-    /// KV.Compact
     Compact,
-    /// Lease.LeaseGrant
     LeaseGrant,
-    /// Lease.LeaseRevoke
     LeaseRevoke,
     /// Lease.LeaseKeepAlive, one message of it
     LeaseKeepAlive,
-    /// Cluster.MemberList
     MemberList,
-    /// Cluster.MemberAdd
     MemberAdd,
-    /// Cluster.MemberRemove
     MemberRemove,
-    /// Cluster.MemberPromote
     MemberPromote,
-    /// Maintenance.MoveLeader
     MoveLeader,
 }
 

@@ -1,19 +1,19 @@
-//! Clients of keys: each has one call under way, notes what it meant and what it was told, and goes to
-//! another host when its host fails it.
+//! Key-value clients. Each has one call in flight, records the request and the response, and fails over to
+//! another host after an error.
 
 use bytes::Bytes;
 use synod_base::{NodeId, Revision};
 use synod_node::{Request, RequestError, RequestToken, Response};
 use synod_state::kv::{CommandResult, RangeResult, TxnOpResult};
 
-use super::{Alarm, HEALING, Run};
+use super::{Alarm, RECOVERY_TIMEOUT, Run};
 use crate::etcd::{WireAnswer, client};
 use crate::faults::MILLIS;
 use crate::history::{Answer, Operation, Violation};
 use crate::workload::Workload;
 
-/// A client that got no answer for this long gives up: unknown.
-const PATIENCE: u64 = 8_000 * MILLIS;
+/// After this long without a response, a call's outcome is unknown.
+const CALL_TIMEOUT: u64 = 8_000 * MILLIS;
 
 #[derive(Debug)]
 pub(super) struct KvClient {
@@ -27,13 +27,13 @@ impl Run {
         let compacts = self.rng.bool();
         for number in 0..self.rng.u32(3..8) {
             let workload = Workload::new(self.rng.fork(), number, compacts);
-            let host = self.some_host();
+            let host = self.random_host();
             self.clients.push(KvClient { host, workload, pending: None });
             self.alarm_in(200, Alarm::Client(number as usize));
         }
     }
 
-    pub(super) fn client_goes_on(&mut self, number: usize) {
+    pub(super) fn step_client(&mut self, number: usize) {
         if self.world.now >= self.stop_at || self.clients[number].pending.is_some() {
             return;
         }
@@ -41,26 +41,26 @@ impl Run {
         let request = self.clients[number].workload.next(newest);
         let host = self.clients[number].host;
         let Some(token) = self.call(host, &request) else {
-            self.clients[number].host = self.some_host();
+            self.clients[number].host = self.random_host();
             return self.alarm_in(100, Alarm::Client(number));
         };
         let index = self.note_call(number as u32, host, request);
         self.clients[number].pending = Some((token, index));
-        self.alarm_at(self.world.now + PATIENCE, Alarm::GiveUp(number, token));
+        self.alarm_at(self.world.now + CALL_TIMEOUT, Alarm::Timeout(number, token));
     }
 
-    pub(super) fn client_gives_up(&mut self, number: usize, token: RequestToken) {
+    pub(super) fn on_client_timeout(&mut self, number: usize, token: RequestToken) {
         if self.clients[number].pending.is_some_and(|(pending, _)| pending == token) {
             self.clients[number].pending = None;
-            self.clients[number].host = self.some_host();
-            self.client_goes_on(number);
+            self.clients[number].host = self.random_host();
+            self.step_client(number);
         }
     }
 
-    pub(super) fn clients_lose(&mut self, host: NodeId) {
+    pub(super) fn disconnect_clients(&mut self, host: NodeId) {
         for number in 0..self.clients.len() {
             if self.clients[number].host == host && self.clients[number].pending.take().is_some() {
-                self.clients[number].host = self.some_host();
+                self.clients[number].host = self.random_host();
                 self.alarm_in(100, Alarm::Client(number));
             }
         }
@@ -73,7 +73,7 @@ impl Run {
         self.world.call(host, token, call).then_some(token)
     }
 
-    /// Reads an answer; one that cannot be read is a broken promise.
+    /// Reads an answer; one that cannot be read is a violation.
     pub(super) fn read_answer(
         &mut self,
         host: NodeId,
@@ -108,7 +108,7 @@ impl Run {
         let Some(answer) = self.read_answer(host, &request, answer) else { return };
         let now = self.world.now;
         let failed = answer.is_err();
-        if !failed && now > self.heal_at + HEALING / 2 {
+        if !failed && now > self.heal_at + RECOVERY_TIMEOUT / 2 {
             self.answered_after_healing += 1;
         }
         if let Ok(answer) = &answer {
@@ -116,7 +116,7 @@ impl Run {
         }
         self.operations[index].answer = Some((now, answer));
         if failed && self.rng.bool() {
-            self.clients[number].host = self.some_host();
+            self.clients[number].host = self.random_host();
         }
         self.alarm_in(if failed { 300 } else { 40 }, Alarm::Client(number));
     }

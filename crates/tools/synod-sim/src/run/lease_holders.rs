@@ -1,5 +1,5 @@
-//! Lease holders: each is granted a lease, hangs two keys on it, renews it a number of times, and then
-//! lets it run out or revokes it.
+//! Lease holders. Each gets a lease, attaches two keys, renews it several times, and then lets it expire or
+//! revokes it.
 
 use bytes::Bytes;
 use fastrand::Rng;
@@ -37,13 +37,13 @@ enum Step {
 impl Run {
     pub(super) fn add_lease_holders(&mut self) {
         for number in 0..3 {
-            let host = self.some_host();
+            let host = self.random_host();
             self.leases.push(LeaseHolder::new(host, number, &mut self.rng));
             self.alarm_in(10_000, Alarm::Lease(number as usize));
         }
     }
 
-    pub(super) fn lease_goes_on(&mut self, number: usize) {
+    pub(super) fn step_lease_holder(&mut self, number: usize) {
         let now = self.world.now;
         let holder = &mut self.leases[number];
         if holder.pending.is_some() {
@@ -59,15 +59,15 @@ impl Run {
             let index = self.note_call(FIRST_CLIENT + number as u32, host, request);
             self.leases[number].pending = Some((token, index, step));
         } else {
-            self.leases[number].host = self.some_host();
+            self.leases[number].host = self.random_host();
             self.alarm_in(200, Alarm::Lease(number));
         }
     }
 
-    pub(super) fn lease_holders_lose(&mut self, host: NodeId) {
+    pub(super) fn disconnect_lease_holders(&mut self, host: NodeId) {
         for number in 0..self.leases.len() {
             if self.leases[number].host == host && self.leases[number].pending.take().is_some() {
-                self.leases[number].host = self.some_host();
+                self.leases[number].host = self.random_host();
                 self.alarm_in(200, Alarm::Lease(number));
             }
         }

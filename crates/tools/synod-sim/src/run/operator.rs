@@ -1,6 +1,5 @@
-//! The operator: adds machines to the cluster, promotes them, removes members (the leader, too), moves
-//! leadership, while everything else goes wrong. It does what a careful person does: one change at a
-//! time, and after an answer that leaves open what happened, a look at the members before the next.
+//! The operator adds, promotes and removes members (also the leader) and transfers leadership, during
+//! faults. It makes one change at a time, and lists the members after a change with an unknown outcome.
 //!
 //! A removed machine runs on for a while before it is taken away: it may not know yet.
 
@@ -9,27 +8,27 @@ use std::collections::BTreeSet;
 use synod_base::NodeId;
 use synod_node::{Happened, Member, Request, RequestError, RequestToken, Response, Start};
 
-use super::{Alarm, Run, some_clock};
+use super::{Alarm, Run, random_clock};
 use crate::etcd::WireAnswer;
 use crate::faults::MILLIS;
 use crate::history::Answer;
 use crate::host::{Host, peer_url};
 
 /// More machines than this are not added.
-const MOST_HOSTS: usize = 6;
+const MAX_HOSTS: usize = 6;
 
 /// Attempts at a promotion before the operator lets the learner be.
 const PROMOTION_TRIES: u32 = 20;
 
 /// An answer that takes longer than this is not waited for.
-const PATIENCE: u64 = 8_000 * MILLIS;
+const CALL_TIMEOUT: u64 = 8_000 * MILLIS;
 
 /// A removed machine is taken away within this time.
 const GRACE_MILLIS: u64 = 6_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Operator {
-    /// What it is at; `None` between two tasks.
+    /// `None` between two tasks.
     task: Option<Task>,
     pending: Option<(NodeId, RequestToken, Request)>,
     /// Nobody knows whether the last change happened.
@@ -68,7 +67,7 @@ impl Run {
         }
     }
 
-    pub(super) fn operator_goes_on(&mut self) {
+    pub(super) fn step_operator(&mut self) {
         if self.operator.pending.is_some() {
             return;
         }
@@ -84,7 +83,7 @@ impl Run {
         // Only a leader hands leadership over; anyone takes the rest.
         let host = match task {
             Task::Move { .. } => self.some_leader(),
-            _ => self.some_host(),
+            _ => self.random_host(),
         };
         let request = match task {
             Task::Look => Request::MemberList { linearizable: true },
@@ -102,7 +101,7 @@ impl Run {
         };
         if let Some(token) = self.call(host, &request) {
             self.operator.pending = Some((host, token, request));
-            self.alarm_at(self.world.now + PATIENCE, Alarm::OperatorGivesUp(token));
+            self.alarm_at(self.world.now + CALL_TIMEOUT, Alarm::OperatorTimeout(token));
         } else {
             self.alarm_in(300, Alarm::Operator);
         }
@@ -110,21 +109,21 @@ impl Run {
 
     /// A member may have left later than the operator has looked, and its machine need not know: nobody
     /// talks to it any more.
-    pub(super) fn operator_looks_again(&mut self) {
+    pub(super) fn refresh_operator(&mut self) {
         if self.operator.pending.is_some() {
-            // What is under way may have looked too early.
+            // What is in flight may have looked too early.
             let soon = self.world.now + 1_000 * MILLIS;
-            return self.alarm_at(soon, Alarm::OperatorLooksAgain);
+            return self.alarm_at(soon, Alarm::OperatorRefresh);
         }
         if !self.operator.removals.is_empty() {
             self.operator.unsure = true;
-            self.operator_goes_on();
+            self.step_operator();
         }
     }
 
     fn some_leader(&mut self) -> NodeId {
         let leader = self.world.hosts.values().find(|host| host.claims_leadership());
-        leader.map(|host| host.id).unwrap_or_else(|| self.some_host())
+        leader.map(|host| host.id).unwrap_or_else(|| self.random_host())
     }
 
     fn next_task(&mut self) -> Option<Task> {
@@ -135,7 +134,7 @@ impl Run {
             self.world.hosts.values().filter(|h| !h.retired).map(|h| h.id).collect();
         let someone = members[self.rng.usize(..members.len())];
         match self.rng.u32(..10) {
-            0..5 if members.len() < MOST_HOSTS => {
+            0..5 if members.len() < MAX_HOSTS => {
                 // A voter that never comes must not cost the cluster its quorum.
                 let learner = members.len() < 3 || self.rng.u32(..4) > 0;
                 Some(Task::Add { learner })
@@ -153,19 +152,19 @@ impl Run {
         pending.is_some_and(|(asked, number, _)| (*asked, *number) == (host, token))
     }
 
-    pub(super) fn operator_loses(&mut self, host: NodeId) {
+    pub(super) fn disconnect_operator(&mut self, host: NodeId) {
         if self.operator.pending.as_ref().is_some_and(|(asked, _, _)| *asked == host) {
-            self.operator_knows_nothing();
+            self.on_unknown_operator_outcome();
         }
     }
 
-    pub(super) fn operator_gives_up(&mut self, token: RequestToken) {
+    pub(super) fn on_operator_timeout(&mut self, token: RequestToken) {
         if self.operator.pending.as_ref().is_some_and(|(_, pending, _)| *pending == token) {
-            self.operator_knows_nothing();
+            self.on_unknown_operator_outcome();
         }
     }
 
-    fn operator_knows_nothing(&mut self) {
+    fn on_unknown_operator_outcome(&mut self) {
         self.operator.pending = None;
         self.operator.unsure = true;
         self.operator.task = None;
@@ -200,7 +199,7 @@ impl Run {
                 self.retire(id);
             }
             (Task::Move { .. }, _) => counts.moved += 1,
-            (Task::Look, Response::Members { members, .. }) => self.tidy_up(&members),
+            (Task::Look, Response::Members { members, .. }) => self.reconcile_members(&members),
             _ => {}
         }
     }
@@ -217,7 +216,7 @@ impl Run {
 
     /// The operator sees all members: a member without a machine leaves, a machine that is no member is
     /// taken away.
-    fn tidy_up(&mut self, members: &[Member]) {
+    fn reconcile_members(&mut self, members: &[Member]) {
         self.operator.unsure = false;
         let is_member = |id: NodeId| members.iter().any(|member| member.id == id);
         let hosts: Vec<NodeId> = self.world.hosts.keys().copied().collect();
@@ -233,7 +232,7 @@ impl Run {
     }
 
     fn add_host(&mut self, id: NodeId) {
-        let clock = some_clock(&mut self.rng);
+        let clock = random_clock(&mut self.rng);
         let host = Host::new(id, self.rng.u64(..), clock, Start::Join, self.retention);
         self.world.hosts.insert(id, host);
         self.start_host(id);
@@ -245,7 +244,7 @@ impl Run {
             && !host.retired
         {
             host.retired = true;
-            self.alarm_in(GRACE_MILLIS, Alarm::Scrap(id));
+            self.alarm_in(GRACE_MILLIS, Alarm::RemoveHost(id));
         }
     }
 

@@ -41,9 +41,9 @@ impl Run {
         self.check_unanswered();
         let users = match self.kind {
             Kind::Keys => BTreeMap::new(),
-            Kind::Jobs => self.judge_jobs(),
-            Kind::Programs => self.judge_programs(),
-            Kind::Tables | Kind::Redis => self.judge_tables(),
+            Kind::Jobs => self.check_jobs(),
+            Kind::Programs => self.check_programs(),
+            Kind::Tables | Kind::Redis => self.check_tables(),
         };
         let mut violations = std::mem::take(&mut self.world.violations);
         let watches: Vec<WatchLog> =
@@ -69,7 +69,7 @@ impl Run {
         let network = self.world.network.counts;
         let mut counters: BTreeMap<&'static str, u64> = BTreeMap::new();
         for fault in Fault::ALL {
-            counters.insert(fault.name(), self.plan.struck.get(&fault).copied().unwrap_or(0));
+            counters.insert(fault.name(), self.plan.injected.get(&fault).copied().unwrap_or(0));
         }
         let operator = self.operator.counts;
         let answered = self.operations.iter().filter(|op| matches!(op.answer, Some((_, Ok(_)))));
@@ -137,9 +137,9 @@ impl Run {
         }
     }
 
-    /// Clients rest longer than a request may take: each call has had its answer, were it a refusal. But for
-    /// the operator's last one: it never rests while it is unsure, and may just have asked a machine that
-    /// does not know of its own removal.
+    /// The drain time exceeds the request timeout, so every call must have a response or an error. The
+    /// operator's last call is exempt: it keeps asking while an outcome is unknown, and may just have asked
+    /// a host that does not know of its own removal.
     fn check_unanswered(&mut self) {
         let mut broken = Vec::new();
         for (id, host) in &self.world.hosts {

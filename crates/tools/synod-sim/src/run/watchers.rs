@@ -34,7 +34,7 @@ impl Run {
             let start = Revision(self.rng.i64(2..40));
             let range = ranges[number].clone();
             let log = WatchLog { range, start, deliveries: Vec::new(), complete: false };
-            let (host, slow) = (self.some_host(), self.rng.bool());
+            let (host, slow) = (self.random_host(), self.rng.bool());
             let stream = StreamId(0);
             self.watchers.push(Watcher { host, stream, open: false, slow, next: start, log });
             self.alarm_in(3_000, Alarm::Watcher(number));
@@ -62,32 +62,32 @@ impl Run {
                 self.world.watch(host, stream, client::watch_progress());
             }
         } else {
-            self.watchers[number].host = self.some_host();
+            self.watchers[number].host = self.random_host();
             self.alarm_in(200, Alarm::Watcher(number));
         }
     }
 
-    pub(super) fn watchers_lose(&mut self, host: NodeId) {
+    pub(super) fn disconnect_watchers(&mut self, host: NodeId) {
         for number in 0..self.watchers.len() {
             let watcher = &mut self.watchers[number];
             if watcher.host == host && watcher.open {
                 watcher.open = false;
                 watcher.log.deliveries.push(WatchSeen::Resumed(watcher.next));
-                self.watchers[number].host = self.some_host();
+                self.watchers[number].host = self.random_host();
                 self.alarm_in(200, Alarm::Watcher(number));
             }
         }
     }
 
     /// The watcher has taken what lay in its stream.
-    pub(super) fn watcher_takes(&mut self, number: usize, stream: StreamId, bytes: usize) {
+    pub(super) fn drain_watcher(&mut self, number: usize, stream: StreamId, bytes: usize) {
         let watcher = &self.watchers[number];
         if watcher.stream == stream && watcher.open {
             self.world.drained(watcher.host, stream, bytes);
         }
     }
 
-    /// Reads a message of a watch; one that cannot be read is a broken promise.
+    /// Reads a message of a watch; one that cannot be read is a violation.
     pub(super) fn read_watch_message(
         &mut self,
         host: NodeId,

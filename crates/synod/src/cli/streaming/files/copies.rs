@@ -57,7 +57,7 @@ impl Shell<'_> {
             let place = self.place(&target, &local, sources.len() > 1)?;
             if let Err(error) = self.copy(&local, &place) {
                 let shown = if error.kind() == io::ErrorKind::NotFound { source } else { shown };
-                self.complain_of(shown, &error);
+                self.print_path_error(shown, &error);
             } else if moves {
                 remove(&local)?;
             }
@@ -72,7 +72,7 @@ impl Shell<'_> {
         for item in &items {
             let place = self.place(&target, &item.path, items.len() > 1)?;
             if let Err(error) = self.copy(&item.path, &place) {
-                self.complain_of(&item.shown, &error);
+                self.print_path_error(&item.shown, &error);
             }
         }
         Ok(())
@@ -111,7 +111,7 @@ impl Shell<'_> {
                 self.copy(&item.path, &place)
             };
             if let Err(error) = done {
-                self.complain_of(shown, &error);
+                self.print_path_error(shown, &error);
             }
         }
         Ok(())

@@ -1,7 +1,6 @@
-//! What each file command may be told, and what of that changes something here.
+//! The options of each file command.
 //!
-//! Nothing is passed over in silence: an option is done, or there is nothing here that it could be about, or
-//! it is refused by its name.
+//! Each option is implemented, has no meaning for local files, or is rejected by name.
 
 use std::collections::BTreeSet;
 

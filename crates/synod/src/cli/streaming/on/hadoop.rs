@@ -1,13 +1,13 @@
-//! `--on hadoop`: the same words for Hadoop's own `mapred streaming`, which takes the place of this
-//! process. So its messages, what it does on a signal and its exit code are what the caller gets.
+//! `--on hadoop`: replaces this process with Hadoop's `mapred streaming`, with the same arguments. The
+//! caller gets Hadoop's messages, signal handling and exit code.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use super::program::{HANDED_TO_VARIABLE, Wanted};
+use super::program::{EngineProgram, HANDED_TO_VARIABLE};
 use crate::cli::failure::Failure;
 
-const MAPRED: Wanted = Wanted {
+const MAPRED: EngineProgram = EngineProgram {
     name: "mapred",
     home: "HADOOP_HOME",
     advice: "install Hadoop 3 and set HADOOP_HOME to its directory",

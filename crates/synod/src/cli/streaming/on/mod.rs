@@ -1,7 +1,7 @@
 //! `--on`: hands a streaming job to an engine that the user has, Hadoop or Spark.
 //!
-//! Hadoop gets the very words ([`hadoop`]); Spark, which knows no streaming jobs, a program that does
-//! what one does ([`spark`]). Where the engine is, is found out in [`program`].
+//! Hadoop gets the arguments unchanged ([`hadoop`]). Spark has no streaming jobs, so it gets a driver
+//! program that emulates one ([`spark`]). [`program`] locates the engine.
 
 mod hadoop;
 mod program;

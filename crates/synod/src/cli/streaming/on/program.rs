@@ -1,7 +1,7 @@
 //! Finds the programs of an engine: in the folder that its variable names, else on the search path.
 //!
-//! Synod itself may be called `mapred` or `hadoop` on that path. It is never taken for the engine: a
-//! file that is this program is passed over, and one that only calls it meets a mark in its environment.
+//! Synod itself may be on that path as `mapred` or `hadoop`. The search skips this executable, and an
+//! environment variable detects a wrapper that calls it.
 
 use std::ffi::OsStr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -14,8 +14,7 @@ pub const HANDED_TO_VARIABLE: &str = "SYNOD_HANDED_TO";
 
 /// A program of an engine.
 #[derive(Debug, Clone, Copy)]
-pub struct Wanted {
-    /// Its name.
+pub struct EngineProgram {
     pub name: &'static str,
     /// The variable with the engine's folder; the program is in `bin` below it.
     pub home: &'static str,
@@ -23,7 +22,7 @@ pub struct Wanted {
     pub advice: &'static str,
 }
 
-impl Wanted {
+impl EngineProgram {
     /// Where it is; `more` are folders to look into at last.
     pub fn find(&self, more: &[PathBuf]) -> Result<PathBuf, Failure> {
         let here = std::env::current_exe().ok();
@@ -98,7 +97,8 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
 
-    const WANTED: Wanted = Wanted { name: "mapred", home: "HADOOP_HOME", advice: "get it" };
+    const WANTED: EngineProgram =
+        EngineProgram { name: "mapred", home: "HADOOP_HOME", advice: "get it" };
 
     fn program(path: &Path) -> PathBuf {
         fs::create_dir_all(path.parent().unwrap()).unwrap();

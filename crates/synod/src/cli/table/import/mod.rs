@@ -22,7 +22,7 @@ use futures_util::{StreamExt, stream};
 use synod::client::Remote;
 use synod::tables::{Key, MAX_TXN_STEPS, Table, TableError, Tables, Txn};
 
-use super::patiently;
+use super::with_retries;
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
@@ -71,7 +71,7 @@ impl Import {
         loop {
             let mut batch = Batch::default();
             let has_more = batch.fill(&mut rows, &table);
-            patiently(|| write(&remote, &self.table, &batch.rows)).await.map_err(|error| {
+            with_retries(|| write(&remote, &self.table, &batch.rows)).await.map_err(|error| {
                 let cause = match error {
                     TableError::Unavailable(why) => why,
                     other => other.to_string(),

@@ -33,7 +33,6 @@ pub struct Format {
     pub encoding: Option<Encoding>,
 }
 
-/// The reader.
 pub struct Rows {
     text: Text,
     syntax: Syntax,

@@ -12,7 +12,6 @@ use super::encoding::{Decoder, Encoding};
 /// What a parser found at the start of some text, and its length; `None` if it needs more text.
 pub type Parsed<T> = Result<Option<(T, usize)>, String>;
 
-/// The stream.
 pub struct Text {
     input: Box<dyn Read>,
     decoder: Decoder,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use super::pair::{Pair, Server};
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::{TIMEOUT, wait_for};
 
 #[test]
 fn checks_send_the_same_requests_and_have_the_same_results_as_in_consul() {
@@ -69,7 +69,7 @@ fn checks_send_the_same_requests_and_have_the_same_results_as_in_consul() {
 
 /// Waits until every check has run.
 fn results(server: &Server) -> Value {
-    wait_for("the results of all checks", PATIENCE, || {
+    wait_for("the results of all checks", TIMEOUT, || {
         let all = server.read("agent/checks");
         all.as_object()?.values().all(|check| check["Output"] != "").then_some(all)
     })

@@ -11,7 +11,7 @@ use crate::consul::agent::start_with;
 use synod_testkit::clients::libraries;
 use synod_testkit::cluster::Cluster;
 use synod_testkit::process::Process;
-use synod_testkit::{PATIENCE, leave_out, wait_for};
+use synod_testkit::{TIMEOUT, leave_out, wait_for};
 
 pub struct Pair {
     pub consul: Server,
@@ -83,7 +83,7 @@ fn start_consul(folder: &Path) -> Option<(Process, Server)> {
     command.env_clear().args(["agent", "-dev", "-config-file"]).arg(file);
     let mut process = Process::start("consul", &mut command, folder);
     let server = Server { http: format!("127.0.0.1:{http}"), dns: format!("127.0.0.1:{dns}") };
-    let is_ready = wait_for("Consul to register itself", PATIENCE, || {
+    let is_ready = wait_for("Consul to register itself", TIMEOUT, || {
         if !process.is_running() {
             return Some(false);
         }
@@ -106,7 +106,7 @@ impl Server {
         let head = format!("Host: {}\r\nContent-Length: {}", self.http, body.len());
         let request = format!("{method} {root}{path} HTTP/1.0\r\n{head}\r\n\r\n{body}");
         let (mut stream, mut bytes) = (TcpStream::connect(&self.http).unwrap(), Vec::new());
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         // Consul resets the connection after it has refused a large body.
         drop(stream.write_all(request.as_bytes()));
         drop(stream.read_to_end(&mut bytes));

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{TcpStream, UdpSocket};
 
-use synod_testkit::PATIENCE;
+use synod_testkit::TIMEOUT;
 
 use super::target::{Answer, Target};
 use super::template::{text, variants};
@@ -26,7 +26,7 @@ fn no_dns_question_or_record_harms_a_node() {
     let (consul, dns) = (target.consul(), target.dns());
     let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     udp.connect(&dns).unwrap();
-    udp.set_read_timeout(Some(PATIENCE)).unwrap();
+    udp.set_read_timeout(Some(TIMEOUT)).unwrap();
     let ask = |target: &mut Target, name: &str, description: &str| {
         for record_type in TYPES {
             let udp_bytes = target.rng.choice([0, 511, 1232, u16::MAX]).unwrap();
@@ -77,7 +77,7 @@ fn question(name: &str, record_type: u16, udp_bytes: u16) -> Vec<u8> {
 
 fn ask_over_tcp(address: &str, packet: &[u8]) -> std::io::Result<()> {
     let mut stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(&[&(packet.len() as u16).to_be_bytes(), packet].concat())?;
     stream.read_exact(&mut [0; 2])
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use synod_testkit::cluster::Node;
 use synod_testkit::port::Ports;
-use synod_testkit::{PATIENCE, http, succeed, wait_for};
+use synod_testkit::{TIMEOUT, http, succeed, wait_for};
 use tempfile::TempDir;
 
 use super::template::variants;
@@ -116,7 +116,7 @@ impl Target {
     pub fn exchange(&mut self, address: &str, request: &[u8], answer: Answer) -> String {
         let mut stream = TcpStream::connect(address)
             .unwrap_or_else(|error| panic!("the node is gone: {error}\n{}", self.report()));
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         stream.set_read_timeout(Some(answer.timeout())).unwrap();
         let mut response = Vec::new();
         // A node that rejects a request may close the connection before it has read all of it.
@@ -177,7 +177,7 @@ impl Target {
         self.node.start();
         self.node.wait_ready();
         self.checked_log_bytes = 0;
-        wait_for("a healthy node", PATIENCE, || http::is_healthy(&self.client()).then_some(()));
+        wait_for("a healthy node", TIMEOUT, || http::is_healthy(&self.client()).then_some(()));
     }
 
     fn report(&self) -> String {
@@ -187,7 +187,7 @@ impl Target {
 
 impl Answer {
     pub fn timeout(self) -> Duration {
-        if self == Answer::Required { PATIENCE } else { Duration::from_millis(20) }
+        if self == Answer::Required { TIMEOUT } else { Duration::from_millis(20) }
     }
 }
 

@@ -1,7 +1,7 @@
-//! What a small get and a small put take while others lean on the store: who reads everything at once, who
-//! asks for a lot and never reads, who watches. The same for each system, one after the other, on one node.
+//! Latency of small gets and puts under background load: full scans, large responses that are never read,
+//! and watches. Each system is measured in turn, on one node.
 
-mod leaning;
+mod background;
 mod probe;
 
 use std::path::Path;
@@ -18,12 +18,12 @@ use super::grpc::{Connection, frame};
 use super::requests::{Requests, put};
 use super::{LoadOptions, systems};
 use crate::table::{Table, megabytes, milliseconds};
-use crate::workplace::Workplace;
-use leaning::Leaning;
-use probe::Felt;
+use crate::work_dir::WorkDir;
+use background::BackgroundLoad;
+use probe::Latencies;
 
 /// Measures, prints a table, and returns the figures.
-pub fn run(options: &LoadOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &LoadOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let headings = ["while", "system", "get p50", "p99", "max", "put p50", "p99", "max", "memory"];
     let mut table = Table::new(2, &headings);
@@ -45,7 +45,7 @@ pub fn run(options: &LoadOptions, synod: &Path, work: &Workplace) -> Result<Valu
 /// What it was like while something went on.
 struct Situation {
     name: String,
-    felt: Option<Felt>,
+    latencies: Option<Latencies>,
     max_resident_bytes: u64,
     took: Duration,
 }
@@ -59,9 +59,9 @@ async fn measure(
     let few = Requests::new(1, 1);
     cluster.serves(&few).await?;
     let mut situations = Vec::new();
-    let mut note = |name: String, felt, took: Duration, cluster: &Cluster| {
+    let mut note = |name: String, latencies, took: Duration, cluster: &Cluster| {
         let max_resident_bytes = cluster.max_resident_bytes().into_iter().sum();
-        let situation = Situation { name, felt, max_resident_bytes, took };
+        let situation = Situation { name, latencies, max_resident_bytes, took };
         eprintln!("bench: {}", situation.row(system).join("  "));
         situations.push(situation);
     };
@@ -73,15 +73,18 @@ async fn measure(
     cluster.serves(&few).await?;
     note("killed and started".into(), None, begun.elapsed(), &cluster);
     let held = Duration::from_secs(options.seconds);
-    for leaning in Leaning::ALL {
-        cluster.forget_max_resident_bytes();
+    for background_load in BackgroundLoad::ALL {
+        cluster.reset_max_resident_bytes();
         let endpoint = cluster.endpoints[0];
         let begun = Instant::now();
-        let others = leaning.begin(endpoint, options).await.context(leaning.name())?;
-        let felt = probe::feel(endpoint, options.keys, held).await.context(leaning.name())?;
+        let others =
+            background_load.begin(endpoint, options).await.context(background_load.name())?;
+        let latencies = probe::measure_latencies(endpoint, options.keys, held)
+            .await
+            .context(background_load.name())?;
         cluster.check()?;
-        let name = format!("{}{}", leaning.name(), others.achieved());
-        note(name, Some(felt), begun.elapsed(), &cluster);
+        let name = format!("{}{}", background_load.name(), others.achieved());
+        note(name, Some(latencies), begun.elapsed(), &cluster);
         drop(others);
         tokio::time::sleep(PAUSE).await;
     }
@@ -107,7 +110,7 @@ async fn fill(cluster: &Cluster, options: &LoadOptions) -> Result<()> {
             let method = connection.method("/etcdserverpb.KV/Txn");
             connection.call::<TxnResponse>(&method, txn).await.map(drop)
         });
-        while under_way.len() >= FILLS_UNDER_WAY {
+        while under_way.len() >= FILLS_IN_FLIGHT {
             under_way.join_next().await.context("there are some")??.context("filling")?;
         }
     }
@@ -120,8 +123,8 @@ async fn fill(cluster: &Cluster, options: &LoadOptions) -> Result<()> {
 impl Situation {
     fn row(&self, system: System) -> Vec<String> {
         let mut cells = vec![self.name.clone(), system.name().to_owned()];
-        match &self.felt {
-            Some(felt) => cells.extend(felt.cells()),
+        match &self.latencies {
+            Some(latencies) => cells.extend(latencies.cells()),
             None => cells.extend([milliseconds(self.took), String::new(), String::new()]),
         }
         cells.resize(8, String::new());
@@ -133,7 +136,7 @@ impl Situation {
         json!({
             "while": self.name,
             "system": system.name(),
-            "felt": self.felt.as_ref().map(Felt::json),
+            "felt": self.latencies.as_ref().map(Latencies::json),
             "max_resident_bytes": self.max_resident_bytes,
             "seconds": self.took.as_secs_f64(),
         })
@@ -142,6 +145,6 @@ impl Situation {
 
 /// Puts in one transaction have at most so many bytes together: well below etcd's limit.
 const TXN_BYTES: u32 = 1024 * 1024;
-const FILLS_UNDER_WAY: usize = 8;
+const FILLS_IN_FLIGHT: usize = 8;
 /// Between two situations, for what goes on behind the first.
 const PAUSE: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! A few clients who do small things, one after the other, and note how long each takes.
+//! A few clients that send small requests one at a time and record their latencies.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -17,7 +17,7 @@ use crate::kv::requests;
 use crate::table::milliseconds;
 
 /// Latencies in nanoseconds.
-pub struct Felt {
+pub struct Latencies {
     gets: Histogram<u64>,
     puts: Histogram<u64>,
 }
@@ -28,19 +28,20 @@ pub fn key(number: u32) -> Bytes {
 }
 
 /// Gets and puts for so long; a linearizable get of one of so many keys, and a put, in turns.
-pub async fn feel(endpoint: Endpoint, keys: u32, held: Duration) -> Result<Felt> {
-    let felt = Rc::new(RefCell::new(Felt { gets: new_histogram()?, puts: new_histogram()? }));
+pub async fn measure_latencies(endpoint: Endpoint, keys: u32, held: Duration) -> Result<Latencies> {
+    let latencies =
+        Rc::new(RefCell::new(Latencies { gets: new_histogram()?, puts: new_histogram()? }));
     let end = Instant::now() + held;
     let mut clients = tokio::task::JoinSet::new();
     for number in 0..CLIENTS {
         let connection = Connection::open(endpoint).await?;
-        clients.spawn_local(client(number, connection, keys, end, felt.clone()));
+        clients.spawn_local(client(number, connection, keys, end, latencies.clone()));
     }
     while let Some(ended) = clients.join_next().await {
         ended??;
     }
-    let felt = Rc::into_inner(felt).context("all clients have ended")?;
-    Ok(felt.into_inner())
+    let latencies = Rc::into_inner(latencies).context("all clients have ended")?;
+    Ok(latencies.into_inner())
 }
 
 async fn client(
@@ -48,7 +49,7 @@ async fn client(
     mut connection: Connection,
     keys: u32,
     end: Instant,
-    felt: Rc<RefCell<Felt>>,
+    latencies: Rc<RefCell<Latencies>>,
 ) -> Result<()> {
     let range = connection.method("/etcdserverpb.KV/Range");
     let put = connection.method("/etcdserverpb.KV/Put");
@@ -65,14 +66,14 @@ async fn client(
         let change = PutRequest { key: name, value, ..PutRequest::default() };
         let begun = Instant::now();
         connection.call::<PutResponse>(&put, frame(&change)).await?;
-        let mut felt = felt.borrow_mut();
-        felt.gets.saturating_record(got.as_nanos() as u64);
-        felt.puts.saturating_record(begun.elapsed().as_nanos() as u64);
+        let mut latencies = latencies.borrow_mut();
+        latencies.gets.saturating_record(got.as_nanos() as u64);
+        latencies.puts.saturating_record(begun.elapsed().as_nanos() as u64);
     }
     Ok(())
 }
 
-impl Felt {
+impl Latencies {
     /// Median, 99th percentile and maximum of gets, then of puts.
     pub fn cells(&self) -> Vec<String> {
         let cells = |of: &Histogram<u64>| {

@@ -1,5 +1,5 @@
 //! The count of lines per value of their first field that one would write by hand for one machine
-//! with two cores, as a yardstick:
+//! with two cores, as a baseline:
 //! `synod-bench by-hand fieldcount INPUT OUTPUT`.
 //!
 //! Fields are separated by spaces and tabs, as awk has it; lines of nothing else are left out. The
@@ -9,7 +9,7 @@
 use std::io;
 use std::path::Path;
 
-use super::lines::{self, Cutter};
+use super::lines::{self, Splitter};
 
 pub fn run(input: &Path, output: &Path) -> io::Result<()> {
     let is_end = |byte: u8| byte == b'\n';
@@ -17,7 +17,7 @@ pub fn run(input: &Path, output: &Path) -> io::Result<()> {
 }
 
 /// Counts the first fields of the lines in `bytes[..length]`, the last of which is ended.
-fn count(bytes: &[u8], length: usize, Cutter { table, places }: &mut Cutter) {
+fn count(bytes: &[u8], length: usize, Splitter { table, places }: &mut Splitter) {
     let mut start = 0;
     let mut ends = memchr::memchr_iter(b'\n', &bytes[..length]);
     while start < length {

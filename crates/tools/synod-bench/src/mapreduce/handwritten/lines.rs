@@ -1,6 +1,6 @@
 //! What the hand-written programs share: chunks of a file for two threads, and sorted part files.
 //!
-//! They are yardsticks, so this is written for speed on one machine and for nothing else: no
+//! They are baselines, so this is written for speed on one machine and for nothing else: no
 //! checksum, no budget, no retry, no sync, at most four billion of each key. Each thread has a table
 //! (`table.rs`) and sorts what is in it; then each merges one half of what both have.
 
@@ -26,7 +26,7 @@ pub fn run(
     input: &Path,
     output: &Path,
     ends: fn(u8) -> bool,
-    cut: fn(&[u8], usize, &mut Cutter),
+    cut: fn(&[u8], usize, &mut Splitter),
 ) -> io::Result<()> {
     let start = Instant::now();
     std::fs::create_dir(output)?;
@@ -35,7 +35,7 @@ pub fn run(
     let next = AtomicU64::new(0);
     let sorted: Vec<_> = std::thread::scope(|scope| {
         let work = || {
-            let mut cutter = Cutter { table: Table::new(), places: vec![0; PLACES] };
+            let mut cutter = Splitter { table: Table::new(), places: vec![0; PLACES] };
             let mut reader = Reader { file: &file, length, ends, buffer: Vec::new() };
             loop {
                 let start = next.fetch_add(CHUNK, Relaxed);
@@ -93,7 +93,7 @@ impl Reader<'_> {
 
 /// A table, and room for the places at which a block is cut before its keys are counted: the two
 /// loops run faster one after the other than as one, because neither surprises the processor.
-pub struct Cutter {
+pub struct Splitter {
     pub table: Table,
     pub places: Vec<u32>,
 }

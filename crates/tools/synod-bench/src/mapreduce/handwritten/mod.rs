@@ -1,4 +1,4 @@
-//! Programs that one would write by hand for one machine with two cores: the yardsticks of the built-in jobs.
+//! Programs that one would write by hand for one machine with two cores: the baselines of the built-in jobs.
 //!
 //! They are in this binary so that they are there whenever something is measured; each run is a process of
 //! its own, `synod-bench by-hand WORK INPUT OUTPUT`. They share nothing with Synod's code.
@@ -42,7 +42,6 @@ impl ByHand {
     }
 }
 
-/// Runs one.
 pub fn run(arguments: &Arguments) -> Result<()> {
     let run = match arguments.work {
         ByHand::Wordcount => wordcount::run,

@@ -1,4 +1,4 @@
-//! The word count that one would write by hand for one machine with two cores, as a yardstick:
+//! The word count that one would write by hand for one machine with two cores, as a baseline:
 //! `synod-bench by-hand wordcount INPUT OUTPUT`.
 //!
 //! Words are runs of bytes that are not ASCII whitespace. 64 bytes at a time become a mask of
@@ -8,7 +8,7 @@
 use std::io;
 use std::path::Path;
 
-use super::lines::{self, BLOCK, Cutter};
+use super::lines::{self, BLOCK, Splitter};
 
 pub fn run(input: &Path, output: &Path) -> io::Result<()> {
     let is_blank = |byte: u8| byte.is_ascii_whitespace();
@@ -16,7 +16,7 @@ pub fn run(input: &Path, output: &Path) -> io::Result<()> {
 }
 
 /// Counts the words of `bytes[..length]`, which end with whitespace.
-fn count(bytes: &[u8], length: usize, Cutter { table, places }: &mut Cutter) {
+fn count(bytes: &[u8], length: usize, Splitter { table, places }: &mut Splitter) {
     // Whether the byte before was whitespace, in bit 0.
     let mut before = 1;
     // The place where a word of the block before has begun.

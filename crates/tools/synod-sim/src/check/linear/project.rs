@@ -23,12 +23,12 @@ pub(super) struct Step<V> {
     /// `None`: it may take effect at any time after its call, or never.
     pub returned: Option<TrueTime>,
     /// What it may have done, each as a sequence. One, if the answer is known.
-    pub alternatives: Vec<Vec<Act<V>>>,
+    pub alternatives: Vec<Vec<Action<V>>>,
 }
 
 /// One thing done or found.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Act<V> {
+pub(super) enum Action<V> {
     Need(Cond<V>),
     NotAll(Vec<Cond<V>>),
     /// `None` keeps what is there; then the key has to be there.
@@ -50,18 +50,18 @@ pub(super) enum Cond<V> {
     Other(V),
 }
 
-impl<V> Act<V> {
+impl<V> Action<V> {
     pub fn changes(&self) -> bool {
-        !matches!(self, Act::Need(_) | Act::NotAll(_))
+        !matches!(self, Action::Need(_) | Action::NotAll(_))
     }
 }
 
-impl Act<Bytes> {
+impl Action<Bytes> {
     /// Shows every value that was seen or asked about.
     pub fn each_seen(&self, show: &mut dyn FnMut(&Bytes)) {
         let conds = match self {
-            Act::Need(cond) => std::slice::from_ref(cond),
-            Act::NotAll(conds) => conds,
+            Action::Need(cond) => std::slice::from_ref(cond),
+            Action::NotAll(conds) => conds,
             _ => &[],
         };
         for cond in conds {
@@ -71,7 +71,7 @@ impl Act<Bytes> {
         }
     }
 
-    pub fn named(&self, names: &BTreeMap<Bytes, Value>) -> Act<Value> {
+    pub fn named(&self, names: &BTreeMap<Bytes, Value>) -> Action<Value> {
         let name = |value: &Bytes| names.get(value).copied().unwrap_or(UNSEEN);
         let cond = |cond: &Cond<Bytes>| match cond {
             Cond::Present => Cond::Present,
@@ -80,13 +80,13 @@ impl Act<Bytes> {
             Cond::Other(value) => Cond::Other(name(value)),
         };
         match self {
-            Act::Need(need) => Act::Need(cond(need)),
-            Act::NotAll(conds) => Act::NotAll(conds.iter().map(cond).collect()),
-            Act::Put { value, lease } => {
-                Act::Put { value: value.as_ref().map(name), lease: *lease }
+            Action::Need(need) => Action::Need(cond(need)),
+            Action::NotAll(conds) => Action::NotAll(conds.iter().map(cond).collect()),
+            Action::Put { value, lease } => {
+                Action::Put { value: value.as_ref().map(name), lease: *lease }
             }
-            Act::Delete => Act::Delete,
-            Act::EndLease(lease) => Act::EndLease(*lease),
+            Action::Delete => Action::Delete,
+            Action::EndLease(lease) => Action::EndLease(*lease),
         }
     }
 }
@@ -141,7 +141,7 @@ pub(super) fn steps(operations: &[Operation], key: &Bytes) -> Vec<Step<Bytes>> {
     let mut first_call: BTreeMap<LeaseId, TrueTime> = BTreeMap::new();
     for step in &steps {
         for act in step.alternatives.iter().flatten() {
-            if let Act::Put { lease: Some(lease), .. } = act {
+            if let Action::Put { lease: Some(lease), .. } = act {
                 let call = first_call.entry(*lease).or_insert(step.called);
                 *call = step.called.min(*call);
             }
@@ -153,7 +153,8 @@ pub(super) fn steps(operations: &[Operation], key: &Bytes) -> Vec<Step<Bytes>> {
             Request::Write(Command::LeaseGrant { id, .. }) => id == lease,
             _ => false,
         });
-        let end = Step { called, returned: None, alternatives: vec![vec![Act::EndLease(lease)]] };
+        let end =
+            Step { called, returned: None, alternatives: vec![vec![Action::EndLease(lease)]] };
         steps.extend(vec![end; grants.count().max(1)]);
     }
     steps
@@ -179,14 +180,14 @@ fn step(operation: &Operation, key: &Bytes) -> Option<Step<Bytes>> {
             vec![found(request, range, key)]
         }
         (Request::ReadTxn { request, linearizable: true }, Some(Response::Txn(result))) => {
-            of_txn(request, Some(result), key).into_iter().map(Path::into_acts).collect()
+            of_txn(request, Some(result), key).into_iter().map(Path::into_actions).collect()
         }
         _ => return None,
     };
     if known.is_some() {
-        alternatives.retain(|acts| !acts.is_empty());
+        alternatives.retain(|actions| !actions.is_empty());
     } else {
-        alternatives.retain(|acts| acts.iter().any(Act::changes));
+        alternatives.retain(|actions| actions.iter().any(Action::changes));
     }
     let returned = known.map(|(returned, _)| returned);
     (!alternatives.is_empty()).then_some(Step { called: operation.called, returned, alternatives })
@@ -196,49 +197,49 @@ fn of_command(
     command: &Command,
     result: Option<&CommandResult>,
     key: &Bytes,
-) -> Vec<Vec<Act<Bytes>>> {
-    let mut acts = Vec::new();
+) -> Vec<Vec<Action<Bytes>>> {
+    let mut actions = Vec::new();
     match (command, result) {
         (Command::Put(request), result) => {
             let before = match result {
                 Some(CommandResult::Put { prev_kv }) => Some(prev_kv.as_ref()),
                 _ => None,
             };
-            put(request, before, key, &mut acts);
+            put(request, before, key, &mut actions);
         }
         (Command::DeleteRange(request), result) => {
-            let told = match result {
+            let reported = match result {
                 Some(CommandResult::DeleteRange { deleted, prev_kvs }) => {
                     Some((*deleted, &prev_kvs[..]))
                 }
                 _ => None,
             };
-            delete(request, told, key, &mut acts);
+            delete(request, reported, key, &mut actions);
         }
         (Command::Txn(request), result) => {
             let result = match result {
                 Some(CommandResult::Txn(result)) => Some(result),
                 _ => None,
             };
-            return of_txn(request, result, key).into_iter().map(Path::into_acts).collect();
+            return of_txn(request, result, key).into_iter().map(Path::into_actions).collect();
         }
         // An unknown revocation is covered by the end that every lease has.
-        (Command::LeaseRevoke { id }, Some(_)) => acts.push(Act::EndLease(*id)),
+        (Command::LeaseRevoke { id }, Some(_)) => actions.push(Action::EndLease(*id)),
         (Command::LeaseRevoke { .. } | Command::LeaseGrant { .. } | Command::Compact { .. }, _) => {
         }
     }
-    vec![acts]
+    vec![actions]
 }
 
 /// One way through a transaction: what its compares say of the state before it, then what it does.
 #[derive(Clone, Default)]
 struct Path {
-    before: Vec<Act<Bytes>>,
-    body: Vec<Act<Bytes>>,
+    before: Vec<Action<Bytes>>,
+    body: Vec<Action<Bytes>>,
 }
 
 impl Path {
-    fn into_acts(mut self) -> Vec<Act<Bytes>> {
+    fn into_actions(mut self) -> Vec<Action<Bytes>> {
         self.before.append(&mut self.body);
         self.before
     }
@@ -256,8 +257,8 @@ fn of_txn(txn: &TxnRequest, result: Option<&TxnResult>, key: &Bytes) -> Vec<Path
         let mut ways = vec![Path { before, body: Vec::new() }];
         let ops = if succeeded { &txn.success } else { &txn.failure };
         for (place, op) in ops.iter().enumerate() {
-            let told = result.and_then(|result| result.responses.get(place));
-            ways = extend(&ways, &of_op(op, told, key));
+            let reported = result.and_then(|result| result.responses.get(place));
+            ways = extend(&ways, &of_op(op, reported, key));
         }
         paths.append(&mut ways);
     }
@@ -277,59 +278,59 @@ fn extend(ways: &[Path], with: &[Path]) -> Vec<Path> {
     extended
 }
 
-fn of_op(op: &TxnOp, told: Option<&TxnOpResult>, key: &Bytes) -> Vec<Path> {
+fn of_op(op: &TxnOp, reported: Option<&TxnOpResult>, key: &Bytes) -> Vec<Path> {
     let mut path = Path::default();
-    match (op, told) {
+    match (op, reported) {
         (TxnOp::Range(request), Some(TxnOpResult::Range(range))) => {
             path.body = found(request, range, key);
         }
         (TxnOp::Range(_), _) => {}
-        (TxnOp::Put(request), told) => {
-            let before = match told {
+        (TxnOp::Put(request), reported) => {
+            let before = match reported {
                 Some(TxnOpResult::Put { prev_kv }) => Some(prev_kv.as_ref()),
                 _ => None,
             };
             put(request, before, key, &mut path.body);
         }
-        (TxnOp::DeleteRange(request), told) => {
-            let told = match told {
+        (TxnOp::DeleteRange(request), reported) => {
+            let reported = match reported {
                 Some(TxnOpResult::DeleteRange { deleted, prev_kvs }) => {
                     Some((*deleted, &prev_kvs[..]))
                 }
                 _ => None,
             };
-            delete(request, told, key, &mut path.body);
+            delete(request, reported, key, &mut path.body);
         }
-        (TxnOp::Txn(inner), told) => {
-            let told = match told {
+        (TxnOp::Txn(inner), reported) => {
+            let reported = match reported {
                 Some(TxnOpResult::Txn(result)) => Some(result),
                 _ => None,
             };
-            return of_txn(inner, told, key);
+            return of_txn(inner, reported, key);
         }
     }
     vec![path]
 }
 
 /// What it says of the key that all compares held, or that not all did.
-fn guards(compares: &[Compare], succeeded: bool, key: &Bytes) -> Vec<Act<Bytes>> {
+fn guards(compares: &[Compare], succeeded: bool, key: &Bytes) -> Vec<Action<Bytes>> {
     let of_key = |compare: &&Compare| compare.range.is_single() && compare.range.key == *key;
     if succeeded {
-        let conds = compares.iter().filter(of_key).filter_map(|compare| judge(compare).0);
-        return conds.map(Act::Need).collect();
+        let conds = compares.iter().filter(of_key).filter_map(|compare| evaluate(compare).0);
+        return conds.map(Action::Need).collect();
     }
-    let judged = |compare: &Compare| match judge(compare) {
+    let judged = |compare: &Compare| match evaluate(compare) {
         (Some(cond), true) if of_key(&compare) => Some(cond),
         _ => None,
     };
     match compares.iter().map(judged).collect() {
-        Some(conds) => vec![Act::NotAll(conds)],
+        Some(conds) => vec![Action::NotAll(conds)],
         None => Vec::new(),
     }
 }
 
 /// What a compare that holds says, and whether it holds whenever that is so.
-fn judge(compare: &Compare) -> (Option<Cond<Bytes>>, bool) {
+fn evaluate(compare: &Compare) -> (Option<Cond<Bytes>>, bool) {
     use CompareResult::{Equal, Greater, Less, NotEqual};
     let number = match &compare.target {
         CompareTarget::Version(version) => *version,
@@ -355,40 +356,41 @@ fn put(
     request: &PutRequest,
     before: Option<Option<&KeyValue>>,
     key: &Bytes,
-    acts: &mut Vec<Act<Bytes>>,
+    actions: &mut Vec<Action<Bytes>>,
 ) {
     if request.key != *key {
         return;
     }
     if let (true, Some(before)) = (request.prev_kv, before) {
-        acts.push(Act::Need(before.map_or(Cond::Absent, |kv| Cond::Is(kv.value.clone()))));
+        actions.push(Action::Need(before.map_or(Cond::Absent, |kv| Cond::Is(kv.value.clone()))));
     }
     let value = (!request.ignore_value).then(|| request.value.clone());
     let lease = (!request.ignore_lease).then_some(request.lease);
-    acts.push(Act::Put { value, lease });
+    actions.push(Action::Put { value, lease });
 }
 
 fn delete(
     request: &DeleteRangeRequest,
-    told: Option<(i64, &[KeyValue])>,
+    reported: Option<(i64, &[KeyValue])>,
     key: &Bytes,
-    acts: &mut Vec<Act<Bytes>>,
+    actions: &mut Vec<Action<Bytes>>,
 ) {
     if !request.range.contains(key) {
         return;
     }
-    if let Some((deleted, prev_kvs)) = told {
+    if let Some((deleted, prev_kvs)) = reported {
         let before = prev_kvs.iter().find(|kv| kv.key == *key);
         if request.prev_kv {
-            acts.push(Act::Need(before.map_or(Cond::Absent, |kv| Cond::Is(kv.value.clone()))));
+            actions
+                .push(Action::Need(before.map_or(Cond::Absent, |kv| Cond::Is(kv.value.clone()))));
         } else if request.range.is_single() {
-            acts.push(Act::Need(if deleted == 0 { Cond::Absent } else { Cond::Present }));
+            actions.push(Action::Need(if deleted == 0 { Cond::Absent } else { Cond::Present }));
         }
     }
-    acts.push(Act::Delete);
+    actions.push(Action::Delete);
 }
 
-fn found(request: &RangeRequest, range: &RangeResult, key: &Bytes) -> Vec<Act<Bytes>> {
+fn found(request: &RangeRequest, range: &RangeResult, key: &Bytes) -> Vec<Action<Bytes>> {
     // A read of the past says nothing of now.
     if !request.range.contains(key) || request.revision.0 > 0 {
         return Vec::new();
@@ -404,7 +406,7 @@ fn found(request: &RangeRequest, range: &RangeResult, key: &Bytes) -> Vec<Act<By
             None => (single && range.count == 0 || shows_all(request)).then_some(Cond::Absent),
         }
     };
-    cond.map(Act::Need).into_iter().collect()
+    cond.map(Action::Need).into_iter().collect()
 }
 
 /// Whether a key of the range that is not in the answer was not there.

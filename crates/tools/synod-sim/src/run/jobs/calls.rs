@@ -1,5 +1,4 @@
-//! What simulated workers ask and are told: one call on their main line, one that keeps the lease, and the
-//! stream of changes.
+//! The RPCs of a simulated worker: one main call, one lease renewal, and a watch on the job records.
 
 use bytes::Bytes;
 use synod_base::NodeId;
@@ -7,39 +6,39 @@ use synod_jobs::cluster::names::PREFIX;
 use synod_node::{Request, RequestError, RequestToken, Response, StreamId, WatchSpec};
 use synod_state::kv::{CommandResult, KeyRange};
 
-use super::worker::{Calling, Effect, LEASE_SECONDS, Purpose, Worker};
-use super::{Heard, JobAlarm, PATIENCE, Reminder, TICK};
+use super::worker::{Effect, LEASE_SECONDS, PendingCall, Purpose, Worker};
+use super::{CALL_TIMEOUT, JobAlarm, TICK, WorkerInput, WorkerTimer};
 use crate::etcd::{WireAnswer, client};
 use crate::history::Answer;
-use crate::run::{Alarm, HEALING, Run};
+use crate::run::{Alarm, RECOVERY_TIMEOUT, Run};
 
 impl Run {
     pub(super) fn worker_calls(&mut self, place: usize, purpose: Purpose, request: Request) {
         let (host, called) = (self.jobs.workers[place].host, self.world.now);
         let Some(token) = self.call(host, &request) else {
-            let host = self.some_host();
+            let host = self.random_host();
             let worker = &mut self.jobs.workers[place];
             // The stream came from that host, too.
             worker.unfollow();
             worker.host = host;
             if matches!(purpose, Purpose::KeepAlive) {
-                self.remind_in(place, TICK, Reminder::KeepAlive);
+                self.set_worker_timer(place, TICK, WorkerTimer::KeepAlive);
             } else {
                 // Asked again at the next tick, if it still wants to.
                 worker.on_changed(purpose, Effect::NoOrUnknown, called);
             }
             return;
         };
-        let calling = Calling { host, token, request, purpose, called };
+        let calling = PendingCall { host, token, request, purpose, called };
         let worker = &mut self.jobs.workers[place];
         let line = match calling.purpose {
             Purpose::KeepAlive => &mut worker.session,
             _ => &mut worker.service,
         };
         *line = Some(calling);
-        let (life, reminder) = (worker.life, Reminder::GiveUp(token));
-        let alarm = JobAlarm::Worker(place, life, reminder);
-        self.alarm_at(called + PATIENCE, Alarm::Jobs(alarm));
+        let (incarnation, timer) = (worker.incarnation, WorkerTimer::Timeout(token));
+        let alarm = JobAlarm::Worker(place, incarnation, timer);
+        self.alarm_at(called + CALL_TIMEOUT, Alarm::Jobs(alarm));
     }
 
     pub(super) fn keep_alive(&mut self, place: usize) {
@@ -52,14 +51,14 @@ impl Run {
                 let request = Request::LeaseKeepAlive { id };
                 self.worker_calls(place, Purpose::KeepAlive, request);
             }
-            None => self.remind_in(place, TICK, Reminder::KeepAlive),
+            None => self.set_worker_timer(place, TICK, WorkerTimer::KeepAlive),
         }
     }
 
-    /// Nobody knows what became of the call on the main line.
+    /// The outcome of the worker's main call is unknown.
     pub(super) fn worker_call_fails(&mut self, place: usize) {
         let now = self.world.now;
-        let host = self.some_host();
+        let host = self.random_host();
         let worker = &mut self.jobs.workers[place];
         if let Some(calling) = worker.service.take() {
             worker.on_changed(calling.purpose, Effect::NoOrUnknown, now);
@@ -68,12 +67,12 @@ impl Run {
         worker.host = host;
     }
 
-    pub(super) fn worker_loses_host(&mut self, place: usize, host: NodeId) {
+    pub(super) fn disconnect_worker(&mut self, place: usize, host: NodeId) {
         if self.jobs.workers[place].host != host {
             return;
         }
         if self.jobs.workers[place].session.take().is_some() {
-            self.remind_in(place, TICK, Reminder::KeepAlive);
+            self.set_worker_timer(place, TICK, WorkerTimer::KeepAlive);
         }
         self.worker_call_fails(place);
     }
@@ -85,14 +84,14 @@ impl Run {
         answer: WireAnswer,
     ) {
         let worker = &mut self.jobs.workers[place];
-        let is_this = |call: &mut Calling| call.token == token;
+        let is_this = |call: &mut PendingCall| call.token == token;
         let calling = worker.session.take_if(is_this).or_else(|| worker.service.take_if(is_this));
         let Some(calling) = calling else { return };
         let Some(answer) = self.read_answer(calling.host, &calling.request, answer) else { return };
-        if answer.is_ok() && self.world.now > self.heal_at + HEALING / 2 {
+        if answer.is_ok() && self.world.now > self.heal_at + RECOVERY_TIMEOUT / 2 {
             self.answered_after_healing += 1;
         }
-        let Calling { purpose, called, request, .. } = calling;
+        let PendingCall { purpose, called, request, .. } = calling;
         match purpose {
             Purpose::KeepAlive => {
                 let mut again = TICK;
@@ -103,7 +102,7 @@ impl Run {
                     self.jobs.workers[place].on_keep_alive(id, ttl_seconds, called);
                     again = LEASE_SECONDS.unsigned_abs() * 300;
                 }
-                self.remind_in(place, again, Reminder::KeepAlive);
+                self.set_worker_timer(place, again, WorkerTimer::KeepAlive);
             }
             Purpose::Follow => self.on_followed(place, answer),
             Purpose::Grant(lease) => {
@@ -124,7 +123,7 @@ impl Run {
     /// The records have come, or not: a stream follows them from there.
     fn on_followed(&mut self, place: usize, answer: Result<Answer, RequestError>) {
         let Ok(Answer { response: Response::Range(range), revision }) = answer else {
-            let (host, now) = (self.some_host(), self.world.now);
+            let (host, now) = (self.random_host(), self.world.now);
             let worker = &mut self.jobs.workers[place];
             worker.host = host;
             return worker.on_changed(Purpose::Follow, Effect::NoOrUnknown, now);
@@ -141,7 +140,7 @@ impl Run {
         worker.stream = Some(stream);
         let host = worker.host;
         if !self.world.watch(host, stream, client::watch_create(&spec)) {
-            self.worker_loses_host(place, host);
+            self.disconnect_worker(place, host);
         }
     }
 
@@ -157,7 +156,7 @@ impl Run {
         let Some(place) = self.jobs.workers.iter().position(listens) else { return false };
         self.world.drained(host, stream, bytes);
         if let Some((_, kind)) = self.read_watch_message(host, message.clone()) {
-            self.worker_hears(place, Heard::Watch(stream, kind));
+            self.deliver_to_worker(place, WorkerInput::Watch(stream, kind));
         }
         true
     }

@@ -1,4 +1,4 @@
-//! Whoever submits jobs and cancels some. What must have come of each at the end is in `ends.rs`.
+//! Clients that submit jobs and cancel some. `outcomes.rs` checks the results.
 
 use synod_base::{NodeId, Revision};
 use synod_jobs::JobSpec;
@@ -8,19 +8,18 @@ use synod_jobs::cluster::{Change, JobId, JobRecord, JobState};
 use synod_node::{Request, RequestToken};
 use synod_state::kv::Command;
 
-use super::sick::Sick;
-use super::{JobAlarm, PATIENCE};
+use super::faulty_tasks::FaultyTasks;
+use super::{CALL_TIMEOUT, JobAlarm};
 use crate::etcd::WireAnswer;
 use crate::faults::MILLIS;
-use crate::run::{Alarm, HEALING, Run};
+use crate::run::{Alarm, RECOVERY_TIMEOUT, Run};
 
 /// Whoever submits a job, and perhaps cancels it.
 #[derive(Debug)]
 pub(super) struct Client {
     pub(super) job: JobId,
     pub(super) spec: JobSpec,
-    /// Its tasks that nobody can do.
-    pub(super) sick: Sick,
+    pub(super) faulty: FaultyTasks,
     pub(super) host: NodeId,
     pub(super) calling: Option<RequestToken>,
     /// Whether its job is in the records.
@@ -43,27 +42,30 @@ impl Run {
             if !last && self.rng.u8(..4) == 0 {
                 spec.after.extend(first);
             }
-            let is_sick = !last && self.rng.bool();
-            let sick =
-                if is_sick { Sick::choose(&mut self.rng, &mut spec) } else { Sick::default() };
-            let (host, cancels) = (self.some_host(), !last && self.rng.u8(..4) == 0);
+            let is_faulty = !last && self.rng.bool();
+            let faulty = if is_faulty {
+                FaultyTasks::choose(&mut self.rng, &mut spec)
+            } else {
+                FaultyTasks::default()
+            };
+            let (host, cancels) = (self.random_host(), !last && self.rng.u8(..4) == 0);
             let (calling, submitted) = (None, false);
-            let client = Client { job, spec, sick, host, calling, submitted, cancels };
+            let client = Client { job, spec, faulty, host, calling, submitted, cancels };
             self.jobs.clients.push(client);
-            let healed = self.heal_at + HEALING / 2;
+            let healed = self.heal_at + RECOVERY_TIMEOUT / 2;
             let at = if last { healed } else { self.rng.u64(2_000 * MILLIS..self.heal_at) };
             self.alarm_at(at, Alarm::Jobs(JobAlarm::Client(number)));
         }
     }
 
-    pub(super) fn job_client_goes_on(&mut self, number: usize) {
+    pub(super) fn step_job_client(&mut self, number: usize) {
         let client = &self.jobs.clients[number];
         if client.calling.is_some() || self.world.now >= self.stop_at {
             return;
         }
         if number > 0 && !self.jobs.clients[number - 1].submitted {
             // A job may only come after one that is known.
-            return self.job_client_tries_again(number);
+            return self.retry_job_client(number);
         }
         let key = client.job.key(if client.submitted { JobKey::Cancel } else { JobKey::Record });
         let value = if client.submitted { Vec::new() } else { first_record(&client.spec) };
@@ -74,15 +76,15 @@ impl Run {
         match self.call(host, &request) {
             Some(token) => {
                 self.jobs.clients[number].calling = Some(token);
-                let alarm = JobAlarm::ClientGivesUp(number, token);
-                self.alarm_at(self.world.now + PATIENCE, Alarm::Jobs(alarm));
+                let alarm = JobAlarm::ClientTimeout(number, token);
+                self.alarm_at(self.world.now + CALL_TIMEOUT, Alarm::Jobs(alarm));
             }
-            None => self.job_client_tries_again(number),
+            None => self.retry_job_client(number),
         }
     }
 
-    pub(super) fn job_client_tries_again(&mut self, number: usize) {
-        let host = self.some_host();
+    pub(super) fn retry_job_client(&mut self, number: usize) {
+        let host = self.random_host();
         let client = &mut self.jobs.clients[number];
         (client.calling, client.host) = (None, host);
         self.alarm_in(200, Alarm::Jobs(JobAlarm::Client(number)));
@@ -92,7 +94,7 @@ impl Run {
         let client = &mut self.jobs.clients[number];
         client.calling = None;
         if answer.is_err() {
-            return self.job_client_tries_again(number);
+            return self.retry_job_client(number);
         }
         // Whether it was this call or an earlier one that has put it.
         let is_new = !std::mem::replace(&mut client.submitted, true);

@@ -35,7 +35,6 @@ pub(super) struct Published {
     pub(super) holds: BTreeSet<TaskId>,
 }
 
-/// All files.
 #[derive(Debug, Default)]
 pub(super) struct Files {
     /// Map outputs that lie on the disk of a worker.
@@ -119,14 +118,12 @@ impl Files {
         Ok(violations)
     }
 
-    /// What readers have been told is complete, if they have. Whoever publishes the same once more finds in
-    /// it what it would have written.
+    /// The manifest, once the output is committed. A repeated commit finds what it would have written.
     pub(super) fn published(&self, job: &JobId) -> Option<&Manifest> {
         self.folders.get(job)?.success.as_ref()
     }
 
-    /// Removes what a job without success has left. What readers have been told is complete stays: then it
-    /// says so.
+    /// Removes the files of an unsuccessful job. A committed output stays, and its manifest is returned.
     pub(super) fn clean(&mut self, job: &JobId) -> Option<Manifest> {
         let complete = self.published(job).cloned();
         if complete.is_none() {
@@ -136,7 +133,7 @@ impl Files {
     }
 }
 
-/// The files of a job are not told of here: those that are there are looked at.
+/// The manifest lists no files, because the checker inspects them directly.
 pub(super) fn manifest(job: &JobId, winners: &Winners) -> Manifest {
     let Account { counters, given_up } = winners.account.clone();
     Manifest { id: Some(job.to_string()), counters, given_up, ..Manifest::default() }

@@ -1,18 +1,18 @@
-//! Jobs on a cluster: workers that die and stand still while the nodes, the network, disks and clocks do what
-//! the faults have them do, clients that submit and cancel. What is checked: each job ends, and as it was
-//! asked to; each part is published once, of the attempt that won; no task has two winners, no job changes
-//! after its end, no deposed coordinator writes. Some jobs have tasks that nobody can do (`sick.rs`): they go
-//! on without as many as they may, and no more, and the output says without which.
+//! The jobs workload: workers crash and pause, and clients submit and cancel jobs, during node, network,
+//! disk and clock faults. Each job must end as requested. Each part is published once, from the winning
+//! attempt. No task has two winners, no job changes after its end, and no deposed coordinator writes. Some
+//! jobs have tasks that always fail (`faulty_tasks.rs`): they skip at most the allowed number, and list them
+//! in their output.
 //!
-//! Who decides is real (`synod-jobs/src/cluster/`); what takes time, and files, are made up here. Real
-//! attempts, threads and files are tried in the tests of `synod-server` and `synod`.
+//! The decision logic is the real one (`synod-jobs/src/cluster/`); durations and files are simulated.
+//! Integration tests cover real attempts, threads and files.
 
 mod calls;
+mod checker;
 mod clients;
-mod ends;
+mod faulty_tasks;
 mod files;
-mod judge;
-mod sick;
+mod outcomes;
 mod work;
 mod worker;
 
@@ -32,10 +32,10 @@ use crate::faults::MILLIS;
 
 use clients::Client;
 use files::Files;
-use worker::{Calling, Worker};
+use worker::{PendingCall, Worker};
 
 /// A call without an answer for this long is given up: unknown.
-const PATIENCE: u64 = 6_000 * MILLIS;
+const CALL_TIMEOUT: u64 = 6_000 * MILLIS;
 /// Deadlines are looked at so often.
 const TICK: u64 = 250;
 
@@ -45,23 +45,22 @@ pub(super) struct Jobs {
     workers: Vec<Worker>,
     files: Files,
     clients: Vec<Client>,
-    /// Attempts of each task that have failed, those of sick tasks apart.
-    broke: BTreeMap<(JobId, TaskId), u32>,
+    /// Attempts of each task that have failed, those of faulty tasks apart.
+    transient_failures: BTreeMap<(JobId, TaskId), u32>,
     deaths: u64,
-    naps: u64,
+    pauses: u64,
     /// Jobs whose folder somebody has made who died before the records knew of it.
     left: BTreeSet<JobId>,
     behind: u64,
-    /// Workers that stand still, and what has happened to them meanwhile.
-    asleep: BTreeMap<usize, Missed>,
+    /// Paused workers, and their queued inputs.
+    paused: BTreeMap<usize, Missed>,
 }
 
-/// What a worker is reminded of.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Reminder {
+pub(super) enum WorkerTimer {
     Tick,
     KeepAlive,
-    GiveUp(RequestToken),
+    Timeout(RequestToken),
     Attempt(u64),
     Work(u64),
 }
@@ -69,30 +68,28 @@ pub(super) enum Reminder {
 /// What happens to the jobs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum JobAlarm {
-    /// Of this life of a worker.
-    Worker(usize, u64, Reminder),
-    /// A worker comes to life.
+    /// A timer of one incarnation of a worker.
+    Worker(usize, u64, WorkerTimer),
     Start(usize),
-    /// Somebody dies, or stands still.
-    Strike,
-    /// A worker goes on.
+    /// A worker crashes or pauses.
+    InjectFault,
+    /// A paused worker resumes.
     Wake(usize),
     Client(usize),
-    ClientGivesUp(usize, RequestToken),
+    ClientTimeout(usize, RequestToken),
 }
 
-/// What a worker that stands still has not heard.
+/// The inputs queued for a paused worker.
 #[derive(Debug)]
 struct Missed {
-    /// It does all else, by records as they were.
+    /// Only watch events are held back, so the worker keeps running on stale records.
     changes_only: bool,
-    heard: Vec<Heard>,
+    inputs: Vec<WorkerInput>,
 }
 
-/// What a worker learns.
 #[derive(Debug)]
-enum Heard {
-    Reminder(Reminder),
+enum WorkerInput {
+    WorkerTimer(WorkerTimer),
     Answer(RequestToken, WireAnswer),
     Watch(StreamId, WatchKind),
     Lost(NodeId),
@@ -101,34 +98,34 @@ enum Heard {
 impl Run {
     pub(super) fn add_jobs(&mut self) {
         for place in 0..self.rng.usize(2..5) {
-            let host = self.some_host();
+            let host = self.random_host();
             self.jobs.workers.push(Worker::new(place, 0, host));
             self.jobs.workers[place].alive = false;
             self.alarm_in(2_000, Alarm::Jobs(JobAlarm::Start(place)));
         }
         self.add_job_clients();
-        self.alarm_in(4_000, Alarm::Jobs(JobAlarm::Strike));
+        self.alarm_in(4_000, Alarm::Jobs(JobAlarm::InjectFault));
     }
 
     pub(super) fn on_job_alarm(&mut self, alarm: JobAlarm) {
         match alarm {
-            JobAlarm::Worker(place, life, reminder) => {
-                if self.jobs.workers[place].life == life {
-                    self.worker_hears(place, Heard::Reminder(reminder));
+            JobAlarm::Worker(place, incarnation, timer) => {
+                if self.jobs.workers[place].incarnation == incarnation {
+                    self.deliver_to_worker(place, WorkerInput::WorkerTimer(timer));
                 }
             }
             JobAlarm::Start(place) => self.start_worker(place),
-            JobAlarm::Strike => self.strike_worker(),
+            JobAlarm::InjectFault => self.inject_worker_fault(),
             JobAlarm::Wake(place) => {
-                let missed = self.jobs.asleep.remove(&place);
-                for heard in missed.into_iter().flat_map(|missed| missed.heard) {
-                    self.worker_hears(place, heard);
+                let missed = self.jobs.paused.remove(&place);
+                for input in missed.into_iter().flat_map(|missed| missed.inputs) {
+                    self.deliver_to_worker(place, input);
                 }
             }
-            JobAlarm::Client(number) => self.job_client_goes_on(number),
-            JobAlarm::ClientGivesUp(number, token) => {
+            JobAlarm::Client(number) => self.step_job_client(number),
+            JobAlarm::ClientTimeout(number, token) => {
                 if self.jobs.clients[number].calling == Some(token) {
-                    self.job_client_tries_again(number);
+                    self.retry_job_client(number);
                 }
             }
         }
@@ -138,32 +135,32 @@ impl Run {
         if self.jobs.workers[place].alive || self.world.now >= self.stop_at {
             return;
         }
-        let (life, host) = (self.jobs.workers[place].life + 1, self.some_host());
-        self.jobs.workers[place] = Worker::new(place, life, host);
-        self.remind_in(place, TICK, Reminder::Tick);
-        self.remind_in(place, TICK, Reminder::KeepAlive);
-        self.worker_goes_on(place);
+        let (incarnation, host) = (self.jobs.workers[place].incarnation + 1, self.random_host());
+        self.jobs.workers[place] = Worker::new(place, incarnation, host);
+        self.set_worker_timer(place, TICK, WorkerTimer::Tick);
+        self.set_worker_timer(place, TICK, WorkerTimer::KeepAlive);
+        self.step_worker(place);
     }
 
-    /// A worker dies, or stands still for a while that may be longer than its lease, or hears of no change
-    /// for a while.
-    fn strike_worker(&mut self) {
+    /// Crashes a worker, pauses it (possibly beyond its lease), or holds back its watch events.
+    fn inject_worker_fault(&mut self) {
         if self.world.now >= self.heal_at {
             return;
         }
         let place = self.rng.usize(..self.jobs.workers.len());
-        if self.jobs.workers[place].alive && !self.jobs.asleep.contains_key(&place) {
+        if self.jobs.workers[place].alive && !self.jobs.paused.contains_key(&place) {
             let changes_only = self.rng.u8(..3) == 0;
             if !changes_only && self.rng.bool() {
                 self.kill_worker(place);
             } else {
-                let count = if changes_only { &mut self.jobs.behind } else { &mut self.jobs.naps };
+                let count =
+                    if changes_only { &mut self.jobs.behind } else { &mut self.jobs.pauses };
                 *count += 1;
-                self.jobs.asleep.insert(place, Missed { changes_only, heard: Vec::new() });
+                self.jobs.paused.insert(place, Missed { changes_only, inputs: Vec::new() });
                 self.alarm_in(9_000, Alarm::Jobs(JobAlarm::Wake(place)));
             }
         }
-        self.alarm_in(6_000, Alarm::Jobs(JobAlarm::Strike));
+        self.alarm_in(6_000, Alarm::Jobs(JobAlarm::InjectFault));
     }
 
     fn kill_worker(&mut self, place: usize) {
@@ -188,24 +185,24 @@ impl Run {
         self.alarm_in(3_000, Alarm::Jobs(JobAlarm::Start(place)));
     }
 
-    fn remind_in(&mut self, place: usize, most_millis: u64, reminder: Reminder) {
-        let life = self.jobs.workers[place].life;
-        self.alarm_in(most_millis, Alarm::Jobs(JobAlarm::Worker(place, life, reminder)));
+    fn set_worker_timer(&mut self, place: usize, most_millis: u64, timer: WorkerTimer) {
+        let incarnation = self.jobs.workers[place].incarnation;
+        self.alarm_in(most_millis, Alarm::Jobs(JobAlarm::Worker(place, incarnation, timer)));
     }
 
-    fn worker_hears(&mut self, place: usize, heard: Heard) {
-        let is_change = matches!(heard, Heard::Watch(..));
-        let missed = self.jobs.asleep.get_mut(&place);
+    fn deliver_to_worker(&mut self, place: usize, input: WorkerInput) {
+        let is_change = matches!(input, WorkerInput::Watch(..));
+        let missed = self.jobs.paused.get_mut(&place);
         if let Some(missed) = missed.filter(|missed| is_change || !missed.changes_only) {
-            return missed.heard.push(heard);
+            return missed.inputs.push(input);
         }
         if !self.jobs.workers[place].alive {
             return;
         }
-        match heard {
-            Heard::Reminder(reminder) => self.on_reminder(place, reminder),
-            Heard::Answer(token, answer) => self.on_worker_answer(place, token, answer),
-            Heard::Watch(stream, kind) => {
+        match input {
+            WorkerInput::WorkerTimer(timer) => self.on_worker_timer(place, timer),
+            WorkerInput::Answer(token, answer) => self.on_worker_answer(place, token, answer),
+            WorkerInput::Watch(stream, kind) => {
                 let worker = &mut self.jobs.workers[place];
                 if worker.stream == Some(stream) {
                     match kind {
@@ -217,38 +214,38 @@ impl Run {
                     }
                 }
             }
-            Heard::Lost(host) => self.worker_loses_host(place, host),
+            WorkerInput::Lost(host) => self.disconnect_worker(place, host),
         }
-        self.worker_goes_on(place);
+        self.step_worker(place);
     }
 
-    fn on_reminder(&mut self, place: usize, reminder: Reminder) {
-        match reminder {
-            Reminder::Tick => {
+    fn on_worker_timer(&mut self, place: usize, timer: WorkerTimer) {
+        match timer {
+            WorkerTimer::Tick => {
                 self.jobs.workers[place].on_tick();
                 if self.world.now < self.stop_at {
-                    self.remind_in(place, TICK, Reminder::Tick);
+                    self.set_worker_timer(place, TICK, WorkerTimer::Tick);
                 }
             }
-            Reminder::KeepAlive => self.keep_alive(place),
-            Reminder::GiveUp(token) => {
+            WorkerTimer::KeepAlive => self.keep_alive(place),
+            WorkerTimer::Timeout(token) => {
                 let worker = &mut self.jobs.workers[place];
                 let waits =
-                    |call: &Option<Calling>| call.as_ref().is_some_and(|c| c.token == token);
+                    |call: &Option<PendingCall>| call.as_ref().is_some_and(|c| c.token == token);
                 if waits(&worker.session) {
                     worker.session = None;
-                    self.remind_in(place, TICK, Reminder::KeepAlive);
+                    self.set_worker_timer(place, TICK, WorkerTimer::KeepAlive);
                 } else if waits(&worker.service) {
                     self.worker_call_fails(place);
                 }
             }
-            Reminder::Attempt(number) => self.attempt_ends(place, number),
-            Reminder::Work(number) => self.work_ends(place, number),
+            WorkerTimer::Attempt(number) => self.attempt_ends(place, number),
+            WorkerTimer::Work(number) => self.work_ends(place, number),
         }
     }
 
-    /// Lets a worker ask what it wants to ask next.
-    fn worker_goes_on(&mut self, place: usize) {
+    /// Sends the worker's next request, if it has one.
+    fn step_worker(&mut self, place: usize) {
         let (now, worker) = (self.world.now, &mut self.jobs.workers[place]);
         if !worker.alive || worker.service.is_some() || now >= self.stop_at {
             return;
@@ -269,10 +266,11 @@ impl Run {
 
     /// An answer for a worker, or for a client of jobs.
     pub(super) fn on_job_answer(&mut self, token: RequestToken, answer: WireAnswer) {
-        let waits = |call: &Option<Calling>| call.as_ref().is_some_and(|call| call.token == token);
+        let waits =
+            |call: &Option<PendingCall>| call.as_ref().is_some_and(|call| call.token == token);
         let is_its = |w: &Worker| waits(&w.service) || waits(&w.session);
         if let Some(place) = self.jobs.workers.iter().position(is_its) {
-            return self.worker_hears(place, Heard::Answer(token, answer));
+            return self.deliver_to_worker(place, WorkerInput::Answer(token, answer));
         }
         let asks = |client: &Client| client.calling == Some(token);
         if let Some(number) = self.jobs.clients.iter().position(asks) {
@@ -280,14 +278,14 @@ impl Run {
         }
     }
 
-    pub(super) fn job_workers_lose(&mut self, host: NodeId) {
+    pub(super) fn disconnect_workers(&mut self, host: NodeId) {
         for place in 0..self.jobs.workers.len() {
-            self.worker_hears(place, Heard::Lost(host));
+            self.deliver_to_worker(place, WorkerInput::Lost(host));
         }
         for number in 0..self.jobs.clients.len() {
             let client = &self.jobs.clients[number];
             if client.host == host && client.calling.is_some() {
-                self.job_client_tries_again(number);
+                self.retry_job_client(number);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! What takes time in simulated jobs: attempts of tasks, and a coordinator's work on files.
+//! The simulated slow operations: task attempts, and a coordinator's file operations.
 
 use synod_jobs::Counters;
 use synod_jobs::cluster::records::{TaskOutput, UnreadableRecord};
@@ -6,25 +6,25 @@ use synod_jobs::cluster::{JobId, TaskId, TaskKind, Work};
 use synod_jobs::reduce_task::ReduceOutput;
 use synod_jobs::side_files::SideFile;
 
-use super::Reminder;
+use super::WorkerTimer;
+use super::faulty_tasks::FAILURE_MESSAGE;
 use super::files::manifest;
-use super::sick::COMPLAINT;
-use super::worker::{Begun, Outcome, Worked};
+use super::worker::{Begun, Outcome, WorkResult};
 use crate::run::Run;
 
 /// An attempt that might as well have succeeded.
-const BROKE: Outcome = Outcome::Failed { message: "it broke", permanent: false };
+const TRANSIENT_FAILURE: Outcome = Outcome::Failed { message: "it broke", permanent: false };
 
 impl Run {
     pub(super) fn schedule_begun(&mut self, place: usize) {
         for begun in std::mem::take(&mut self.jobs.workers[place].begun) {
             let slow = self.world.now < self.heal_at && self.rng.u8(..30) == 0;
-            let (most, reminder) = match begun {
-                Begun::Attempt(number) if slow => (9_000, Reminder::Attempt(number)),
-                Begun::Attempt(number) => (500, Reminder::Attempt(number)),
-                Begun::Work(number) => (400, Reminder::Work(number)),
+            let (most, timer) = match begun {
+                Begun::Attempt(number) if slow => (9_000, WorkerTimer::Attempt(number)),
+                Begun::Attempt(number) => (500, WorkerTimer::Attempt(number)),
+                Begun::Work(number) => (400, WorkerTimer::Work(number)),
             };
-            self.remind_in(place, most, reminder);
+            self.set_worker_timer(place, most, timer);
         }
     }
 
@@ -35,26 +35,26 @@ impl Run {
         let (key, id) = (key.clone(), worker.id.clone());
         let attempt = (key.1, running.held.attempt());
         let client = self.jobs.clients.iter().find(|client| client.job == key.0);
-        let sick = client.and_then(|client| client.sick.fails(key.1, &running.held.record));
+        let faulty = client.and_then(|client| client.faulty.fails(key.1, &running.held.record));
         let outcome = if running.cancelled {
             Outcome::GivenUp
-        } else if let Some(permanent) = sick {
-            Outcome::Failed { message: COMPLAINT, permanent }
+        } else if let Some(permanent) = faulty {
+            Outcome::Failed { message: FAILURE_MESSAGE, permanent }
         } else if self.world.now < self.heal_at && self.rng.u8(..50) == 0 {
-            BROKE
+            TRANSIENT_FAILURE
         } else if key.1.kind == TaskKind::Map {
             // Beside its pairs it leaves a file that is published.
             if self.jobs.files.stage(&key.0, attempt, [key.1]) {
                 self.jobs.files.put_output(&id, &key.0, attempt);
                 Outcome::Made(map_output(key.1, self.reduces_of(&key.0)))
             } else {
-                BROKE
+                TRANSIENT_FAILURE
             }
         } else {
             self.reduce_ends(place, &key, attempt)
         };
-        if outcome == BROKE {
-            *self.jobs.broke.entry(key.clone()).or_default() += 1;
+        if outcome == TRANSIENT_FAILURE {
+            *self.jobs.transient_failures.entry(key.clone()).or_default() += 1;
         }
         self.jobs.workers[place].on_attempt(&key, outcome);
     }
@@ -81,7 +81,7 @@ impl Run {
         let reduce_pairs_in = maps.len() as u64;
         if !self.jobs.files.stage(&key.0, attempt, maps) {
             // The job has ended, and its folder is gone.
-            return BROKE;
+            return TRANSIENT_FAILURE;
         }
         Outcome::Made(TaskOutput::Reduce(ReduceOutput {
             partition: key.1.number,
@@ -105,27 +105,27 @@ impl Run {
         let (job, work) = (job.clone(), working.work);
         let files = &mut self.jobs.files;
         let worked = match work {
-            Work::Check => Worked::Checked(files.is_free(&job)),
+            Work::Check => WorkResult::Checked(files.is_free(&job)),
             Work::Plan => {
                 files.make(&job);
-                Worked::Planned
+                WorkResult::Planned
             }
             Work::Commit => {
                 let ours = manifest(&job, &working.winners);
                 match files.published(&job) {
-                    Some(seen) if *seen == ours => Worked::Committed(Ok(Box::new(ours))),
+                    Some(seen) if *seen == ours => WorkResult::Committed(Ok(Box::new(ours))),
                     Some(seen) => {
-                        Worked::Committed(Err(format!("{seen:?} is there, not {ours:?}")))
+                        WorkResult::Committed(Err(format!("{seen:?} is there, not {ours:?}")))
                     }
-                    None if working.cancel => Worked::CommitCancelled,
+                    None if working.cancel => WorkResult::CommitCancelled,
                     None => {
                         let result = files.publish(&job, &working.winners, usize::MAX);
                         let found = result.map(|found| self.world.violations.extend(found));
-                        Worked::Committed(found.map(|()| Box::new(ours)))
+                        WorkResult::Committed(found.map(|()| Box::new(ours)))
                     }
                 }
             }
-            Work::Clean => Worked::Cleaned(files.clean(&job).map(Box::new)),
+            Work::Clean => WorkResult::Cleaned(files.clean(&job).map(Box::new)),
         };
         self.jobs.workers[place].on_work(&job, worked);
     }

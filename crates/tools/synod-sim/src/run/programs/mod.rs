@@ -1,11 +1,10 @@
-//! Programs that coordinate: counters, locks, semaphores, channels, ids, tasks and services, as users write
-//! them, while the nodes, the network, disks and clocks do what the faults have them do. Some programs die.
+//! The programs workload: users of counters, locks, semaphores, channels, IDs, tasks and services, during
+//! node, network, disk and clock faults. Some programs crash.
 //!
-//! Their code is the real one. It runs on a tokio runtime whose clock stands still unless true time moves on;
-//! what it asks of its node goes through the simulated client port (`wire.rs`). What the programs have seen
-//! is judged in `judge.rs`.
+//! They run the real SDK on a tokio runtime whose paused clock follows simulated time. Requests go through
+//! the simulated client port (`wire.rs`), and `checker.rs` checks what the programs observed.
 
-mod judge;
+mod checker;
 mod services;
 mod tasks;
 mod wire;
@@ -24,16 +23,16 @@ use crate::faults::MILLIS;
 use crate::history::TrueTime;
 
 use wire::Connection;
-use work::{Notes, Work};
+use work::{Observations, Work};
 
 /// Everything about programs in one run.
 #[derive(Debug)]
 pub(super) struct Programs {
     runtime: Runtime,
     /// Up to when the runtime's clock has come.
-    shown: TrueTime,
+    advanced_to: TrueTime,
     running: Vec<Program>,
-    notes: Arc<Mutex<Notes>>,
+    observations: Arc<Mutex<Observations>>,
     deaths: u64,
 }
 
@@ -44,15 +43,15 @@ struct Program {
     task: JoinHandle<()>,
 }
 
-/// What programs are reminded of.
+/// The timers of this workload.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ProgramAlarm {
     /// Their clocks move on.
     Tick,
     /// One of them dies, and another takes its place.
-    Strike,
+    InjectFault,
     /// A call without an answer is given up.
-    GiveUp(usize, RequestToken),
+    Timeout(usize, RequestToken),
     /// A program has taken what lay in its stream.
     Drained(usize, StreamId, usize),
 }
@@ -62,9 +61,9 @@ impl Default for Programs {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         Programs {
             runtime: runtime.expect("a runtime without sockets needs nothing"),
-            shown: 0,
+            advanced_to: 0,
             running: Vec::new(),
-            notes: Arc::default(),
+            observations: Arc::default(),
             deaths: 0,
         }
     }
@@ -76,16 +75,16 @@ impl Run {
             self.start_program(work);
         }
         self.alarm_at(TICK, Alarm::Programs(ProgramAlarm::Tick));
-        self.alarm_in(4_000, Alarm::Programs(ProgramAlarm::Strike));
+        self.alarm_in(4_000, Alarm::Programs(ProgramAlarm::InjectFault));
     }
 
     fn start_program(&mut self, work: Work) {
         let (node, inbox) = NodeHandle::new(INBOX);
-        let connection = Connection::new(inbox, self.some_host());
+        let connection = Connection::new(inbox, self.random_host());
         let programs = &mut self.programs;
         let number = programs.running.len() as u64;
         let working =
-            work.run(Embedded::new(node), programs.notes.clone(), self.rng.fork(), number);
+            work.run(Embedded::new(node), programs.observations.clone(), self.rng.fork(), number);
         let task = programs.runtime.spawn(working);
         programs.running.push(Program { work, connection, task });
     }
@@ -93,16 +92,17 @@ impl Run {
     pub(super) fn on_program_alarm(&mut self, alarm: ProgramAlarm) {
         match alarm {
             ProgramAlarm::Tick => {
-                self.programs.notes().stop = self.world.now + CLEARING >= self.stop_at;
+                self.programs.observations().stop =
+                    self.world.now + COMPLETION_TIMEOUT >= self.stop_at;
                 if self.world.now >= self.stop_at {
-                    self.programs.notes().is_over = true;
+                    self.programs.observations().is_over = true;
                     let running = &mut self.programs.running;
                     running.iter_mut().for_each(|program| program.connection.is_alive = false);
                 }
-                self.programs_follow_again();
+                self.reopen_program_watches();
                 self.alarm_at(self.world.now + TICK, Alarm::Programs(ProgramAlarm::Tick));
             }
-            ProgramAlarm::Strike if self.world.now < self.heal_at => {
+            ProgramAlarm::InjectFault if self.world.now < self.heal_at => {
                 let victim = self.rng.usize(..self.programs.running.len());
                 let program = &mut self.programs.running[victim];
                 if program.connection.is_alive && program.work.may_die() {
@@ -112,26 +112,26 @@ impl Run {
                     let work = program.work;
                     self.start_program(work);
                 }
-                self.alarm_in(5_000, Alarm::Programs(ProgramAlarm::Strike));
+                self.alarm_in(5_000, Alarm::Programs(ProgramAlarm::InjectFault));
             }
-            ProgramAlarm::Strike => {}
-            ProgramAlarm::GiveUp(number, token) => self.program_gives_up(number, token),
+            ProgramAlarm::InjectFault => {}
+            ProgramAlarm::Timeout(number, token) => self.on_program_timeout(number, token),
             ProgramAlarm::Drained(number, stream, bytes) => {
-                self.program_takes(number, stream, bytes);
+                self.drain_program_watch(number, stream, bytes);
             }
         }
-        self.programs_go_on();
+        self.step_programs();
     }
 
     /// Lets all programs do what they can do now.
-    pub(super) fn programs_go_on(&mut self) {
+    pub(super) fn step_programs(&mut self) {
         loop {
-            self.programs.show(self.world.now);
+            self.programs.advance_clock(self.world.now);
             let mut asked = false;
             for number in 0..self.programs.running.len() {
                 while let Some(inbound) = self.programs.running[number].connection.next() {
                     asked = true;
-                    self.program_asks(number, inbound);
+                    self.on_program_request(number, inbound);
                 }
             }
             if !asked {
@@ -143,10 +143,10 @@ impl Run {
 
 impl Programs {
     /// Moves the clock on and runs whoever has something to do.
-    fn show(&mut self, now: TrueTime) {
-        let passed = Duration::from_nanos(now.saturating_sub(self.shown));
-        self.shown = now;
-        self.notes().now = now;
+    fn advance_clock(&mut self, now: TrueTime) {
+        let passed = Duration::from_nanos(now.saturating_sub(self.advanced_to));
+        self.advanced_to = now;
+        self.observations().now = now;
         self.runtime.block_on(async {
             if !passed.is_zero() {
                 tokio::time::advance(passed).await;
@@ -157,15 +157,15 @@ impl Programs {
         });
     }
 
-    fn notes(&self) -> std::sync::MutexGuard<'_, Notes> {
-        self.notes.lock().expect("who notes something does not panic")
+    fn observations(&self) -> std::sync::MutexGuard<'_, Observations> {
+        self.observations.lock().expect("who notes something does not panic")
     }
 }
 
 /// Programs look at their clocks so often.
 const TICK: u64 = 10 * MILLIS;
-/// One thing leads to another, within a program, so many times at once.
+/// Scheduler rounds per step, so that chains of wakeups within a program complete.
 const TURNS: u32 = 12;
 /// They have so long to end what they have begun: every message is received, every task done.
-pub(super) const CLEARING: u64 = 15_000 * MILLIS;
+pub(super) const COMPLETION_TIMEOUT: u64 = 15_000 * MILLIS;
 const INBOX: usize = 1_000;

@@ -14,12 +14,12 @@ use synod_registry::{Check, Instance, Listed, Probe, Prober, Registry, Routes, S
 use synod_state::kv::{Event, EventKind};
 use tokio::time::sleep;
 
-use super::work::{Shared, note, rest};
+use super::work::{Shared, note, pause};
 use crate::history::{TrueTime, Violation};
 
 /// What was seen of services.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Noted {
+pub(in crate::run) struct Observed {
     /// When the drain of each instance had ended, and a revision of afterwards.
     pub(super) drained: BTreeMap<String, (TrueTime, Revision)>,
     /// When the last call of a router to an instance has ended.
@@ -32,8 +32,8 @@ pub(in crate::run) struct Noted {
     taking_calls: BTreeMap<u64, BTreeSet<String>>,
 }
 
-impl Noted {
-    pub(super) fn judge(&self, events: &[&Event]) -> Vec<Violation> {
+impl Observed {
+    pub(super) fn check(&self, events: &[&Event]) -> Vec<Violation> {
         let mut broken = Vec::new();
         for ((router, id), ended) in &self.calls {
             let Some((drained, revision)) = self.drained.get(id) else { continue };
@@ -73,49 +73,51 @@ fn lapse_of(router: &str, events: &[&Event]) -> Option<Revision> {
 }
 
 /// One instance stays, and others come and go.
-pub(super) async fn serve(kv: &Embedded, notes: &Shared, random: &mut Rng, number: u64) {
+pub(super) async fn serve(kv: &Embedded, observations: &Shared, random: &mut Rng, number: u64) {
     let (registry, mut staying) = (Registry::new(kv), None);
-    for id in (0..).map(|at| format!("{number}-{at}")).take_while(|_| !note(notes).stop) {
+    for id in (0..).map(|at| format!("{number}-{at}")).take_while(|_| !note(observations).stop) {
         let plain = Instance::new("web", "somewhere:1").expect("an address");
         let check = Check::new("port", Probe::Tcp { address: plain.address() });
         let checks = vec![Check { interval_ms: 500, ..check }];
         let announced = registry.announce(&Instance { id: id.clone(), checks, ..plain }, 3).await;
-        rest(random, 2_000).await;
+        pause(random, 2_000).await;
         let Ok(announcement) = announced else { continue };
         if staying.is_none() {
             staying = Some((id, announcement));
         } else if announcement.leave(Duration::from_secs(5)).await.is_ok() {
-            let at = note(notes).now;
+            let at = note(observations).now;
             if let Ok((header, _)) = kv.get("any").await {
-                note(notes).services.drained.insert(id, (at, header.revision));
+                note(observations).services.drained.insert(id, (at, header.revision));
             }
         }
     }
-    note(notes).services.staying.extend(staying.as_ref().map(|(id, _)| id.clone()));
+    note(observations).services.staying.extend(staying.as_ref().map(|(id, _)| id.clone()));
     std::future::pending().await
 }
 
 /// Sends calls, and takes its turn at probing.
-pub(super) async fn route(kv: &Embedded, notes: &Shared, random: &mut Rng, number: u64) {
+pub(super) async fn route(kv: &Embedded, observations: &Shared, random: &mut Rng, number: u64) {
     let registry = Registry::new(kv);
     for name in (0..).map(|at| format!("router-{number}-{at}")) {
-        rest(random, 500).await;
+        pause(random, 500).await;
         let Ok(router) = registry.router(Some("web"), &name).await else { continue };
         let Ok(view) = registry.view().await else { continue };
-        let (open, prober) = (OpenCalls::default(), Moody(notes.clone()));
+        let (open, prober) = (OpenCalls::default(), FlakyProber(observations.clone()));
         let calling = async {
             loop {
                 let service = view.read(|all| all.service("web"));
                 let ids: BTreeSet<_> =
                     service.taking_calls().map(|one| one.instance.id.clone()).collect();
                 open.0.lock().expect("nobody panics").clone_from(&ids);
-                rest(random, 600).await;
-                let notes = &mut *note(notes);
-                let noted = &mut notes.services;
-                noted.views.insert((service.index, service.instances.keys().cloned().collect()));
-                noted.calls.extend(ids.iter().map(|id| ((name.clone(), id.clone()), notes.now)));
-                if notes.stop && !notes.is_over {
-                    noted.taking_calls.insert(number, ids);
+                pause(random, 600).await;
+                let observations = &mut *note(observations);
+                let observed = &mut observations.services;
+                observed.views.insert((service.index, service.instances.keys().cloned().collect()));
+                observed
+                    .calls
+                    .extend(ids.iter().map(|id| ((name.clone(), id.clone()), observations.now)));
+                if observations.stop && !observations.is_over {
+                    observed.taking_calls.insert(number, ids);
                 }
             }
         };
@@ -136,14 +138,14 @@ impl Routes for OpenCalls {
     }
 }
 
-/// Reaches nobody in every fifth second, but for the end.
-struct Moody(Shared);
+/// Fails all probes in every fifth second, except at the end of the run.
+struct FlakyProber(Shared);
 
-impl Prober for Moody {
+impl Prober for FlakyProber {
     async fn probe(&self, _: &Probe) -> Verdict {
         sleep(Duration::from_millis(20)).await;
-        let notes = note(&self.0);
-        let fails = Duration::from_nanos(notes.now).as_secs() % 5 == 4 && !notes.stop;
+        let observations = note(&self.0);
+        let fails = Duration::from_nanos(observations.now).as_secs() % 5 == 4 && !observations.stop;
         Verdict::new(if fails { Status::Critical } else { Status::Passing }, "")
     }
 }

@@ -1,4 +1,4 @@
-//! Tasks for later: some programs put them into a queue, others do them, fail at some, and die.
+//! The task queue: some programs submit tasks; others run them, fail some, and crash.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,13 +9,13 @@ use synod_client::Embedded;
 use synod_tasks::{NewTask, Queue, Task, WorkerOptions};
 use tokio::time::sleep;
 
-use super::work::{EPOCH_MS, MILLIS, Shared, note, rest};
+use super::work::{EPOCH_MS, MILLIS, Shared, note, pause};
 use crate::history::Violation;
 
 /// What was seen of tasks.
 #[derive(Debug, Default)]
-pub(in crate::run) struct Noted {
-    /// They are in the queue, as somebody was told.
+pub(in crate::run) struct Observed {
+    /// Tasks whose submission was acknowledged.
     submitted: BTreeSet<String>,
     /// Being done by somebody whose lease lives.
     running: BTreeSet<String>,
@@ -25,8 +25,8 @@ pub(in crate::run) struct Noted {
     early: Vec<String>,
 }
 
-impl Noted {
-    pub(super) fn judge(&self) -> Vec<Violation> {
+impl Observed {
+    pub(super) fn check(&self) -> Vec<Violation> {
         let lost: Vec<_> = self.submitted.difference(&self.done).collect();
         let wrong = |what: &[String], how: &str| {
             let broken = format!("{what:?} {how}");
@@ -42,17 +42,17 @@ impl Noted {
     }
 }
 
-fn queue(kv: &Embedded, notes: &Shared) -> Queue<Embedded> {
-    let notes = notes.clone();
-    let clock = move || EPOCH_MS + note(&notes).now / MILLIS;
+fn queue(kv: &Embedded, observations: &Shared) -> Queue<Embedded> {
+    let observations = observations.clone();
+    let clock = move || EPOCH_MS + note(&observations).now / MILLIS;
     Queue::with_clock(kv, "work", Arc::new(clock)).expect("a good name")
 }
 
-pub(super) async fn submit(kv: &Embedded, notes: &Shared, random: &mut Rng, number: u64) {
-    let queue = queue(kv, notes);
+pub(super) async fn submit(kv: &Embedded, observations: &Shared, random: &mut Rng, number: u64) {
+    let queue = queue(kv, observations);
     let mut last = None;
     for at in 0.. {
-        if note(notes).stop || at == MOST {
+        if note(observations).stop || at == MAX_TASKS {
             return;
         }
         let id = format!("{number}-{at}");
@@ -69,31 +69,32 @@ pub(super) async fn submit(kv: &Embedded, notes: &Shared, random: &mut Rng, numb
         };
         // It is known by its name, so it can be submitted until that is known.
         while queue.submit(task.clone()).await.is_err() {
-            rest(random, 500).await;
+            pause(random, 500).await;
         }
-        note(notes).tasks.submitted.insert(id.clone());
+        note(observations).tasks.submitted.insert(id.clone());
         last = Some(id);
-        rest(random, 300).await;
+        pause(random, 300).await;
     }
 }
 
-pub(super) async fn work(kv: &Embedded, notes: &Shared, mut random: Rng) {
-    let queue = queue(kv, notes);
+pub(super) async fn work(kv: &Embedded, observations: &Shared, mut random: Rng) {
+    let queue = queue(kv, observations);
     let options = WorkerOptions { slots: random.usize(1..4), lease_seconds: 4 };
     let random = std::sync::Mutex::new(random);
     let handle = |task: Task| {
-        let (notes, mut random) = (notes.clone(), random.lock().expect("nobody panics").fork());
+        let (observations, mut random) =
+            (observations.clone(), random.lock().expect("nobody panics").fork());
         async move {
-            let running = Running::begin(&notes, &task);
+            let running = Running::begin(&observations, &task);
             sleep(Duration::from_millis(random.u64(1..200))).await;
             let fails = random.u8(..5) == 0;
             drop(running);
-            let noted = &mut note(&notes).tasks;
+            let observed = &mut note(&observations).tasks;
             if fails {
-                noted.failures += 1;
+                observed.failures += 1;
                 return Err("it is a hard one".to_owned());
             }
-            noted.done.insert(task.id);
+            observed.done.insert(task.id);
             Ok(())
         }
     };
@@ -105,15 +106,15 @@ pub(super) async fn work(kv: &Embedded, notes: &Shared, mut random: Rng) {
 struct Running(Shared, String);
 
 impl Running {
-    fn begin(notes: &Shared, task: &Task) -> Running {
-        let noted = &mut note(notes).tasks;
-        if !noted.running.insert(task.id.clone()) {
-            noted.twice.push(task.id.clone());
+    fn begin(observations: &Shared, task: &Task) -> Running {
+        let observed = &mut note(observations).tasks;
+        if !observed.running.insert(task.id.clone()) {
+            observed.twice.push(task.id.clone());
         }
-        if !task.payload.is_empty() && !noted.done.contains(&task.payload) {
-            noted.early.push(task.id.clone());
+        if !task.payload.is_empty() && !observed.done.contains(&task.payload) {
+            observed.early.push(task.id.clone());
         }
-        Running(notes.clone(), task.id.clone())
+        Running(observations.clone(), task.id.clone())
     }
 }
 
@@ -124,4 +125,4 @@ impl Drop for Running {
 }
 
 /// More than these might not be done in the time that is left.
-const MOST: u32 = 100;
+const MAX_TASKS: u32 = 100;

@@ -1,5 +1,5 @@
-//! Between a program and the cluster: what its client asks goes to one host, and to another when that one
-//! fails it. Watches go on elsewhere from where they were, as those of a remote client do.
+//! Connects a program to the cluster. Requests go to one host and fail over to another. Watches resume there
+//! from their last revision, as those of a remote client do.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ impl Connection {
         Connection { inbox, host, is_alive: true, calls, streams }
     }
 
-    /// What the program asks next. Nobody hears a dead one.
+    /// The program's next request; none after it has crashed.
     pub(super) fn next(&mut self) -> Option<Inbound> {
         loop {
             let inbound = self.inbox.try_recv().ok()?;
@@ -58,7 +58,7 @@ impl Connection {
 }
 
 impl Run {
-    pub(super) fn program_asks(&mut self, number: usize, inbound: Inbound) {
+    pub(super) fn on_program_request(&mut self, number: usize, inbound: Inbound) {
         match inbound {
             Inbound::Request(request, reply) | Inbound::RequestBy(_, request, reply) => {
                 self.program_calls(number, request, reply);
@@ -71,7 +71,7 @@ impl Run {
                 if let Some(stream) = self.connection(number).streams.get_mut(&stream) {
                     stream.spec = Some(spec);
                 }
-                self.program_follows(number, stream);
+                self.open_program_watch(number, stream);
             }
             Inbound::Watch(WatchRequest::Close { stream }) => {
                 let host = self.connection(number).host;
@@ -88,19 +88,19 @@ impl Run {
     fn program_calls(&mut self, number: usize, request: Request, reply: oneshot::Sender<Reply>) {
         let host = self.connection(number).host;
         let Some(token) = self.call(host, &request) else {
-            self.program_moves(number);
+            self.fail_over_program(number);
             drop(reply.send(Err(RequestError::NoLeader)));
             return;
         };
         self.connection(number).calls.insert(token, (request, reply));
-        let alarm = Alarm::Programs(ProgramAlarm::GiveUp(number, token));
-        self.alarm_at(self.world.now + PATIENCE, alarm);
+        let alarm = Alarm::Programs(ProgramAlarm::Timeout(number, token));
+        self.alarm_at(self.world.now + CALL_TIMEOUT, alarm);
     }
 
-    pub(super) fn program_gives_up(&mut self, number: usize, token: RequestToken) {
+    pub(super) fn on_program_timeout(&mut self, number: usize, token: RequestToken) {
         if let Some((_, reply)) = self.connection(number).calls.remove(&token) {
             drop(reply.send(Err(RequestError::TimedOut)));
-            self.program_moves(number);
+            self.fail_over_program(number);
         }
     }
 
@@ -119,21 +119,21 @@ impl Run {
         let host = self.connection(number).host;
         let Some((request, reply)) = self.connection(number).calls.remove(&token) else { return };
         let Some(answer) = self.read_answer(host, &request, answer) else { return };
-        if answer.is_ok() && self.world.now > self.heal_at + crate::run::HEALING / 2 {
+        if answer.is_ok() && self.world.now > self.heal_at + crate::run::RECOVERY_TIMEOUT / 2 {
             self.answered_after_healing += 1;
         }
         let is_lost = matches!(answer, Err(RequestError::NoLeader));
         let header = |Answer { revision, response }| (header(host, revision), response);
         drop(reply.send(answer.map(header)));
         if is_lost {
-            self.program_moves(number);
+            self.fail_over_program(number);
         }
-        self.programs_go_on();
+        self.step_programs();
     }
 
     /// Its host has failed it: what was asked there has no answer, and another host is asked next.
-    fn program_moves(&mut self, number: usize) {
-        let next = self.some_host();
+    fn fail_over_program(&mut self, number: usize) {
+        let next = self.random_host();
         let connection = self.connection(number);
         let host = std::mem::replace(&mut connection.host, next);
         let mut closed = Vec::new();
@@ -148,27 +148,27 @@ impl Run {
         }
     }
 
-    pub(in crate::run) fn programs_lose(&mut self, host: NodeId) {
+    pub(in crate::run) fn disconnect_programs(&mut self, host: NodeId) {
         for number in 0..self.programs.running.len() {
             if self.connection(number).host == host {
-                self.program_moves(number);
+                self.fail_over_program(number);
             }
         }
     }
 
     /// Opens the watches that have lost their host.
-    pub(super) fn programs_follow_again(&mut self) {
+    pub(super) fn reopen_program_watches(&mut self) {
         for number in 0..self.programs.running.len() {
             let streams = &self.connection(number).streams;
             let is_lost = |stream: &Stream| stream.open.is_none() && stream.spec.is_some();
             let lost = streams.iter().filter(|(_, stream)| is_lost(stream));
             for stream in lost.map(|(id, _)| *id).collect::<Vec<_>>() {
-                self.program_follows(number, stream);
+                self.open_program_watch(number, stream);
             }
         }
     }
 
-    fn program_follows(&mut self, number: usize, id: StreamId) {
+    fn open_program_watch(&mut self, number: usize, id: StreamId) {
         self.next_stream += 1;
         let open = StreamId(self.next_stream);
         let connection = self.connection(number);
@@ -178,7 +178,7 @@ impl Run {
         let create = client::watch_create(spec);
         stream.open = Some(open);
         if is_alive && !self.world.watch(host, open, create) {
-            self.program_moves(number);
+            self.fail_over_program(number);
         }
     }
 
@@ -204,16 +204,16 @@ impl Run {
             return true;
         };
         if let Some(stream) = self.connection(number).streams.get_mut(&id) {
-            stream.hear(id, header(host, revision), kind);
+            stream.on_delivery(id, header(host, revision), kind);
         }
         let most = self.rng.u64(..=20) * MILLIS;
         let drained = Alarm::Programs(ProgramAlarm::Drained(number, stream, bytes));
         self.alarm_at(self.world.now + most, drained);
-        self.programs_go_on();
+        self.step_programs();
         true
     }
 
-    pub(super) fn program_takes(&mut self, number: usize, stream: StreamId, bytes: usize) {
+    pub(super) fn drain_program_watch(&mut self, number: usize, stream: StreamId, bytes: usize) {
         let connection = self.connection(number);
         if connection.streams.values().any(|known| known.open == Some(stream)) {
             let host = connection.host;
@@ -227,16 +227,16 @@ impl Run {
 }
 
 impl Stream {
-    fn hear(&mut self, id: StreamId, header: Header, kind: WatchKind) {
+    fn on_delivery(&mut self, id: StreamId, header: Header, kind: WatchKind) {
         let Some(spec) = &mut self.spec else { return };
         let next = header.revision.next();
-        let mut is_told = true;
+        let mut should_deliver = true;
         match &kind {
             WatchKind::Created => {
                 if spec.start_revision == Revision(0) {
                     spec.start_revision = next;
                 }
-                is_told = !std::mem::replace(&mut self.is_created, true);
+                should_deliver = !std::mem::replace(&mut self.is_created, true);
             }
             WatchKind::Events { events, .. } => {
                 let last = events.last().map(|event| event.event.kv.mod_revision.next());
@@ -245,7 +245,7 @@ impl Stream {
             WatchKind::Progress => spec.start_revision = spec.start_revision.max(next),
             WatchKind::Canceled { .. } | WatchKind::Forbidden(_) => self.spec = None,
         }
-        if is_told {
+        if should_deliver {
             let delivery = WatchDelivery { stream: id, watch_id: 0, header, kind, bytes: 0 };
             // A program that has dropped the watch needs none.
             drop(self.deliveries.try_send(delivery));
@@ -258,4 +258,4 @@ fn header(member: NodeId, revision: Revision) -> Header {
 }
 
 /// A call without an answer for this long is given up: unknown.
-const PATIENCE: u64 = 6_000 * MILLIS;
+const CALL_TIMEOUT: u64 = 6_000 * MILLIS;

@@ -35,9 +35,9 @@ pub(super) enum Work {
     Meet,
     /// Puts tasks into a queue.
     Submit,
-    /// Does them.
+    /// Runs tasks from that queue.
     DoTasks,
-    /// Is instances of a service.
+    /// Registers instances of a service.
     Serve,
     /// Calls them, and probes them.
     Route,
@@ -45,40 +45,40 @@ pub(super) enum Work {
 
 /// What all programs of a run have seen.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
+pub(super) struct Observations {
     pub(super) now: TrueTime,
     pub(super) stop: bool,
     /// No node hears them any more.
     pub(super) is_over: bool,
     pub(super) violations: Vec<Violation>,
-    pub(super) counted: Tally,
-    pub(super) guarded: Tally,
+    pub(super) counted: Increments,
+    pub(super) guarded: Increments,
     /// Permits of each holder that believes to have them.
     permits: BTreeMap<u64, u32>,
     pub(super) entered: u64,
-    meeting: BTreeMap<u64, Meeting>,
+    meeting: BTreeMap<u64, BarrierVisit>,
     pub(super) passed: u64,
     pub(super) sent: BTreeSet<Bytes>,
-    /// Nobody knows whether these were.
+    /// Sends with an unknown outcome.
     pub(super) perhaps_sent: BTreeSet<Bytes>,
     pub(super) received: BTreeSet<Bytes>,
     pub(super) ids: BTreeSet<i64>,
-    pub(super) tasks: tasks::Noted,
-    pub(super) services: services::Noted,
+    pub(super) tasks: tasks::Observed,
+    pub(super) services: services::Observed,
 }
 
-/// Additions of 1 and what was told of them.
+/// The outcomes of all increments of one number.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
-    /// The sums.
+pub(super) struct Increments {
+    /// The values that acknowledged increments returned.
     pub(super) sums: BTreeSet<i64>,
-    /// Sums that two were told.
+    /// Values returned more than once.
     pub(super) twice: Vec<i64>,
     /// Those whose outcome nobody knows.
     pub(super) unknown: u64,
 }
 
-pub(super) type Shared = Arc<Mutex<Notes>>;
+pub(super) type Shared = Arc<Mutex<Observations>>;
 
 impl Work {
     /// Each as often as it is done at a time.
@@ -111,63 +111,70 @@ impl Work {
         Work::Route,
     ];
 
-    /// A message that a receiver had taken dies with it, and nobody meets a dead one.
+    /// Receivers and barrier parties must not crash: a taken message would be lost, and the other parties
+    /// would wait forever.
     pub(super) fn may_die(self) -> bool {
         !matches!(self, Work::Receive | Work::Meet)
     }
 
-    pub(super) async fn run(self, kv: Embedded, notes: Shared, mut random: Rng, number: u64) {
+    pub(super) async fn run(
+        self,
+        kv: Embedded,
+        observations: Shared,
+        mut random: Rng,
+        number: u64,
+    ) {
         match self {
-            Work::Count => count(&kv, &notes, &mut random).await,
-            Work::Lock => write_under_lock(&kv, &notes, &mut random).await,
-            Work::Semaphore => hold_permits(&kv, &notes, &mut random, number).await,
-            Work::Send => send(&kv, &notes, &mut random, number).await,
-            Work::Receive => receive(&kv, &notes).await,
-            Work::Ids => give_ids(&kv, &notes, &mut random).await,
-            Work::Meet => meet(&kv, &notes, &mut random, number).await,
-            Work::Submit => tasks::submit(&kv, &notes, &mut random, number).await,
-            Work::Serve => services::serve(&kv, &notes, &mut random, number).await,
-            Work::Route => services::route(&kv, &notes, &mut random, number).await,
-            Work::DoTasks => tasks::work(&kv, &notes, random).await,
+            Work::Count => count(&kv, &observations, &mut random).await,
+            Work::Lock => write_under_lock(&kv, &observations, &mut random).await,
+            Work::Semaphore => hold_permits(&kv, &observations, &mut random, number).await,
+            Work::Send => send(&kv, &observations, &mut random, number).await,
+            Work::Receive => receive(&kv, &observations).await,
+            Work::Ids => give_ids(&kv, &observations, &mut random).await,
+            Work::Meet => meet(&kv, &observations, &mut random, number).await,
+            Work::Submit => tasks::submit(&kv, &observations, &mut random, number).await,
+            Work::Serve => services::serve(&kv, &observations, &mut random, number).await,
+            Work::Route => services::route(&kv, &observations, &mut random, number).await,
+            Work::DoTasks => tasks::work(&kv, &observations, random).await,
         }
     }
 }
 
-pub(super) fn note(notes: &Shared) -> MutexGuard<'_, Notes> {
-    notes.lock().expect("who notes something does not panic")
+pub(super) fn note(observations: &Shared) -> MutexGuard<'_, Observations> {
+    observations.lock().expect("who notes something does not panic")
 }
 
-pub(super) async fn rest(random: &mut Rng, most_millis: u64) {
+pub(super) async fn pause(random: &mut Rng, most_millis: u64) {
     sleep(Duration::from_millis(random.u64(1..=most_millis))).await;
 }
 
-async fn count(kv: &Embedded, notes: &Shared, random: &mut Rng) {
+async fn count(kv: &Embedded, observations: &Shared, random: &mut Rng) {
     let counter = Counter::new(kv, COUNTER);
-    while !note(notes).stop {
+    while !note(observations).stop {
         // It may die before it learns of it.
-        note(notes).counted.unknown += 1;
-        let told = match counter.add(1).await {
-            Ok(sum) => Told::Sum(sum),
-            Err(NumberError::Client(error)) => Told::error(&error),
-            Err(_) => Told::Nothing,
+        note(observations).counted.unknown += 1;
+        let outcome = match counter.add(1).await {
+            Ok(sum) => AddOutcome::Sum(sum),
+            Err(NumberError::Client(error)) => AddOutcome::error(&error),
+            Err(_) => AddOutcome::NotApplied,
         };
-        note(notes).counted.tell(told);
-        rest(random, 200).await;
+        note(observations).counted.record(outcome);
+        pause(random, 200).await;
     }
 }
 
 /// When a program has come to the barrier last, and left it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Meeting {
+struct BarrierVisit {
     came: TrueTime,
     left: TrueTime,
     is_there: bool,
 }
 
-impl Notes {
+impl Observations {
     fn come(&mut self, number: u64) {
         let (came, left) = (self.now, self.now);
-        self.meeting.insert(number, Meeting { came, left, is_there: true });
+        self.meeting.insert(number, BarrierVisit { came, left, is_there: true });
     }
 
     fn pass(&mut self, number: u64) {
@@ -204,25 +211,23 @@ impl Notes {
     }
 }
 
-/// What somebody was told who has added 1.
-enum Told {
+/// The outcome of one increment, as its client saw it.
+enum AddOutcome {
     Sum(i64),
-    /// It did not happen.
-    Nothing,
-    /// It may have.
-    Perhaps,
+    NotApplied,
+    Unknown,
 }
 
-impl Told {
-    fn error(error: &ClientError) -> Told {
-        if error.happened() == Happened::No { Told::Nothing } else { Told::Perhaps }
+impl AddOutcome {
+    fn error(error: &ClientError) -> AddOutcome {
+        if error.happened() == Happened::No { AddOutcome::NotApplied } else { AddOutcome::Unknown }
     }
 }
 
-impl Tally {
-    fn tell(&mut self, told: Told) {
-        self.unknown -= u64::from(!matches!(told, Told::Perhaps));
-        if let Told::Sum(sum) = told
+impl Increments {
+    fn record(&mut self, outcome: AddOutcome) {
+        self.unknown -= u64::from(!matches!(outcome, AddOutcome::Unknown));
+        if let AddOutcome::Sum(sum) = outcome
             && !self.sums.insert(sum)
         {
             self.twice.push(sum);
@@ -230,19 +235,19 @@ impl Tally {
     }
 }
 
-async fn write_under_lock(kv: &Embedded, notes: &Shared, random: &mut Rng) {
-    while !note(notes).stop {
+async fn write_under_lock(kv: &Embedded, observations: &Shared, random: &mut Rng) {
+    while !note(observations).stop {
         if let Ok(session) = Session::open(kv, TTL_SECONDS).await {
             // A session that was lost is opened anew, whatever it was.
-            drop(write_once(kv, notes, random, session).await);
+            drop(write_once(kv, observations, random, session).await);
         }
-        rest(random, 200).await;
+        pause(random, 200).await;
     }
 }
 
 async fn write_once(
     kv: &Embedded,
-    notes: &Shared,
+    observations: &Shared,
     random: &mut Rng,
     session: Session<Embedded>,
 ) -> Result<(), OwnershipError> {
@@ -258,33 +263,33 @@ async fn write_once(
     let (_, found) = kv.get(GUARDED).await?;
     let text = found.map(|found| String::from_utf8_lossy(&found.value).into_owned());
     let sum = text.and_then(|text| text.parse().ok()).unwrap_or(0) + 1;
-    rest(random, 50).await;
+    pause(random, 50).await;
     if random.u8(..10) == 0 {
         // It stands still, perhaps for longer than its lease: whatever it believes, it must not write then.
         drop(session);
-        rest(random, 9_000).await;
+        pause(random, 9_000).await;
     }
     let value = i64::to_string(&sum).into();
     let put = PutRequest { key: GUARDED.into(), value, ..PutRequest::default() };
-    note(notes).guarded.unknown += 1;
+    note(observations).guarded.unknown += 1;
     let written = held.fence(kv).put(put).await;
-    let told = match &written {
-        Ok(_) => Told::Sum(sum),
-        Err(OwnershipError::Client(error)) => Told::error(error),
-        Err(_) => Told::Nothing,
+    let outcome = match &written {
+        Ok(_) => AddOutcome::Sum(sum),
+        Err(OwnershipError::Client(error)) => AddOutcome::error(error),
+        Err(_) => AddOutcome::NotApplied,
     };
-    note(notes).guarded.tell(told);
+    note(observations).guarded.record(outcome);
     written?;
     lock::release(kv, &held).await
 }
 
-async fn hold_permits(kv: &Embedded, notes: &Shared, random: &mut Rng, number: u64) {
-    while !note(notes).stop {
+async fn hold_permits(kv: &Embedded, observations: &Shared, random: &mut Rng, number: u64) {
+    while !note(observations).stop {
         let Ok(session) = Session::open(kv, TTL_SECONDS).await else {
-            rest(random, 500).await;
+            pause(random, 500).await;
             continue;
         };
-        while !note(notes).stop && !session.is_lost() {
+        while !note(observations).stop && !session.is_lost() {
             let wanted = random.u32(1..=2);
             let held = tokio::select! {
                 biased;
@@ -292,7 +297,7 @@ async fn hold_permits(kv: &Embedded, notes: &Shared, random: &mut Rng, number: u
                 held = lock::acquire(kv, SEMAPHORE, session.lease(), wanted, PERMITS) => held,
             };
             let Ok(held) = held else { break };
-            let holding = Holding::begin(notes, number, wanted);
+            let holding = Holding::begin(observations, number, wanted);
             let millis = random.u64(1..300);
             tokio::select! {
                 biased;
@@ -311,17 +316,17 @@ async fn hold_permits(kv: &Embedded, notes: &Shared, random: &mut Rng, number: u
 struct Holding<'a>(&'a Shared, u64);
 
 impl<'a> Holding<'a> {
-    fn begin(notes: &'a Shared, number: u64, permits: u32) -> Self {
-        let mut noted = note(notes);
-        noted.permits.insert(number, permits);
-        noted.entered += 1;
-        let taken: u32 = noted.permits.values().sum();
+    fn begin(observations: &'a Shared, number: u64, permits: u32) -> Self {
+        let mut observed = note(observations);
+        observed.permits.insert(number, permits);
+        observed.entered += 1;
+        let taken: u32 = observed.permits.values().sum();
         if taken > PERMITS {
-            let what = format!("{taken} of {PERMITS} permits: {:?}", noted.permits);
-            noted.violations.push(Violation::new("semaphore", what));
+            let what = format!("{taken} of {PERMITS} permits: {:?}", observed.permits);
+            observed.violations.push(Violation::new("semaphore", what));
         }
-        drop(noted);
-        Holding(notes, number)
+        drop(observed);
+        Holding(observations, number)
     }
 }
 
@@ -335,36 +340,36 @@ async fn open(kv: &Embedded, random: &mut Rng) -> Channel<Embedded> {
     loop {
         match Channel::open(kv, CHANNEL, 5).await {
             Ok(channel) => return channel,
-            Err(_) => rest(random, 500).await,
+            Err(_) => pause(random, 500).await,
         }
     }
 }
 
-async fn send(kv: &Embedded, notes: &Shared, random: &mut Rng, sender: u64) {
+async fn send(kv: &Embedded, observations: &Shared, random: &mut Rng, sender: u64) {
     let channel = open(kv, random).await;
     for number in 0.. {
-        if note(notes).stop {
+        if note(observations).stop {
             return;
         }
         let message = Bytes::from(format!("{sender} {number}"));
-        note(notes).perhaps_sent.insert(message.clone());
+        note(observations).perhaps_sent.insert(message.clone());
         let sent = channel.send(message.clone()).await;
-        note(notes).sending(message, &sent);
-        rest(random, 300).await;
+        note(observations).sending(message, &sent);
+        pause(random, 300).await;
     }
 }
 
 /// Goes on after the others were told to stop: all that was sent must come.
-async fn receive(kv: &Embedded, notes: &Shared) {
+async fn receive(kv: &Embedded, observations: &Shared) {
     let channel = open(kv, &mut Rng::with_seed(0)).await;
     loop {
         let choices = [Choice::Receive(channel.clone()), Choice::After(RESTLESS)];
         match select(kv, choices).await {
             Ok((_, Won::Received(message))) => {
-                let mut noted = note(notes);
-                if !noted.received.insert(message.clone()) {
+                let mut observed = note(observations);
+                if !observed.received.insert(message.clone()) {
                     let what = format!("{message:?} was received twice");
-                    noted.violations.push(Violation::new("message-once", what));
+                    observed.violations.push(Violation::new("message-once", what));
                 }
             }
             Ok(_) => {}
@@ -374,15 +379,15 @@ async fn receive(kv: &Embedded, notes: &Shared) {
 }
 
 /// Three meet again and again, and nobody goes on before the others have come.
-async fn meet(kv: &Embedded, notes: &Shared, random: &mut Rng, number: u64) {
-    while !note(notes).stop {
+async fn meet(kv: &Embedded, observations: &Shared, random: &mut Rng, number: u64) {
+    while !note(observations).stop {
         let Ok(session) = Session::open(kv, TTL_SECONDS).await else {
-            rest(random, 500).await;
+            pause(random, 500).await;
             continue;
         };
         loop {
-            rest(random, 100).await;
-            note(notes).come(number);
+            pause(random, 100).await;
+            note(observations).come(number);
             let passed = tokio::select! {
                 biased;
                 () = session.lost() => false,
@@ -390,23 +395,24 @@ async fn meet(kv: &Embedded, notes: &Shared, random: &mut Rng, number: u64) {
                 () = sleep(Duration::from_secs(20)) => false,
             };
             if passed {
-                note(notes).pass(number);
+                note(observations).pass(number);
                 continue;
             }
             // It has come, as far as others can see, until its lease has ended.
             drop(session);
             sleep(Duration::from_secs(30)).await;
-            note(notes).meeting.entry(number).or_default().is_there = false;
+            note(observations).meeting.entry(number).or_default().is_there = false;
             break;
         }
     }
 }
 
-async fn give_ids(kv: &Embedded, notes: &Shared, random: &mut Rng) {
-    while !note(notes).stop {
+async fn give_ids(kv: &Embedded, observations: &Shared, random: &mut Rng) {
+    while !note(observations).stop {
         // A restart, with a clock that is wrong by up to a minute, or runs into a wrong time later.
         let (from, jump) = (random.u64(..60_000), random.u64(..120_000));
-        let (shared, jumps_at) = (notes.clone(), note(notes).now / MILLIS + random.u64(..5_000));
+        let (shared, jumps_at) =
+            (observations.clone(), note(observations).now / MILLIS + random.u64(..5_000));
         let clock = move || {
             let now = note(&shared).now / MILLIS;
             EPOCH_MS + now + if now < jumps_at { from } else { jump }
@@ -415,13 +421,13 @@ async fn give_ids(kv: &Embedded, notes: &Shared, random: &mut Rng) {
         let settings = IdSettings { layout: Layout::SNOWFLAKE, machine, ..IdSettings::default() };
         let settings = IdSettings { clock: Arc::new(clock), ..settings };
         let Ok(source) = IdSource::open(kv, "ids", settings).await else {
-            rest(random, 1_000).await;
+            pause(random, 1_000).await;
             continue;
         };
         for _ in 0..random.u32(..200) {
             let Ok(id) = source.next().await else { break };
-            note(notes).given(id);
-            rest(random, 50).await;
+            note(observations).given(id);
+            pause(random, 50).await;
         }
         if random.bool() {
             drop(source.close().await);
@@ -440,5 +446,5 @@ const RESTLESS: Duration = Duration::from_millis(700);
 const PERMITS: u32 = 3;
 const TTL_SECONDS: i64 = 4;
 pub(super) const MILLIS: u64 = crate::faults::MILLIS;
-/// 2026.
+/// 2026-01-01 in Unix milliseconds.
 pub(super) const EPOCH_MS: u64 = 1_767_225_600_000;

@@ -1,12 +1,11 @@
-//! Tables while their partitions move, split and merge, and everything else goes wrong.
+//! The tables workload: partitions move, split and merge during faults.
 //!
-//! Each host runs the real router and reconciler, with clients beside them (`work.rs`), on a runtime whose
-//! clock follows true time; they die with its process. What they see is judged in `book.rs`, and how the
-//! cluster stands at the end in `inspector.rs`. Redis's clients (`redis/`) can take the place of those of
-//! rows.
+//! Each host runs the real router and reconciler, and clients (`work.rs`), on a runtime whose clock follows
+//! simulated time. They crash with the host's process. `checker.rs` checks what they observe, and
+//! `convergence.rs` the final state. Redis clients (`redis/`) can replace the row clients.
 
-mod book;
-mod inspector;
+mod checker;
+mod convergence;
 mod redis;
 mod work;
 
@@ -24,16 +23,16 @@ use tokio::task::{JoinError, JoinSet};
 use super::{Alarm, Kind, Run};
 use crate::faults::MILLIS;
 use crate::history::{TrueTime, Violation};
-use book::Shared;
-use redis::Door;
+use checker::Shared;
+use redis::Endpoint;
 
 /// Everything about tables in one run.
 pub(super) struct Tables {
     runtime: Runtime,
     /// Up to when the runtime's clock has come.
-    shown: TrueTime,
+    advanced_to: TrueTime,
     sites: BTreeMap<NodeId, Site>,
-    book: Shared,
+    checker: Shared,
 }
 
 /// What runs in one process beside its node.
@@ -47,7 +46,7 @@ impl Default for Tables {
     fn default() -> Self {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime without sockets needs nothing");
-        Tables { runtime, shown: 0, sites: BTreeMap::new(), book: Shared::default() }
+        Tables { runtime, advanced_to: 0, sites: BTreeMap::new(), checker: Shared::default() }
     }
 }
 
@@ -56,10 +55,10 @@ impl Run {
     pub(super) fn tables_tick(&mut self) {
         let now = self.world.now;
         let is_inspected = {
-            let mut book = self.tables.book.open();
-            book.is_healed = now >= self.heal_at;
-            book.is_closed = now >= self.heal_at + WORK_AFTER_HEALING;
-            book.flaws.as_ref().is_some_and(Vec::is_empty)
+            let mut checker = self.tables.checker.open();
+            checker.is_healed = now >= self.heal_at;
+            checker.is_closed = now >= self.heal_at + WORK_AFTER_HEALING;
+            checker.problems.as_ref().is_some_and(Vec::is_empty)
         };
         if is_inspected || now >= self.stop_at {
             self.stop_at = now;
@@ -70,21 +69,21 @@ impl Run {
             let _entered = self.tables.runtime.enter();
             let site = self.tables.sites.entry(host.id).or_insert_with(|| {
                 let (node, inbox) = NodeHandle::new(INBOX);
-                let (router, book) = (Router::new(node), &self.tables.book);
+                let (router, checker) = (Router::new(node), &self.tables.checker);
                 let mut tasks = JoinSet::new();
                 tasks.spawn(reconcile(router.clone()));
-                let door = (self.kind == Kind::Redis)
-                    .then(|| Door::new(router.clone(), host.id, book.clone()));
+                let endpoint = (self.kind == Kind::Redis)
+                    .then(|| Endpoint::new(router.clone(), host.id, checker.clone()));
                 let rng = &mut self.rng;
-                if let Some(door) = &door {
-                    door.open(&mut tasks, rng, nodes);
+                if let Some(endpoint) = &endpoint {
+                    endpoint.open(&mut tasks, rng, nodes);
                 } else {
-                    tasks.spawn(work::bank(router.clone(), book.clone(), rng.fork()));
-                    tasks.spawn(work::scribble(router.clone(), book.clone(), rng.fork()));
-                    tasks.spawn(work::operate(router.clone(), book.clone(), rng.fork(), nodes));
+                    tasks.spawn(work::bank(router.clone(), checker.clone(), rng.fork()));
+                    tasks.spawn(work::write_own_rows(router.clone(), checker.clone(), rng.fork()));
+                    tasks.spawn(work::operate(router.clone(), checker.clone(), rng.fork(), nodes));
                 }
                 if host.id == NodeId(1) {
-                    tasks.spawn(inspector::inspect(router, book.clone(), door));
+                    tasks.spawn(convergence::inspect(router, checker.clone(), endpoint));
                 }
                 Site { inbox, waiting: BTreeMap::new(), tasks }
             });
@@ -93,7 +92,7 @@ impl Run {
             }
         }
         self.alarm_at(now + TICK, Alarm::Tables);
-        self.tables_go_on();
+        self.step_tables();
     }
 
     pub(super) fn on_table_reply(&mut self, host: NodeId, token: RequestToken, reply: Reply) {
@@ -101,28 +100,29 @@ impl Run {
         if let Some(waiting) = site.and_then(|site| site.waiting.remove(&token)) {
             self.answered_after_healing += u64::from(self.world.now > self.heal_at);
             drop(waiting.send(reply));
-            self.tables_go_on();
+            self.step_tables();
         }
     }
 
-    pub(super) fn tables_lose(&mut self, host: NodeId) {
+    pub(super) fn disconnect_tables(&mut self, host: NodeId) {
         self.tables.sites.remove(&host);
     }
 
-    pub(super) fn judge_tables(&mut self) -> BTreeMap<&'static str, u64> {
-        let mut book = self.tables.book.open();
-        let flaws = book.flaws.take().unwrap_or_else(|| vec!["nobody could look".into()]);
-        let flaws = flaws.into_iter().map(|what| Violation::new("tables-settle", what));
-        self.world.violations.extend(book.close().into_iter().chain(flaws));
+    pub(super) fn check_tables(&mut self) -> BTreeMap<&'static str, u64> {
+        let mut checker = self.tables.checker.open();
+        let problems = checker.problems.take().unwrap_or_else(|| vec!["nobody could look".into()]);
+        let problems = problems.into_iter().map(|what| Violation::new("tables-settle", what));
+        self.world.violations.extend(checker.close().into_iter().chain(problems));
         let counted = if self.kind == Kind::Redis { redis::COUNTED } else { work::COUNTED };
         let mut counts = BTreeMap::from_iter(counted.split(' ').map(|name| (name, 0)));
-        counts.extend(&book.counts);
+        counts.extend(&checker.counts);
         counts
     }
 
     /// Runs whoever has something to do, and hands their requests to their nodes.
-    fn tables_go_on(&mut self) {
-        let passed = self.world.now - std::mem::replace(&mut self.tables.shown, self.world.now);
+    fn step_tables(&mut self) {
+        let passed =
+            self.world.now - std::mem::replace(&mut self.tables.advanced_to, self.world.now);
         self.tables.runtime.block_on(async {
             tokio::time::advance(Duration::from_nanos(passed)).await;
             tokio::task::yield_now().await;
@@ -141,6 +141,6 @@ impl Run {
 
 const TICK: u64 = 5 * MILLIS;
 const WORK_AFTER_HEALING: u64 = 4_000 * MILLIS;
-/// So long the cluster may take to come to rest; the run ends when it has.
+/// The time limit for convergence. The run ends as soon as the cluster has converged.
 pub(super) const SETTLING: u64 = 90_000 * MILLIS;
 const INBOX: usize = 10_000;

@@ -10,119 +10,122 @@ use synod_tables::{
     Expect, Key, Router, Scheme, Settings, SiteChange, Span, Splitting, TableError, Tables, Txn,
 };
 
-use super::book::{Account, Shared};
+use super::checker::{Account, Shared};
 
 pub(super) const TABLES: [&str; 2] = ["ranges", "hashed"];
 
-/// What must happen in some seeds, or nothing was learnt about it.
+/// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "transfers audits scans scribbles splits merges moves";
 
 const ACCOUNTS: u64 = 8;
-/// Accounts have the multiples of this as their ids; the rows of scribblers lie between them.
-const APART: u64 = 1_000_000;
+/// Account IDs are multiples of this. The rows of `write_own_rows` lie between them.
+const ACCOUNT_ID_STRIDE: u64 = 1_000_000;
 
 /// Moves money between accounts, and reads them all.
-pub(super) async fn bank(router: Router, book: Shared, mut rng: Rng) {
-    while !book.open().is_closed {
+pub(super) async fn bank(router: Router, checker: Shared, mut rng: Rng) {
+    while !checker.open().is_closed {
         let table = TABLES[rng.usize(..3) % 2];
         let _answered_or_not = match rng.u32(..8) {
-            0 => audit(&router, &book, table).await,
-            1 => scan(&router, &book, table, rng.u32(3..20)).await.map(drop),
-            _ => transfer(&router, &book, table, &mut rng).await,
+            0 => audit(&router, &checker, table).await,
+            1 => scan(&router, &checker, table, rng.u32(3..20)).await.map(drop),
+            _ => transfer(&router, &checker, table, &mut rng).await,
         };
-        rest(&mut rng, 150).await;
+        pause(&mut rng, 150).await;
     }
 }
 
 async fn read(
     router: &Router,
-    book: &Shared,
+    checker: &Shared,
     table: &'static str,
     accounts: &[u64],
 ) -> Result<Vec<Account>, TableError> {
-    let before = book.open().newest.clone();
-    let txn = accounts.iter().fold(Txn::default(), |txn, account| txn.get(account * APART));
+    let before = checker.open().newest.clone();
+    let txn =
+        accounts.iter().fold(Txn::default(), |txn, account| txn.get(account * ACCOUNT_ID_STRIDE));
     let values = router.transact(table, txn).await?.values;
     let found: Vec<Account> = values.iter().map(|value| Account::of(value.as_ref())).collect();
     for (account, seen) in accounts.iter().zip(&found) {
-        book.open().see(&before, (table, *account), *seen);
+        checker.open().see(&before, (table, *account), *seen);
     }
     Ok(found)
 }
 
 async fn transfer(
     router: &Router,
-    book: &Shared,
+    checker: &Shared,
     table: &'static str,
     rng: &mut Rng,
 ) -> Result<(), TableError> {
     let from = rng.u64(..ACCOUNTS);
     let to = (from + rng.u64(1..ACCOUNTS)) % ACCOUNTS;
-    let writer = book.open().number();
+    let writer = checker.open().number();
     let (mut txn, mut written) = (Txn::default(), Vec::new());
     for (account, amount) in [(from, writer.wrapping_neg()), (to, writer)] {
-        let old = read(router, book, table, &[account]).await?[0];
+        let old = read(router, checker, table, &[account]).await?[0];
         let balance = old.balance.wrapping_add(amount);
         let new = Account { version: old.version + 1, writer, balance };
         let expect = if old.version == 0 { Expect::Absent } else { Expect::Value(old.to_bytes()) };
-        txn = txn.when(account * APART, expect).put(account * APART, new.to_bytes());
+        txn = txn
+            .when(account * ACCOUNT_ID_STRIDE, expect)
+            .put(account * ACCOUNT_ID_STRIDE, new.to_bytes());
         written.push(((table, account), new));
     }
     let result = router.transact(table, txn).await;
-    let mut book = book.open();
+    let mut checker = checker.open();
     match result {
         Ok(result) if result.succeeded => {
-            written.into_iter().for_each(|(place, new)| book.see(&BTreeMap::new(), place, new));
-            book.count("transfers");
+            written.into_iter().for_each(|(place, new)| checker.see(&BTreeMap::new(), place, new));
+            checker.count("transfers");
         }
         Err(TableError::Unknown(_)) => {}
-        _ => drop(book.refused.insert(writer)),
+        _ => drop(checker.refused.insert(writer)),
     }
     Ok(())
 }
 
 pub(super) async fn audit(
     router: &Router,
-    book: &Shared,
+    checker: &Shared,
     table: &'static str,
 ) -> Result<(), TableError> {
-    let all = read(router, book, table, &Vec::from_iter(0..ACCOUNTS)).await?;
-    book.open().audit(&all);
+    let all = read(router, checker, table, &Vec::from_iter(0..ACCOUNTS)).await?;
+    checker.open().audit(&all);
     Ok(())
 }
 
 /// Goes through a whole table; how many rows it has.
 pub(super) async fn scan(
     router: &Router,
-    book: &Shared,
+    checker: &Shared,
     table: &'static str,
     limit: u32,
 ) -> Result<u64, TableError> {
-    let before = book.open().newest.clone();
+    let before = checker.open().newest.clone();
     let (mut rows, mut next) = (Vec::new(), Some(Key::default()));
     while let Some(from) = next {
         let page = router.scan(table, Span { from, to: None }, limit).await?;
         rows.extend(page.rows);
         next = page.next;
     }
-    let mut book = book.open();
-    book.demand(rows.is_sorted_by(|a, b| a.0 < b.0), "scan-order", || format!("{rows:?}"));
+    let mut checker = checker.open();
+    checker.require(rows.is_sorted_by(|a, b| a.0 < b.0), "scan-order", || format!("{rows:?}"));
     for account in 0..ACCOUNTS {
-        let row = rows.iter().find(|(key, _)| key.id() == Some(account * APART));
-        book.see(&before, (table, account), Account::of(row.map(|(_, value)| value)));
+        let row = rows.iter().find(|(key, _)| key.id() == Some(account * ACCOUNT_ID_STRIDE));
+        checker.see(&before, (table, account), Account::of(row.map(|(_, value)| value)));
     }
-    book.count("scans");
+    checker.count("scans");
     Ok(rows.len() as u64)
 }
 
 /// Puts and deletes rows of its own without conditions, and always knows what they hold.
-pub(super) async fn scribble(router: Router, book: Shared, mut rng: Rng) {
+pub(super) async fn write_own_rows(router: Router, checker: Shared, mut rng: Rng) {
     let mut own: Vec<(u64, Option<Bytes>)> = Vec::new();
-    while !book.open().is_closed {
-        rest(&mut rng, 80).await;
-        let number = book.open().number();
+    while !checker.open().is_closed {
+        pause(&mut rng, 80).await;
+        let number = checker.open().number();
         if own.len() < 4 {
-            own.push((rng.u64(..ACCOUNTS) * APART + number, None));
+            own.push((rng.u64(..ACCOUNTS) * ACCOUNT_ID_STRIDE + number, None));
         }
         let which = rng.usize(..own.len());
         let (id, old) = own[which].clone();
@@ -130,9 +133,10 @@ pub(super) async fn scribble(router: Router, book: Shared, mut rng: Rng) {
         let txn = Txn { writes: vec![(id.into(), new.clone())], ..Txn::default().get(id) };
         match router.transact(TABLES[0], txn).await {
             Ok(found) => {
-                let (mut book, found) = (book.open(), &found.values[0]);
-                book.demand(*found == old, "own-row", || format!("{id}: {found:?}, not {old:?}"));
-                book.count("scribbles");
+                let (mut checker, found) = (checker.open(), &found.values[0]);
+                checker
+                    .require(*found == old, "own-row", || format!("{id}: {found:?}, not {old:?}"));
+                checker.count("scribbles");
                 own[which].1 = new;
             }
             Err(TableError::Unknown(_)) => drop(own.remove(which)),
@@ -142,39 +146,39 @@ pub(super) async fn scribble(router: Router, book: Shared, mut rng: Rng) {
 }
 
 /// Makes the tables; then splits, merges, and changes where partitions belong.
-pub(super) async fn operate(router: Router, book: Shared, mut rng: Rng, nodes: u64) {
+pub(super) async fn operate(router: Router, checker: Shared, mut rng: Rng, nodes: u64) {
     let splitting = Splitting { bytes: 400, rate: 150, merge_after_seconds: 1 };
     for (table, scheme) in TABLES.into_iter().zip([Scheme::Range(splitting), Scheme::Hash(3)]) {
         let settings = Settings { replicas: [3, 3, 3, 2, 1][rng.usize(..5)], ..scheme.into() };
         while !matches!(router.create_table(table, settings).await, Err(TableError::Exists(_))) {
-            rest(&mut rng, 300).await;
+            pause(&mut rng, 300).await;
         }
     }
-    while !book.open().is_healed {
-        let _done_or_not = meddle(&router, &book, &mut rng, nodes).await;
-        rest(&mut rng, 800 * nodes).await;
+    while !checker.open().is_healed {
+        let _done_or_not = reconfigure(&router, &checker, &mut rng, nodes).await;
+        pause(&mut rng, 800 * nodes).await;
     }
 }
 
-async fn meddle(
+async fn reconfigure(
     router: &Router,
-    book: &Shared,
+    checker: &Shared,
     rng: &mut Rng,
     nodes: u64,
 ) -> Result<(), TableError> {
     let ranges = router.describe_table(TABLES[0]).await?.partitions;
     match rng.u32(..10) {
         0..3 if ranges.len() < 5 => {
-            router.split(TABLES[0], rng.u64(..ACCOUNTS) * APART).await?;
-            book.open().count("splits");
+            router.split(TABLES[0], rng.u64(..ACCOUNTS) * ACCOUNT_ID_STRIDE).await?;
+            checker.open().count("splits");
         }
         0..6 => {
             router.merge(TABLES[0], ranges[rng.usize(..ranges.len())].from.clone()).await?;
-            book.open().count("merges");
+            checker.open().count("merges");
         }
         6 if rng.bool() => drop(router.create_table("passing", Scheme::Modulo(2)).await?),
         6 => router.remove_table("passing").await?,
-        _ => change_site(router, book, rng, nodes).await?,
+        _ => change_site(router, checker, rng, nodes).await?,
     }
     Ok(())
 }
@@ -182,17 +186,17 @@ async fn meddle(
 /// Changes where partitions belong.
 pub(super) async fn change_site(
     router: &Router,
-    book: &Shared,
+    checker: &Shared,
     rng: &mut Rng,
     nodes: u64,
 ) -> Result<(), TableError> {
     let zone = Some(["a", "b", "c"][rng.usize(..3)].to_owned());
     let change = SiteChange { zone, weight: Some(rng.u32(..3)), drained: None };
     router.change_site(&format!("n{}", rng.u64(1..=nodes)), change).await?;
-    router.overview().await?.moves().iter().for_each(|_| book.open().count("moves"));
+    router.overview().await?.moves().iter().for_each(|_| checker.open().count("moves"));
     Ok(())
 }
 
-pub(super) async fn rest(rng: &mut Rng, most_millis: u64) {
+pub(super) async fn pause(rng: &mut Rng, most_millis: u64) {
     tokio::time::sleep(Duration::from_millis(rng.u64(1..=most_millis))).await;
 }

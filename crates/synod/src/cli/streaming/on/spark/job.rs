@@ -1,7 +1,7 @@
-//! What Spark is told of a streaming job; and what of a job cannot be told, which is refused by name.
+//! Describes a streaming job for the Spark driver, and rejects unsupported options by name.
 //!
-//! Where inputs and the output lie is Spark's matter: they are handed on as they were written, so that
-//! `hdfs://..` and `s3a://..` are what they are for Spark. All the rest is read as for a run here.
+//! Input and output paths are passed unchanged, so Spark resolves `hdfs://..` and `s3a://..`. Everything
+//! else is parsed as for a local run.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,8 +22,8 @@ use synod::jobs::{JobError, TaskKind};
 use crate::cli::failure::Failure;
 use crate::cli::streaming::run::{Stop, submission};
 
-/// Properties that are followed.
-const FOLLOWED: &[&str] = &[
+/// Properties that the driver implements.
+const SUPPORTED: &[&str] = &[
     "mapreduce.input.fileinputformat.inputdir",
     "mapreduce.job.cache.files",
     "mapreduce.job.id",
@@ -71,7 +71,7 @@ const LEFT_TO_SPARK: &[&str] = &[
 ];
 
 /// Properties that name a class or a format, which is looked at on its own.
-const LOOKED_AT: &[&str] = &[
+const CHECKED_SEPARATELY: &[&str] = &[
     "mapred.input.format.class",
     "mapred.output.format.class",
     "mapred.partitioner.class",
@@ -100,7 +100,7 @@ const REFUSED_OPTIONS: &[&str] = &[
 ];
 
 /// What differs from task to task.
-const TOLD: &[&str] = &[
+const EXPORTED: &[&str] = &[
     "mapreduce.task.id",
     "mapreduce.task.attempt.id",
     "mapreduce.task.ismap",
@@ -201,7 +201,7 @@ impl SparkJob {
         let id = self.properties.get_or("mapreduce.job.id", "");
         let own = self.properties.get_or(INHERITED, "");
         let inherited = ALWAYS_INHERITED.iter().copied().chain(own.split(',').map(str::trim));
-        let told = TOLD.iter().map(|name| (*name, variables_of(name).collect::<Vec<_>>()));
+        let exported = EXPORTED.iter().map(|name| (*name, variables_of(name).collect::<Vec<_>>()));
         let described = json!({
             "inputs": self.inputs,
             "output": self.output,
@@ -217,7 +217,7 @@ impl SparkJob {
             "digits": id.strip_prefix("job_").unwrap_or(&id),
             "environment": self.environment(),
             "inherited": inherited.filter(|pattern| !pattern.is_empty()).collect::<Vec<_>>(),
-            "told": told.collect::<BTreeMap<_, _>>(),
+            "told": exported.collect::<BTreeMap<_, _>>(),
             "files": files,
         });
         Ok(described.to_string().into_bytes())
@@ -287,9 +287,9 @@ fn notices(arguments: &Arguments, properties: &Properties) -> Result<Vec<String>
     let mut notices = arguments.warnings.clone();
     let (mut left, mut unknown) = (Vec::new(), Vec::new());
     for (name, _) in properties.iter() {
-        let followed = FOLLOWED.contains(&name) || name.starts_with(CMDENV_PREFIX);
+        let followed = SUPPORTED.contains(&name) || name.starts_with(CMDENV_PREFIX);
         match use_of(name) {
-            _ if followed || LOOKED_AT.contains(&name) || name.starts_with("spark.") => {}
+            _ if followed || CHECKED_SEPARATELY.contains(&name) || name.starts_with("spark.") => {}
             _ if LEFT_TO_SPARK.contains(&name) => left.push(name),
             Use::Heeded => return refuse(&format!("-D {name}")),
             Use::WithoutEffect => {}

@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use synod::jobs::Counters;
 use synod::jobs::streaming::arguments::{Arguments, usage};
 
-use super::program::Wanted;
+use super::program::EngineProgram;
 use crate::cli::child::{code_of, terminate};
 use crate::cli::connect::block_on;
 use crate::cli::failure::Failure;
@@ -26,7 +26,7 @@ use crate::cli::streaming::log;
 use crate::cli::streaming::run::Stop;
 use job::SparkJob;
 
-const SUBMIT: Wanted = Wanted {
+const SUBMIT: EngineProgram = EngineProgram {
     name: "spark-submit",
     home: "SPARK_HOME",
     advice: "run `pip install pyspark` in a Python environment, or set SPARK_HOME",
@@ -58,8 +58,8 @@ pub fn run(words: &[String]) -> Result<(), Stop> {
         command.args(["--conf", &format!("{name}={value}")]);
     }
     // What a driver says comes out of spark-submit as output, its errors too.
-    let said = std::io::stderr().as_fd().try_clone_to_owned()?;
-    command.arg(driver).arg(described).stdin(Stdio::null()).stdout(said);
+    let stderr = std::io::stderr().as_fd().try_clone_to_owned()?;
+    command.arg(driver).arg(described).stdin(Stdio::null()).stdout(stderr);
     if let Some(python) = python_beside(&program) {
         command.env("PYSPARK_PYTHON", python);
     }

@@ -1,5 +1,5 @@
-//! The coordinator that a simulated worker may be: elected as the oldest candidate, it moves jobs on and has
-//! work done on files.
+//! The coordinator role of a simulated worker. The oldest candidate is elected; it advances jobs and starts
+//! file operations.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -30,7 +30,7 @@ const LIMITS: Limits = Limits {
 
 /// The result of a work on files.
 #[derive(Debug)]
-pub(in super::super) enum Worked {
+pub(in super::super) enum WorkResult {
     Checked(bool),
     Planned,
     Committed(Result<Box<Manifest>, String>),
@@ -39,9 +39,9 @@ pub(in super::super) enum Worked {
     Cleaned(Option<Box<Manifest>>),
 }
 
-/// A work on files under way.
+/// A work on files in flight.
 #[derive(Debug)]
-pub(in super::super) struct Working {
+pub(in super::super) struct PendingWork {
     pub number: u64,
     pub work: Work,
     pub winners: Winners,
@@ -52,7 +52,7 @@ pub(in super::super) struct Working {
 
 impl Worker {
     /// Nobody else's changes count while it is the oldest candidate.
-    pub(super) fn heed_election(&mut self) {
+    pub(super) fn update_leadership(&mut self) {
         let Some(member) = &mut self.member else { return };
         let key = Bytes::from(election_key(member.identity.lease));
         let first = self.candidates.iter().min_by_key(|(_, created)| **created);
@@ -96,7 +96,7 @@ impl Worker {
 
     pub(super) fn coordinate(&mut self, now: TrueTime) -> Option<Change> {
         while let Some((job, worked)) = self.worked.pop_front() {
-            let is_plan = matches!(worked, Worked::Planned);
+            let is_plan = matches!(worked, WorkResult::Planned);
             let mut changes = VecDeque::from(self.after_work(&job, worked, now));
             if let Some(first) = changes.pop_front() {
                 self.changes = changes;
@@ -116,7 +116,7 @@ impl Worker {
                     let job = view.jobs.get(&id)?;
                     let (winners, cancel) = (Winners::of(job), job.cancel);
                     let number = self.number();
-                    let working = Working { number, work, winners, cancel, deposed: false };
+                    let working = PendingWork { number, work, winners, cancel, deposed: false };
                     self.working.insert(id, working);
                     self.begun.push(Begun::Work(number));
                 }
@@ -126,19 +126,19 @@ impl Worker {
     }
 
     /// A work has come to its end.
-    pub(in super::super) fn on_work(&mut self, job: &JobId, worked: Worked) {
+    pub(in super::super) fn on_work(&mut self, job: &JobId, worked: WorkResult) {
         let Some(working) = self.working.remove(job) else { return };
-        if matches!(worked, Worked::Planned) {
+        if matches!(worked, WorkResult::Planned) {
             self.made.insert(job.clone());
         }
-        let fails = matches!(worked, Worked::Committed(Err(_)) | Worked::CommitCancelled);
+        let fails = matches!(worked, WorkResult::Committed(Err(_)) | WorkResult::CommitCancelled);
         // Whoever is elected does it again.
         if !(working.deposed && fails) {
             self.worked.push_back((job.clone(), worked));
         }
     }
 
-    fn after_work(&mut self, id: &JobId, worked: Worked, now: TrueTime) -> Vec<Change> {
+    fn after_work(&mut self, id: &JobId, worked: WorkResult, now: TrueTime) -> Vec<Change> {
         let failed = self.failed_commits.get(id).copied().unwrap_or(0) + 1;
         let Some(view) = &self.view else { return Vec::new() };
         let Some(job) = view.jobs.get(id).and_then(|job| job.job.as_ref()) else {
@@ -150,34 +150,36 @@ impl Worker {
         };
         coordinator.tell_time(now / MILLIS);
         vec![match worked {
-            Worked::Checked(free) => {
+            WorkResult::Checked(free) => {
                 coordinator.checked(id, job, (!free).then(|| "the output exists".to_owned()))
             }
-            Worked::Planned => {
+            WorkResult::Planned => {
                 let plan = plan_of(&job.record.spec);
                 return coordinator.planned(id, job, &plan, PROGRAM).expect("it is a small plan");
             }
-            Worked::Committed(Ok(manifest)) => coordinator.committed(id, view, job, *manifest),
-            Worked::Committed(Err(_)) if failed < COMMIT_TRIES => {
+            WorkResult::Committed(Ok(manifest)) => coordinator.committed(id, view, job, *manifest),
+            WorkResult::Committed(Err(_)) if failed < COMMIT_TRIES => {
                 self.failed_commits.insert(id.clone(), failed);
                 return Vec::new();
             }
-            Worked::Committed(Err(why)) => coordinator.not_committed(id, job, why),
-            Worked::CommitCancelled => coordinator.commit_cancelled(id, job),
-            Worked::Cleaned(Some(manifest)) => coordinator.committed(id, view, job, *manifest),
-            Worked::Cleaned(None) => coordinator.cleaned(id, view, job, None),
+            WorkResult::Committed(Err(why)) => coordinator.not_committed(id, job, why),
+            WorkResult::CommitCancelled => coordinator.commit_cancelled(id, job),
+            WorkResult::Cleaned(Some(manifest)) => coordinator.committed(id, view, job, *manifest),
+            WorkResult::Cleaned(None) => coordinator.cleaned(id, view, job, None),
         }]
     }
 }
 
-impl Worked {
+impl WorkResult {
     /// Whether a job in this state waits for it.
     fn fits(&self, state: &JobState) -> bool {
         match self {
-            Worked::Checked(_) => matches!(state, JobState::Submitted | JobState::Waiting),
-            Worked::Planned => *state == JobState::Preparing,
-            Worked::Committed(_) | Worked::CommitCancelled => *state == JobState::Committing,
-            Worked::Cleaned(_) => matches!(state, JobState::Ending(_)),
+            WorkResult::Checked(_) => matches!(state, JobState::Submitted | JobState::Waiting),
+            WorkResult::Planned => *state == JobState::Preparing,
+            WorkResult::Committed(_) | WorkResult::CommitCancelled => {
+                *state == JobState::Committing
+            }
+            WorkResult::Cleaned(_) => matches!(state, JobState::Ending(_)),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! One simulated worker process: its copy of the records, its lease, its place among the workers. What it
 //! decides comes from the same functions that real workers ask; what it does itself follows
-//! `synod-server/src/jobs/service/`, with one change of records under way at a time. Its attempts are in
+//! `synod-server/src/jobs/service/`, with one change of records in flight at a time. Its attempts are in
 //! `tasks.rs`, the coordinator that it may be in `coordinating.rs`.
 
 mod coordinating;
@@ -23,13 +23,13 @@ use synod_state::kv::{Command, Event, EventKind, KeyRange, KeyValue, RangeReques
 use crate::faults::MILLIS;
 use crate::history::TrueTime;
 
-pub(super) use coordinating::{Worked, Working};
+pub(super) use coordinating::{PendingWork, WorkResult};
 pub(super) use tasks::{Outcome, Running, Wanted};
 
 /// A worker's lease.
 pub(super) const LEASE_SECONDS: i64 = 3;
 /// How long the view may be behind a change of the worker's own.
-const VIEW_PATIENCE: u64 = 1_000 * MILLIS;
+const MAX_VIEW_LAG: u64 = 1_000 * MILLIS;
 const SLOTS: usize = 2;
 const BUILD: &str = "sim";
 
@@ -47,7 +47,7 @@ pub(super) enum Purpose {
 
 /// A call without an answer yet.
 #[derive(Debug)]
-pub(super) struct Calling {
+pub(super) struct PendingCall {
     pub host: NodeId,
     pub token: RequestToken,
     pub request: Request,
@@ -79,16 +79,16 @@ pub(super) enum Begun {
 #[derive(Debug)]
 pub(super) struct Worker {
     pub id: WorkerId,
-    pub life: u64,
+    pub incarnation: u64,
     pub alive: bool,
     /// Whether it shares the cores of its machine with the other one that does.
     shares_cores: bool,
     pub host: NodeId,
-    pub service: Option<Calling>,
-    pub session: Option<Calling>,
+    pub service: Option<PendingCall>,
+    pub session: Option<PendingCall>,
     pub stream: Option<StreamId>,
     pub running: BTreeMap<(JobId, TaskId), Running>,
-    pub working: BTreeMap<JobId, Working>,
+    pub working: BTreeMap<JobId, PendingWork>,
     pub discards: Vec<(JobId, TaskId, u32)>,
     /// Folders that planning has made here and the records do not know of.
     pub made: BTreeSet<JobId>,
@@ -100,25 +100,25 @@ pub(super) struct Worker {
     member: Option<Member>,
     chooser: Chooser,
     ended: VecDeque<(Held, Outcome)>,
-    worked: VecDeque<(JobId, Worked)>,
+    worked: VecDeque<(JobId, WorkResult)>,
     /// Of one decision, to be written in this order.
     changes: VecDeque<Change>,
     /// The job whose plan the records know when these are written.
     planned: Option<JobId>,
     last_change: (Revision, TrueTime),
     /// Nothing is decided before something has changed, or some time has passed.
-    rests: bool,
+    is_idle: bool,
     numbers: u64,
     failed_commits: BTreeMap<JobId, u32>,
 }
 
 impl Worker {
-    pub(super) fn new(place: usize, life: u64, host: NodeId) -> Worker {
+    pub(super) fn new(place: usize, incarnation: u64, host: NodeId) -> Worker {
         Worker {
-            id: format!("w-{place}-{life}").parse().expect("letters, digits and dashes"),
-            life,
+            id: format!("w-{place}-{incarnation}").parse().expect("letters, digits and dashes"),
+            incarnation,
             alive: true,
-            shares_cores: place < 2 && life.is_multiple_of(2),
+            shares_cores: place < 2 && incarnation.is_multiple_of(2),
             host,
             service: None,
             session: None,
@@ -138,7 +138,7 @@ impl Worker {
             changes: VecDeque::new(),
             planned: None,
             last_change: (Revision(0), 0),
-            rests: false,
+            is_idle: false,
             numbers: 0,
             failed_commits: BTreeMap::new(),
         }
@@ -146,7 +146,7 @@ impl Worker {
 
     /// What it asks next on its main line; `None`: it waits.
     pub(super) fn next(&mut self, now: TrueTime, rng: &mut Rng) -> Option<(Purpose, Request)> {
-        if self.rests {
+        if self.is_idle {
             return None;
         }
         let Some(view) = &self.view else {
@@ -176,9 +176,9 @@ impl Worker {
             let change = Change::new().if_created_at(key.clone(), Revision(0));
             return Some((Purpose::Stand, txn(change.put_leased(key, "", lease))));
         }
-        self.heed_election();
+        self.update_leadership();
         let behind = self.view.as_ref().is_some_and(|view| view.revision() < self.last_change.0);
-        if behind && now < self.last_change.1 + VIEW_PATIENCE {
+        if behind && now < self.last_change.1 + MAX_VIEW_LAG {
             return None;
         }
         if let Some(change) = self.changes.pop_front() {
@@ -187,7 +187,7 @@ impl Worker {
         if let Some(change) = self.coordinate(now).or_else(|| self.report_ended(now)) {
             return Some((Purpose::Change, txn(change)));
         }
-        if let Some(change) = self.mind_running(now) {
+        if let Some(change) = self.poll_running(now) {
             return Some((Purpose::Change, txn(change)));
         }
         let wanted = self.claim(now)?;
@@ -219,7 +219,7 @@ impl Worker {
         let Effect::Yes(revision) = effect else {
             self.changes.clear();
             self.planned = None;
-            self.rests = true;
+            self.is_idle = true;
             if matches!(purpose, Purpose::Register) {
                 // It begins anew; the lease ends by itself.
                 self.member = None;
@@ -291,7 +291,7 @@ impl Worker {
             self.candidates.insert(kv.key.clone(), kv.create_revision);
         }
         self.view = Some(View::load(keys, revision));
-        self.rests = false;
+        self.is_idle = false;
     }
 
     /// The revision from which on it wants to hear of changes.
@@ -311,7 +311,7 @@ impl Worker {
         if let Some(view) = &mut self.view {
             view.apply(event);
         }
-        self.rests = false;
+        self.is_idle = false;
     }
 
     /// The stream of changes has ended: everything is read anew.
@@ -322,7 +322,7 @@ impl Worker {
 
     /// Some time has passed.
     pub(super) fn on_tick(&mut self) {
-        self.rests = false;
+        self.is_idle = false;
     }
 }
 

@@ -1,4 +1,4 @@
-//! The attempts of a simulated worker: it claims tasks, says how far they are, and how they have ended.
+//! A simulated worker claims tasks, and reports the progress and result of each attempt.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,9 +14,9 @@ use crate::faults::MILLIS;
 use crate::history::TrueTime;
 
 /// Between two reports of how far an attempt is.
-const TELL: u64 = 700 * MILLIS;
+const PROGRESS_INTERVAL: u64 = 700 * MILLIS;
 
-/// An attempt under way.
+/// An attempt in flight.
 #[derive(Debug)]
 pub(in super::super) struct Running {
     pub number: u64,
@@ -25,7 +25,7 @@ pub(in super::super) struct Running {
     pub maps: Vec<(TaskId, u32, WorkerId)>,
     pub cancelled: bool,
     moves: u64,
-    told: TrueTime,
+    reported_at: TrueTime,
 }
 
 /// A task that it tries to claim, and where the outputs of the maps are by the records as they are then: the
@@ -88,14 +88,14 @@ impl Worker {
         None
     }
 
-    pub(super) fn mind_running(&mut self, now: TrueTime) -> Option<Change> {
+    pub(super) fn poll_running(&mut self, now: TrueTime) -> Option<Change> {
         let (view, member) = (self.view.as_ref()?, self.member.as_ref()?);
         let me = member.identity.clone();
         if let Some(change) = worker::stray_claim(view, &me, &self.busy()) {
             return Some(change);
         }
         let view = self.view.as_ref()?;
-        let mut tell = None;
+        let mut due_report = None;
         for running in self.running.values_mut() {
             let job = view.jobs.get(&running.held.job);
             // A claim that the view has not come to is not gone.
@@ -103,16 +103,16 @@ impl Worker {
                 view.revision() >= running.held.revision && !worker::still_held(job, &running.held);
             if is_gone || job.is_some_and(|job| job.cancel) {
                 running.cancelled = true;
-            } else if now >= running.told + TELL {
-                running.told = now;
+            } else if now >= running.reported_at + PROGRESS_INTERVAL {
+                running.reported_at = now;
                 running.moves += 1;
                 let work_done = (running.moves * 10).min(90);
                 let pace =
                     Pace { activity: running.moves, work_done, work_total: 100, ..Pace::default() };
-                tell = Some(worker::refreshed(&running.held, &me, pace));
+                due_report = Some(worker::refreshed(&running.held, &me, pace));
             }
         }
-        tell
+        due_report
     }
 
     fn busy(&self) -> BTreeSet<(JobId, TaskId)> {
@@ -151,7 +151,7 @@ impl Worker {
         let Wanted { claim: Claim { job, task, slot, record, started_ms, .. }, maps } = wanted;
         let held = Held { job: job.clone(), task, slot, record, revision, started_ms };
         let number = self.number();
-        let running = Running { number, held, maps, cancelled: false, moves: 0, told: now };
+        let running = Running { number, held, maps, cancelled: false, moves: 0, reported_at: now };
         self.running.insert((job, task), running);
         self.begun.push(Begun::Attempt(number));
     }

@@ -8,7 +8,7 @@ use synod_resp::commands::Spec;
 use synod_resp::{Reply, encode_request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
-use super::{Door, Shared};
+use super::{Endpoint, Shared};
 
 type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -19,10 +19,10 @@ pub(super) enum Failure {
     Unknown,
 }
 
-pub(super) type Told<T = Reply> = Result<T, Failure>;
+pub(super) type CommandResult<T = Reply> = Result<T, Failure>;
 
 pub(super) struct Connection {
-    pub book: Shared,
+    pub checker: Shared,
     stream: DuplexStream,
     input: Vec<u8>,
     /// Runs within its client's task, so that the two die at the same moment.
@@ -30,15 +30,18 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub fn new(door: &Door) -> Self {
+    pub fn new(endpoint: &Endpoint) -> Self {
         let (stream, theirs) = duplex(PIPE_BYTES);
-        let session =
-            Box::pin(door.front.clone().serve(theirs, ConnectionAddrs::default(), Box::new(Open)));
-        door.book.open().ledger.connections += 1;
-        Connection { book: door.book.clone(), stream, input: Vec::new(), session }
+        let session = Box::pin(endpoint.front.clone().serve(
+            theirs,
+            ConnectionAddrs::default(),
+            Box::new(Open),
+        ));
+        endpoint.checker.open().observations.connections += 1;
+        Connection { checker: endpoint.checker.clone(), stream, input: Vec::new(), session }
     }
 
-    pub async fn ask(&mut self, words: &[&str]) -> Told {
+    pub async fn ask(&mut self, words: &[&str]) -> CommandResult {
         self.send(words).await;
         self.receive().await
     }
@@ -50,11 +53,11 @@ impl Connection {
         self.stream.write_all(&bytes).await.expect("the session is there");
     }
 
-    pub async fn receive(&mut self) -> Told {
+    pub async fn receive(&mut self) -> CommandResult {
         loop {
             if let Some((reply, length)) = Reply::decode(&self.input).expect("it is RESP") {
                 self.input.drain(..length);
-                return self.understand(reply);
+                return self.classify_reply(reply);
             }
             let length = tokio::select! {
                 biased;
@@ -65,22 +68,22 @@ impl Connection {
         }
     }
 
-    fn understand(&self, reply: Reply) -> Told {
+    fn classify_reply(&self, reply: Reply) -> CommandResult {
         let Reply::Error(words) = &reply else { return Ok(reply) };
-        let mut book = self.book.open();
+        let mut checker = self.checker.open();
         if words.starts_with(b"TRYAGAIN ") || words.starts_with(b"OOM ") {
-            book.count("tryagains");
+            checker.count("tryagains");
             return Err(Failure::NotDone);
         }
-        book.demand(words.starts_with(b"UNKNOWN "), "redis-error", || format!("{words:?}"));
-        book.count("unknowns");
+        checker.require(words.starts_with(b"UNKNOWN "), "redis-error", || format!("{words:?}"));
+        checker.count("unknowns");
         Err(Failure::Unknown)
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.book.open().ledger.connections -= 1;
+        self.checker.open().observations.connections -= 1;
     }
 }
 

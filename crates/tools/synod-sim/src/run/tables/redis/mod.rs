@@ -1,11 +1,11 @@
-//! Redis's clients, while the partitions of their keys move and everything else goes wrong.
+//! The Redis workload: clients run while partitions move and faults occur.
 //!
 //! Each process has the real [`RedisService`], and clients (`work.rs`) that speak RESP to it
-//! (`connection.rs`). Their accounts are judged as those of tables are, the rest in `registers.rs`,
-//! `ledger.rs` and `pairs.rs`.
+//! (`connection.rs`). Their accounts are checked as those of tables are, the rest in `registers.rs`,
+//! `observations.rs` and `pairs.rs`.
 
 mod connection;
-mod ledger;
+mod observations;
 mod pairs;
 mod registers;
 mod work;
@@ -18,51 +18,51 @@ use synod_redis::RedisService;
 use synod_tables::{REDIS_TABLE, Router, Scheme, Settings, Tables};
 use tokio::task::JoinSet;
 
-use super::book::Shared;
-use super::work::{change_site, rest};
+use super::checker::Shared;
+use super::work::{change_site, pause};
 use connection::Connection;
-pub(super) use ledger::Ledger;
+pub(super) use observations::Observations;
 pub(super) use registers::Registers;
 use work::Work;
 
-/// What must happen in some seeds, or nothing was learnt about it.
+/// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "gets sets swaps increments pops transfers audits fences \
     pairs listings moves tryagains unknowns";
 
 /// What the clients of one process share.
 #[derive(Clone)]
-pub(super) struct Door {
+pub(super) struct Endpoint {
     router: Router,
     front: Arc<RedisService>,
-    book: Shared,
+    checker: Shared,
 }
 
-impl Door {
-    pub fn new(router: Router, node: NodeId, book: Shared) -> Self {
-        Door { front: RedisService::new(router.clone(), node, MAX_CLIENTS), router, book }
+impl Endpoint {
+    pub fn new(router: Router, node: NodeId, checker: Shared) -> Self {
+        Endpoint { front: RedisService::new(router.clone(), node, MAX_CLIENTS), router, checker }
     }
 
     /// Starts the clients, and an operator.
     pub fn open(&self, tasks: &mut JoinSet<()>, rng: &mut Rng, nodes: u64) {
         tasks.spawn(self.clone().operate(rng.fork(), nodes));
-        tasks.spawn(self.clone().send_visitors(rng.fork()));
+        tasks.spawn(self.clone().spawn_one_shot_clients(rng.fork()));
         for work in Work::ALL {
-            let (door, mut rng) = (self.clone(), rng.fork());
+            let (endpoint, mut rng) = (self.clone(), rng.fork());
             tasks.spawn(async move {
-                door.wait_for_table(&mut rng).await;
-                work.run(Connection::new(&door), rng).await;
+                endpoint.wait_for_table(&mut rng).await;
+                work.run(Connection::new(&endpoint), rng).await;
             });
         }
-        let (door, mut rng) = (self.clone(), rng.fork());
+        let (endpoint, mut rng) = (self.clone(), rng.fork());
         tasks.spawn(async move {
-            door.wait_for_table(&mut rng).await;
-            work::count_together([(); 3].map(|()| Connection::new(&door)), rng).await;
+            endpoint.wait_for_table(&mut rng).await;
+            work::count_together([(); 3].map(|()| Connection::new(&endpoint)), rng).await;
         });
     }
 
     /// Reads everything once the clients have left; else says why not.
     pub async fn inspect(&self) -> Option<String> {
-        let open = self.book.open().ledger.connections;
+        let open = self.checker.open().observations.connections;
         if open > 0 {
             return Some(format!("{open} clients still wait for a reply"));
         }
@@ -73,7 +73,7 @@ impl Door {
     /// A command would make it, always with one partition.
     async fn wait_for_table(&self, rng: &mut Rng) {
         while self.router.keyspace(false).await.is_err() {
-            rest(rng, 200).await;
+            pause(rng, 200).await;
         }
     }
 
@@ -82,22 +82,23 @@ impl Door {
         let settings = Settings { replicas: [3, 3, 3, 3, 2, 1][rng.usize(..6)], ..scheme.into() };
         while self.router.keyspace(false).await.is_err() {
             let _made_or_not = self.router.create_table(REDIS_TABLE, settings).await;
-            rest(&mut rng, 300).await;
+            pause(&mut rng, 300).await;
         }
-        while !self.book.open().is_healed {
-            let _done_or_not = change_site(&self.router, &self.book, &mut rng, nodes).await;
-            rest(&mut rng, 2_000 * nodes).await;
+        while !self.checker.open().is_healed {
+            let _done_or_not = change_site(&self.router, &self.checker, &mut rng, nodes).await;
+            pause(&mut rng, 2_000 * nodes).await;
         }
     }
 
     /// They connect for one read, also while all other clients wait for a leader that was deposed.
-    async fn send_visitors(self, mut rng: Rng) {
+    async fn spawn_one_shot_clients(self, mut rng: Rng) {
         self.wait_for_table(&mut rng).await;
         let mut visitors = JoinSet::new();
-        while !self.book.open().is_closed {
-            let (mut connection, register) = (Connection::new(&self), rng.u64(..work::LASTING));
+        while !self.checker.open().is_closed {
+            let (mut connection, register) =
+                (Connection::new(&self), rng.u64(..work::PERMANENT_REGISTERS));
             visitors.spawn(async move { work::get(&mut connection, register).await });
-            rest(&mut rng, 300).await;
+            pause(&mut rng, 300).await;
             while let Some(ended) = visitors.try_join_next() {
                 let _answered_or_not = ended.expect("a session does not panic");
             }

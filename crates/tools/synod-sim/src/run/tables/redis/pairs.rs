@@ -9,32 +9,32 @@ use std::collections::BTreeSet;
 use fastrand::Rng;
 use synod_resp::Reply;
 
-use super::connection::{Connection, Told};
+use super::connection::{CommandResult, Connection};
 use super::work::items;
-use crate::run::tables::book::Book;
+use crate::run::tables::checker::TableChecker;
 
 type Names = BTreeSet<String>;
 
 /// Writes a pair, or now and then lists them.
-pub(super) async fn write_or_list(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+pub(super) async fn write_or_list(redis: &mut Connection, rng: &mut Rng) -> CommandResult<()> {
     match rng.u32(..40) {
         0 => return keys(redis).await.map(drop),
         1 => return scan(redis).await.map(drop),
         _ => {}
     }
-    let pair = redis.book.open().number();
+    let pair = redis.checker.open().number();
     let [left, right] = names_of(pair);
     redis.ask(&["MSET", &left, "1", &right, "1"]).await?;
-    let mut book = redis.book.open();
-    book.ledger.decided_pairs.insert(pair);
-    book.count("pairs");
+    let mut checker = redis.checker.open();
+    checker.observations.decided_pairs.insert(pair);
+    checker.count("pairs");
     Ok(())
 }
 
 /// When all clients have left. The first command repairs what the others would find, so they take
 /// turns in being first.
-pub(super) async fn compare_listings(redis: &mut Connection) -> Told<()> {
-    let (first, mut counts) = (redis.book.open().number(), Vec::new());
+pub(super) async fn compare_listings(redis: &mut Connection) -> CommandResult<()> {
+    let (first, mut counts) = (redis.checker.open().number(), Vec::new());
     for turn in first..first + 3 {
         counts.push(match turn % 3 {
             0 => ("KEYS", Reply::Int(keys(redis).await?.len() as i64)),
@@ -43,40 +43,40 @@ pub(super) async fn compare_listings(redis: &mut Connection) -> Told<()> {
         });
     }
     let agree = counts.iter().all(|(_, count)| *count == counts[0].1);
-    redis.book.open().demand(agree, "listing", || format!("{counts:?}"));
+    redis.checker.open().require(agree, "listing", || format!("{counts:?}"));
     // Whatever was seen in part must be whole now.
     keys(redis).await.map(drop)
 }
 
-async fn keys(redis: &mut Connection) -> Told<Names> {
-    let decided = redis.book.open().ledger.decided_pairs.clone();
+async fn keys(redis: &mut Connection) -> CommandResult<Names> {
+    let decided = redis.checker.open().observations.decided_pairs.clone();
     let names = Names::from_iter(items(redis.ask(&["KEYS", "*"]).await?).iter().map(text));
-    redis.book.open().see_listing("KEYS", &decided, &names);
+    redis.checker.open().see_listing("KEYS", &decided, &names);
     Ok(names)
 }
 
-async fn scan(redis: &mut Connection) -> Told<Names> {
-    let decided = redis.book.open().ledger.decided_pairs.clone();
+async fn scan(redis: &mut Connection) -> CommandResult<Names> {
+    let decided = redis.checker.open().observations.decided_pairs.clone();
     let (mut cursor, mut names) = ("0".to_owned(), Names::new());
     loop {
         let page = items(redis.ask(&["SCAN", &cursor, "COUNT", "200"]).await?);
         names.extend(items(page[1].clone()).iter().map(text));
         cursor = text(&page[0]);
         if cursor == "0" {
-            redis.book.open().see_listing("SCAN", &decided, &names);
+            redis.checker.open().see_listing("SCAN", &decided, &names);
             return Ok(names);
         }
     }
 }
 
-impl Book {
+impl TableChecker {
     /// `decided` are the pairs that were known to exist when the command began.
     fn see_listing(&mut self, command: &str, decided: &BTreeSet<u64>, names: &Names) {
         let wanted = decided.iter().flat_map(|pair| names_of(*pair));
         let missing = Vec::from_iter(wanted.filter(|name| !names.contains(name)));
-        self.demand(missing.is_empty(), "listing", || format!("{command} lacks {missing:?}"));
+        self.require(missing.is_empty(), "listing", || format!("{command} lacks {missing:?}"));
         let pair_of = |name: &String| name.strip_prefix("pair:")?.split_once(':')?.0.parse().ok();
-        self.ledger.decided_pairs.extend(names.iter().filter_map::<u64, _>(pair_of));
+        self.observations.decided_pairs.extend(names.iter().filter_map::<u64, _>(pair_of));
         self.count("listings");
     }
 }
@@ -96,11 +96,12 @@ mod tests {
 
     #[test]
     fn half_a_pair_may_be_listed_only_by_a_command_that_is_concurrent_with_it() {
-        let (mut book, half) = (Book::default(), Names::from(["pair:7:left".to_owned()]));
+        let (mut checker, half) =
+            (TableChecker::default(), Names::from(["pair:7:left".to_owned()]));
         for violations in [0, 1] {
-            let decided = book.ledger.decided_pairs.clone();
-            book.see_listing("KEYS", &decided, &half);
-            assert_eq!(book.close().len(), violations);
+            let decided = checker.observations.decided_pairs.clone();
+            checker.see_listing("KEYS", &decided, &half);
+            assert_eq!(checker.close().len(), violations);
         }
     }
 }

@@ -5,7 +5,7 @@
 //! - `register-forked`: two swaps have replaced the same value.
 //! - `refused-write`: a value is read that nobody wrote, or of which its writer was told so.
 //!
-//! Moments are the book's numbers. A value is the moment at which its write began; 0 is none.
+//! Moments are the checker's numbers. A value is the moment at which its write began; 0 is none.
 
 use std::collections::BTreeMap;
 
@@ -18,23 +18,23 @@ type Held = (u64, u64);
 pub(in crate::run::tables) struct Registers {
     /// Writes that may have happened; of a swap, what it expects.
     pub writes: BTreeMap<Held, Option<u64>>,
-    seen: BTreeMap<Held, Stay>,
+    seen: BTreeMap<Held, ValueInterval>,
 }
 
 /// Of the commands that have met a value: it came before the first end, and went after the last beginning.
 #[derive(Clone, Copy, Debug)]
-struct Stay {
+struct ValueInterval {
     first_end: u64,
     last_begin: u64,
 }
 
-impl Stay {
-    fn widen(&mut self, other: Stay) {
+impl ValueInterval {
+    fn widen(&mut self, other: ValueInterval) {
         self.first_end = self.first_end.min(other.first_end);
         self.last_begin = self.last_begin.max(other.last_begin);
     }
 
-    fn cannot_follow(self, other: Stay) -> bool {
+    fn cannot_follow(self, other: ValueInterval) -> bool {
         self.first_end < other.last_begin
     }
 }
@@ -42,14 +42,15 @@ impl Stay {
 impl Registers {
     /// The register had this value at some moment between the two.
     pub fn see(&mut self, held: Held, began: u64, ended: u64) {
-        let stay = Stay { first_end: if held.1 == 0 { 0 } else { ended }, last_begin: began };
+        let stay =
+            ValueInterval { first_end: if held.1 == 0 { 0 } else { ended }, last_begin: began };
         self.seen.entry(held).or_insert(stay).widen(stay);
     }
 
-    pub fn judge(&self) -> Vec<Violation> {
+    pub fn check(&self) -> Vec<Violation> {
         let mut broken = Vec::new();
         // Each by its last value. What a swap expects was seen before, and so is less than what it writes.
-        let mut chains: BTreeMap<Held, Stay> = BTreeMap::new();
+        let mut chains: BTreeMap<Held, ValueInterval> = BTreeMap::new();
         for (&held @ (register, value), &own) in &self.seen {
             let mut blame = |promise| broken.push(Violation::new(promise, format!("{held:?}")));
             let mut chain = own;
@@ -86,7 +87,7 @@ mod tests {
             registers.see((1, value), value, value + 5);
         }
         reads.iter().for_each(|&(value, at)| registers.see((1, value), at, at + 5));
-        registers.judge().iter().map(|violation| violation.promise).collect()
+        registers.check().iter().map(|violation| violation.promise).collect()
     }
 
     #[test]

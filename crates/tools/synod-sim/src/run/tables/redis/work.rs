@@ -8,14 +8,14 @@ use synod_resp::Reply;
 use synod_tables::REDIS_TABLE;
 use tokio::time::Instant;
 
-use super::connection::{Connection, Failure, Told};
+use super::connection::{CommandResult, Connection, Failure};
 use super::pairs;
 use crate::host::MAX_WALL_SKEW;
-use crate::run::tables::book::Account;
-use crate::run::tables::work::rest;
+use crate::run::tables::checker::Account;
+use crate::run::tables::work::pause;
 
 /// So many registers are used throughout a run. Others pass, so that `SET NX` finds empty ones.
-pub(super) const LASTING: u64 = 3;
+pub(super) const PERMANENT_REGISTERS: u64 = 3;
 
 #[derive(Clone, Copy)]
 pub(super) enum Work {
@@ -34,8 +34,8 @@ impl Work {
 
     pub async fn run(self, mut redis: Connection, mut rng: Rng) {
         let (redis, rng) = (&mut redis, &mut rng);
-        let mut own = redis.book.open().number();
-        while !redis.book.open().is_closed {
+        let mut own = redis.checker.open().number();
+        while !redis.checker.open().is_closed {
             let done = match self {
                 Work::Write => write(redis, rng).await,
                 Work::Count => count(redis, rng, own).await,
@@ -48,102 +48,103 @@ impl Work {
             };
             // Of a fresh counter it knows exactly what it must hold.
             if done == Err(Failure::Unknown) {
-                own = redis.book.open().number();
+                own = redis.checker.open().number();
             }
-            rest(rng, if matches!(self, Work::Push) { 900 } else { 300 }).await;
+            pause(rng, if matches!(self, Work::Push) { 900 } else { 300 }).await;
         }
     }
 }
 
 /// Three connections that count at the same moment, and so share their calls to a leader.
 pub(super) async fn count_together(connections: [Connection; 3], mut rng: Rng) {
-    let book = connections[0].book.clone();
-    let mut all = connections.map(|redis| (redis, rng.fork(), book.open().number()));
-    while !book.open().is_closed {
+    let checker = connections[0].checker.clone();
+    let mut all = connections.map(|redis| (redis, rng.fork(), checker.open().number()));
+    while !checker.open().is_closed {
         let [a, b, c] = all.each_mut().map(|(redis, rng, own)| async move {
             if count(redis, rng, *own).await == Err(Failure::Unknown) {
-                *own = redis.book.open().number();
+                *own = redis.checker.open().number();
             }
         });
         tokio::join!(a, b, c);
-        rest(&mut rng, 600).await;
+        pause(&mut rng, 600).await;
     }
 }
 
 /// The last look, when all clients have left.
-pub(super) async fn read_all(redis: &mut Connection) -> Told<()> {
-    for register in 0..LASTING {
+pub(super) async fn read_all(redis: &mut Connection) -> CommandResult<()> {
+    for register in 0..PERMANENT_REGISTERS {
         get(redis, register).await?;
     }
-    let counters = Vec::from_iter(redis.book.open().ledger.counters.keys().copied());
+    let counters = Vec::from_iter(redis.checker.open().observations.counters.keys().copied());
     for id in counters {
-        let least = redis.book.open().counter(id).least;
+        let least = redis.checker.open().counter(id).least;
         let seen = number(&redis.ask(&["GET", &format!("counter:{id}")]).await?);
-        redis.book.open().see_count(id, least, seen);
+        redis.checker.open().see_count(id, least, seen);
     }
     audit(redis).await?;
     tokio::time::sleep(LOCK_TIME + 2 * MAX_WALL_SKEW).await;
     let owner = number(&redis.ask(&["GET", "lock"]).await?);
-    redis.book.open().demand(owner == 0, "lock", || format!("that of {owner} does not expire"));
+    redis.checker.open().require(owner == 0, "lock", || format!("that of {owner} does not expire"));
     let left = items(redis.ask(&["LRANGE", "queue", "0", "-1"]).await?);
-    redis.book.open().close_queue(left.iter().map(id_of_element));
+    redis.checker.open().close_queue(left.iter().map(id_of_element));
     pairs::compare_listings(redis).await
 }
 
-pub(super) async fn get(redis: &mut Connection, register: u64) -> Told<u64> {
-    let began = redis.book.open().number();
+pub(super) async fn get(redis: &mut Connection, register: u64) -> CommandResult<u64> {
+    let began = redis.checker.open().number();
     let value = number(&redis.ask(&["GET", &format!("register:{register}")]).await?);
-    let mut book = redis.book.open();
-    let ended = book.number();
-    book.registers.see((register, value), began, ended);
-    book.count("gets");
+    let mut checker = redis.checker.open();
+    let ended = checker.number();
+    checker.registers.see((register, value), began, ended);
+    checker.count("gets");
     Ok(value)
 }
 
-async fn write(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
-    let passing = LASTING + redis.book.open().number() / PASSING_MOMENTS;
-    let register = if rng.u32(..3) == 0 { passing } else { rng.u64(..LASTING) };
+async fn write(redis: &mut Connection, rng: &mut Rng) -> CommandResult<()> {
+    let passing = PERMANENT_REGISTERS + redis.checker.open().number() / PASSING_MOMENTS;
+    let register = if rng.u32(..3) == 0 { passing } else { rng.u64(..PERMANENT_REGISTERS) };
     let expected = if rng.u32(..3) == 0 { None } else { Some(get(redis, register).await?) };
-    let began = redis.book.open().number();
-    redis.book.open().registers.writes.insert((register, began), expected);
+    let began = redis.checker.open().number();
+    redis.checker.open().registers.writes.insert((register, began), expected);
     let (key, new) = (format!("register:{register}"), began.to_string());
-    let told = match expected {
+    let result = match expected {
         None => redis.ask(&["SET", &key, &new]).await,
         Some(0) => redis.ask(&["SET", &key, &new, "NX", "GET"]).await,
         Some(old) => redis.ask(&["EVAL", SWAP, "1", &key, &old.to_string(), &new]).await,
     };
     // What the register holds afterwards.
-    let value = told.map(|found| match expected {
+    let value = result.map(|found| match expected {
         Some(old) if number(&found) != old => number(&found),
         _ => began,
     });
-    let mut book = redis.book.open();
+    let mut checker = redis.checker.open();
     if value == Ok(began) {
-        book.count(if expected.is_some() { "swaps" } else { "sets" });
+        checker.count(if expected.is_some() { "swaps" } else { "sets" });
     } else if value != Err(Failure::Unknown) {
-        book.registers.writes.remove(&(register, began));
+        checker.registers.writes.remove(&(register, began));
     }
-    let ended = book.number();
-    book.registers.see((register, value?), began, ended);
+    let ended = checker.number();
+    checker.registers.see((register, value?), began, ended);
     Ok(())
 }
 
 /// One pipeline, for everybody's counter and its own.
-async fn count(redis: &mut Connection, rng: &mut Rng, own: u64) -> Told<()> {
+async fn count(redis: &mut Connection, rng: &mut Rng, own: u64) -> CommandResult<()> {
     let ids = Vec::from_iter((0..rng.u32(1..6)).map(|_| if rng.bool() { own } else { 0 }));
-    let mut before = BTreeMap::from([0, own].map(|id| (id, redis.book.open().counter(id).least)));
+    let mut before =
+        BTreeMap::from([0, own].map(|id| (id, redis.checker.open().counter(id).least)));
     for id in &ids {
-        redis.book.open().counter(*id).most += 1;
+        redis.checker.open().counter(*id).most += 1;
         redis.send(&["INCR", &format!("counter:{id}")]).await;
     }
     let mut done = Ok(());
     for id in ids {
         match redis.receive().await.map(|reply| number(&reply)) {
             Ok(seen) => {
-                redis.book.open().see_increment(id, before[&id], seen);
+                redis.checker.open().see_increment(id, before[&id], seen);
                 before.insert(id, seen);
             }
-            Err(Failure::NotDone) => redis.book.open().counter(id).most -= 1,
+            Err(Failure::NotDone) => redis.checker.open().counter(id).most -= 1,
             Err(unknown) => done = Err(unknown),
         }
     }
@@ -151,35 +152,35 @@ async fn count(redis: &mut Connection, rng: &mut Rng, own: u64) -> Told<()> {
 }
 
 /// Now and then so many that the list needs several pages; mostly so few that pops have to wait.
-async fn push(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+async fn push(redis: &mut Connection, rng: &mut Rng) -> CommandResult<()> {
     let count = if rng.u32(..40) == 0 { 30 } else { 1 };
-    let ids = Vec::from_iter((0..count).map(|_| redis.book.open().number()));
+    let ids = Vec::from_iter((0..count).map(|_| redis.checker.open().number()));
     let elements = Vec::from_iter(ids.iter().copied().map(element));
     let mut words = vec!["LPUSH", "queue"];
     words.extend(elements.iter().map(String::as_str));
-    redis.book.open().ledger.pushed.extend(ids.iter().map(|id| (*id, false)));
-    let told = redis.ask(&words).await;
-    let pushed = &mut redis.book.open().ledger.pushed;
-    match told {
+    redis.checker.open().observations.pushed.extend(ids.iter().map(|id| (*id, false)));
+    let result = redis.ask(&words).await;
+    let pushed = &mut redis.checker.open().observations.pushed;
+    match result {
         Ok(_) => pushed.extend(ids.iter().map(|id| (*id, true))),
         Err(Failure::NotDone) => pushed.retain(|id, _| !ids.contains(id)),
         Err(Failure::Unknown) => {}
     }
-    told.map(drop)
+    result.map(drop)
 }
 
-async fn pop(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+async fn pop(redis: &mut Connection, rng: &mut Rng) -> CommandResult<()> {
     let seconds = ["0.01", "0.1", "2.5"][rng.usize(..3)];
-    redis.book.open().ledger.unanswered_pops += 1;
-    let told = match rng.u32(..5) {
+    redis.checker.open().observations.unanswered_pops += 1;
+    let result = match rng.u32(..5) {
         0 => redis.ask(&["BRPOP", "empty", "queue", seconds]).await,
         _ => redis.ask(&["BRPOP", "queue", seconds]).await,
     };
-    let mut book = redis.book.open();
-    book.ledger.unanswered_pops -= usize::from(told != Err(Failure::Unknown));
-    if let Some(popped) = items(told?).last() {
-        book.see_pop(id_of_element(popped));
-        book.count("pops");
+    let mut checker = redis.checker.open();
+    checker.observations.unanswered_pops -= usize::from(result != Err(Failure::Unknown));
+    if let Some(popped) = items(result?).last() {
+        checker.see_pop(id_of_element(popped));
+        checker.count("pops");
     }
     Ok(())
 }
@@ -193,8 +194,8 @@ fn id_of_element(reply: &Reply) -> u64 {
     Some(number(reply)).filter(|id| *reply == Reply::bulk(element(*id))).unwrap_or(0)
 }
 
-async fn read(redis: &mut Connection, accounts: &[usize]) -> Told<Vec<Account>> {
-    let before = redis.book.open().newest.clone();
+async fn read(redis: &mut Connection, accounts: &[usize]) -> CommandResult<Vec<Account>> {
+    let before = redis.checker.open().newest.clone();
     let mut words = vec!["MGET"];
     words.extend(accounts.iter().map(|account| ACCOUNTS[*account]));
     let mut found = Vec::new();
@@ -203,22 +204,22 @@ async fn read(redis: &mut Connection, accounts: &[usize]) -> Told<Vec<Account>> 
             [version, writer, balance] => Account { version, writer, balance },
             _ => Account::default(),
         };
-        redis.book.open().see(&before, (REDIS_TABLE, *account as u64), seen);
+        redis.checker.open().see(&before, (REDIS_TABLE, *account as u64), seen);
         found.push(seen);
     }
     Ok(found)
 }
 
-async fn audit(redis: &mut Connection) -> Told<()> {
+async fn audit(redis: &mut Connection) -> CommandResult<()> {
     let all = read(redis, &Vec::from_iter(0..ACCOUNTS.len())).await?;
-    redis.book.open().audit(&all);
+    redis.checker.open().audit(&all);
     Ok(())
 }
 
-async fn transfer(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
+async fn transfer(redis: &mut Connection, rng: &mut Rng) -> CommandResult<()> {
     let from = rng.usize(..ACCOUNTS.len());
     let to = (from + rng.usize(1..ACCOUNTS.len())) % ACCOUNTS.len();
-    let (writer, mut written) = (redis.book.open().number(), Vec::new());
+    let (writer, mut written) = (redis.checker.open().number(), Vec::new());
     redis.ask(&["UNWATCH"]).await?;
     redis.ask(&["WATCH", ACCOUNTS[from], ACCOUNTS[to]]).await?;
     for (account, amount) in [(from, writer.wrapping_neg()), (to, writer)] {
@@ -230,41 +231,41 @@ async fn transfer(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
     for (account, Account { version, writer, balance }) in &written {
         redis.ask(&["SET", ACCOUNTS[*account], &format!("{version} {writer} {balance}")]).await?;
     }
-    let told = redis.ask(&["EXEC"]).await;
-    let mut book = redis.book.open();
-    if matches!(told, Ok(Reply::NilArray) | Err(Failure::NotDone)) {
-        book.refused.insert(writer);
+    let result = redis.ask(&["EXEC"]).await;
+    let mut checker = redis.checker.open();
+    if matches!(result, Ok(Reply::NilArray) | Err(Failure::NotDone)) {
+        checker.refused.insert(writer);
         return Ok(());
     }
-    assert_eq!(items(told?), [Reply::OK, Reply::OK]);
+    assert_eq!(items(result?), [Reply::OK, Reply::OK]);
     for (account, new) in written {
-        book.see(&BTreeMap::new(), (REDIS_TABLE, account as u64), new);
+        checker.see(&BTreeMap::new(), (REDIS_TABLE, account as u64), new);
     }
-    book.count("transfers");
+    checker.count("transfers");
     Ok(())
 }
 
 /// Takes the lock if it is free; then lets go of it, or lets it expire.
-async fn lock(redis: &mut Connection, rng: &mut Rng) -> Told<()> {
-    let owner = redis.book.open().number();
-    let before = redis.book.open().ledger.tokens.last().copied();
+async fn lock(redis: &mut Connection, rng: &mut Rng) -> CommandResult<()> {
+    let owner = redis.checker.open().number();
+    let before = redis.checker.open().observations.tokens.last().copied();
     // Twice the skew leaves room for what clocks round off.
     let until = Instant::now() + (LOCK_TIME - 2 * MAX_WALL_SKEW);
     let (name, millis) = (owner.to_string(), LOCK_TIME.as_millis().to_string());
     if redis.ask(&["SET", "lock", &name, "NX", "PX", &millis]).await? == Reply::Nil {
         return Ok(());
     }
-    redis.book.open().see_lock(owner, Instant::now(), until);
+    redis.checker.open().see_lock(owner, Instant::now(), until);
     match redis.ask(&["SYNOD.FENCE", "lock", &name]).await? {
         Reply::Nil => {
             let is_over = Instant::now() >= until;
-            redis.book.open().demand(is_over, "lock", || format!("{owner} has lost it early"));
+            redis.checker.open().require(is_over, "lock", || format!("{owner} has lost it early"));
         }
-        token => redis.book.open().see_token(before, number(&token)),
+        token => redis.checker.open().see_token(before, number(&token)),
     }
-    rest(rng, 200).await;
+    pause(rng, 200).await;
     if rng.u32(..5) > 0 {
-        redis.book.open().ledger.holders.remove(&owner);
+        redis.checker.open().observations.holders.remove(&owner);
         redis.ask(&["EVAL", UNLOCK, "1", "lock", &name]).await?;
     }
     Ok(())

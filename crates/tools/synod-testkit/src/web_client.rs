@@ -1,4 +1,4 @@
-//! Somebody who reads pages, follows their links and sends their forms.
+//! An HTTP client that reads pages, follows their links and submits their forms.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -7,34 +7,34 @@ use std::net::TcpStream;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::{PATIENCE, wait_for};
+use crate::{TIMEOUT, wait_for};
 
 #[derive(Clone)]
-pub struct Visitor {
+pub struct WebClient {
     pub address: String,
     headers: BTreeMap<&'static str, String>,
 }
 
 pub struct Page {
-    visitor: Visitor,
+    web_client: WebClient,
     pub status: u16,
     pub head: String,
     pub bytes: Vec<u8>,
     pub html: String,
 }
 
-impl Visitor {
-    pub fn at(address: &str) -> Visitor {
-        Visitor { address: address.into(), headers: [("Host", address.into())].into() }
+impl WebClient {
+    pub fn at(address: &str) -> WebClient {
+        WebClient { address: address.into(), headers: [("Host", address.into())].into() }
     }
 
-    pub fn with(&self, header: &'static str, value: &str) -> Visitor {
+    pub fn with(&self, header: &'static str, value: &str) -> WebClient {
         let mut other = self.clone();
         other.headers.insert(header, value.into());
         other
     }
 
-    pub fn logged_in(&self, name_and_password: &str) -> Visitor {
+    pub fn logged_in(&self, name_and_password: &str) -> WebClient {
         self.with("Authorization", &format!("Basic {}", STANDARD.encode(name_and_password)))
     }
 
@@ -44,7 +44,7 @@ impl Visitor {
 
     /// Loads a page until it says this.
     pub fn wait_for(&self, path: &str, words: &str) -> Page {
-        wait_for(words, PATIENCE, || Some(self.get(path)).filter(|page| page.html.contains(words)))
+        wait_for(words, TIMEOUT, || Some(self.get(path)).filter(|page| page.html.contains(words)))
     }
 
     pub fn post(&self, path: &str, fields: &[(&str, &str)]) -> Page {
@@ -56,7 +56,7 @@ impl Visitor {
     /// Follows a redirection.
     pub fn send(&self, method: &str, path: &str, body: &str) -> Page {
         let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut request = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n");
         request.extend(self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
         request += &format!("Content-Length: {}\r\n\r\n{body}", body.len());
@@ -70,7 +70,7 @@ impl Visitor {
             return self.get(next);
         }
         let html = String::from_utf8_lossy(&bytes).into_owned();
-        Page { visitor: self.clone(), status: head[9..12].parse().unwrap(), head, bytes, html }
+        Page { web_client: self.clone(), status: head[9..12].parse().unwrap(), head, bytes, html }
     }
 
     /// Every page of the console that links lead to, by address.
@@ -97,13 +97,13 @@ impl Page {
     }
 
     #[track_caller]
-    pub fn says(self, words: &str) -> Page {
+    pub fn assert_contains(self, words: &str) -> Page {
         assert!(self.html.contains(words), "no {words} in {}", self.html);
         self
     }
 
     #[track_caller]
-    pub fn lacks(self, words: &str) -> Page {
+    pub fn assert_lacks(self, words: &str) -> Page {
         assert!(!self.html.contains(words), "{words} in {}", self.html);
         self
     }
@@ -111,19 +111,19 @@ impl Page {
     /// Only the row of a table that has these words.
     #[track_caller]
     pub fn row(self, words: &str) -> Page {
-        let page = self.says(words);
+        let page = self.assert_contains(words);
         let html = page.html.split("<tr>").skip(2).find(|row| row.contains(words)).unwrap();
         Page { html: html.split("</tr>").next().unwrap().to_owned(), ..page }
     }
 
     #[track_caller]
     pub fn follow(&self, label: &str) -> Page {
-        self.visitor.get(&self.before(&format!(">{label}<"), "href"))
+        self.web_client.get(&self.before(&format!(">{label}<"), "href"))
     }
 
     #[track_caller]
     pub fn press(&self, label: &str, fields: &[(&str, &str)]) -> Page {
-        self.visitor.post(&self.before(&format!(">{label}</button>"), "action"), fields)
+        self.web_client.post(&self.before(&format!(">{label}</button>"), "action"), fields)
     }
 
     /// The values of an attribute.

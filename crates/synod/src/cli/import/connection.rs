@@ -1,4 +1,4 @@
-//! [`Link`]: one blocking connection that speaks Redis's protocol, with many commands under way at once.
+//! [`Connection`]: a blocking, pipelined Redis connection.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read, Write};
@@ -25,37 +25,41 @@ trait Socket: Read + Write {}
 impl<T: Read + Write> Socket for T {}
 
 /// A connection that was let in.
-pub struct Link {
+pub struct Connection {
     name: String,
     socket: Box<dyn Socket>,
     unsent: Vec<u8>,
     unread: BytesMut,
 }
 
-impl Link {
+impl Connection {
     /// Connects, and logs in.
-    pub fn open(address: &Address) -> Result<Link, Failure> {
+    pub fn open(address: &Address) -> Result<Connection, Failure> {
         let socket = connect(address).map_err(|error| {
             Failure::Failed(format!(
                 "cannot reach {address}: {error}; see `synod import redis --help`"
             ))
         })?;
         let name = address.to_string();
-        let mut link = Link { name, socket, unsent: Vec::new(), unread: BytesMut::new() };
+        let mut connection =
+            Connection { name, socket, unsent: Vec::new(), unread: BytesMut::new() };
         let auth = [&[b"AUTH".to_vec()], &address.login[..]].concat();
         // What the server says here may repeat the password.
-        if !address.login.is_empty() && link.call(&auth)? != Reply::OK {
-            return Err(link.failure("rejected the user name or password"));
+        if !address.login.is_empty() && connection.call(&auth)? != Reply::OK {
+            return Err(connection.failure("rejected the user name or password"));
         }
-        match link.call(&["PING"])? {
+        match connection.call(&["PING"])? {
             Reply::Error(why) if why.starts_with(b"NOAUTH") => {
-                Err(link.failure("requires a password; use redis://[USER]:PASSWORD@HOST:PORT"))
+                Err(connection
+                    .failure("requires a password; use redis://[USER]:PASSWORD@HOST:PORT"))
             }
             Reply::Error(why) if !why.starts_with(b"NOPERM") => {
-                Err(link.unexpected("PING", &Reply::Error(why)))
+                Err(connection.unexpected("PING", &Reply::Error(why)))
             }
             // Synod serves this library as standalone in every mode. Any reply will do.
-            _ => link.call(&["CLIENT", "SETINFO", "LIB-NAME", "synod-import"]).map(|_| link),
+            _ => connection
+                .call(&["CLIENT", "SETINFO", "LIB-NAME", "synod-import"])
+                .map(|_| connection),
         }
     }
 

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 
-use super::redis::{Ledger, Registers};
+use super::redis::{Observations, Registers};
 use crate::history::Violation;
 
 /// A table, and an account in it.
@@ -37,35 +37,35 @@ impl Account {
 
 /// What all clients of a run have seen.
 #[derive(Debug, Default)]
-pub(super) struct Book {
+pub(super) struct TableChecker {
     pub is_healed: bool,
     /// Clients are to stop.
     pub is_closed: bool,
-    /// What the inspector has found at its last look.
-    pub flaws: Option<Vec<String>>,
+    /// What the last convergence check found.
+    pub problems: Option<Vec<String>>,
     pub counts: BTreeMap<&'static str, u64>,
-    /// The highest version that anybody has been told of.
+    /// The highest version that any client has observed.
     pub newest: BTreeMap<Place, u64>,
     pub refused: BTreeSet<u64>,
     /// What Redis's clients have beside accounts.
     pub registers: Registers,
-    pub ledger: Ledger,
+    pub observations: Observations,
     writers: BTreeMap<(Place, u64), u64>,
     numbers: u64,
     violations: Vec<Violation>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Shared(Arc<Mutex<Book>>);
+pub(super) struct Shared(Arc<Mutex<TableChecker>>);
 
 impl Shared {
-    pub fn open(&self) -> MutexGuard<'_, Book> {
+    pub fn open(&self) -> MutexGuard<'_, TableChecker> {
         // Connections sign off here while a panic unwinds.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Book {
+impl TableChecker {
     pub fn number(&mut self) -> u64 {
         self.numbers += 1;
         self.numbers
@@ -75,36 +75,38 @@ impl Book {
         *self.counts.entry(what).or_default() += 1;
     }
 
-    pub fn demand(&mut self, holds: bool, promise: &'static str, what: impl FnOnce() -> String) {
+    pub fn require(&mut self, holds: bool, promise: &'static str, what: impl FnOnce() -> String) {
         if !holds {
             self.violations.push(Violation::new(promise, what()));
         }
     }
 
-    /// Somebody was told that the row is so, having asked when `before` was the newest.
+    /// Records a read of the row that began when `before` was the newest version.
     pub fn see(&mut self, before: &BTreeMap<Place, u64>, place: Place, seen: Account) {
         let least = before.get(&place).copied().unwrap_or(0);
-        self.demand(seen.version >= least, "stale-row", || {
+        self.require(seen.version >= least, "stale-row", || {
             format!("{place:?}: {seen:?} < {least}")
         });
         let first = *self.writers.entry((place, seen.version)).or_insert(seen.writer);
-        self.demand(first == seen.writer, "row-forked", || format!("{place:?}: {seen:?}, {first}"));
+        self.require(first == seen.writer, "row-forked", || {
+            format!("{place:?}: {seen:?}, {first}")
+        });
         let newest = self.newest.entry(place).or_default();
         *newest = seen.version.max(*newest);
     }
 
     pub fn audit(&mut self, all: &[Account]) {
         let sum = all.iter().fold(0, |sum: u64, account| sum.wrapping_add(account.balance));
-        self.demand(sum == 0, "atomic", || format!("{all:?}"));
+        self.require(sum == 0, "atomic", || format!("{all:?}"));
         self.count("audits");
     }
 
     pub fn close(&mut self) -> Vec<Violation> {
         for ((place, _), writer) in std::mem::take(&mut self.writers) {
             let was_refused = self.refused.contains(&writer);
-            self.demand(!was_refused, "refused-write", || format!("{writer} is in {place:?}"));
+            self.require(!was_refused, "refused-write", || format!("{writer} is in {place:?}"));
         }
-        self.violations.extend(self.registers.judge());
+        self.violations.extend(self.registers.check());
         std::mem::take(&mut self.violations)
     }
 }
@@ -115,14 +117,14 @@ mod tests {
 
     #[test]
     fn each_bad_history_breaks_its_promise() {
-        let (mut book, place) = (Book::default(), ("t", 1));
+        let (mut checker, place) = (TableChecker::default(), ("t", 1));
         let written = Account { version: 1, writer: 7, balance: 5 };
-        book.see(&BTreeMap::new(), place, written);
-        book.see(&book.newest.clone(), place, Account::default());
-        book.see(&BTreeMap::new(), place, Account { writer: 8, ..written });
-        book.audit(&[written, Account::default()]);
-        book.refused.insert(7);
-        let broken: Vec<_> = book.close().iter().map(|violation| violation.promise).collect();
+        checker.see(&BTreeMap::new(), place, written);
+        checker.see(&checker.newest.clone(), place, Account::default());
+        checker.see(&BTreeMap::new(), place, Account { writer: 8, ..written });
+        checker.audit(&[written, Account::default()]);
+        checker.refused.insert(7);
+        let broken: Vec<_> = checker.close().iter().map(|violation| violation.promise).collect();
         assert_eq!(broken, ["stale-row", "row-forked", "atomic", "refused-write"]);
     }
 }

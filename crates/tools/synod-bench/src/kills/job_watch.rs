@@ -1,4 +1,4 @@
-//! What is seen of a job while it runs: its records, by `synod watch`.
+//! Tracks the phase of a running job by watching its records with `synod watch`.
 
 use std::fmt;
 use std::io::{BufRead, BufReader};
@@ -42,7 +42,7 @@ impl fmt::Display for Phase {
 }
 
 /// Follows one job; the watch ends with it.
-pub struct Following {
+pub struct JobWatch {
     seen: Arc<(Mutex<Seen>, Condvar)>,
     _watch: Process,
 }
@@ -55,21 +55,21 @@ struct Seen {
     reduce_begun: bool,
 }
 
-impl Following {
+impl JobWatch {
     /// `watch` prints the changes of all jobs, a JSON object per line; the job is the one behind `last`.
-    pub fn start(mut watch: Process, last: String) -> Result<Following> {
+    pub fn start(mut watch: Process, last: String) -> Result<JobWatch> {
         let stdout = watch.child().stdout.take().context("its output is piped")?;
         let seen = Arc::new((Mutex::new(Seen::default()), Condvar::new()));
-        let told = seen.clone();
+        let shared = seen.clone();
         // It ends with the process, when the pipe does.
         std::thread::spawn(move || {
             for line in BufReader::new(stdout).lines().map_while(std::io::Result::ok) {
                 let Ok(change) = serde_json::from_str::<Value>(&line) else { continue };
-                told.0.lock().unwrap_or_else(PoisonError::into_inner).take_in(&change, &last);
-                told.1.notify_all();
+                shared.0.lock().unwrap_or_else(PoisonError::into_inner).on_event(&change, &last);
+                shared.1.notify_all();
             }
         });
-        Ok(Following { seen, _watch: watch })
+        Ok(JobWatch { seen, _watch: watch })
     }
 
     pub fn phase(&self) -> Phase {
@@ -97,7 +97,7 @@ impl Following {
 }
 
 impl Seen {
-    fn take_in(&mut self, change: &Value, last: &str) {
+    fn on_event(&mut self, change: &Value, last: &str) {
         let key = change["key"].as_str().and_then(|key| key.strip_prefix("synod/jobs/job/"));
         let Some((id, key)) = key.and_then(|key| key.split_once('/')) else { return };
         if id <= last || change["event"] != "PUT" {
@@ -148,7 +148,7 @@ mod tests {
         let mut seen = Seen::default();
         let mut put = |key: &str, value: Value| {
             let key = format!("synod/jobs/job/{key}");
-            seen.take_in(&json!({"event": "PUT", "key": key, "value": value.to_string()}), "07");
+            seen.on_event(&json!({"event": "PUT", "key": key, "value": value.to_string()}), "07");
             (seen.phase(), seen.has_reached(Phase::Map))
         };
         let state = |state: Value| json!({"state": state, "totals": {"maps": 3}});

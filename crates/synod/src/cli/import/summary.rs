@@ -1,4 +1,4 @@
-//! [`Tally`]: what was imported, what was left out and why, and whether that is a failure.
+//! [`Summary`]: what was imported, what was left out and why, and whether that is a failure.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use synod_resp::limits::{DATABASES, MAX_COMMAND_BYTES, MAX_KEY_BYTES};
 
-use super::link::shown;
+use super::connection::shown;
 use super::{Failure, Outcome};
 use crate::cli::output::{count, duration, size};
 
@@ -58,7 +58,7 @@ impl Reason {
 }
 
 /// The account of one import.
-pub struct Tally {
+pub struct Summary {
     pub keys: u64,
     pub libraries: u64,
     /// Pending ids of large streams that have no entry: no command makes those.
@@ -67,11 +67,11 @@ pub struct Tally {
     began: Instant,
 }
 
-impl Tally {
+impl Summary {
     /// Of an import that begins now.
-    pub fn new() -> Tally {
+    pub fn new() -> Summary {
         let (left_out, began) = (BTreeMap::new(), Instant::now());
-        Tally { keys: 0, libraries: 0, pending_dropped: 0, left_out, began }
+        Summary { keys: 0, libraries: 0, pending_dropped: 0, left_out, began }
     }
 
     /// One more. The summary has room only for examples, so each loss is named on stderr.

@@ -1,4 +1,4 @@
-//! What groups cost that have nothing to do.
+//! The CPU time and memory of idle groups.
 
 use std::time::Duration;
 
@@ -44,18 +44,18 @@ struct Rest {
 }
 
 async fn watch(cluster: &mut Cluster, nodes: &[Remote]) -> Result<Rest> {
-    sleep(CALMING).await;
+    sleep(SETTLE_TIME).await;
     let before = cluster.cpu();
-    sleep(REST).await;
+    sleep(IDLE_TIME).await;
     let used = cluster.cpu().into_iter().zip(before).map(|(now, then)| now.saturating_sub(then));
-    let cores = used.map(|used| used.div_duration_f64(REST)).collect();
+    let cores = used.map(|used| used.div_duration_f64(IDLE_TIME)).collect();
     let memory = cluster.resident_bytes();
     let surveys = nodes[0].overview().await?.surveys;
     let resting = surveys.iter().flat_map(|(_, own)| &own.replicas).filter(|one| one.rests).count();
     Ok(Rest { cores, memory, resting })
 }
 
-const CALMING: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// The system counts in hundredths of a second, which makes this exact to 0.1% of a core.
-const REST: Duration = Duration::from_secs(10);
+const IDLE_TIME: Duration = Duration::from_secs(10);

@@ -1,15 +1,16 @@
-//! Settings of etcd that `synod etcd` has no field for, and what to say of each.
+//! The etcd settings that `synod etcd` has no field for.
 //!
-//! One that tunes what Synod does not have is named as without effect. One that asks for what a node does in
-//! any case is taken. One without which it would run otherwise than its operator believes is refused.
+//! A setting that tunes a feature that Synod lacks causes a warning. One that asks for what a node always
+//! does is accepted. One is rejected if ignoring it would make the node behave differently than the operator
+//! expects.
 
 use std::ffi::OsStr;
 
 use super::Failure;
 use super::settings::{Setting, switch};
 
-/// Tells of a setting that does nothing, or refuses it.
-pub fn judge(setting: &Setting) -> Result<(), Failure> {
+/// Warns of a setting that has no effect, or rejects it.
+pub fn warn_or_reject(setting: &Setting) -> Result<(), Failure> {
     let value = setting.value.as_deref().unwrap_or(OsStr::new("true"));
     if setting.flag == GATES {
         return gates(setting, value);
@@ -22,11 +23,11 @@ pub fn judge(setting: &Setting) -> Result<(), Failure> {
         return Ok(());
     };
     match meaning {
-        Meaning::InAnyCase => {}
-        Meaning::Nothing => eprintln!("synod: {} has no effect in Synod", setting.written),
-        Meaning::Always(as_it_is) if is_same(value, as_it_is) => {}
-        Meaning::Missing if is_same(value, "false") => {}
-        Meaning::Always(_) | Meaning::Missing => return Err(refused(setting, value)),
+        Support::InAnyCase => {}
+        Support::Nothing => eprintln!("synod: {} has no effect in Synod", setting.written),
+        Support::Always(as_it_is) if is_same(value, as_it_is) => {}
+        Support::Missing if is_same(value, "false") => {}
+        Support::Always(_) | Support::Missing => return Err(refused(setting, value)),
     }
     Ok(())
 }
@@ -38,7 +39,7 @@ fn gates(setting: &Setting, value: &OsStr) -> Result<(), Failure> {
         let (name, is_on) = gate.split_once('=').unwrap_or((gate, "true"));
         let flag = FEATURES.iter().find(|(feature, _)| *feature == name).map(|(_, flag)| *flag);
         let flag = flag.map_or_else(|| format!("{EXPERIMENTAL}{name}"), str::to_owned);
-        judge(&Setting::new(&flag, is_on, format!("{name} in {}", setting.written)))?;
+        warn_or_reject(&Setting::new(&flag, is_on, format!("{name} in {}", setting.written)))?;
     }
     Ok(())
 }
@@ -51,7 +52,7 @@ pub fn is_switch(flag: &str) -> Option<bool> {
     }
 }
 
-fn find(flag: &str) -> Option<&'static (&'static str, bool, Meaning)> {
+fn find(flag: &str) -> Option<&'static (&'static str, bool, Support)> {
     let flag = flag.strip_prefix(EXPERIMENTAL).unwrap_or(flag);
     SETTINGS.iter().find(|(name, _, _)| *name == flag)
 }
@@ -78,7 +79,7 @@ fn refused(setting: &Setting, value: &OsStr) -> Failure {
 
 /// What a setting would change here.
 #[derive(Clone, Copy, Debug)]
-enum Meaning {
+enum Support {
     /// Nothing that a client or an operator could rely on.
     Nothing,
     /// A node is always as with this value.
@@ -92,7 +93,7 @@ enum Meaning {
 /// Flags of etcd 3.4 and later that are on their way in or out begin so; `SETTINGS` has them without.
 pub const EXPERIMENTAL: &str = "experimental-";
 
-use Meaning::{Always, InAnyCase, Missing, Nothing};
+use Support::{Always, InAnyCase, Missing, Nothing};
 
 /// What switches features on and off.
 const GATES: &str = "feature-gates";
@@ -110,7 +111,7 @@ const FEATURES: [(&str, &str); 7] = [
 
 /// Name, whether it stands alone, meaning. What `Etcd` has a field for may be here, too: the field counts.
 #[rustfmt::skip]
-const SETTINGS: &[(&str, bool, Meaning)] = &[
+const SETTINGS: &[(&str, bool, Support)] = &[
     ("backend-batch-interval", false, Nothing),
     ("backend-batch-limit", false, Nothing),
     ("backend-bbolt-freelist-type", false, Nothing),
@@ -201,9 +202,11 @@ mod tests {
 
     fn judged(flag: &str, value: Option<&str>) -> Result<(), String> {
         let (flag, value) = (flag.to_owned(), value.map(Into::into));
-        judge(&Setting { written: format!("--{flag}"), flag, value }).map_err(|error| match error {
-            Failure::WrongUse(why) => why,
-            other => panic!("{other:?}"),
+        warn_or_reject(&Setting { written: format!("--{flag}"), flag, value }).map_err(|error| {
+            match error {
+                Failure::WrongUse(why) => why,
+                other => panic!("{other:?}"),
+            }
         })
     }
 

@@ -1,5 +1,4 @@
-//! Hand-made histories for the checkers' tests: a naive store that writes down everything it is
-//! asked.
+//! Builds histories for the checkers' tests: a naive store that records every request.
 
 use bytes::Bytes;
 use synod_base::{LeaseId, NodeId, Revision};
@@ -12,16 +11,16 @@ use synod_state::kv::{
 use super::model::Model;
 use crate::history::{Answer, Applied, Operation, TrueTime, Violation};
 
-/// A history under construction. Each request of [`Story::ask`] takes effect at once, and takes ten
+/// A history under construction. Each request of [`HistoryBuilder::ask`] takes effect at once, and takes ten
 /// nanoseconds, one after the other.
 #[derive(Clone, Default)]
-pub struct Story {
+pub struct HistoryBuilder {
     pub operations: Vec<Operation>,
     pub applied: Applied,
     pub now: TrueTime,
 }
 
-impl Story {
+impl HistoryBuilder {
     /// Asks, gets an answer, notes both.
     pub fn ask(&mut self, client: u32, request: Request) -> Revision {
         let (revision, response) = self.happen(&request);
@@ -146,7 +145,7 @@ pub fn cas(key: &str, expected: &str, value: &str) -> Request {
 
 /// Demands exactly these violations, by promise.
 #[track_caller]
-pub fn assert_promises(violations: &[Violation], expected: &[&str]) {
+pub fn assert_violations(violations: &[Violation], expected: &[&str]) {
     let promises: Vec<_> = violations.iter().map(|violation| violation.promise).collect();
     assert_eq!(promises, expected, "{violations:#?}");
 }

@@ -1,4 +1,4 @@
-//! A connection on which requests that are ready together leave together.
+//! A connection that sends all ready requests in one write.
 //!
 //! Where it can write vectored, `h2` makes a system call for each message of 256 bytes or more. Where it
 //! cannot, it gathers messages of up to 1 KiB.
@@ -10,9 +10,9 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The same stream, without vectored writes.
-pub struct Gathering<S>(pub S);
+pub struct Coalescing<S>(pub S);
 
-impl<S: AsyncRead + Unpin> AsyncRead for Gathering<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Coalescing<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -22,7 +22,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Gathering<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathering<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -1,4 +1,4 @@
-//! Those who lean on a store, until dropped.
+//! Clients that put a heavy background load on a store until they are dropped.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -17,8 +17,8 @@ use crate::kv::grpc::{Connection, Endpoint, frame};
 
 /// What goes on beside small gets and puts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Leaning {
-    /// Nothing.
+pub enum BackgroundLoad {
+    /// The baseline.
     Nobody,
     /// Somebody reads all keys at once, or as many as [`ANSWER_BYTES`] have room for, again and again.
     Reader,
@@ -31,53 +31,57 @@ pub enum Leaning {
 }
 
 /// What was begun.
-pub struct Others {
+pub struct BackgroundClients {
     tasks: JoinSet<()>,
     done: Rc<Cell<u64>>,
     unit: &'static str,
     _unread: Vec<ResponseFuture>,
 }
 
-impl Leaning {
+impl BackgroundLoad {
     /// All, in the order in which they are measured.
-    pub const ALL: [Leaning; 5] = [
-        Leaning::Nobody,
-        Leaning::Reader,
-        Leaning::Counter,
-        Leaning::Watchers,
-        Leaning::NeverReading,
+    pub const ALL: [BackgroundLoad; 5] = [
+        BackgroundLoad::Nobody,
+        BackgroundLoad::Reader,
+        BackgroundLoad::Counter,
+        BackgroundLoad::Watchers,
+        BackgroundLoad::NeverReading,
     ];
 
     /// For the table.
     pub fn name(self) -> &'static str {
         match self {
-            Leaning::Nobody => "nobody else is there",
-            Leaning::Reader => "one reads many keys",
-            Leaning::Counter => "one counts all keys",
-            Leaning::NeverReading => "one asks 100 times for many keys and reads nothing",
-            Leaning::Watchers => "many watch a key each",
+            BackgroundLoad::Nobody => "nobody else is there",
+            BackgroundLoad::Reader => "one reads many keys",
+            BackgroundLoad::Counter => "one counts all keys",
+            BackgroundLoad::NeverReading => "one asks 100 times for many keys and reads nothing",
+            BackgroundLoad::Watchers => "many watch a key each",
         }
     }
 
     /// Begins; call it in a `LocalSet`.
-    pub async fn begin(self, endpoint: Endpoint, options: &LoadOptions) -> Result<Others> {
-        let mut others = Others {
+    pub async fn begin(
+        self,
+        endpoint: Endpoint,
+        options: &LoadOptions,
+    ) -> Result<BackgroundClients> {
+        let mut others = BackgroundClients {
             tasks: JoinSet::new(),
             done: Rc::new(Cell::new(0)),
             unit: "times",
             _unread: Vec::new(),
         };
         match self {
-            Leaning::Nobody => others.unit = "",
-            Leaning::Reader | Leaning::Counter => {
+            BackgroundLoad::Nobody => others.unit = "",
+            BackgroundLoad::Reader | BackgroundLoad::Counter => {
                 let connection = Connection::open(endpoint).await?;
                 let request = match self {
-                    Leaning::Counter => RangeRequest { count_only: true, ..all_keys() },
+                    BackgroundLoad::Counter => RangeRequest { count_only: true, ..all_keys() },
                     _ => many_keys(options),
                 };
                 others.tasks.spawn_local(read_on(connection, request, others.done.clone()));
             }
-            Leaning::NeverReading => {
+            BackgroundLoad::NeverReading => {
                 others.unit = "";
                 let mut connection = Connection::open(endpoint).await?;
                 let method = connection.method(RANGE);
@@ -87,7 +91,7 @@ impl Leaning {
                     others._unread.push(answer);
                 }
             }
-            Leaning::Watchers => {
+            BackgroundLoad::Watchers => {
                 others.unit = "messages";
                 let watchers = options.watchers;
                 for first in (0..watchers).step_by(WATCHES_PER_STREAM as usize) {
@@ -102,7 +106,7 @@ impl Leaning {
     }
 }
 
-impl Others {
+impl BackgroundClients {
     /// How much they did, for the table.
     pub fn achieved(&self) -> String {
         if self.unit.is_empty() {

@@ -5,7 +5,7 @@ use serde_json::Value;
 use synod_client::Remote;
 use synod_tables::{Scheme, Splitting, Tables};
 
-use super::load::{FILLED_ROWS, GENTLE, Load, filled_id, nothing_for};
+use super::load::{FILLED_ROWS, Load, THINK_TIME, filled_id, nothing_for};
 use super::{Bench, TABLE, settled};
 
 pub async fn measure(bench: Bench<'_>) -> Result<Value> {
@@ -17,7 +17,7 @@ pub async fn measure(bench: Bench<'_>) -> Result<Value> {
 async fn split_and_merge(nodes: &[Remote]) -> Result<Value> {
     let (client, middle) = (&nodes[0], filled_id(FILLED_ROWS / 2));
     let mut load = Load::filled(client).await?;
-    load.during("it stays whole", nodes, GENTLE, nothing_for(3)).await?;
+    load.during("it stays whole", nodes, THINK_TIME, nothing_for(3)).await?;
     for (name, ranges) in [("it is split", 2), ("it is merged", 1)] {
         let work = async {
             let table = match ranges {
@@ -27,7 +27,7 @@ async fn split_and_merge(nodes: &[Remote]) -> Result<Value> {
             ensure!(table.partitions.len() == ranges, "it has {} ranges", table.partitions.len());
             settled(client, nodes.len()).await.map(drop)
         };
-        load.during(name, nodes, GENTLE, work).await?;
+        load.during(name, nodes, THINK_TIME, work).await?;
     }
     load.report("A range on 3 nodes", client).await
 }

@@ -1,5 +1,4 @@
-//! What the records of jobs must never do, looked for in what the replicas have applied, revision by
-//! revision.
+//! Checks the invariants of the job records at every applied revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +12,11 @@ use synod_state::kv::{Event, EventKind};
 use crate::history::{Applied, Violation};
 
 /// Attempts of a task that may begin before its job ends because of that.
-const MOST_BEGUN: u32 = 12;
+const MAX_ATTEMPTS: u32 = 12;
 
 /// What the history has shown so far.
 #[derive(Debug, Default)]
-pub(super) struct Judge {
+pub(super) struct JobChecker {
     jobs: BTreeMap<JobId, JobRecord>,
     tasks: BTreeMap<(JobId, TaskId), TaskRecord>,
     /// Attempts that were claimed, and by whom.
@@ -31,11 +30,10 @@ pub(super) struct Judge {
     /// The winners of each job when it began to commit.
     pub(super) winners: BTreeMap<JobId, BTreeMap<TaskId, u32>>,
     pub(super) violations: Vec<Violation>,
-    /// How often what happened.
     pub(super) counts: Counts,
 }
 
-/// Things that must happen in some seed, or nothing was learnt about them.
+/// Coverage counters: each event must occur in some seed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub done: u64,
@@ -46,14 +44,14 @@ pub(super) struct Counts {
     pub coordinators: u64,
 }
 
-impl Judge {
+impl JobChecker {
     /// Looks at the whole history.
-    pub(super) fn of(applied: &Applied) -> Judge {
-        let mut judge = Judge::default();
+    pub(super) fn of(applied: &Applied) -> JobChecker {
+        let mut checker = JobChecker::default();
         for event in applied.events.values().flatten() {
-            judge.see(event);
+            checker.see(event);
         }
-        judge
+        checker
     }
 
     /// How each job has ended, or how far it is.
@@ -62,16 +60,16 @@ impl Judge {
     }
 
     /// Whether the workers of a task of it were lost so often that it may end without success.
-    pub(super) fn wears_out(&self, job: &JobId) -> bool {
+    pub(super) fn exhausts_attempts(&self, job: &JobId) -> bool {
         let claimed = self.claimed.iter().filter(|(of, ..)| of == job);
         let tasks: BTreeSet<TaskId> = claimed.map(|(_, task, ..)| *task).collect();
-        tasks.into_iter().any(|task| self.task_wears_out(job, task))
+        tasks.into_iter().any(|task| self.task_exhausts_attempts(job, task))
     }
 
     /// Whether the workers of a task were lost so often that nobody tries it again.
-    pub(super) fn task_wears_out(&self, job: &JobId, task: TaskId) -> bool {
+    pub(super) fn task_exhausts_attempts(&self, job: &JobId, task: TaskId) -> bool {
         let begun = self.claimed.iter().filter(|(of, its, ..)| (of, *its) == (job, task));
-        begun.count() >= MOST_BEGUN as usize
+        begun.count() >= MAX_ATTEMPTS as usize
     }
 
     /// The tasks that a job went on without, and why.

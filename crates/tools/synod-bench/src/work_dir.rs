@@ -1,4 +1,4 @@
-//! Where a bench works: one folder that goes away with it, and the programs that it compares.
+//! A benchmark's temporary directory, and the paths of the programs that it compares.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,20 +7,20 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 
 /// A folder of this run alone, removed at its end.
-pub struct Workplace {
+pub struct WorkDir {
     folder: PathBuf,
     /// Kept between runs: inputs that take long to make.
     pub kept: PathBuf,
 }
 
-impl Workplace {
+impl WorkDir {
     /// Below `parent`, or below the target folder.
     pub fn new(parent: Option<&Path>) -> Result<Self> {
         let kept = parent.map_or_else(|| target().join("bench"), Path::to_path_buf);
         let folder = kept.join(format!("run-{}", std::process::id()));
         fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
         // The working folder of those that are started may be another.
-        Ok(Workplace { folder: folder.canonicalize()?, kept: kept.canonicalize()? })
+        Ok(WorkDir { folder: folder.canonicalize()?, kept: kept.canonicalize()? })
     }
 
     /// A new, empty folder; what was there is gone.
@@ -45,7 +45,7 @@ impl Workplace {
     }
 }
 
-impl Drop for Workplace {
+impl Drop for WorkDir {
     fn drop(&mut self) {
         // Left behind it costs room, nothing else.
         drop(fs::remove_dir_all(&self.folder));

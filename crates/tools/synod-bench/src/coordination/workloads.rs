@@ -1,4 +1,4 @@
-//! What is done, and how often a second.
+//! The coordination workloads, each measured in operations per second.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::peer::Peer;
 
 /// Each of them.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Work {
+pub enum Workload {
     /// Additions to one counter, by 64 at a time.
     Counter,
     /// Locks that nobody else wants, 64 at a time.
@@ -27,30 +27,31 @@ pub enum Work {
     Tasks,
 }
 
-impl Work {
-    pub const ALL: [Work; 5] = [Work::Counter, Work::Lock, Work::Contended, Work::Ids, Work::Tasks];
+impl Workload {
+    pub const ALL: [Workload; 5] =
+        [Workload::Counter, Workload::Lock, Workload::Contended, Workload::Ids, Workload::Tasks];
 
     pub fn name(self) -> &'static str {
         match self {
-            Work::Counter => "add 1 to a counter, 64 at a time",
-            Work::Lock => "take and release a lock of one's own, 64 at a time",
-            Work::Contended => "take and release a lock that 100 want",
-            Work::Ids => "ids of Snowflake's kind",
-            Work::Tasks => "tasks, 64 at a time (other: the same on etcd)",
+            Workload::Counter => "add 1 to a counter, 64 at a time",
+            Workload::Lock => "take and release a lock of one's own, 64 at a time",
+            Workload::Contended => "take and release a lock that 100 want",
+            Workload::Ids => "ids of Snowflake's kind",
+            Workload::Tasks => "tasks, 64 at a time (other: the same on etcd)",
         }
     }
 
     pub fn has_peer(self) -> bool {
-        self != Work::Ids
+        self != Workload::Ids
     }
 
     pub fn verdict(self, rate: Option<f64>, ratio: Option<f64>) -> String {
         let (is_met, target) = match self {
-            Work::Counter | Work::Lock | Work::Contended => {
+            Workload::Counter | Workload::Lock | Workload::Contended => {
                 (ratio.map(|ratio| ratio >= 3.0), ">= 3")
             }
-            Work::Ids => (rate.map(|rate| rate >= 1e6), ">= 1000000/s"),
-            Work::Tasks => return String::new(),
+            Workload::Ids => (rate.map(|rate| rate >= 1e6), ">= 1000000/s"),
+            Workload::Tasks => return String::new(),
         };
         match is_met {
             Some(true) => format!("{target}: met"),
@@ -61,10 +62,10 @@ impl Work {
 
     pub fn run_peer(self, peer: &Peer, endpoint: SocketAddr, seconds: f64) -> Result<f64> {
         match self {
-            Work::Counter => peer.run("counter", endpoint, CLIENTS, seconds),
-            Work::Lock => peer.run("lock", endpoint, CLIENTS, seconds),
-            Work::Contended => peer.run("contended", endpoint, CONTENDERS, seconds),
-            Work::Ids | Work::Tasks => self.run(endpoint, seconds),
+            Workload::Counter => peer.run("counter", endpoint, CLIENTS, seconds),
+            Workload::Lock => peer.run("lock", endpoint, CLIENTS, seconds),
+            Workload::Contended => peer.run("contended", endpoint, CONTENDERS, seconds),
+            Workload::Ids | Workload::Tasks => self.run(endpoint, seconds),
         }
     }
 
@@ -80,11 +81,11 @@ impl Work {
             }
             let end = Instant::now() + held;
             let done = match self {
-                Work::Counter => add(&kv, end).await?,
-                Work::Lock => take_locks(endpoint, end, CLIENTS, true).await?,
-                Work::Contended => take_locks(endpoint, end, CONTENDERS, false).await?,
-                Work::Ids => give_ids(&kv, end).await?,
-                Work::Tasks => return do_tasks(&kv).await,
+                Workload::Counter => add(&kv, end).await?,
+                Workload::Lock => take_locks(endpoint, end, CLIENTS, true).await?,
+                Workload::Contended => take_locks(endpoint, end, CONTENDERS, false).await?,
+                Workload::Ids => give_ids(&kv, end).await?,
+                Workload::Tasks => return do_tasks(&kv).await,
             };
             Ok(done as f64 / seconds)
         })

@@ -1,5 +1,4 @@
-//! What is measured: each work with its input, Synod's command, the programs beside it, and what makes
-//! their answers equal.
+//! The workloads: input, Synod's command, the competing programs, and how their outputs are compared.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -16,7 +15,7 @@ use super::input::Input;
 use super::measure::{Cpu, Program};
 use super::peers::{Engine, Python, by_hand, gnu_sort, mawk, shell};
 use super::workers::Workers;
-use crate::workplace::Workplace;
+use crate::work_dir::WorkDir;
 
 /// A work, by its name on the command line and in figures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
@@ -65,7 +64,7 @@ pub enum Ratio {
 }
 
 /// A work, ready to be run.
-pub struct Work {
+pub struct Workload {
     pub name: Name,
     pub input: PathBuf,
     pub form: Form,
@@ -81,18 +80,18 @@ pub struct Work {
 }
 
 /// What works are made from.
-pub struct Maker<'a> {
+pub struct WorkloadBuilder<'a> {
     pub options: &'a JobOptions,
     pub synod: &'a Path,
-    pub work: &'a Workplace,
+    pub work: &'a WorkDir,
     pub python: &'a Python,
     /// Whether what is started has only as many cores as threads.
     pub held: bool,
 }
 
-impl Maker<'_> {
+impl WorkloadBuilder<'_> {
     /// The work, or why it cannot be measured here.
-    pub fn make(&self, name: Name) -> Result<Result<Work, &'static str>> {
+    pub fn make(&self, name: Name) -> Result<Result<Workload, &'static str>> {
         let (input, form) = match name {
             Name::Wordcount | Name::Workers => (Input::ZipfText, Form::Lines),
             Name::Fieldcount | Name::Loganalysis => (Input::AccessLog, Form::Lines),
@@ -109,7 +108,7 @@ impl Maker<'_> {
             Name::CraftedKeys => (Input::CraftedWords, Form::Differs),
         };
         let input = input.file(&self.work.kept, self.options.input_mb * 1_000_000)?;
-        let mut work = Work {
+        let mut work = Workload {
             name,
             form,
             programs: Vec::new(),
@@ -274,7 +273,7 @@ impl Maker<'_> {
     }
 }
 
-impl Work {
+impl Workload {
     /// Its name on the command line and in figures.
     pub fn key(&self) -> String {
         let value = self.name.to_possible_value();
@@ -320,7 +319,7 @@ mod tests {
     }
 
     /// What each program of a work is called with to write there.
-    fn arguments(work: &Work, output: &Path) -> Vec<(&'static str, Vec<String>)> {
+    fn arguments(work: &Workload, output: &Path) -> Vec<(&'static str, Vec<String>)> {
         let of = |program: &Program| {
             let command = (program.command)(output).unwrap();
             let all = command.get_args().map(|argument| argument.to_string_lossy().into_owned());
@@ -333,24 +332,28 @@ mod tests {
     fn synod_runs_two_tasks_at_a_time_and_is_measured_with_its_sync_too() {
         // Other tests have a folder of the same name where this one is.
         let folder = std::env::temp_dir().join(format!("synod-bench-works-{}", std::process::id()));
-        let work = Workplace::new(Some(&folder)).unwrap();
+        let work = WorkDir::new(Some(&folder)).unwrap();
         let python = Python::look(Path::new("no-such-python"), &[]).unwrap();
         // It has a command `streaming`, as far as can be seen.
         let synod = Path::new("true");
         let options = options(1);
-        let maker = Maker { options: &options, synod, work: &work, python: &python, held: false };
+        let builder =
+            WorkloadBuilder { options: &options, synod, work: &work, python: &python, held: false };
         for &name in Name::value_variants() {
-            let Ok(work) = maker.make(name).unwrap() else {
+            let Ok(work) = builder.make(name).unwrap() else {
                 assert_eq!(name, Name::Workers, "three nodes are not held to two cores");
                 continue;
             };
             assert_eq!(work.is_judged, name == Name::Empty, "{name:?}");
             let arguments = arguments(&work, &folder.join("out"));
-            for (program, said) in &arguments {
+            for (program, command_line) in &arguments {
                 if [SYNOD, SYNCED, EVEN_INPUT].contains(program) {
-                    assert!(said.windows(2).any(|two| two == ["--slots", "2"]), "{said:?}");
-                    let is_synced = !said.iter().any(|argument| argument == "--no-sync");
-                    assert_eq!(is_synced, *program == SYNCED, "{said:?}");
+                    assert!(
+                        command_line.windows(2).any(|two| two == ["--slots", "2"]),
+                        "{command_line:?}"
+                    );
+                    let is_synced = !command_line.iter().any(|argument| argument == "--no-sync");
+                    assert_eq!(is_synced, *program == SYNCED, "{command_line:?}");
                 }
             }
             let has = |name| arguments.iter().any(|(program, _)| *program == name);

@@ -8,18 +8,18 @@ use synod::tables::{Ask, Key, Reply, Scheme, Span, Splitting, TableError, Tables
 
 use synod_testkit::cluster::Cluster;
 use synod_testkit::load::remote;
-use synod_testkit::visitor::Visitor;
-use synod_testkit::{PATIENCE, wait_for};
+use synod_testkit::web_client::WebClient;
+use synod_testkit::{TIMEOUT, wait_for};
 
 #[derive(Clone)]
-pub struct Patient<T>(pub T);
+pub struct Retrying<T>(pub T);
 
-impl<T: Tables> Tables for Patient<T> {
+impl<T: Tables> Tables for Retrying<T> {
     async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
         let (began, mut may_be_done) = (Instant::now(), false);
         loop {
             match self.0.ask(ask.clone()).await {
-                result if began.elapsed() > PATIENCE => return result,
+                result if began.elapsed() > TIMEOUT => return result,
                 Err(TableError::Unavailable(_)) => {}
                 Err(TableError::Unknown(_)) => may_be_done = !matches!(ask, Ask::Txn { .. }),
                 Err(_) if may_be_done => return Ok(Reply::Done),
@@ -30,9 +30,9 @@ impl<T: Tables> Tables for Patient<T> {
     }
 }
 
-pub fn start(nodes: usize) -> (Cluster, Patient<Remote>) {
+pub fn start(nodes: usize) -> (Cluster, Retrying<Remote>) {
     let cluster = Cluster::start_with(nodes, &["--jobs=false"]);
-    let tables = Patient(remote(&cluster.clients()));
+    let tables = Retrying(remote(&cluster.clients()));
     (cluster, tables)
 }
 
@@ -60,19 +60,19 @@ pub async fn ids(tables: &impl Tables, table: &str, mut span: Span) -> Vec<u64> 
 }
 
 /// Status and answer of `METHOD PATH BODY`, the path below that of tables.
-pub fn call(visitor: &Visitor, request: &str) -> (u16, Value) {
+pub fn call(web_client: &WebClient, request: &str) -> (u16, Value) {
     let mut words = request.splitn(3, ' ');
     let [method, path, body] = [(); 3].map(|()| words.next().unwrap_or_default());
-    wait_for("a definite answer", PATIENCE, || {
-        let page = visitor.send(method, &format!("/synod/v1/tables{path}"), body);
+    wait_for("a definite answer", TIMEOUT, || {
+        let page = web_client.send(method, &format!("/synod/v1/tables{path}"), body);
         let answer = serde_json::from_str(&page.html).expect(&page.head);
         (!matches!(page.status, 503 | 504)).then_some((page.status, answer))
     })
 }
 
 #[track_caller]
-pub fn done(visitor: &Visitor, request: &str) -> Value {
-    let (status, answer) = call(visitor, request);
+pub fn done(web_client: &WebClient, request: &str) -> Value {
+    let (status, answer) = call(web_client, request);
     assert_eq!(status, 200, "{request}: {answer}");
     answer
 }

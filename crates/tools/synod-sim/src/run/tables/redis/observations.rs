@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use crate::run::tables::book::Book;
+use crate::run::tables::checker::TableChecker;
 
 #[derive(Debug, Default)]
-pub(in crate::run::tables) struct Ledger {
+pub(in crate::run::tables) struct Observations {
     /// Open now.
     pub(super) connections: u64,
     pub(super) counters: BTreeMap<u64, Counter>,
@@ -37,16 +37,16 @@ pub(super) struct Counter {
     given: BTreeSet<u64>,
 }
 
-impl Book {
+impl TableChecker {
     pub(super) fn counter(&mut self, id: u64) -> &mut Counter {
-        self.ledger.counters.entry(id).or_default()
+        self.observations.counters.entry(id).or_default()
     }
 
     pub(super) fn see_count(&mut self, id: u64, least: u64, seen: u64) {
         let counter = self.counter(id);
         counter.least = counter.least.max(seen);
         let possible = least..=counter.most;
-        self.demand(possible.contains(&seen), "counter", || {
+        self.require(possible.contains(&seen), "counter", || {
             format!("{id}: {seen}, not {possible:?}")
         });
     }
@@ -54,38 +54,38 @@ impl Book {
     pub(super) fn see_increment(&mut self, id: u64, before: u64, seen: u64) {
         self.see_count(id, before + 1, seen);
         let is_new = self.counter(id).given.insert(seen);
-        self.demand(is_new, "counter", || format!("{id}: {seen} twice"));
+        self.require(is_new, "counter", || format!("{id}: {seen} twice"));
         self.count("increments");
     }
 
     pub(super) fn see_pop(&mut self, element: u64) {
-        let is_new = self.ledger.popped.insert(element);
-        self.demand(is_new, "queue-doubled", || element.to_string());
+        let is_new = self.observations.popped.insert(element);
+        self.require(is_new, "queue-doubled", || element.to_string());
     }
 
     /// Nobody uses the queue any more, and these are in it.
     pub(super) fn close_queue(&mut self, left: impl IntoIterator<Item = u64>) {
         left.into_iter().for_each(|element| self.see_pop(element));
-        let Ledger { ref pushed, ref popped, unanswered_pops, .. } = self.ledger;
+        let Observations { ref pushed, ref popped, unanswered_pops, .. } = self.observations;
         let invented = Vec::from_iter(popped.iter().copied().filter(|e| !pushed.contains_key(e)));
         let lost = pushed.keys().copied().filter(|e| pushed[e] && !popped.contains(e));
         let lost = Vec::from_iter(lost);
-        self.demand(invented.is_empty(), "queue-invented", || format!("{invented:?}"));
-        self.demand(lost.len() <= unanswered_pops, "queue-lost", || {
+        self.require(invented.is_empty(), "queue-invented", || format!("{invented:?}"));
+        self.require(lost.len() <= unanswered_pops, "queue-lost", || {
             format!("{lost:?}, by {unanswered_pops} pops without a reply")
         });
     }
 
     pub(super) fn see_lock(&mut self, owner: u64, now: Instant, until: Instant) {
-        self.ledger.holders.insert(owner, until);
-        self.ledger.holders.retain(|_, until| *until > now);
-        let owners = Vec::from_iter(self.ledger.holders.keys().copied());
-        self.demand(owners.len() <= 1, "lock", || format!("{owners:?} hold it"));
+        self.observations.holders.insert(owner, until);
+        self.observations.holders.retain(|_, until| *until > now);
+        let owners = Vec::from_iter(self.observations.holders.keys().copied());
+        self.require(owners.len() <= 1, "lock", || format!("{owners:?} hold it"));
     }
 
     pub(super) fn see_token(&mut self, before: Option<u64>, token: u64) {
-        let holds = self.ledger.tokens.insert(token) && Some(token) > before;
-        self.demand(holds, "fence", || format!("{token} twice, or after {before:?}"));
+        let holds = self.observations.tokens.insert(token) && Some(token) > before;
+        self.require(holds, "fence", || format!("{token} twice, or after {before:?}"));
         self.count("fences");
     }
 }
@@ -96,31 +96,31 @@ mod tests {
 
     use super::*;
 
-    fn broken(book: &mut Book) -> Vec<&'static str> {
-        book.close().iter().map(|violation| violation.promise).collect()
+    fn broken(checker: &mut TableChecker) -> Vec<&'static str> {
+        checker.close().iter().map(|violation| violation.promise).collect()
     }
 
     #[test]
     fn a_counter_neither_repeats_nor_goes_back_nor_runs_ahead() {
-        let mut book = Book::default();
-        book.counter(1).most = 3;
-        book.see_increment(1, 0, 2);
-        assert!(broken(&mut book).is_empty());
+        let mut checker = TableChecker::default();
+        checker.counter(1).most = 3;
+        checker.see_increment(1, 0, 2);
+        assert!(broken(&mut checker).is_empty());
         for (before, seen) in [(0, 2), (2, 1), (2, 4)] {
-            book.see_increment(1, before, seen);
-            assert_eq!(broken(&mut book), ["counter"]);
+            checker.see_increment(1, before, seen);
+            assert_eq!(broken(&mut checker), ["counter"]);
         }
     }
 
     #[test]
     fn a_queue_neither_doubles_nor_invents_nor_loses() {
         let closed = |unanswered_pops, left: &[u64]| {
-            let mut book = Book::default();
-            book.ledger.pushed.extend([(1, true), (2, true), (3, false)]);
-            book.ledger.unanswered_pops = unanswered_pops;
-            book.see_pop(1);
-            book.close_queue(left.to_vec());
-            broken(&mut book)
+            let mut checker = TableChecker::default();
+            checker.observations.pushed.extend([(1, true), (2, true), (3, false)]);
+            checker.observations.unanswered_pops = unanswered_pops;
+            checker.see_pop(1);
+            checker.close_queue(left.to_vec());
+            broken(&mut checker)
         };
         assert!(closed(0, &[2]).is_empty() && closed(1, &[3]).is_empty());
         assert_eq!(closed(0, &[1, 4]), ["queue-doubled", "queue-invented", "queue-lost"]);
@@ -128,15 +128,15 @@ mod tests {
 
     #[test]
     fn a_lock_has_one_holder_and_ascending_tokens() {
-        let (mut book, start) = (Book::default(), Instant::now());
+        let (mut checker, start) = (TableChecker::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
-        book.see_lock(1, at(0), at(2));
-        book.see_lock(2, at(3), at(5));
-        book.see_token(None, 7);
-        assert!(broken(&mut book).is_empty());
-        book.see_lock(3, at(4), at(6));
-        book.see_token(None, 7);
-        book.see_token(Some(7), 6);
-        assert_eq!(broken(&mut book), ["lock", "fence", "fence"]);
+        checker.see_lock(1, at(0), at(2));
+        checker.see_lock(2, at(3), at(5));
+        checker.see_token(None, 7);
+        assert!(broken(&mut checker).is_empty());
+        checker.see_lock(3, at(4), at(6));
+        checker.see_token(None, 7);
+        checker.see_token(Some(7), 6);
+        assert_eq!(broken(&mut checker), ["lock", "fence", "fence"]);
     }
 }

@@ -1,0 +1,77 @@
+//! Checks that the cluster converges after healing: each partition is only on its assigned nodes, its
+//! replicas are equal, no transaction is open, and a scan finds every stored row.
+
+use std::time::Duration;
+
+use synod_tables::{Overview, Router, TableError, Tables};
+
+use super::checker::Shared;
+use super::redis::Endpoint;
+use super::work::{TABLES, audit, scan};
+
+/// Repeats the check once the clients have stopped.
+pub(super) async fn inspect(router: Router, checker: Shared, endpoint: Option<Endpoint>) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        if checker.open().is_closed {
+            let looked = look(&router, &checker, endpoint.as_ref()).await;
+            let problems = looked.unwrap_or_else(|error| vec![error.to_string()]);
+            checker.open().problems = Some(problems);
+        }
+    }
+}
+
+async fn look(
+    router: &Router,
+    checker: &Shared,
+    endpoint: Option<&Endpoint>,
+) -> Result<Vec<String>, TableError> {
+    let overview = router.overview().await?;
+    let mut problems = convergence_problems(&overview);
+    // Reading would wake groups and end transactions, which must not be needed.
+    if !problems.is_empty() {
+        return Ok(problems);
+    }
+    if let Some(endpoint) = endpoint {
+        return Ok(Vec::from_iter(endpoint.inspect().await));
+    }
+    let standings = overview.group_statuses();
+    for name in TABLES {
+        audit(router, checker, name).await?;
+        let found = scan(router, checker, name, 1000).await?;
+        let partitions = overview.catalog.table(name)?.partitions.iter();
+        let stored: u64 = partitions.map(|one| standings[&one.group].summary().rows).sum();
+        problems
+            .extend((found != stored).then(|| format!("{name} shows {found} of {stored} rows")));
+    }
+    Ok(problems)
+}
+
+fn convergence_problems(overview: &Overview) -> Vec<String> {
+    let (catalog, standings) = (&overview.catalog, overview.group_statuses());
+    let mut problems: Vec<String> = overview.moves().iter().map(|one| format!("{one:?}")).collect();
+    let unsettled = catalog.tables.iter().filter(|table| !table.is_settled());
+    problems.extend(unsettled.map(|table| format!("not settled: {table:?}")));
+    problems.extend(catalog.ledger.retired.iter().map(|group| format!("{group} is not forgotten")));
+    let mut wanted = 0;
+    for claim in catalog.claims() {
+        wanted += claim.nodes.len();
+        let standing = standings.get(&claim.group);
+        let is_led = standing.is_some_and(|one| one.report.leads && one.node == claim.nodes[0]);
+        if !is_led || standing.is_some_and(|one| !one.summary().open.is_empty()) {
+            problems.push(format!("{claim:?} stands so: {standing:?}"));
+        }
+    }
+    let mut there = 0;
+    for (node, survey) in &overview.surveys {
+        for own in &survey.replicas {
+            there += 1;
+            let best = standings[&own.group].report;
+            if !own.rests || (own.applied, &own.summary) != (best.applied, &best.summary) {
+                problems.push(format!("{node} has {own:?}, the leader {best:?}"));
+            }
+        }
+    }
+    problems.extend((there != wanted).then(|| format!("{there} replicas instead of {wanted}")));
+    problems
+}
