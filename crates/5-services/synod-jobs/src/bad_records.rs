@@ -1,14 +1,14 @@
-//! What an attempt finds that goes through a whole split to see which records its map function fails on.
+//! Finds all the bad records of a split in one attempt (section 4.6 of the MapReduce paper).
 //!
-//! Only an attempt of a job that may leave records out does so, and only after another one has failed on a
-//! record: those that fail in two attempts are left out together, so a split is mapped four times (the first
-//! attempt may know no more than the block) and not twice more for each of its bad records. That a record has
-//! to fail in two attempts stays as it is: what passes with another attempt is no bad record.
+//! An attempt scans like this only if the job may skip records and an earlier attempt has failed on one.
+//! Records that fail in two attempts are skipped together, so a split is mapped four times (the first
+//! attempt may only identify the block) instead of twice more per bad record. A record that passes in
+//! another attempt is not a bad record.
 
 use crate::error::{PanickedRecord, panic_message};
 
-/// Records that one attempt looks for; the records of a cluster have to hold them. If there are more, later
-/// attempts find them.
+/// The most bad records that one attempt collects, because they must fit in the task's record. Later
+/// attempts find the rest.
 pub const MOST_FOUND: usize = 5_000;
 
 /// The records that have failed so far.
@@ -19,18 +19,18 @@ pub(crate) struct BadRecords {
 }
 
 impl BadRecords {
-    /// Of a job that may leave out so many records: one more, and nobody needs to know the rest.
+    /// Collects one more record than the job may skip, which is enough to fail it.
     pub fn up_to(may_leave_out: u64) -> BadRecords {
         let most = usize::try_from(may_leave_out).unwrap_or(MOST_FOUND).saturating_add(1);
         BadRecords { most: most.min(MOST_FOUND), found: Vec::new() }
     }
 
-    /// Whether it looks no further.
+    /// Whether the scan can stop.
     pub fn is_full(&self) -> bool {
         self.found.len() >= self.most
     }
 
-    /// The record at this offset, with this number, has failed.
+    /// Records a failure at this offset and record number.
     pub fn note(&mut self, (offset, record): (u64, u64), payload: &(dyn std::any::Any + Send)) {
         self.found.push(PanickedRecord { offset, record, message: panic_message(payload) });
     }

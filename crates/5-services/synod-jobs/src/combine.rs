@@ -1,8 +1,8 @@
 //! Combines sorted runs by [`Job::combine_run`], for jobs whose combiner is a program, or whose values have
 //! any length.
 //!
-//! What a combiner gives is sorted again, in a buffer of bounded size: a combiner may give more than it got.
-//! When runs are combined `emit.rs` decides.
+//! The combiner's output is sorted again in a bounded buffer, because it may be larger than the input.
+//! `emit.rs` decides when runs are combined.
 
 use crate::buffer::pairs::Pairs;
 use crate::counters::Counters;
@@ -13,11 +13,11 @@ use crate::run::memory::MemoryRun;
 use crate::run::{RunSource, record};
 use crate::task::TaskContext;
 
-/// The sources of one partition: those of equal keys that come first are of earlier runs.
+/// The sources of one partition, earlier runs first.
 pub(crate) type Sources = Vec<Box<dyn RunSource>>;
 
-/// Has the job combine what the sources of each partition hold, and gives the result to `keep`: in one run,
-/// if it takes no more than the bytes of `size`, which says the number of partitions, too.
+/// Combines the sources of each partition and passes the result to `keep`. `size` gives the number of
+/// partitions and the buffer size in bytes; a result that fits is a single run.
 pub(crate) fn combine_runs<J: Job>(
     job: &J,
     task: &TaskContext<'_>,
@@ -74,7 +74,7 @@ impl PairSink<'_> {
             return Ok(());
         }
         if self.pairs.count() > 0 {
-            // The combiner gives more than it got.
+            // The combiner's output is larger than its input.
             (self.keep)(self.pairs.seal()?)?;
         }
         match self.pairs.push_beyond(partition, (key, value), limit_bytes) {

@@ -1,9 +1,8 @@
 //! The output folder: created before any work, published at the end, removed if the job fails.
 //!
-//! Attempts write under `_temporary/`. Publishing renames the winners' part files and writes `_SUCCESS` last;
-//! it holds the manifest. A reader that sees `_SUCCESS` sees everything, so from then on the job has
-//! succeeded: that `_temporary` goes afterwards is tidying, and what stays of it is no failure. Every step
-//! may be repeated: a part that was renamed already is left alone.
+//! Attempts write under `_temporary/`. Publishing renames the winners' part files and writes the manifest
+//! `_SUCCESS` last. That is the commit point: a reader that sees `_SUCCESS` sees everything, and a failure
+//! to remove `_temporary` afterwards does not fail the job. Every step is idempotent.
 
 use crate::error::JobError;
 use crate::input::codec::Codec;
@@ -24,7 +23,7 @@ pub const TEMPORARY: &str = "_temporary";
 /// Name of the marker and manifest.
 pub const SUCCESS: &str = "_SUCCESS";
 
-/// What is to be published of one task.
+/// The files of one task that are to be published.
 #[derive(Debug, Clone)]
 pub struct Publish<'a> {
     /// The part file and where it is; none for a map task of a job with reduce tasks.
@@ -43,7 +42,7 @@ pub struct Naming {
 }
 
 impl Naming {
-    /// As a spec says.
+    /// The naming that a spec asks for.
     pub fn of(spec: &JobSpec) -> Naming {
         Naming { codec: spec.output_codec, lazy: spec.lazy_output }
     }
@@ -57,13 +56,14 @@ impl Naming {
     }
 }
 
-/// An output folder that this job has created; dropped without [`OutputFolder::publish`] it goes.
+/// An output folder that this job has created. It is removed on drop unless [`OutputFolder::publish`]
+/// succeeded.
 #[derive(Debug)]
 pub struct OutputFolder {
     path: PathBuf,
     /// Where `_SUCCESS` is written before it is renamed.
     drafts: PathBuf,
-    /// Which job it is of, for the manifest.
+    /// The job ID for the manifest.
     id: Option<String>,
     published: bool,
 }
@@ -91,8 +91,8 @@ impl OutputFolder {
         Ok(folder)
     }
 
-    /// The output folder of a job that several processes work on: it stays, whatever happens here. `_SUCCESS`
-    /// is written in `drafts`, so that without that folder nobody can publish, and names the job.
+    /// Opens an output folder that several processes share; it is never removed on drop. `_SUCCESS` names
+    /// the job and is first written in `drafts`, so removing that folder prevents publishing.
     pub fn adopt(path: &Path, drafts: &Path, id: String) -> OutputFolder {
         let (path, drafts) = (path.to_owned(), drafts.to_owned());
         OutputFolder { path, drafts, id: Some(id), published: true }
@@ -108,8 +108,8 @@ impl OutputFolder {
         self.path.join(TEMPORARY)
     }
 
-    /// Makes the output visible: what tasks have won with, in the order of their partitions. It can be
-    /// cancelled until `_SUCCESS` is there, and notes each file as a move.
+    /// Publishes the winners' files in partition order, reporting progress for each. It can be cancelled
+    /// until `_SUCCESS` exists.
     pub fn publish(
         &mut self,
         job: &str,
@@ -119,7 +119,7 @@ impl OutputFolder {
         sync: bool,
         progress: &Progress,
     ) -> Result<Manifest, JobError> {
-        // An earlier try may have come so far: then readers see the output, and it is brought to its end.
+        // If an earlier try wrote `_SUCCESS`, the output is visible and the commit must be completed.
         let is_visible = self.path.join(SUCCESS).exists();
         let go_on = || {
             progress.note_move();
@@ -180,8 +180,8 @@ impl OutputFolder {
         self.draft(manifest, sync)?.show(&self.path, sync)
     }
 
-    /// Writes `_SUCCESS` where nobody looks for it. Who publishes the same job beside this one has another
-    /// draft, so what is shown is always whole. One that nobody shows goes with the folder of drafts.
+    /// Writes `_SUCCESS` under a temporary name. Concurrent commits of the same job use different names, so
+    /// the published file is always complete. Unused drafts are removed with their folder.
     fn draft(&self, manifest: &Manifest, sync: bool) -> Result<Draft, JobError> {
         let text = serde_json::to_vec_pretty(manifest).expect("a manifest has only string keys");
         let name = format!("{SUCCESS}-{:016x}", fastrand::u64(..));
@@ -194,8 +194,7 @@ impl OutputFolder {
         Ok(draft)
     }
 
-    /// After [`OutputFolder::publish`]: removes what is not published. The job has succeeded whatever comes
-    /// of it.
+    /// Removes the temporary files after [`OutputFolder::publish`]. A failure does not fail the job.
     pub fn tidy(&self) -> Result<(), JobError> {
         let temporary = self.temporary();
         fs::remove_dir_all(&temporary).map_err(|error| JobError::io("remove", &temporary, error))
@@ -203,8 +202,7 @@ impl OutputFolder {
 }
 
 impl OutputFolder {
-    /// Removes what a job puts there: files, and what is not published. Another folder within is the output
-    /// of somebody else.
+    /// Removes the job's files and its temporary folder. Any other subfolder is another job's output.
     fn remove(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
@@ -237,7 +235,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // Shown, it is here no more; what cannot be removed goes with the folder around it.
+        // A published draft no longer exists here. On other errors it is removed with its folder.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -251,10 +249,10 @@ impl Drop for OutputFolder {
     }
 }
 
-/// Makes the folder that an output is to be in, and those above it.
+/// Creates the parent folders of an output.
 pub(crate) fn make_above(output: &Path, parent: &Path) -> Result<(), JobError> {
     match fs::create_dir_all(parent) {
-        // A file of that name: the output is not there.
+        // A parent is a file, which must not be reported as an existing output.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             let source = io::ErrorKind::NotADirectory.into();
             Err(JobError::OutputNotMade { path: output.to_owned(), source })
@@ -276,7 +274,7 @@ fn sync_file(path: &Path) -> Result<(), JobError> {
         .map_err(|error| JobError::io("sync", path, error))
 }
 
-/// Makes sure that the names in an output folder stay, and its own.
+/// Makes the entries of an output folder durable, and the folder's own entry.
 pub(crate) fn sync_names(output: &Path) -> Result<(), JobError> {
     sync_folder(output)?;
     let parent = output.parent().filter(|parent| !parent.as_os_str().is_empty());

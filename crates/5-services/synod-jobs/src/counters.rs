@@ -3,20 +3,20 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Different names that one task, and one job, may count under; more are dropped into `counters_dropped`.
-/// Hadoop fails such a job, beyond 120 as it comes (`mapreduce.job.counters.max`): a count too many is no
-/// reason to lose the output.
+/// The maximum number of user counters per task and per job; further ones are counted in
+/// `counters_dropped`. Hadoop fails a job with more than 120 by default (`mapreduce.job.counters.max`), but
+/// an extra counter is no reason to lose the output.
 pub const MAX_USER_COUNTERS: usize = 10_000;
-/// What these names may take together in a record, as JSON. A record with counters, and what else is written
-/// together with it, stays well below what a store takes at once, which is 1.5 MiB.
+/// The total size limit of user counters as JSON. It keeps a transaction with counters well below the
+/// store's request limit of 1.5 MiB.
 pub const MAX_USER_COUNTER_BYTES: usize = 512 << 10;
-/// What a counter takes beside its name: quotes, a colon, digits, a comma.
+/// The JSON overhead of a counter: quotes, a colon, digits and a comma.
 const AMOUNT_BYTES: usize = 24;
 
-/// Where those are counted.
+/// The counter of dropped counters.
 const DROPPED: &str = "counters_dropped";
 
-/// Built-in counts and those of the job's own functions. Additions saturate.
+/// Built-in and user counters. Additions saturate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
     /// Records given to map functions.
@@ -46,19 +46,17 @@ pub struct Counters {
     pub reduce_groups_in: u64,
     /// Pairs given to reduce functions.
     pub reduce_pairs_in: u64,
-    /// Records of output.
     pub reduce_records_out: u64,
     /// Bytes of output.
     pub reduce_bytes_out: u64,
-    /// What the job's own functions counted.
+    /// Counters defined by the job's functions.
     pub user: BTreeMap<String, u64>,
-    /// What its names take together.
     #[serde(skip)]
     pub name_bytes: NameBytes,
 }
 
-/// What the names in [`Counters::user`] take, once somebody wanted to know. It says nothing of its own about
-/// what was counted, so all of them are equal.
+/// The cached encoded size of the names in [`Counters::user`]. It is derived data, so all values compare
+/// equal.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NameBytes(Option<usize>);
 
@@ -139,12 +137,12 @@ impl Counters {
     }
 }
 
-/// What a counter takes in JSON, whatever its amount.
+/// An upper bound on the JSON size of a counter.
 fn json_bytes(name: &str) -> usize {
     name.chars().map(escaped_bytes).sum::<usize>() + AMOUNT_BYTES
 }
 
-/// What a character takes in JSON.
+/// The JSON size of a character.
 fn escaped_bytes(c: char) -> usize {
     match c {
         '"' | '\\' => 2,

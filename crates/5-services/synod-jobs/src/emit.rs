@@ -26,15 +26,15 @@ const ONE_LENGTH: &str = "every value of a job with a combiner has its length";
 pub struct Emitter<'t, J: Job> {
     job: &'t J,
     mode: Mode<'t>,
-    /// Told that the task moves; none while sampling.
+    /// `None` while sampling.
     progress: Option<&'t Progress>,
     failure: Option<JobError>,
-    /// Whether what is buffered is being made a run: of pairs of many records, not of the one at hand.
+    /// Whether a buffer is being turned into a run. A panic then is not caused by the current record.
     sealing: bool,
     pub(crate) counters: Counters,
     /// Offset and number of the record being mapped.
     pub(crate) position: (u64, u64),
-    /// Of an attempt that goes on behind a record that the map function panics on.
+    /// Set if the attempt continues after a panic to find further bad records.
     pub(crate) bad_records: Option<BadRecords>,
     /// Where a key of several parts is put together.
     joined: Vec<u8>,
@@ -50,7 +50,8 @@ enum Mode<'t> {
     Write(Sink),
     /// Only keys are kept, to find the cut points of a range partition.
     Sample(Vec<Vec<u8>>),
-    /// Nothing: the task is about to fail. Functions that write records themselves still find the part file.
+    /// They are dropped, because the task is about to fail. The part file stays available to functions that
+    /// write to it directly.
     Discard(Option<Sink>),
 }
 
@@ -137,7 +138,7 @@ impl<'t, J: Job> Emitter<'t, J> {
         self.joined = key;
     }
 
-    /// Says how many bytes will be mapped: those of pairs are not far from that.
+    /// Sets the input size in bytes, as an estimate of the size of the pairs.
     pub(crate) fn expect(&mut self, bytes: u64) {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         if let Mode::Combine(buffers) | Mode::Append(buffers) = &mut self.mode {
@@ -150,7 +151,7 @@ impl<'t, J: Job> Emitter<'t, J> {
         self.counters.count(name, amount);
     }
 
-    /// Says which record is being mapped, for the report of a panic. That is a move of the task.
+    /// Sets the current record, which a panic is attributed to, and reports progress.
     #[inline]
     pub fn stand_at(&mut self, offset: u64, number: u64) {
         self.position = (offset, number);
@@ -159,8 +160,8 @@ impl<'t, J: Job> Emitter<'t, J> {
         }
     }
 
-    /// Has one record mapped. While bad records are looked for a panic is noted, and from then on nothing is
-    /// kept: the attempt has failed, and only looks what else there is. Without one a panic passes through.
+    /// Maps one record. While scanning for bad records, a panic is recorded and all further output is
+    /// discarded, because the attempt has failed. Otherwise the panic propagates.
     #[inline]
     pub(crate) fn map_record(&mut self, place: (u64, u64), map: impl FnOnce(&mut Self)) {
         self.stand_at(place.0, place.1);
@@ -173,7 +174,7 @@ impl<'t, J: Job> Emitter<'t, J> {
         }
         let Err(payload) = catch_unwind(AssertUnwindSafe(|| map(self))) else { return };
         if self.sealing {
-            // The record at hand has only filled the buffer.
+            // The current record only triggered the spill.
             resume_unwind(payload);
         }
         self.discard();
@@ -260,9 +261,8 @@ impl<'t, J: Job> Emitter<'t, J> {
         self.with_buffers(|job, buffers, counters| buffers.seal(job, counters));
     }
 
-    /// At the end of a task whose output goes to other processes: combines neighbouring runs that were
-    /// combined each for itself, so many at most at a time, if there are several of them and that has made
-    /// less of their pairs.
+    /// At the end of a task whose output other processes fetch: combines adjacent runs again, up to the
+    /// given number at a time, if there are several and the combiner has reduced their pairs.
     pub(crate) fn combine_again(&mut self, fan_in: usize) {
         if self.job.combines_runs() {
             self.seal();
@@ -272,7 +272,7 @@ impl<'t, J: Job> Emitter<'t, J> {
         }
     }
 
-    /// Has the buffers make runs, if there are any.
+    /// Runs an operation that turns the buffers into runs, if this mode has buffers.
     fn with_buffers(
         &mut self,
         make: impl FnOnce(&J, &mut MapBuffers<'t>, &mut Counters) -> Result<(), JobError>,
@@ -286,7 +286,7 @@ impl<'t, J: Job> Emitter<'t, J> {
         }
     }
 
-    /// Whether it has not come back from making a run.
+    /// Whether creating a run was started and has not returned.
     pub(crate) fn is_sealing(&self) -> bool {
         self.sealing
     }

@@ -44,10 +44,7 @@ pub enum JobError {
     },
     /// A link within a folder leads to another folder.
     #[error("input {} is a symbolic link to a directory: specify the target directory instead", .path.display())]
-    InputIsLinkToFolder {
-        /// The link.
-        path: PathBuf,
-    },
+    InputIsLinkToFolder { path: PathBuf },
     /// A compressed input cannot be unpacked.
     #[error(
         "input {} cannot be decompressed: {what}; recreate the file, or use --keep-compressed to \
@@ -55,7 +52,6 @@ pub enum JobError {
         .path.display()
     )]
     BadCompression {
-        /// The file.
         path: PathBuf,
         /// What is wrong with it.
         what: String,
@@ -63,7 +59,6 @@ pub enum JobError {
     /// The bytes of an input are not records of the format that the job says.
     #[error("input {} at offset {offset}: {what}; check the input format", .path.display())]
     Malformed {
-        /// The file.
         path: PathBuf,
         /// Where the record begins.
         offset: u64,
@@ -114,7 +109,6 @@ pub enum JobError {
     InputUnreadable {
         /// The path as given.
         path: PathBuf,
-        /// What the operating system said.
         source: io::Error,
     },
     /// An input is not what it was when the job was planned.
@@ -158,9 +152,8 @@ pub enum JobError {
         offset: u64,
         /// The record's number within its split, from 0.
         record: u64,
-        /// The panic's message.
         message: String,
-        /// What it panicked on behind that record, if the attempt went on to find out.
+        /// Later records that also panicked, if the attempt scanned for them.
         others: Vec<PanickedRecord>,
     },
     /// The job's reduce function panicked.
@@ -175,7 +168,6 @@ pub enum JobError {
         group: u64,
         /// The group's key, shortened and escaped.
         key: String,
-        /// The panic's message.
         message: String,
     },
     /// More records and groups had to be skipped than the job allows.
@@ -190,13 +182,12 @@ pub enum JobError {
     #[error("{failed} of {total} {} tasks have failed, which exceeds the limit of {percent} \
              percent; the last failure: {last}", .kind.name())]
     TooManyFailedTasks {
-        /// Map or reduce.
         kind: TaskKind,
         /// Those that have failed.
         failed: u64,
         /// All of the job.
         total: u64,
-        /// How many of a hundred may.
+        /// The percentage that may fail.
         percent: u32,
         /// The failure that was one too many.
         last: Box<JobError>,
@@ -207,36 +198,25 @@ pub enum JobError {
          changed)",
         .path.display()
     )]
-    OutputExists {
-        /// The folder.
-        path: PathBuf,
-    },
+    OutputExists { path: PathBuf },
     /// The output folder cannot be made.
     #[error(
         "output {} cannot be created: {source}; choose a location in a directory that is writable \
          by the user running the job",
         .path.display()
     )]
-    OutputNotMade {
-        /// The folder.
-        path: PathBuf,
-        /// What the operating system said.
-        source: io::Error,
-    },
+    OutputNotMade { path: PathBuf, source: io::Error },
     /// There is no room left where a file was being written.
     #[error("no space left while writing {}: free up disk space or use another disk", .path.display())]
-    DiskFull {
-        /// The file.
-        path: PathBuf,
-    },
-    /// A buffer could not be had, because of a limit on this process or of the machine.
+    DiskFull { path: PathBuf },
+    /// A buffer could not be allocated, because of a process limit or because the machine is out of memory.
     #[error(
         "out of memory while allocating a buffer of {} KiB: {}",
         .bytes.div_ceil(1 << 10),
         memory_limit::advice()
     )]
     NoMemory {
-        /// What it was to hold.
+        /// The requested size.
         bytes: u64,
     },
     /// Any other failure of the file system.
@@ -244,9 +224,7 @@ pub enum JobError {
     Io {
         /// What was attempted, as a verb.
         action: &'static str,
-        /// The file.
         path: PathBuf,
-        /// What the operating system said.
         source: io::Error,
     },
     /// Intermediate data failed its checksum or does not parse. The map task that wrote it can
@@ -260,10 +238,7 @@ pub enum JobError {
     },
     /// The job failed on a cluster; the text is the error that ended it there.
     #[error("{message}")]
-    OnCluster {
-        /// That error.
-        message: String,
-    },
+    OnCluster { message: String },
     /// A store that an input or the output is in cannot do what is needed.
     #[error("{}: {what}", .name.display())]
     Store {
@@ -274,7 +249,7 @@ pub enum JobError {
         /// Whether every other attempt must fail the same way.
         permanent: bool,
     },
-    /// Somebody asked the job to stop.
+    /// The job was cancelled.
     #[error("the job was cancelled")]
     Cancelled,
 }
@@ -286,13 +261,12 @@ pub struct PanickedRecord {
     pub offset: u64,
     /// Its number within its split, from 0.
     pub record: u64,
-    /// The panic's message.
     pub message: String,
 }
 
 impl JobError {
-    /// Wraps a failed file operation and tells a full disk from the rest. An error that was a
-    /// [`JobError`] before, as stores give it through [`JobError::into_io`], stays what it is.
+    /// Wraps a failed file operation, with a separate variant for a full disk. A [`JobError`] that was
+    /// wrapped by [`JobError::into_io`] is returned unchanged.
     pub fn io(action: &'static str, path: &Path, source: io::Error) -> JobError {
         match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
@@ -326,7 +300,7 @@ impl JobError {
         }
     }
 
-    /// For readers of stores: [`JobError::io`] finds it again.
+    /// Wraps the error for a store's `Read` implementation; [`JobError::io`] unwraps it.
     pub fn into_io(self) -> io::Error {
         io::Error::other(self)
     }
@@ -358,7 +332,7 @@ impl JobError {
         }
     }
 
-    /// Whether this process, or this machine, lacks what it takes, see [`is_lack`].
+    /// Whether this process or machine is out of resources; see [`is_lack`].
     pub fn is_lack(&self) -> bool {
         match self {
             JobError::DiskFull { .. } | JobError::NoMemory { .. } => true,
@@ -385,8 +359,8 @@ impl JobError {
         )
     }
 
-    /// Whether it is no matter of one task: every other one must fail the same way, or the job as a whole
-    /// is not what it should be. A job that may go on without some of its tasks does not go on then.
+    /// Whether the error affects the whole job: every task would fail the same way, or the job itself is
+    /// invalid. Such an error fails even a job that may give up tasks.
     pub fn is_of_whole_job(&self) -> bool {
         let of_one_input = matches!(
             self,
@@ -406,9 +380,8 @@ impl JobError {
     }
 }
 
-/// Whether an error of the system says that this process, or this machine, lacks what it takes: file
-/// descriptors, memory, room. It says nothing about the file or the other side that was asked for, and it
-/// may pass.
+/// Whether an OS error means that this process or machine is out of file descriptors, memory or disk space.
+/// Such an error may be transient and says nothing about the file or peer.
 pub fn is_lack(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let lacks =
@@ -416,13 +389,13 @@ pub fn is_lack(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|raw| lacks.iter().any(|lack| lack.raw_os_error() == raw))
 }
 
-/// Whether a folder cannot be made for where it is to be: at another place it may be.
+/// Whether creating a folder failed because of its location, so that another path might work.
 fn is_about_the_place(kind: io::ErrorKind) -> bool {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied, ReadOnlyFilesystem};
     matches!(kind, PermissionDenied | ReadOnlyFilesystem | NotADirectory | NotFound)
 }
 
-/// What to do about an error of the file system, if that is not to be seen from it.
+/// A hint for a file system error whose remedy is not obvious.
 fn advice(error: &io::Error) -> &'static str {
     match error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) {
         true => "; raise the open file limit (`ulimit -n`), or run fewer tasks at a time",
@@ -430,13 +403,13 @@ fn advice(error: &io::Error) -> &'static str {
     }
 }
 
-/// Runs a part of a task that is at work on no one record or group. A panic there is a failure of the task:
-/// it must not take the thread along, which others may wait for.
+/// Runs task code that is not tied to one record or group. A panic becomes a task failure instead of ending
+/// the thread, which others may be waiting for.
 pub(crate) fn without_panic<T>(part: impl FnOnce() -> Result<T, JobError>) -> Result<T, JobError> {
     catch_unwind(AssertUnwindSafe(part)).unwrap_or_else(|payload| Err(panicked_aside(&*payload)))
 }
 
-/// The error of a panic that no one record or group is to blame for.
+/// The error for a panic that is not attributable to a record or group.
 pub(crate) fn panicked_aside(payload: &(dyn std::any::Any + Send)) -> JobError {
     let message = format!(
         "the task panicked, but not on a specific record: {}; check the job's code that handles \

@@ -1,4 +1,4 @@
-//! What a failed attempt of a task has to say, for records, reports and people.
+//! The description of a failed task attempt, as stored in records and reports.
 
 use crate::ids::WorkerId;
 use serde::{Deserialize, Serialize};
@@ -10,37 +10,34 @@ const MAX_MESSAGE_CHARS: usize = 2_000;
 /// One failed attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttemptFailure {
-    /// Its number.
     pub attempt: u32,
-    /// Who ran it.
     pub worker: WorkerId,
     /// Name of that worker's node.
     #[serde(default)]
     pub node: String,
-    /// When it ran.
     #[serde(default)]
     pub span: Span,
     /// The error, as a person should see it.
     pub message: String,
     /// Offset of the record that the map function panicked on; of a reduce the number of the group.
     pub bad_record: Option<u64>,
-    /// No other attempt can do better.
+    /// Whether every retry would fail the same way.
     pub permanent: bool,
-    /// It is no matter of this task alone: no job goes on without a task because of it.
+    /// Whether the error affects the whole job, so that the task cannot be given up.
     #[serde(default)]
     pub whole_job: bool,
-    /// What else the map function panicked on, behind that record.
+    /// Later records that the map function also panicked on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub others: Vec<BadRecord>,
 }
 
 impl AttemptFailure {
-    /// All that it failed on.
+    /// The positions of all records that the attempt failed on.
     pub(crate) fn places(&self) -> impl Iterator<Item = u64> {
         self.bad_record.into_iter().chain(self.others.iter().map(|other| other.place))
     }
 
-    /// Without what is left out from now on; whether anything remains.
+    /// Removes the records that are now skipped. Returns whether any failure remains.
     pub(crate) fn retain(&mut self, left_out: &BTreeSet<u64>) -> bool {
         self.others.retain(|other| !left_out.contains(&other.place));
         match self.bad_record {
@@ -58,13 +55,12 @@ impl AttemptFailure {
     }
 }
 
-/// What two attempts of a task have failed on.
+/// A record or group that two attempts have failed on.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BadRecord {
     /// Offset of the record, or number of the group.
     pub place: u64,
-    /// The second failure, in short; empty if the task has left out so much that its record would get
-    /// too large for the store.
+    /// The second failure's message, truncated. Empty if the task's record would otherwise be too large.
     pub error: String,
 }
 
@@ -73,7 +69,6 @@ pub struct BadRecord {
 pub struct Span {
     /// Its beginning, milliseconds since 1970.
     pub started_ms: u64,
-    /// Its end.
     pub ended_ms: u64,
 }
 
@@ -84,7 +79,7 @@ impl Span {
     }
 }
 
-/// An error text as records keep it.
+/// Truncates an error message for storage.
 pub fn shortened(message: &str) -> String {
     message.chars().take(MAX_MESSAGE_CHARS).collect()
 }

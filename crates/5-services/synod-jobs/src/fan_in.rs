@@ -1,31 +1,31 @@
-//! How many sources a task may merge at once: what its memory holds, and its share of the process's open
-//! files.
+//! The merge factor (Hadoop's `io.sort.factor`), derived from a task's memory and its share of file
+//! descriptors.
 
 use rustix::process::{Resource, getrlimit};
 
 /// Memory that one source of a merge needs: its block, packed and unpacked, and its reader.
 const BYTES_PER_SOURCE: u64 = 512 << 10;
-/// What memory alone may make of it.
+/// The bounds of the fan-in that is derived from memory.
 const FAN_IN: std::ops::RangeInclusive<u64> = 8..=256;
 /// With fewer nothing can be merged.
 const LEAST: usize = 2;
-/// Of so many of the process's open files one may be a source of a merge. The rest is for everything else:
-/// connections, inputs, pipes of programs, the store.
+/// Merges may use one in this many file descriptors. The rest are for connections, inputs, pipes and the
+/// store.
 const FILES_PER_SOURCE: u64 = 2;
 /// Files beside its sources that a task has open while it merges: what it writes, and one to spare.
 const FILES_BESIDE: u64 = 2;
 
-/// How many sources a task with this much memory merges at once, if so many tasks run at a time.
+/// The fan-in for a task's memory and the number of concurrent tasks.
 pub(crate) fn fan_in(bytes: u64, slots: u32) -> usize {
     within(bytes, slots, getrlimit(Resource::Nofile).current)
 }
 
-/// How many sources so much memory holds, however many files may be open.
+/// The fan-in that the memory allows, ignoring file descriptors.
 pub(crate) fn of_memory(bytes: u64) -> usize {
     (bytes / BYTES_PER_SOURCE).clamp(*FAN_IN.start(), *FAN_IN.end()) as usize
 }
 
-/// The same in a process that may open so many files; `None`: any number.
+/// The fan-in under a limit on open files; `None` is unlimited.
 fn within(bytes: u64, slots: u32, open_files: Option<u64>) -> usize {
     let of_files = open_files.map_or(u64::MAX, |files| {
         (files / FILES_PER_SOURCE / u64::from(slots.max(1))).saturating_sub(FILES_BESIDE)

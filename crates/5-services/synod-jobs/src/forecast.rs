@@ -1,18 +1,18 @@
-//! How fast a job moves and how long its present phase will take, from looks at its progress.
+//! Estimates a job's throughput and the remaining time of its current phase from progress samples.
 //!
-//! There is no clock here: whoever looks says when. What is not known is not said: no rate before
-//! there was time to see one, no time left before there is a rate or a first finished task.
+//! The caller supplies the time. There is no rate until the samples span enough time, and no remaining time
+//! until there is a rate or a finished task.
 
 use crate::progress::{Phase, Snapshot};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A rate needs looks at least this far apart.
+/// The shortest interval over which a rate is computed.
 const SHORTEST: Duration = Duration::from_secs(1);
-/// Looks that are kept; of more frequent ones only some.
+/// More frequent samples are thinned out to stay within this number.
 const MAX_LOOKS: u32 = 64;
 
-/// What can be said of a running job.
+/// The estimated progress of a running job.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct Pace {
     /// How much of the phase is done, 0 to 1.
@@ -23,7 +23,7 @@ pub struct Pace {
     pub left: Option<Duration>,
 }
 
-/// The looks at one job.
+/// The recent progress samples of one job.
 #[derive(Debug, Clone)]
 pub struct Forecast {
     window: Duration,
@@ -32,13 +32,13 @@ pub struct Forecast {
     since: Duration,
     /// Moments and bytes, oldest first.
     looks: VecDeque<(Duration, u64)>,
-    /// How many tasks of the phase were done, and when it became so many.
+    /// The number of finished tasks in this phase, and when it last changed.
     tasks: (u64, Duration),
 }
 
 impl Forecast {
-    /// Rates are over the last `window`. It must be longer than the pauses between two changes of the
-    /// progress: a cluster tells every few seconds only.
+    /// Computes rates over the last `window`, which must be longer than the interval between progress
+    /// updates: a few seconds on a cluster.
     pub fn over(window: Duration) -> Forecast {
         Forecast {
             window,
@@ -49,7 +49,7 @@ impl Forecast {
         }
     }
 
-    /// The job is like this at `now`, by a clock that only moves forward.
+    /// Adds a sample taken at the monotonic time `now`, and returns the new estimate.
     pub fn look(&mut self, now: Duration, seen: &Snapshot) -> Pace {
         if self.phase != seen.phase {
             *self = Forecast { phase: seen.phase, since: now, ..Forecast::over(self.window) };
@@ -74,19 +74,19 @@ impl Forecast {
 
     fn remember(&mut self, now: Duration, bytes: u64) {
         if self.looks.back().is_some_and(|(_, last)| *last > bytes) {
-            // A failed attempt has taken back what it had read: what was seen before is no measure.
+            // A failed attempt's progress was rolled back, which invalidates the earlier samples.
             self.looks.clear();
         }
         let pause = self.window / MAX_LOOKS;
         match self.looks.iter().rev().nth(1) {
-            // The last look but one is recent enough: this one takes the last one's place.
+            // The second to last sample is recent enough, so replace the last one.
             Some((before, _)) if now.saturating_sub(*before) < pause => {
                 self.looks.pop_back();
             }
             _ => {}
         }
         self.looks.push_back((now, bytes));
-        // One look that is older than the window stays, to cover it.
+        // Keep one sample older than the window, so that the window is covered.
         while self.looks.get(1).is_some_and(|(at, _)| *at + self.window <= now) {
             self.looks.pop_front();
         }
@@ -95,25 +95,25 @@ impl Forecast {
     fn rate(&self) -> Option<f64> {
         let (&(from, before), &(to, now)) = (self.looks.front()?, self.looks.back()?);
         let span = to.saturating_sub(from);
-        // Nothing has moved: that is a fact only once it has lasted.
+        // Report a rate of zero only after the stall has lasted a while.
         let known = if now == before { span >= self.window } else { span >= SHORTEST };
         known.then(|| now.saturating_sub(before) as f64 / span.as_secs_f64())
     }
 
-    /// Tasks are taken to go on as they have until the last one that was done.
+    /// Extrapolates from the rate at which tasks have finished so far.
     fn time_for_tasks(&self, now: Duration, total: u64) -> Option<Duration> {
         let (done, at) = self.tasks;
         if done == 0 || total <= done {
             return None;
         }
         let all = at.saturating_sub(self.since).mul_f64(total as f64 / done as f64);
-        // When it should have been over but is not, there is nothing to go by.
+        // There is no estimate for a phase that is overdue.
         (self.since + all).checked_sub(now).filter(|left| !left.is_zero())
     }
 }
 
 fn time_for(total: u64, done: u64, rate: f64) -> Option<Duration> {
-    // All is read, and still it goes on: there is nothing to go by.
+    // There is no estimate once all input is read.
     let left = total.checked_sub(done).filter(|left| *left > 0)?;
     Duration::try_from_secs_f64(left as f64 / rate).ok()
 }

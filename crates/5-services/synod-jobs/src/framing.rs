@@ -1,9 +1,9 @@
 //! How the bytes of an input become records.
 //!
-//! [`Framing::next`] is the one definition of where a record ends: the reader cuts blocks with it and
-//! jobs walk blocks with it. It looks at whole records only, so the caller decides how much it reads.
-//! How a job's spec names these things is in [`InputFormat`]; which split a record belongs to is in
-//! `reader.rs`, what the first bytes of a file say of its text in `input/content.rs`.
+//! [`Framing::next`] is the only definition of where a record ends: the reader uses it to cut blocks, and
+//! jobs to iterate over them. It handles whole records only, so the caller decides how much to read.
+//! [`InputFormat`] holds the job's settings, `reader.rs` assigns records to splits, and `input/content.rs`
+//! detects encodings.
 
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -52,8 +52,8 @@ pub struct InputFormat {
     pub lines_per_split: Option<u64>,
     /// What becomes of records beyond the record limit.
     pub long_records: LongRecords,
-    /// Whether a byte order mark at the beginning of a file is left out. Where records are text, text that it
-    /// says is UTF-16 becomes UTF-8 then.
+    /// Whether a leading byte order mark is removed. If records are text, UTF-16 with such a mark is also
+    /// converted to UTF-8.
     pub strip_bom: bool,
     /// Whether an empty file has a map task, too; one without records.
     pub tasks_for_empty_files: bool,
@@ -64,12 +64,12 @@ pub struct InputFormat {
 }
 
 impl InputFormat {
-    /// Text as people save it: lines with any end, without byte order marks.
+    /// Text files: any line terminator, with byte order marks removed.
     pub fn text() -> InputFormat {
         InputFormat { framing: Framing::AnyLine, strip_bom: true, ..InputFormat::default() }
     }
 
-    /// Whether records are cut out of text: then a file that holds something else was not meant.
+    /// Whether records are text, so that a binary file is a mistake.
     pub(crate) fn is_text(&self) -> bool {
         self.framing.is_by_lines() || matches!(self.framing, Framing::Delimiter(_))
     }
@@ -161,8 +161,8 @@ impl Framing {
         Ok(found.or_else(|| if last { ended(rest.len(), 0) } else { None }))
     }
 
-    /// The same, where the bytes before `searched` are known not to end it: a long record that comes piece by
-    /// piece is searched once.
+    /// Like `next`, but resumes the search at `searched`, so that a long record that arrives in pieces is
+    /// scanned once.
     pub(crate) fn next_behind(
         &self,
         bytes: &[u8],
@@ -172,7 +172,7 @@ impl Framing {
     ) -> Result<Option<Found>, Malformed> {
         let from = match self {
             Framing::Fixed(_) | Framing::Prefixed | Framing::Pairs | Framing::Whole => at,
-            // What ends it may have begun before.
+            // The terminator may start before that position.
             _ => searched.saturating_sub(self.look_back() as usize).max(at),
         };
         let found = self.next(bytes, from, last)?;

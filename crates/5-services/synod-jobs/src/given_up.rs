@@ -1,36 +1,36 @@
-//! Tasks that a job went on without, because they have failed as often as a task may and the job allows
-//! some of that: a map that was given up has added no record, a reduce has no part file.
+//! Tasks that used up their attempts in a job that tolerates some failed tasks, like Hadoop's
+//! `mapreduce.map.failures.maxpercent`. Such a map contributes no records, and such a reduce has no part
+//! file.
 //!
-//! It is never done in silence: what is kept of it here goes into the manifest, the report and what people
-//! are shown. How many may be given up is in the spec; what errors are no matter of one task is said by
-//! [`JobError::is_of_whole_job`](crate::JobError::is_of_whole_job).
+//! They are always listed in the manifest, the report and the job's status. The spec sets the limit, and
+//! [`JobError::is_of_whole_job`](crate::JobError::is_of_whole_job) defines the errors that are never
+//! tolerated.
 
 use crate::counters::Counters;
 use crate::ids::{TaskId, TaskKind};
 use crate::quarantine::reason;
 use serde::{Deserialize, Serialize};
 
-/// Tasks that are named; all of them are counted.
+/// The maximum number of tasks that are listed; all are counted.
 pub const MAX_NAMED: usize = 1_000;
-/// Bytes of errors that are kept of them together.
+/// The total size limit of their error messages, in bytes.
 const MAX_TEXT: usize = 64 << 10;
 
 /// A task that was given up.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GivenUp {
-    /// Which.
     pub task: TaskId,
-    /// Its last failure, in short; empty if there are so many that no room was left for it.
+    /// The last failure's message, truncated. Empty once the total size limit is reached.
     pub error: String,
 }
 
-/// Whether a job goes on although so many tasks of a kind have failed: Hadoop's rule, whose job fails when
+/// Whether a job tolerates this many failed tasks of one kind. As in Hadoop, it fails when
 /// `failed * 100 > percent * total`.
 pub fn may_go_on(percent: u32, failed: u64, total: u64) -> bool {
     failed.saturating_mul(100) <= u64::from(percent).saturating_mul(total)
 }
 
-/// As many as are kept, in the order given.
+/// Truncates the list to the limits above, keeping its order.
 pub(crate) fn kept<'e>(tasks: impl IntoIterator<Item = (TaskId, &'e str)>) -> Vec<GivenUp> {
     let mut room = MAX_TEXT;
     let keep = |(task, error): (TaskId, &str)| {

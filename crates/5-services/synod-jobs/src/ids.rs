@@ -1,4 +1,4 @@
-//! Names of jobs, tasks and workers, as everybody writes them: files, records, logs and people.
+//! The IDs of jobs, tasks and workers, in the form used in file names, records and logs.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -32,7 +32,7 @@ impl TaskKind {
 #[serde(try_from = "String", into = "String")]
 pub struct JobId(String);
 
-/// Name of a worker: one life of one process. Same letters as [`JobId`].
+/// Identifies one incarnation of a worker process. Uses the same characters as [`JobId`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct WorkerId(String);
@@ -87,7 +87,6 @@ name!(WorkerId);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct TaskId {
-    /// Map or reduce.
     pub kind: TaskKind,
     /// Index of the split, or the partition.
     pub number: u32,

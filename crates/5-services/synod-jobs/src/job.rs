@@ -39,10 +39,10 @@ pub trait Job: Send + Sync + Sized {
     /// Whether [`Job::map_block`] takes lines however they end: with a line feed, a carriage return or both.
     const MAPS_ANY_LINES: bool = false;
 
-    /// Whether [`Job::combine_run`] is to be asked: a combiner whose values have any length.
+    /// Whether to call [`Job::combine_run`], the combiner for values of variable length.
     const COMBINES_RUNS: bool = false;
 
-    /// How often a task is tried in one process whose function panics or whose program fails.
+    /// The maximum number of attempts per task in a local run.
     fn attempts(&self) -> Attempts {
         Attempts::both(2)
     }
@@ -68,22 +68,22 @@ pub trait Job: Send + Sync + Sized {
         None
     }
 
-    /// Looks at what the inputs are, before any of them is read: refuses those that cannot be what was meant.
+    /// Validates the inputs before any of them is read.
     fn check_inputs(&self, inputs: &[InputFile]) -> Result<(), JobError> {
         let _ = inputs;
         Ok(())
     }
 
-    /// Emits the pairs of one record. As in Hadoop a job that does not say what passes it on: here the record
-    /// is the key, and there is no value.
+    /// Emits the pairs of one record. As in Hadoop, the default is the identity: the record is the key and
+    /// the value is empty.
     fn map(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
         out.emit(record.bytes, b"");
     }
 
-    /// Emits the pairs of many lines. A job whose records need no boundaries may do better than
-    /// the loop over [`Job::map`] that is given; it must emit the same pairs. Not asked for records
-    /// that are no lines, or when some are to be left out, or after an attempt has failed on one: in a
-    /// block nobody knows which it was.
+    /// Emits the pairs of a block of lines. A job that does not need record boundaries can override the
+    /// default loop over [`Job::map`], but must emit the same pairs. It is not called if records are not
+    /// lines, if some must be skipped, or after an attempt has failed on one, because a failure in a block
+    /// does not identify the record.
     fn map_block(&self, block: Block<'_>, out: &mut Emitter<'_, Self>) {
         for record in block.records() {
             out.stand_at(record.offset, record.number);
@@ -96,8 +96,8 @@ pub trait Job: Send + Sync + Sized {
         self.map(record, out);
     }
 
-    /// Maps a whole split. For jobs that keep something open for as long: a program, an instance. It
-    /// reads `input` to its end, on this thread or another.
+    /// Maps a whole split, for jobs with per-task state such as a process or an instance. It must read
+    /// `input` to the end, on any thread.
     fn map_split(
         &self,
         task: &TaskContext<'_>,
@@ -108,8 +108,8 @@ pub trait Job: Send + Sync + Sized {
         map_blocks(self, input, out)
     }
 
-    /// Adds `value` to `total`, both of [`Job::COMBINED_VALUE_BYTES`] bytes. A job that does not say how has
-    /// one value of a key stand for all.
+    /// Adds `value` to `total`, both of [`Job::COMBINED_VALUE_BYTES`] bytes. The default keeps one value
+    /// per key.
     fn combine(&self, total: &mut [u8], value: &[u8]) {
         let _ = (total, value);
     }
@@ -142,15 +142,15 @@ pub trait Job: Send + Sync + Sized {
         partition_of(self.group(key), partitions)
     }
 
-    /// Writes the output of one group. Values that are not asked for are skipped. As in Hadoop a job that
-    /// does not say what writes every pair.
+    /// Writes the output of one group. Unread values are skipped. As in Hadoop, the default writes every
+    /// pair.
     fn reduce(&self, key: &[u8], values: &mut Values<'_, Self>, out: &mut Sink) {
         while let Some(value) = values.next() {
             self.write_pair(key, value, out);
         }
     }
 
-    /// Reduces a whole partition; for jobs that keep something open for as long.
+    /// Reduces a whole partition, for jobs with per-task state.
     fn reduce_partition(
         &self,
         task: &TaskContext<'_>,
@@ -172,7 +172,7 @@ pub trait Job: Send + Sync + Sized {
     }
 }
 
-/// As runs are merged.
+/// Applies the job's combiner while runs are merged.
 impl<J: Job> Combine for J {
     const COMBINES: bool = J::COMBINED_VALUE_BYTES.is_some();
 

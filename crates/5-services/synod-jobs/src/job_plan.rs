@@ -32,7 +32,6 @@ pub struct JobPlan {
     pub reduces: u32,
     /// Cut points of a total order, ascending, one less than `reduces`; else empty.
     pub cuts: Vec<Vec<u8>>,
-    /// The longest record.
     pub max_record_bytes: u64,
     /// Seed of the combine tables.
     pub table_seed: u64,
@@ -50,8 +49,8 @@ pub(crate) fn is_seekable(input: &InputFile, format: &InputFormat) -> bool {
     input.codec.is_none() && !input.whole && format.framing.is_splittable()
 }
 
-/// Whether a file is empty though its name says that it is compressed: what is compressed has a few bytes at
-/// least, so most likely something is missing. Its task has no records, and says so.
+/// Whether a file is empty although its name implies compression. A compressed file is never empty, so data
+/// is probably missing. Its task reads no records and logs a warning.
 pub(crate) fn lacks_its_packing(input: &InputFile, format: &InputFormat) -> bool {
     input.bytes == 0 && !format.keep_compressed && codec_named(&input.path).is_some()
 }

@@ -1,11 +1,9 @@
-//! The jobs that a program knows: the built-in ones, and its own.
+//! The registry of a program's jobs: the built-in ones (`builtin/`) and user-defined ones.
 //!
-//! On a cluster a job is no more than a name and settings in a record, and whoever takes part must
-//! have the code behind the name. A value of [`Jobs`] holds that; workers, nodes and submissions are
-//! given one, and there is none behind their backs. What is done with a job as a whole (to check it, to
-//! plan it, an attempt of one of its tasks, a local run) is one dynamic call. All within that is made
-//! for the type of the job, so a job of one's own runs as fast as a built-in one. The built-in jobs are
-//! in `builtin/`.
+//! On a cluster a job is only a name and options in a record, so every participant needs the code for that
+//! name. [`Jobs`] holds it and is passed explicitly to workers, nodes and submissions; there is no global
+//! registry. Each top-level operation (check, plan, task attempt, local run) is one dynamic call.
+//! Everything below that is monomorphized, so user-defined jobs run as fast as built-in ones.
 
 use crate::builtin::registry::{BUILT_IN, WASM, own_files, prepare, with_job};
 use crate::cluster::attempt::{Attempt, AttemptError, RunAttempt};
@@ -27,10 +25,10 @@ use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// The jobs that a program knows, by their names: every built-in one, and its own.
+/// The built-in and user-defined jobs of a program, by name.
 ///
-/// On a cluster all workers that take tasks of a job of one's own must be the same program, which is
-/// told by the checksum of its file; workers of other programs leave such a job alone.
+/// On a cluster, all workers that run a user-defined job must have the same executable, identified by its
+/// checksum. Other workers ignore the job.
 #[derive(Clone, Default)]
 pub struct Jobs {
     own: Arc<BTreeMap<&'static str, Arc<dyn Known>>>,
@@ -39,7 +37,6 @@ pub struct Jobs {
 /// A plan, and what the coordinator must know of the job beside it.
 #[derive(Debug)]
 pub struct PlannedJob {
-    /// The plan.
     pub plan: JobPlan,
     /// See [`Job::RUNS_COMMANDS`].
     pub runs_commands: bool,
@@ -53,7 +50,7 @@ impl Jobs {
         Jobs::default()
     }
 
-    /// These and `J`. A name that is taken, or empty, is refused.
+    /// Registers `J`. Fails if its name is empty or taken.
     pub fn with<J: NamedJob + 'static>(mut self) -> Result<Jobs, JobError> {
         let name = J::NAME;
         let why = match () {
@@ -72,12 +69,12 @@ impl Jobs {
         Err(JobError::BadSpec { what: why })
     }
 
-    /// What the program's own jobs say of themselves; [`BUILT_IN`] is what the others say.
+    /// Describes the user-defined jobs; see [`BUILT_IN`] for the others.
     pub fn own(&self) -> impl Iterator<Item = JobInfo> {
         self.own.values().map(|job| job.info())
     }
 
-    /// Whether a spec names a job of the program's own.
+    /// Whether a spec names a user-defined job.
     pub fn is_own(&self, spec: &JobSpec) -> bool {
         self.own.contains_key(spec.job.as_str())
     }
@@ -129,7 +126,7 @@ impl Jobs {
         options: &LocalOptions<'_>,
     ) -> Result<JobSummary, JobError> {
         self.run_passes(spec, progress, |spec| {
-            // What another pass has counted is not this one's.
+            // Reset the counters of the previous pass.
             progress.show(&Progress::new().snapshot());
             let run = RunLocal { spec, progress, options };
             match self.own.get(spec.job.as_str()) {
@@ -139,9 +136,8 @@ impl Jobs {
         })
     }
 
-    /// Runs a job, one pass after the other if it takes several, with `run` for each. `run` gets specs
-    /// in which nothing is left open that the job needs. To find that out may take long, where a module
-    /// has to be compiled: that ends when `progress` is cancelled.
+    /// Runs a job by calling `run` for each of its passes, with a spec that has the job's defaults applied.
+    /// Preparing it may compile a WebAssembly module; cancelling `progress` stops the wait.
     pub fn run_passes<E: From<JobError>>(
         &self,
         spec: &JobSpec,
@@ -153,7 +149,7 @@ impl Jobs {
         run_each(spec, passes, run)
     }
 
-    /// Fills in what the job that a spec names needs, and tells its passes if it has several.
+    /// Applies the job's defaults to the spec, and returns its passes if it has several.
     fn prepare(
         &self,
         spec: &mut JobSpec,
@@ -193,7 +189,7 @@ impl Jobs {
         with_job(spec, progress, visitor).map_err(|error| self.naming_own(error))
     }
 
-    /// Who mistypes a name sees all of them.
+    /// Adds the user-defined jobs to the names listed in an unknown-job error.
     fn naming_own(&self, error: JobError) -> JobError {
         match error {
             JobError::UnknownJob { name, known } if !self.own.is_empty() => {
@@ -230,8 +226,8 @@ pub fn run_passes<E: From<JobError>>(
     Jobs::built_in().run_passes(spec, progress, run)
 }
 
-/// The spec of a built-in job that takes one pass, with nothing left open that the job needs: once it is
-/// submitted nobody has to look after it. Refuses a job of several passes.
+/// The complete spec of a single-pass built-in job, which needs no driver after submission. Fails for a
+/// multi-pass job.
 pub fn only_pass(spec: &JobSpec, progress: &Progress) -> Result<JobSpec, JobError> {
     let mut spec = spec.clone();
     match Jobs::built_in().prepare(&mut spec, progress)? {
@@ -248,12 +244,12 @@ pub fn only_pass(spec: &JobSpec, progress: &Progress) -> Result<JobSpec, JobErro
 }
 
 impl Attempt<'_> {
-    /// Runs it, of a built-in job. Without success it leaves nothing behind.
+    /// Runs the attempt of a built-in job. A failed attempt leaves no files behind.
     pub fn run(&self, fetch: &dyn Fetch) -> Result<TaskOutput, AttemptError> {
         self.run_with(&Jobs::built_in(), fetch)
     }
 
-    /// The same of a job of these.
+    /// Like `run`, for any job in the given registry.
     pub fn run_with(&self, jobs: &Jobs, fetch: &dyn Fetch) -> Result<TaskOutput, AttemptError> {
         let run = RunAttempt { attempt: self, fetch };
         jobs.run_attempt(self.spec, run).inspect_err(|_| self.remove_output())
@@ -270,7 +266,7 @@ impl fmt::Debug for Jobs {
     }
 }
 
-/// What is done with a job of the program's own as a whole.
+/// The type-erased operations on a user-defined job.
 trait Known: Send + Sync {
     fn info(&self) -> JobInfo;
     fn own_files(&self, spec: &JobSpec) -> Result<Vec<OwnFile>, JobError>;
@@ -285,7 +281,7 @@ trait Known: Send + Sync {
     ) -> Result<TaskOutput, AttemptError>;
 }
 
-/// The job of this type, built anew for whatever is done with it.
+/// Builds a job of this type afresh for each operation.
 struct Of<J>(PhantomData<fn() -> J>);
 
 impl<J: NamedJob> Of<J> {

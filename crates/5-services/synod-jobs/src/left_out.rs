@@ -1,9 +1,8 @@
-//! Lines that built-in jobs leave out, or that may mean something else than they were read as: under which
-//! names they are counted, and when they are worth a warning.
+//! Counters and warnings for input lines that built-in jobs skip or may have misread.
 //!
-//! They are if they are more than one in a hundred and more than one, or if they are all there is. Lines
-//! that begin a file and are no points are its header, which nobody misses. So a job that has understood
-//! nothing never looks like one that went well.
+//! A warning is given if more than one line and more than 1% of the lines are affected, or all of them. A
+//! first line that is not a point is taken as a header and ignored. A job that understood none of its input
+//! thus never looks successful.
 
 use crate::commit::{Manifest, SUCCESS};
 use crate::counters::Counters;
@@ -13,7 +12,7 @@ use crate::job::Job;
 use crate::map_input::MapInput;
 use crate::record::Record;
 
-/// Of a hundred lines so many may be left out without a warning.
+/// The percentage of lines that may be skipped without a warning.
 const FEW_PERCENT: u64 = 1;
 
 /// Lines that do not have the field.
@@ -34,7 +33,7 @@ const MALFORMED_FIRST: &str = "malformed_first_lines";
 /// Lines of the input of a job whose last pass reads something else.
 pub(crate) const INPUT_LINES: &str = "input_lines";
 
-/// What fields were not found, or not as they may have been meant.
+/// Counts of lines with missing or suspicious fields.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Noticed {
     pub without_field: u64,
@@ -64,7 +63,6 @@ pub(crate) struct Malformed {
 }
 
 impl Malformed {
-    /// One more.
     pub(crate) fn note(&mut self, line: &Record<'_>) {
         self.lines += 1;
         self.first_lines += u64::from(line.offset == 0);
@@ -83,16 +81,15 @@ fn count_some<J: Job>(out: &mut Emitter<'_, J>, name: &str, lines: u64) {
     }
 }
 
-/// What of these counters a job tells in its last pass, if that reads something else than the input.
+/// The counters that a last pass carries over if it does not read the original input.
 fn of_pass_before(counted: &Counters) -> Vec<(&'static str, u64)> {
     let told = [MALFORMED, MALFORMED_FIRST, WITHOUT_SEPARATOR, OPEN_QUOTES];
     let told = told.into_iter().filter_map(|name| Some((name, *counted.user.get(name)?)));
     told.chain([(INPUT_LINES, counted.map_records_in)]).collect()
 }
 
-/// For a last pass that reads what the one before it has written: counts what that one has noticed of the
-/// input's lines. It stands in its `_SUCCESS`, and so reaches every worker without a setting that older ones
-/// would refuse.
+/// Carries over the previous pass's counters about the input lines. They are read from its `_SUCCESS`, so
+/// they reach every worker without an option that older versions would reject.
 pub(crate) fn count_as_before<J: Job>(
     input: &MapInput<'_>,
     out: &mut Emitter<'_, J>,
@@ -104,7 +101,7 @@ pub(crate) fn count_as_before<J: Job>(
     let marker = range.file.with_file_name(SUCCESS);
     let text = match std::fs::read(&marker) {
         Ok(text) => text,
-        // It runs alone, over files that no pass has written.
+        // The job is running on its own, over files that no pass wrote.
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(JobError::io("read", &marker, error)),
     };
@@ -121,8 +118,8 @@ pub fn warning(counted: &Counters) -> Option<String> {
     warnings(counted).into_iter().next()
 }
 
-/// What to tell people of a job that has left out more than a few lines, or has found in them what was
-/// hardly meant: its output lacks that, and nothing else says so.
+/// The warnings for a job that has skipped or probably misread more than a few lines. Nothing else tells
+/// the user that the output is incomplete.
 pub fn warnings(counted: &Counters) -> Vec<String> {
     let count = |name: &str| counted.user.get(name).copied().unwrap_or(0);
     let lines = counted.user.get(INPUT_LINES).copied().unwrap_or(counted.map_records_in);
@@ -188,10 +185,10 @@ pub fn warnings(counted: &Counters) -> Vec<String> {
     warnings
 }
 
-/// How many of the lines something is true of.
+/// The fraction of lines that is affected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Share {
-    /// Not worth a word.
+    /// Below the warning threshold.
     Few,
     Many,
     All,

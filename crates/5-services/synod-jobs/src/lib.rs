@@ -1,13 +1,12 @@
 //! MapReduce: plan, split, map, combine, spill, shuffle, merge, reduce, commit.
 //!
-//! One engine for every transport. [`plan::plan`] freezes the inputs; [`map_task`] and
-//! [`reduce_task`] are plain functions that any scheduler can call; [`run_local`] drives them with
-//! threads of this process, [`cluster`] decides how the nodes of a cluster do. A reducer reads runs
-//! through [`RunSource`], so where a map output lies is no concern of the engine.
+//! One engine serves local and cluster runs. [`plan::plan`] freezes the inputs. [`map_task`] and
+//! [`reduce_task`] are plain functions that any scheduler can call: [`run_local`] runs them on threads, and
+//! [`cluster`] schedules them across nodes. Reducers read through [`RunSource`], so the engine does not
+//! depend on where map outputs are stored.
 //!
-//! A job of one's own implements [`Job`]; [`run_local`] runs it as it is. With a name and a way to be
-//! built from settings ([`NamedJob`]) it goes into a value of [`Jobs`], which the workers of a cluster
-//! and whoever submits are given.
+//! A user-defined job implements [`Job`], which is enough for [`run_local`]. To run on a cluster it also
+//! implements [`NamedJob`] and is registered in the [`Jobs`] of the workers and the submitter.
 
 pub mod builtin;
 pub mod cluster;

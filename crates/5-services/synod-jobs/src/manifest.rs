@@ -1,4 +1,4 @@
-//! What a job has written, as its tasks tell it and as `_SUCCESS` does.
+//! The description of a job's output: per task, and as the manifest in `_SUCCESS`.
 
 use crate::counters::Counters;
 use crate::given_up::GivenUp;
@@ -12,7 +12,6 @@ pub struct ReduceOutput {
     pub partition: u32,
     /// Bytes of the part file.
     pub bytes: u64,
-    /// Records in it.
     pub records: u64,
     /// CRC32C of its bytes.
     pub crc32c: u32,
@@ -28,15 +27,13 @@ pub struct ReduceOutput {
 pub struct Part {
     /// Name within the output folder.
     pub name: String,
-    /// Its length.
     pub bytes: u64,
-    /// Its records.
     pub records: u64,
     /// CRC32C of its bytes.
     pub crc32c: u32,
 }
 
-/// What a manifest says beside its files.
+/// The parts of a manifest other than its files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Account {
     /// What the job counted.
@@ -56,7 +53,7 @@ impl From<Counters> for Account {
 pub struct Manifest {
     /// Name of the job.
     pub job: String,
-    /// Which one it was, if it ran on a cluster.
+    /// The job ID, if it ran on a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
     /// The part files in order of their partitions.
@@ -69,18 +66,16 @@ pub struct Manifest {
     /// Those tasks, the first [`MAX_NAMED`](crate::given_up::MAX_NAMED) of them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub given_up: Vec<GivenUp>,
-    /// What is not here. Nothing, in `_SUCCESS`: only what the records of a cluster keep of it has a bound.
+    /// What was omitted to fit the manifest in a cluster record. `_SUCCESS` is always complete.
     #[serde(default, skip_serializing_if = "Cut::is_nothing")]
     pub cut: Cut,
 }
 
-/// How much of a manifest is left out.
+/// The numbers of items omitted from a manifest.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// Part files.
     #[serde(default)]
     pub parts: u64,
-    /// Files beside them.
     #[serde(default)]
     pub side_files: u64,
     /// Counters of the job's own.
@@ -89,7 +84,7 @@ pub struct Cut {
 }
 
 impl Cut {
-    /// Whether all is there.
+    /// Whether nothing was omitted.
     pub fn is_nothing(&self) -> bool {
         *self == Cut::default()
     }

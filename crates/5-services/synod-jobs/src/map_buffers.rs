@@ -1,4 +1,4 @@
-//! What a map task holds in memory of its pairs, and the runs that it becomes.
+//! The output buffers of a map task, and the runs made from them.
 //!
 //! Buffers are sorted when they are full, and combined then if the job combines whole runs (`combine.rs`).
 
@@ -18,10 +18,10 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Pairs that a table must have seen before it is judged.
+/// The number of pairs after which the combine table's hit rate is evaluated.
 const BYPASS_AFTER_PAIRS: u64 = 1 << 16;
 
-/// So many runs are worth another pass of the combiner, as in Hadoop (`combine.minspills`).
+/// The minimum number of runs for another combiner pass, like Hadoop's `combine.minspills`.
 const AGAIN_FROM_RUNS: usize = 3;
 
 /// The pairs of one map task.
@@ -61,7 +61,7 @@ impl Partitions<'_> {
 }
 
 impl<'t> MapBuffers<'t> {
-    /// For an attempt that has so much memory for them; runs go to `store`.
+    /// Creates buffers within the given memory limit; runs go to `store`.
     pub fn new<J: Job>(
         job: &J,
         plan: &'t JobPlan,

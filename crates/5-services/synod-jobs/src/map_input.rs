@@ -1,8 +1,7 @@
 //! The records of one split, as a map task gets them.
 //!
-//! It counts what it hands out, tells the job's progress, and knows which records are to be left out: those
-//! go to the quarantine.
-//! The task reads it on one thread, which need not be the one that emits.
+//! The input counts the records that it returns, reports progress, and writes skipped records to the
+//! quarantine file. It is read on one thread, which need not be the one that emits.
 
 use crate::counters::Counters;
 use crate::error::JobError;
@@ -136,13 +135,13 @@ impl<'a> MapInput<'a> {
         self.counters.map_records_in = self.counters.map_records_in.saturating_sub(lines);
     }
 
-    /// What was counted, and how many stored bytes the job's progress was told of.
+    /// Returns the counters and the number of stored bytes reported as progress.
     pub(crate) fn finish(self) -> (Counters, u64) {
         (self.counters, self.stored_bytes)
     }
 }
 
-/// Keeps what is left out of a block; how many records that are.
+/// Quarantines the skipped records of a block and returns their number.
 fn keep_bad(
     quarantine: &mut Quarantine<'_>,
     block: &Block<'_>,

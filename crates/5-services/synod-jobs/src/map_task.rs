@@ -28,13 +28,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Records to leave out, per split. A split that is here has failed on one of its records: it is mapped
-/// record by record, even if none is known to be bad, because of a block nobody knows which it was.
+/// The records to skip, per split. A split with an entry has failed before and is mapped record by record
+/// even if the entry is empty, because a failure in a block does not identify the record.
 pub type Skips = BTreeMap<usize, LeftOut>;
 
 /// What a map task needs beside its splits.
 pub struct MapContext<'a, J> {
-    /// The functions.
     pub job: &'a J,
     /// The plan of the job.
     pub plan: &'a JobPlan,
@@ -48,7 +47,6 @@ pub struct MapContext<'a, J> {
     pub skips: &'a Skips,
     /// How many records the job may leave out; 0: an attempt ends at the first that it fails on.
     pub may_leave_out: u64,
-    /// The attempt.
     pub task: &'a TaskContext<'a>,
 }
 
@@ -63,14 +61,13 @@ pub struct MapRuns {
     pub side_files: Vec<SideFile>,
 }
 
-/// The counter of inputs that have no bytes though by their names they are compressed; as a command of
-/// streaming jobs would name it.
+/// The counter of empty inputs whose names imply compression, in the `group,name` form of streaming
+/// counters.
 pub const EMPTY_PACKED: &str = "Warnings,compressed inputs of 0 bytes";
 
 /// A finished map output in one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapOutput {
-    /// The file.
     pub path: PathBuf,
     /// Where each partition lies in it.
     pub index: RunIndex,
@@ -92,8 +89,7 @@ pub fn run_map_task<J: Job>(
     map_to_runs(context, next_split, None)
 }
 
-/// With `again`, a combiner that runs over whole runs does so over several of them, too, as many as that at
-/// most.
+/// `again` enables a second combiner pass and limits how many runs it merges at a time.
 fn map_to_runs<J: Job>(
     context: &MapContext<'_, J>,
     next_split: &mut dyn FnMut() -> Option<usize>,
@@ -144,7 +140,7 @@ pub fn run_map_only_task<J: Job>(
     result
 }
 
-/// What the job's progress was told of an attempt.
+/// The progress that an attempt has reported.
 #[derive(Default)]
 struct Told {
     bytes_read: u64,
@@ -152,7 +148,7 @@ struct Told {
 }
 
 impl Told {
-    /// What a failed attempt has mapped will be mapped again.
+    /// Rolls back a failed attempt's progress, because its input will be mapped again.
     fn take_back(&self, task: &TaskContext<'_>) {
         task.progress.maps_done.fetch_sub(self.splits_mapped, Relaxed);
         task.progress.bytes_read.fetch_sub(self.bytes_read, Relaxed);
@@ -215,7 +211,7 @@ fn map_split<J: Job>(
     told.bytes_read += stored_bytes;
     match mapped {
         Ok(result) => result?,
-        // The record at hand has only filled the buffer.
+        // The current record only triggered the spill.
         Err(payload) if emitter.is_sealing() => return Err(panicked_aside(&*payload)),
         Err(payload) => {
             let (offset, record) = emitter.position;
@@ -242,7 +238,7 @@ fn panicked(
     JobError::MapPanicked { path, split, offset, record, message, others }
 }
 
-/// An input that is empty where it should be compressed is no error, but nobody should overlook it.
+/// An empty file with a compressed file's name is not an error, but deserves a warning.
 fn warn_of_what_is_missing<J: Job>(
     context: &MapContext<'_, J>,
     split: usize,

@@ -1,22 +1,20 @@
-//! Limits that somebody has set on what this process may set aside (`ulimit -v`, `ulimit -d`), and what to
-//! say where they do not suffice.
+//! The process's memory limits (`ulimit -v`, `ulimit -d`), and the advice to give when they are too low.
 
 use crate::size::LEAST_MEMORY_BYTES;
 use rustix::process::{Resource, getrlimit};
 use std::cell::Cell;
 use std::fmt;
 
-/// A limit on memory that can be set aside, written to or not.
+/// A limit on virtual memory, whether or not it is resident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryLimit {
-    /// All that the process may have.
     pub bytes: u64,
-    /// What a shell calls it.
+    /// The shell command that sets it.
     pub set_by: &'static str,
 }
 
 impl MemoryLimit {
-    /// The least one that this process has.
+    /// The lowest limit of this process, if any.
     pub fn of_this_process() -> Option<MemoryLimit> {
         let limits = [(Resource::As, "ulimit -v"), (Resource::Data, "ulimit -d")];
         let limits = limits.into_iter().filter_map(|(resource, set_by)| {
@@ -25,14 +23,14 @@ impl MemoryLimit {
         limits.min_by_key(|limit| limit.bytes)
     }
 
-    /// What jobs may have of it. The rest is for the program itself, the stacks of threads, and for what the
-    /// allocator sets aside ahead and never writes to.
+    /// The part that jobs may use. The rest is for code, thread stacks and the allocator's unused
+    /// reservations.
     pub fn for_jobs(&self) -> u64 {
         (self.bytes / 4).max(LEAST_MEMORY_BYTES)
     }
 }
 
-/// Says what to do where it does not suffice. That needs no memory.
+/// Writes the advice without allocating.
 impl fmt::Display for MemoryLimit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let MemoryLimit { bytes, set_by } = self;
@@ -40,7 +38,7 @@ impl fmt::Display for MemoryLimit {
     }
 }
 
-/// What to say of memory that could not be had.
+/// The advice for a failed allocation.
 pub(crate) fn advice() -> String {
     match MemoryLimit::of_this_process() {
         Some(limit) => format!("{limit}, or reduce the job's memory budget (--memory)"),
@@ -53,13 +51,12 @@ thread_local! {
     static ASKS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this thread is asking for memory that it can do without: for allocators that tell of their
-/// failures.
+/// Whether this thread is in an allocation whose failure is handled. For allocators that report failures.
 pub fn can_do_without() -> bool {
     ASKS.get()
 }
 
-/// Asks for memory that this thread can do without.
+/// Runs an allocation whose failure is handled.
 pub(crate) fn doing_without<T>(ask: impl FnOnce() -> T) -> T {
     ASKS.set(true);
     let answer = ask();

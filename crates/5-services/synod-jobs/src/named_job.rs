@@ -1,8 +1,8 @@
-//! What a job with a name says of itself, and how it reads the settings that a spec gives it.
+//! How a named job describes itself and parses its options.
 //!
-//! A job declares its options by name with a line of help each. What it did not declare, and what
-//! it cannot read, is refused with the list of those that exist, before any input is opened. The
-//! help of the command line comes from the same declarations.
+//! A job declares each option with a line of help. Undeclared or invalid options are rejected, with a list
+//! of the valid ones, before any input is opened. The command-line help is generated from the same
+//! declarations.
 
 use crate::error::JobError;
 use crate::job::Job;
@@ -13,48 +13,47 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-/// A job that is chosen by its name and built from its options: every built-in one, and those that a
-/// program knows beside them, see [`Jobs`](crate::Jobs).
+/// A job that is selected by name and built from options; see [`Jobs`](crate::Jobs).
 pub trait NamedJob: Job {
     /// Its name: what specs call it.
     const NAME: &'static str;
-    /// A line for people: what it does and what a line of its output holds.
+    /// A one-line description of the job and its output format.
     const ABOUT: &'static str;
     /// The options it reads, in the order in which they are shown.
     const OPTIONS: &'static [JobOption] = &[];
     /// Whether options that it does not declare are given to it, too.
     const TAKES_ANY_OPTION: bool = false;
-    /// Whether people are told of it; a pass of a larger job is not for them.
+    /// Whether it is listed in the help. Internal passes of a larger job are not.
     const IS_SHOWN: bool = true;
 
-    /// The job as these options want it.
+    /// Builds the job from its options.
     fn from_options(options: &Options<'_>) -> Result<Self, JobError>;
 
-    /// Fills in what the spec leaves open and the job needs to be otherwise than most.
+    /// Applies job-specific defaults to the spec.
     fn prepare(spec: &mut JobSpec) -> Result<(), JobError> {
         let _ = spec;
         Ok(())
     }
 
-    /// The files beside its inputs that the job needs where it runs, but for those that all nodes see. On a
-    /// cluster they are in [`JobSpec::at_hand`] when a task runs, not yet when the job is checked or planned.
+    /// The files that must be shipped with the job, excluding its inputs and files that all nodes can read.
+    /// On a cluster they are in [`JobSpec::at_hand`] when a task runs, but not during checking or planning.
     fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
         let _ = spec;
         Ok(Vec::new())
     }
 
-    /// The passes that the job takes with this spec, if one run of its functions is not all.
+    /// The passes for this spec, if the job needs more than one.
     fn passes(spec: &JobSpec) -> Result<Option<Box<dyn Passes>>, JobError> {
         let _ = spec;
         Ok(None)
     }
 }
 
-/// Something to do with a job whose type is known only by its name.
+/// An operation on a job whose type is selected at run time by name.
 pub trait JobVisitor {
-    /// What comes of it.
+    /// The result of the operation.
     type Output;
-    /// Does it.
+    /// Runs the operation on the concrete job.
     fn visit<J: Job>(self, job: &J) -> Self::Output;
 }
 
@@ -65,7 +64,7 @@ pub struct JobOption {
     pub name: &'static str,
     /// What its value is called in the help.
     pub value: &'static str,
-    /// A line for people, with the default.
+    /// One line of help, including the default.
     pub help: &'static str,
 }
 
@@ -76,7 +75,7 @@ impl JobOption {
     }
 }
 
-/// A line of the registry.
+/// An entry of the job registry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JobInfo {
     /// See [`NamedJob::NAME`].

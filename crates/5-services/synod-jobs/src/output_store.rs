@@ -1,9 +1,9 @@
-//! Outputs that are no folder: what a store must do for one, and the staging folder in between.
+//! Outputs in a store such as S3, committed through a staging folder.
 //!
-//! Tasks write part files to a folder as always: the staging folder, in this process one of its own, on a
-//! cluster one that all nodes see. When every winner is known that folder is published like any output, then
-//! the store is given what is in it. So an attempt leaves nothing in a store, and whoever publishes again
-//! after a crash has the same files. `_SUCCESS`, or what stands for it, is written last.
+//! Tasks write part files to the staging folder, which is private in a local run and shared by all nodes on
+//! a cluster. When all winners are known, that folder is published like any output and then copied to the
+//! store. Attempts thus leave nothing in the store, and a commit that is repeated after a crash has the
+//! same files. `_SUCCESS` or its equivalent is written last.
 
 use crate::error::JobError;
 use crate::ids::JobId;
@@ -15,27 +15,26 @@ use std::path::{Component, Path};
 
 /// Where the outputs of one scheme go. Calls block.
 pub trait OutputStore: Send + Sync {
-    /// Fails if the output cannot be what the spec wants, whatever there is already.
+    /// Fails if the store does not support the spec, regardless of its contents.
     fn check(&self, spec: &JobSpec) -> Result<(), JobError>;
 
     /// Fails if something is at the output.
     fn check_absent(&self, output: &Path) -> Result<(), JobError>;
 
-    /// Marks the output as a job's own, if nothing is there but perhaps that mark, and gives the mark's
-    /// text. A job in one process has no name and gets one.
+    /// Writes the job's ownership marker and returns its text. Fails if anything but that marker exists. A
+    /// local job has no ID, so one is generated.
     fn claim(&self, output: &Path, job: Option<&JobId>) -> Result<String, JobError>;
 
-    /// Makes the files of a published folder visible, the manifest last, then takes the mark away. May be
-    /// repeated, also by another process; ends at once if it was done. Fails if the output is not the
-    /// mark's any more. It can be cancelled until the manifest is written, and notes each step as a move:
-    /// who publishes without a move for long is given up.
+    /// Copies a published folder to the store, the manifest last, and removes the marker. Idempotent, also
+    /// across processes. Fails if the marker no longer owns the output. It can be cancelled until the
+    /// manifest is written, and must report progress at each step, because a stalled commit is aborted.
     fn publish(&self, files: &Publication<'_>, progress: &Progress) -> Result<(), JobError>;
 
     /// The manifest of an output that was published under this mark.
     fn published(&self, output: &Path, mark: &str) -> Result<Option<Manifest>, JobError>;
 
-    /// Removes what was written under this mark, and the mark last, unless all of it was published: then it
-    /// stays, and this is its manifest. Notes moves like `publish`.
+    /// Removes what was written under this marker, and the marker last. If the output is complete, keeps it
+    /// and returns its manifest. Reports progress like `publish`.
     fn clean(
         &self,
         output: &Path,
@@ -44,16 +43,14 @@ pub trait OutputStore: Send + Sync {
     ) -> Result<Option<Manifest>, JobError>;
 }
 
-/// What is to be visible.
+/// The arguments of [`OutputStore::publish`].
 #[derive(Debug, Clone, Copy)]
 pub struct Publication<'a> {
-    /// Where.
     pub output: &'a Path,
-    /// Whose.
+    /// The ownership marker from [`OutputStore::claim`].
     pub mark: &'a str,
     /// The folder with the files that the manifest names.
     pub folder: &'a Path,
-    /// What it holds.
     pub manifest: &'a Manifest,
 }
 
@@ -75,7 +72,7 @@ pub fn are_nested(one: &Path, other: &Path) -> bool {
     one.scheme == other.scheme && (one.begins(&other) || other.begins(&one))
 }
 
-/// Where an output is, from the whole to the part.
+/// The components of an output's name, outermost first.
 struct Parts<'a> {
     scheme: &'a str,
     parts: Vec<Vec<u8>>,

@@ -1,4 +1,5 @@
-//! The files that come with a job: what its tasks see, and how its spec tells of their pack.
+//! The files shipped with a job (Hadoop's distributed cache), and the description of their pack in the
+//! spec.
 
 use crate::ids::JobId;
 use serde::{Deserialize, Serialize};
@@ -11,11 +12,11 @@ pub const PIECE_BYTES: usize = 512 << 10;
 /// A file, a folder or an archive that comes with a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OwnFile {
-    /// What a task sees it as: one plain name.
+    /// The name that tasks see: a single path component.
     pub name: String,
-    /// Where the submitter has it.
+    /// The path on the submitter's machine.
     pub path: PathBuf,
-    /// Whether a task sees a folder with what is packed in it.
+    /// Whether it is extracted, so that tasks see a folder.
     pub is_archive: bool,
 }
 
@@ -23,11 +24,9 @@ pub struct OwnFile {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FilePack {
-    /// Beside whose records it lies.
+    /// The job under whose prefix it is stored.
     pub job: JobId,
-    /// In how many pieces.
     pub pieces: u32,
-    /// Its length.
     pub bytes: u64,
     /// Its SHA-256, in hexadecimal.
     pub sha256: String,
@@ -51,7 +50,7 @@ impl FilePack {
     }
 }
 
-/// Adds up what the pieces are that were fetched.
+/// Verifies the length and checksum of a pack as its pieces are fetched.
 #[derive(Debug, Default)]
 pub struct Check {
     bytes: u64,
@@ -65,13 +64,12 @@ impl Check {
         self.hash.update(piece);
     }
 
-    /// Whether this was the pack, the whole of it.
+    /// Whether the pieces so far are exactly this pack.
     pub fn is(self, sent: &FilePack) -> bool {
         self.bytes == sent.bytes && hexadecimal(&self.hash.finalize()) == sent.sha256
     }
 }
 
-/// Bytes as people write them.
 pub(crate) fn hexadecimal(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

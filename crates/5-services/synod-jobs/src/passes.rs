@@ -1,11 +1,9 @@
-//! Jobs that take several passes: an iteration over the input, or a second look at what the first
-//! pass has written.
+//! Multi-pass jobs, which iterate over the input or process the output of an earlier pass.
 //!
-//! Each pass is a job of its own, run by whoever runs jobs: in this process, or on a cluster. What
-//! all passes but the last write lies in a folder beside the output, `.NAME.passes`, and is removed
-//! at the end, also after a failure; on a cluster it must be a folder that its nodes and the one who
-//! drives the passes share, as the output is. The last pass writes to the output and makes it
-//! visible like any job. Should the driver die, that folder stays behind and no output appears.
+//! Each pass is a separate job, run locally or on a cluster. Intermediate outputs go to the folder
+//! `.NAME.passes` next to the output, which is removed at the end, also after a failure. On a cluster the
+//! nodes and the driver must share it, like the output. The last pass commits the output as usual. If the
+//! driver dies, the folder remains and no output appears.
 
 use crate::commit::make_above;
 use crate::error::JobError;
@@ -73,7 +71,7 @@ impl PassDone {
     }
 }
 
-/// Runs one pass after the other, with `run` for each; without passes `run` is all.
+/// Calls `run` for each pass, or once if the job has no passes.
 pub(crate) fn run_each<E: From<JobError>>(
     spec: JobSpec,
     passes: Option<Box<dyn Passes>>,
@@ -143,7 +141,7 @@ impl PassFolder {
 
 impl Drop for PassFolder {
     fn drop(&mut self) {
-        // Left behind it costs room, and the next job with this output says that it is there.
+        // A leftover folder wastes space, and the next job with this output reports it.
         let _ = std::fs::remove_dir_all(&self.path);
     }
 }

@@ -1,8 +1,8 @@
 //! Several jobs, one after the other: a job may read what earlier ones have written.
 //!
-//! A pipeline is plain data. What it says is checked as a whole before its first job runs. Outputs that
-//! are only steps on the way are marked, and removed when the last job is done; if a job fails they
-//! stay, so that it can be seen why. Who runs the jobs, here or on a cluster, is the caller's matter.
+//! A pipeline is plain data and is validated as a whole before its first job runs. Outputs marked as
+//! temporary are removed after the last job, but kept for debugging if a job fails. The caller runs the
+//! jobs, locally or on a cluster.
 
 use crate::error::JobError;
 use crate::framing::InputFormat;
@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pipeline {
-    /// The jobs.
     #[serde(rename = "job")]
     pub stages: Vec<Stage>,
 }
@@ -39,7 +38,7 @@ pub struct Stage {
     pub reduces: Option<u32>,
     /// Memory in bytes.
     pub memory_bytes: Option<u64>,
-    /// Of a hundred map tasks, how many the job goes on without if they have failed for good.
+    /// The percentage of map tasks that may fail permanently.
     #[serde(default)]
     pub allow_failed_maps: u32,
     /// The same for reduce tasks.
@@ -77,7 +76,7 @@ impl Pipeline {
                 }
             }
             let mut spec = JobSpec::new(&stage.job, &stage.inputs, &stage.output);
-            // What people save is text; what a job has written is read as it was written.
+            // External inputs are read as text; the output of an earlier stage is read exactly as written.
             let is_written = |input: &PathBuf| {
                 self.stages[..number].iter().any(|writer| input.starts_with(&writer.output))
             };
@@ -101,7 +100,7 @@ impl Pipeline {
         Ok(specs)
     }
 
-    /// The outputs that were only steps on the way: of no use once the last job is done.
+    /// The intermediate outputs, which can be removed after the last job.
     pub fn temporary_outputs(&self) -> impl Iterator<Item = &Path> {
         self.stages.iter().filter(|stage| stage.temporary).map(|stage| stage.output.as_path())
     }

@@ -20,16 +20,16 @@ use crate::stores::Stores;
 
 pub use crate::job_plan::{JobPlan, Split};
 
-/// Splits of a job with a combiner that runs in one process are no larger, unless it says how large they are.
+/// The default maximum split size for a local job with a combiner.
 const COMBINED_SPLIT_BYTES: u64 = 32 << 20;
-/// A rest up to this part of a split's size is no split of its own.
+/// A remainder up to this fraction of the split size joins the last split, like Hadoop's `SPLIT_SLOP`.
 const SLOP: u64 = 10;
 const MOST_AUTO_REDUCES: u64 = 2_000;
-/// Files whose first block is unpacked for a plan: each takes a twentieth of a second. If another one holds
-/// UTF-16 the task that begins it says so.
+/// How many files have their first block decompressed during planning, at about 50 ms each. If a later file
+/// holds UTF-16, its first task reports that.
 const MOST_LOOKED_INTO: usize = 200;
 
-/// Plans a job for a number of slots. It can be cancelled, and notes what it looks at as moves.
+/// Plans a job for a number of slots. It reports progress and can be cancelled.
 pub fn plan<J: Job>(
     job: &J,
     spec: &JobSpec,
@@ -40,8 +40,8 @@ pub fn plan<J: Job>(
     plan_with(job, spec, (slots, DEFAULT_SPLIT_BYTES), stores, progress, |_| Ok(()))
 }
 
-/// The same for one process, in which a task takes one split after the other into one table if the job has a
-/// combiner: a split costs next to nothing there, and with small ones the slots come to their ends together.
+/// Plans a local job. With a combiner, one task maps many splits into one table, so splits are nearly free
+/// and small ones balance the load.
 pub(crate) fn plan_for_process<J: Job>(
     job: &J,
     spec: &JobSpec,
@@ -56,7 +56,7 @@ pub(crate) fn plan_for_process<J: Job>(
     plan_with(job, spec, (slots, usual_bytes), stores, progress, |_| Ok(()))
 }
 
-/// The same for the records of a cluster, which hold text: every file must have a name that is UTF-8.
+/// Plans a cluster job. Records are JSON, so every file name must be valid UTF-8.
 pub(crate) fn plan_for_records<J: Job>(
     job: &J,
     spec: &JobSpec,
@@ -117,8 +117,8 @@ fn plan_with<J: Job>(
     Ok(JobPlan { inputs, splits, format, reduces, cuts, max_record_bytes, table_seed })
 }
 
-/// Finds out which files that would be cut at their blocks hold text in UTF-16: each of them is one split.
-/// The others are told by their first bytes, when they are listed.
+/// Finds the bzip2 files that hold UTF-16 text, which are unsplittable. Other files are detected when they
+/// are listed.
 fn look_into_blocks(
     inputs: &mut [InputFile],
     format: &InputFormat,
@@ -139,7 +139,8 @@ fn look_into_blocks(
     Ok(())
 }
 
-/// Reduce tasks for so much input in so many splits: what each map leaves for each reduce must be found.
+/// The default number of reduces for this input size, limited because every map output has one section per
+/// reduce.
 fn auto_reduces(total: u64, splits: u64) -> u32 {
     let by_sections = MAX_SECTIONS / splits.max(1);
     let reduces = total.div_ceil(BYTES_PER_REDUCE).min(MOST_AUTO_REDUCES).min(by_sections).max(1);
@@ -159,7 +160,7 @@ fn cut(inputs: &[InputFile], format: &InputFormat, split_bytes: u64) -> Vec<Spli
     let mut splits = Vec::new();
     for (index, input) in inputs.iter().enumerate() {
         let size = if is_splittable(input, format) { split_bytes } else { u64::MAX };
-        // Those of fixed length begin at a record.
+        // With fixed-length records, splits start at a record boundary.
         let size = match format.framing {
             Framing::Fixed(length) if size < u64::MAX => {
                 size.next_multiple_of(u64::from(length.max(1)))

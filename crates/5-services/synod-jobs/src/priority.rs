@@ -13,7 +13,6 @@ pub enum Priority {
     VeryLow,
     /// After normal ones.
     Low,
-    /// If nothing is said.
     #[default]
     Normal,
     /// Before normal ones.
@@ -22,7 +21,7 @@ pub enum Priority {
     VeryHigh,
 }
 
-/// The text is no priority.
+/// The text is not a valid priority.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the priority must be very-high, high, normal, low or very-low, or a number from 1 (very-low) \
@@ -34,7 +33,7 @@ impl Priority {
     const ALL: [Priority; 5] =
         [Priority::VeryLow, Priority::Low, Priority::Normal, Priority::High, Priority::VeryHigh];
 
-    /// What it is called.
+    /// The name that `--priority` accepts.
     pub fn name(self) -> &'static str {
         match self {
             Priority::VeryLow => "very-low",
@@ -45,7 +44,7 @@ impl Priority {
         }
     }
 
-    /// Whether it is the one that a job has of which nothing is said.
+    /// Whether this is the default priority.
     pub fn is_normal(&self) -> bool {
         *self == Priority::Normal
     }

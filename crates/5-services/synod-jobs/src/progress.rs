@@ -1,7 +1,7 @@
-//! How far a job has got, and the switch that stops it.
+//! A job's progress counters and cancellation flag, like Hadoop's `Reporter`.
 //!
-//! Tasks add to atomic counters; a user interface polls [`Progress::snapshot`] and works out rates
-//! with its own clock. Nothing here decides anything: a lost update would only look odd.
+//! Tasks add to atomic counters. A user interface polls [`Progress::snapshot`] and computes rates with its
+//! own clock. The counters are only displayed, so a lost update does no harm.
 
 use crate::error::JobError;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
@@ -29,9 +29,9 @@ pub struct Progress {
     phase: AtomicU8,
     cancelled: Arc<AtomicBool>,
     moves: AtomicU64,
-    /// Whether there were small moves since somebody looked.
+    /// Whether per-record progress was reported since the last poll.
     stirred: AtomicBool,
-    /// What a task has said last of how it does.
+    /// The last status that a task reported.
     status: Mutex<Option<Arc<str>>>,
     pub(crate) bytes_total: AtomicU64,
     pub(crate) bytes_read: AtomicU64,
@@ -96,25 +96,25 @@ impl Progress {
         if self.cancelled.load(Relaxed) { Err(JobError::Cancelled) } else { Ok(()) }
     }
 
-    /// The switch alone, for what outlives the borrow of this; it is never turned back.
+    /// The cancellation flag, for users that outlive this borrow. It is never reset.
     #[cfg(feature = "wasm")]
     pub(crate) fn cancel_switch(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.cancelled)
     }
 
-    /// Says that something has happened that no counter shows: whoever watches this work waits on.
+    /// Reports progress that no counter shows, which resets the stall timeout.
     pub fn note_move(&self) {
         self.moves.fetch_add(1, Relaxed);
     }
 
-    /// Notes a move, and fails once the work was cancelled.
+    /// Reports progress, and fails if the work was cancelled.
     pub fn step(&self) -> Result<(), JobError> {
         self.note_move();
         self.check_cancelled()
     }
 
-    /// The same for what happens for every record or pair: many small moves may be one. While nobody looks,
-    /// all but the first only read memory, so threads that share this do not take it from each other.
+    /// Reports progress cheaply enough to call for every record. Calls between two polls are coalesced: all
+    /// but the first only read, so threads do not contend for the cache line.
     #[inline]
     pub fn note_small_move(&self) {
         if !self.stirred.load(Relaxed) {
@@ -122,14 +122,14 @@ impl Progress {
         }
     }
 
-    /// Notes a small move, and fails once the work was cancelled.
+    /// Reports per-record progress, and fails if the work was cancelled.
     #[inline]
     pub fn small_step(&self) -> Result<(), JobError> {
         self.note_small_move();
         self.check_cancelled()
     }
 
-    /// Whoever watches looks here; that it changes means that something moves, how much it is means nothing.
+    /// A number that changes whenever progress is reported; the value itself has no meaning.
     pub fn moves(&self) -> u64 {
         if self.stirred.swap(false, Relaxed) {
             self.note_move();
@@ -137,13 +137,13 @@ impl Progress {
         self.moves.load(Relaxed)
     }
 
-    /// A task says how it does, for people. What it said before is forgotten.
+    /// Replaces the task's human-readable status.
     pub fn say(&self, status: &str) {
         let mut said = self.status.lock().unwrap_or_else(PoisonError::into_inner);
         *said = Some(status.into());
     }
 
-    /// What a task has said last, if anything.
+    /// The last status that a task reported, if any.
     pub fn status(&self) -> Option<Arc<str>> {
         self.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -172,7 +172,7 @@ impl Progress {
         }
     }
 
-    /// Shows how far a job is that runs elsewhere.
+    /// Overwrites the counters with those of a job that runs elsewhere.
     pub fn show(&self, now: &Snapshot) {
         self.enter(now.phase);
         self.bytes_total.store(now.bytes_total, Relaxed);
@@ -187,7 +187,7 @@ impl Progress {
         self.bytes_written.store(now.bytes_written, Relaxed);
     }
 
-    /// Moves to `phase`; what tasks of another one have said is past. Whoever coordinates the job calls this.
+    /// Enters `phase`, clearing the status of the previous one. Called by the job's driver.
     pub fn enter(&self, phase: Phase) {
         if self.phase.load(Relaxed) != phase as u8 {
             *self.status.lock().unwrap_or_else(PoisonError::into_inner) = None;

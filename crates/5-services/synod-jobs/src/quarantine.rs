@@ -1,9 +1,8 @@
-//! What a job goes on without, kept beside its output: records that its map function fails on, groups that
-//! its reduce function fails on, and what a command of a streaming job fails on.
+//! Saves skipped records and groups next to the output, like Hadoop's skip output directory.
 //!
-//! A task that leaves something out writes a side file, `.skipped-m-000003` (the number of the split) or
-//! `.skipped-r-000003` (of the partition); like all side files it is published with the attempt that wins.
-//! Each line is one thing, in fields with tabs between them:
+//! A task that skips anything writes the side file `.skipped-m-000003` (the split number) or
+//! `.skipped-r-000003` (the partition), which is published if the attempt wins. Each line describes one
+//! record or group in tab-separated fields:
 //!
 //! 1. the input file; `-` for a group,
 //! 2. the number of the split, or of the partition,
@@ -22,8 +21,7 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// What a task must leave out, with the error of each: records of a split by their offsets, groups of a
-/// partition by their numbers.
+/// What a task must skip, with the error of each: records by offset, or groups by number.
 pub type LeftOut = BTreeMap<u64, String>;
 
 /// The counter of groups that were left out.
@@ -32,24 +30,23 @@ pub(crate) const BAD_GROUPS: &str = "bad_groups_skipped";
 /// Longest error that is kept of each, in characters.
 const MAX_ERROR_CHARS: usize = 500;
 
-/// An error as it is kept.
+/// Truncates an error message for the file.
 pub(crate) fn reason(error: &str) -> String {
     error.chars().take(MAX_ERROR_CHARS).collect()
 }
 
-/// Something that is left out.
+/// A skipped record or group.
 pub(crate) struct Bad<'r> {
     /// The input file, if it is a record of one.
     pub file: Option<&'r Path>,
     /// Its offset, or its number.
     pub place: u64,
-    /// Why.
     pub error: &'r str,
     /// The record, or the key of the group, in pieces.
     pub bytes: &'r [&'r [u8]],
 }
 
-/// The file of one split or partition; made when there is something to keep.
+/// The quarantine file of one split or partition, created on first use.
 pub(crate) struct Quarantine<'t> {
     task: &'t TaskContext<'t>,
     number: u32,
@@ -57,12 +54,12 @@ pub(crate) struct Quarantine<'t> {
 }
 
 impl<'t> Quarantine<'t> {
-    /// Of this split or partition, written by an attempt that may have others, too.
+    /// `number` is the split or partition; one attempt may process several.
     pub fn new(task: &'t TaskContext<'t>, number: u32) -> Quarantine<'t> {
         Quarantine { task, number, file: None }
     }
 
-    /// Keeps something. It is with the operating system on return.
+    /// Appends an entry and flushes it to the OS.
     pub fn keep(&mut self, bad: &Bad<'_>) -> Result<(), JobError> {
         if self.file.is_none() {
             let letter = match self.task.kind {

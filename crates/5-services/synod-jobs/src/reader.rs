@@ -46,7 +46,7 @@ pub struct SplitReader<'a> {
     /// Where the split's last record ends, once it is known.
     limit: Option<u64>,
     started: bool,
-    /// Whether its first bytes have told that it is packed or in UTF-16.
+    /// Whether the first bytes revealed compression or UTF-16.
     is_one_stream: bool,
     /// The rest of a long record is being passed over.
     discarding: bool,
@@ -174,7 +174,7 @@ impl<'a> SplitReader<'a> {
         }
     }
 
-    /// Whether the input can only be read from its beginning, though nobody knew that before its first block.
+    /// Whether the first block revealed that the input is unsplittable.
     pub(crate) fn is_one_stream(&self) -> bool {
         self.is_one_stream
     }
@@ -248,7 +248,7 @@ impl<'a> SplitReader<'a> {
         }
     }
 
-    /// Reads the first bytes of the content, which say how the others are read, and passes over a mark.
+    /// Detects the content's format and skips a byte order mark.
     fn begin(&mut self) -> Result<(), JobError> {
         self.fill()?;
         if self.format.is_text() || self.format.decodes() {
@@ -258,8 +258,8 @@ impl<'a> SplitReader<'a> {
             self.fill_to(BYTE_ORDER_MARK.len())?;
             if self.buffer[..self.filled].starts_with(BYTE_ORDER_MARK) {
                 self.consumed = BYTE_ORDER_MARK.len();
-                // The record behind it is this split's, wherever within the mark the split ends:
-                // no other one would find its beginning.
+                // The first record belongs to this split even if the split ends inside the mark, because no
+                // other split would find its start.
                 self.least_end = BYTE_ORDER_MARK.len() as u64 + 1;
                 self.end = self.end.max(self.least_end);
             }
@@ -267,7 +267,8 @@ impl<'a> SplitReader<'a> {
         Ok(())
     }
 
-    /// Reads until there are so many bytes, no more than the smallest buffer has, or no more.
+    /// Reads until this many bytes are buffered or the input ends. The count must fit in the smallest
+    /// buffer.
     fn fill_to(&mut self, least: usize) -> Result<(), JobError> {
         while self.filled < least && !self.at_eof {
             self.fill()?;
@@ -419,7 +420,7 @@ impl<'a> SplitReader<'a> {
         if last + 1 < self.filled || bytes[last] == b'\n' {
             return Some(last + 1);
         }
-        // Whether a line feed follows it nobody knows yet.
+        // It is not yet known whether a line feed follows.
         memchr::memrchr2(b'\n', b'\r', &bytes[from..last]).map(|at| from + at + 1)
     }
 
@@ -490,8 +491,8 @@ impl<'a> SplitReader<'a> {
         };
         self.filled += read;
         if let Some(bytes) = self.source.bytes_of_split() {
-            // The next split begins in the middle of a record, for all it knows, and passes over it: one
-            // that begins just there is this split's.
+            // The next split always skips its first, possibly partial, record, so a record that starts
+            // exactly at the boundary belongs to this split.
             self.end = (self.start + bytes + 1).max(self.least_end);
         }
         if !length_known {

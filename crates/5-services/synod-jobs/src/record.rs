@@ -1,7 +1,7 @@
 //! What a map function is given: a record, or a block of consecutive ones.
 //!
-//! Both borrow the reader's buffer: nothing is copied. How records are told apart is in `framing.rs`,
-//! who cuts blocks in `reader.rs`.
+//! Both borrow the reader's buffer without copying. `framing.rs` defines record boundaries, and `reader.rs`
+//! cuts blocks.
 
 use crate::framing::{Framing, LongRecords};
 use crate::quarantine::LeftOut;
@@ -37,21 +37,21 @@ pub struct Block<'b> {
     pub file: &'b Path,
     /// What ends a record.
     pub framing: &'b Framing,
-    /// Offsets of records to leave out. If there are none of it, it is to be mapped record by record all the
-    /// same: an attempt has failed.
+    /// The offsets of records to skip. `Some` means that an attempt has failed, so the block must be mapped
+    /// record by record even if none of them is in it.
     pub skips: Option<&'b LeftOut>,
     /// What to do with records longer than so many bytes, if there are any.
     pub long: Option<(LongRecords, usize)>,
 }
 
 impl<'b> Block<'b> {
-    /// Lines of a file, all of them meant.
+    /// A block of lines with nothing to skip.
     pub fn lines(bytes: &'b [u8], offset: u64, file: &'b Path) -> Block<'b> {
         let framing = &Framing::Line;
         Block { bytes, offset, first_number: 0, file, framing, skips: None, long: None }
     }
 
-    /// Whether these are lines, and every one of them is meant.
+    /// Whether the records are lines and none is skipped.
     pub fn is_plain(&self) -> bool {
         *self.framing == Framing::Line && self.skips.is_none() && self.long.is_none()
     }

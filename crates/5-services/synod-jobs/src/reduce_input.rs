@@ -1,7 +1,7 @@
 //! The pairs of one partition in their order, as a reduce task gets them: one by one, or by groups.
 //!
-//! Values stream through, so one key with all the pairs of a job runs in constant memory. Each pair is a
-//! move of the task, and a look at the cancel switch: nobody knows how long a reduce function takes for one.
+//! Values are streamed, so even a single huge group needs constant memory. Every pair reports progress and
+//! checks for cancellation, because a reduce function may take arbitrarily long per pair.
 
 use crate::counters::Counters;
 use crate::error::JobError;
@@ -13,7 +13,7 @@ use crate::run::merge::Merge;
 use crate::sink::Sink;
 use crate::task::TaskContext;
 
-/// Groups between two looks at the sink.
+/// The number of groups between checks for write errors.
 const GROUPS_PER_CHECK: u64 = 1_024;
 
 /// Key and value of a pair.
@@ -33,7 +33,7 @@ pub struct ReduceInput<'m, J> {
     bad: Option<(&'m LeftOut, Quarantine<'m>)>,
     /// Whether the group is left out.
     passing: bool,
-    /// Whether the merge stands on a pair that was given.
+    /// Whether the merge's current pair has been returned.
     given: bool,
 }
 
@@ -54,13 +54,13 @@ impl<'m, J: Job> ReduceInput<'m, J> {
         self.bad = (!skips.is_empty()).then(|| (skips, Quarantine::new(task, task.number)));
     }
 
-    /// The next pair, whatever its group. It is gone at the next call.
+    /// The next pair of any group, valid until the next call.
     #[inline]
     pub fn next_pair(&mut self) -> Result<Option<KeyValue<'_>>, JobError> {
         Ok(self.next_numbered()?.map(|(_, pair)| pair))
     }
 
-    /// The next pair behind the number of its group among all of the partition.
+    /// The next pair, with the number of its group in the partition.
     #[inline]
     pub(crate) fn next_numbered(&mut self) -> Result<Option<(u64, KeyValue<'_>)>, JobError> {
         loop {
@@ -118,7 +118,7 @@ impl<'m, J: Job> ReduceInput<'m, J> {
     }
 }
 
-/// Whether a group is to be left out. Then it is kept.
+/// Whether a group must be skipped. If so, it is quarantined.
 fn is_bad(
     (skips, quarantine): &mut (&LeftOut, Quarantine<'_>),
     number: u64,
@@ -144,16 +144,16 @@ pub struct Values<'m, J> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// The merge stands on the first pair, which nobody has seen.
+    /// The merge is at the group's first pair, which has not been returned.
     Fresh,
-    /// The merge stands on the pair that was given last.
+    /// The merge is at the pair that was returned last.
     Given,
-    /// The merge stands behind the group.
+    /// The merge is past the group.
     Ended,
 }
 
 impl<J: Job> Values<'_, J> {
-    /// The next value. It is gone at the next call.
+    /// The next value, valid until the next call.
     #[inline]
     #[expect(clippy::should_implement_trait, reason = "an iterator cannot lend its items")]
     pub fn next(&mut self) -> Option<&[u8]> {

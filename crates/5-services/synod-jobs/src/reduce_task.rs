@@ -25,7 +25,6 @@ const SHOWN_KEY_BYTES: usize = 64;
 
 /// What a reduce task needs beside its sources.
 pub struct ReduceContext<'a, J> {
-    /// The functions.
     pub job: &'a J,
     /// Where runs go that are merged before the final merge.
     pub store: &'a RunStore,
@@ -37,7 +36,6 @@ pub struct ReduceContext<'a, J> {
     pub codec: Option<Codec>,
     /// Groups to leave out.
     pub skips: &'a LeftOut,
-    /// The attempt.
     pub task: &'a TaskContext<'a>,
 }
 
@@ -77,7 +75,7 @@ pub fn run_reduce_task<J: Job>(
     Ok(output)
 }
 
-/// What a task says of the part file that it has written.
+/// Describes the part file that a task has written.
 pub(crate) fn part_of(
     task: &TaskContext<'_>,
     partition: u32,

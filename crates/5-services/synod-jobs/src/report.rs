@@ -1,8 +1,7 @@
-//! What is kept of the tasks of a job that has ended: enough to draw their timeline and to say what
-//! was slow, uneven or lost.
+//! The history of a finished job: enough to draw a timeline and to show stragglers, skew and lost outputs.
 //!
-//! A local run and a cluster make the same. Its size has a bound: of a job with more tasks those that ran
-//! longest are kept.
+//! Local and cluster runs produce the same report. Its size is bounded: for a large job only the longest
+//! tasks are kept.
 
 use crate::counters::Counters;
 use crate::failure::{AttemptFailure, Span};
@@ -11,12 +10,12 @@ use crate::ids::{TaskId, TaskKind};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Tasks that a report tells of.
+/// The maximum number of tasks in a report.
 pub const MAX_TASKS: usize = 2_000;
-/// Failed attempts that a report tells of.
+/// The maximum number of failed attempts in a report.
 pub const MAX_FAILURES: usize = 20;
 
-/// How a job went.
+/// The task history and counters of a job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobReport {
     /// Names of nodes; tasks refer to them by position.
@@ -28,10 +27,10 @@ pub struct JobReport {
     /// The winning attempts, maps first, by number; see [`MAX_TASKS`].
     #[serde(default)]
     pub tasks: Vec<TaskRow>,
-    /// Finished tasks that are not among them.
+    /// The number of finished tasks omitted from `tasks`.
     #[serde(default)]
     pub tasks_left_out: u32,
-    /// The first failed attempts, those that were forgiven not among them.
+    /// The first failed attempts, except those that failed only on skipped records.
     #[serde(default)]
     pub failures: Vec<FailureRow>,
     /// All failed attempts.
@@ -40,7 +39,7 @@ pub struct JobReport {
     /// Those of map tasks among them.
     #[serde(default)]
     pub failed_map_attempts: u32,
-    /// Attempts that were begun beside a slow one.
+    /// The number of speculative attempts.
     #[serde(default)]
     pub backup_attempts: u32,
     /// Map outputs that were lost with their worker, or could not be read.
@@ -53,7 +52,7 @@ pub struct JobReport {
     /// What the winning attempts have counted, also of a job that has no output.
     #[serde(default)]
     pub counters: Counters,
-    /// Counters of the job's own that are not among them.
+    /// The number of user counters omitted from `counters`.
     #[serde(default)]
     pub counters_left_out: u64,
     /// How evenly the reduce tasks were loaded; `None` if none was done.
@@ -62,7 +61,7 @@ pub struct JobReport {
 }
 
 impl JobReport {
-    /// This report, all its tasks being there, with what follows from them, and within its bound.
+    /// Computes the derived fields once all tasks are added, and truncates the report.
     pub(crate) fn closed(mut self) -> JobReport {
         self.skew = skew(&self.tasks);
         self.failures.truncate(MAX_FAILURES);
@@ -70,7 +69,7 @@ impl JobReport {
         self
     }
 
-    /// Of so many tasks those that ran longest, and of the nodes those that ran them.
+    /// Keeps only the longest tasks and the nodes that ran them.
     fn keep_longest(&mut self, tasks: usize) {
         let surplus = self.tasks.len().saturating_sub(tasks);
         if surplus == 0 {
@@ -94,7 +93,7 @@ impl JobReport {
         self.addresses = places.iter().map(|place| at(&self.addresses, place)).collect();
     }
 
-    /// Tells of half as many tasks and failures; false if there is nothing left to leave out.
+    /// Halves the lists of tasks and failures. Returns `false` if nothing is left to remove.
     pub(crate) fn halve(&mut self) -> bool {
         let before = self.tasks.len() + self.failures.len();
         self.keep_longest(self.tasks.len() / 2);
@@ -114,13 +113,12 @@ impl JobReport {
 /// The winning attempt of a task. Its field names are short because there are many.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskRow {
-    /// Kind and number.
     #[serde(rename = "t")]
     pub task: TaskId,
     /// The attempt that won.
     #[serde(rename = "a")]
     pub attempt: u32,
-    /// Whether it was begun beside a slow one.
+    /// Whether it was a speculative attempt.
     #[serde(rename = "k", default, skip_serializing_if = "is_false")]
     pub backup: bool,
     /// Position of its node in [`JobReport::nodes`].
@@ -129,7 +127,6 @@ pub struct TaskRow {
     /// When it began, by its worker's clock, milliseconds since 1970.
     #[serde(rename = "s")]
     pub started_ms: u64,
-    /// When it ended.
     #[serde(rename = "e")]
     pub ended_ms: u64,
     /// Bytes that a map has read, or that a reduce has written.
@@ -154,9 +151,7 @@ fn is_false(value: &bool) -> bool {
 /// A failed attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailureRow {
-    /// Of which task.
     pub task: TaskId,
-    /// What happened.
     #[serde(flatten)]
     pub failure: AttemptFailure,
 }
@@ -164,7 +159,6 @@ pub struct FailureRow {
 /// How evenly the pairs were spread over the reduce tasks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skew {
-    /// Pairs of the task in the middle.
     pub median_pairs: u64,
     /// Pairs of the largest task.
     pub largest_pairs: u64,

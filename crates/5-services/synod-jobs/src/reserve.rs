@@ -1,11 +1,11 @@
-//! Large buffers, which may not be had: the process is limited, or the machine has no more.
+//! Fallible allocation of large buffers, which a process limit or low memory can deny.
 //!
-//! Small allocations are not asked about: where one of those fails the process ends.
+//! Small allocations are not checked: their failure aborts the process.
 
 use crate::error::JobError;
 use crate::memory_limit::doing_without;
 
-/// Makes room for so many elements, those that are there among them, in a buffer that may be large.
+/// Grows a buffer to a total capacity of this many elements.
 pub(crate) fn reserve<T>(buffer: &mut Vec<T>, elements: usize) -> Result<(), JobError> {
     let bytes = elements.saturating_mul(size_of::<T>()) as u64;
     let more = elements.saturating_sub(buffer.len());

@@ -1,12 +1,12 @@
 //! Finds the cut points of a range partition by sampling the input.
 //!
-//! Places are spread evenly over all inputs together, so the cut points depend on the inputs and
-//! the number of partitions alone. At each place a few whole records are mapped and their keys kept.
-//! An input that can only be read from its beginning is sampled there.
+//! Sampling sites are spread evenly over all inputs, so the cut points depend only on the inputs and the
+//! number of partitions. At each site a few whole records are mapped and their keys kept. An unsplittable
+//! input is sampled at its start.
 //!
-//! With n samples for each partition the share of uniform keys that one gets is off by 1/sqrt(n) as a rule
-//! (one standard deviation). Of long records there are few in a place, so a few places are tried first, and
-//! as many bytes are then looked at in each as the samples take.
+//! With n samples per partition, a partition's share of uniform keys has a relative standard deviation of
+//! 1/sqrt(n). A site holds few records if they are long, so a pilot run over some sites determines how many
+//! bytes to read at each.
 
 use crate::emit::Emitter;
 use crate::error::JobError;
@@ -20,23 +20,23 @@ use crate::record::Block;
 use crate::stores::Stores;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Places that are looked at, at most.
+/// The maximum number of sampling sites.
 const PLACES: u64 = 2_000;
-/// Bytes in which the records of one place start, at least..
+/// The minimum size of a site: the range in which its records start.
 const BYTES_PER_PLACE: u64 = 2_048;
-/// ..and at most,..
+/// The maximum size of a site.
 const MOST_BYTES_PER_PLACE: u64 = 32 << 10;
-/// ..if that is no more than this part of the input.
+/// Sites grow to cover at most this fraction of the input.
 const LARGEST_PART: u64 = 8;
 /// Samples that each partition should have: 1/sqrt(1,250) is 2.8 %, and a tenth is 3.5 times that.
 const SAMPLES_PER_PARTITION: u64 = 1_250;
-/// No more bytes are looked at for the sake of more samples than these.
+/// Sites do not grow to get more samples than this.
 const ENOUGH_SAMPLES: u64 = 100_000;
-/// One place in so many is tried to find out how many records it has.
+/// The pilot run reads one in this many sites.
 const TRIED: u64 = 64;
-/// Blocks read of an input that can only be read from its beginning; of its records..
+/// The number of blocks read from an unsplittable input.
 const BLOCKS_FROM_BEGINNING: usize = 8;
-/// ..one in so many is mapped.
+/// One in this many records of an unsplittable input is mapped.
 const RECORD_STEP: usize = 64;
 
 /// What is sampled, and how it is read.
@@ -82,14 +82,14 @@ struct Places {
     bytes: u64,
 }
 
-/// Bytes of a place, where the fewest give `found` samples in all.
+/// The site size, given that the minimum size yields `found` samples in total.
 fn bytes_per_place(step: u64, found: u64, wanted: u64) -> u64 {
     let most = (step / LARGEST_PART).clamp(BYTES_PER_PLACE, MOST_BYTES_PER_PLACE);
     let times = wanted.div_ceil(found.max(1));
     BYTES_PER_PLACE.saturating_mul(times).clamp(BYTES_PER_PLACE, most)
 }
 
-/// The samples of all places, and, if wanted, of the beginnings of inputs that have no other place.
+/// Samples all sites and, optionally, the start of each unsplittable input.
 fn samples_at<J: Job>(
     job: &J,
     sampled: Sampled<'_>,

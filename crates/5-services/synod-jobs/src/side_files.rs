@@ -13,11 +13,10 @@ use std::path::Path;
 pub struct SideFile {
     /// Name within the output folder.
     pub name: String,
-    /// Its length.
     pub bytes: u64,
 }
 
-/// Why no task may leave a file of this name; `None` if it may.
+/// The reason why this name is invalid for a side file, if it is.
 fn refused(name: &str) -> Option<&'static str> {
     if name.starts_with("part-") || name.starts_with('_') {
         Some("names that start with part- or _ are reserved")
@@ -29,8 +28,8 @@ fn refused(name: &str) -> Option<&'static str> {
 }
 
 impl SideFile {
-    /// Sees that it can only be published as a file of its task within the output folder. The name may come
-    /// out of a record that others can write.
+    /// Checks that the name can only refer to a side file inside the output folder. It may come from a
+    /// record that other users can write.
     pub(crate) fn check(&self) -> Result<(), JobError> {
         match refused(&self.name) {
             Some(what) => Err(bad(&self.name, what)),

@@ -21,7 +21,7 @@ pub use crate::split_size::{DEFAULT_SPLIT_BYTES, MIN_AUTO_SPLIT_BYTES};
 
 /// Intermediate data kept in memory by one job, unless the spec says otherwise.
 pub const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
-/// Of the memory no more than this is kept back for other things than data.
+/// The most memory that is reserved for purposes other than intermediate data.
 const MAX_KEPT_BACK_BYTES: u64 = 96 << 20;
 /// Longest record, unless the spec says otherwise; never more than a quarter of the memory.
 pub const DEFAULT_MAX_RECORD_BYTES: u64 = 256 << 20;
@@ -55,7 +55,7 @@ pub struct JobSpec {
     /// Size of a split; `None` chooses 64 MiB or 32, less for small inputs, within `split_bounds`.
     #[serde(default)]
     pub split_bytes: Option<u64>,
-    /// What is said of splits whose size is left open.
+    /// Bounds on the split size when `split_bytes` is `None`.
     #[serde(default, skip_serializing_if = "SplitBounds::are_open")]
     pub split_bounds: SplitBounds,
     /// Budget for intermediate data in memory; what exceeds it is spilled to disk.
@@ -93,14 +93,14 @@ pub struct JobSpec {
     /// Settings of the job itself, checked by the job that is named.
     #[serde(default)]
     pub options: BTreeMap<String, String>,
-    /// What people call it; `None` is the name of its job.
+    /// The display name; defaults to `job`.
     #[serde(default)]
     pub name: Option<String>,
-    /// Whether a slow task may run twice at a time on a cluster. Not for jobs whose functions do
-    /// something that must not be done twice.
+    /// Whether stragglers get backup attempts on a cluster. Disable it for jobs with side effects that must
+    /// not happen twice.
     #[serde(default = "default_speculative")]
     pub speculative: bool,
-    /// The kind of tasks that never do, if the others may.
+    /// A kind of task that is exempt from `speculative`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub not_speculative: Option<TaskKind>,
     /// On a cluster: jobs that must be done first. Inputs are looked up after that; if one of them
@@ -110,12 +110,12 @@ pub struct JobSpec {
     /// The files that come with the job, as its submission to a cluster has stored them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sent: Option<FilePack>,
-    /// Where this process has them, by the names that tasks see; what is not in it is read where the
-    /// options say. Never stored.
+    /// The local paths of the shipped files, by the names that tasks see. Other files are read from the
+    /// paths in the options. Never serialized.
     #[serde(skip)]
     pub at_hand: BTreeMap<String, PathBuf>,
-    /// How many of a hundred map tasks may fail as often as they may and be given up: the job goes on
-    /// without their records, and its manifest, counters and report say so. More, and the job fails.
+    /// The percentage of map tasks that may fail permanently without failing the job. Their records are
+    /// missing from the output, as the manifest, counters and report show.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub failed_maps_percent: u32,
     /// The same for reduce tasks: one that is given up has no part file.
@@ -143,7 +143,7 @@ fn default_sync() -> bool {
 }
 
 impl JobSpec {
-    /// Whether the output is no folder but in a store, by its scheme.
+    /// Whether the output's name has the scheme of a store.
     pub fn output_is_in_store(&self) -> bool {
         scheme_of(&self.output).is_some_and(|scheme| scheme != "file")
     }
@@ -185,7 +185,7 @@ impl JobSpec {
         }
     }
 
-    /// How many of a hundred tasks of this kind may be given up.
+    /// The percentage of tasks of this kind that may be given up.
     pub fn failed_percent(&self, kind: TaskKind) -> u32 {
         match kind {
             TaskKind::Map => self.failed_maps_percent,
@@ -193,12 +193,12 @@ impl JobSpec {
         }
     }
 
-    /// Whether a slow task of this kind may run twice at a time.
+    /// Whether speculative execution is enabled for this kind of task.
     pub fn may_run_twice(&self, kind: TaskKind) -> bool {
         self.speculative && self.not_speculative != Some(kind)
     }
 
-    /// What people call the job.
+    /// The name shown to users: `name`, or else `job`.
     pub fn shown_name(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.job)
     }
@@ -209,14 +209,14 @@ impl JobSpec {
         self.memory_bytes - (self.memory_bytes / 8).min(MAX_KEPT_BACK_BYTES)
     }
 
-    /// The same job with so much memory. It accepts the same records.
+    /// The same job with a different memory budget and an unchanged record size limit.
     #[must_use]
     pub fn within_memory(self, memory_bytes: u64) -> JobSpec {
         let max_record_bytes = Some(self.max_record());
         JobSpec { memory_bytes, max_record_bytes, ..self }
     }
 
-    /// The job as this process can run it: with less memory than it asks for, if that is limited.
+    /// Lowers the memory budget to fit the process's memory limit.
     pub(crate) fn within_limit(&self) -> Cow<'_, JobSpec> {
         let limit = MemoryLimit::of_this_process().map(|limit| limit.for_jobs());
         match limit.filter(|limit| *limit < self.memory_bytes) {

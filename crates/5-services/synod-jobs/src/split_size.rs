@@ -1,9 +1,9 @@
 //! How large the splits of a job are.
 //!
-//! A spec may say it outright ([`JobSpec::split_bytes`](crate::JobSpec::split_bytes)). Otherwise each slot
-//! gets several splits, or the job as many as it wants, and [`SplitBounds`] hold. There are never more than a
-//! cluster takes, unless an upper bound asks for small ones; what remains of a file may be a split below the
-//! lower bound.
+//! A spec may set the size ([`JobSpec::split_bytes`](crate::JobSpec::split_bytes)). Otherwise there are
+//! several splits per slot, or the requested number, within [`SplitBounds`]. The count stays within a
+//! cluster's limit unless a maximum size forces more. The last split of a file may be below the minimum
+//! size.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,40 +11,38 @@ use serde::{Deserialize, Serialize};
 pub const DEFAULT_SPLIT_BYTES: u64 = 64 << 20;
 /// No automatic split is smaller: below it the cost of a task outweighs its work.
 pub const MIN_AUTO_SPLIT_BYTES: u64 = 1 << 20;
-/// A job that says nothing of its splits gets at least this many per slot.
+/// The default minimum number of splits per slot.
 pub(crate) const SPLITS_PER_SLOT: u64 = 4;
 /// Above so many splits they get larger instead.
 pub(crate) const MOST_AUTO_SPLITS: u64 = 20_000;
-/// Sections of all map outputs that a cluster takes: every one is in a record, and every node holds the
-/// records.
+/// The limit on maps times reduces on a cluster: every section is listed in a record that all nodes hold.
 pub(crate) const MAX_SECTIONS: u64 = 4_000_000;
 
-/// What a job says of its splits without naming their size, as jobs of Hadoop do.
+/// Hadoop-style hints for the split size.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SplitBounds {
-    /// No split is smaller, whatever else is said; 0 is no bound.
+    /// The minimum size, which overrides the other hints; 0 means none.
     #[serde(default)]
     pub least_bytes: u64,
-    /// No split is larger, but for a rest of a tenth.
+    /// The maximum size. The last split of a file may exceed it by 10%.
     #[serde(default)]
     pub most_bytes: Option<u64>,
-    /// So many splits are wanted, in place of several for each slot. There are more if they would be larger
-    /// than 64 MiB; 0 counts as 1.
+    /// The requested number of splits; 0 counts as 1. There are more if they would exceed 64 MiB.
     #[serde(default)]
     pub wanted: Option<u64>,
 }
 
 impl SplitBounds {
-    /// Whether nothing is said.
+    /// Whether no hint is set.
     pub fn are_open(&self) -> bool {
         *self == SplitBounds::default()
     }
 }
 
 impl SplitBounds {
-    /// The size of the splits of so much input, for so many reduces and slots; those of a job that says
-    /// nothing of them are no larger than `usual_bytes` where that is possible.
+    /// The split size for this input size and number of reduces and slots. Without hints it is at most
+    /// `usual_bytes` where possible.
     pub(crate) fn size(
         &self,
         total: u64,

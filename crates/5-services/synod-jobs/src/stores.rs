@@ -1,7 +1,7 @@
-//! The stores that a job's inputs and outputs are in, by the schemes of their names.
+//! Maps URL schemes to the stores that hold a job's inputs and outputs.
 //!
-//! Local files always are one. What a store does is in `input/` and `output_store.rs`; stores themselves
-//! are whoever calls the engine's: it knows files alone.
+//! The engine itself implements only local files. The caller supplies other stores through the traits in
+//! `input/` and `output_store.rs`.
 
 use crate::error::JobError;
 use crate::framing::InputFormat;
@@ -13,7 +13,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// All stores that inputs and outputs may be in. Local files always are one.
+/// The available input and output stores, always including local files.
 #[derive(Clone, Default)]
 pub struct Stores {
     local: UnprotectedFiles,
@@ -33,13 +33,13 @@ impl Stores {
         Stores::default()
     }
 
-    /// And names that begin with `scheme://`.
+    /// Adds an input store for names that start with `scheme://`.
     pub fn with(mut self, scheme: &str, store: Arc<dyn InputStore>) -> Stores {
         self.by_scheme.insert(scheme.to_owned(), store);
         self
     }
 
-    /// And outputs whose names begin with `scheme://`.
+    /// Adds an output store for names that start with `scheme://`.
     pub fn with_output(mut self, scheme: &str, store: Arc<dyn OutputStore>) -> Stores {
         self.outputs.insert(scheme.to_owned(), store);
         self
@@ -104,8 +104,8 @@ impl Stores {
         Ok(files)
     }
 
-    /// How inputs of these names are read, if a job asks for `format`. A store that knows its framing
-    /// takes the place of lines; it cannot be mixed with others.
+    /// The effective format of these inputs. A store's own framing replaces line framing, and such inputs
+    /// cannot be mixed with others.
     pub(crate) fn format_of(
         &self,
         inputs: &[PathBuf],

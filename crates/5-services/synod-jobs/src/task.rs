@@ -1,7 +1,6 @@
-//! What a task is told about itself: the surroundings of one attempt.
+//! The context of one task attempt, like Hadoop's `TaskAttemptContext`.
 //!
-//! Jobs that work on bytes alone never look at it. Those that start a program, write side files or
-//! keep something open for the length of a task do.
+//! Only jobs that start a program, write side files or keep per-task state need it.
 
 use crate::error::JobError;
 use crate::progress::Progress;
@@ -14,23 +13,21 @@ pub use crate::ids::TaskKind;
 /// Attempts of one task before the job fails, on a cluster and if the job does not say otherwise.
 pub const MAX_ATTEMPTS: u32 = 4;
 
-/// How often a task is tried, by its kind, before it has failed for good.
+/// The maximum number of attempts per task, by kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Attempts {
-    /// A map task.
     pub map: u32,
-    /// A reduce task.
     pub reduce: u32,
 }
 
 impl Attempts {
-    /// So often, whatever its kind.
+    /// The same limit for maps and reduces.
     pub const fn both(attempts: u32) -> Attempts {
         Attempts { map: attempts, reduce: attempts }
     }
 }
 
-/// Where the lines go that a task says about itself.
+/// Receives the log lines of a task.
 pub trait TaskLog: Send + Sync {
     /// One line, without its line feed. It may be dropped or cut if there are too many.
     fn line(&self, bytes: &[u8]);
@@ -48,7 +45,6 @@ impl TaskLog for NoLog {
 pub struct TaskContext<'a> {
     /// Name of the job.
     pub job_id: &'a str,
-    /// Map or reduce.
     pub kind: TaskKind,
     /// Index of the split, or the partition. A map task of a job with a combiner of fixed length may
     /// run several splits; this is the first.
@@ -63,9 +59,8 @@ pub struct TaskContext<'a> {
     pub reduces: u32,
     /// Whether the next attempt may be on another machine.
     pub on_cluster: bool,
-    /// Asked whether the job was cancelled, told that the task moves.
+    /// Receives progress and signals cancellation.
     pub progress: &'a Progress,
-    /// The task's log.
     pub log: &'a dyn TaskLog,
     scratch: PathBuf,
     scratch_made: AtomicBool,
@@ -73,7 +68,7 @@ pub struct TaskContext<'a> {
 }
 
 impl<'a> TaskContext<'a> {
-    /// An attempt whose folders for scratch and side files, if it makes them, are these.
+    /// Creates a context. The folders for scratch and side files are created on first use.
     #[expect(clippy::too_many_arguments, reason = "the one place where they come together")]
     pub fn new(
         job_id: &'a str,
@@ -114,8 +109,8 @@ impl<'a> TaskContext<'a> {
     /// A folder whose files are published beside the part files if this attempt wins. Two tasks
     /// must not choose the same name, nor one that begins with `part-` or `_`.
     pub fn side_folder(&self) -> Result<&Path, JobError> {
-        // Nothing above the attempt's own folder: an attempt that begins after the end of its job must not
-        // bring back the output that was removed.
+        // Do not create parents: an attempt that starts after its job has ended must not recreate the
+        // removed output.
         let made = match create_one(&self.side) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let parent = self.side.parent().map_or(Err(error), create_one);
@@ -142,7 +137,7 @@ impl Drop for TaskContext<'_> {
     }
 }
 
-/// Makes a folder in one that is there, unless it is there.
+/// Creates a folder, but not its parents, unless it exists.
 fn create_one(path: &Path) -> io::Result<()> {
     match std::fs::create_dir(path) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),

@@ -1,16 +1,15 @@
-//! Keys that somebody has chosen, knowing this program, so that they collide in the combine table.
+//! Tests the combine table against hash flooding: keys that were chosen to collide.
 //!
-//! Each insertion then walks over all keys before it. What is counted here are the slots that are looked at,
-//! with the hash of the table and the way it looks for a slot; a seed that was not known when the keys were
-//! chosen spreads them.
+//! With such keys each insertion probes all earlier keys. The test counts probes with the table's hash
+//! function and probe sequence. A seed that was unknown when the keys were chosen spreads them out.
 
 use crate::hash::{TableHash, head_of};
 
 const KEYS: usize = 5_000;
-/// The table of so many keys: at most five eighths are taken.
+/// The table size for `KEYS` keys at a load factor of at most 5/8.
 const SLOTS: usize = 8_192;
 
-/// As in `hash.rs`, which anybody can read.
+/// A copy of the function in `hash.rs`.
 fn fold(a: u64, b: u64) -> u64 {
     let product = u128::from(a) * u128::from(b);
     product as u64 ^ (product >> 64) as u64
@@ -32,7 +31,7 @@ fn crafted(long: bool) -> Vec<Vec<u8>> {
     (0..KEYS as u64).map(key).collect()
 }
 
-/// Slots looked at until each key has one.
+/// The number of probes needed to insert all keys.
 fn probes(seed: u64, keys: &[Vec<u8>]) -> usize {
     let hash = TableHash::new(seed);
     let mut taken = vec![false; SLOTS];
@@ -55,7 +54,7 @@ fn keys_crafted_for_one_seed_collide_under_it_and_under_no_other() {
         assert_eq!(probes(0, &keys), KEYS * (KEYS + 1) / 2, "each walks over all before it");
         for seed in 1..100 {
             let probes = probes(seed, &keys);
-            // Keys that are counted through meet a little more often than random ones.
+            // Sequential keys collide slightly more often than random ones.
             assert!(probes < 20 * KEYS, "seed {seed}: {probes} slots for {KEYS} keys");
         }
     }

@@ -1,4 +1,4 @@
-//! Where emitted pairs wait in memory: combined in a table or appended to a sort buffer.
+//! The in-memory buffers for map output: a combine table and a sort buffer.
 
 pub(crate) mod order;
 pub(crate) mod pairs;

@@ -9,7 +9,7 @@ use crate::reserve::reserve;
 use crate::run::memory::MemoryRun;
 use crate::run::record;
 
-/// Room is given in steps: positions of pairs take memory, too.
+/// The arena's limit grows in steps, because the entries also use memory.
 const STEP_BYTES: usize = 256 << 10;
 /// Entries that a list begins with; then it doubles.
 const LEAST_ENTRIES: usize = 16;
@@ -19,9 +19,9 @@ const SMALL_LIST_BYTES: usize = 8 << 20;
 /// Pairs that wait to be sorted.
 pub(crate) struct Pairs {
     arena: Vec<u8>,
-    /// Bytes that the arena may hold now; its capacity may be more.
+    /// The arena's current limit in bytes; its capacity may be larger.
     room: usize,
-    /// Bytes of pairs that will come, as far as one can guess.
+    /// The estimated total size of the pairs, in bytes.
     expected: usize,
     entries: Vec<Vec<Entry>>,
     count: usize,
@@ -34,14 +34,13 @@ impl Pairs {
         Pairs { arena: Vec::new(), room: 0, expected: 0, entries, count: 0 }
     }
 
-    /// Says how many bytes of pairs will come. Memory that is set aside for them and not written to
-    /// costs nothing; memory that must grow is copied, and the system has to clear it twice.
+    /// Sets the expected size of the pairs in bytes. Reserved memory is free until it is written, whereas a
+    /// growing buffer is copied and zeroed twice by the OS.
     pub(crate) fn expect(&mut self, bytes: usize) {
         self.expected = bytes;
     }
 
-    /// Appends a pair, unless the buffer is full: then it returns `false` and is unchanged. It is full, too,
-    /// if the system does not give it more memory.
+    /// Appends a pair. Returns `false` and changes nothing if the buffer is full or allocation fails.
     #[inline]
     pub(crate) fn push(&mut self, partition: u32, key: &[u8], value: &[u8]) -> bool {
         if self.arena.len() + record::encoded_len(key.len(), value.len()) > self.room {
@@ -65,7 +64,7 @@ impl Pairs {
         self.count
     }
 
-    /// Appends a pair that was too much, if the buffer then stays within `limit_bytes`, or if it is empty.
+    /// Appends a pair that `push` rejected, if the buffer stays within `limit_bytes` or is empty.
     #[cold]
     pub(crate) fn push_beyond(
         &mut self,
@@ -96,7 +95,7 @@ impl Pairs {
             let entries = self.expected.min(limit_bytes) / self.entries.len();
             if self.count == 0 && entries > SMALL_LIST_BYTES {
                 for list in &mut self.entries {
-                    // Without that it grows as it is filled.
+                    // If the reservation fails, the buffer grows on demand.
                     let _ = reserve(list, entries / size_of::<Entry>());
                 }
             }

@@ -12,7 +12,7 @@ use crate::reserve::reserve;
 use crate::run::memory::MemoryRun;
 use crate::run::record;
 
-/// Values no longer are kept in the slot.
+/// Values up to this length are stored in the slot.
 const INLINE_VALUE_BYTES: usize = 8;
 /// Marks a slot without a key.
 const EMPTY: u32 = u32::MAX;
@@ -23,10 +23,10 @@ const AHEAD_SLOTS: usize = 32;
 /// and a pair of some 26 bytes, beside what lies in the arena.
 const SEAL_BYTES_PER_SLOT: usize = (size_of::<Entry>() + 26) * 5 / 8;
 
-/// Keys of one buffer that are looked for together.
+/// The number of keys that are looked up together.
 const BATCH: usize = 64;
 
-/// A key that is looked for: its head, its length, and the slot where the search begins.
+/// A pending lookup: the key's head, its length and the first slot to probe.
 #[derive(Clone, Copy)]
 struct Wanted {
     head: Head,
@@ -53,13 +53,12 @@ impl Slot {
     #[inline]
     fn is(&self, wanted: &Wanted) -> bool {
         let head = words(&self.head);
-        // One comparison, so that the processor has less to guess.
+        // A single comparison, to reduce branch mispredictions.
         let differs = (head[0] ^ wanted.head[0]) | (head[1] ^ wanted.head[1]);
         differs | u64::from(self.len ^ wanted.len) == 0
     }
 }
 
-/// What became of a pair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Upsert {
     /// Combined into the value that was there, or inserted as a new key.
@@ -142,7 +141,7 @@ impl CombineTable {
                 }
                 let (start, end) = key_at(&keys[at]);
                 let (home, key) = (wanted.home as usize, &buffer[start..end]);
-                // New keys move no other ones.
+                // Inserting a key never moves another.
                 if self.upsert_from(home, wanted.head, key, value, &combine) == Upsert::Full {
                     return number * BATCH + at;
                 }
@@ -250,8 +249,7 @@ impl CombineTable {
             self.arena.capacity()
         };
         let slot_bytes = size_of::<Slot>();
-        // While it moves, a larger array stands beside the old one; when it is sealed, what it
-        // becomes stands beside the table.
+        // The peak includes both arrays during a rehash, and the table plus its run during sealing.
         let moving = if more_slots { self.slots.len() * slot_bytes } else { 0 };
         let beside = moving.max(slots * SEAL_BYTES_PER_SLOT + arena);
         let within = slots * slot_bytes + arena + beside <= limit_bytes;
@@ -313,7 +311,7 @@ impl CombineTable {
             let entry = Entry { word: word_at(key, 0), at: at as u32, len: slot.len };
             let list = &mut entries[partition(key) as usize];
             if list.len() == list.capacity() {
-                // It doubles, as any list does.
+                // The vector grows by doubling.
                 reserve(list, (list.len() * 2).max(AHEAD_SLOTS))?;
             }
             list.push(entry);
@@ -348,7 +346,7 @@ impl Keys for CombineTable {
     }
 }
 
-/// Where a key of this hash belongs, or behind it.
+/// The first slot to probe for this hash.
 #[inline]
 fn home(hash: u64, slots: usize) -> usize {
     hash as usize & (slots - 1)

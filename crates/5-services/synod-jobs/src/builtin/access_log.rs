@@ -2,9 +2,8 @@
 //!
 //! `addr ident user [10/Oct/2000:13:55:36 -0700] "GET /path HTTP/1.0" 200 2326 "referer" "agent"`
 //!
-//! More may stand before the time, as the host that was asked (`client.rs`). What follows the number of bytes
-//! is not looked at. Quotes within the request are escaped by a
-//! backslash, as servers write them. `-` stands for no bytes.
+//! Extra fields such as the virtual host may precede the time (`client.rs`). Everything after the byte
+//! count is ignored. Quotes in the request are escaped with a backslash. A byte count of `-` means 0.
 
 use crate::builtin::client::client;
 
@@ -18,7 +17,7 @@ pub(crate) struct LogLine<'l> {
     pub bytes: u64,
 }
 
-/// A time of day somewhere on Earth. Ordered by the moment, equal moments by the zone.
+/// A timestamp with its UTC offset. Ordered by instant, then by offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LogTime {
     /// Seconds since 1970 in UTC.
@@ -117,7 +116,6 @@ impl LogTime {
         };
         let (zone_hours, zone_rest) = (number(22, 24)?, number(24, 26)?);
         let days = days_from_civil(year, month, day);
-        // A day that the month does not have comes back as another one. A leap second is allowed.
         let real = civil_from_days(days) == (year, month, day) && year > 0;
         if !real || hour > 23 || minute > 59 || second > 60 || zone_hours > 23 || zone_rest > 59 {
             return None;

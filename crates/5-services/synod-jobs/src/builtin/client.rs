@@ -1,4 +1,4 @@
-//! Which client a line of an access log is about, by what stands before its time.
+//! Extracts the client from the fields that precede the time in an access log line.
 //!
 //! | what stands there | who writes it |
 //! |---|---|
@@ -8,14 +8,14 @@
 //! | `client, proxy, proxy ident user` | either, with `X-Forwarded-For` |
 //! | `Mar 24 10:00:01 machine nginx: client ident user` | a log that came by syslog |
 //!
-//! So an address is the client, of several the last, and of a list the first. A host may be an address, too,
-//! where somebody asked for it by that; it stands before the client in all but one of these. Where servers
-//! look up names no address is there: then the client is the first word, or the second behind a host.
-//! What fits none of this is no line of a log: a host must never be counted as a client.
+//! The client is the last field that is an IP address, or the first address of a comma-separated list. The
+//! host can also be an address; it precedes the client in all but one of these formats. If the server
+//! resolves names there is no address, and the client is the first field, or the second after a host. Any
+//! other line is malformed: a host must never be counted as a client.
 
 use core::net::IpAddr;
 
-/// The client, if it is clear who it is.
+/// The client, or `None` if it is ambiguous.
 pub(super) fn client(before_time: &[u8]) -> Option<&[u8]> {
     let words = || before_time.split(|&byte| byte == b' ').filter(|word| !word.is_empty());
     let (mut client, mut is_list) = (None, false);
@@ -34,7 +34,7 @@ fn named_client<'l>(mut words: impl Iterator<Item = &'l [u8]>) -> Option<&'l [u8
     let first = words.next()?;
     let (second, third, has_more) = (words.next(), words.next(), words.next().is_some());
     match (without_port(first), second) {
-        // With a port it is a host, unless it is an address and nobody else is there.
+        // A field with a port is the host, unless it is an address and there is no other candidate.
         (Some(name), None | Some(b"-")) => address(name),
         (Some(_), client) => client,
         (None, None | Some(b"-")) => Some(first),
@@ -50,13 +50,13 @@ fn address(word: &[u8]) -> Option<&[u8]> {
     let is_end = |byte: &u8| is_around(byte) || *byte == b',';
     let length = word[start..].iter().position(is_end).unwrap_or(word.len() - start);
     let address = &word[start..start + length];
-    // The interface that an address of the link belongs to is no part of what is parsed.
+    // Strip the zone ID of a link-local address.
     let number = address.split(|&byte| byte == b'%').next()?;
     let is_address = std::str::from_utf8(number).is_ok_and(|text| text.parse::<IpAddr>().is_ok());
     is_address.then_some(address)
 }
 
-/// What stands before `:80`.
+/// Strips a port such as `:80`.
 fn without_port(word: &[u8]) -> Option<&[u8]> {
     let colon = memchr::memrchr(b':', word)?;
     let port = &word[colon + 1..];

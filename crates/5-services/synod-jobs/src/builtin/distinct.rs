@@ -12,7 +12,7 @@ use crate::record::Record;
 use crate::reduce_input::Values;
 use crate::sink::Sink;
 
-/// The job.
+/// Writes each distinct line or field value once.
 #[derive(Debug, Clone)]
 pub struct Distinct {
     field: Option<Field>,
@@ -32,7 +32,7 @@ impl NamedJob for Distinct {
 }
 
 impl Job for Distinct {
-    /// There is nothing to combine: that a key is there is all.
+    /// Only the presence of a key matters, so values are empty.
     const COMBINED_VALUE_BYTES: Option<usize> = Some(0);
 
     fn csv_separator(&self) -> Option<&[u8]> {

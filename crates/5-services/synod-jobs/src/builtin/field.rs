@@ -41,7 +41,7 @@ pub(crate) const SEPARATOR: JobOption =
     JobOption::new("separator", "BYTES", "field separator; default: spaces and tabs");
 
 impl Field {
-    /// The field that the option `name` tells.
+    /// The field selected by the option `name`.
     pub(crate) fn from_options(
         options: &Options<'_>,
         name: &str,
@@ -60,7 +60,7 @@ impl Field {
         Ok(Field { before: number - 1, separator })
     }
 
-    /// The field that the option `name` tells, if it is given.
+    /// The field selected by the option `name`, if it is set.
     pub(crate) fn if_given(options: &Options<'_>, name: &str) -> Result<Option<Field>, JobError> {
         let field = Field::from_options(options, name, 1)?;
         Ok(options.text(name).is_some().then_some(field))
@@ -79,7 +79,7 @@ impl Field {
         self.before == 0 && matches!(self.separator, Separator::Blanks)
     }
 
-    /// Its value in a line without its line feed. What there is to say of the line is noticed.
+    /// The field's value in a line without its line feed. Anomalies are counted.
     #[inline]
     pub(crate) fn read(&self, line: &[u8], noticed: &mut Noticed) -> Option<Value> {
         if let Separator::Bytes(separator) = &self.separator
@@ -160,7 +160,7 @@ impl Field {
     }
 }
 
-/// What the option says separates fields; `None` is blanks.
+/// The separator from the options; `None` means blanks.
 pub(crate) fn separator(options: &Options<'_>) -> Result<Option<Vec<u8>>, JobError> {
     match options.bytes(SEPARATOR.name)? {
         Some(bytes) if bytes.contains(&b'\n') => {

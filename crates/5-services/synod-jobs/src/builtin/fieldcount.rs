@@ -1,11 +1,11 @@
 //! Counts lines per value of a field: requests per address, users per shell.
 //!
-//! An output line is `value<TAB>count`. What a field is, `field.rs` says; lines without the field
-//! are not in the output but in the counter `lines_without_field`.
+//! An output line is `value<TAB>count`. Fields are defined in `field.rs`. Lines without the field are
+//! counted in `lines_without_field` and produce no output.
 //!
-//! The first field between blanks is found by its end within the sixteen bytes where a line
-//! begins. Fields are found for many lines before they are emitted: two short loops, one after the
-//! other, surprise the processor less often than one long one.
+//! Fast path: the end of the first blank-separated field is searched for in the first sixteen bytes of the
+//! line. Fields are located for a batch of lines before they are emitted, because two short loops cause
+//! fewer branch mispredictions than one long loop.
 
 use crate::builtin::field::{Field, SEPARATOR, WINDOW, first_small};
 use crate::builtin::quoted::Value;
@@ -20,7 +20,7 @@ use crate::reduce_input::Values;
 use crate::sink::Sink;
 use std::ops::Range;
 
-/// The job.
+/// Counts the lines for each value of a field.
 #[derive(Debug, Clone)]
 pub struct FieldCount {
     field: Field,

@@ -8,8 +8,8 @@
 //! The pattern is of the crate `regex`, over bytes: it knows UTF-8, and lines need not be UTF-8. `^`
 //! and `$` are the ends of a line; a carriage return before the line feed belongs to the line.
 //!
-//! A block of lines is searched as a whole, and only where something is found it is looked at which
-//! line that is. What is found may reach over a line's end; then the line is searched alone.
+//! A block is searched as a whole, and line boundaries are located only around a match. If a match crosses
+//! a line end, that line is searched again on its own.
 
 use crate::emit::Emitter;
 use crate::error::JobError;
@@ -19,11 +19,11 @@ use crate::record::{Block, Record};
 use crate::spec::JobSpec;
 use regex::bytes::{Regex, RegexBuilder};
 
-/// The job.
+/// Distributed grep: a map-only job that writes the matching lines.
 #[derive(Debug, Clone)]
 pub struct Grep {
     pattern: Regex,
-    /// Whether no line that matches alone goes unnoticed if many are searched at once.
+    /// Whether searching a whole block finds every line that would match on its own.
     finds_in_blocks: bool,
     invert: bool,
     only_matching: bool,
@@ -34,7 +34,7 @@ impl Grep {
     pub const MATCHING: &'static str = "matching_lines";
 }
 
-/// Of the compiled pattern; a pattern that needs more is refused.
+/// The size limit of the compiled pattern.
 const PATTERN_BYTES: usize = 64 << 20;
 
 impl NamedJob for Grep {
@@ -97,7 +97,7 @@ impl Job for Grep {
             return;
         }
         let bytes = block.bytes;
-        // Where the lines begin that nothing is known of.
+        // The start of the lines that have not been searched yet.
         let mut rest = 0;
         let mut matching = 0;
         while rest < bytes.len() {
@@ -126,13 +126,13 @@ impl Job for Grep {
 }
 
 impl Grep {
-    /// Takes every line of these and tells how many they are.
+    /// Selects all of these lines and returns their number.
     fn take_lines(&self, lines: &[u8], out: &mut Emitter<'_, Self>) -> u64 {
         let ended = lines.split_inclusive(|&byte| byte == b'\n');
         ended.map(|line| self.take(line.strip_suffix(b"\n").unwrap_or(line), out)).sum()
     }
 
-    /// Takes a line and tells whether something came of it: 1 or 0.
+    /// Selects a line. Returns 1 if it produced output, else 0.
     fn take(&self, line: &[u8], out: &mut Emitter<'_, Self>) -> u64 {
         if !self.only_matching {
             out.emit(line, b"");

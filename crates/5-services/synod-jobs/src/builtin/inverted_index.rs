@@ -17,7 +17,7 @@ use crate::record::Record;
 use crate::reduce_input::Values;
 use crate::sink::Sink;
 
-/// The job.
+/// Lists, for each word, the files that contain it.
 #[derive(Debug, Clone, Copy)]
 pub struct InvertedIndex {
     counts: bool,

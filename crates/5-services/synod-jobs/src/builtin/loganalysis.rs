@@ -17,7 +17,7 @@ use crate::record::Record;
 use crate::reduce_input::Values;
 use crate::sink::Sink;
 
-/// The job.
+/// Summarizes an access log per client address.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LogAnalysis;
 
@@ -36,7 +36,7 @@ impl NamedJob for LogAnalysis {
     }
 }
 
-/// What travels beside a key.
+/// The intermediate value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Totals {
     requests: u64,

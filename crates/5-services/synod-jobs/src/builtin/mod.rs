@@ -1,9 +1,8 @@
-//! The built-in jobs, each one a model of the [`Job`](crate::Job) trait.
+//! The built-in jobs, which also serve as examples of the [`Job`](crate::Job) trait.
 //!
-//! A job is one file and one line in `registry.rs`; its name, the line about it and its options are
-//! declared beside the job, as [`NamedJob`](crate::NamedJob). What a program knows beside them is in
-//! `jobs.rs`. Some jobs take several passes over the input or over what a pass before has written:
-//! `passes.rs`.
+//! Each job is one file and one line in `registry.rs`. It declares its name, description and options by
+//! implementing [`NamedJob`](crate::NamedJob). User-defined jobs are registered in `jobs.rs`, and
+//! multi-pass jobs are driven by `passes.rs`.
 
 mod access_log;
 mod client;

@@ -15,9 +15,9 @@ use std::ops::Range;
 /// The value of a field.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Value {
-    /// So it stands in the line.
+    /// A range of the line.
     At(Range<usize>),
-    /// Quotes within were doubled.
+    /// An unescaped copy, because the field contains doubled quotes.
     Apart(Vec<u8>),
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Fields<'l> {
     separator: &'l Finder<'static>,
     /// Where the next field begins, unless the line has ended.
     next: Option<usize>,
-    /// Found once: to search the rest of a wide line for each of its fields would take for ever.
+    /// Cached, because searching the rest of the line for each field would be quadratic.
     last_quote: Option<usize>,
     /// Whether a field began with a quote that does not end it.
     pub has_open_quote: bool,
@@ -39,7 +39,7 @@ impl<'l> Fields<'l> {
         Fields { line, separator, next: Some(0), last_quote, has_open_quote: false }
     }
 
-    /// Whether there is none behind those that were given.
+    /// Whether all fields have been returned.
     pub(crate) fn is_at_end(&self) -> bool {
         self.next.is_none()
     }

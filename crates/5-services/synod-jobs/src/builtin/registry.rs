@@ -9,15 +9,15 @@ use crate::spec::JobSpec;
 
 macro_rules! registry {
     ($($job:ty,)+) => {
-        /// The built-in jobs and what they say of themselves.
+        /// The name, description and options of each built-in job.
         pub const BUILT_IN: &[JobInfo] = &[
             $(JobInfo::of::<$job>(),)+
             #[cfg(feature = "wasm")]
             JobInfo::of::<crate::wasm::Wasm<false>>(),
         ];
 
-        /// Finds the job that a spec names, builds it from its options and gives it to `visitor`. To build
-        /// it may take long, where a module has to be compiled: that ends when `progress` is cancelled.
+        /// Builds the job that a spec names and passes it to `visitor`. Compiling a WebAssembly module can
+        /// take long; cancelling `progress` stops the wait.
         pub fn with_job<V: JobVisitor>(
             spec: &JobSpec,
             progress: &Progress,
@@ -37,8 +37,8 @@ macro_rules! registry {
             Err(unknown(spec))
         }
 
-        /// The files beside its inputs that the job that a spec names needs where it runs, but for
-        /// those that all nodes see.
+        /// The files that must be shipped with the job, excluding its inputs and files that all nodes can
+        /// read.
         pub(crate) fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
             $(if spec.job == <$job>::NAME {
                 return <$job>::own_files(spec);
@@ -50,7 +50,7 @@ macro_rules! registry {
             Err(unknown(spec))
         }
 
-        /// Fills in what the job that a spec names needs, and tells its passes if it has several.
+        /// Applies the job's defaults to the spec, and returns its passes if it has several.
         pub(crate) fn prepare(
             spec: &mut JobSpec,
             progress: &Progress,

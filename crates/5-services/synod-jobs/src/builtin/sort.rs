@@ -15,17 +15,17 @@ use crate::reduce_input::Values;
 use crate::sink::Sink;
 use crate::spec::JobSpec;
 
-/// The job.
+/// Sorts records bytewise in a total order across part files.
 #[derive(Debug, Clone, Copy)]
 pub struct Sort {
-    /// How many bytes of a record decide.
+    /// The length of the sort key in bytes.
     key: usize,
     /// Whether records are ended by a line feed.
     lines: bool,
 }
 
 impl Default for Sort {
-    /// Whole lines.
+    /// Sorts lines by their whole content.
     fn default() -> Self {
         Sort { key: usize::MAX, lines: true }
     }
@@ -59,7 +59,7 @@ impl NamedJob for Sort {
             && (format.framing == Framing::Line || is_text)
         {
             format.framing = Framing::Fixed(bytes);
-            // What looks like a mark is the beginning of a record.
+            // In binary records, bytes that look like a byte order mark are data.
             format.strip_bom &= !is_text;
         }
         Ok(())

@@ -124,8 +124,7 @@ fn write(out: &mut Sink, value: &[u8], count: u64) {
     out.end_record();
 }
 
-/// The best of what was offered; the worst of them is on top of the heap. A smaller value is better
-/// than a larger one of the same count.
+/// The `k` best values so far, with the worst on top of the heap. For equal counts the smaller value wins.
 struct Top {
     k: usize,
     heap: BinaryHeap<Reverse<(u64, Reverse<Vec<u8>>)>>,
@@ -164,7 +163,7 @@ impl NamedJob for TopKMerge {
 }
 
 impl Job for TopKMerge {
-    /// The key is the count, so that larger ones are smaller, and the value.
+    /// The key is the inverted count, so that large counts sort first, followed by the value.
     fn map(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
         let end = memchr::memrchr(b'\t', record.bytes).expect("the first pass writes a tab");
         let digits = std::str::from_utf8(&record.bytes[end + 1..]).ok();

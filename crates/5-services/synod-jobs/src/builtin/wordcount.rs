@@ -16,7 +16,7 @@ use crate::record::{Block, Record};
 use crate::reduce_input::Values;
 use crate::sink::Sink;
 
-/// The job.
+/// Counts the occurrences of each word.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct WordCount;
 
@@ -62,12 +62,12 @@ impl Job for WordCount {
     }
 }
 
-/// Bytes whose words are cut before any of them is counted: two short loops, one after the other,
-/// surprise the processor less often than one long one.
+/// Bytes that are tokenized before any word is counted: two short loops cause fewer branch mispredictions
+/// than one long loop.
 const PIECE: usize = 4 << 10;
-/// The same for a single line: room for the places in a piece has to be cleared first.
+/// Smaller for a single line, because the array of positions must be zeroed first.
 const SHORT_PIECE: usize = 128;
-/// A word may have begun in the piece before, and places are written some at a time.
+/// Spare positions: a word may continue from the previous piece, and positions are written in batches.
 const SLACK: usize = 1 + AT_ONCE;
 
 /// Calls `take` with the starts and ends of all words, some at a time. `ROOM` is the length of a piece, a
@@ -118,7 +118,7 @@ fn put_places<const ROOM: usize>(
     let end = *found + bits.count_ones() as usize;
     let mut at = *found;
     while at < end {
-        // Whether there are as many or not: a branch less for most of them.
+        // Always write a full batch, which saves a branch for most positions.
         let room = places[at..].first_chunk_mut::<AT_ONCE>().expect("a piece has as many places");
         for place in room {
             *place = base + bits.trailing_zeros();

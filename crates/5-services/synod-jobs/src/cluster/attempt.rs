@@ -32,17 +32,12 @@ use std::sync::Arc;
 pub use crate::cluster::fetch_failure::AttemptError;
 pub use crate::cluster::work_meter::WorkMeter;
 
-/// What an attempt needs to know.
+/// The inputs of one task attempt.
 pub struct Attempt<'a> {
-    /// Of which job.
     pub job: &'a JobId,
-    /// Which task.
     pub task: TaskId,
-    /// Its number.
     pub number: u32,
-    /// What to run.
     pub spec: &'a JobSpec,
-    /// On what.
     pub plan: &'a JobPlan,
     /// The worker's own folder for this job; it exists.
     pub folder: &'a Path,
@@ -50,22 +45,20 @@ pub struct Attempt<'a> {
     pub slots: u32,
     /// Records or groups to leave out.
     pub skips: &'a [BadRecord],
-    /// Whether another attempt has failed on a record: then a map goes record by record, see [`Skips`].
+    /// Whether an earlier attempt failed on a record. If so, a map runs record by record; see [`Skips`].
     pub has_failed_before: bool,
     /// For a reduce: where the map outputs are, in the order of the map tasks.
     pub maps: &'a [MapLocation],
     /// Where inputs are read from.
     pub stores: &'a Stores,
-    /// Where the lines go that the task says.
     pub log: &'a dyn TaskLog,
-    /// Told how far it is, asked whether it was cancelled.
+    /// Receives progress and signals cancellation.
     pub progress: &'a Progress,
-    /// Told how much of its work is done.
     pub work: &'a Arc<WorkMeter>,
 }
 
-/// The failure as a record keeps it. A group that a reduce function failed on is named only if the job may
-/// leave it out: otherwise it is a failure like others, and another node may do better.
+/// Converts an error to its stored form. The group that a reduce failed on is recorded only if the job may
+/// skip it; otherwise this is an ordinary failure, and another node may succeed.
 pub fn failure_of(
     error: &JobError,
     held: &Held,
@@ -92,18 +85,18 @@ pub fn failure_of(
     }
 }
 
-/// Removes what a finished attempt has written: it did not win. `folder` is the worker's own for the
-/// job, `output` the job's.
+/// Removes the output of an attempt that finished but did not win. `folder` is the worker's local folder
+/// for the job, and `output` is the job's output folder.
 pub fn remove_output(job: &JobId, task: TaskId, attempt: u32, folder: &Path, output: &Path) {
     if task.kind == TaskKind::Map {
-        // It goes with the folder otherwise.
+        // On failure the file is removed later with the folder.
         let _ = fs::remove_file(folder.join(map_file_name(task, attempt)));
     }
     output::remove_attempt(output, job, task, attempt);
 }
 
 impl Attempt<'_> {
-    /// Removes what it has written: it has no result.
+    /// Removes the partial output of a failed attempt.
     pub(crate) fn remove_output(&self) {
         let output = self.spec.working_folder(self.job);
         remove_output(self.job, self.task, self.number, self.folder, &output);
@@ -113,7 +106,7 @@ impl Attempt<'_> {
         self.folder.join(map_file_name(self.task, self.number))
     }
 
-    /// Where it writes its part file; the folder is made.
+    /// Creates the attempt's folder and returns the path of its part file.
     fn part_file(&self, partition: u32) -> Result<PathBuf, JobError> {
         let output = self.spec.working_folder(self.job);
         let folder = output::create_attempt(&output, self.job, self.task, self.number)?;
@@ -134,7 +127,7 @@ impl Attempt<'_> {
         task
     }
 
-    /// Begins the names of all files that do not outlive the attempt.
+    /// The name prefix of the attempt's temporary files.
     fn prefix(&self) -> String {
         format!("tmp-{}-{}", self.task, self.number)
     }
@@ -210,7 +203,7 @@ impl Attempt<'_> {
             task: &task,
         };
         let reduced = run_reduce_task(&context, partition, sources, &file);
-        // Damage that only the merge has found is the map output's fault, too.
+        // Corruption that is first detected in the merge also counts as a fetch failure.
         match (reduced, fault.take()) {
             (Ok(output), _) => Ok(TaskOutput::Reduce(output)),
             (Err(_), Some(Unreadable::Output(map, report))) => {

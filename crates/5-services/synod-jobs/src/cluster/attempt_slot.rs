@@ -1,8 +1,8 @@
-//! The two places that attempts of one task may take at a time.
+//! The two claim keys of a task, which allow one speculative attempt next to the original.
 //!
-//! A waiting task is claimed on the first slot. If that attempt turns out to be slow, another one may
-//! begin on the slot that is left. Whoever commits first frees both. An attempt that ends otherwise frees
-//! its own, so a task waits again when both are free.
+//! A pending task is claimed on the first slot. If that attempt is a straggler, a backup attempt may claim
+//! the free slot. The first attempt to commit frees both slots. An attempt that ends in any other way frees
+//! only its own, and the task is pending again when both are free.
 
 use crate::cluster::names::{JobKey, TaskId};
 use crate::cluster::records::ClaimRecord;
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 #[doc(hidden)]
 pub use AttemptSlot as Seat;
 
-/// A place for an attempt of a task.
+/// One of the two claims that a task can have at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AttemptSlot {
     /// `claim/<task>`.
@@ -23,7 +23,7 @@ pub enum AttemptSlot {
 }
 
 impl AttemptSlot {
-    /// Both.
+    /// Both slots, in the order in which they are claimed.
     pub const ALL: [AttemptSlot; 2] = [AttemptSlot::First, AttemptSlot::Second];
 
     /// The key of the claim of a task on this slot.
@@ -34,7 +34,7 @@ impl AttemptSlot {
         }
     }
 
-    /// Who sits on it, task by task.
+    /// The claims on this slot, by task.
     pub fn claims(self, job: &JobView) -> &BTreeMap<TaskId, Stamped<ClaimRecord>> {
         match self {
             AttemptSlot::First => &job.claims,
@@ -61,7 +61,7 @@ impl JobView {
         })
     }
 
-    /// The running attempt of a task, and the slot beside it, if there is exactly one.
+    /// If exactly one attempt of the task is running, returns it and the free slot.
     pub fn lone_attempt(&self, task: TaskId) -> Option<(AttemptSlot, &Stamped<ClaimRecord>)> {
         match (self.claims.get(&task), self.backups.get(&task)) {
             (Some(claim), None) => Some((AttemptSlot::Second, claim)),

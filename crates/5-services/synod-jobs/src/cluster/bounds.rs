@@ -1,8 +1,8 @@
-//! How large the records of a job may get.
+//! Size limits for the records of a job.
 //!
-//! The store refuses a transaction of more than 1.5 MiB, and will refuse it as often as it is sent. Whatever
-//! a job is made of, whatever it counts, names and says, its records stay within these bounds, so that it
-//! comes to its end. What is cut is told with the number of what is missing; `_SUCCESS` holds all of it.
+//! The store rejects a transaction above 1.5 MiB, and retrying cannot help. These limits ensure that every
+//! job can finish, however many counters, files and messages it has. A truncated list records how many
+//! items were omitted; `_SUCCESS` is never truncated.
 
 use crate::cluster::records::{Ended, JobRecord, JobState, encode};
 use crate::cluster::report::JobReport;
@@ -12,18 +12,17 @@ use std::mem::take;
 
 /// Bytes of a job's record as it is submitted.
 pub const MAX_SPEC_BYTES: usize = 512 << 10;
-/// Bytes of a task's record, with what its winner tells.
+/// Bytes of a task's record, including the winning attempt's result.
 pub const MAX_TASK_BYTES: usize = 1 << 20;
 /// Bytes of the last record of a job together with its report.
 pub const MAX_END_BYTES: usize = 1280 << 10;
-/// Characters of what is said when a job fails.
+/// The length limit of a job's failure message, in characters.
 const MAX_WHY_CHARS: usize = 8_000;
-/// Bytes for commas, and for numbers of what is cut.
+/// Reserved for commas and for the counts of omitted items.
 const SLACK_BYTES: usize = 256;
 
-/// What is written at the end of a job: its state and the report of its tasks, cut so that `record` with that
-/// state and the report take no more than `budget` bytes together. What the job's own functions have counted
-/// is kept once: in the manifest, if there is one, else in the report.
+/// The final state and report of a job, truncated so that `record` with that state and the report fit in
+/// `budget` bytes. User counters are stored once: in the manifest if there is one, else in the report.
 pub(super) fn end_within(
     budget: usize,
     record: &JobRecord,
@@ -61,7 +60,7 @@ pub(super) fn end_within(
 }
 
 impl JobState {
-    /// This, with what it says cut to what people read.
+    /// Truncates the failure message.
     pub(super) fn in_short(self) -> JobState {
         match self {
             JobState::Failed(why) => JobState::Failed(cut(why)),
@@ -87,14 +86,14 @@ impl Budget {
         Budget(budget.saturating_sub(used + SLACK_BYTES))
     }
 
-    /// The first of these that fit, and how many others there are.
+    /// The longest prefix that fits, and the number of omitted items.
     fn first_of<T: Serialize, C: FromIterator<T>>(
         &mut self,
         all: impl ExactSizeIterator<Item = T>,
     ) -> (C, u64) {
         let (count, mut kept) = (all.len(), 0);
         let fits = |one: &T| {
-            // And what is between two of them.
+            // Include the separator.
             let left = self.0.checked_sub(bytes_of(one) + 1);
             self.0 = left.unwrap_or(0);
             kept += usize::from(left.is_some());
@@ -105,7 +104,7 @@ impl Budget {
     }
 }
 
-/// Its length as a record.
+/// The encoded length.
 pub(super) fn bytes_of<T: Serialize>(record: &T) -> usize {
     encode(record).map_or(0, |text| text.len())
 }

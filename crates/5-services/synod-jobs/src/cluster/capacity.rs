@@ -1,9 +1,9 @@
 //! How many more tasks a worker may take now.
 //!
-//! A worker that was told how many tasks to run at a time runs so many. Any other has a slot per core, and
-//! shares the cores of its machine with all such workers there: each has its part of them, rounded up. More
-//! tasks than that only take caches from each other. The part is fixed as long as these workers are there:
-//! none has all outputs of a job, and when one dies the others need not hear of it to keep the cores busy.
+//! A worker with a configured number of slots uses all of them. Any other worker has one slot per core and
+//! shares the cores equally, rounded up, with the other such workers on its machine; more tasks would only
+//! compete for CPU caches. The shares are fixed while these workers are registered, so that no worker holds
+//! all the outputs of a job, and when one dies the others keep the cores busy before they learn of it.
 
 use crate::cluster::names::{TaskKind, WorkerId};
 use crate::cluster::records::WorkerRecord;
@@ -11,7 +11,7 @@ use crate::cluster::shares::Shares;
 use crate::cluster::view::{JobView, View};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The room of all workers for tasks of one job.
+/// The free slots of all workers for one job.
 #[derive(Debug)]
 pub(super) struct Capacity<'v> {
     view: &'v View,
@@ -22,7 +22,7 @@ pub(super) struct Capacity<'v> {
 }
 
 impl<'v> Capacity<'v> {
-    /// By the records alone.
+    /// Computed from the records only.
     pub(super) fn of(view: &'v View, job: &JobView) -> Capacity<'v> {
         let (eligible, running) = (view.eligible(job), view.running_on());
         let records = eligible.iter().filter_map(|id| Some(&view.workers.get(*id)?.record));
@@ -36,8 +36,8 @@ impl<'v> Capacity<'v> {
         self.part_of(worker).saturating_sub(running)
     }
 
-    /// Whether a worker that runs so many tasks may take one of the job, as far as it is for others to say:
-    /// its slots it counts itself, the records may not know yet, or still, what it runs.
+    /// Whether a worker with this many running tasks is within its share of the cores. The worker checks
+    /// its own slot count, because the records may lag behind what it runs.
     pub(super) fn is_left_to(&self, worker: &WorkerId, running: u32) -> bool {
         let has_own = self.view.workers.get(worker).is_some_and(|found| !found.record.shares_cores);
         self.eligible.contains(worker) && (has_own || running < self.part_of(worker))
@@ -48,7 +48,7 @@ impl<'v> Capacity<'v> {
         self.eligible.iter().copied().filter(|worker| self.left(worker) > 0)
     }
 
-    /// Who reduces which of the job's partitions first, by the tasks that each may run at a time.
+    /// Assigns the job's partitions to workers in proportion to their slots.
     pub(super) fn shares(&self, job: &JobView) -> Shares<'v> {
         let partitions = job.job.as_ref().map_or(0, |job| job.record.totals.reduces);
         Shares::new(self.eligible.iter().map(|id| (*id, self.part_of(id))), partitions)
@@ -95,7 +95,7 @@ impl View {
         Capacity::of(self, job).workers().next().is_some()
     }
 
-    /// Who reduces which of a job's partitions first.
+    /// The preferred worker for each partition of a job.
     pub fn shares(&self, job: &JobView) -> Shares<'_> {
         Capacity::of(self, job).shares(job)
     }

@@ -1,4 +1,4 @@
-//! A change of records, as whoever talks to a store makes it. One that loses did nothing: whoever was faster
-//! shows up in the view, and is decided upon anew.
+//! A guarded transaction on job records. If a guard fails, nothing is written: the competing change appears
+//! in the view, and the caller decides again.
 
 pub use synod_request::kv::{Change, MAX_WRITES};

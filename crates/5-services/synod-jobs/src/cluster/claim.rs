@@ -1,13 +1,13 @@
-//! Which task a worker takes next, and how it claims it.
+//! Task scheduling: which task a worker takes next, and how it claims it.
 //!
-//! A claim and the task's next attempt number are written in one transaction, guarded by the job's
-//! record, the task's record and the absence of a claim on that slot. The claim hangs on the worker's
-//! lease: if the worker is lost its tasks wait again without anybody's doing.
+//! The claim and the task's next attempt number are written in one transaction, guarded by the job's
+//! record, the task's record and the absence of a claim on that slot. The claim is attached to the worker's
+//! lease, so the tasks of a lost worker become pending automatically.
 //!
-//! The job with the highest priority goes first, of several the oldest; maps before reduces. Each worker
-//! begins with the reduces of its own share of the partitions, of which it has fetched much already. Those
-//! of others it leaves to them for a moment, unless it holds most of their input itself. What the
-//! coordinator has found to be slow is run a second time when nothing waits.
+//! Jobs are ordered by priority, then by age, and maps run before reduces. A worker starts with the reduces
+//! of its own share of the partitions, whose input it has largely prefetched. It takes other reduces only
+//! after a short delay (delay scheduling), unless it holds most of their input. When no task is pending, it
+//! runs backup attempts of the stragglers that the coordinator has marked.
 
 use crate::cluster::attempt_slot::AttemptSlot;
 use crate::cluster::capacity::Capacity;
@@ -25,54 +25,50 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_base::Revision;
 
-/// How long a worker that has no reduces of its own share leaves those of others to them.
+/// How long a worker with no reduces left in its own share waits before it takes those of other workers.
 const LOCALITY_PATIENCE: Duration = Duration::from_secs(1);
-/// How long a worker leaves a task to others, after each failure anew: who has room by the records may take
-/// nothing all the same.
+/// How long a worker defers a task to other workers, restarted after each failure. The limit is needed
+/// because a worker that appears to have a free slot may never claim it.
 const LEFT_PATIENCE: Duration = Duration::from_mins(2);
-/// Reduces of others' shares that are looked at for one that may be taken.
+/// How many reduces of other workers' shares are examined for a candidate.
 const NEAR_LOOKS: usize = 32;
 
 /// A task that the worker may try to claim.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// Of which job.
     pub job: JobId,
-    /// Which.
     pub task: TaskId,
-    /// On which slot.
     pub slot: AttemptSlot,
     /// The task as it will be once claimed.
     pub record: TaskRecord,
     /// When, by the worker's clock.
     pub started_ms: u64,
-    /// The claim itself.
+    /// The transaction that makes the claim.
     pub change: Change,
 }
 
-/// Who asks for a task.
+/// The state of a worker that requests a task.
 #[derive(Debug, Clone, Copy)]
 pub struct Asking<'a> {
-    /// The worker.
     pub me: &'a Identity,
-    /// What it has registered.
+    /// The worker's registration.
     pub mine: &'a WorkerRecord,
-    /// Tasks that this process still works on, whatever the records say.
+    /// Tasks that this process is still running, even if the records disagree.
     pub busy: &'a BTreeSet<(JobId, TaskId)>,
-    /// How many run here now. That they are fewer than its slots is the caller's to see.
+    /// The number of running attempts. The caller must check that a slot is free.
     pub running: u32,
-    /// Time that only goes forward.
+    /// Monotonic time.
     pub now: Duration,
     /// The worker's clock, milliseconds since 1970: it goes into the claim.
     pub unix_ms: u64,
 }
 
-/// Chooses for one worker. It remembers since when no reduce of its share of a job is to be claimed, and
-/// since when a task is left to others.
+/// Selects tasks for one worker. It tracks the two scheduling delays: per job, since when the worker's own
+/// share has had no pending reduce, and per task, since when it has been deferred to other workers.
 #[derive(Debug, Clone, Default)]
 pub struct Chooser {
     without_own_since: BTreeMap<JobId, Duration>,
-    /// And after how many failures.
+    /// Also holds the task's failure count at that time.
     left_since: BTreeMap<(JobId, TaskId), (usize, Duration)>,
 }
 
@@ -94,7 +90,7 @@ impl Chooser {
                 !ask.busy.contains(&(id.clone(), *task))
                     && may_succeed(job_view, *task, &job.record)
             };
-            // Nothing is left to those that are busy, for who knows how long.
+            // Do not defer to busy workers, which may stay busy indefinitely.
             let others: Vec<_> = room.workers().filter(|other| **other != ask.me.id).collect();
             let mut is_left = |task: &TaskId| {
                 is_better_made_elsewhere(view, job_view, *task, ask.me, &others)
@@ -137,7 +133,7 @@ impl Chooser {
     }
 }
 
-/// Whether it is not too long ago that the task was left to others for the first time.
+/// Whether the task is still within its deferral period.
 fn leaves(
     left_since: &mut BTreeMap<(JobId, TaskId), (usize, Duration)>,
     id: &JobId,
@@ -168,7 +164,7 @@ fn open_to<'v>(view: &'v View, ask: Asking<'_>) -> impl Iterator<Item = Open<'v>
         job.record.state == JobState::Running && !job_view.cancel && ask.mine.may_run(&job.record)
     });
     let mut open: Vec<_> = running.collect();
-    // They come by age, and stay so among their equals.
+    // Jobs are listed by age, and the sort is stable.
     open.sort_by_key(|(.., job)| Reverse(job.record.spec.priority));
     let open = open.into_iter().map(|(id, job_view, job)| {
         let room = Capacity::of(view, job_view);
@@ -193,9 +189,8 @@ fn queue_of_maps(view: &View, job: &JobView, me: &Identity) -> Vec<TaskId> {
     queue
 }
 
-/// Reduces of others in the order in which a worker whose share begins here tries them: of the share before
-/// its own the last one first, as its owner comes to that last, and so on around. So everybody begins
-/// elsewhere.
+/// The order in which a worker steals reduces: backwards from the start of its own share, wrapping around.
+/// Each owner reaches the end of its share last, and every worker starts at a different partition.
 fn from_the_back(mut others: Vec<TaskId>, share_begins: u32) -> Vec<TaskId> {
     let before = others.partition_point(|task| task.number < share_begins);
     others[..before].reverse();
@@ -203,8 +198,8 @@ fn from_the_back(mut others: Vec<TaskId>, share_begins: u32) -> Vec<TaskId> {
     others
 }
 
-/// Of the first of these reduces those that need not be left to their owners: these do something else, or
-/// this worker holds most of their input.
+/// Filters the first few reduces to those that can be taken without delay: the owner is busy with other
+/// work, or this worker holds most of the input.
 fn not_left(
     view: &View,
     job: &JobView,
@@ -220,7 +215,7 @@ fn not_left(
     others.into_iter().take(NEAR_LOOKS).filter(is_open).collect()
 }
 
-/// What every worker has failed comes last.
+/// Tasks that have failed on every worker come last.
 fn first_not_failed(
     job: &JobView,
     mut queue: impl Iterator<Item = TaskId>,
@@ -238,10 +233,10 @@ fn has_failed_at(job: &JobView, task: TaskId, worker: &WorkerId) -> bool {
     task.failures.iter().any(|failed| failed.worker == *worker) || task.lost_at.contains(worker)
 }
 
-/// Whether a task should be left to another worker. One with room for it is asked before this one makes an
-/// output anew that could not be read, or tries once more what it has failed; and half the attempts are kept
-/// for workers that have not tried, also while they are busy: what this machine lacks, a right, say, it would
-/// lack each time, and end the job.
+/// Whether to defer a task to another worker. A worker with a free slot is preferred if this one has failed
+/// the task or produced an unreadable output. Half the attempts are also reserved for workers that have not
+/// tried yet, even busy ones: a local problem such as a missing permission would otherwise use up all
+/// attempts and fail the job.
 fn is_better_made_elsewhere(
     view: &View,
     job: &JobView,
@@ -264,14 +259,14 @@ fn is_better_made_elsewhere(
         || record.failures.len() as u32 >= attempts / 2 && view.eligible(job).iter().any(is_untried)
 }
 
-/// A task that may be run a second time, here.
+/// A straggler that this worker may back up.
 fn slow_task(
     view: &View,
     id: &JobId,
     job: &JobView,
     ask: Asking<'_>,
 ) -> Option<(TaskId, AttemptSlot)> {
-    // One of a reduce that began while a map output is lost would go without it, and might win.
+    // A backup reduce that starts while a map output is lost would miss that input, and might win.
     let all_is_there = job.maps_are_there(&view.workers);
     let slow = job.slow().filter(|task| task.kind == TaskKind::Map || all_is_there);
     slow.into_iter().find_map(|task| {
@@ -282,7 +277,7 @@ fn slow_task(
     })
 }
 
-/// Whether a worker may run a task beside another one that is slow: it is no worse itself.
+/// Whether a worker is fit to run a backup attempt: it must be no worse than the straggler's worker.
 pub(super) fn may_back_up(
     job: &JobView,
     task: TaskId,
@@ -335,7 +330,7 @@ impl<'v> Whereabouts<'v> {
         (hosts.len() > 1).then_some(Whereabouts { outputs })
     }
 
-    /// Whether so much of a partition is on this machine that it need not matter who has fetched the rest.
+    /// Whether enough of a partition's input is on this machine to outweigh another worker's prefetching.
     fn has_most_of(&self, partition: u32) -> bool {
         let (mut mine, mut all) = (0, 0);
         for (is_mine, output) in &self.outputs {
@@ -372,7 +367,7 @@ fn claim(
         status: String::new(),
     };
     let (task_key, claim_key) = (id.key(JobKey::Task(task)), id.key(slot.key(task)));
-    // The other slot needs no guard: who takes it writes the task's record, too.
+    // The other slot needs no guard, because claiming it also writes the task's record.
     let change = Change::new()
         .if_unchanged(id.key(JobKey::Record), job.modified)
         .if_unchanged(task_key.clone(), found.modified)

@@ -1,5 +1,5 @@
-//! The output of a job on a cluster, be it a folder or in a store: each step of it may be repeated by another
-//! coordinator. What happens in folders is in `output.rs`.
+//! Commits the output of a cluster job to a folder or a store, like Hadoop's `OutputCommitter`. Every step
+//! is idempotent, so a new coordinator can repeat it. Folder operations are in `output.rs`.
 
 use crate::cluster::names::JobId;
 use crate::cluster::output::{self, Winner};
@@ -20,7 +20,7 @@ pub struct Destination<'a> {
 }
 
 impl<'a> Destination<'a> {
-    /// That of a job.
+    /// Resolves the output that a job's spec names.
     pub fn of(spec: &'a JobSpec, job: &'a JobId, stores: &'a Stores) -> Result<Self, JobError> {
         let store = stores.output_of(&spec.output)?;
         if store.is_some() && spec.staging_folder.is_none() {
@@ -29,7 +29,7 @@ impl<'a> Destination<'a> {
         Ok(Destination { spec, job, folder: spec.working_folder(job), store })
     }
 
-    /// Sees that nothing is there.
+    /// Fails if the output exists.
     pub fn check_absent(&self) -> Result<(), JobError> {
         if let Some(store) = self.store {
             store.check(self.spec)?;
@@ -38,7 +38,7 @@ impl<'a> Destination<'a> {
         output::check_absent(&self.folder)
     }
 
-    /// Makes it the job's own.
+    /// Creates the output and marks it as owned by the job.
     pub fn create(&self) -> Result<(), JobError> {
         if let Some(store) = self.store {
             store.claim(&self.spec.output, Some(self.job))?;
@@ -46,9 +46,8 @@ impl<'a> Destination<'a> {
         output::create(&self.folder, self.job)
     }
 
-    /// Publishes what the winners have written. It can be cancelled until readers see the output as
-    /// complete; if they do already it ends well whatever `progress` says. What is left to do then is
-    /// [`Destination::tidy`].
+    /// Publishes the winners' files. It can be cancelled until the output is visible as complete; after
+    /// that it ignores cancellation. Call [`Destination::tidy`] afterwards.
     pub fn commit(
         &self,
         winners: &[Winner],
@@ -70,7 +69,7 @@ impl<'a> Destination<'a> {
         Ok(manifest)
     }
 
-    /// Removes what is left of the work on an output that is complete: it is, whatever comes of this.
+    /// Removes the temporary files of a committed output. A failure does not affect the output.
     pub fn tidy(&self, progress: &Progress) -> Result<(), JobError> {
         match self.store {
             Some(_) => self.remove_folder(),
@@ -78,27 +77,26 @@ impl<'a> Destination<'a> {
         }
     }
 
-    /// Removes what there is of it, if it is the job's own and not complete. If it is, everything stays, and
-    /// this is its manifest: a coordinator that was replaced has been faster than its end, and the job has
-    /// succeeded. What is left to do then is [`Destination::tidy`].
+    /// Removes the output if the job owns it and it is incomplete. If a deposed coordinator has completed
+    /// it meanwhile, the job has succeeded: nothing is removed and the manifest is returned. Call
+    /// [`Destination::tidy`] in that case.
     pub fn clean(&self, progress: &Progress) -> Result<Option<Manifest>, JobError> {
         let found = match self.store {
             Some(store) => {
-                // Whoever still publishes misses its files from now on. What cannot be removed costs room,
-                // and is no harm otherwise.
+                // This makes a concurrent commit fail. Files that cannot be removed only waste space.
                 let _ = self.remove_folder();
                 store.clean(&self.spec.output, &self.job.to_string(), progress)?
             }
             None => output::clean(&self.folder, self.job, progress)?,
         };
         if found.is_some() && self.store.is_none() && self.spec.sync_output {
-            // Who wrote it may have died before this.
+            // The process that committed may have died before this step.
             sync_names(&self.folder)?;
         }
         Ok(found)
     }
 
-    /// The staging folder bears the job's name: it is nobody else's.
+    /// The staging folder is named after the job, so no other job uses it.
     fn remove_folder(&self) -> Result<(), JobError> {
         match std::fs::remove_dir_all(&self.folder) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -109,7 +107,7 @@ impl<'a> Destination<'a> {
     }
 }
 
-/// Why a job with an output in a store does not run on a cluster.
+/// The error for a cluster job that writes to a store but has no staging folder.
 pub fn no_staging_folder(spec: &JobSpec) -> JobError {
     let what = format!(
         "output {} requires a staging directory on a cluster, to hold part files until they are \

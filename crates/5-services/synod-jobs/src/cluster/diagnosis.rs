@@ -1,4 +1,4 @@
-//! Why a job cannot succeed, read off its records and put into words.
+//! Determines from a job's records whether it must fail, and words the reason.
 
 use crate::cluster::failures::sentence;
 use crate::cluster::names::{JobId, TaskId, TaskKind};
@@ -8,8 +8,8 @@ use crate::given_up::may_go_on;
 use crate::output_store::are_nested;
 use crate::task::MAX_ATTEMPTS;
 
-/// Attempts of one task that may begin for each that may fail, beside one for each lost output: a task that
-/// takes its worker down with it leaves no failure behind.
+/// How many attempts may start per allowed failure, plus one per lost output. This bounds a task that
+/// crashes its worker, which records no failure.
 const BEGUN_PER_ATTEMPT: u32 = 3;
 /// Outputs of one map task that may be lost.
 const MAX_LOSSES: u32 = 8;
@@ -17,13 +17,13 @@ const MAX_LOSSES: u32 = 8;
 /// What has to be done about a job whose tasks fail.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Diagnosis {
-    /// It cannot succeed, for this reason.
+    /// The job fails with this message.
     Ends(String),
-    /// It goes on without this task, which has failed for this reason.
+    /// The job gives up this task, which failed with this message.
     Without(TaskId, String),
 }
 
-/// What the records of a job's tasks say about it; `None`: nothing is to be done.
+/// Examines the task records; `None` if no action is needed.
 pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
     let limit = job.spec.skip_bad_records;
     let mut skipped = 0;
@@ -62,8 +62,8 @@ pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
     None
 }
 
-/// A task has failed for good. The job goes on if it may go on without so many, and if what it makes is then
-/// the same as if the task had never been. Another attempt that still runs, or has won, may save the task.
+/// Handles a permanently failed task. The job continues if it is within its failure limit and its output
+/// will be as if the task had never run. An attempt that is still running or has won may yet save the task.
 fn without(
     view: &JobView,
     job: &JobRecord,
@@ -98,13 +98,13 @@ fn without(
     Some(Diagnosis::Without(id, why))
 }
 
-/// Whether a reduce has, or may have, what earlier attempts of maps have made.
+/// Whether a reduce may have read the output of earlier map attempts.
 fn may_have_read(view: &JobView) -> bool {
     let mut running = view.attempts();
     view.done(TaskKind::Reduce) > 0 || running.any(|(task, ..)| task.kind == TaskKind::Reduce)
 }
 
-/// Attempts of a task of which the records know what became of them, beside failures.
+/// The number of attempts with a recorded outcome other than failure.
 fn explained(task: &TaskRecord) -> u32 {
     task.losses + task.given_back + task.backups.len() as u32 + task.forgiven
 }
@@ -113,7 +113,7 @@ fn most_begun(attempts: u32) -> u32 {
     attempts.max(MAX_ATTEMPTS).saturating_mul(BEGUN_PER_ATTEMPT)
 }
 
-/// Why there is nobody who could run a job's tasks.
+/// The error message for a job that has no eligible worker.
 pub(super) fn no_worker(view: &View, job: &JobRecord) -> String {
     if view.workers.is_empty() {
         return "no workers are available: start nodes that accept jobs".to_owned();
@@ -132,12 +132,11 @@ pub(super) fn no_worker(view: &View, job: &JobRecord) -> String {
     format!("no worker can run the job: {}", each.collect::<Vec<_>>().join(", "))
 }
 
-/// What the jobs that must be done first mean for this one.
+/// The state of the jobs that a job depends on.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Precedence {
     /// All of them are done.
     Done,
-    /// Some are not at their end.
     Pending,
     /// One will never be done.
     Never(String),
@@ -163,8 +162,8 @@ pub(super) fn precedence(view: &View, job: &JobRecord) -> Precedence {
     all
 }
 
-/// Why a job may not write its output: another one writes there, above it or within it. Of two that are
-/// found out only when both prepare, the one that was submitted first goes on.
+/// The error message if another job writes to the same, an enclosing or a nested output. If both jobs are
+/// already preparing, the one submitted first continues.
 pub(super) fn output_in_use(view: &View, id: &JobId, job: &Stamped<JobRecord>) -> Option<String> {
     let ours = &job.record.spec.output;
     let preparing = job.record.state == JobState::Preparing;

@@ -1,4 +1,4 @@
-//! What attempts of a task have failed on, and what of that is left out from now on.
+//! Records the failed attempts of a task and decides which records to skip.
 
 use crate::cluster::bounds::{MAX_TASK_BYTES, bytes_of};
 use crate::cluster::records::TaskRecord;
@@ -7,10 +7,10 @@ use crate::ids::TaskId;
 use crate::quarantine::reason;
 use std::collections::BTreeSet;
 
-/// Bytes of errors that a task's record keeps of what was left out.
+/// The total size limit of the error messages for skipped records in a task's record, in bytes.
 const MAX_SKIPPED_TEXT: usize = 64 << 10;
 
-/// The first of these errors, as far as there is room for their texts; of the rest the places.
+/// Keeps the error messages that fit in the limit, and only the positions of the remaining records.
 pub(super) fn within_text(bad: impl Iterator<Item = (u64, String)>) -> Vec<BadRecord> {
     let mut kept = 0;
     let short = |(place, error): (u64, String)| {
@@ -22,9 +22,9 @@ pub(super) fn within_text(bad: impl Iterator<Item = (u64, String)>) -> Vec<BadRe
 }
 
 impl TaskRecord {
-    /// This task after one more failed attempt. The second failure at the same record makes it one
-    /// to skip, if the job allows that, and then neither failure counts. If there is no room for it in the
-    /// record any more, it is the failure that ends the job.
+    /// The task after another failed attempt. If the job allows it, a second failure on the same input
+    /// record marks it to be skipped, and neither failure counts. A failure that does not fit in the task's
+    /// record fails the job.
     pub fn failed(&self, failure: AttemptFailure, skips_allowed: bool) -> TaskRecord {
         let after = self.with(failure.clone(), skips_allowed);
         if bytes_of(&after) <= MAX_TASK_BYTES {
@@ -65,7 +65,7 @@ impl TaskRecord {
         after
     }
 
-    /// The failure that ends the job, or the job's waiting for this task, if there is one.
+    /// The failure that makes the task fail permanently, if any.
     pub fn fatal_failure(&self, attempts_allowed: u32) -> Option<&AttemptFailure> {
         let last = self.failures.last()?;
         let twice = last.bad_record.is_some()
@@ -74,7 +74,7 @@ impl TaskRecord {
     }
 }
 
-/// A failed task in one sentence.
+/// A one-sentence description of a task's failure.
 pub fn sentence(task: TaskId, failure: &AttemptFailure) -> String {
     let AttemptFailure { attempt, worker, message, .. } = failure;
     format!("{message} (task {task}, attempt {attempt} on {worker})")

@@ -1,9 +1,9 @@
-//! Whose fault it is that a source of a reduce cannot be read.
+//! Attributes a read error in a reduce to the map output or to the reader.
 //!
-//! A map output that is unreadable where it lies is lost: it is made again, elsewhere if that can be, and the
-//! reduce has not failed. So a good output must not be reported for what is wrong with its reader: what the
-//! reader lacks (file descriptors, memory, room), and a disk that does not give back the copy it was given,
-//! are failures of the attempt. They count, and the next attempt is left to another machine.
+//! A map output that is unreadable at its source is lost: the map is re-executed, on another worker if
+//! possible, and the reduce does not count as failed. A good output must therefore not be reported for a
+//! problem of the reader. Exhausted resources (file descriptors, memory, disk space) and a bad local copy
+//! are failures of the attempt: they count, and the next attempt is deferred to another machine.
 
 use crate::cluster::map_output::MapLocation;
 use crate::cluster::records::UnreadableRecord;
@@ -12,12 +12,12 @@ use crate::ids::TaskId;
 use crate::run::RunSource;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What broke a merge.
+/// The source that made a merge fail.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Unreadable {
     /// A map output.
     Output(TaskId, UnreadableRecord),
-    /// What this worker had fetched of one ahead.
+    /// This worker's prefetched copy of a map output.
     Ahead(MapLocation),
 }
 
@@ -26,10 +26,9 @@ pub(super) enum Unreadable {
 pub(super) enum ReadFrom {
     /// The output itself.
     Output,
-    /// What the attempt has fetched of it. Only the length was looked at, so damage may have been there
-    /// before.
+    /// The attempt's fetched copy. Only its length was verified, so corruption may come from the source.
     Copy,
-    /// What was fetched before the attempt began.
+    /// A copy that was prefetched before the attempt started.
     Ahead,
 }
 
@@ -42,7 +41,7 @@ impl FirstFault {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// A source that says what was at fault if it cannot be read.
+    /// Wraps a source so that its read errors are attributed.
     pub(super) fn source(
         &self,
         inner: Box<dyn RunSource>,
@@ -53,12 +52,12 @@ impl FirstFault {
     }
 
     fn put(&self, unreadable: Unreadable) {
-        // The first one: the others may follow from it.
+        // Keep the first error, which may have caused the others.
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(unreadable);
     }
 }
 
-/// A source that says whose fault it is if it cannot be read.
+/// A source that records the origin of its read errors.
 pub(super) struct TracedSource {
     inner: Box<dyn RunSource>,
     from: MapLocation,
@@ -67,7 +66,7 @@ pub(super) struct TracedSource {
 }
 
 impl TracedSource {
-    /// `None`: the reader itself.
+    /// `None` if the reader itself is at fault.
     fn unreadable(&self, error: &JobError) -> Option<Unreadable> {
         match (error, self.read_from) {
             (error, _) if error.is_lack() => None,
@@ -103,8 +102,8 @@ pub enum AttemptError {
     Failed(JobError),
     /// A map output could not be read.
     Unreadable(TaskId, UnreadableRecord),
-    /// What was fetched ahead of a map output could not be read. The output may be good: the next attempt
-    /// here fetches it itself.
+    /// A prefetched copy could not be read. The map output may be intact, so the next attempt on this
+    /// worker fetches it again.
     AheadUnreadable(TaskId),
 }
 

@@ -1,11 +1,10 @@
-//! The files that come with a job, on their way to the nodes: packed by whoever submits it, unpacked by each
-//! node that works on it.
+//! Ships a job's files to the workers, like Hadoop's distributed cache.
 //!
-//! A pack is a tar: `files/NAME` is a file or a folder, `archives/NAME/FILE` an archive as it was, under the
-//! file name that tells its kind. NAME is what a task sees. The pack lies in the store in pieces, beside
-//! the records (`names.rs`); the spec has its length and its SHA-256. So all nodes run the same bytes,
-//! whatever becomes of the originals, and no node but the submitter's needs to see them. Every file is
-//! read-only there and everybody may run it.
+//! The submitter builds a tar file, the pack: `files/NAME` is a file or folder, and `archives/NAME/FILE` is
+//! an unmodified archive whose file name gives its format. NAME is the name that tasks see. The pack is
+//! stored in chunks next to the job's records (`names.rs`), and the spec holds its length and SHA-256. All
+//! nodes thus run the same bytes even if the originals change, and only the submitter needs access to them.
+//! Unpacked files are read-only and executable by everyone.
 
 use crate::error::JobError;
 use crate::streaming::child::archive::{self, Limits};
@@ -23,10 +22,11 @@ pub use FilePack as Sent;
 
 /// Longest pack. It passes through the store's log and is copied to each of its nodes.
 pub const MAX_PACK_BYTES: u64 = 64 << 20;
-/// Folders within folders; a link that leads in a circle is found by it. The system follows forty links.
+/// The nesting limit for folders, which also detects symbolic link cycles. The OS follows up to forty
+/// links.
 const MAX_DEPTH: u32 = 32;
 
-/// Reads these files as they are now.
+/// Builds a pack from the current contents of these files.
 pub fn pack(files: &[OwnFile]) -> Result<Vec<u8>, JobError> {
     let mut packer = Packer { tar: tar::Builder::new(Vec::new()) };
     for OwnFile { name, path, is_archive } in files {
@@ -122,7 +122,7 @@ impl Packer {
         header.set_size(content.len() as u64);
         let added = self.tar.append_data(&mut header, name, content);
         added.map_err(|error| JobError::io("archive", path, error))?;
-        // Two blocks more end it.
+        // A tar file ends with two more blocks.
         if self.tar.get_ref().len() as u64 + 1024 > MAX_PACK_BYTES {
             return Err(too_large(path));
         }
@@ -142,10 +142,10 @@ fn too_large(path: &Path) -> JobError {
     }
 }
 
-/// Unpacks the pack in the file `tar`, which was checked, to the folder `place`, which is empty. Gives the
-/// names that tasks see and where they lead.
+/// Extracts the verified pack `tar` into the empty folder `place`. Returns the path for each name that
+/// tasks see.
 pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, JobError> {
-    // The bytes are right, so it is this machine's fault.
+    // The checksum was verified, so the error is local to this machine.
     archive::unpack(tar, place, &Limits::default()).map_err(|error| JobError::Task {
         message: error.to_string(),
         permanent: false,
@@ -154,7 +154,7 @@ pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, Job
     let mut found = BTreeMap::new();
     for path in entries_of(&place.join("files"))? {
         if !path.is_dir() {
-            // As a script needs no mode of its own, and no task can spoil it for others.
+            // Scripts then need no execute bit, and no task can modify a file that others use.
             let set = fs::set_permissions(&path, PermissionsExt::from_mode(0o555));
             set.map_err(|error| JobError::io("set permissions on", &path, error))?;
         }

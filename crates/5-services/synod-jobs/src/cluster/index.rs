@@ -1,12 +1,11 @@
-//! What is asked of a job's records all the time, kept up to date with every change: which tasks wait,
-//! which are done and where, and what they add up to. Without it each look at a job of ten thousand tasks
-//! would be a walk over all of them.
+//! An incrementally maintained index of a job's task records: pending tasks, output locations and totals.
+//! Without it, every scheduling decision would scan all the tasks of a job.
 
 use crate::cluster::names::{TaskId, TaskKind, WorkerId};
 use crate::cluster::records::{TaskDone, TaskOutput, TaskRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Attempts from which on a task is worth a look.
+/// A task with this many attempts is examined by the coordinator.
 const MANY_ATTEMPTS: u32 = 4;
 
 /// The index of one job.
@@ -14,9 +13,9 @@ const MANY_ATTEMPTS: u32 = 4;
 pub(super) struct Index {
     /// Tasks that are neither over nor claimed.
     pub waiting: BTreeSet<TaskId>,
-    /// Tasks that have failed, lost, skipped or begun anything more than once.
+    /// Tasks with failures, lost outputs, skipped records or many attempts.
     pub troubled: BTreeSet<TaskId>,
-    /// Tasks that may be run beside a slow attempt.
+    /// Tasks that are marked for a backup attempt.
     pub slow: BTreeSet<TaskId>,
     /// Finished maps by the worker that keeps their output.
     pub outputs: BTreeMap<WorkerId, BTreeSet<TaskId>>,
@@ -45,7 +44,7 @@ pub(super) struct Sums {
 }
 
 impl Index {
-    /// Takes in how a task was and is: `None` for a task without a record. `claimed` is what it is now.
+    /// Applies a change of a task's record; `None` means no record. `claimed` is the new state.
     pub fn update(
         &mut self,
         id: TaskId,

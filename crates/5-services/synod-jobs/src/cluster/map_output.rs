@@ -14,11 +14,9 @@ pub fn map_file_name(task: TaskId, attempt: u32) -> String {
 /// Where one partition of one map output is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MapLocation {
-    /// The map task.
     pub map: TaskId,
     /// Its winning attempt.
     pub attempt: u32,
-    /// Who has it.
     pub worker: WorkerId,
     /// `host:port` of that worker; `None` if it is this one.
     pub address: Option<String>,
@@ -31,7 +29,7 @@ pub struct MapLocation {
 }
 
 impl MapLocation {
-    /// For whom cannot read it.
+    /// Describes the location in an error message.
     pub(super) fn describe(&self) -> String {
         let address = self.address.as_deref().unwrap_or("this worker");
         format!("of task {}, attempt {}, at {address}", self.map, self.attempt)

@@ -1,9 +1,9 @@
-//! A job on a cluster: records in the replicated store, and what coordinator and workers decide from them.
+//! Jobs on a cluster: their records in the replicated store, and the logic of the coordinator and workers.
 //!
-//! Everything here is data and plain functions. [`View`] is a node's copy of all records, fed by a
-//! watch; [`Coordinator`] and [`worker`] look at it and answer with a [`Change`], a transaction
-//! guarded by what they have seen; [`attempt`] runs one task on the caller's thread; [`output`]
-//! works on the output folder. Sockets, threads and clocks that drive them are in `synod-server`.
+//! This module contains only data and plain functions. [`View`] is a node's copy of all records, updated by
+//! a watch. [`Coordinator`] and [`worker`] read it and return a [`Change`], a transaction guarded by the
+//! revisions they read. [`attempt`] runs one task on the caller's thread, and [`output`] manages the output
+//! folder. The sockets, threads and clocks that drive them are in `synod-worker`.
 
 pub mod attempt;
 pub mod attempt_slot;

@@ -13,8 +13,9 @@
 //! synod/jobs/job/<job>/report               what is kept of the tasks of a job that has ended
 //! ```
 //!
-//! Everything lies under one prefix, so one watch sees all of it in the order it happened. But for the files
-//! that come with a job (`file_pack.rs`): every node watches the records, only some need the files.
+//! All records share one prefix, so a single watch sees every change in order. A job's files
+//! (`file_pack.rs`) have a separate prefix, because every node watches the records but only some need the
+//! files.
 //!
 //! ```text
 //! synod/job-files/<job>/<number>            pieces of the files that came with it
@@ -22,11 +23,11 @@
 
 pub use crate::ids::{BadName, JobId, TaskId, TaskKind, WorkerId};
 
-/// Every record of every job lies under it.
+/// The prefix of all job and worker records.
 pub const PREFIX: &str = "synod/jobs/";
-/// The files that came with jobs lie under it.
+/// The prefix of the files shipped with jobs.
 pub const FILES: &str = "synod/job-files/";
-/// Under which workers are registered.
+/// The prefix of worker registrations.
 pub const WORKERS: &str = "synod/jobs/worker/";
 /// Name of the coordinators' election.
 pub const ELECTION: &str = "synod/jobs/coordinator";
@@ -45,24 +46,23 @@ pub enum Key {
 pub enum JobKey {
     /// Spec and state.
     Record,
-    /// The wish that it ends.
+    /// A cancellation request.
     Cancel,
     /// A piece of the plan.
     Plan(u32),
-    /// A task.
     Task(TaskId),
-    /// Who runs a task.
+    /// The claim on a task's first attempt slot.
     Claim(TaskId),
-    /// Who runs it beside the first one.
+    /// The claim on its second slot.
     Backup(TaskId),
-    /// A report about a map task's output.
+    /// A fetch failure report for a map output.
     Unreadable(TaskId),
-    /// What is kept of the tasks at the end.
+    /// The final report of the job.
     Report,
 }
 
 impl Key {
-    /// Reads a key; `None` for keys of others, the election's among them.
+    /// Parses a key; `None` for unrelated keys, including those of the election.
     pub fn parse(key: &[u8]) -> Option<Key> {
         let rest = std::str::from_utf8(key).ok()?.strip_prefix(PREFIX)?;
         if let Some(worker) = rest.strip_prefix("worker/") {
@@ -92,12 +92,12 @@ impl WorkerId {
 }
 
 impl JobId {
-    /// Under which everything about this job lies.
+    /// The prefix of this job's records.
     pub fn prefix(&self) -> String {
         format!("{PREFIX}job/{self}/")
     }
 
-    /// Under which the files lie that came with this job.
+    /// The prefix of this job's files.
     pub fn files_prefix(&self) -> String {
         format!("{FILES}{self}/")
     }
@@ -117,12 +117,12 @@ impl JobId {
         }
     }
 
-    /// The prefixes of what says who runs a task.
+    /// The prefixes of the claims on both attempt slots.
     pub fn claim_prefixes(&self) -> [String; 2] {
         ["claim/", "backup/"].map(|what| format!("{}{what}", self.prefix()))
     }
 
-    /// The prefixes of everything that a finished job leaves behind beside its record and its report.
+    /// The prefixes that are deleted when the job ends: everything except its record and report.
     pub fn working_prefixes(&self) -> [String; 6] {
         ["cancel", "plan/", "task/", "claim/", "backup/", "unreadable/"]
             .map(|what| format!("{}{what}", self.prefix()))

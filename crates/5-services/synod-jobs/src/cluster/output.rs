@@ -1,13 +1,12 @@
-//! The output folder of a job on a cluster, seen by several nodes and touched again after crashes.
+//! The output folder of a cluster job, which several nodes share and which must survive their crashes.
 //!
-//! Attempts write to `OUTPUT/_temporary/<job>/<task>-<attempt>/`. That path is also the mark that
-//! the folder is the job's own. Workers make the last folder only: once a failed job's output
-//! was removed, an attempt that still runs cannot bring it back.
+//! Attempts write to `OUTPUT/_temporary/<job>/<task>-<attempt>/`. That path also marks the output as owned
+//! by the job. Workers create only the last component, so a late attempt cannot recreate the output of a
+//! failed job.
 //!
-//! Everything that is published comes out of the job's folder, `_SUCCESS` too. Whoever ends a job without
-//! success renames that folder first, to `<job>.ended`: from then on no coordinator that has been replaced
-//! and does not know yet can publish anything. Only then is looked whether `_SUCCESS` is there: if so the job
-//! has succeeded after all.
+//! Every published file, including `_SUCCESS`, is renamed out of the job's folder. Aborting a job first
+//! renames that folder to `<job>.ended`, which fences off a deposed coordinator that is still committing.
+//! Only then is `_SUCCESS` checked: if it exists, the job has succeeded after all.
 
 use crate::cluster::names::{JobId, TaskId};
 use crate::commit::{
@@ -23,15 +22,13 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Removals that are tried while attempts still write.
+/// How often a removal is retried while attempts are still creating files.
 const MAX_REMOVALS: u32 = 10;
 
-/// A task's winner.
+/// The winning attempt of a task and its files.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Winner {
-    /// The task.
     pub task: TaskId,
-    /// Its attempt.
     pub attempt: u32,
     /// The part file it wrote; none for a map task of a job with reduce tasks.
     pub part: Option<ReduceOutput>,
@@ -39,7 +36,7 @@ pub struct Winner {
     pub side_files: Vec<SideFile>,
 }
 
-/// Sees that the output does not exist.
+/// Fails if the output exists.
 pub fn check_absent(output: &Path) -> Result<(), JobError> {
     match output.symlink_metadata() {
         Ok(_) => Err(JobError::OutputExists { path: output.to_owned() }),
@@ -90,14 +87,14 @@ pub fn create_attempt(
     }
 }
 
-/// Removes what an attempt without success has written.
+/// Removes the files of an unsuccessful attempt.
 pub fn remove_attempt(output: &Path, job: &JobId, task: TaskId, attempt: u32) {
     // What stays is removed with the job's own folder.
     let _ = fs::remove_dir_all(attempt_folder(output, job, task, attempt));
 }
 
-/// Publishes the winners' part files. May be repeated, also by another node; can be cancelled until
-/// `_SUCCESS` is there. What is left to do then is [`tidy`].
+/// Publishes the winners' part files. Idempotent, also across nodes, and cancellable until `_SUCCESS`
+/// exists. Call [`tidy`] afterwards.
 pub fn commit(
     spec: &JobSpec,
     job: &JobId,
@@ -126,8 +123,9 @@ pub fn commit(
     folder.publish(&spec.job, naming, &tasks, account, spec.sync_output, progress)
 }
 
-/// The job's mark goes after `_SUCCESS` has come: then all was published before, if it is still there. A
-/// coordinator that wakes up late must not publish into what somebody else has made of the folder since.
+/// Handles a missing ownership marker. The marker is removed after `_SUCCESS` is written, so the job was
+/// committed earlier if that file is still its own. A delayed coordinator must not publish into a folder
+/// that has since been reused.
 fn committed_before(
     spec: &JobSpec,
     naming: Naming,
@@ -156,12 +154,12 @@ fn committed_before(
     Ok(manifest)
 }
 
-/// Removes what is left of a job whose output is complete. That it was is not changed by anything that
-/// happens here; each entry that is gone is noted as a move.
+/// Removes the temporary files of a committed job, reporting progress for each entry. A failure does not
+/// affect the output.
 pub fn tidy(output: &Path, job: &JobId, progress: &Progress) -> Result<(), JobError> {
     for folder in [own_folder(output, job), ended_folder(output, job)] {
         if folder.is_dir() {
-            // Nobody can cancel it: there is nothing to be saved by that.
+            // Not cancellable, because the job has already succeeded.
             let mut step = || {
                 progress.note_move();
                 Ok(())
@@ -183,12 +181,12 @@ pub fn attempt_path(output: &Path, job: &JobId, task: TaskId, attempt: u32) -> P
     attempt_folder(output, job, task, attempt)
 }
 
-/// Removes the output of a job without success, if the folder is the job's own. May be repeated, also after
-/// a crash half way: the mark goes last. Each entry that is gone is noted as a move. What tasks publish are
-/// files: a folder within is the output of somebody else, and stays.
+/// Removes the output of an unsuccessful job, if the job owns the folder, reporting progress for each
+/// entry. It can be repeated after a crash, because the ownership marker is removed last. Tasks publish
+/// only files, so a subfolder is another job's output and is kept.
 ///
-/// If `_SUCCESS` came before nobody could write it any more, everything stays, and this is its manifest: the
-/// job has succeeded. So it is when somebody has tidied up since; what is left to do is [`tidy`].
+/// If `_SUCCESS` was written before the commit was fenced off, the job has succeeded, even if its temporary
+/// files are gone. Then nothing is removed and the manifest is returned; call [`tidy`] in that case.
 pub fn clean(
     output: &Path,
     job: &JobId,
@@ -197,7 +195,7 @@ pub fn clean(
     let (own, ended) = (own_folder(output, job), ended_folder(output, job));
     let temporary = output.join(TEMPORARY);
     if own.is_dir() {
-        // Made anew by a coordinator that knows nothing of the end: there is nothing in it worth keeping.
+        // Recreated by a coordinator that is unaware of the abort; it holds nothing of value.
         remove_all(&ended)?;
         match fs::rename(&own, &ended) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -216,20 +214,20 @@ pub fn clean(
         remove_where(&ended, |_| true, &mut step)?;
         remove_all(&ended)?;
     }
-    // Without the mark it is the job's only if nothing is in it, and then nobody misses it.
+    // Without the marker, only an empty folder is safe to remove.
     remove_if_empty(&temporary)?;
     remove_if_empty(output)?;
     Ok(None)
 }
 
-/// The manifest that readers see, if it is this job's. What cannot be read may be there.
+/// The published manifest, if it belongs to this job. A read error does not mean that it is absent.
 fn published(output: &Path, job: &JobId) -> Result<Option<Manifest>, JobError> {
     let marker = output.join(SUCCESS);
     let text = match fs::read(&marker) {
         Err(error) if is_absent_or_used(&error) => return Ok(None),
         read => read.map_err(|error| JobError::io("read", &marker, error))?,
     };
-    // Of another program, or another job, that has come since.
+    // Written later by another program or job.
     let manifest = serde_json::from_slice(&text).ok();
     Ok(manifest.filter(|manifest: &Manifest| manifest.id.as_ref() == Some(&job.to_string())))
 }
@@ -246,7 +244,7 @@ fn is_absent_or_used(error: &io::Error) -> bool {
     matches!(error.kind(), DirectoryNotEmpty | NotADirectory | NotFound)
 }
 
-/// Removes what is in a folder and is chosen, a step before each.
+/// Removes the selected entries of a folder, reporting progress before each.
 fn remove_where(
     folder: &Path,
     is_chosen: impl Fn(&Path) -> bool,
@@ -277,7 +275,7 @@ fn remove_all(path: &Path) -> Result<(), JobError> {
         match removed {
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            // An attempt that has not heard of the end yet has made something new.
+            // An attempt that is still running has created a new file.
             Err(error)
                 if error.kind() == io::ErrorKind::DirectoryNotEmpty && removals < MAX_REMOVALS => {}
             Err(error) => return Err(JobError::io("remove", path, error)),
@@ -289,7 +287,7 @@ fn own_folder(output: &Path, job: &JobId) -> PathBuf {
     output.join(TEMPORARY).join(job.to_string())
 }
 
-/// What the job's own folder becomes when it ends without success.
+/// The name of the job's folder after an abort.
 fn ended_folder(output: &Path, job: &JobId) -> PathBuf {
     output.join(TEMPORARY).join(format!("{job}.ended"))
 }
@@ -298,8 +296,8 @@ fn attempt_folder(output: &Path, job: &JobId, task: TaskId, attempt: u32) -> Pat
     own_folder(output, job).join(format!("{task}-{attempt}"))
 }
 
-/// The part that is about to be published must be the one that its worker wrote: a folder that
-/// is not the same on all nodes shows here at the latest.
+/// Verifies that a part file has the length that its worker reported. This detects an output folder that is
+/// not shared by all nodes.
 fn check_length(file: &Path, bytes: u64) -> Result<(), JobError> {
     let found = fs::metadata(file).map_err(|error| JobError::io("examine", file, error))?.len();
     if found == bytes {

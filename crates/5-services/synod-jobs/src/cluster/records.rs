@@ -1,11 +1,11 @@
 //! The records of a job in the replicated store, as JSON.
 //!
-//! Only transitions are written: a task is written when it is claimed, when it ends and when its
-//! output is lost. How far a running attempt is, is said by its claim, now and then. What stays of the
-//! tasks of a job that has ended is its report (`report.rs`).
+//! Only transitions are written: a task's record changes when it is claimed, when it ends and when its
+//! output is lost. A running attempt reports its progress periodically in its claim. When a job ends, its
+//! report (`report.rs`) replaces the task records.
 //!
-//! Moments are milliseconds since 1970 by the clock of whoever wrote them, 0 if unknown: they are for
-//! people to look at. Nothing is decided by them, so a clock that is wrong does no harm.
+//! Timestamps are milliseconds since 1970 on the writer's clock, or 0 if unknown. They are only displayed,
+//! so a wrong clock does no harm.
 
 use crate::commit::Manifest;
 use crate::counters::Counters;
@@ -20,36 +20,35 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::failure::{AttemptFailure, BadRecord, Span, shortened};
 
-/// A job: what was asked for and how far it is.
+/// The spec and state of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobRecord {
     /// What to run. Its paths are absolute and mean the same files on every node.
     pub spec: JobSpec,
-    /// How far it is.
     pub state: JobState,
     /// Epoch of the coordinator that wrote this; 0 if the client did.
     pub epoch: i64,
     /// The program that planned it: only workers with the same one take its tasks. Before that, the
     /// program that must plan it; empty if any may, as for the built-in jobs.
     pub build: String,
-    /// What the plan says; all 0 before there is one.
+    /// All zero until the job is planned.
     pub totals: Totals,
     /// Whether its tasks run programs of the user: then only workers that allow it take them.
     #[serde(default)]
     pub runs_commands: bool,
-    /// How often one of its tasks is tried; what took its worker along counts apart.
+    /// The maximum number of attempts per task. Attempts that crash their worker are counted separately.
     #[serde(default = "default_attempts")]
     pub attempts: u32,
-    /// How often one of its reduce tasks is, if that is another number.
+    /// Overrides `attempts` for reduce tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reduce_attempts: Option<u32>,
-    /// What people call it: the spec's name, or the name of its job.
+    /// The display name: the spec's name, or else the name of its job.
     #[serde(default)]
     pub name: String,
     /// When the client submitted it, by the client's clock.
     #[serde(default)]
     pub submitted_ms: u64,
-    /// When its tasks might be claimed, by the coordinator's clock.
+    /// When its tasks became claimable, by the coordinator's clock.
     #[serde(default)]
     pub started_ms: u64,
     /// When it came to its end, by the coordinator's clock.
@@ -78,9 +77,7 @@ fn default_attempts() -> u32 {
 /// Sizes of a planned job.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
-    /// Map tasks.
     pub maps: u32,
-    /// Reduce tasks.
     pub reduces: u32,
     /// Bytes of input.
     pub input_bytes: u64,
@@ -88,12 +85,12 @@ pub struct Totals {
     pub plan_pieces: u32,
 }
 
-/// How far a job is. `Done`, `Failed` and `Cancelled` are final.
+/// The state of a job. `Done`, `Failed` and `Cancelled` are final.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[expect(clippy::large_enum_variant, reason = "a job has one, and few are done")]
 pub enum JobState {
-    /// Nothing was looked at.
+    /// No coordinator has examined the job yet.
     Submitted,
     /// Other jobs must be done first.
     Waiting,
@@ -119,7 +116,6 @@ pub enum JobState {
 pub enum Ended {
     /// With this error.
     Failed(String),
-    /// By wish.
     Cancelled,
 }
 
@@ -130,7 +126,7 @@ impl JobState {
     }
 }
 
-/// A task.
+/// The attempts, failures and result of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskRecord {
     /// Attempts begun; the next one gets this number.
@@ -140,30 +136,30 @@ pub struct TaskRecord {
     /// Workers that are alive, but whose output of this task could not be read.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub lost_at: Vec<WorkerId>,
-    /// Attempts that ended without a result and without failing: what they should read was lost, or their
-    /// worker was to leave.
+    /// Attempts that ended without a result but did not fail (Hadoop's killed attempts): their input was
+    /// lost, or their worker was shutting down.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub given_back: u32,
     /// Attempts that failed through no fault of another task.
     pub failures: Vec<AttemptFailure>,
     /// Records to leave out; groups, if it is a reduce.
     pub skips: Vec<BadRecord>,
-    /// Attempts that failed on nothing but what is left out now: they are no longer among the failures.
+    /// Attempts that failed only on records that are now skipped. They are removed from `failures`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub forgiven: u32,
     /// The attempt that won.
     pub done: Option<TaskDone>,
-    /// The one that had won before its output was lost, until another one does; see [`TaskRecord::winner`].
+    /// The previous winner, from the loss of its output until another attempt wins; see
+    /// [`TaskRecord::winner`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lost: Option<TaskDone>,
-    /// A running attempt that is so slow that another one may begin beside it.
+    /// The running attempt that is marked as a straggler.
     #[serde(default)]
     pub slow: Option<u32>,
-    /// Attempts begun beside a slow one, by number.
+    /// The numbers of the backup attempts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<u32>,
-    /// Why the job goes on without it. Nothing happens to it any more: nobody claims it, it has no winner
-    /// and counts as over.
+    /// The error, if the task was given up. Such a task is final: it is never claimed and has no winner.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given_up: Option<String>,
 }
@@ -171,25 +167,22 @@ pub struct TaskRecord {
 /// The winning attempt of a task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskDone {
-    /// Its number.
     pub attempt: u32,
-    /// Who ran it, and keeps its output if it is a map.
+    /// The worker that ran it and, for a map, holds its output.
     pub worker: WorkerId,
     /// Name of that worker's node.
     #[serde(default)]
     pub node: String,
-    /// When it ran.
     #[serde(default)]
     pub span: Span,
-    /// What it made.
     pub output: TaskOutput,
-    /// The work that it was, in the units of [`ClaimRecord::work_total`]; 0 if unknown.
+    /// The amount of work, in the units of [`ClaimRecord::work_total`]; 0 if unknown.
     #[serde(default)]
     pub work: u64,
 }
 
 impl TaskDone {
-    /// This, with the sum of its sections in the place of them: there is nothing to be read there any more.
+    /// Replaces the sections by their sum, for an output that can no longer be read.
     #[must_use]
     pub fn without_sections(mut self) -> TaskDone {
         if let TaskOutput::Map { sections, .. } = &mut self.output {
@@ -202,7 +195,7 @@ impl TaskDone {
     }
 }
 
-/// What a finished task made.
+/// The output of a finished task.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum TaskOutput {
@@ -213,7 +206,6 @@ pub enum TaskOutput {
         /// Checksum of the file's index; 0 if it is not known.
         #[serde(default)]
         index_crc32c: u32,
-        /// What was counted.
         counters: Counters,
         /// Files in the attempt's folder that are to be published beside the part files.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -274,14 +266,13 @@ impl TaskOutput {
     }
 }
 
-/// Who runs a task now. It hangs on the worker's lease; its create revision names the attempt.
+/// A running attempt. The key is attached to the worker's lease, and its create revision identifies the
+/// attempt.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimRecord {
-    /// Who.
     pub worker: WorkerId,
-    /// Which attempt.
     pub attempt: u32,
-    /// How much it has moved: only that it changes means something.
+    /// Changes whenever the attempt makes progress; the value itself has no meaning.
     pub activity: u64,
     /// Bytes of input read so far.
     pub bytes_read: u64,
@@ -294,7 +285,7 @@ pub struct ClaimRecord {
     /// Bytes to read for a map; for a reduce bytes to fetch, and again to merge. 0 if unknown.
     #[serde(default)]
     pub work_total: u64,
-    /// What its program has said last of how it does; empty if nothing.
+    /// The last status that the task reported; may be empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub status: String,
 }
@@ -308,10 +299,11 @@ pub struct WorkerRecord {
     pub address: String,
     /// Tasks it runs at a time.
     pub slots: u32,
-    /// Whether these are the cores of its host, which it shares with other workers there that say so, too.
+    /// Whether `slots` is the host's core count, shared with the other workers on the host that set this
+    /// flag.
     #[serde(default)]
     pub shares_cores: bool,
-    /// Its program.
+    /// Identifies the worker's executable.
     pub build: String,
     /// Equal for workers that run on one machine and see the same files there; empty if unknown.
     #[serde(default)]
@@ -322,7 +314,7 @@ pub struct WorkerRecord {
     /// Whether it runs programs of the user: tasks of jobs that need them go to no other.
     #[serde(default)]
     pub runs_commands: bool,
-    /// It takes nothing new: it is about to leave, once nobody needs its outputs.
+    /// The worker takes no new tasks and leaves once its outputs are no longer needed.
     #[serde(default)]
     pub draining: bool,
 }
@@ -341,7 +333,7 @@ pub struct UnreadableRecord {
     pub attempt: u32,
     /// The worker that should have it.
     pub worker: WorkerId,
-    /// What was seen.
+    /// The reader's error.
     pub message: String,
 }
 
@@ -356,9 +348,9 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
 }
 
 impl TaskRecord {
-    /// The attempt whose counts and side files are the task's. When the pairs of a map are lost these are
-    /// not: its counts are here, its side files in the job's folder. They are the task's to the end if the
-    /// job needs the pairs no more, or else until another attempt has won.
+    /// The attempt that provides the task's counters and side files. These survive the loss of a map
+    /// output: the counters are in this record and the side files in the job's folder. They remain valid
+    /// until another attempt wins, or to the end if the output is no longer needed.
     pub fn winner(&self) -> Option<&TaskDone> {
         self.done.as_ref().or(self.lost.as_ref())
     }

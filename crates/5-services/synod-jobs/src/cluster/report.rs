@@ -25,9 +25,9 @@ impl JobReport {
             report.failed_map_attempts += if id.kind == TaskKind::Map { failed } else { 0 };
             let room = MAX_FAILURES.saturating_sub(report.failures.len());
             for failure in task.failures.iter().take(room) {
-                // Its log can be asked for, too.
+                // List its node too, so that its log can be fetched.
                 places.place(&mut report, &failure.worker, &failure.node);
-                // A report tells of the first record; all that are left out are in the quarantine.
+                // The report names only the first record; the quarantine file has all skipped ones.
                 let failure = AttemptFailure { others: Vec::new(), ..failure.clone() };
                 report.failures.push(FailureRow { task: *id, failure });
             }
@@ -52,14 +52,14 @@ impl JobReport {
     }
 }
 
-/// Where in the report's list of nodes each worker is.
+/// Maps workers to indexes into the report's list of nodes.
 struct Places<'v> {
     of: BTreeMap<&'v WorkerId, u32>,
     workers: &'v BTreeMap<WorkerId, Stamped<WorkerRecord>>,
 }
 
 impl<'v> Places<'v> {
-    /// The position of a worker's node, which is noted if it is not there.
+    /// The index of a worker's node, which is added if it is new.
     fn place(&mut self, report: &mut JobReport, worker: &'v WorkerId, node: &str) -> u32 {
         let next = self.of.len() as u32;
         *self.of.entry(worker).or_insert_with(|| {

@@ -1,8 +1,8 @@
-//! Which partitions of a job each worker reduces first.
+//! Assigns each partition of a job to a preferred worker.
 //!
-//! Every worker sees the same shares in the same records, so it can fetch what it will need of map outputs
-//! while maps still run, and others can leave that to it. They move when workers come or go: then some of
-//! what was fetched is of no use, and nothing else is lost.
+//! All workers compute the same shares from the same records, so each can prefetch its map outputs while
+//! maps are still running. Shares change when workers join or leave, which only wastes some prefetched
+//! data.
 
 use crate::cluster::names::WorkerId;
 use std::ops::Range;
@@ -15,8 +15,8 @@ pub struct Shares<'v> {
 }
 
 impl<'v> Shares<'v> {
-    /// Of so many partitions, for these workers in their order, each with a weight: neighbouring partitions,
-    /// as many as fall to its weight. Every partition is in one share, if anybody weighs anything.
+    /// Gives each worker, in order, a contiguous range of partitions proportional to its weight. Every
+    /// partition is assigned unless all weights are zero.
     pub(super) fn new(
         workers: impl Iterator<Item = (&'v WorkerId, u32)>,
         partitions: u32,
@@ -35,7 +35,7 @@ impl<'v> Shares<'v> {
         Shares { shares: shares.collect() }
     }
 
-    /// That of a worker; empty if it has none.
+    /// A worker's share, which may be empty.
     pub fn of(&self, worker: &WorkerId) -> Range<u32> {
         let found = self.shares.binary_search_by_key(&worker, |(id, _)| *id);
         found.map_or(0..0, |at| self.shares[at].1.clone())

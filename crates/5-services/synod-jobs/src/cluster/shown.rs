@@ -1,9 +1,8 @@
-//! What people and programs are shown of jobs: by `synod jobs`, and by the status page and its JSON
+//! The status of jobs as shown by `synod jobs`, the status page and its JSON API
 //! (`docs/formats/jobs-api.md`).
 //!
-//! Everything is made from a [`View`] and has a bound, whatever a job is made of: texts are cut, of
-//! lists the beginning is shown and the rest counted. Nothing here is escaped: that is the matter of
-//! whoever shows it.
+//! Everything is derived from a [`View`] and bounded in size: texts are truncated, and lists give their
+//! first items and a count of the rest. Escaping is left to the caller.
 
 use crate::cluster::attempt_slot::AttemptSlot;
 use crate::cluster::names::{JobId, TaskId, TaskKind};
@@ -28,39 +27,35 @@ const MAX_CHARS: usize = 1_000;
 /// A job as a list shows it.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct JobRow {
-    /// Its name on the cluster.
     pub id: JobId,
-    /// What people call it.
+    /// The display name.
     pub name: String,
-    /// What it runs.
+    /// The registered job that it runs.
     pub job: String,
     /// `submitted`, `waiting`, `preparing`, `running`, `committing`, `ending`, `done`, `failed` or
     /// `cancelled`.
     pub state: &'static str,
     /// `very-low`, `low`, `normal`, `high` or `very-high`.
     pub priority: &'static str,
-    /// Somebody wants it to end, and it has not yet.
+    /// Cancellation was requested, and the job has not ended yet.
     pub cancelling: bool,
     /// Why it failed or is about to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// Its output folder.
     pub output: String,
     /// When it was submitted, milliseconds since 1970; this and the next two are 0 if unknown.
     pub submitted_ms: u64,
-    /// When its tasks might be claimed.
+    /// When its tasks became claimable.
     pub started_ms: u64,
-    /// When it ended.
     pub ended_ms: u64,
-    /// How far it is.
     #[serde(flatten)]
     pub progress: Progressed,
-    /// How fast it is, if somebody has looked for long enough.
+    /// Empty until the job has been observed for long enough.
     #[serde(flatten)]
     pub pace: PaceRow,
 }
 
-/// How far a job is.
+/// The progress counters of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Progressed {
     /// `planning`, `map`, `reduce`, `commit` or `done`; `ended` without success.
@@ -73,17 +68,11 @@ pub struct Progressed {
     pub bytes_spilled: u64,
     /// Bytes of output.
     pub bytes_written: u64,
-    /// Map tasks.
     pub maps_total: u64,
-    /// Those that are done.
     pub maps_done: u64,
-    /// Those that the job went on without.
     pub maps_given_up: u64,
-    /// Reduce tasks.
     pub reduces_total: u64,
-    /// Those that are done.
     pub reduces_done: u64,
-    /// Those that the job went on without.
     pub reduces_given_up: u64,
     /// Attempts that run now.
     pub attempts_running: u64,
@@ -91,7 +80,7 @@ pub struct Progressed {
     pub attempts_failed: u64,
 }
 
-/// How fast a job is.
+/// The throughput and estimated remaining time of a job.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 pub struct PaceRow {
     /// Bytes per second over the last seconds: read while it maps, written while it reduces.
@@ -103,28 +92,26 @@ pub struct PaceRow {
 /// Everything about one job.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct JobDetail {
-    /// What a list shows.
     #[serde(flatten)]
     pub row: JobRow,
-    /// What was asked for.
     pub spec: SpecRow,
     /// Attempts that run now, maps first.
     pub running: Vec<RunningRow>,
-    /// Those that are not among them.
+    /// The number of attempts omitted from `running`.
     pub running_left_out: u64,
-    /// What has ended until now, or was kept at the end.
+    /// The attempts that have ended so far, or the final report.
     pub report: JobReport,
-    /// What it has left out of its input, if that is more than a few lines.
+    /// Warnings about skipped input.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
 
-/// What was asked for, as far as it is of interest.
+/// The displayed part of a job's spec.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct SpecRow {
     /// The inputs as given, the first of them.
     pub inputs: Vec<String>,
-    /// Inputs that are not among them.
+    /// The number of inputs omitted from `inputs`.
     pub inputs_left_out: u64,
     /// Options of the job.
     pub options: BTreeMap<String, String>,
@@ -134,9 +121,9 @@ pub struct SpecRow {
     pub memory_bytes: u64,
     /// Records that may be left out.
     pub skip_bad_records: u64,
-    /// How many of a hundred map tasks may be given up.
+    /// The percentage of map tasks that may be given up.
     pub failed_maps_percent: u32,
-    /// And of a hundred reduce tasks.
+    /// The percentage of reduce tasks that may be given up.
     pub failed_reduces_percent: u32,
     /// The program that planned it.
     pub build: String,
@@ -145,13 +132,11 @@ pub struct SpecRow {
 /// An attempt that runs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct RunningRow {
-    /// Of which task.
     pub task: TaskId,
-    /// Its number.
     pub attempt: u32,
-    /// Whether it was begun beside a slow one.
+    /// Whether it is a speculative attempt.
     pub backup: bool,
-    /// Whether it was found slow itself.
+    /// Whether it is marked as a straggler.
     pub slow: bool,
     /// Name of its node; empty if that has gone.
     pub node: String,
@@ -159,15 +144,15 @@ pub struct RunningRow {
     pub address: String,
     /// When it began, by its worker's clock.
     pub started_ms: u64,
-    /// Bytes of its work that are done, as it has told last.
+    /// Bytes of work done, as last reported.
     pub work_done: u64,
-    /// Bytes of its work; 0 if it has not told yet.
+    /// Total bytes of work; 0 until reported.
     pub work_total: u64,
-    /// What its program has said last of how it does, as it has told last; empty if nothing.
+    /// The last status that the task reported; may be empty.
     pub status: String,
 }
 
-/// A worker.
+/// A registered worker and its load.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct WorkerRow {
     /// Name of its node.
@@ -324,7 +309,7 @@ pub fn workers(view: &View) -> Vec<WorkerRow> {
     view.workers.iter().take(MAX_ROWS).map(row).collect()
 }
 
-/// How far a job is, also one that has ended and of whose tasks only the sums are left.
+/// The progress of a job, including a finished one for which only totals remain.
 pub fn shown_snapshot(view: &JobView, record: &JobRecord) -> Snapshot {
     let now = view.snapshot();
     let ended = |phase, counted: &Counters| Snapshot {
@@ -349,7 +334,8 @@ pub fn shown_snapshot(view: &JobView, record: &JobRecord) -> Snapshot {
         }
         state if state.is_final() => match view.report() {
             Some(report) => {
-                // A report tells of a part of many tasks only. No reduce ends before all maps have.
+                // The report of a large job lists only some tasks. A finished reduce implies that all maps
+                // finished.
                 let kept = report.tasks.len() as u64;
                 let is_map = |row: &&TaskRow| row.task.kind == TaskKind::Map;
                 let reduces = kept - report.tasks.iter().filter(is_map).count() as u64;
@@ -367,7 +353,7 @@ pub fn shown_snapshot(view: &JobView, record: &JobRecord) -> Snapshot {
     }
 }
 
-/// What a state is called, and what was said when it came to that.
+/// The name of a state, and its error message if it has one.
 pub fn state_of(state: &JobState) -> (&'static str, Option<&str>) {
     match state {
         JobState::Submitted => ("submitted", None),
@@ -383,7 +369,7 @@ pub fn state_of(state: &JobState) -> (&'static str, Option<&str>) {
     }
 }
 
-/// What a phase is called.
+/// The name of a phase in the API.
 pub fn phase_name(phase: Phase) -> &'static str {
     match phase {
         Phase::Planning => "planning",
@@ -394,7 +380,7 @@ pub fn phase_name(phase: Phase) -> &'static str {
     }
 }
 
-/// A report has its own bounds; only names and messages are the jobs'.
+/// Truncates the user-supplied names and messages; the rest of a report is already bounded.
 fn bounded(mut report: JobReport) -> JobReport {
     let user = std::mem::take(&mut report.counters.user);
     report.counters_left_out += user.len().saturating_sub(MAX_ROWS) as u64;

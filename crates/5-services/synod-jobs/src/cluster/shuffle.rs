@@ -1,11 +1,10 @@
-//! How a reduce comes by its partition of every map output, in the order of the map tasks.
+//! The shuffle: a reduce collects its partition of every map output, in map task order.
 //!
-//! Outputs of this worker, and of others on the same machine whose files it can open, are read where they
-//! are. Of the others the worker may have fetched a part ahead of the reduce, which is waited for if it is on
-//! its way; what is left is fetched first, into memory or, beyond the attempt's share, into local files: so
-//! connections are short, and an output that cannot be read is found early. How bytes come from another
-//! machine is behind [`Fetch`]. Whatever is read, each block's checksum is verified before it is used; whose
-//! fault it is if it cannot be read is in `fetch_failure.rs`.
+//! Outputs of this worker, and readable outputs of other workers on the same machine, are read in place.
+//! Remote outputs may have been prefetched; a prefetch in progress is awaited. The rest are fetched before
+//! the merge, into memory or, beyond the attempt's budget, into local files. This keeps connections short
+//! and detects unreadable outputs early. The transport is behind [`Fetch`]. Every block's checksum is
+//! verified before use, and `fetch_failure.rs` attributes read errors.
 
 use crate::cluster::fetch_failure::{AttemptError, FirstFault, ReadFrom};
 use crate::cluster::work_meter::WorkMeter;
@@ -34,8 +33,8 @@ pub trait Fetch: Sync {
         into: &mut dyn Write,
     ) -> Result<(), FetchError>;
 
-    /// A local file that has the section already, and where in it; waits for one that is on its way, as long
-    /// as the attempt goes on. `None`: it is to be fetched.
+    /// The local file and position of a prefetched section. Waits for a prefetch in progress unless the
+    /// attempt is cancelled. `None` means that the section must be fetched.
     fn ahead(
         &self,
         job: &JobId,
@@ -47,18 +46,18 @@ pub trait Fetch: Sync {
         None
     }
 
-    /// What [`ahead`](Self::ahead) has given of this output cannot be read: it gives no more of it.
+    /// Discards the copy of this output that [`ahead`](Self::ahead) returned, because it is unreadable.
     fn forget(&self, job: &JobId, from: &MapLocation) {
         let _ = (job, from);
     }
 }
 
-/// Why a section could not be had.
+/// Why a section could not be fetched.
 #[derive(Debug)]
 pub enum FetchError {
-    /// It cannot be read there.
+    /// The remote output cannot be read.
     Unreadable(String),
-    /// It cannot be written here, or this process lacks what it takes to ask for it.
+    /// The local copy cannot be written, or this process is out of resources.
     Local(std::io::Error),
 }
 
@@ -68,13 +67,13 @@ pub(super) struct Collected {
     pub fault: FirstFault,
 }
 
-/// What collecting needs to know of the attempt.
+/// The shuffle of one reduce attempt.
 pub(super) struct Shuffle<'a> {
     pub job: &'a JobId,
     pub partition: u32,
     /// The worker's own folder for the job.
     pub folder: &'a Path,
-    /// Begins the names of files of this attempt alone.
+    /// The name prefix of the attempt's temporary files.
     pub prefix: String,
     pub maps: &'a [MapLocation],
     /// Memory for what is fetched.
@@ -125,7 +124,7 @@ impl Shuffle<'_> {
         if from.address.is_none() {
             return Some(self.folder.join(map_file_name(from.map, from.attempt)));
         }
-        // Another worker's: whatever is wrong with it there, asking that worker says what.
+        // If another worker's file looks wrong, fetch it instead: that worker reports the exact error.
         from.file.clone().filter(|path| is_run_file(path, from.index_crc32c).is_ok_and(|is| is))
     }
 
@@ -139,7 +138,7 @@ impl Shuffle<'_> {
         from: &MapLocation,
     ) -> Result<LazySection, AttemptError> {
         let path = self.folder.join(format!("{}-from-{}.run", self.prefix, from.map));
-        // The guard stands before the file, so a failure half way leaves nothing behind.
+        // Create the guard before the file, so that a failure leaves nothing behind.
         let section = Section { offset: 0, ..from.section };
         let source = self.lazy(path.clone(), section, true);
         let file = File::create(&path).map_err(|error| JobError::io("create", &path, error))?;
@@ -168,23 +167,22 @@ impl Shuffle<'_> {
     }
 }
 
-/// Where so many bytes are fetched to, if they fit into the room and the system has it.
+/// A buffer for a section, if it fits in the budget and can be allocated.
 fn memory_for(bytes: u64, room: u64) -> Option<Vec<u8>> {
     let mut buffer = Vec::new();
     let bytes = usize::try_from(bytes).ok().filter(|_| bytes <= room)?;
     reserve(&mut buffer, bytes).is_ok().then_some(buffer)
 }
 
-/// Bytes of a fetch that are a move of the task. Who sends less within the time that a task may stand still
-/// sends as good as nothing.
+/// Fetched bytes per progress report. A peer that sends less within the task timeout counts as stalled.
 const MOVE_BYTES: u64 = 64 << 10;
 
-/// What is being fetched, on its way into memory or a file. It breaks off when the attempt is cancelled.
+/// Writes fetched bytes to memory or a file and reports progress. Fails once the attempt is cancelled.
 struct Arriving<'a> {
     into: &'a mut dyn Write,
     progress: &'a Progress,
     work: &'a WorkMeter,
-    /// Bytes that are not yet told as work that is done.
+    /// Bytes not yet added to the work meter.
     untold: u64,
 }
 
@@ -210,7 +208,7 @@ impl Write for Arriving<'_> {
     }
 }
 
-/// A reader whose bytes are work that is done.
+/// A reader that adds the bytes it reads to the work meter.
 struct Metered<R> {
     inner: R,
     work: Arc<WorkMeter>,
@@ -230,7 +228,7 @@ struct LazySection {
     path: PathBuf,
     section: Section,
     open: Option<SectionSource<Metered<SectionFile>>>,
-    /// The file goes with the source.
+    /// Whether the file is removed on drop.
     own: bool,
     work: Arc<WorkMeter>,
 }
@@ -246,7 +244,7 @@ impl LazySection {
         Ok(SectionSource::new(reader, self.section.bytes, origin))
     }
 
-    /// What was fetched had its length: a file that is shorter has lost some of it here.
+    /// The fetch had the right length, so a shorter file was truncated locally.
     fn check_length(&self) -> Result<(), JobError> {
         let failed = |error| JobError::io("read", &self.path, error);
         let (found, wanted) = (fs::metadata(&self.path).map_err(failed)?.len(), self.section.bytes);
@@ -273,7 +271,7 @@ impl RunSource for LazySection {
 impl Drop for LazySection {
     fn drop(&mut self) {
         if self.own {
-            // It goes with the folder otherwise.
+            // On failure the file is removed later with the folder.
             let _ = fs::remove_file(&self.path);
         }
     }

@@ -1,7 +1,7 @@
 //! A node's copy of all job records, fed by a watch in the order of revisions.
 //!
-//! It may be behind the store, never torn: changes are guarded by the revisions it saw. A record
-//! that does not parse is left out; a newer program wrote it and knows what it means.
+//! The view may lag behind the store but is always consistent, and changes are guarded by the revisions in
+//! it. A record that does not parse is ignored, on the assumption that a newer version wrote it.
 
 use crate::cluster::index::{Index, Sums};
 use crate::cluster::names::{JobId, JobKey, Key, TaskId, TaskKind, WorkerId};
@@ -17,13 +17,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_base::Revision;
 use synod_request::kv::{Event, EventKind, KeyValue};
 
-/// Failures of different tasks after which a worker gets no more of the job.
+/// A worker that has failed this many different tasks is excluded from the job.
 const FAILED_TASKS_PER_WORKER: usize = 3;
 
-/// A record and the revisions that vouch for it.
+/// A record with its create and mod revisions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stamped<T> {
-    /// The record.
     pub record: T,
     /// When its key was created.
     pub created: Revision,
@@ -31,7 +30,7 @@ pub struct Stamped<T> {
     pub modified: Revision,
 }
 
-/// All records.
+/// The records of all jobs and workers at one revision.
 #[derive(Debug, Clone, Default)]
 pub struct View {
     /// Workers that are alive.
@@ -46,7 +45,7 @@ pub struct View {
 pub struct JobView {
     /// Spec and state; absent for a moment when keys come in the order of their names.
     pub job: Option<Stamped<JobRecord>>,
-    /// Somebody wants it to end.
+    /// Whether cancellation was requested.
     pub cancel: bool,
     /// Pieces of the plan.
     pub plan: BTreeMap<u32, Bytes>,
@@ -54,7 +53,7 @@ pub struct JobView {
     pub tasks: BTreeMap<TaskId, Stamped<TaskRecord>>,
     /// Tasks that are running.
     pub claims: BTreeMap<TaskId, Stamped<ClaimRecord>>,
-    /// Tasks that run a second time, beside a slow attempt.
+    /// Claims on the second attempt slot.
     pub backups: BTreeMap<TaskId, Stamped<ClaimRecord>>,
     /// Reports about map outputs.
     pub unreadable: BTreeMap<TaskId, Stamped<UnreadableRecord>>,
@@ -66,7 +65,7 @@ pub struct JobView {
 }
 
 impl View {
-    /// Everything that a range over the prefix gave, as of `revision`.
+    /// Builds the view from a range read of the prefix at `revision`.
     pub fn load(keys: &[KeyValue], revision: Revision) -> View {
         let mut view = View::default();
         for kv in keys {
@@ -81,7 +80,7 @@ impl View {
         self.revision
     }
 
-    /// Takes in one change.
+    /// Applies one watch event.
     pub fn apply(&mut self, event: &Event) {
         match event.kind {
             EventKind::Put => self.put(&event.kv),
@@ -123,7 +122,7 @@ impl View {
         }
     }
 
-    /// Jobs that are not at their end.
+    /// Jobs that are not in a final state.
     pub fn active(&self) -> impl Iterator<Item = (&JobId, &JobView, &Stamped<JobRecord>)> {
         self.jobs.iter().filter_map(|(id, view)| {
             let job = view.job.as_ref()?;
@@ -145,9 +144,9 @@ impl View {
         load
     }
 
-    /// Workers that may take tasks of a job: the same program, not about to leave, and allowed to run what
-    /// the job needs. Those that fail all the time are left out while there are others; what fails
-    /// everywhere is the tasks' fault, and each of them fails so often only.
+    /// The workers that may take a job's tasks: they have the same build, are not draining, and may run
+    /// what the job needs. Workers that keep failing are excluded while others remain. If tasks fail
+    /// everywhere, the tasks are at fault and their attempt limit applies.
     pub fn eligible(&self, job: &JobView) -> BTreeSet<&WorkerId> {
         let Some(record) = job.job.as_ref().map(|job| &job.record) else { return BTreeSet::new() };
         let fit = self.workers.iter().filter(|(_, worker)| worker.record.may_run(record));
@@ -240,13 +239,13 @@ impl JobView {
             && self.stored_report.is_none()
     }
 
-    /// What is kept of the tasks of a job that has ended.
+    /// The final report of a job that has ended.
     pub fn report(&self) -> Option<JobReport> {
         let mut report: JobReport = decode(self.stored_report.as_ref()?)?;
         if let Some(JobState::Done(manifest)) = self.job.as_ref().map(|job| &job.record.state)
             && report.counters.user.is_empty()
         {
-            // They are kept once, see `bounds.rs`.
+            // User counters are stored only once; see `bounds.rs`.
             report.counters.user.clone_from(&manifest.counters.user);
         }
         Some(report)
@@ -288,12 +287,12 @@ impl JobView {
         self.index.waiting_of(kind)
     }
 
-    /// Running tasks of which the coordinator has found that a second attempt may begin.
+    /// Running tasks that the coordinator has marked as stragglers.
     pub fn slow(&self) -> impl Iterator<Item = TaskId> {
         self.index.slow.iter().copied()
     }
 
-    /// Tasks that have failed, lost or skipped anything, or were begun unusually often.
+    /// Tasks with failures, lost outputs, skipped records or unusually many attempts.
     pub fn troubled(&self) -> impl Iterator<Item = (TaskId, &Stamped<TaskRecord>)> {
         self.index.troubled.iter().filter_map(|id| Some((*id, self.tasks.get(id)?)))
     }
@@ -303,12 +302,12 @@ impl JobView {
         &self.index.outputs
     }
 
-    /// Whether map outputs that reduces may still ask for are a worker's.
+    /// Whether a worker holds map outputs that reduces may still need.
     pub fn has_outputs_of(&self, worker: &WorkerId) -> bool {
         self.index.outputs.contains_key(worker) && !self.index.are_over(TaskKind::Reduce)
     }
 
-    /// Whether every map output can be had: each map is done, and its worker alive; or it was given up.
+    /// Whether every map is either done on a live worker or given up.
     pub fn maps_are_there(&self, workers: &BTreeMap<WorkerId, Stamped<WorkerRecord>>) -> bool {
         self.unreadable.is_empty()
             && self.index.are_over(TaskKind::Map)
@@ -329,9 +328,9 @@ impl JobView {
         Some(outputs)
     }
 
-    /// Workers that have failed many tasks of this job. A failure that is about a record which may be left
-    /// out does not count, nor one of a task that the same worker has done since. Where tasks may fail for
-    /// good, only those count that another worker has done: the others may be what nobody can do.
+    /// Workers that have failed many tasks of this job. Failures on skippable records do not count, nor do
+    /// those of a task that the same worker later completed. If the job may give up tasks, only tasks that
+    /// another worker completed count, because the rest may be impossible.
     fn failing(&self) -> BTreeSet<&WorkerId> {
         let spec = self.job.as_ref().map(|job| &job.record.spec);
         let leaves_out = spec.is_some_and(|spec| spec.skip_bad_records > 0);

@@ -1,5 +1,5 @@
-//! What there is to publish of a job, and to tell about it, read off its records: the winning attempt of each
-//! task that has one, what all of them counted, and which tasks the job went on without.
+//! Collects from a job's records what its commit needs: the winning attempts, their counters, and the tasks
+//! that were given up.
 
 use crate::cluster::output::Winner;
 use crate::cluster::records::TaskOutput;
@@ -11,12 +11,11 @@ use crate::commit::Account;
 pub struct Winners {
     /// Winning attempts that have left files, maps first. A task that was given up is not among them.
     pub outputs: Vec<Winner>,
-    /// What the manifest says beside its files.
     pub account: Account,
 }
 
 impl Winners {
-    /// Those of a job as its records are now.
+    /// Collects the winners from the job's current records.
     pub fn of(job: &JobView) -> Winners {
         let mut winners = Winners::default();
         winners.account.given_up = job.tasks_given_up();

@@ -12,17 +12,17 @@ pub struct WorkMeter {
 }
 
 impl WorkMeter {
-    /// All of it; 0 before it is known.
+    /// The total work in bytes; 0 until it is known.
     pub fn total(&self) -> u64 {
         self.total.load(Relaxed)
     }
 
-    /// What is done. A map counts that in its [`Progress`] instead.
+    /// The completed work in bytes. A map counts it in its [`Progress`] instead.
     pub fn done(&self) -> u64 {
         self.done.load(Relaxed)
     }
 
-    /// A number that changes when the attempt moves.
+    /// A number that changes whenever the attempt makes progress.
     pub fn moves(&self) -> u64 {
         self.moves.load(Relaxed)
     }

@@ -1,9 +1,9 @@
-//! What a worker does with the records of an attempt that it runs: says how far it is, and how it ended.
+//! The transactions with which a worker reports the progress and the outcome of an attempt.
 //!
-//! The end of an attempt is guarded by its claim's create revision, so each attempt ends once, and by the
-//! task's record as the worker has seen it last. The first attempt that commits takes both claims of the
-//! task away: there is one winner, and whoever ran beside it finds its claim gone, stops, and removes what
-//! it has written. How tasks are claimed is in `claim.rs`.
+//! The outcome is guarded by the claim's create revision, so each attempt ends once, and by the task's
+//! record as the worker last saw it. The first attempt to commit deletes both claims of the task, so there
+//! is one winner. The other attempt finds its claim gone, stops and removes its output. Claiming is in
+//! `claim.rs`.
 
 use crate::cluster::attempt_slot::AttemptSlot;
 use crate::cluster::bounds::{MAX_TASK_BYTES, bytes_of};
@@ -19,22 +19,17 @@ use synod_base::{LeaseId, Revision};
 /// A registered worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// Its name.
     pub id: WorkerId,
-    /// Its lease.
     pub lease: LeaseId,
     /// Name of its node.
     pub node: String,
 }
 
-/// A claimed task.
+/// A task that this worker has claimed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Held {
-    /// Of which job.
     pub job: JobId,
-    /// Which.
     pub task: TaskId,
-    /// On which slot.
     pub slot: AttemptSlot,
     /// The task as claimed.
     pub record: TaskRecord,
@@ -59,21 +54,20 @@ impl Held {
     }
 }
 
-/// What an attempt without failure has made, and how long it took.
+/// The result of a successful attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Made {
-    /// The output.
     pub output: TaskOutput,
     /// When it ended by the worker's clock, milliseconds since 1970.
     pub ended_ms: u64,
-    /// The work that it was, see [`TaskDone::work`].
+    /// See [`TaskDone::work`].
     pub work: u64,
 }
 
-/// How far a running attempt is.
+/// The progress that a running attempt reports in its claim.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Pace {
-    /// Raised whenever it moves.
+    /// Increases whenever the attempt makes progress.
     pub activity: u64,
     /// Bytes of input read.
     pub bytes_read: u64,
@@ -85,8 +79,8 @@ pub struct Pace {
     pub status: String,
 }
 
-/// The attempt won, if nobody was faster. `now` is the task as the worker sees it. What does not fit the
-/// task's record is a failure that another attempt could not avoid.
+/// Commits the attempt, unless another has won. `now` is the task in the worker's view. A result that does
+/// not fit in the task's record becomes a permanent failure.
 pub fn done(held: &Held, me: &Identity, now: &Stamped<TaskRecord>, made: Made) -> Change {
     let Made { output, ended_ms, work } = made;
     let span = Span { started_ms: held.started_ms, ended_ms };
@@ -122,7 +116,7 @@ fn too_much(held: &Held, me: &Identity, record: &TaskRecord, bytes: usize) -> At
         ),
         bad_record: None,
         permanent: true,
-        // A program that tells so much does so in each of its tasks.
+        // A program that reports this much will do so in every task.
         whole_job: true,
         others: Vec::new(),
     }
@@ -158,7 +152,7 @@ pub fn given_back(held: &Held, now: &Stamped<TaskRecord>) -> Change {
     ended(held).if_unchanged(held.task_key(), now.modified).put(held.task_key(), stored(&record))
 }
 
-/// The attempt is alive and moves.
+/// The heartbeat: writes the attempt's progress to its claim.
 pub fn refreshed(held: &Held, me: &Identity, pace: Pace) -> Change {
     let claim = ClaimRecord {
         worker: me.id.clone(),
@@ -175,13 +169,13 @@ pub fn refreshed(held: &Held, me: &Identity, pace: Pace) -> Change {
     change.put_leased(key, stored(&claim), me.lease)
 }
 
-/// Whether the claim still stands.
+/// Whether the claim still exists.
 pub fn still_held(job: Option<&JobView>, held: &Held) -> bool {
     let claim = job.and_then(|job| held.slot.claims(job).get(&held.task));
     claim.is_some_and(|claim| claim.created == held.revision)
 }
 
-/// A claim of this worker that nobody here knows about: its transaction had an unknown outcome.
+/// Handles a claim of this worker that it is not running, left by a transaction with an unknown outcome.
 pub fn stray_claim(
     view: &View,
     me: &Identity,
@@ -198,7 +192,7 @@ pub fn stray_claim(
     None
 }
 
-/// Begins every end of an attempt: the claim must stand, and goes.
+/// The common part of every outcome: requires that the claim exists, and deletes it.
 fn ended(held: &Held) -> Change {
     let claim = held.claim_key();
     Change::new().if_created_at(claim.clone(), held.revision).delete(claim)

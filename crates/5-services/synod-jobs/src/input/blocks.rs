@@ -1,14 +1,14 @@
-//! The part of a bzip2 file that belongs to one split: the blocks that begin in it, as Hadoop cuts them.
+//! Reads one split of a bzip2 file: as in Hadoop, the blocks that start in it.
 //!
-//! A block begins with 48 bits, at any bit of a byte. The first block of a split is searched by them; a
-//! place that only looks like a block does not unpack, or is not followed by a block or the end of a
-//! stream, and the search goes on. From there on each block tells where the next one is. The first
-//! block of a stream begins at the stream's header, so no split can begin between the two. Every
-//! block is a stream of its own to the decoder, so its checksum is always verified; that of a stream is
-//! by the split that reads all of it.
+//! A block starts with a 48-bit magic number at any bit offset. The split's first block is found by
+//! searching for it. A false match fails to decompress or is not followed by a block or an end-of-stream
+//! marker, and the search continues. After that, each block leads to the next. The first block of a stream
+//! is taken to start at the stream header, so no split can separate the two. Each block is decoded as a
+//! stream of its own, so its checksum is always verified; the stream's checksum is verified only by a split
+//! that reads the whole stream.
 //!
-//! Bytes of blocks behind the split follow without a break, for the record that begins in it and ends
-//! there; [`Boundary`] tells where they begin. Which records a split has is in `reader.rs`.
+//! The blocks after the split follow seamlessly, to complete its last record; [`Boundary`] gives their
+//! start. `reader.rs` assigns records to splits.
 
 use bzip2::Decompress;
 use std::io::{self, ErrorKind, Read};
@@ -30,12 +30,11 @@ const LOOK_AHEAD_BITS: u64 = 64;
 /// Packed bytes that are read, and handed to the decoder, at once.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Unpacked bytes before the first block that belongs to another split, as soon as that is reached.
+/// The decompressed length of the split, known once the first block of the next split is reached.
 #[derive(Debug, Clone)]
 pub(crate) struct Boundary(Arc<AtomicU64>);
 
 impl Boundary {
-    /// How many they are.
     pub(crate) fn known(&self) -> Option<u64> {
         Some(self.0.load(Relaxed)).filter(|&bytes| bytes != u64::MAX)
     }
@@ -47,25 +46,27 @@ pub(crate) struct SplitBlocks {
     /// The split, in packed bytes.
     split: Range<u64>,
     next: Next,
-    /// A block that is being given.
+    /// The decoder of the current block.
     decoder: Option<Decompress>,
     given: u64,
     boundary: Boundary,
-    /// Packed bytes of the split that are behind us.
+    /// Compressed bytes of the split that have been consumed.
     taken: Arc<AtomicU64>,
     /// The checksum of the current stream's blocks, if none of them was left out.
     stream_crc: Option<u32>,
 }
 
-/// What comes after the block that is being given.
+/// What follows the current block.
 enum Next {
     /// The first block of the split, wherever it is.
     Search,
     /// A block at this bit, which belongs to the split that has this byte.
-    Block { bit: u64, place: u64 },
+    Block {
+        bit: u64,
+        place: u64,
+    },
     /// A stream at this byte, or the end of the file.
     Stream(u64),
-    /// Nothing.
     End,
 }
 
@@ -127,8 +128,8 @@ impl SplitBlocks {
                         self.stream_crc = after_header.then_some(0);
                         return self.begin(decoder, bit, end);
                     }
-                    // It only looked like one. If it is one, but damaged, whoever reads the block before
-                    // it reads on into this one.
+                    // A false match. If it is a corrupt block instead, the reader of the previous block
+                    // runs into it.
                     Err(error)
                         if matches!(
                             error.kind(),
@@ -145,7 +146,7 @@ impl SplitBlocks {
         Ok(())
     }
 
-    /// Begins to give the block at `bit`, which ends at `end`.
+    /// Starts returning the block that spans `bit` to `end`.
     fn begin(&mut self, decoder: Decompress, bit: u64, end: u64) -> io::Result<()> {
         let crc = self.window.bits(bit + MARK_BITS, CRC_BITS)?.unwrap_or_default() as u32;
         self.stream_crc = self.stream_crc.map(|stream| stream.rotate_left(1) ^ crc);
@@ -172,7 +173,7 @@ impl SplitBlocks {
         self.go_to(after, byte)
     }
 
-    /// What comes next is at `bit`; if it is a block, `place` decides whose it is.
+    /// Continues at `bit`. If a block starts there, `place` determines its split.
     fn go_to(&mut self, bit: u64, place: u64) -> io::Result<()> {
         self.next = match self.window.bits(bit, MARK_BITS)? {
             Some(BLOCK) => Next::Block { bit, place },
@@ -211,7 +212,8 @@ impl Read for SplitBlocks {
         loop {
             if let Some(decoder) = &mut self.decoder {
                 let before = decoder.total_out();
-                // It has all of the block, so it gives as much as there is and then verifies.
+                // The decoder has the whole block, so it returns all the data and then verifies the
+                // checksum.
                 decoder.decompress(&[], into).map_err(damaged)?;
                 let given = (decoder.total_out() - before) as usize;
                 if given < into.len() {
@@ -230,7 +232,7 @@ impl Read for SplitBlocks {
     }
 }
 
-/// Packed bytes around the place where we are.
+/// A sliding window over the compressed bytes.
 struct Window {
     packed: Box<dyn Read + Send>,
     bytes: Vec<u8>,
@@ -240,7 +242,7 @@ struct Window {
 }
 
 impl Window {
-    /// Reads until all bytes before `end` are here. Whether there are so many.
+    /// Reads up to `end`. Returns `false` if the file is shorter.
     fn reach(&mut self, end: u64) -> io::Result<bool> {
         while self.end() < end && !self.ended {
             let filled = self.bytes.len();

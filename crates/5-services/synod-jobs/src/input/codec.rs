@@ -1,9 +1,8 @@
-//! Compressed files: how they are told, read and written.
+//! Detects and decompresses compressed inputs.
 //!
-//! A file is compressed if its name says so; then its first bytes must agree. One that is to hold text is so
-//! if they alone say it, and refused if they, or its name, say that it is packed in a way that is not known
-//! here: its lines would be nonsense. What it unpacks to is read in a stream, so memory is bounded; a file
-//! that unpacks to absurdly much is refused.
+//! If the extension names a codec, the magic number must agree. For text inputs the magic number alone is
+//! enough, and a file whose name or content indicates an unsupported format is rejected, because its lines
+//! would be garbage. Decompression is streamed in bounded memory, and decompression bombs are rejected.
 
 use super::blocks::{Boundary, SplitBlocks};
 use super::content::{Content, LOOK_BYTES, is_skippable_frame, is_utf8_text};
@@ -18,18 +17,17 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 pub use super::compression::Codec;
 
-/// A file may unpack to this many times its size: gzip packs 1:1,032 at most, and honest logs come near to
-/// that, so this is about zst and bz2..
+/// The maximum expansion ratio. gzip reaches at most 1,032, and real logs come close to that, so this limit
+/// affects only zstd and bzip2.
 const MAX_RATIO: u64 = 10_000;
-/// ..once it has given so much,
+/// The ratio is enforced only above this decompressed size.
 const RATIO_FROM_BYTES: u64 = 256 << 20;
-/// and to no more than this in any case.
+/// The absolute limit on the decompressed size.
 const MAX_UNPACKED_BYTES: u64 = 1 << 44;
 /// Packed bytes asked for at once.
 const BUFFER_BYTES: usize = 256 << 10;
 
-/// Ends of names of files that are packed in a way that is not known here. To read them as they are
-/// would give nonsense without a word.
+/// Extensions of unsupported compression formats. Reading such files raw would silently produce garbage.
 const NOT_UNPACKED: &[&str] = &["deflate", "lz4", "lzo", "lzo_deflate", "snappy", "xz"];
 /// The same for files that are to hold text. Jobs that read whole files may know what to do with these.
 const NO_TEXT: &[&str] = &["7z", "Z", "lz", "lzma", "rar", "tar", "zip"];
@@ -40,8 +38,8 @@ pub(crate) fn codec_named(path: &Path) -> Option<Codec> {
     Codec::ALL.into_iter().find(|codec| codec.extension() == extension)
 }
 
-/// How a file with this name and these first bytes is compressed. An empty file is just empty, whatever its
-/// name: who reads it is warned.
+/// The codec for a file's name and first bytes. An empty file is treated as empty whatever its name, and
+/// its task logs a warning.
 pub fn codec_of(path: &Path, first: &[u8]) -> Result<Option<Codec>, JobError> {
     let extension = extension_of(path);
     if !first.is_empty() && NOT_UNPACKED.contains(&extension) {
@@ -66,11 +64,11 @@ pub(crate) fn packing_of(path: &Path, first: &[u8]) -> Result<Option<Codec>, Job
     Ok(codec_of(path, first)?.or(by_content))
 }
 
-/// First bytes that say how an input is read; all there are, if there are fewer.
+/// How many leading bytes are needed to detect an input's format.
 pub const FIRST_BYTES: usize = LOOK_BYTES;
 
-/// How an input of this format is read, by its name and its [`FIRST_BYTES`]: how it is compressed, and
-/// whether it can only be read from its beginning though it is not.
+/// Detects, from an input's name and its [`FIRST_BYTES`], its codec and whether it is unsplittable despite
+/// being uncompressed.
 pub fn reading_of(
     format: &InputFormat,
     path: &Path,
@@ -88,7 +86,7 @@ pub fn reading_of(
     let extension = extension_of(path);
     match content {
         _ if NO_TEXT.contains(&extension) => Err(not_unpacked(path, extension)),
-        // Nothing marks what brotli has packed, and a text about Brazil may have the same name.
+        // Brotli has no magic number, and a text file about Brazil may have the same extension.
         _ if extension == "br" && !is_utf8_text(first) => Err(not_unpacked(path, extension)),
         Content::Foreign(what) => Err(not_unpacked(path, what)),
         Content::Packed(codec) => Ok((Some(codec), false)),
@@ -100,7 +98,7 @@ fn extension_of(path: &Path) -> &str {
     path.extension().and_then(|extension| extension.to_str()).unwrap_or_default()
 }
 
-/// Why a file is refused that is packed in this way.
+/// The error for an unsupported compression format.
 pub(crate) fn not_unpacked(path: &Path, way: &str) -> JobError {
     let what = format!("Synod cannot decompress {way}; only gz, zst and bz2 are supported");
     JobError::BadCompression { path: path.to_owned(), what }
@@ -131,9 +129,7 @@ pub(crate) fn unpack_split(
 
 /// Counts the bytes that are read.
 pub(crate) struct Counted {
-    /// What is read.
     pub inner: Box<dyn Read + Send>,
-    /// How many they are so far.
     pub taken: Arc<AtomicU64>,
 }
 
@@ -145,7 +141,7 @@ impl Read for Counted {
     }
 }
 
-/// Refuses what unpacks to absurdly much.
+/// A reader that rejects decompression bombs.
 struct Capped {
     inner: Box<dyn Read + Send>,
     taken: Arc<AtomicU64>,

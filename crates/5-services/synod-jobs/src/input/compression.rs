@@ -1,4 +1,4 @@
-//! The compressions that are read and written here.
+//! The supported compression codecs.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,10 +15,10 @@ pub enum Codec {
 }
 
 impl Codec {
-    /// All of them.
+    /// Every supported codec.
     pub const ALL: [Codec; 3] = [Codec::Gz, Codec::Zst, Codec::Bz2];
 
-    /// The end of the names of such files, without the dot.
+    /// The file name extension, without the dot.
     pub fn extension(self) -> &'static str {
         match self {
             Codec::Gz => "gz",
@@ -27,7 +27,6 @@ impl Codec {
         }
     }
 
-    /// What such a file begins with.
     pub(super) fn magic(self) -> &'static [u8] {
         match self {
             Codec::Gz => b"\x1f\x8b",

@@ -1,13 +1,13 @@
-//! What the first bytes of a file say of it: how its text is written, how it is packed, or that it is none.
+//! Detects a file's text encoding or compression format from its first bytes.
 //!
-//! People name files as they like, so a name is not all there is to go by. Every mark here has bytes that no
-//! text has at that place, in UTF-8 or in a code page.
+//! File names are unreliable. Every magic number here contains bytes that text in UTF-8 or a code page
+//! cannot have at that position.
 
 use super::compression::Codec;
 
-/// First bytes that are enough to tell.
+/// The number of leading bytes that detection needs.
 pub(crate) const LOOK_BYTES: usize = 512;
-/// Fewer bytes are not taken for text without a byte order mark.
+/// The minimum length for detecting UTF-16 without a byte order mark.
 const LEAST_UNMARKED_BYTES: usize = 8;
 
 /// What a file holds.
@@ -21,9 +21,9 @@ pub(crate) enum Content {
     UnmarkedUtf16,
     /// Text in UTF-32, behind its byte order mark.
     Utf32,
-    /// Something packed that is unpacked here.
+    /// A supported compression format.
     Packed(Codec),
-    /// Something packed, or records in a form, that is not known here; what people call it.
+    /// An unsupported compression or container format, with its common name.
     Foreign(&'static str),
 }
 
@@ -37,7 +37,7 @@ pub(crate) enum ByteOrder {
 }
 
 impl Content {
-    /// What begins with these bytes: [`LOOK_BYTES`], or all there are.
+    /// Classifies the first [`LOOK_BYTES`] of a file, or all of a shorter one.
     pub(crate) fn of(first: &[u8]) -> Content {
         let begins = |mark: &&(&[u8], Content)| first.starts_with(mark.0);
         match MARKS.iter().find(begins) {
@@ -54,7 +54,7 @@ impl Content {
     }
 }
 
-/// What begins with certain bytes. A mark that others begin with stands behind them.
+/// Magic numbers. One that is a prefix of another must come after it.
 const MARKS: &[(&[u8], Content)] = &[
     (b"\xff\xfe\0\0", Content::Utf32),
     (b"\0\0\xfe\xff", Content::Utf32),
@@ -80,7 +80,7 @@ const MARKS: &[(&[u8], Content)] = &[
 ];
 const SEQUENCE_FILE: &str = "Hadoop sequence files";
 
-/// RFC 1952: deflate is the only method, and three flags are none.
+/// RFC 1952: deflate is the only method, and three flag bits are reserved.
 fn is_gzip(first: &[u8]) -> bool {
     first.starts_with(b"\x1f\x8b\x08") && first.get(3).is_some_and(|flags| flags & 0xe0 == 0)
 }

@@ -1,11 +1,11 @@
 //! Inputs in the file system of this machine.
 //!
-//! A file is the frozen one if it has its length and its modification time, and no other file was put in
-//! its place: `cp -p` and `rsync -t` keep both. Another file has another inode, and a time of change that
-//! nobody can set. Each of them alone says too little: some file systems (FAT, FUSE without numbers of its
-//! own) number a file anew when they have forgotten it, and a new hard link, as backups make them, or new
-//! rights change a file's time and not its bytes. Numbers of devices and inodes mean something to processes
-//! of one boot with the same mounts only, so on other machines length and modification time decide alone.
+//! A file is unchanged since planning if it has the same length and modification time and has not been
+//! replaced: `cp -p` and `rsync -t` preserve both. A replacement has a different inode and a different
+//! ctime. Neither suffices alone: some file systems (FAT, FUSE without stable inode numbers) renumber
+//! evicted files, and a new hard link or new permissions change the ctime but not the content. Device and
+//! inode numbers are comparable only within one boot and mount namespace, so other machines compare just
+//! the length and modification time.
 
 use crate::error::JobError;
 use crate::framing::InputFormat;
@@ -41,7 +41,7 @@ impl InputStore for LocalFiles {
     fn open(&self, input: &InputFile, range: Range<u64>) -> Result<Box<dyn Read + Send>, JobError> {
         let (file, metadata) = open_regular(&input.path).map_err(|error| match error {
             JobError::InputMissing { path } => gone(&path),
-            // It was a file when the job was planned: no other worker finds another thing there.
+            // It was a regular file at planning time, so the input has changed for every worker.
             JobError::InputIsFolder { path } | JobError::InputNotRegular { path } => {
                 JobError::InputChanged { path, what: "it is no longer a regular file".to_owned() }
             }
@@ -60,7 +60,7 @@ impl InputStore for LocalFiles {
     }
 }
 
-/// A file that is read from a place on, without a position that others share.
+/// Reads a file with positional reads, without a shared cursor.
 struct Positioned {
     file: File,
     at: u64,
@@ -74,7 +74,7 @@ impl Read for Positioned {
     }
 }
 
-/// Looks at one file and freezes what it sees.
+/// Records the current metadata of a file.
 fn freeze(path: &Path, format: &InputFormat) -> Result<InputFile, JobError> {
     let (file, metadata) = open_regular(path)?;
     let mut first = [0; FIRST_BYTES];
@@ -131,7 +131,7 @@ impl fmt::Display for Identity<'_> {
 }
 
 impl<'m> Identity<'m> {
-    /// What was shown before.
+    /// Parses the `Display` form.
     fn parse(text: &'m str) -> Option<Identity<'m>> {
         let mut words = text.split(' ');
         let mounts = words.next()?;

@@ -1,11 +1,10 @@
-//! Inputs: from the names a person gave to files frozen for the length of the job.
+//! Resolves input names to files and freezes them for the duration of the job.
 //!
-//! A frozen input is its path, length and modification time, and where that can be known, which file it
-//! is. Tasks compare before and after they read, so a file that is written to or replaced during the job
-//! fails the job instead of mixing two states.
-//! What names stand for is in `names.rs`, patterns in `pattern.rs`, compressed files in `codec.rs`, splits of
-//! bzip2 files in `blocks.rs`, what the first bytes of a file say in `content.rs`. Names with a scheme
-//! (`s3://..`) belong to a store that the caller has given, see `stores.rs`.
+//! A frozen input is a path, a length, a modification time and, where available, a file identity. Tasks
+//! compare these before and after reading, so a file that is modified or replaced fails the job instead of
+//! mixing two versions. `names.rs` expands names, `pattern.rs` matches globs, `codec.rs` decompresses,
+//! `blocks.rs` splits bzip2 files, and `content.rs` detects formats. Names with a scheme (`s3://..`) belong
+//! to a store that the caller provides; see `stores.rs`.
 
 mod blocks;
 pub mod codec;
@@ -47,18 +46,18 @@ pub struct InputFile {
     /// How it is compressed.
     #[serde(default)]
     pub codec: Option<Codec>,
-    /// What its store calls this version of it, if it does not go by the modification time alone.
+    /// The store's version identifier, if the modification time is not sufficient.
     #[serde(default)]
     pub version: Option<String>,
-    /// Whether it can only be read from the beginning, to where it happens to end.
+    /// Whether it is unsplittable and of unknown length.
     #[serde(default)]
     pub whole: bool,
 }
 
 /// Where the inputs of one scheme are. Calls block.
 pub trait InputStore: Send + Sync {
-    /// The files that a name stands for, in the order in which they are read, as they are now. It can be
-    /// cancelled, and notes what it finds as moves: there may be very many.
+    /// Lists the files that a name expands to, in reading order. There may be many, so it reports progress
+    /// and can be cancelled.
     fn list(
         &self,
         name: &Path,
@@ -66,15 +65,14 @@ pub trait InputStore: Send + Sync {
         progress: &Progress,
     ) -> Result<Vec<InputFile>, JobError>;
 
-    /// The bytes of a frozen input from the beginning of `range` on, if it is still the frozen one. Behind
-    /// the range's end no more is wanted than the rest of a record. What is read fails with an error of
-    /// [`JobError::into_io`] where the store knows more than the operating system could say.
+    /// Opens an input at the start of `range`, if it is unchanged. The caller reads past the range only to
+    /// finish a record. The reader may return store-specific errors through [`JobError::into_io`].
     fn open(&self, input: &InputFile, range: Range<u64>) -> Result<Box<dyn Read + Send>, JobError>;
 
     /// Fails if the input is not the frozen one any more.
     fn check_unchanged(&self, input: &InputFile) -> Result<(), JobError>;
 
-    /// What the records of all its inputs are framed by, if that is not for the job to say.
+    /// The framing of all inputs in this store, if the store dictates it.
     fn framing(&self) -> Option<Framing> {
         None
     }

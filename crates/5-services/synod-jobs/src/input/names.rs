@@ -1,8 +1,7 @@
-//! What the names of inputs stand for: files, folders and patterns of this machine.
+//! Expands local input names (files, folders and glob patterns) to files.
 //!
-//! A name that exists is that file or folder, whatever letters it has. Otherwise it may be a pattern; how
-//! those are written is in `pattern.rs`. Of a folder and of a pattern's matches, names that begin with `_` or
-//! `.` are left out, as Hadoop does: they are not data.
+//! A name that exists is taken literally. Otherwise it may be a pattern (`pattern.rs`). As in Hadoop,
+//! folder entries and matches that start with `_` or `.` are ignored.
 
 use super::pattern::{Pattern, is_pattern, unfold};
 use crate::error::JobError;
@@ -29,7 +28,7 @@ pub(super) fn files_of(
     if found.is_empty() {
         return Err(JobError::NothingMatches { pattern: name.to_owned() });
     }
-    // A folder that fits, and what lies in it, may give the same files.
+    // A matching folder and its matching entries may yield the same files.
     found.sort();
     found.dedup();
     Ok(found)
@@ -44,7 +43,7 @@ fn add(
 ) -> Result<(), JobError> {
     let metadata = std::fs::metadata(path).map_err(|error| JobError::input(path, error))?;
     if !metadata.is_dir() {
-        // Of what a pattern matches, pipes and sockets are not meant.
+        // Ignore pipes and sockets that a pattern matches.
         if named || metadata.is_file() {
             found.push(path.to_owned());
         }
@@ -67,7 +66,7 @@ fn add(
         } else if !recursive {
             return Err(JobError::InputIsFolder { path: entry });
         } else if entry.is_symlink() {
-            // A link to a folder above would never end.
+            // A link to an ancestor would recurse forever.
             return Err(JobError::InputIsLinkToFolder { path: entry });
         } else {
             add(&entry, (recursive, false), progress, found)?;
@@ -92,7 +91,7 @@ fn matches(pattern: &Path, progress: &Progress) -> Result<Vec<PathBuf>, JobError
     Ok(found)
 }
 
-/// All that is there and fits a pattern without braces, in the order of its paths, also what is hidden.
+/// All paths that match a pattern without braces, sorted, including hidden ones.
 pub fn paths_of(pattern: &str) -> Result<Vec<PathBuf>, JobError> {
     let bad = |why| JobError::BadSpec { what: format!("pattern {pattern}: {why}") };
     fitting(pattern, &parts_of(pattern).map_err(bad)?, &Progress::new())
@@ -102,8 +101,8 @@ fn parts_of(pattern: &str) -> Result<Vec<Pattern>, String> {
     pattern.split('/').filter(|part| !matches!(*part, "" | ".")).map(Pattern::new).collect()
 }
 
-/// What a pattern fits, part by part of its path. Bytes of a name that are no text fit what any letter does:
-/// no file is left out for how it is called.
+/// Matches a pattern component by component. Invalid UTF-8 in a name matches wildcards, so no file is
+/// skipped because of its name.
 fn fitting(
     pattern: &str,
     parts: &[Pattern],
@@ -141,8 +140,8 @@ fn fitting(
     Ok(folders)
 }
 
-/// What is at a path; `None` if there is nothing. What cannot be looked at is an error: nothing is left out
-/// for want of a right.
+/// The metadata of a path, or `None` if it does not exist. Other errors are returned, so that missing
+/// permissions never skip input silently.
 fn seen(path: &Path, looked: io::Result<Metadata>) -> Result<Option<Metadata>, JobError> {
     match looked {
         Ok(metadata) => Ok(Some(metadata)),
@@ -153,7 +152,7 @@ fn seen(path: &Path, looked: io::Result<Metadata>) -> Result<Option<Metadata>, J
     }
 }
 
-/// Adds a folder and all below it, but for hidden ones and links: one to a folder above would never end.
+/// Adds a folder and its descendants, except hidden folders and links, which could form a cycle.
 fn add_folders(
     folder: PathBuf,
     progress: &Progress,
@@ -172,7 +171,7 @@ fn add_folders(
     Ok(())
 }
 
-/// The names in a folder; none in what is no folder.
+/// The names in a folder; empty if the path is not a folder.
 fn entries(folder: &Path, progress: &Progress) -> Result<Vec<OsString>, JobError> {
     let here = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
     if !seen(here, here.metadata())?.is_some_and(|here| here.is_dir()) {

@@ -1,20 +1,20 @@
-//! Patterns of names, as whoever names files, objects or a join's side may write them.
+//! Glob patterns for files, objects and the sides of a join.
 //!
-//! `*` fits any letters, `?` one, `[a-c]` one of these, `[!a-c]` and `[^a-c]` one of the others; `**` as a
-//! whole part of a path fits any folders, and `{a,b}` stands for two patterns ([`unfold`]). A backslash takes
-//! the special meaning from the letter behind it, as Hadoop's `FileSystem.globStatus` has it. Where the files
-//! are that fit is in `names.rs`, and whoever looks for them tries the name itself first.
+//! `*` matches any characters, `?` one character, `[a-c]` one in the set, and `[!a-c]` or `[^a-c]` one
+//! outside it. `**` as a whole path component matches any folders, and `{a,b}` expands to two patterns
+//! ([`unfold`]). A backslash escapes the next character, as in Hadoop's `FileSystem.globStatus`. `names.rs`
+//! searches the file system; callers try the literal name first.
 
-/// Alternatives that braces in one pattern may unfold to.
+/// The maximum number of patterns that brace expansion may produce.
 const MAX_ALTERNATIVES: usize = 10_000;
 const SPECIAL: [char; 5] = ['*', '?', '[', '{', '\\'];
 
-/// Whether a name that is not there as it is written may be meant as a pattern.
+/// Whether a name contains glob syntax.
 pub fn is_pattern(name: &str) -> bool {
     name.contains(SPECIAL)
 }
 
-/// The pattern that fits this name alone.
+/// The pattern that matches exactly this name.
 pub fn escaped(name: &str) -> String {
     let mut pattern = String::with_capacity(name.len());
     for letter in name.chars() {
@@ -26,8 +26,7 @@ pub fn escaped(name: &str) -> String {
     pattern
 }
 
-/// The parts of a pattern's path before the first that may fit several names, as names; never the last part.
-/// All that it fits lies beneath them.
+/// The leading literal components of a pattern, never including the last one. All matches lie below them.
 pub fn fixed_folders(pattern: &str) -> Vec<String> {
     let parts: Vec<&str> = pattern.trim_end_matches('/').split('/').collect();
     let name = |part: &&str| Pattern::new(part).ok().filter(|_| !has_braces(part))?.name();
@@ -38,7 +37,7 @@ fn has_braces(pattern: &str) -> bool {
     special_letters(pattern).any(|(_, letter)| letter == '{')
 }
 
-/// The letters that no backslash stands before, and their places.
+/// The unescaped characters and their positions.
 fn special_letters(pattern: &str) -> impl Iterator<Item = (usize, char)> {
     let mut letters = pattern.char_indices();
     std::iter::from_fn(move || {
@@ -51,7 +50,7 @@ fn special_letters(pattern: &str) -> impl Iterator<Item = (usize, char)> {
     })
 }
 
-/// The patterns that one with `{a,b}` stands for; why it stands for none.
+/// Expands `{a,b}` into one pattern per alternative.
 pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
     let (mut depth, mut start, mut choices, mut braces) = (0, 0, Vec::new(), None);
     for (at, letter) in special_letters(pattern) {
@@ -92,22 +91,24 @@ pub struct Pattern {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Piece {
-    /// This letter.
     Letter(char),
-    /// Any one letter.
+    /// `?`
     One,
-    /// One of these, or one that is none of them.
-    OneOf { ranges: Vec<(char, char)>, negated: bool },
-    /// Any letters.
+    /// `[a-c]` or `[!a-c]`
+    OneOf {
+        ranges: Vec<(char, char)>,
+        negated: bool,
+    },
+    /// `*`
     Any,
-    /// Any folders, with the slash behind each.
+    /// `**/`
     Folders,
-    /// All that is left, whatever it is.
+    /// A trailing `**`.
     Rest,
 }
 
 impl Pattern {
-    /// Reads it; says what is wrong with it. Braces are letters like others, see [`unfold`].
+    /// Parses a pattern. Braces are literal here; see [`unfold`].
     pub fn new(text: &str) -> Result<Pattern, String> {
         let mut pieces = Vec::new();
         let mut rest = text.chars().peekable();
@@ -132,7 +133,7 @@ impl Pattern {
                 }
                 letter => Piece::Letter(letter),
             };
-            // A second one fits no more than the first.
+            // A repeated `**/` is redundant.
             if piece != Piece::Folders || pieces.last() != Some(&Piece::Folders) {
                 pieces.push(piece);
             }
@@ -140,12 +141,12 @@ impl Pattern {
         Ok(Pattern { text: text.to_owned(), pieces })
     }
 
-    /// As it was written.
+    /// The source text of the pattern.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// The only name that it fits, if nothing in it is special.
+    /// The literal name, if the pattern has no wildcards.
     pub fn name(&self) -> Option<String> {
         let letter = |piece: &Piece| match piece {
             Piece::Letter(letter) => Some(*letter),
@@ -154,20 +155,20 @@ impl Pattern {
         self.pieces.iter().map(letter).collect()
     }
 
-    /// Whether it fits a text, where slashes are letters like others.
+    /// Whether it matches a text in which slashes are ordinary characters.
     pub fn fits(&self, text: &str) -> bool {
         self.fits_with(text, |_| true)
     }
 
-    /// Whether it fits a path: of what is special only `**` fits slashes.
+    /// Whether it matches a path: `**` is the only wildcard that matches slashes.
     pub fn fits_path(&self, path: &str) -> bool {
         self.fits_with(path, |letter| letter != '/')
     }
 
-    /// `may` says which letters `*`, `?` and `[..]` fit.
+    /// `may` selects the characters that `*`, `?` and `[..]` can match.
     fn fits_with(&self, text: &str, may: impl Fn(char) -> bool) -> bool {
-        // Where to go on if it does not fit so: the last `*` takes a letter more, or the last `**` a folder
-        // more. Earlier ones need not be tried again: what follows them fits as early as it can.
+        // Backtracking points: the last `*` consumes one more character, or the last `**` one more folder.
+        // Earlier wildcards need no retry, because what follows them already matches as early as possible.
         let (mut star, mut folders) = (None, None);
         let (mut piece, mut rest) = (0, text.chars());
         loop {
@@ -215,7 +216,7 @@ impl Pattern {
     }
 }
 
-/// Reads what stands behind a `[`, with the `]`. One that is the first letter is one of those meant.
+/// Parses a character class after its `[`. A `]` in first position is literal.
 fn one_of(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Piece, String> {
     let unclosed = || "unclosed [: missing ]".to_owned();
     let negated = rest.next_if(|letter| matches!(letter, '!' | '^')).is_some();

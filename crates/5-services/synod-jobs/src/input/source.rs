@@ -1,8 +1,8 @@
-//! The content of an input, from a place on: unpacked, and as UTF-8 where its text is UTF-16.
+//! The content of an input from a given offset: decompressed, and converted from UTF-16 to UTF-8.
 //!
-//! What a plan knows of an input is how its name says that it is packed, and whether it can be cut at all.
-//! The rest is told by the content itself, whose first bytes whoever reads it shows to [`Source::look`]: also
-//! what was unpacked may be something else than text. Which records there are is in `reader.rs`.
+//! The plan knows only the codec that the name implies and whether the input is splittable. The rest is
+//! detected when the reader passes the first bytes to [`Source::look`]; decompressed content is checked
+//! again, because it may not be text either. `reader.rs` finds the records.
 
 use super::blocks::{Boundary, SplitBlocks};
 use super::codec::{self, Codec, Counted, not_unpacked};
@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// No bzip2 block takes more.
+/// An upper bound on the size of a bzip2 block.
 const MOST_BLOCK_BYTES: u64 = 1 << 20;
 
 /// A stream of content.
@@ -26,7 +26,7 @@ pub(crate) struct Source<'a> {
     stream: Box<dyn Read + Send>,
     /// How the stream was packed.
     codec: Option<Codec>,
-    /// Stored bytes that were read, if the content is not these, and how many of them were told.
+    /// For decoded content: the stored bytes read, and how many of them have been reported.
     taken: Option<(Arc<AtomicU64>, u64)>,
     /// Of a split of a bzip2 file: where its blocks end.
     boundary: Option<Boundary>,
@@ -64,7 +64,7 @@ impl<'a> Source<'a> {
         Ok(source)
     }
 
-    /// Whether a file that could be cut at its blocks has to be read from its beginning for its text.
+    /// Whether a bzip2 file holds UTF-16 text, which makes it unsplittable.
     pub(crate) fn hides_utf16(
         store: &dyn InputStore,
         input: &InputFile,
@@ -80,7 +80,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Whether it has as many bytes as the input; else it ends where it ends.
+    /// Whether the content has the same length as the stored input.
     pub(crate) fn length_is_known(&self) -> bool {
         self.taken.is_none() && !self.input.whole
     }
@@ -101,8 +101,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Says what the content is that begins with these bytes, all that were read so far. If it has to be
-    /// read in another way it begins anew, and is to be looked at again.
+    /// Detects the format from all the bytes read so far. If another decoder is needed, the stream restarts
+    /// and the caller must call this again.
     pub(crate) fn look(&mut self, first: &[u8]) -> Result<bool, JobError> {
         let (format, path) = (self.format, &self.input.path);
         let is_text = format.is_text() && !format.keep_compressed;
@@ -151,7 +151,7 @@ impl<'a> Source<'a> {
         Ok(true)
     }
 
-    /// The stream, to be read through another one that takes its place.
+    /// Takes the stream in order to wrap it.
     fn take_stream(&mut self) -> Box<dyn Read + Send> {
         std::mem::replace(&mut self.stream, Box::new(io::empty()))
     }
@@ -172,7 +172,7 @@ impl<'a> Source<'a> {
         taken
     }
 
-    /// What it means that the content cannot be read behind so many of its bytes.
+    /// The error for a read failure at this offset of the content.
     pub(crate) fn unreadable(&self, at: u64, error: io::Error) -> JobError {
         use io::ErrorKind::{InvalidData, InvalidInput, Other, UnexpectedEof};
         let of_store = error.get_ref().is_some_and(|inner| inner.is::<JobError>());

@@ -1,7 +1,7 @@
-//! Text in UTF-16, as UTF-8: a stream into a stream, so a file may have any length.
+//! A streaming converter from UTF-16 to UTF-8.
 //!
-//! The byte order mark becomes that of UTF-8; who reads on leaves it out. Half a character is an error, as to
-//! `iconv`: what should stand there nobody knows.
+//! The byte order mark is converted too, and the caller removes it. An incomplete character is an error, as
+//! in `iconv`.
 
 use super::content::ByteOrder;
 use crate::error::JobError;
@@ -15,7 +15,7 @@ const CHUNK_BYTES: u64 = 64 << 10;
 pub(super) struct FromUtf16<R> {
     inner: R,
     order: ByteOrder,
-    /// What an error names.
+    /// For error messages.
     path: PathBuf,
     /// Read and not decoded yet: half a unit or half a pair at most, once a chunk is done with.
     held: Vec<u8>,
@@ -31,7 +31,7 @@ impl<R: Read> FromUtf16<R> {
         FromUtf16 { inner, order, path, held: Vec::new(), offset: 0, text: Vec::new(), given: 0 }
     }
 
-    /// Decodes a chunk more. Whether there was one.
+    /// Decodes the next chunk. Returns `false` at the end.
     fn decode(&mut self) -> io::Result<bool> {
         let kept = self.held.len();
         let read = (&mut self.inner).take(CHUNK_BYTES).read_to_end(&mut self.held)?;
@@ -66,7 +66,7 @@ impl<R: Read> FromUtf16<R> {
         Ok(true)
     }
 
-    /// Half a character at this unit of what is held.
+    /// The error for an incomplete character at this code unit of `held`.
     fn half(&self, at: usize) -> io::Error {
         let offset = self.offset + at as u64 * 2;
         let what = "incomplete character in a file whose byte order mark indicates UTF-16";

@@ -1,7 +1,6 @@
-//! What happened to the tasks of a local run, and when: its report is made of this.
+//! The task history of a local run, from which its report is built.
 //!
-//! The clock here is for people. Nothing is decided by it, and it moves forward with the time that
-//! passes even if somebody sets the machine's clock meanwhile.
+//! Timestamps are only displayed. They advance monotonically even if the system clock is changed.
 
 use crate::commit::Account;
 use crate::counters::Counters;
@@ -21,7 +20,6 @@ const NODE: &str = "this process";
 /// The only worker.
 const WORKER: &str = "local";
 
-/// The notes of one run.
 pub(super) struct TaskHistory {
     begun: Instant,
     begun_ms: u64,
@@ -37,14 +35,13 @@ struct Rows {
 /// An attempt that runs.
 #[derive(Clone, Copy)]
 pub(super) struct Begun {
-    /// The task.
     pub task: TaskId,
     attempt: u32,
     started_ms: u64,
 }
 
 impl TaskHistory {
-    /// Of a run that begins now.
+    /// Starts the history at the current time.
     pub fn begin() -> TaskHistory {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let begun_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
@@ -62,8 +59,8 @@ impl TaskHistory {
         Begun { task, attempt, started_ms: self.now_ms() }
     }
 
-    /// An attempt has mapped these splits, one after the other. What it has left for the reduces is
-    /// told of the last one: they shared its table, and then it was emptied.
+    /// Records an attempt that mapped these splits. They shared one combine table, so the output is
+    /// attributed to the last one.
     pub fn mapped(&self, splits: &[Begun], plan: &JobPlan, counters: &Counters) {
         let ends = splits.iter().skip(1).map(|next| next.started_ms).chain([self.now_ms()]);
         let rows = splits.iter().zip(ends).enumerate().map(|(index, (split, ended_ms))| {
@@ -98,13 +95,13 @@ impl TaskHistory {
         lock(&self.pages).failures.push(FailureRow { task: begun.task, failure });
     }
 
-    /// A record or a group is left out from now on: the failures on it do not count.
+    /// Removes the failures on a record or group that is now skipped.
     pub fn forgive(&self, task: TaskId, bad: u64) {
         let counts = |row: &FailureRow| row.task != task || row.failure.bad_record != Some(bad);
         lock(&self.pages).failures.retain(counts);
     }
 
-    /// The report of a run of which this is the account.
+    /// Builds the final report.
     pub fn report(&self, account: &Account) -> JobReport {
         let Rows { mut tasks, mut failures } = std::mem::take(&mut *lock(&self.pages));
         tasks.sort_by_key(|row| row.task);
@@ -125,7 +122,7 @@ impl TaskHistory {
 }
 
 impl Begun {
-    /// The same attempt, seen as one of another task that it has taken on.
+    /// The same attempt, attributed to another task that it also ran.
     pub fn of(self, task: TaskId) -> Begun {
         Begun { task, ..self }
     }

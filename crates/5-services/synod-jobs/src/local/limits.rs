@@ -1,5 +1,4 @@
-//! How many records and groups a job may still leave out, over all its tasks; and how many tasks of a kind it
-//! may go on without.
+//! The job-wide limits on skipped records and groups, and on failed tasks.
 
 use crate::error::JobError;
 use crate::given_up::may_go_on;
@@ -10,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// What the spec allows, and what of that is left.
+/// The number of records that may still be skipped.
 pub(super) struct SkipLimit {
     limit: u64,
     left: AtomicU64,
@@ -31,7 +30,7 @@ impl SkipLimit {
         self.left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 
-    /// The error of a job in which this is one too many.
+    /// The error for the failure that exceeds the limit.
     pub fn exceeded(&self, last: JobError) -> JobError {
         match self.limit {
             0 => last,
@@ -49,13 +48,13 @@ pub(super) struct FailureLimit {
 }
 
 impl FailureLimit {
-    /// Of so many tasks so many of a hundred may fail.
+    /// Allows `percent` percent of the tasks to fail.
     pub fn new(kind: TaskKind, percent: u32, total: u64) -> FailureLimit {
         FailureLimit { kind, percent, total, given_up: Mutex::default() }
     }
 
-    /// Whether the job could go on without a task that fails like this. What is wrong with this process or
-    /// its disk is no matter of one task, and there is no other machine to try it on.
+    /// Whether a task with this error may be given up. A problem of this process or its disk affects all
+    /// tasks, and there is no other machine to retry on.
     pub fn cover(&self, error: &JobError) -> bool {
         let of_machine = matches!(
             error,

@@ -1,10 +1,9 @@
-//! Which splits of a local job are waiting, which are running, and what has come of the rest.
+//! The queue of map tasks in a local run, with retries.
 //!
-//! A record that fails twice is a bad record: it is skipped if the spec allows. Splits of a failed
-//! attempt are mapped again one at a time, so the next failure tells which of them it was; of a job that may
-//! leave records out it tells all that the split has (`bad_records.rs`). A program that
-//! fails on no particular record gets as many attempts as its job says. A split that fails for good ends the
-//! job, or the job goes on without it, if it may.
+//! A record that fails twice is a bad record and is skipped if the spec allows it. The splits of a failed
+//! attempt are retried one at a time, so that the next failure identifies the split and, if the job may
+//! skip records, all its bad records (`bad_records.rs`). A failure that is not tied to a record is retried
+//! up to the job's attempt limit. A split that fails permanently fails the job or is given up.
 
 use super::limits::{FailureLimit, SkipLimit};
 use crate::counters::Counters;
@@ -20,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::{Condvar, Mutex, PoisonError};
 
-/// What an attempt has made of its splits.
+/// The output of a map attempt.
 #[derive(Default)]
 pub(super) struct MapDone {
     /// Runs in emit order; none without reduce tasks.
@@ -29,7 +28,6 @@ pub(super) struct MapDone {
     pub part: Option<(ReduceOutput, PathBuf)>,
     /// Side files and the folder they are in.
     pub side: (Vec<SideFile>, PathBuf),
-    /// Counts.
     pub counters: Counters,
 }
 
@@ -58,9 +56,9 @@ pub(super) enum Outcome {
 pub(super) struct Taken {
     /// Its first split.
     pub first: usize,
-    /// Whether it must have no other.
+    /// Whether the attempt must not take further splits.
     pub alone: bool,
-    /// How many there were before it, whoever made them.
+    /// The number of earlier attempts, on any thread.
     pub attempt: u32,
 }
 
@@ -85,14 +83,14 @@ struct MapState {
 struct SplitFailures {
     /// Records that have failed once, by their offsets.
     once: BTreeSet<u64>,
-    /// Failed attempts that nothing was left out for.
+    /// Failed attempts that count towards the limit.
     open: u32,
-    /// Those that are paid for by what was left out, two at a time.
+    /// Failed attempts that do not count because their records were skipped; grows by two.
     paid: u32,
 }
 
 impl SplitFailures {
-    /// An attempt has failed on these; those that had failed before.
+    /// Records failures at these offsets, and returns those that had failed before.
     fn note(&mut self, bad: Vec<(u64, JobError)>) -> Vec<(u64, JobError)> {
         self.open += 1;
         bad.into_iter().filter(|(offset, _)| !self.once.insert(*offset)).collect()
@@ -174,7 +172,7 @@ impl<'a> MapQueue<'a> {
             state.skips.entry(split).or_default();
             let failures = state.failures.entry(split).or_default();
             let twice = failures.note(bad);
-            // A function that fails elsewhere every time is not a matter of bad records.
+            // A function that fails on a different record each time does not indicate bad records.
             if failures.open >= MAX_ATTEMPTS {
                 return self.give_up(&mut state, splits, Some(split), error);
             }
@@ -197,7 +195,7 @@ impl<'a> MapQueue<'a> {
             return Outcome::LeftOut(split, left_out);
         }
         let tries = splits.first().and_then(|first| {
-            // Those that a record was left out for are paid for.
+            // Attempts that led to a skipped record do not count.
             let paid = state.failures.get(first).map_or(0, |failures| failures.paid);
             Some(state.begun.get(first)?.saturating_sub(paid))
         });
@@ -226,7 +224,7 @@ impl<'a> MapQueue<'a> {
             _ => at_fault,
         };
         match at_fault {
-            // Each is mapped alone, which shows what it was.
+            // Retry each split alone to find the one that fails.
             None if self.failure_limit.cover(&error) => {
                 state.again.extend(splits);
                 Outcome::AgainOrEnd

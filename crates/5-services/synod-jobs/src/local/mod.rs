@@ -42,7 +42,6 @@ pub use options::LocalOptions;
 pub struct JobSummary {
     /// Content of `_SUCCESS`.
     pub manifest: Manifest,
-    /// Number of splits.
     pub splits: usize,
     /// Bytes of input.
     pub input_bytes: u64,
@@ -60,8 +59,7 @@ pub fn run_local<J: Job>(
     run_local_with(spec, job, progress, &options)
 }
 
-/// The seed of the combine tables that was asked for, or a new one: an input whose keys were chosen to
-/// collide does not know it.
+/// The configured seed of the combine tables, or a random one to prevent hash flooding.
 fn seed(asked: u64) -> u64 {
     if asked == 0 { fastrand::u64(1..) } else { asked }
 }

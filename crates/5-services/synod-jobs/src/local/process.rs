@@ -1,4 +1,4 @@
-//! What the tasks of a job share that runs in this process.
+//! The state shared by the tasks of a local run.
 
 use super::history::TaskHistory;
 use super::limits::{FailureLimit, SkipLimit};
@@ -27,11 +27,8 @@ pub(super) struct Local<'a, J> {
     pub work: PathBuf,
     pub spill: PathBuf,
     pub budget: Arc<MemoryBudget>,
-    /// What may still be left out.
     pub skip_limit: SkipLimit,
-    /// The map tasks that the job goes on without.
     pub of_maps: FailureLimit,
-    /// And the reduce tasks.
     pub of_reduces: FailureLimit,
     pub history: TaskHistory,
 }
@@ -58,8 +55,8 @@ impl<J: Job> Local<'_, J> {
     }
 }
 
-/// Has threads do the same as the one that asks. There are fewer where the system gives no more: the others
-/// do their part.
+/// Spawns threads that run the same work as the caller. If the OS refuses a thread, the others take its
+/// share.
 pub(super) fn spawn_some<'scope>(
     scope: &'scope Scope<'scope, '_>,
     numbers: impl Iterator,

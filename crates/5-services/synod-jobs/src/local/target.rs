@@ -14,7 +14,7 @@ pub(super) struct Target<'a> {
     store: Option<&'a dyn OutputStore>,
 }
 
-/// The output of a running job; dropped before it is published it goes.
+/// The output of a running job. It is removed on drop unless it was published.
 pub(super) struct Claimed<'a> {
     output: &'a Path,
     /// The store, its mark, and the staging folder.
@@ -80,8 +80,8 @@ impl Drop for Claimed<'_> {
     }
 }
 
-/// The first free name in the staging folder, in the folder for spilled data, or where temporary files are.
-/// Nobody else on this machine may look into it: what is there is not published.
+/// Creates a uniquely named folder in the staging, spill or system temporary folder. Only this user can
+/// read it, because its contents are unpublished.
 fn make_staging_folder(spec: &JobSpec) -> Result<OutputFolder, JobError> {
     let parent = spec.staging_folder.clone().or_else(|| spec.spill_folder.clone());
     let parent = parent.unwrap_or_else(std::env::temp_dir);

@@ -158,7 +158,7 @@ impl<R: Read + Send> RunSource for SectionSource<R> {
     }
 }
 
-/// Makes it so long; a block that holds a giant record is as large as that.
+/// Resizes a buffer fallibly, because a block is as large as its largest record.
 fn set_length(buffer: &mut Vec<u8>, bytes: usize) -> Result<(), JobError> {
     reserve(buffer, bytes)?;
     buffer.resize(bytes, 0);

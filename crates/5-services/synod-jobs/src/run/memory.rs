@@ -31,7 +31,7 @@ impl MemoryRun {
         MemoryRun { arena, order: Order::Positions(positions) }
     }
 
-    /// Memory it occupies. What was set aside and never written to is not counted: it is not there.
+    /// The resident size in bytes. Capacity that was never written is not counted.
     pub fn bytes(&self) -> u64 {
         let order = match &self.order {
             Order::InPlace(ends) => size_of_val(ends.as_slice()),
@@ -108,9 +108,8 @@ impl RunSource for MemorySource {
     }
 }
 
-/// Has the processor fetch these places of a large memory at once. Pairs that are read one by one in sorted
-/// order are a cache miss each, and what is done with one of them is too long for the next miss to
-/// begin meanwhile.
+/// Prefetches these positions together. In sorted order every pair is a cache miss, and processing one
+/// takes too long for the CPU to overlap it with the next miss.
 fn load(arena: &[u8], places: impl Iterator<Item = usize>) {
     std::hint::black_box(places.fold(0, |sum, at| sum ^ arena[at]));
 }

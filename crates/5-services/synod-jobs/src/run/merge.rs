@@ -45,7 +45,7 @@ impl Cursor {
         if next == self.block.len() {
             if !self.source.next_block(&mut self.block)? {
                 self.pair = None;
-                // What is exhausted gives its memory back while the others go on.
+                // Free an exhausted source's memory while the merge continues.
                 self.block = Vec::new();
                 self.source = Box::new(Exhausted);
                 return Ok(());
@@ -86,7 +86,7 @@ pub(crate) struct Merge {
 }
 
 impl Merge {
-    /// Stands on the first pair of all sources.
+    /// Starts at the smallest pair of all sources.
     pub(crate) fn new(sources: Vec<Box<dyn RunSource>>) -> Result<Merge, JobError> {
         let cursors = sources.into_iter().map(Cursor::new).collect::<Result<Vec<_>, _>>()?;
         let mut merge = Merge { tree: vec![0; cursors.len()], cursors };
@@ -145,8 +145,8 @@ impl Merge {
     }
 }
 
-/// Writes everything that is left of `merge` into the writer's current partition, with adjacent
-/// equal keys combined if they are to be. `path` is named in errors. Each pair is a move.
+/// Writes the rest of `merge` to the writer's current partition, combining equal keys if there is a
+/// combiner and reporting progress for each pair. `path` is for error messages.
 pub(crate) fn write_merged<C: Combine, W: Write>(
     combine: &C,
     mut merge: Merge,

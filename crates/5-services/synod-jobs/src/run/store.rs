@@ -122,7 +122,7 @@ impl RunSource for DiskSource {
 #[derive(Debug)]
 pub struct RunStore {
     folder: PathBuf,
-    /// Begins the name of every file; different for every attempt in the folder.
+    /// The file name prefix, unique per attempt in the folder.
     prefix: String,
     budget: Arc<MemoryBudget>,
     next_file: AtomicU64,
@@ -171,7 +171,7 @@ impl RunStore {
             .map_err(|error| JobError::io("create", &self.folder, error))?;
         let number = self.next_file.fetch_add(1, Relaxed);
         let path = self.folder.join(format!("{}-{number}.run", self.prefix));
-        // The guard stands before the file, so a failure half way leaves nothing behind.
+        // Create the guard before the file, so that a failure leaves nothing behind.
         let mut run = DiskRun { path: path.clone(), index: RunIndex::default() };
         run.index = write_run_file(combine, &path, partitions, progress, sources)?;
         Ok(Run::Disk(Arc::new(run)))

@@ -32,7 +32,6 @@ pub struct Section {
     pub offset: u64,
     /// Bytes of its blocks.
     pub bytes: u64,
-    /// Pairs in them.
     pub pairs: u64,
 }
 

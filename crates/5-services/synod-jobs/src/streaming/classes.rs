@@ -71,7 +71,6 @@ pub enum ComparatorClass {
 /// What `-mapper`, `-reducer` or `-combiner` ask for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Processor {
-    /// A command.
     Command,
     /// Pairs pass as they are.
     Identity,

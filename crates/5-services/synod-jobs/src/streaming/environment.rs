@@ -1,4 +1,4 @@
-//! The environment of a command: who it is, and every property of its job.
+//! The environment variables of a command: its task IDs and all job properties.
 //!
 //! Names have every character that is no letter or digit turned into `_`, values their `${name}`s
 //! replaced. Old names are exported beside present ones, because scripts ask for either. Of Synod's
@@ -33,7 +33,7 @@ pub const ALWAYS_INHERITED: &[&str] = &[
 /// The identifier of a job if its properties have none.
 pub const UNNAMED_JOB: &str = "job_0_0001";
 
-/// Who an attempt is, in Hadoop's form: scripts take these names apart.
+/// The job, task and attempt IDs in Hadoop's format, which scripts parse.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Identity {
     /// `job_1700000000000_0001`
@@ -45,7 +45,7 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Of an attempt of the job with these properties.
+    /// The IDs of an attempt of the job with these properties.
     pub fn of(properties: &Properties, kind: TaskKind, number: u32, attempt: u32) -> Identity {
         let job = properties.get_or("mapreduce.job.id", UNNAMED_JOB);
         let digits = job.strip_prefix("job_").unwrap_or(&job);
@@ -58,9 +58,8 @@ impl Identity {
     }
 }
 
-/// What a command is told beside the job's properties.
+/// The per-attempt values in a command's environment.
 pub struct Place<'a> {
-    /// The attempt.
     pub task: &'a TaskContext<'a>,
     /// What a map task reads.
     pub range: Option<InputRange<'a>>,
@@ -72,8 +71,8 @@ pub struct Place<'a> {
     pub temporary: &'a Path,
 }
 
-/// The whole environment. `outer` is Synod's own. The second half is what was cut off: the names of
-/// variables over the limit.
+/// Builds the environment; `outer` is that of this process. Also returns the names of the variables that
+/// were truncated.
 pub fn build(
     properties: &Properties,
     settings: &Settings,
@@ -173,7 +172,7 @@ fn of_task(properties: &Properties, settings: &Settings, place: &Place<'_>) -> P
     told
 }
 
-/// What `-cmdenv` and its kin set, later ones over earlier ones.
+/// The variables set by `-cmdenv` and related properties; later ones override earlier ones.
 pub fn of_options(properties: &Properties, kind: TaskKind) -> Vec<(String, String)> {
     let mut variables = Vec::new();
     let mut add = |pair: &str| {
@@ -199,7 +198,7 @@ pub fn of_options(properties: &Properties, kind: TaskKind) -> Vec<(String, Strin
     variables
 }
 
-/// The variables that a property is told in: by its present name and by its old ones.
+/// The variable names for a property's current and deprecated names.
 pub fn variables_of(name: &str) -> impl Iterator<Item = String> {
     std::iter::once(safe_name(name)).chain(old_names(name).map(safe_name))
 }

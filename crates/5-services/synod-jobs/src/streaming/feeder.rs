@@ -1,4 +1,4 @@
-//! What a mapper reads of the records of a split.
+//! Formats the records of a split as a mapper's standard input.
 
 use super::child::pump::TakePair;
 use super::child::{Command, Fed};

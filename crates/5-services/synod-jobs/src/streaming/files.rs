@@ -13,7 +13,6 @@ use std::sync::atomic::AtomicU64;
 /// A file or archive of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobFile {
-    /// Where it is.
     pub path: PathBuf,
     /// Its name in the working folder, without slashes.
     pub name: String,
@@ -57,7 +56,7 @@ impl JobFile {
         parts.filter(|part| !part.is_empty()).map(|part| JobFile::parse(part, &here)).collect()
     }
 
-    /// As a property holds it.
+    /// The `path#name` form that is stored in a property.
     pub fn uri(&self) -> String {
         format!("{}#{}", super::locations::file_uri(&self.path), self.name)
     }
@@ -97,7 +96,7 @@ pub fn open_text(path: &Path) -> Result<Box<dyn Read + Send>, JobError> {
     }
 }
 
-/// Names that begin so are the engine's.
+/// Names with this prefix are reserved for the engine.
 const RESERVED_PREFIX: &str = ".synod-";
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What the engine asks of a streaming job.
+//! The implementation of the `Job` trait for streaming jobs.
 
 use super::classes::PartitionerClass;
 use super::feeder::with_pair;

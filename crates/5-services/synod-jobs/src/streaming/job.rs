@@ -134,7 +134,7 @@ impl Streaming {
     }
 }
 
-/// Gives a mapper's or combiner's pairs the form that the engine orders.
+/// Encodes the pairs of a mapper or combiner in the form that the engine sorts.
 #[derive(Debug, Default)]
 pub(super) struct Former {
     key: Vec<u8>,
@@ -164,8 +164,7 @@ impl Former {
         out.emit(&self.key, &self.value);
     }
 
-    /// Keeps a pair of a combiner, in the partition whose pairs it was given: `stands` is the key of
-    /// one of them.
+    /// Adds a combiner's pair to the partition that it is combining; `stands` is a key of that partition.
     pub(super) fn push(
         &mut self,
         job: &Streaming,
@@ -195,7 +194,7 @@ impl Former {
 }
 
 impl Streaming {
-    /// The real pair of an engine's pair.
+    /// Decodes an engine pair to the original key and value.
     #[inline]
     pub(super) fn real<'p>(&self, key: &'p [u8], value: &'p [u8]) -> (&'p [u8], &'p [u8]) {
         if !self.orders_by_sort_key() {
@@ -224,7 +223,7 @@ impl NamedJob for Streaming {
     fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
         let properties = Properties::of_options(&spec.options);
         let settings = Settings::read(&properties)?;
-        // What stands in the place of HDFS is seen by all nodes, as HDFS is.
+        // Like HDFS itself, the folder that replaces it is shared by all nodes.
         let root = properties.get(HDFS_ROOT).map(PathBuf::from);
         let everywhere = |file: &JobFile| {
             settings.files_in_place || root.as_ref().is_some_and(|root| file.path.starts_with(root))
@@ -241,7 +240,7 @@ impl NamedJob for Streaming {
     }
 }
 
-/// Who an attempt is, for its log and its errors.
+/// The attempt ID for logs and errors.
 pub(super) fn attempt_name(properties: &Properties, task: &TaskContext<'_>) -> String {
     environment::Identity::of(properties, task.kind, task.number, task.attempt).attempt
 }

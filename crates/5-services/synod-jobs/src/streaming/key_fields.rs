@@ -19,7 +19,6 @@ pub struct KeySpec {
     end_field: usize,
     /// Byte of that field; 0 is its end.
     end_byte: usize,
-    /// Compare as numbers.
     pub numeric: bool,
     /// Compare the other way round.
     pub reverse: bool,

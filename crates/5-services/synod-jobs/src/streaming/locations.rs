@@ -1,8 +1,7 @@
-//! Where a path or URI of a job lies on this machine.
+//! Resolves a job's paths and URIs to local paths.
 //!
-//! `hdfs://` names a file system that does not exist here. Whoever moves a job over says which
-//! folder stands in its place; without that, such a URI is refused and nothing is guessed. A path
-//! within it never leads out of that folder.
+//! There is no HDFS here. The user configures a folder that replaces it; without one, `hdfs://` URIs are
+//! rejected. A path cannot escape from that folder.
 
 use crate::error::JobError;
 use std::path::{Component, Path, PathBuf};

@@ -46,7 +46,7 @@ impl JobSpec {
     /// Whether its tasks run programs of whoever submitted it. A server may refuse that.
     pub fn runs_external_commands(&self) -> bool {
         let properties = Properties::of_options(&self.options);
-        // What cannot be read is not let through here.
+        // Fail closed if the settings cannot be parsed.
         let harmless = Settings::read(&properties).is_ok_and(|settings| !settings.runs_commands());
         self.job == Streaming::NAME && !harmless
     }

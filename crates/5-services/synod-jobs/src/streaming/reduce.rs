@@ -15,7 +15,7 @@ use crate::task::TaskContext;
 
 /// Formatted pairs are handed over in pieces of this size.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Pairs between two looks at the sink.
+/// The number of pairs between checks for write errors.
 const PAIRS_PER_CHECK: u64 = 1 << 10;
 
 /// Reduces a partition.
@@ -120,7 +120,7 @@ fn feed_pairs(
                     closed = true;
                 }
                 chunk.clear();
-                // Nobody reads the rest; how much it is decides whether that is a failure.
+                // The command has stopped reading. The amount left decides whether that is a failure.
                 let known = offered > super::stage::HADOOP_BUFFER_BYTES;
                 if pair.is_none() || (closed && known && job.settings.unread_is_failure) {
                     return Ok(());

@@ -1,8 +1,8 @@
-//! What a command says on stderr: counters and status for the job, all else for the log.
+//! Parses a command's stderr into counters, status updates and log lines.
 //!
-//! A line `reporter:counter:<group>,<name>,<amount>` counts, `reporter:status:<text>` says how the
-//! task does; the prefix may be another one. Whatever else it prints is a line of the task's log,
-//! of which only so much per second is kept: a command that floods its stderr slows nobody down.
+//! `reporter:counter:<group>,<name>,<amount>` adds to a counter, and `reporter:status:<text>` sets the
+//! task's status; the prefix is configurable. All other lines go to the task's log, which is rate-limited
+//! so that a command flooding stderr slows nothing down.
 
 use super::java_text::{decode, parse_long};
 use std::collections::{BTreeMap, VecDeque};
@@ -16,12 +16,12 @@ const MAX_NAME_BYTES: usize = 1_024;
 pub const MAX_STATUS_CHARS: usize = 200;
 /// Bytes of one line; the rest of a longer line is dropped.
 const MAX_LINE_BYTES: usize = 64 << 10;
-/// Lines that an error shows of a command's last words, and bytes of each.
+/// How many final lines of stderr an error shows, and how many bytes of each.
 const TAIL_LINES: usize = 8;
 const TAIL_LINE_BYTES: usize = 400;
-/// Bytes of log that may come at once..
+/// The burst size of the log's rate limit.
 const LOG_BURST_BYTES: u64 = 1 << 20;
-/// ..and per second after that.
+/// The sustained rate of the log.
 const LOG_BYTES_PER_SECOND: u64 = 128 << 10;
 
 /// The stderr of one command.
@@ -95,7 +95,7 @@ impl Reports {
         }
     }
 
-    /// Nothing more will come. Says how many lines were dropped.
+    /// Handles the end of stderr and logs how many lines were dropped.
     pub fn end(&mut self, log: &mut dyn FnMut(&[u8])) {
         if !self.line.is_empty() {
             self.end_line(log);
@@ -206,8 +206,8 @@ impl Reports {
     }
 }
 
-/// A status as it is shown: on a terminal, on a page, in a record of the cluster. Nothing in it is a command
-/// to any of them, nor turns the direction of writing.
+/// Sanitizes a status for terminals, web pages and records by removing control and bidirectional formatting
+/// characters.
 fn shown(status: &str) -> String {
     let acts = |c: char| {
         let turns = ['\u{200e}'..='\u{200f}', '\u{202a}'..='\u{202e}', '\u{2066}'..='\u{2069}'];

@@ -1,4 +1,4 @@
-//! What the properties of a streaming job come to: read and checked once, before anything runs.
+//! The typed settings of a streaming job, parsed and validated once before it runs.
 //!
 //! Properties are Hadoop's names and texts; [`Settings`] is what the tasks work with. Wrong values
 //! are refused here with the property's name. What is Synod's own begins with [`OWN_PREFIX`].
@@ -40,7 +40,7 @@ const DEFAULT_TIMEOUT_MILLIS: u64 = 600_000;
 pub(super) const DEFAULT_ATTEMPTS: u32 = 2;
 const DEFAULT_SKIP_LIMIT: u64 = 100;
 
-/// What maps or reduces.
+/// The implementation of a mapper, combiner or reducer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Worker {
     /// A program and its arguments.
@@ -91,11 +91,9 @@ pub struct Skipping {
 /// A streaming job as its tasks see it.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// What maps.
     pub mapper: Worker,
     /// What combines, if anything does.
     pub combiner: Option<Worker>,
-    /// What reduces.
     pub reducer: Worker,
     /// What the records of the input are.
     pub input: InputClass,
@@ -216,7 +214,7 @@ impl Settings {
         settings.check()
     }
 
-    /// How often tasks are tried; so often where the job does not say.
+    /// The attempt limits, with a default for those that the job does not set.
     pub fn attempts_or(&self, usual: u32) -> Attempts {
         let (map, reduce) = self.attempts;
         Attempts { map: map.unwrap_or(usual), reduce: reduce.unwrap_or(usual) }
@@ -376,7 +374,7 @@ fn sort_keys(properties: &Properties) -> Result<SortKeys, JobError> {
 }
 
 fn attempts(properties: &Properties) -> Result<(Option<u32>, Option<u32>), JobError> {
-    // At least once, whatever is said.
+    // There is always at least one attempt.
     let of = |name| Ok(properties.number(name)?.map(|attempts: u32| attempts.max(1)));
     Ok((of("mapreduce.map.maxattempts")?, of("mapreduce.reduce.maxattempts")?))
 }

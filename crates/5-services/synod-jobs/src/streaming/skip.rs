@@ -1,14 +1,15 @@
-//! Finding and leaving out the records that a command fails on.
+//! Skipping mode: finds and skips the records that a command fails on.
 //!
-//! Pipes hide how far a command had come when it failed. So an attempt that follows a failed one works
-//! in windows: a fresh process per window, what it prints held back until it has ended well. A window
-//! that fails is cut in two and each half tried, down to single records. A second half whose first half has
-//! passed is taken to fail and cut at once; one whose first half has failed is tried with all that follows.
-//! So a bad record costs about one process for each time that its window can be halved. A program that
-//! counts what it has processed, in Hadoop's group `SkippingTaskCounters`, tells the place at once. Whatever
-//! was taken to be: what is printed comes from processes that ended well, and what is left out has failed in
-//! one that had nothing more than may go with it. It is kept beside the output (`quarantine.rs`; of a group
-//! the first pair), and there is a limit.
+//! Pipe buffering hides how far a failed command got. A retry therefore processes the input in windows,
+//! with a new process for each, and buffers the output until the process succeeds. A failed window is
+//! bisected down to single records. If the first half passes, the second is assumed to fail and is split at
+//! once; if the first half fails, the second is tried together with all that follows. A bad record thus
+//! costs about one process per halving. A command that counts processed records in Hadoop's
+//! `SkippingTaskCounters` group locates it directly.
+//!
+//! Regardless of these assumptions, all output comes from processes that succeeded, and every skipped range
+//! has failed on its own and is within the allowed size. Skipped records, or the first pair of a skipped
+//! group, are saved by `quarantine.rs`, and their number is limited.
 
 use super::child::Fed;
 use super::child::pump::TakePair;
@@ -109,7 +110,7 @@ struct Part {
     to: usize,
     /// Whether it is the first half of a part that has failed, and the second one is what comes next.
     is_first: bool,
-    /// Whether nothing else of a part that has failed is left to have made it fail.
+    /// Whether the rest of a failed part has passed, so that this part must contain the cause.
     must_fail: bool,
 }
 
@@ -122,7 +123,7 @@ impl Part {
         self.to - self.from
     }
 
-    /// The second half and the first, which is to be done before.
+    /// The second half, then the first: the order in which they are pushed on the stack.
     fn halves(&self) -> [Part; 2] {
         let middle = self.from + self.len() / 2;
         let first = Part { is_first: true, ..Part::new(self.from, middle) };
@@ -137,8 +138,7 @@ impl Part {
     }
 }
 
-/// A first half has failed by itself: of the second one no more is known than of what follows it, so they are
-/// tried as one.
+/// After a first half has failed, nothing is known about the second, so it is merged with what follows.
 fn join_rest(parts: &mut Vec<Part>) {
     if let [.., next, second] = &mut parts[..]
         && !next.must_fail
@@ -153,7 +153,7 @@ struct Search<'s, 'a> {
     stage: &'s mut Stage<'a>,
     task: &'s TaskContext<'s>,
     counted_by: &'static str,
-    /// Records that may go with a bad one.
+    /// How many records may be skipped together with a bad one.
     most_around: u64,
     limit: u64,
     skipped: u64,
@@ -301,13 +301,13 @@ impl<'s, 'a> Search<'s, 'a> {
                 Ok(counters) => {
                     held.hand_on(take)?;
                     self.add(counters);
-                    // What it was cut from has failed, so the rest of that should.
+                    // The enclosing part failed, so its remainder should fail.
                     if let Some(rest) = parts.last_mut().filter(|_| part.is_first) {
                         rest.must_fail = true;
                     }
                 }
                 Err((failure, _)) if failure.is_permanent() => return Err(failure),
-                // No record has done that.
+                // This failure was not caused by a record.
                 Err((failure @ JobError::NotStarted { .. }, _)) => return Err(failure),
                 Err((failure, counters)) => {
                     if part.is_first {

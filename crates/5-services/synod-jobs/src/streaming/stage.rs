@@ -1,4 +1,4 @@
-//! One attempt's command: where it runs, what it is told, and what is made of its end.
+//! The command of one attempt: its folder, its environment and the interpretation of its exit.
 
 use super::child::folder::AttemptFolder;
 use super::child::launch::Launch;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 /// not noticed there, whatever it was given before: `head -1` fails on a large input only.
 pub const HADOOP_BUFFER_BYTES: u64 = 128 << 10;
 
-/// How long the children of a command that has failed may take for their last words.
+/// How long the children of a failed command may keep writing.
 const LAST_WORDS: Duration = Duration::from_millis(250);
 
 /// A command of an attempt that may be started, once or, to find bad records, many times.
@@ -28,7 +28,7 @@ pub struct Stage<'a> {
     pipes: &'a Pipes,
     /// Command, input and attempt, for errors.
     label: String,
-    /// What it says on stderr.
+    /// The parser of its stderr.
     pub reports: Reports,
 }
 
@@ -81,7 +81,7 @@ impl<'a> Stage<'a> {
         let patience = Patience {
             timeout: settings.timeout,
             for_children: settings.join_delay,
-            // Nobody wants its output then.
+            // The output of a failed command is discarded anyway.
             after_failure: if fails { Some(LAST_WORDS) } else { settings.join_delay },
         };
         Command::start(&self.launch, reader, &mut self.reports, self.task, patience)
@@ -115,7 +115,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// The error for a command that has done wrong.
+    /// The error for a failed command.
     pub fn failed(&self, message: &str) -> JobError {
         let error =
             JobError::Task { message: message.to_owned(), permanent: false, bad_record: None };
@@ -127,8 +127,7 @@ impl<'a> Stage<'a> {
         located(&self.label, error)
     }
 
-    /// What was counted, as the engine names it: `group,name`; what was taken off beside it, under
-    /// `group,name,-`.
+    /// Reports counters as `group,name`, and negative amounts separately as `group,name,-`.
     pub fn count(&mut self, count: &mut dyn FnMut(&str, u64)) {
         for ((group, name), amount) in self.reports.take_counters() {
             let sign = if amount < 0 { ",-" } else { "" };

@@ -1,4 +1,4 @@
-//! What the engine and a module say to each other: records, groups and pairs, each behind its lengths.
+//! The encoding of the length-prefixed records, groups and pairs that the engine and a module exchange.
 //!
 //! Integers are little-endian; nothing is aligned. The layouts are drawn in `docs/formats/wasm.md`.
 //! What a module gives is read with every length checked against what is left.
@@ -24,7 +24,7 @@ pub(super) struct RecordBatch {
     /// Offset of its first record.
     pub first: u64,
     records: u64,
-    /// Which of its records have another number than one more than the one before, and which number.
+    /// The index and number of each record that does not directly follow its predecessor.
     jumps: Vec<(u64, u64)>,
 }
 

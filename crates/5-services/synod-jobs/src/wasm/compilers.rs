@@ -1,10 +1,9 @@
-//! The threads that compile modules, a few for the whole process.
+//! A small process-wide pool of threads that compile modules.
 //!
-//! A compiler cannot be stopped. Nobody waits for one longer than a limit, but the thread goes on, and what
-//! it comes to is kept like that of any other: whoever asks again waits for the same one, or finds it done.
-//! What is wrong with a module is known for good; that the machine had no thread, or no time, says nothing
-//! about the module and is never kept. Threads that nobody waits for count among the few: a module that
-//! takes for ever keeps one of them, not one for each task. Whoever waits and is told to end does so at once.
+//! Compilation cannot be interrupted. Callers wait only until a timeout or their cancellation, but the
+//! thread continues and its result is cached, so a later caller joins it or finds it done. Errors in a
+//! module are cached too; a timeout or a failure to start a thread is not. Abandoned threads count towards
+//! the pool size, so a module that never finishes occupies one thread and not one per task.
 
 use crate::progress::Progress;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -13,18 +12,17 @@ use std::time::Duration;
 /// Stack of a thread.
 const STACK_BYTES: usize = 8 << 20;
 
-/// How often whoever waits looks whether it was told to end.
+/// How often a waiting caller checks for cancellation.
 const LOOK: Duration = Duration::from_millis(20);
 const NO_THREAD: &str = "cannot start the compiler thread";
 
 /// Why a module was not compiled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// It never will be, wherever it is tried.
+    /// The module is invalid on every machine.
     Module(String),
-    /// This machine could not, now.
+    /// A transient problem of this machine.
     Host(String),
-    /// Whoever wanted it was told to end.
     Cancelled,
 }
 
@@ -37,7 +35,7 @@ pub(super) struct Compilers {
     stack_bytes: usize,
 }
 
-/// What is made of one module.
+/// The compilation state of one module.
 pub(super) struct Slot<T> {
     state: Mutex<State<T>>,
     changed: Condvar,
@@ -56,7 +54,7 @@ impl<T> Default for Slot<T> {
 }
 
 impl<T: Clone> Slot<T> {
-    /// What was made, if its compiler has ended; nothing if nobody is about to make it any more.
+    /// Waits for the result. Returns `None` if the module is no longer being compiled.
     fn wait(&self, patience: &mut Patience<'_>) -> Result<Option<Result<T, Fault>>, Fault> {
         let is_busy = |state: &mut State<T>| matches!(state, State::Busy);
         let state = patience.wait(&self.changed, self.lock(), is_busy)?;
@@ -93,7 +91,7 @@ impl<T> Slot<T> {
     }
 }
 
-/// How long somebody goes on waiting.
+/// The remaining time of a cancellable wait.
 struct Patience<'p> {
     limit: Duration,
     left: Duration,
@@ -105,7 +103,7 @@ impl Patience<'_> {
         Patience { limit, left: limit, progress }
     }
 
-    /// Waits while `is_so`, or until there is no patience left: the caller looks which.
+    /// Waits while `is_so` holds, or until the timeout. The caller checks which one happened.
     fn wait<'g, S>(
         &mut self,
         changed: &Condvar,
@@ -128,7 +126,7 @@ impl Patience<'_> {
     }
 }
 
-/// The slots of the modules used last.
+/// An LRU cache of compilation slots.
 pub(super) struct Kept<T> {
     /// By the SHA-256 of the module; the one used last at the end.
     slots: Vec<([u8; 32], Arc<Slot<T>>)>,
@@ -136,7 +134,7 @@ pub(super) struct Kept<T> {
 }
 
 impl<T> Kept<T> {
-    /// So many, and beside them those that somebody waits for or that are being compiled.
+    /// Slots that are awaited or being compiled are kept beyond this capacity.
     pub(super) const fn new(most: usize) -> Kept<T> {
         Kept { slots: Vec::new(), most }
     }
@@ -147,7 +145,7 @@ impl<T> Kept<T> {
             Some(at) => self.slots.remove(at),
             None => (hash, Arc::default()),
         };
-        // Whoever forgot one that is being compiled would have it compiled a second time beside the first.
+        // Evicting a module that is being compiled would let it be compiled twice concurrently.
         while self.slots.len() >= self.most
             && let Some(oldest) =
                 self.slots.iter().position(|(_, slot)| Arc::strong_count(slot) == 1)
@@ -161,14 +159,14 @@ impl<T> Kept<T> {
 }
 
 impl Compilers {
-    /// At most so many at a time, and nobody waits longer than this: once for a thread, once for its work.
+    /// Sets the pool size and the timeout, which applies once to getting a thread and once to compiling.
     pub(super) const fn new(most: usize, limit: Duration) -> Compilers {
         let (busy, freed) = (Mutex::new(0), Condvar::new());
         Compilers { busy, freed, most, limit, stack_bytes: STACK_BYTES }
     }
 
-    /// What is in the slot, or comes of `compile`. Ends soon after `progress` is cancelled; a thread that
-    /// has begun goes on.
+    /// Returns the cached result or runs `compile`. Returns soon after `progress` is cancelled, but a
+    /// started thread continues.
     pub(super) fn get<T: Clone + Send + 'static>(
         &'static self,
         slot: &Arc<Slot<T>>,
@@ -180,17 +178,18 @@ impl Compilers {
             if slot.claim() {
                 self.start(slot, progress, compile)?;
                 let done = slot.wait(&mut patience)?;
-                // Nobody but its own thread ends what has a thread.
+                // Once a thread has started, only that thread completes the slot.
                 return done.unwrap_or_else(|| Err(Fault::Host(NO_THREAD.to_owned())));
             }
-            // Whoever was first may have been told to end before there was a thread: the next one is first.
+            // The first caller may have been cancelled before it got a thread; the next one then takes
+            // over.
             if let Some(done) = slot.wait(&mut patience)? {
                 return done;
             }
         }
     }
 
-    /// Without success the slot is idle again, and may be busy with somebody else's compiler already.
+    /// On failure the slot is released, and another caller may already have claimed it.
     fn start<T: Send + 'static>(
         &'static self,
         slot: &Arc<Slot<T>>,
@@ -216,7 +215,7 @@ impl Compilers {
             place.made = Some(compile());
         };
         let thread = std::thread::Builder::new().name("wasm-compiler".to_owned());
-        // Without a thread the place is dropped with the work.
+        // If spawning fails, the permit is dropped with the closure.
         let started = thread.stack_size(self.stack_bytes).spawn(work);
         started.map(drop).map_err(|error| Fault::Host(format!("{NO_THREAD}: {error}")))
     }
@@ -226,11 +225,11 @@ impl Compilers {
     }
 }
 
-/// A thread's place among the few; given back however it ends.
+/// A permit for one compiler thread, released on drop.
 struct Place<T> {
     compilers: &'static Compilers,
     slot: Arc<Slot<T>>,
-    /// There was a thread: what becomes of it from then on is the module's doing.
+    /// Whether the thread has started. Any later failure is attributed to the module.
     began: bool,
     made: Option<Result<T, String>>,
 }

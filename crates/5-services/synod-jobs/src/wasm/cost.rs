@@ -1,14 +1,11 @@
-//! What a module asks of the compiler, found out before the compiler sees it.
+//! Estimates the cost of compiling a module, and rejects expensive ones beforehand.
 //!
-//! A compiler cannot be stopped, and few bytes can keep it busy for hours or make it take all the memory
-//! that there is: loops, branches, local variables and long signatures cost far more than they are long. All
-//! that its work grows with is counted here in one walk over the module, which takes milliseconds for a MiB.
-//! A module that has too much of something is refused by the limit that it breaks and the function that does
-//! so, by its index as tools show it: imports first. What the costliest module takes that is let through is
-//! in `docs/formats/wasm.md`.
+//! Compilation cannot be interrupted, and a small module can take hours or exhaust memory: loops, branches,
+//! locals and long signatures cost far more than their size suggests. One pass over the module counts them,
+//! in milliseconds per MiB. The error names the limit and the function index (imports first, as tools show
+//! it). `docs/formats/wasm.md` gives the cost of the most expensive accepted module.
 //!
-//! Whether a module is valid is not decided here: the engine looks at that, and where this walk cannot go on
-//! the engine has the word.
+//! Validation is left to the engine, which also provides the error if this pass cannot parse the module.
 
 use wasmparser::{
     BinaryReaderError, BlockType, ElementItems, FunctionBody, Operator, Parser, Payload, TypeRef,
@@ -44,7 +41,7 @@ const WORK: u64 = 8_000_000;
 pub(super) enum Refusal {
     /// It breaks a limit.
     Limit(String),
-    /// The walk could not go on.
+    /// The module could not be parsed.
     Malformed(String),
 }
 
@@ -203,11 +200,11 @@ fn weight(opcode: u8) -> u64 {
         0x11 => 40,
         // `table.get`, `table.set`.
         0x25 | 0x26 => 10,
-        // Arithmetic of floating point: of a NaN one pattern is made.
+        // Floating-point arithmetic, with NaN canonicalization.
         0x8b..=0xa6 => 6,
         // Conversions.
         0xa8..=0xbf => 3,
-        // Saturating conversions, and what works on much memory.
+        // Saturating conversions and bulk memory operations.
         0xfc => 6,
         // Vectors.
         0xfd => 4,
@@ -253,7 +250,7 @@ impl Function {
                 let mut labels = targets.targets().collect::<Result<Vec<u32>, _>>()?;
                 labels.push(targets.default());
                 self.operators += labels.len() as u64 / 8;
-                // A label that is there many times is one way.
+                // A repeated label counts as one edge.
                 labels.sort_unstable();
                 labels.dedup();
                 labels.into_iter().for_each(|label| self.branch(label));
@@ -285,14 +282,14 @@ impl Function {
         self.operators += label.map_or(0, |label| u64::from(self.labels[label]));
     }
 
-    /// What takes memory, and time with it: a variable may be another one behind each way.
+    /// The cost in both memory and time: each variable may have a different value on each edge.
     fn work(&self) -> u64 {
         let crossings = self.locals * (self.ways + self.loops);
         Self::FIXED + self.operators + self.locals / 64 + self.ways + crossings / 8
     }
 
-    /// What takes time beside that: the compiler compares loops with loops, and each value that comes from
-    /// several places with all others there.
+    /// The additional cost in time, which is quadratic in the loops and in the values that merge at one
+    /// point.
     fn time(&self) -> u64 {
         let loops = self.loops * self.loops / 32;
         loops + self.assignments.saturating_mul(self.locals * self.ways) / 2_500

@@ -1,7 +1,7 @@
 //! One instance of a module.
 //!
-//! Every address and length that comes out of it is checked against its memory. Where it fails, it is
-//! gone: nothing is asked of an instance after its first fault.
+//! Every address and length that the instance returns is checked against its memory. An instance is never
+//! called again after a fault.
 
 use super::host::{Host, Log, range, tick};
 use super::limits::{InstanceLimits, Limits};
@@ -36,7 +36,7 @@ impl Entry {
         }
     }
 
-    /// What `synod_init` is told.
+    /// The argument of `synod_init`.
     fn number(self) -> u32 {
         match self {
             Entry::Map => 0,
@@ -46,25 +46,22 @@ impl Entry {
     }
 }
 
-/// What an instance did that it must not, or did not that it must.
+/// A trap, a timeout or a violation of the interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Fault {
-    /// What, without its place in the input.
+    /// The message, without the input position.
     pub what: String,
-    /// Whose it is.
     pub cause: Cause,
 }
 
-/// Whose a fault is.
+/// The cause of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// The module's: it will do the same again.
+    /// Deterministic: a retry would fail the same way.
     Module,
-    /// It took too long, which may end otherwise on another day.
+    /// A timeout; a retry may succeed.
     Time,
-    /// This machine's.
     Host,
-    /// Nobody's: it was told to end.
     Cancelled,
 }
 
@@ -77,7 +74,7 @@ impl Fault {
 /// Takes an answer: the memory of the instance, and which part of it.
 pub(super) type Take<'t, E> = &'t mut dyn FnMut(&[u8], Range<usize>) -> Result<(), E>;
 
-/// An instance.
+/// A running instance of a module.
 pub(super) struct Guest {
     store: Store<Host>,
     memory: Memory,
@@ -91,7 +88,7 @@ pub(super) struct Guest {
 }
 
 impl Guest {
-    /// Starts an instance for one kind of work, which ends once `cancelled` is turned.
+    /// Starts an instance for one entry point. It is interrupted when `cancelled` is set.
     pub fn start(
         module: &Compiled,
         entry: Entry,
@@ -252,15 +249,15 @@ impl Guest {
         }
     }
 
-    /// What it has counted and logged since this was asked last.
+    /// Takes the counters and log lines since the last call.
     pub fn said(&mut self) -> (Counters, Log) {
         let host = self.store.data_mut();
         (std::mem::take(&mut host.counters), std::mem::take(&mut host.log))
     }
 
-    /// Calls one of its functions. Only what goes by meanwhile is its time: what the host does with an
-    /// answer, sort and spill, may take long and is no fault of the module. A call that is shorter than a
-    /// tick costs one as often as a tick falls into it, so many short ones cost what they last.
+    /// Calls an export. Only time inside the call is charged to the module, not the host's sorting and
+    /// spilling. A call shorter than a tick is charged when a tick falls within it, which is accurate on
+    /// average.
     fn call<P: WasmParams, R: WasmResults>(
         &mut self,
         function: &TypedFunc<P, R>,
@@ -287,8 +284,8 @@ fn host_fault(what: String) -> Fault {
     Fault { what, cause: Cause::Host }
 }
 
-/// Why there is no instance. Its own code runs at its start, too, and its limits hold; whatever else goes
-/// wrong there is this machine's.
+/// Classifies an instantiation error. Traps in the start function and exceeded limits are the module's
+/// fault, and anything else is the host's.
 fn not_started(error: &wasmtime::Error, host: &Host) -> Fault {
     let own = host.is_cancelled()
         || error.is::<Trap>()
@@ -308,7 +305,7 @@ fn missing() -> Fault {
 /// The version of the interface.
 const ABI: u32 = 1;
 
-/// A fault in words: what, in which of its functions, and the last thing it said.
+/// Describes a fault with the function name and the module's last log line.
 fn fault(error: &wasmtime::Error, function: &str, host: &Host) -> Fault {
     if host.is_cancelled() {
         let what = format!("{function} was cancelled");

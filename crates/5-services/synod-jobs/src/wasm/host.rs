@@ -23,9 +23,7 @@ const MAX_LOG_BYTES: usize = 64 << 10;
 
 /// What the host keeps for an instance.
 pub(super) struct Host {
-    /// What it may have.
     pub limits: InstanceLimits,
-    /// What it may read.
     pub settings: Arc<BTreeMap<String, String>>,
     /// What it counted since the host last looked.
     pub counters: Counters,
@@ -34,12 +32,11 @@ pub(super) struct Host {
     /// When its call began, in ticks, and how many it may take.
     pub began: u64,
     pub left: u64,
-    /// Turned when nobody wants to know any more.
     pub cancelled: Arc<AtomicBool>,
 }
 
 impl Host {
-    /// Whether nobody wants to know any more.
+    /// Whether the task was cancelled.
     pub fn is_cancelled(&self) -> bool {
         self.cancelled.load(Relaxed)
     }
@@ -85,7 +82,7 @@ pub(super) fn linker(engine: &Engine) -> wasmtime::Result<Linker<Host>> {
     Ok(linker)
 }
 
-/// Ends the call of a module that asked for what it cannot have.
+/// The trap for an invalid host call.
 fn refused(what: String) -> wasmtime::Error {
     wasmtime::Error::msg(what)
 }

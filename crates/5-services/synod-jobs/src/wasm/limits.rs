@@ -1,7 +1,7 @@
-//! What an instance may take of this machine, and whether the machine had it to give.
+//! The resource limits of an instance.
 //!
-//! What a module asks for beyond its limits it does not get, and that is its own fault. What it may have and
-//! the machine cannot give is the machine's: another one may be able to.
+//! A request beyond the limits is denied and is the module's fault. A failed allocation within the limits
+//! is the host's fault, and another machine may succeed.
 
 use wasmtime::{ResourceLimiter, ResourcesRequired};
 
@@ -17,11 +17,11 @@ pub(super) struct Limits {
     pub memory_bytes: usize,
     /// Time for one batch.
     pub timeout_ms: u32,
-    /// Bytes that a task may give.
+    /// The output limit of a task.
     pub given_bytes: u64,
 }
 
-/// Refuses what a module wants at its start if it can never have it.
+/// Rejects a module whose initial tables exceed the limits.
 pub(super) fn check(wants: &ResourcesRequired) -> Result<(), String> {
     let largest = wants.max_initial_table_size.unwrap_or(0);
     if wants.num_tables as usize > TABLES || largest > TABLE_ELEMENTS as u64 {
@@ -43,7 +43,7 @@ pub(super) struct InstanceLimits {
     taken: usize,
     /// Whether it was refused something that it wanted at its start.
     refused: bool,
-    /// What the machine could not give, in its words.
+    /// The host's allocation error, if any.
     failed: Option<String>,
 }
 
@@ -59,7 +59,7 @@ impl InstanceLimits {
         self.refused
     }
 
-    /// What this machine could not give.
+    /// The host's allocation error, if any.
     pub fn failure(&self) -> Option<&str> {
         self.failed.as_deref()
     }
@@ -77,8 +77,8 @@ impl ResourceLimiter for InstanceLimits {
         Ok(may)
     }
 
-    /// It was within every limit: so it is the machine that has no room. The module could only take that
-    /// for a limit, and would give another answer than elsewhere.
+    /// The request was within the limits, so the host is out of memory. The module would mistake that for a
+    /// limit and produce a different result than on other machines.
     fn memory_grow_failed(&mut self, error: wasmtime::Error) -> wasmtime::Result<()> {
         self.failed = Some(format!("{error:#}"));
         Err(error)

@@ -1,13 +1,13 @@
 //! Jobs written in WebAssembly, for code that is not trusted.
 //!
-//! A module sees batches of records and gives batches of pairs; the interface is in
-//! `docs/formats/wasm.md`. It can count, log and read its settings, and nothing else: no file, no
-//! clock, no dice, no other process. What it may use of memory, stack and time is bounded, and nothing
-//! that it returns is believed unchecked. The same batches give the same answers on every machine.
+//! A module receives batches of records and returns batches of pairs; `docs/formats/wasm.md` defines the
+//! interface. It can count, log and read its settings, but has no access to files, clocks, randomness or
+//! other processes. Its memory, stack and time are bounded, and everything it returns is validated. The
+//! same batches give the same results on every machine.
 //!
-//! `module.rs` reads, checks (`cost.rs`) and compiles, on threads of `compilers.rs`; `guest.rs` runs one
-//! instance within `limits.rs`, which asks `host.rs`; `batch.rs` is what the two sides say to each other;
-//! `tasks.rs` drives whole tasks and finds the record that a module fails on.
+//! `module.rs` loads, checks (`cost.rs`) and compiles modules on the threads of `compilers.rs`. `guest.rs`
+//! runs one instance within `limits.rs`, with the imports in `host.rs`. `batch.rs` encodes the data, and
+//! `tasks.rs` runs whole tasks and finds the record that a module fails on.
 
 mod batch;
 mod compilers;

@@ -26,9 +26,9 @@ use wasmtime::{
 
 /// Longest file of a module.
 const MAX_MODULE_BYTES: u64 = 16 << 20;
-/// What the compiler may take. Some MiB of code as compilers write it are a matter of seconds.
+/// The compilation timeout. A few MiB of ordinary code take seconds.
 const COMPILE_LIMIT: Duration = Duration::from_secs(60);
-/// Modules that are compiled at the same time, those among them that nobody waits for any more.
+/// Limits concurrent compilations, including abandoned ones.
 static COMPILERS: Compilers = Compilers::new(4, COMPILE_LIMIT);
 /// Compiled modules that are kept.
 const KEPT: usize = 8;
@@ -145,7 +145,7 @@ fn read(path: &Path) -> Result<Vec<u8>, JobError> {
 
 type ModuleSlot = Arc<Slot<Arc<Compiled>>>;
 
-/// The place of a module among those that are kept.
+/// The cache slot of a module.
 fn slot_of(hash: [u8; 32]) -> ModuleSlot {
     static SLOTS: Mutex<Kept<Arc<Compiled>>> = Mutex::new(Kept::new(KEPT));
     SLOTS.lock().unwrap_or_else(PoisonError::into_inner).slot(hash)
@@ -202,8 +202,8 @@ fn compile(bytes: &[u8], hash: [u8; 32]) -> Result<Compiled, String> {
     Ok(compiled)
 }
 
-/// What breaks a limit is refused before the compiler sees it. Where that cannot be found out the engine says
-/// what is wrong.
+/// Rejects a module that exceeds a cost limit. If it cannot be parsed, the engine's validator provides the
+/// error.
 fn check_cost(binary: &[u8]) -> Result<(), String> {
     match cost::check(binary) {
         Ok(()) => Ok(()),

@@ -61,8 +61,7 @@ impl<const ADDS: bool> NamedJob for Wasm<ADDS> {
 }
 
 impl<const ADDS: bool> Wasm<ADDS> {
-    /// The job as these options want it. A module that is being compiled is waited for until `progress` is
-    /// cancelled.
+    /// Builds the job from its options. Waits for the module to compile unless `progress` is cancelled.
     pub(super) fn load(options: &Options<'_>, progress: &Progress) -> Result<Self, JobError> {
         let mut arguments = BTreeMap::new();
         for (name, value) in &options.spec().options {

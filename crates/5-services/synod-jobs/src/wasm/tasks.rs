@@ -23,14 +23,14 @@ use std::sync::Arc;
 /// Bytes of a key that an error shows.
 const SHOWN_KEY_BYTES: usize = 64;
 
-/// What a task may give beyond its limit: so many times as much as it is handed.
+/// A task may exceed its output limit by this multiple of its input size.
 const GIVEN_TIMES: u64 = 16;
 
 /// Why a batch was not done.
 enum Stop {
     /// The module is to blame.
     Fault(Fault),
-    /// It is not.
+    /// Any other error.
     Failed(JobError),
 }
 
@@ -70,7 +70,7 @@ struct Given {
 }
 
 impl Given {
-    /// Adds an answer, and fails if that makes it more than a task may give: the disk is not the module's.
+    /// Adds a result's size and enforces the output limit, so that a module cannot fill the disk.
     fn add<const ADDS: bool>(&mut self, job: &Wasm<ADDS>, bytes: usize) -> Result<(), Stop> {
         self.given += bytes as u64;
         let most = job.limits.given_bytes;
@@ -132,7 +132,7 @@ impl<'w, const ADDS: bool> Work<'w, ADDS> {
         }
     }
 
-    /// Gives the instance's last words to `take`.
+    /// Finishes the instance and passes its final output to `take`.
     fn finish(&mut self, take: Take<'_>, count: &mut dyn FnMut(&str, u64)) -> Result<(), JobError> {
         let Work { job, guest, given, .. } = self;
         let finished = guest.finish(&mut |memory, gift| {

@@ -1,8 +1,8 @@
-//! Time for modules: a thread that lets the engine's epoch go on while any module may be running.
+//! The thread that advances the engine's epoch while modules run, to enforce timeouts.
 //!
-//! A module asks at every call and every turn of a loop whether its epoch is over; that costs it a load
-//! and a comparison. Counting instructions would not bound time: one that works on much memory at once
-//! counts as one. The thread ends with the last task that needs it.
+//! A module checks its epoch deadline at every call and loop iteration, at the cost of a load and a
+//! comparison. Counting instructions would not bound time, because a bulk memory operation counts as one.
+//! The thread exits with the last task that needs it.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};

@@ -1,8 +1,8 @@
 //! The lines of one key on the left side, which a join reads again for each line on the right.
 //!
-//! Up to [`HELD_BYTES`] are held in memory, which is what a task's output takes, too. More are written to a
-//! file of the attempt, packed and with checksums as runs are. Each time they are read all of them go to the
-//! output, so that a key with many lines costs no more than the writing of what it joins to.
+//! Up to [`HELD_BYTES`] stay in memory, the same amount as a task's output buffer. Beyond that they spill
+//! to a file of the attempt in the run format. Every read sends all of them to the output, so a key with
+//! many lines costs no more than writing its join result.
 
 use crate::error::JobError;
 use crate::run::RunSource;
@@ -14,7 +14,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Bytes of lines that are held in memory, and one line more.
+/// The spill threshold; it can be exceeded by one line.
 const HELD_BYTES: usize = 1 << 20;
 
 /// The lines, in the order in which they came.
@@ -22,11 +22,11 @@ pub(super) struct LeftLines<'t> {
     task: &'t TaskContext<'t>,
     /// Pairs without a key, as in a block of a run.
     held: Vec<u8>,
-    /// Where all of them are once they are too many.
+    /// Holds all the lines after a spill.
     disk: Option<OnDisk>,
 }
 
-/// A file with one section. It goes with the value.
+/// A run file with one section, removed on drop.
 struct OnDisk {
     path: PathBuf,
     state: State,
@@ -38,12 +38,12 @@ enum State {
 }
 
 impl<'t> LeftLines<'t> {
-    /// None, of a task whose scratch folder nobody else puts files into.
+    /// An empty list. Nothing else may create files in the task's scratch folder.
     pub(super) fn new(task: &'t TaskContext<'t>) -> LeftLines<'t> {
         LeftLines { task, held: Vec::new(), disk: None }
     }
 
-    /// One more. Not behind [`LeftLines::each`].
+    /// Appends a line. Must not be called after [`LeftLines::each`].
     pub(super) fn push(&mut self, line: &[u8]) -> Result<(), JobError> {
         if let Some(disk) = &mut self.disk {
             return disk.push(line);
@@ -54,7 +54,7 @@ impl<'t> LeftLines<'t> {
         }
         let disk = self.disk.insert(OnDisk::create(self.task.scratch()?)?);
         each_of(&self.held, |line| disk.push(line))?;
-        // It would be held in vain.
+        // The buffer is not needed after a spill.
         self.held = Vec::new();
         Ok(())
     }
@@ -118,7 +118,7 @@ impl OnDisk {
         Ok(())
     }
 
-    /// Where the lines are in the file; from now on there are no more.
+    /// Finishes the file and returns the section that holds the lines.
     fn section(&mut self) -> Result<Section, JobError> {
         let section = match std::mem::replace(&mut self.state, State::Written(Section::default())) {
             State::Written(section) => section,
@@ -133,7 +133,7 @@ impl OnDisk {
         Ok(section)
     }
 
-    /// No map task is to blame for what this one has written.
+    /// This task wrote the file, so the error must not be attributed to a map output.
     fn unreadable(&self, error: JobError) -> JobError {
         match error {
             JobError::DamagedRun { what, .. } => {
@@ -146,7 +146,7 @@ impl OnDisk {
 
 impl Drop for OnDisk {
     fn drop(&mut self) {
-        // If it stays it goes with the attempt's folder.
+        // On failure the file is removed with the attempt's folder.
         let _ = std::fs::remove_file(&self.path);
     }
 }

@@ -10,10 +10,10 @@
 //! A file is on the left if the pattern `left` fits its path or the end of it from a name on
 //! (`*`, `?`, `[..]` and backslashes as in a shell); all others are on the right.
 //!
-//! The key in between is the field, escaped so that it ends, and the side, grouped by all but the
-//! side: lines of the left side reach the reducer first. They are the only ones that it keeps, one key
-//! at a time, a few in memory and more on disk (`left_lines.rs`); lines of the right side stream by. So
-//! the side with fewer lines per key belongs on the left.
+//! The intermediate key is the escaped, terminated field followed by the side. Grouping ignores the side,
+//! so left lines reach the reducer first (a secondary sort). The reducer buffers only the left lines of the
+//! current key (`left_lines.rs`) and streams the right lines. The input with fewer lines per key should
+//! therefore be on the left.
 
 mod left_lines;
 
@@ -33,7 +33,7 @@ use crate::task::TaskContext;
 use left_lines::LeftLines;
 use std::path::Path;
 
-/// The job.
+/// A reduce-side join of two inputs on a key field.
 #[derive(Debug, Clone)]
 pub struct Join {
     left: Pattern,
@@ -183,11 +183,11 @@ impl BothSides<'_> {
             write(out, &self.key, b"", right);
         }
         self.left.each(|left| write(out, &self.key, left, right))?;
-        // Behind a full disk there may be very many lines.
+        // Stop early if the disk is full: many lines may follow.
         out.check()
     }
 
-    /// Also asked when none has begun.
+    /// Also called before the first key.
     fn end(&mut self, out: &mut Sink) -> Result<(), JobError> {
         match (!self.left.is_empty(), self.any_right) {
             (true, true) => self.keys[0] += 1,

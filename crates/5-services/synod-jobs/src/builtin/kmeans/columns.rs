@@ -1,4 +1,4 @@
-//! Points as people's tables have them: a line of numbers.
+//! Parses a table row of numbers as a point.
 //!
 //! Numbers are separated by the separator that is given; else by semicolons if the line has one, by commas if
 //! it has one of these, or by blanks. They may be in quotes. A comma that does not separate is a decimal
@@ -13,12 +13,11 @@ use memchr::memmem;
 /// What separates the numbers of a line.
 #[derive(Debug, Clone)]
 pub(super) struct Columns {
-    /// `None`: the line tells.
+    /// `None`: detected per line.
     separator: Option<Vec<u8>>,
 }
 
 impl Columns {
-    /// As the options say.
     pub(super) fn from_options(options: &Options<'_>) -> Result<Columns, JobError> {
         Ok(Columns { separator: separator(options)? })
     }
@@ -65,7 +64,7 @@ fn read_number(text: &[u8], has_decimal_comma: bool, point: &mut Vec<f64>) -> bo
     let within = text.strip_prefix(b"\"").and_then(|text| text.strip_suffix(b"\""));
     let Ok(text) = std::str::from_utf8(within.unwrap_or(text)) else { return false };
     if has_decimal_comma && text.contains(',') {
-        // With a point, too, one of them would separate thousands: which, nobody can say.
+        // With both a comma and a point, it is ambiguous which one separates thousands.
         return !text.contains('.') && push(&text.replace(',', "."), point);
     }
     push(text, point)

@@ -23,7 +23,7 @@ pub struct KMeansStart {
     columns: Columns,
 }
 
-/// More cannot be centres: each has a number at least.
+/// Each centre has at least one coordinate, so the limit on coordinates also bounds `k`.
 pub(super) const MAX_K: usize = 20_000;
 
 impl NamedJob for KMeansStart {
@@ -95,7 +95,7 @@ impl Job for KMeansStart {
     }
 }
 
-/// FNV-1a over the numbers, stirred at the end so that all bits count.
+/// FNV-1a over the coordinates, with a final mixing step.
 fn hash(seed: u64, point: &[f64]) -> u64 {
     let bytes = [seed].into_iter().chain(point.iter().map(|number| number.to_bits()));
     let hash = bytes.flat_map(u64::to_le_bytes).fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {

@@ -4,14 +4,14 @@ use super::options::CENTRES;
 use crate::error::JobError;
 use crate::named_job::Options;
 
-/// Numbers beyond are no coordinates: sums of 2^39 of them fit.
+/// The largest coordinate: a sum of 2^39 of them cannot overflow.
 const LARGEST: f64 = (1_u64 << 40) as f64;
-/// Sums count in units of its inverse.
+/// The fixed-point scale of sums.
 const UNITS: f64 = (1_u64 << 48) as f64;
 /// Numbers of all centres together, at most.
 const MAX_NUMBERS: usize = 20_000;
 
-/// Adds the number that a text says to a point; `false` if it is none, or too large.
+/// Parses a coordinate and appends it. Returns `false` if it is invalid or too large.
 pub(super) fn push(number: &str, point: &mut Vec<f64>) -> bool {
     match number.trim_ascii().parse::<f64>() {
         Ok(number) if number.abs() <= LARGEST => {
@@ -48,7 +48,7 @@ pub(super) struct Centres {
 }
 
 impl Centres {
-    /// Those of the option of that name.
+    /// Parses the `centres` option.
     pub(super) fn from_options(options: &Options<'_>) -> Result<Centres, JobError> {
         let wanted = "points with the same number of coordinates, such as 1,2;3,4";
         let bad = || options.bad(CENTRES.name, wanted);
@@ -57,7 +57,7 @@ impl Centres {
         Centres::new(&points.ok_or_else(bad)?).map_err(|what| JobError::BadSpec { what })
     }
 
-    /// These points; or why they cannot be.
+    /// Fails if the points differ in dimension or have too many coordinates in total.
     pub(super) fn new(points: &[Vec<f64>]) -> Result<Centres, String> {
         let dimensions = points.first().map_or(0, Vec::len);
         if let Some(other) = points.iter().find(|point| point.len() != dimensions) {
@@ -77,7 +77,7 @@ impl Centres {
         Ok(Centres { numbers, dimensions })
     }
 
-    /// As the option has them.
+    /// Formats the centres as the value of the `centres` option.
     pub(super) fn text(&self) -> String {
         let points: Vec<String> = self.each().map(|centre| text(centre, ",")).collect();
         points.join(";")

@@ -1,4 +1,4 @@
-//! The passes of k-means, one after the other, and when it is enough.
+//! Sequences the passes of k-means and detects convergence.
 
 use super::columns::Columns;
 use super::first::MAX_K;
@@ -28,7 +28,7 @@ pub(super) struct Rounds {
 enum State {
     Begun,
     Drawing,
-    /// A pass with these centres runs, the so manieth.
+    /// An iteration is running: its centres and its number.
     Moving(Centres, u64),
 }
 

@@ -1,5 +1,5 @@
-//! What goes back to the waiting tasks: outputs that are lost or unreadable, attempts that do not move. And
-//! what does so no more: tasks that the job goes on without.
+//! Reschedules tasks whose output is lost or unreadable or whose attempt has stalled, and gives up tasks
+//! that the job may omit.
 
 use super::{Coordinator, Step, put_task};
 use crate::cluster::change::Change;
@@ -9,7 +9,7 @@ use crate::cluster::view::{JobView, Stamped, View};
 use std::time::Duration;
 
 impl Coordinator {
-    /// Tasks whose result is lost, or whose attempt does not move, wait again.
+    /// Makes tasks pending again if their output is lost or their attempt has stalled.
     pub(super) fn send_back(
         &self,
         view: &View,
@@ -43,7 +43,7 @@ impl Coordinator {
             }
         }
         let limit = self.limits.stall;
-        // Of two attempts of one task one at a time: each writes the task's record.
+        // At most one attempt per task at a time, because each change writes the task's record.
         let mut before = None;
         for (task, slot, claim) in self.paces.unmoved(id, job, now, limit) {
             if before.replace(task) == Some(task) {
@@ -72,12 +72,12 @@ impl Coordinator {
         any.then_some(change)
     }
 
-    /// The job goes on without a task that nobody works on: whoever claims it meanwhile writes its record.
+    /// Gives up a task that is not running. A concurrent claim writes the task's record and so fails the
+    /// guard.
     ///
-    /// Of a map that was done once, a worker that is behind may still believe that it is, and claim a reduce
-    /// to read what it has made. Every claim names the job's record as its worker has seen it. So that is
-    /// written anew first: claims from before are in the view then, and whoever comes after knows that the
-    /// map is lost.
+    /// If a map was completed earlier, a worker with a stale view may still claim a reduce that reads its
+    /// output. Every claim is guarded by the job's record, so that record is rewritten first: earlier
+    /// claims are then in the view, and later ones come from workers that know the map is lost.
     pub(super) fn give_up(
         &self,
         id: &JobId,
@@ -89,14 +89,14 @@ impl Coordinator {
         if found.record.losses > 0 && job.modified < found.modified {
             return Some(Step::Change(self.moved(id, job, job.record.state.clone())));
         }
-        // What it had made once is not the job's any more, its counts and side files neither.
+        // Discard the earlier result, including its counters and side files.
         let record =
             TaskRecord { given_up: Some(why), lost: None, slow: None, ..found.record.clone() };
         Some(Step::Change(put_task(self.guarded(), id, task, found, &record)))
     }
 }
 
-/// The task waits again. `at` is the worker that still lives, but whose output cannot be read.
+/// Makes the task pending again. `at` is a live worker whose output cannot be read.
 fn lost(
     change: Change,
     id: &JobId,

@@ -1,13 +1,12 @@
-//! What the coordinator does next with a job: a change of records, or work on files.
+//! The coordinator (the MapReduce paper's master): decides the next transaction or file operation of a job.
 //!
-//! Any node may be elected. All it needs is in the records, so a new one goes on where the last one
-//! stopped. Every change is guarded by the coordinator's own election key: once that is gone, or
-//! was created anew, nothing of the old one's takes effect. Its revision is the epoch.
+//! Any node may be elected. All state is in the records, so a new coordinator continues where the previous
+//! one stopped. Every change is guarded by the coordinator's election key, which fences it off once that
+//! key is deleted or recreated. The key's create revision is the epoch.
 //!
-//! Tasks are not handed out here: workers claim them (`claim.rs`). The coordinator moves the job on,
-//! stores its plan (`planning.rs`), sends lost work back and gives up tasks that the job may do without
-//! (`losses.rs`), lets slow tasks run a second time (`slowness.rs`), and ends what cannot succeed. Every
-//! state has a time limit.
+//! The coordinator does not assign tasks: workers claim them (`claim.rs`). It advances the job's state,
+//! stores the plan (`planning.rs`), reschedules lost work and gives up optional tasks (`losses.rs`), marks
+//! stragglers (`speculation.rs`), and fails jobs that cannot succeed. Every state has a timeout.
 
 mod losses;
 mod planning;
@@ -35,14 +34,14 @@ use synod_base::Revision;
 #[doc(hidden)]
 pub use Elected as Office;
 
-/// How long to wait for what.
+/// The coordinator's timeouts and retention limit.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// For a worker that can take the job's tasks.
+    /// How long a job may have no eligible worker.
     pub no_worker: Duration,
-    /// For a running attempt to move, and for a job to change in any way.
+    /// How long an attempt or a job may make no progress.
     pub stall: Duration,
-    /// Before an attempt may be found slow.
+    /// The minimum age of an attempt before it can be marked as a straggler.
     pub slow_after: Duration,
     /// Records of finished jobs that are kept.
     pub finished_kept: usize,
@@ -59,7 +58,7 @@ impl Default for Limits {
     }
 }
 
-/// What shows that a coordinator is the elected one.
+/// The proof of leadership that guards the coordinator's transactions, like etcd's `LeaderKey`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Elected {
     /// Its election key.
@@ -68,7 +67,7 @@ pub struct Elected {
     pub epoch: Revision,
 }
 
-/// What planning has found out about the program of a job.
+/// The properties of a job's code, determined during planning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Program<'a> {
     /// The build that planned it: only workers with the same one take its tasks.
@@ -82,33 +81,31 @@ pub struct Program<'a> {
 /// What to do next with a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Write this.
     Change(Change),
     /// Work on files, on a thread.
     Work(Work),
 }
 
-/// Work on files that takes time.
+/// A blocking file operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// See that the output does not exist.
+    /// Check that the output does not exist.
     Check,
     /// Freeze and split the inputs, find cut points, make the output folder.
     Plan,
-    /// Publish the winners' part files. If the job is to be cancelled, only what readers can see already
-    /// is brought to its end.
+    /// Publish the winners' part files. A cancelled job is completed only if its output is already visible.
     Commit,
-    /// Remove what a job without success has left.
+    /// Remove the partial output of a failed or cancelled job.
     Clean,
 }
 
-/// The elected coordinator. Beside the records it remembers only since when things stand still.
+/// The elected coordinator. Its only state outside the records is what it needs to detect stalls.
 #[derive(Debug)]
 pub struct Coordinator {
     elected: Elected,
     limits: Limits,
     unix_ms: u64,
-    /// Bytes that the end of a job may take.
+    /// The size limit of a job's final transaction, in bytes.
     room: usize,
     without_worker: BTreeMap<JobId, Duration>,
     still_jobs: BTreeMap<JobId, (Revision, Duration)>,
@@ -116,7 +113,7 @@ pub struct Coordinator {
 }
 
 impl Coordinator {
-    /// Elected like this.
+    /// A coordinator that has just won the election.
     pub fn new(elected: Elected, limits: Limits) -> Coordinator {
         Coordinator {
             elected,
@@ -129,13 +126,13 @@ impl Coordinator {
         }
     }
 
-    /// Tells it what the clock says, milliseconds since 1970. It goes into records, nothing else.
+    /// Sets the wall-clock time in milliseconds since 1970. It is only written to records.
     pub fn tell_time(&mut self, unix_ms: u64) {
         self.unix_ms = unix_ms;
     }
 
-    /// Tells it that the store has refused a change for its size: it takes less than others do. What is kept
-    /// of a job at its end is cut to half of what it was.
+    /// Halves the size limit of final job records. Call it when the store has rejected a change as too
+    /// large, which means that its request limit is below the default.
     pub fn told_too_large(&mut self) {
         self.room /= 2;
     }
@@ -153,7 +150,7 @@ impl Coordinator {
             }
             JobState::Preparing if job_view.cancel => self.end(id, job, Ended::Cancelled),
             JobState::Preparing => match output_in_use(view, id, job) {
-                // Both were looked at before either was known to write.
+                // Both jobs passed the check before either was known to write there.
                 Some(why) => self.end(id, job, Ended::Failed(why)),
                 None => Step::Work(Work::Plan),
             },
@@ -171,7 +168,7 @@ impl Coordinator {
         match precedence(view, &job.record) {
             Precedence::Never(why) => return fail(why),
             Precedence::Pending if job.record.state == JobState::Waiting => return None,
-            // So that whoever submitted it sees that somebody has.
+            // Show the submitter that a coordinator has seen the job.
             Precedence::Pending => {
                 return Some(Step::Change(self.moved(id, job, JobState::Waiting)));
             }
@@ -183,7 +180,7 @@ impl Coordinator {
         Some(Step::Work(Work::Check))
     }
 
-    /// Shows whoever has submitted a job that somebody looks after it, though nothing has come of that yet.
+    /// Rewrites the job's record to show the submitter that a coordinator is working on it.
     pub fn noticed(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
         self.moved(id, job, JobState::Waiting)
     }
@@ -224,7 +221,7 @@ impl Coordinator {
         Some(self.end(id, job, Ended::Failed(why)))
     }
 
-    /// Marks the slowest attempt, if there is one that should have company.
+    /// Marks the worst straggler for a backup attempt, if there is one.
     fn back_up(
         &self,
         view: &View,
@@ -240,7 +237,7 @@ impl Coordinator {
         Some(put_task(self.guarded(), id, task, found, &record))
     }
 
-    /// Why a job that nothing happens to must end.
+    /// The reason to fail a job that has made no progress for too long.
     fn standstill(
         &mut self,
         view: &View,
@@ -263,8 +260,8 @@ impl Coordinator {
         }
         let limit = self.limits.stall * 2;
         if now.saturating_sub(still.1) >= limit / 2 && !view.has_room_for(job_view) {
-            // It waits behind other jobs, for however long they take. When they are done there is time to
-            // take its tasks.
+            // The job is queued behind others, which has no time limit. Its timeout starts when they
+            // finish.
             still.1 = now;
         }
         (now.saturating_sub(still.1) >= limit).then(|| {
@@ -280,7 +277,7 @@ impl Coordinator {
         }
     }
 
-    /// After [`Work::Plan`] without success: what it may have left must go.
+    /// After [`Work::Plan`] has failed: ends the job and has its partial output removed.
     pub fn not_planned(&self, id: &JobId, job: &Stamped<JobRecord>, why: String) -> Change {
         self.moved(id, job, JobState::Ending(Ended::Failed(why)))
     }
@@ -296,12 +293,13 @@ impl Coordinator {
         self.finished(id, view, job, JobState::Done(manifest))
     }
 
-    /// After [`Work::Commit`] that was cancelled by wish before readers could see the output.
+    /// After [`Work::Commit`] was cancelled by the user before the output became visible.
     pub fn commit_cancelled(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
         self.moved(id, job, JobState::Ending(Ended::Cancelled))
     }
 
-    /// After [`Work::Commit`] that does not even end when told to: nobody may touch the output.
+    /// After [`Work::Commit`] has ignored its cancellation. It may still be running, so the output is left
+    /// alone.
     pub fn commit_unanswered(&self, id: &JobId, view: &View, job: &Stamped<JobRecord>) -> Change {
         let output = job.record.spec.output.display();
         let why = format!(
@@ -311,12 +309,12 @@ impl Coordinator {
         self.finished(id, view, job, JobState::Failed(why))
     }
 
-    /// After [`Work::Commit`] that fails time and again.
+    /// After [`Work::Commit`] has failed repeatedly.
     pub fn not_committed(&self, id: &JobId, job: &Stamped<JobRecord>, why: String) -> Change {
         self.moved(id, job, JobState::Ending(Ended::Failed(why)))
     }
 
-    /// After [`Work::Clean`]: the job is at its end. `left` says what could not be removed.
+    /// After [`Work::Clean`]: the job reaches its final state. `left` describes what could not be removed.
     pub fn cleaned(
         &self,
         id: &JobId,
@@ -342,7 +340,7 @@ impl Coordinator {
         self.still_jobs.retain(|id, _| is_active(id));
         self.paces.retain_jobs(is_active);
         let is_final = |job: &JobView| job.job.as_ref().is_some_and(|j| j.record.state.is_final());
-        // Whoever waits for a job wants to know how it ended.
+        // Keep a job that another one depends on, which needs its outcome.
         let wanted: BTreeSet<&JobId> =
             view.active().flat_map(|(_, _, job)| &job.record.spec.after).collect();
         let finished: Vec<&JobId> = view
@@ -378,8 +376,8 @@ impl Coordinator {
         self.guarded().if_unchanged(key.clone(), job.modified).put(key, stored(&record))
     }
 
-    /// With this the winners are settled: no attempt that still runs, be it a map that is made again, can end
-    /// any more, and none begins.
+    /// Fixes the set of winners: after this change no attempt can start or finish, not even a re-executed
+    /// map.
     fn committing(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
         let change = self.moved(id, job, JobState::Committing);
         id.claim_prefixes().into_iter().fold(change, Change::delete_prefix)
@@ -392,7 +390,7 @@ impl Coordinator {
         job: &Stamped<JobRecord>,
         state: JobState,
     ) -> Change {
-        // Only what has no output can be tried again with the same files.
+        // Only a job without output can be retried with the same files.
         let has_spare_files = matches!(state, JobState::Done(_)) && job.record.spec.sent.is_some();
         let known = view.jobs.get(id).filter(|job| !job.tasks.is_empty());
         let report = known.map(|job| JobReport::of(job, &view.workers));
@@ -428,7 +426,7 @@ fn put_task(
     change.if_unchanged(key.clone(), found.modified).put(key, stored(record))
 }
 
-/// A record whose paths came out of a record, as bytes.
+/// Encodes a record. This cannot fail, because its paths were decoded from a record.
 fn stored<T: serde::Serialize>(record: &T) -> Vec<u8> {
     encode(record).expect("what was decoded from text can be encoded as text")
 }

@@ -1,4 +1,4 @@
-//! A plan in the records: its pieces, and a record for each task. And whose program may make it.
+//! Decides which build may plan a job, and stores the plan in chunks with one record per task.
 
 use super::{Coordinator, Program, stored};
 use crate::cluster::change::Change;
@@ -17,14 +17,13 @@ const PIECE_BYTES: usize = 256 << 10;
 /// Bytes of a stored plan.
 const MAX_PLAN_BYTES: usize = 64 << 20;
 
-/// Whose program may plan a job.
+/// Which process has the build that can plan a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Planner {
-    /// The coordinator's.
     This,
-    /// That of a living worker: it must be elected.
+    /// A live worker, which must become the coordinator.
     Another,
-    /// No living worker's. With the change that ends the job, if that has been so for long enough.
+    /// No live worker. Holds the change that fails the job once the timeout has passed.
     Nobody(Option<Change>),
 }
 
@@ -80,7 +79,7 @@ impl Coordinator {
         let text = Bytes::from(text);
         let guarded = || self.guarded().if_unchanged(id.key(JobKey::Record), job.modified);
         let [_, working @ ..] = id.working_prefixes();
-        // What another coordinator has begun to write may be longer than this.
+        // A previous coordinator may have left part of a longer plan.
         let mut changes = vec![working.into_iter().fold(guarded(), Change::delete_prefix)];
         let mut plan_pieces = 0;
         for start in (0..text.len()).step_by(PIECE_BYTES) {

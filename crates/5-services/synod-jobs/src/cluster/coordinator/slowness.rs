@@ -1,9 +1,10 @@
-//! Which running attempts are so slow that the task may run a second time: LATE, "Longest Approximate
-//! Time to End" (Zaharia and others, OSDI 2008).
+//! Speculative execution: finds stragglers with LATE, "Longest Approximate Time to End" (Zaharia et al.,
+//! OSDI 2008).
 //!
-//! A wish is a mark in the task's record; a worker that has nothing else to do takes it up (`claim.rs`).
-//! Times are the coordinator's own, counted from when it saw a claim first, so no clock of another
-//! machine matters, and a new coordinator watches for a while before it finds anything slow.
+//! The coordinator marks a straggler in the task's record, and an idle worker starts the backup attempt
+//! (`claim.rs`). Times are measured on the coordinator's clock from when it first saw a claim. Other
+//! machines' clocks therefore do not matter, and a new coordinator observes for a while before it marks
+//! anything.
 
 use crate::cluster::attempt_slot::AttemptSlot;
 use crate::cluster::capacity::{Capacity, slots_together};
@@ -15,16 +16,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_base::Revision;
 
-/// One in so many slots may be taken by second attempts; at least one.
+/// Backup attempts may use one in this many slots, and at least one.
 const SLOTS_PER_BACKUP: usize = 10;
 
-/// How running attempts have moved since they were first seen.
+/// Tracks the progress of running attempts.
 #[derive(Debug, Default)]
 pub(super) struct Paces {
     of: BTreeMap<(JobId, TaskId, AttemptSlot), Pace>,
 }
 
-/// How one attempt has moved.
+/// The observed progress of one attempt.
 #[derive(Debug, Clone, Copy)]
 struct Pace {
     /// The claim's create revision.
@@ -34,7 +35,7 @@ struct Pace {
     first_done: u64,
     modified: Revision,
     moved_at: Duration,
-    /// Bytes done when it was last seen, and since when they are as many.
+    /// Bytes done at the last observation; `worked_at` is when that number last changed.
     work_done: u64,
     worked_at: Duration,
 }
@@ -56,25 +57,24 @@ impl Pace {
         now.saturating_sub(self.first_seen)
     }
 
-    /// Estimated milliseconds until the attempt ends; `u64::MAX` if it does not move.
+    /// Estimated milliseconds until the attempt ends; `u64::MAX` if it makes no progress.
     fn millis_left(&self, claim: &ClaimRecord, now: Duration) -> u64 {
         let age = millis(self.age(now));
         let left = claim.work_total.saturating_sub(claim.work_done);
         if left == 0 {
-            // Nothing is known of it, or all its input was handed over and what comes of that is not known:
-            // half of it may be done.
+            // The attempt has reported nothing, or has consumed all its input: assume that it is half done.
             return age;
         }
         let done = claim.work_done.saturating_sub(self.first_done);
-        // Work that has stood still for a while may do so for as long again, though the attempt moves: one
-        // that waits for a program of the user does.
+        // An attempt can be active while its work stalls, for example when it waits for a user's command.
+        // Assume that the stall lasts as long again.
         let still = millis(now.saturating_sub(self.worked_at));
         scaled(age, left, done).map_or(u64::MAX, |left| left.max(still))
     }
 }
 
 impl Paces {
-    /// Takes in the running attempts of a job as they are now.
+    /// Updates the progress of a job's running attempts.
     pub(super) fn look(&mut self, id: &JobId, job: &JobView, now: Duration) {
         for (task, slot, claim) in job.attempts() {
             let fresh = Pace::of(claim, now);
@@ -91,12 +91,11 @@ impl Paces {
         self.of.retain(|(of, task, slot), _| of != id || slot.claims(job).contains_key(task));
     }
 
-    /// Forgets jobs.
     pub(super) fn retain_jobs(&mut self, is_active: impl Fn(&JobId) -> bool) {
         self.of.retain(|(id, ..), _| is_active(id));
     }
 
-    /// Attempts that have not moved for so long, by task.
+    /// The attempts that have made no progress within the timeout, by task.
     pub(super) fn unmoved<'v>(
         &self,
         id: &JobId,
@@ -114,8 +113,8 @@ impl Paces {
         self.of.get(&(id.clone(), task, slot))
     }
 
-    /// The slowest attempt, by its task and number, if there is one that should have company. An attempt is
-    /// watched for so long before it is found slow.
+    /// The task and attempt number of the worst straggler that deserves a backup. Attempts that have been
+    /// observed for less than the given time are not considered.
     pub(super) fn slowest(
         &self,
         view: &View,
@@ -161,25 +160,25 @@ impl Paces {
     }
 }
 
-/// A running attempt as far as it matters here.
+/// A candidate for a backup attempt.
 struct Running<'v> {
     task: TaskId,
     claim: &'v ClaimRecord,
     age: Duration,
-    /// Milliseconds.
+    /// Estimated time to completion in milliseconds.
     left: u64,
 }
 
-/// What tasks of a kind usually take.
+/// The typical duration of the tasks of one kind.
 struct Ordinary {
-    /// Milliseconds of the task in the middle.
+    /// In milliseconds.
     median: u64,
-    /// Time and work of the finished task in the middle of those whose work is known.
+    /// The duration and work of the median finished task, among those whose work is known.
     fresh: Option<(u64, u64)>,
 }
 
 impl Ordinary {
-    /// By the finished tasks, or else by what the running ones are estimated to take.
+    /// Uses the finished tasks, or the estimates for running tasks if there are none.
     fn of(job: &JobView, kind: TaskKind, running: &[Running<'_>]) -> Option<Ordinary> {
         let done = job.tasks_of(kind).filter_map(|(_, task)| task.record.done.as_ref());
         let done: Vec<(u64, u64)> = done.map(|done| (done.span.millis(), done.work)).collect();
@@ -189,7 +188,7 @@ impl Ordinary {
             times = running.iter().map(whole).collect();
         }
         times.sort_unstable();
-        // Of two the smaller one: it shows what is possible.
+        // Take the lower median, which shows what is achievable.
         let median = *times.get(times.len().checked_sub(1)? / 2)?;
         let mut known: Vec<(u64, u64)> = done.into_iter().filter(|(_, work)| *work > 0).collect();
         known.sort_by(|(a_millis, a_work), (b_millis, b_work)| {
@@ -201,7 +200,7 @@ impl Ordinary {
         Some(Ordinary { median, fresh })
     }
 
-    /// Whether a second attempt would probably end before this one, and this one is out of the ordinary.
+    /// Whether the attempt is an outlier that a backup would probably overtake.
     fn is_exceeded_by(&self, one: &Running<'_>) -> bool {
         let fresh = match self.fresh {
             Some((millis, work)) => scaled(millis, one.claim.work_total, work),
@@ -212,7 +211,7 @@ impl Ordinary {
     }
 }
 
-/// Tasks of all jobs that run twice, or may.
+/// The number of tasks, in all jobs, that have a backup attempt or are marked for one.
 fn backups(view: &View) -> usize {
     let of_job = |job: &JobView| {
         let wished = job.slow().filter(|task| job.lone_attempt(*task).is_some()).count();

@@ -15,18 +15,17 @@ pub mod usage;
 
 use options::{Arity, OptionKind, find};
 
-/// Arguments taken apart.
+/// A parsed argument list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Arguments {
     /// Help was asked for.
     pub help: Option<Help>,
     /// Options in their order, by name, with their values.
     given: Vec<(&'static str, Vec<String>)>,
-    /// What should be said but does not stop anything.
     pub warnings: Vec<String>,
 }
 
-/// Which help.
+/// The level of detail of the requested help.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Help {
     /// `-help`
@@ -46,20 +45,14 @@ pub enum BadArguments {
     },
     /// An option needs a value.
     #[error("missing argument for option: {name}; try -help")]
-    NoValue {
-        /// The option.
-        name: &'static str,
-    },
+    NoValue { name: &'static str },
     /// Words that belong to no option.
     #[error("found {} unexpected arguments on the command line: {}; try -help", .words.len(), .words.join(" "))]
-    Stray {
-        /// The words.
-        words: Vec<String>,
-    },
+    Stray { words: Vec<String> },
 }
 
 impl Arguments {
-    /// Takes the words apart.
+    /// Parses the arguments without accessing any file.
     pub fn parse(words: &[String]) -> Result<Arguments, BadArguments> {
         let mut arguments = Arguments::default();
         let mut stray = Vec::new();

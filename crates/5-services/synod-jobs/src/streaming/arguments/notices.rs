@@ -1,5 +1,4 @@
-//! What whoever submits a job is told once, before it runs: what of their arguments is old, and what
-//! is accepted and does nothing.
+//! Notices printed once at submission, about deprecated arguments and those that have no effect.
 
 use super::Arguments;
 use super::options::OPTIONS;
@@ -9,14 +8,14 @@ use crate::streaming::properties::known::{not_interpreted, without_effect};
 /// Names in one notice. A file of a whole cluster's properties has hundreds.
 const MOST_NAMES: usize = 20;
 
-/// Options that are taken and do nothing, wherever the job runs.
+/// Options that are accepted and always ignored.
 const IDLE_OPTIONS: &[&str] = &["debug", "dfs", "fs", "jt", "tokenCacheFile"];
 
-/// Where a script is named that Hadoop would run after the last attempt of a task has failed.
+/// Options that name a debug script, which Hadoop runs after a task's last attempt has failed.
 const DEBUG_OPTIONS: &[&str] = &["mapdebug", "reducedebug"];
 const DEBUG_PROPERTIES: &[&str] = &["mapreduce.map.debug.script", "mapreduce.reduce.debug.script"];
 
-/// Of a job in this process there are no others that it could be before or after.
+/// Priority has no effect on a local job.
 const PRIORITY: &str = "mapreduce.job.priority";
 
 /// The notices, a sentence each.
@@ -58,7 +57,7 @@ pub fn notices(arguments: &Arguments, properties: &Properties) -> Vec<String> {
     notices
 }
 
-/// A task's stdout, stderr and syslog, which such a script reads, are no files here.
+/// Debug scripts read a task's stdout, stderr and syslog files, which do not exist here.
 fn about_debug_scripts(arguments: &Arguments, properties: &Properties) -> Option<String> {
     let options = DEBUG_OPTIONS.iter().filter(|name| arguments.has(name));
     let asked = options.map(|name| format!("-{name}"));

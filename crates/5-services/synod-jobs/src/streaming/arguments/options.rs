@@ -11,23 +11,21 @@ pub enum Arity {
     Many,
 }
 
-/// Whose option it is.
+/// The origin of an option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OptionKind {
-    /// Of every Hadoop command; they stand first.
+    /// Common to all Hadoop commands; these come first.
     Generic,
-    /// Of Streaming.
     Streaming,
-    /// Of Synod. Hadoop does not know it.
+    /// Specific to Synod.
     Own,
 }
 
-/// An option.
+/// The declaration of a command-line option.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OptionInfo {
     /// Its name without hyphens.
     pub name: &'static str,
-    /// Whose it is.
     pub kind: OptionKind,
     /// How many values it takes.
     pub arity: Arity,
@@ -35,7 +33,7 @@ pub struct OptionInfo {
     pub value: &'static str,
     /// A line of help.
     pub help: &'static str,
-    /// What to write in its place, if it is old.
+    /// The replacement, if the option is deprecated.
     pub instead: Option<&'static str>,
 }
 
@@ -166,7 +164,7 @@ pub const OPTIONS: &[OptionInfo] = &[
     option(Own, NoValue, "no-sync", "", "Do not wait until part files are on stable storage"),
 ];
 
-/// The option that a word is, and the value within the word, if there is one.
+/// Looks up the option that an argument names, with its inline value if it has one.
 pub fn find(word: &str) -> Option<(&'static OptionInfo, Option<&str>)> {
     let name = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
     let named = |name: &str| OPTIONS.iter().find(|option| option.name == name);

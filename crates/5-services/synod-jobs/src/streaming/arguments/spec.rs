@@ -1,4 +1,4 @@
-//! What of a job's properties the spec has a field for: formats, sizes, number of tasks.
+//! Translates Hadoop properties to the fields of a job spec: formats, sizes and task counts.
 
 use super::Arguments;
 use crate::error::JobError;
@@ -120,8 +120,8 @@ fn priority(properties: &Properties) -> Result<Priority, JobError> {
         .map_err(|why| JobError::BadSpec { what: format!("property {name}: `{text}`: {why}") })
 }
 
-/// How many of a hundred tasks may be given up. In Hadoop more than a hundred are all, and less than none
-/// fail every job.
+/// The percentage of tasks that may fail. In Hadoop a value above 100 means all, and a negative one fails
+/// every job.
 fn percent(properties: &Properties, name: &str) -> Result<u32, JobError> {
     match properties.number::<i32>(name)?.unwrap_or(0) {
         percent @ 0.. => Ok(percent.min(100).unsigned_abs()),
@@ -158,7 +158,7 @@ fn format(settings: &Settings, properties: &Properties) -> Result<InputFormat, J
     })
 }
 
-/// What is said of the size and the number of splits.
+/// The hints for the size and number of splits.
 fn split_bounds(properties: &Properties) -> Result<SplitBounds, JobError> {
     let least = properties.number("mapreduce.input.fileinputformat.split.minsize")?;
     Ok(SplitBounds {

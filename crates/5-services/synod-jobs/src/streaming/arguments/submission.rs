@@ -1,9 +1,8 @@
 //! From arguments to a job: properties, files, inputs and output.
 //!
-//! What has to be read or asked from outside comes through [`Outside`], so that the result depends on
-//! nothing hidden. Files of properties come first, then `-D` and `-jobconf`, then what the options
-//! say; all of it ends up in the options of a [`JobSpec`]. What the spec itself has a field for is
-//! in `spec.rs`.
+//! All access to the environment goes through [`Outside`], so the result has no hidden inputs.
+//! Configuration files are applied first, then `-D` and `-jobconf`, then the other options. The result
+//! becomes the options of a [`JobSpec`]; `spec.rs` fills in its other fields.
 
 use super::Arguments;
 use crate::error::JobError;
@@ -21,13 +20,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What a submission asks from the world around it.
+/// The submitter's environment.
 pub struct Outside<'o> {
     /// Reads a file of properties.
     pub read: &'o dyn Fn(&Path) -> io::Result<String>,
     /// Whether a file is there and may be read.
     pub look: &'o dyn Fn(&Path) -> io::Result<()>,
-    /// What `${name}` stands for that is no property.
+    /// Resolves a `${name}` that is not a property.
     pub variable: &'o dyn Fn(&str) -> Option<String>,
     /// Where paths lie, unless a property says otherwise.
     pub locations: Locations,
@@ -35,16 +34,13 @@ pub struct Outside<'o> {
     pub folder: PathBuf,
     /// `job_1700000000000_0001`, for example.
     pub job_id: String,
-    /// Who submits it.
     pub user: String,
 }
 
-/// A job as it was asked for.
+/// A streaming job that is ready to submit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Submission {
-    /// What is run.
     pub spec: JobSpec,
-    /// All properties.
     pub properties: Properties,
     /// `-output` as it was given, for the messages that scripts read.
     pub output_as_given: String,
@@ -101,7 +97,7 @@ fn given_properties(arguments: &Arguments, outside: &Outside<'_>) -> Result<Prop
     }
     let mut properties = files.into_properties();
     for pair in arguments.values("D") {
-        // Hadoop passes over what is no pair; so does this.
+        // Like Hadoop, ignore a value that is not `name=value`.
         if let Some((name, value)) = pair.split_once('=') {
             properties.set(name, value);
         }
@@ -313,7 +309,7 @@ impl Builder<'_> {
         Ok((given, output))
     }
 
-    /// An input or the output as every process understands it.
+    /// Makes an input or output name independent of the working folder.
     fn absolute_data(&self, name: PathBuf) -> PathBuf {
         if is_in_store(&name) { name } else { self.absolute(&name) }
     }

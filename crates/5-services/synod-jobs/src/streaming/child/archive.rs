@@ -120,7 +120,7 @@ fn unpack_tar(reader: impl Read, target: &mut Target) -> io::Result<()> {
     Ok(())
 }
 
-/// Where an archive is unpacked to, and what it has used up.
+/// The destination folder, and the usage so far against the limits.
 struct Target {
     folder: PathBuf,
     limits: Limits,
@@ -160,7 +160,7 @@ impl Target {
     fn file(&mut self, name: &str, mode: Option<u32>, content: &mut dyn Read) -> io::Result<()> {
         let mut file = self.new_file(name, mode)?;
         let allowed = self.room();
-        // One more than allowed tells that there is too much.
+        // Read one extra byte to detect that the limit is exceeded.
         let copied = io::copy(&mut content.take(allowed + 1), &mut file)?;
         self.bytes += copied;
         if copied > allowed {
@@ -212,7 +212,7 @@ impl Target {
             match place.canonicalize() {
                 Ok(real) if real.starts_with(&root) => {}
                 Ok(_) => return Err(wrong("a link points outside the archive")),
-                // It leads nowhere, or in a circle.
+                // The link is dangling or cyclic.
                 Err(_) => {}
             }
         }

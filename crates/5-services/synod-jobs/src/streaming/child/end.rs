@@ -1,7 +1,7 @@
-//! Ends processes: a whole group, politely and then not, and leaves no zombie.
+//! Terminates a process group with SIGTERM and then SIGKILL, and reaps its leader.
 //!
-//! The leader of the group is not waited for until the group has been signalled for the last time. As
-//! long as it is a zombie its number cannot belong to another group.
+//! The leader is not reaped until the group has been signalled for the last time. While it is a zombie, its
+//! ID cannot be reused by another group.
 
 use super::guard;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -11,9 +11,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
-/// Between the request to end and the end.
+/// The time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_millis(250);
-/// Between two looks where the system does not tell of an exit.
+/// The polling interval on systems without exit notification.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// The leader of a process group that this process has started.
@@ -45,7 +45,7 @@ impl Group {
         &mut self.leader
     }
 
-    /// How the leader has ended, as [`code_of`] says it, if it has. Its status is not taken.
+    /// The leader's exit code as defined by [`code_of`], if it has exited. Does not reap it.
     pub fn ended_with(&self) -> Option<i32> {
         if let Some(status) = self.reaped {
             return Some(code_of(status));
@@ -57,12 +57,12 @@ impl Group {
                 let signal = status.terminating_signal().map(|signal| 128 + signal);
                 Some(status.exit_status().or(signal).unwrap_or(-1))
             }
-            // Somebody else has waited for it: it is gone.
+            // It was reaped elsewhere.
             Err(_) => Some(-1),
         }
     }
 
-    /// Waits until the leader has ended, or so long. Whether it has.
+    /// Waits for the leader to exit. Returns `false` on timeout.
     pub fn wait_for_end(&self, most: Duration) -> bool {
         let start = Instant::now();
         loop {
@@ -88,8 +88,8 @@ impl Group {
         let _ = poll(&mut [], Some(&timespec(most.min(LOOK))));
     }
 
-    /// Ends what is left of the group, and says how the leader ended. A leader that still runs is asked
-    /// first.
+    /// Kills the rest of the group and returns the leader's exit status. A running leader first gets
+    /// SIGTERM.
     pub fn end(&mut self) -> io::Result<ExitStatus> {
         if let Some(status) = self.reaped {
             return Ok(status);
@@ -98,7 +98,7 @@ impl Group {
             let _ = kill_process_group(self.pid, Signal::TERM);
             self.wait_for_end(GRACE);
         }
-        // Without anybody left in the group there is nothing to do for it.
+        // An empty group needs no signal.
         let _ = kill_process_group(self.pid, Signal::KILL);
         guard::forget(self.pid);
         let status = self.leader.wait()?;
@@ -113,7 +113,7 @@ impl Drop for Group {
     }
 }
 
-/// For a call that waits.
+/// Converts a timeout for a system call.
 pub fn timespec(duration: Duration) -> Timespec {
     Timespec {
         tv_sec: i64::try_from(duration.as_secs()).unwrap_or(i64::MAX),
@@ -121,7 +121,7 @@ pub fn timespec(duration: Duration) -> Timespec {
     }
 }
 
-/// How a process ended as one number: its code, or 128 and the signal's number.
+/// The exit code, or 128 plus the number of the terminating signal.
 pub fn code_of(status: ExitStatus) -> i32 {
     match (status.code(), status.signal()) {
         (Some(code), _) => code,

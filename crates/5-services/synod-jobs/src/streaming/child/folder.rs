@@ -15,7 +15,7 @@ use std::os::unix::fs::{DirBuilderExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Files beyond it are linked where they are.
+/// Larger files are linked instead of copied.
 const COPIED_BYTES: u64 = 256 << 20;
 
 /// The files of a job on this machine, as tasks link to them. Removed when dropped.
@@ -30,8 +30,8 @@ pub struct JobFolder {
 static NEXT: AtomicU64 = AtomicU64::new(0);
 
 impl JobFolder {
-    /// Copies and unpacks the files of a job to a new folder below `parent`. What is `at_hand`, by its
-    /// name, was sent to this machine: it was copied and unpacked already, and is linked to.
+    /// Copies and extracts a job's files into a new folder below `parent`. Files in `at_hand` are already
+    /// localized on this machine and are only linked.
     pub fn create(
         parent: &Path,
         files: &[JobFile],
@@ -115,7 +115,7 @@ impl Drop for JobFolder {
     }
 }
 
-/// Links to files that are at hand, and the other files.
+/// Separates the already localized files, as links, from the others.
 fn part<'f>(
     files: &'f [JobFile],
     at_hand: &BTreeMap<String, PathBuf>,
@@ -139,7 +139,7 @@ pub struct AttemptFolder {
     pub temporary: PathBuf,
 }
 
-/// A folder that nobody else has, readable for this user alone.
+/// Creates a uniquely named folder that only this user can read.
 fn new_folder(parent: &Path) -> Result<PathBuf, JobError> {
     std::fs::create_dir_all(parent).map_err(|error| JobError::io("create", parent, error))?;
     let process = std::process::id();
@@ -154,7 +154,7 @@ fn new_folder(parent: &Path) -> Result<PathBuf, JobError> {
     }
 }
 
-/// Whether this user may read the file. For a look before a job is submitted.
+/// Whether this user can read the file. Used to validate a job before submission.
 pub fn is_readable(path: &Path) -> io::Result<()> {
     rustix::fs::access(path, Access::READ_OK).map_err(io::Error::from)
 }

@@ -1,11 +1,10 @@
-//! Sees to it that no command outlives this process, even if that is killed without a chance to act.
+//! A watchdog that kills running commands if this process dies, even by SIGKILL.
 //!
-//! A shell of its own group reads the numbers of running groups from a pipe that only this process can
-//! write to: `+123` when a group was started, `-123` before its leader is waited for. When this
-//! process is gone the pipe ends, and the shell kills the groups that are left. As long as a leader has
-//! not been waited for, its number belongs to nobody else. What a command puts into a session of
-//! its own escapes, as does one that was started in the very moment of the kill; and without a
-//! `/bin/sh` nobody watches.
+//! A shell in its own process group reads group IDs from a pipe that only this process can write to: `+123`
+//! after a group starts, and `-123` before its leader is reaped, while the ID cannot yet be reused. When
+//! this process exits, the pipe closes and the shell kills the remaining groups. A process that starts its
+//! own session escapes, as does a command started at the moment of the kill. Without `/bin/sh` there is no
+//! watchdog.
 
 use rustix::process::Pid;
 use std::io::Write;
@@ -13,7 +12,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
-/// Keeps the numbers; `kill` gets them all, and what has ended in the meantime is no failure.
+/// Tracks the group IDs and kills them all at end of input, ignoring groups that have exited.
 const SCRIPT: &str = "groups=' '
 while read -r word; do
     group=${word#?}
@@ -44,7 +43,7 @@ pub fn watch(group: Pid) {
     tell('+', group);
 }
 
-/// The group is as good as gone. To be called before its leader is waited for.
+/// Unregisters a group. Must be called before its leader is reaped.
 pub fn forget(group: Pid) {
     tell('-', group);
 }
@@ -54,7 +53,7 @@ fn tell(sign: char, group: Pid) {
     let guard = guard.get_or_insert_with(start);
     if let Guard::Reads(pipe) = guard {
         let line = format!("{sign}{}\n", group.as_raw_nonzero());
-        // So short a write is whole or fails.
+        // A pipe write of this size is atomic.
         if pipe.write_all(line.as_bytes()).is_err() {
             *guard = Guard::Gone;
         }
@@ -70,7 +69,7 @@ fn start() -> Guard {
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::null())
-        // A signal for this process from a terminal is none for the guard.
+        // Terminal signals for this process must not reach the watchdog.
         .process_group(0)
         .spawn();
     match shell.ok().and_then(|mut shell| shell.stdin.take()) {

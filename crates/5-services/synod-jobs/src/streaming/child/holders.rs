@@ -1,10 +1,11 @@
-//! Who has a pipe open, for the error of a command that has ended and left its output to somebody.
+//! Finds the processes that hold a pipe open, for the error about a command that exited without its output
+//! being closed.
 
 use std::fs;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
-/// So many are named.
+/// The maximum number of processes in the message.
 const MOST_NAMED: usize = 3;
 
 /// The processes other than this one that have one of the pipes open, as far as this user may see them.

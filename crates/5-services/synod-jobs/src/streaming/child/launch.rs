@@ -16,12 +16,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// What a wide pipe holds.
+/// The capacity of an enlarged pipe.
 pub const WIDE_PIPE_BYTES: usize = 1 << 20;
-/// What a pipe holds that is left as it is.
+/// The default capacity of a pipe.
 pub const PIPE_BYTES: usize = 64 << 10;
-/// A file that was just copied may be open for writing in another thread's child for a moment, and what the
-/// system lacks may be there when another child has ended.
+/// Spawning is retried: another thread's child may briefly hold a newly copied file open for writing, and
+/// exhausted resources may be freed when another child exits.
 const BUSY_RETRIES: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -63,7 +63,7 @@ impl Launch {
                 Err(source) => return Err(LaunchError::NotStarted { program, source }),
             }
         };
-        // From here on it is ended in any case.
+        // From here on, dropping the group terminates the child.
         let mut group = Group::new(child);
         let child = group.leader();
         let pipes = [
@@ -78,7 +78,7 @@ impl Launch {
                 program: program.clone(),
                 source: error.into(),
             })?;
-            // Little goes through stderr; and what a wide stdin needs, `pump.rs` says.
+            // stderr carries little data, and `pump.rs` decides when to enlarge stdin.
             if at == 1 {
                 widen(pipe);
             }
@@ -108,7 +108,7 @@ impl Launch {
     }
 }
 
-/// Makes a pipe wide, if the system allows it. A smaller one works as well.
+/// Enlarges a pipe if the OS allows it. This is only an optimization.
 pub fn widen(pipe: impl AsFd) -> bool {
     #[cfg(target_os = "linux")]
     return rustix::pipe::fcntl_setpipe_size(pipe, WIDE_PIPE_BYTES).is_ok();
@@ -119,7 +119,7 @@ pub fn widen(pipe: impl AsFd) -> bool {
     }
 }
 
-/// Only if it is not yet; a file that is not ours stays as it is.
+/// Best effort: a file that is already executable or has another owner is left unchanged.
 fn make_executable(file: &Path) {
     if let Ok(metadata) = file.metadata() {
         let mode = metadata.permissions().mode();
@@ -143,12 +143,7 @@ pub enum LaunchError {
     },
     /// The system does not start it.
     #[error("{} cannot be started: {source}{}", .program.display(), advice(.source))]
-    NotStarted {
-        /// Its file.
-        program: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    NotStarted { program: PathBuf, source: io::Error },
 }
 
 fn advice(error: &io::Error) -> &'static str {
@@ -168,8 +163,8 @@ fn advice(error: &io::Error) -> &'static str {
 }
 
 impl LaunchError {
-    /// Whether every other attempt fails as well. What is not here, or may not be run here, may be on
-    /// another machine of a cluster; what the system lacks, or a disk that answers with errors, may pass.
+    /// Whether every retry would fail too. A program that is missing or forbidden here may work on another
+    /// machine, and resource or disk errors may be transient.
     pub fn is_permanent(&self, on_cluster: bool) -> bool {
         use io::ErrorKind::{ArgumentListTooLong, InvalidInput, NotFound, PermissionDenied};
         let source = match self {
@@ -184,12 +179,12 @@ impl LaunchError {
     }
 }
 
-/// Whether the system knows no way to run such a file.
+/// Whether the file is not in an executable format.
 fn is_no_program(error: &io::Error) -> bool {
     error.raw_os_error() == Some(Errno::NOEXEC.raw_os_error())
 }
 
-/// Whether starting it may go well in a moment.
+/// Whether the error may be transient.
 fn may_pass(error: &io::Error) -> bool {
     let kinds = [io::ErrorKind::ExecutableFileBusy, io::ErrorKind::WouldBlock];
     kinds.contains(&error.kind()) || is_lack(error)

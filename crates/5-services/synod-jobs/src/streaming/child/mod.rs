@@ -1,9 +1,9 @@
-//! A command as a process: started, fed, read, and ended with all its children.
+//! Runs a streaming command as a child process.
 //!
-//! [`launch`] starts it in its own process group, [`pump`] moves bytes through its pipes on the
-//! calling thread alone, `pace` says how often it looks at them, [`end`] makes sure that nothing of it is
-//! left, `guard` does so if this process itself is killed, `holders` names who still has a pipe of it.
-//! [`folder`] lays out the folder it works in, [`archive`] unpacks what comes with a job.
+//! [`launch`] starts it in its own process group. [`pump`] drives its pipes on the calling thread, at the
+//! interval that `poll_interval` chooses. [`end`] terminates the group, and `guard` does so if this process
+//! is killed. `holders` finds processes that still hold its pipes. [`folder`] prepares its working folder,
+//! and [`archive`] extracts the job's archives.
 
 pub mod archive;
 pub mod end;

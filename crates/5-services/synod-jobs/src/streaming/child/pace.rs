@@ -1,44 +1,43 @@
-//! When to look at the pipes of a command again.
+//! The adaptive interval at which a command's pipes are polled.
 //!
-//! A full pipe wakes its writer as soon as one page of it has been read, and an empty one its reader at
-//! the first byte. To follow every such call costs more than moving the bytes: two switches of
-//! the processor for some 4 KiB. So between two looks there is a nap, during which only a closed pipe
-//! counts. It is so long that about a third of a pipe moves meanwhile, and a command that runs faster
-//! or slower changes it.
+//! A full pipe wakes its writer as soon as one page is read, and an empty pipe wakes its reader at the
+//! first byte. Handling every wakeup costs two context switches per 4 KiB, more than copying the data. The
+//! thread therefore sleeps between polls and wakes early only if a pipe closes. The interval adapts so that
+//! about a third of a pipe's capacity is transferred in it.
 
 use super::launch::WIDE_PIPE_BYTES;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// How long a nap is.
+/// The bounds of the interval.
 const NAP: RangeInclusive<Duration> = Duration::from_micros(100)..=Duration::from_millis(2);
 
-/// The length of naps.
+/// Adapts the interval to the command's throughput.
 #[derive(Debug)]
 pub struct Pace {
     nap: Duration,
-    /// Bytes since the last nap.
+    /// Bytes since the last sleep.
     written: usize,
     read: usize,
 }
 
 impl Pace {
-    /// Begins with short ones.
+    /// Starts with a short interval.
     pub fn new() -> Pace {
         Pace { nap: *NAP.start(), written: 0, read: 0 }
     }
 
-    /// So many bytes went into its pipe.
+    /// Records bytes written to the command.
     pub fn wrote(&mut self, bytes: usize) {
         self.written += bytes;
     }
 
-    /// So many bytes came out of its pipe.
+    /// Records bytes read from the command.
     pub fn read(&mut self, bytes: usize) {
         self.read += bytes;
     }
 
-    /// The length of the nap that begins now.
+    /// The duration of the next sleep.
     pub fn next_nap(&mut self) -> Duration {
         let moved = self.written.max(self.read);
         if moved > WIDE_PIPE_BYTES / 2 {

@@ -4,17 +4,17 @@
 //! reading, closes one, leaves one to a child of its own), the others keep moving. The thread writes
 //! as long as the pipe takes bytes, so that most reads find a pipe full of output.
 //!
-//! A command with much to read gets a wide pipe, and the thread looks at the pipes less often. What is
-//! in a pipe looks as if it had been read; so, lest a command that ends without reading its input go
-//! unnoticed, a wide pipe is closed when no more is in it than an ordinary one holds.
+//! A command with a large input gets an enlarged (wide) pipe, which is polled less often. Buffered input
+//! looks as if it had been read. To detect a command that exits without reading its input, a wide pipe is
+//! closed only when it holds no more than a default pipe would.
 //!
-//! A command has said everything when nobody holds its output any more: what its children print after it has
-//! ended is output like any other.
+//! The output ends when no process holds the pipe open, so it includes what the command's children print
+//! after it has exited.
 //!
-//! Progress is a byte that moves in any pipe: a counter or a status that is reported, too. Without any for
-//! the job's timeout the command is ended. Time that this thread spends elsewhere, sorting or reading input,
-//! does not count. As long as the timeout allows, the task moves, whatever the command does: who watches
-//! tasks on a cluster must not be less patient.
+//! Any byte on any pipe counts as progress, including counter and status lines. A command without progress
+//! for the job's timeout is terminated. Time that this thread spends sorting or reading input does not
+//! count. Until then the task keeps reporting progress, so that the cluster's stall timeout cannot expire
+//! first.
 
 use super::end::{Group, code_of, timespec};
 use super::holders::holders;
@@ -30,25 +30,25 @@ use std::os::fd::AsFd;
 use std::process::{ChildStderr, ChildStdin, ChildStdout};
 use std::time::{Duration, Instant};
 
-/// Between two looks at the cancel switch while nothing moves.
+/// How often cancellation is checked while the pipes are idle.
 const TICK: Duration = Duration::from_millis(100);
 /// Input after which a command gets a wide pipe.
 const WIDE_AFTER_BYTES: u64 = 1 << 20;
-/// Between the first two looks whether a command has read the rest of its input.
+/// The initial polling interval while waiting for a command to read the rest of its input.
 const DRAIN_PAUSE: Duration = Duration::from_millis(1);
 /// Bytes of stderr taken at once.
 const STDERR_BYTES: usize = 64 << 10;
 /// Bytes of stdout taken before the other pipes have their turn.
 const STDOUT_BYTES: usize = WIDE_PIPE_BYTES;
 
-/// How long a command is waited for.
+/// The timeouts of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Patience {
-    /// Without progress for so long it is ended; `None` is never.
+    /// The longest time without progress; `None` is unlimited.
     pub timeout: Option<Duration>,
-    /// What its children may take to end after it; then they are ended. `None`: as long as they like.
+    /// How long its children may outlive it before they are killed; `None` is unlimited.
     pub for_children: Option<Duration>,
-    /// The same if it has ended with another code than 0.
+    /// Replaces `for_children` after a nonzero exit code.
     pub after_failure: Option<Duration>,
 }
 
@@ -93,7 +93,7 @@ pub struct Command<'a> {
     errors: Vec<u8>,
     /// Bytes that it was given.
     fed: u64,
-    /// Whether it reads from a wide pipe; none before there is a reason to ask for one.
+    /// Whether stdin was enlarged; `None` until that has been tried.
     wide: Option<bool>,
     pace: Pace,
     /// Bytes that were in the pipe when the command closed it.
@@ -168,14 +168,14 @@ impl<'a> Command<'a> {
         Ok(Fed::All)
     }
 
-    /// When a command has ended, a child of it may read on, for what it prints counts. One that has
-    /// no output to give only holds the pipe; one that does nothing is waited for no longer than
-    /// its output would be.
+    /// Closes stdin if the command has exited and no useful child remains. A child may keep reading,
+    /// because its output counts. A child without stdout merely holds the pipe, and an idle one gets the
+    /// same timeout as for output.
     fn let_go_if_orphaned(&mut self) {
         if self.idle.is_zero() || self.group.ended_with().is_none() {
             return;
         }
-        // The command's own silence before it ended is not held against its children.
+        // The command's idle time before it exited does not count against its children.
         let silence = self.idle.min(self.ended.get_or_insert_with(Instant::now).elapsed());
         if self.stdout.is_some() || self.stderr.is_some() {
             if self.most_for_children().is_none_or(|most| silence < most) {
@@ -184,7 +184,8 @@ impl<'a> Command<'a> {
             self.task
                 .log
                 .line(b"[a child process of the command kept its input open and was terminated]");
-            // First, lest it take the end of the pipe for that of the input, and print nonsense.
+            // Kill it first, or it would mistake the closed pipe for the end of the input and print wrong
+            // results.
             let _ = self.group.end();
         }
         self.let_go();
@@ -205,7 +206,7 @@ impl<'a> Command<'a> {
         }
     }
 
-    /// Waits until a wide pipe holds no more than an ordinary one. Whether it came to that.
+    /// Waits until a wide pipe holds no more than a default one. Returns whether that happened.
     fn drain(&mut self, take: &mut TakePair<'_>) -> Result<Fed, JobError> {
         let (mut before, mut pause) = (WIDE_PIPE_BYTES as u64, DRAIN_PAUSE);
         while self.wide == Some(true) {
@@ -214,7 +215,7 @@ impl<'a> Command<'a> {
                 let rest = self.unread <= PIPE_BYTES as u64;
                 return Ok(if rest { Fed::All } else { Fed::Closed });
             };
-            // A system that does not tell has no wide pipes either.
+            // A system that cannot report the fill level has no wide pipes either.
             let unread = rustix::io::ioctl_fionread(stdin).unwrap_or(0);
             if unread <= PIPE_BYTES as u64 {
                 break;
@@ -233,7 +234,7 @@ impl<'a> Command<'a> {
         Ok(Fed::All)
     }
 
-    /// Lets it see the end of its input, takes the rest of what it prints, and ends its group.
+    /// Closes stdin, reads the remaining output and terminates the process group.
     pub fn finish(mut self, take: &mut TakePair<'_>) -> Result<Outcome, JobError> {
         let left_input = self.drain(take)? == Fed::Closed;
         self.stdin = None;
@@ -246,7 +247,7 @@ impl<'a> Command<'a> {
             permanent: false,
             bad_record: None,
         })?;
-        // What is in the pipes of those that were not waited for is all there will be.
+        // Killed children write nothing more, so read only what is buffered.
         self.read_output(take)?;
         self.read_errors()?;
         self.reader.end();
@@ -257,8 +258,7 @@ impl<'a> Command<'a> {
         Ok(Outcome { code: code_of(status), pairs: self.pairs, left_input })
     }
 
-    /// Takes what is printed until nobody holds the pipes any more, or those who do were waited for long
-    /// enough.
+    /// Reads output until all writers have closed the pipes or the timeout expires.
     fn hear_out(&mut self, take: &mut TakePair<'_>) -> Result<(), JobError> {
         let mut since_end = Duration::ZERO;
         while self.stdout.is_some() || self.stderr.is_some() {
@@ -287,7 +287,7 @@ impl<'a> Command<'a> {
         self.turn_and_measure(wants_to_write, most, take).map(drop)
     }
 
-    /// Waits until a pipe moves, at most so long, and moves it. How long it has waited.
+    /// Polls the pipes with a timeout and services those that are ready. Returns the time spent waiting.
     fn turn_and_measure(
         &mut self,
         wants_to_write: bool,
@@ -295,12 +295,13 @@ impl<'a> Command<'a> {
         take: &mut TakePair<'_>,
     ) -> Result<Duration, JobError> {
         let before = Instant::now();
-        // Also of a command whose pipes never rest: one that prints for ever and reads nothing.
+        // Also check when the pipes are never idle, as with a command that prints forever and reads
+        // nothing.
         self.task.progress.step()?;
         self.nap()?;
         let mut fds = Vec::with_capacity(3);
         let stdin_at = self.stdin.as_ref().map(|stdin| {
-            // Without a flag it is looked at for its end alone.
+            // With no flags, only a hangup is reported.
             let flags = if wants_to_write { PollFlags::OUT } else { PollFlags::empty() };
             fds.push(PollFd::new(stdin, flags));
             fds.len() - 1
@@ -340,7 +341,7 @@ impl<'a> Command<'a> {
         Ok(waited)
     }
 
-    /// Lets a command that has much to read go on for a moment, unless it closes a pipe.
+    /// Sleeps briefly while a command works through a large input, unless it closes a pipe.
     fn nap(&mut self) -> Result<(), JobError> {
         if self.wide != Some(true) {
             return Ok(());
@@ -355,7 +356,7 @@ impl<'a> Command<'a> {
         }
     }
 
-    /// Nothing has moved for so long. Fails if that was too long, or the job is to stop.
+    /// Accounts for idle time. Fails on timeout or cancellation.
     fn pass_idle(&mut self, waited: Duration) -> Result<(), JobError> {
         self.task.progress.step()?;
         self.idle += waited;

@@ -50,7 +50,7 @@ impl ConfFiles {
         Ok(())
     }
 
-    /// All of them.
+    /// The merged properties of all files.
     pub fn into_properties(self) -> Properties {
         self.properties
     }

@@ -1,5 +1,4 @@
-//! The properties of a job that do nothing here: they are named once when it is submitted, so that nobody
-//! waits for their effect.
+//! Finds the properties that have no effect in Synod, so that they can be reported at submission.
 
 use super::Properties;
 

@@ -28,7 +28,7 @@ pub struct Properties {
 }
 
 impl Properties {
-    /// No property.
+    /// An empty set of properties.
     pub fn new() -> Properties {
         Properties::default()
     }
@@ -73,7 +73,7 @@ impl Properties {
         self.raw(name).map(|value| self.expand(value))
     }
 
-    /// The value, or this one.
+    /// The expanded value, or the given default.
     pub fn get_or(&self, name: &str, default: &str) -> String {
         self.get(name).unwrap_or_else(|| default.to_owned())
     }

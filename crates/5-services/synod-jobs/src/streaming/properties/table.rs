@@ -1,5 +1,4 @@
-//! Hadoop's properties, each in one row: its name, the names that it had before, what Synod makes of it, and
-//! what holds if a job says nothing.
+//! The table of Hadoop properties: current name, deprecated names, level of support and default.
 //!
 //! Scripts in use set either name. A property is stored under its present one only; a command sees all of
 //! them in its environment. The old names are those that Hadoop 3 itself registers for jobs (those of its
@@ -7,13 +6,13 @@
 //! guide prints `mapreduce.task.is.map` and `stream.num.reduce.output.fields`, where its code asks for the
 //! present names, and its code `aggregate.max.num.unique.values`, where its documents print the other.
 
-/// What Synod makes of a property.
+/// How far Synod supports a property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Use {
     /// It changes what the job does.
     Heeded,
-    /// It is understood and needs nothing done: what it asks for is either done anyway, in Synod's own way,
-    /// or is about a part of Hadoop that does not exist here, as queues, Java heaps, its network of daemons.
+    /// It is recognized but needs no action: Synod does the equivalent anyway, or it concerns a part of
+    /// Hadoop that does not exist here, such as queues, Java heaps or daemons.
     WithoutEffect,
     /// Only the command's environment has it.
     Unknown,
@@ -26,7 +25,7 @@ struct Property {
     /// Its old names, with blanks between them.
     old: &'static str,
     is: Use,
-    /// What Hadoop tells a command of it whose job says nothing, as far as that is true here.
+    /// The default that Hadoop exports to commands, if it also holds in Synod.
     default: Option<&'static str>,
 }
 
@@ -326,14 +325,14 @@ pub fn old_names(present: &str) -> impl Iterator<Item = &'static str> + use<> {
     found.into_iter().flat_map(Property::old_names)
 }
 
-/// What Synod makes of the property with this present name.
+/// The level of support for the property with this current name.
 pub fn use_of(present: &str) -> Use {
     let exact = TABLE.iter().find(|row| row.name == present);
     let found = exact.or_else(|| TABLE.iter().find(|row| row.covers(present)));
     found.map_or(Use::Unknown, |row| row.is)
 }
 
-/// What holds for a job whose properties say nothing else, by present names.
+/// The default values, by current name.
 pub(crate) fn defaults() -> impl Iterator<Item = (&'static str, &'static str)> {
     TABLE.iter().filter_map(|row| Some((row.name, row.default?)))
 }

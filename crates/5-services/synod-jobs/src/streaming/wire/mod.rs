@@ -42,7 +42,7 @@ impl Wire {
         }
     }
 
-    /// What it is called.
+    /// The name that `-io` accepts.
     pub fn name(self) -> &'static str {
         match self {
             Wire::Text => "text",
@@ -81,9 +81,7 @@ pub enum Kind {
 /// The kinds of the two halves of a pair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Kinds {
-    /// Of the key.
     pub key: Kind,
-    /// Of the value.
     pub value: Kind,
 }
 

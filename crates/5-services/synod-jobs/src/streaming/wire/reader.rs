@@ -1,4 +1,4 @@
-//! Takes what a command prints, in pieces of any size, and gives pairs.
+//! Parses a command's output into pairs, incrementally.
 //!
 //! The bytes lie in one buffer that grows with the longest record and no further than the job
 //! allows; pairs are slices of it. Nothing is allocated per line, and no byte is searched twice.
@@ -18,18 +18,10 @@ const ROOM_BYTES: usize = 256 << 10;
 pub enum BadOutput {
     /// A record is longer than the job allows.
     #[error("an output record exceeds the limit of {limit_bytes} bytes: raise the record limit")]
-    TooLong {
-        /// The limit.
-        limit_bytes: usize,
-    },
+    TooLong { limit_bytes: usize },
     /// The bytes break the format.
     #[error("the output is not valid {format}: {what}")]
-    Malformed {
-        /// The format's name.
-        format: &'static str,
-        /// How.
-        what: String,
-    },
+    Malformed { format: &'static str, what: String },
 }
 
 /// Where key and value lie.
@@ -80,7 +72,7 @@ impl PairReader {
         }
     }
 
-    /// Memory for the next bytes; tell [`PairReader::filled`] how many there are.
+    /// The buffer for the next read. Call [`PairReader::filled`] afterwards.
     pub fn room(&mut self) -> Result<&mut [u8], JobError> {
         if self.buffer.len() - self.filled < ROOM_BYTES {
             if self.start > 0 {
@@ -98,7 +90,7 @@ impl PairReader {
         Ok(&mut self.buffer[self.filled..])
     }
 
-    /// So many bytes were put into the room.
+    /// Records how many bytes were read into the buffer.
     pub fn filled(&mut self, bytes: usize) {
         self.filled += bytes;
     }

@@ -28,10 +28,7 @@ const MARKER: u8 = 255;
 pub enum NotTyped {
     /// No type has this code.
     #[error("unknown type code {code}")]
-    Code {
-        /// The code.
-        code: u8,
-    },
+    Code { code: u8 },
     /// A length or count is below 0.
     #[error("negative length")]
     Length,

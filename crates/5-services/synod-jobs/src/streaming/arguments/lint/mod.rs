@@ -1,8 +1,8 @@
-//! What of a job would not work the same way elsewhere: `--check`.
+//! `--check`: finds what might make a job behave differently elsewhere.
 //!
-//! Not errors. The job runs here; on another Hadoop, or on this engine with another setting, one of
-//! these would be the first thing to look at. Nothing is run: arguments, properties and the text of
-//! shipped scripts ([`scripts`]) are all there is to see. docs/hadoop.md has the list.
+//! Findings are warnings: the job runs here, but they are the first suspects on Hadoop or with other
+//! settings. Nothing is executed; only the arguments, the properties and the text of shipped scripts
+//! ([`scripts`]) are examined. docs/hadoop.md lists the checks.
 
 pub mod scripts;
 mod shell;
@@ -20,11 +20,10 @@ use crate::streaming::settings::{CMDENV_PREFIX, OWN_PREFIX, Pipes, Settings, Wor
 use crate::streaming::wire::Wire;
 use std::collections::BTreeSet;
 
-/// Words that mean something to a shell and nothing here.
+/// Shell syntax, which has no effect because commands run without a shell.
 const SHELL_WORDS: &[&str] = &["|", "||", "&&", ";", ">", ">>", "<", "<<", "2>", "2>&1", "&"];
 
-/// What to look at, a sentence each. Shipped files are read with `look`; one that cannot be read as a file
-/// is passed over.
+/// Returns one sentence per finding. Shipped files are read with `look`; unreadable ones are ignored.
 pub fn lint(
     arguments: &Arguments,
     submission: &Submission,
@@ -72,7 +71,7 @@ pub fn lint(
         .iter()
         .map(|(name, _)| name)
         .filter(|name| name.starts_with(OWN_PREFIX) && !name.starts_with("synod.cmdenv."))
-        // Where there is a real HDFS nothing needs to stand in its place.
+        // A real HDFS needs no substitute folder.
         .filter(|name| *name != HDFS_ROOT)
         .collect();
     if !own.is_empty() {
@@ -88,7 +87,7 @@ pub fn lint(
     Ok(found)
 }
 
-/// Records that are no lines.
+/// Checks for records that are not lines.
 fn lint_records(settings: &Settings, properties: &Properties, found: &mut Vec<String>) {
     let by_lines =
         matches!(settings.mapper, Worker::Command(_)) && settings.map.input == Wire::Text;
@@ -105,7 +104,7 @@ fn lint_records(settings: &Settings, properties: &Properties, found: &mut Vec<St
     }
 }
 
-/// What goes through pipes and is no text, or text that is cut in more than one way.
+/// Checks for binary pipe formats and inconsistent field splitting.
 fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
     let stages: [(&str, &Worker, &Pipes); 2] =
         [("map", &settings.mapper, &settings.map), ("reduce", &settings.reducer, &settings.reduce)];
@@ -141,7 +140,7 @@ fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
     }
 }
 
-/// What a command does with its input, as far as its words show it.
+/// Checks how a command treats its input, judging by its arguments.
 fn lint_work(option: &str, line: &str, properties: &Properties, found: &mut Vec<String>) {
     let words = command::split(line);
     let Some(program) = words.first().map(|word| last_part(word)) else { return };
@@ -167,7 +166,7 @@ fn lint_work(option: &str, line: &str, properties: &Properties, found: &mut Vec<
     }
 }
 
-/// What the texts of the scripts in a command show.
+/// Checks the shipped scripts that a command names.
 fn lint_shipped(
     line: &str,
     settings: &Settings,

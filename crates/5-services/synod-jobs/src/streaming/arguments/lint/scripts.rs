@@ -1,17 +1,16 @@
-//! What a shipped script's text shows: how it starts, what it reads, what may differ when it runs again.
+//! Checks a shipped script: how it starts, what it reads, and whether it is deterministic.
 //!
-//! It is looked for by name, in lines that are no comments: a script that does such a thing through a
-//! module of its own is not seen, and one that names a thing need not depend on it. So a finding is
-//! something to look at, never a verdict.
+//! The checks search for names outside comment lines. They miss what an imported module does, and a script
+//! may mention a name without depending on it, so findings are only hints.
 
 use super::shell;
 use std::io;
 use std::path::Path;
 
-/// The first so many bytes of a script are looked at.
+/// How much of a script is examined.
 pub const LOOKED_AT_BYTES: u64 = 1 << 20;
 
-/// A shipped file as it is now.
+/// The start and the mode of a shipped file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shipped {
     /// Its first bytes, [`LOOKED_AT_BYTES`] at most.
@@ -23,12 +22,12 @@ pub struct Shipped {
 /// Reads the beginning of a shipped file.
 pub type Look<'l> = dyn Fn(&Path) -> io::Result<Shipped> + 'l;
 
-/// Where a script stands in a command.
+/// How a command uses a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Place<'c> {
     /// It is the program.
     Program,
-    /// It is an argument of this one, its interpreter as a rule.
+    /// It is an argument of this program, usually its interpreter.
     ArgumentOf(&'c str),
 }
 
@@ -43,20 +42,20 @@ enum Language {
     Other,
 }
 
-/// What is known of the job beside the script.
+/// The facts about the job that the checks need.
 #[derive(Debug, Clone, Copy)]
 pub struct Beside<'b> {
     /// Names of all shipped files, for what a script may import.
     pub names: &'b [&'b str],
     /// There are archives, which may hold modules.
     pub archives: bool,
-    /// `LC_ALL` is that of bytes.
+    /// `LC_ALL` selects bytewise collation.
     pub bytewise: bool,
     /// `PYTHONHASHSEED` is set.
     pub hash_seed: bool,
 }
 
-/// What to look at in the script `name`.
+/// The findings for the script `name`.
 pub fn lint_script(
     name: &str,
     place: Place<'_>,
@@ -64,7 +63,7 @@ pub fn lint_script(
     beside: &Beside<'_>,
 ) -> Vec<String> {
     let mut found = Vec::new();
-    // A program that was compiled says nothing of this.
+    // These checks do not apply to a compiled program.
     if shipped.first.iter().take(1024).any(|&byte| byte == 0) {
         return found;
     }
@@ -209,7 +208,7 @@ impl Language {
         }
     }
 
-    /// Whether the code names its standard input. What is not known is taken to read it.
+    /// Whether the code mentions standard input. An unknown language is assumed to read it.
     fn reads_input(self, code: &str, shebang: Option<&str>) -> bool {
         let any = |names: &[&str]| names.iter().any(|name| code.contains(name));
         match self {
@@ -237,7 +236,7 @@ impl Language {
         }
     }
 
-    /// The first thing in the code that is another one in each run.
+    /// The first source of nondeterminism in the code.
     fn chance(self, code: &str, beside: &Beside<'_>) -> Option<&'static str> {
         let any = |names: &[&str]| names.iter().any(|name| code.contains(name));
         let seeded =

@@ -3,22 +3,22 @@
 /// Programs that run such text.
 pub const SHELLS: &[&str] = &["sh", "bash", "dash", "ksh", "zsh"];
 
-/// They order by the locale.
+/// Commands whose sort order depends on the locale.
 const BY_LOCALE: &[&str] = &["sort", "join", "comm"];
 
-/// They read nothing..
+/// Commands that read no input.
 const WITHOUT_INPUT: &[&str] = &[
     "cd", "date", "echo", "exit", "export", "false", "hostname", "ls", "printf", "pwd", "seq",
     "set", "sleep", "true", "uname", "whoami", "yes",
 ];
-/// ..or stop when they have enough.
+/// Commands that may stop reading early.
 const EARLY: &[&str] = &["head"];
 
 /// Words that a command follows.
 const KEYWORDS: &[&str] =
     &["!", "{", "do", "elif", "else", "exec", "if", "then", "time", "until", "while"];
 
-/// The words where a command begins: first, and behind what parts commands.
+/// The words in command position: the first, and those after a command separator.
 pub fn commands(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
     for line in text.lines() {
