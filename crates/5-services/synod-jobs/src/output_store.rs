@@ -11,6 +11,7 @@ use crate::input::{local_path, scheme_of};
 use crate::manifest::Manifest;
 use crate::progress::Progress;
 use crate::spec::JobSpec;
+use percent_encoding::percent_decode_str;
 use std::path::{Component, Path};
 
 /// Where the outputs of one scheme go. Calls block.
@@ -84,9 +85,7 @@ impl<'a> Parts<'a> {
         let text = name.to_str().and_then(|text| text.split_once("://")).map(|(_, rest)| rest);
         let mut parts = Vec::new();
         match (scheme, text) {
-            ("kv", Some(text)) => {
-                parts = unescaped(text).into_iter().map(|byte| vec![byte]).collect()
-            }
+            ("kv", Some(text)) => parts = percent_decode_str(text).map(|byte| vec![byte]).collect(),
             ("file", _) | (_, None) => {
                 for component in local_path(name).components() {
                     match component {
@@ -107,27 +106,6 @@ impl<'a> Parts<'a> {
     fn begins(&self, other: &Parts<'_>) -> bool {
         other.parts.starts_with(&self.parts)
     }
-}
-
-/// The bytes of a name in which `%` and two digits stand for any byte.
-fn unescaped(text: &str) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, behind)) = rest.split_first() {
-        let digits = behind.get(..2).and_then(|digits| str::from_utf8(digits).ok());
-        let escaped = digits.filter(|_| byte == b'%');
-        match escaped.and_then(|digits| u8::from_str_radix(digits, 16).ok()) {
-            Some(escaped) => {
-                bytes.push(escaped);
-                rest = &behind[2..];
-            }
-            None => {
-                bytes.push(byte);
-                rest = behind;
-            }
-        }
-    }
-    bytes
 }
 
 #[cfg(test)]

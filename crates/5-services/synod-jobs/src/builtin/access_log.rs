@@ -6,6 +6,7 @@
 //! count is ignored. Quotes in the request are escaped with a backslash. A byte count of `-` means 0.
 
 use crate::builtin::client::client;
+use chrono::{DateTime, Datelike, NaiveDate, Timelike};
 
 /// The fields that the analysis needs, as they are in the line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +32,6 @@ const MONTHS: [&[u8; 3]; 12] = [
 ];
 /// Length of `10/Oct/2000:13:55:36 -0700`.
 const TIME_BYTES: usize = 26;
-const SECONDS_PER_DAY: i64 = 86_400;
 
 impl<'l> LogLine<'l> {
     /// Finds the fields, or `None` if the line is not one of a log.
@@ -106,7 +106,7 @@ impl LogTime {
             }
         }
         let number = |from: usize, to: usize| decimal(&text[from..to]).map(|n| n as i64);
-        let month = MONTHS.iter().position(|name| text[3..6] == name[..])? as i64 + 1;
+        let month = MONTHS.iter().position(|name| text[3..6] == name[..])? as u32 + 1;
         let (day, year) = (number(0, 2)?, number(7, 11)?);
         let (hour, minute, second) = (number(12, 14)?, number(15, 17)?, number(18, 20)?);
         let sign = match text[21] {
@@ -115,29 +115,29 @@ impl LogTime {
             _ => return None,
         };
         let (zone_hours, zone_rest) = (number(22, 24)?, number(24, 26)?);
-        let days = days_from_civil(year, month, day);
-        let real = civil_from_days(days) == (year, month, day) && year > 0;
-        if !real || hour > 23 || minute > 59 || second > 60 || zone_hours > 23 || zone_rest > 59 {
+        let date = NaiveDate::from_ymd_opt(year as i32, month, day as u32)?;
+        // A leap second is accepted, and counts as the first second of the next minute.
+        if year == 0 || hour > 23 || minute > 59 || second > 60 || zone_hours > 23 || zone_rest > 59
+        {
             return None;
         }
         let zone = sign * (zone_hours * 60 + zone_rest);
-        let local = days * SECONDS_PER_DAY + hour * 3_600 + minute * 60 + second;
+        let local = date.and_hms_opt(hour as u32, minute as u32, 0)?.and_utc().timestamp() + second;
         Some(LogTime { seconds: local - zone * 60, zone_minutes: zone as i16 })
     }
 
     /// Writes the form that [`LogTime::parse`] reads.
     pub(crate) fn write(self, out: &mut impl FnMut(&[u8])) {
         let zone = i64::from(self.zone_minutes);
-        let local = self.seconds + zone * 60;
-        let (year, month, day) = civil_from_days(local.div_euclid(SECONDS_PER_DAY));
-        let second = local.rem_euclid(SECONDS_PER_DAY);
+        let local = DateTime::from_timestamp(self.seconds + zone * 60, 0)
+            .expect("the time was parsed from a four-digit year");
         let mut text = *b"00/Jan/0000:00:00:00 +0000";
-        put(&mut text[0..2], day);
-        text[3..6].copy_from_slice(MONTHS[(month - 1) as usize]);
-        put(&mut text[7..11], year);
-        put(&mut text[12..14], second / 3_600);
-        put(&mut text[15..17], second / 60 % 60);
-        put(&mut text[18..20], second % 60);
+        put(&mut text[0..2], local.day().into());
+        text[3..6].copy_from_slice(MONTHS[local.month0() as usize]);
+        put(&mut text[7..11], local.year().into());
+        put(&mut text[12..14], local.hour().into());
+        put(&mut text[15..17], local.minute().into());
+        put(&mut text[18..20], local.second().into());
         text[21] = if zone < 0 { b'-' } else { b'+' };
         put(&mut text[22..24], zone.abs() / 60);
         put(&mut text[24..26], zone.abs() % 60);
@@ -150,35 +150,6 @@ fn put(field: &mut [u8], mut number: i64) {
         *digit = b'0' + (number % 10) as u8;
         number /= 10;
     }
-}
-
-/// Days from 1970-01-01 to a date of the Gregorian calendar. Years are counted from March, so the
-/// leap day is the last of its year.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let march_year = if month > 2 { year } else { year - 1 };
-    let month_from_march = (month + 9) % 12;
-    let day_of_year = (153 * month_from_march + 2) / 5 + day - 1;
-    let leap_days =
-        march_year.div_euclid(4) - march_year.div_euclid(100) + march_year.div_euclid(400);
-    // 719_468 days lie between 0000-03-01 and 1970-01-01.
-    march_year * 365 + leap_days + day_of_year - 719_468
-}
-
-/// The date that many days after 1970-01-01.
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let days = days + 719_468;
-    let mut march_year = days.div_euclid(366);
-    let begin =
-        |year: i64| year * 365 + year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    while begin(march_year + 1) <= days {
-        march_year += 1;
-    }
-    let day_of_year = days - begin(march_year);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = (month_from_march + 2) % 12 + 1;
-    let year = if month > 2 { march_year } else { march_year + 1 };
-    (year, month, day)
 }
 
 #[cfg(test)]
@@ -202,8 +173,8 @@ mod tests {
     #[test]
     fn every_day_of_eight_centuries_comes_back_as_it_was_written() {
         for days in -150_000..150_000_i64 {
-            let (year, month, day) = civil_from_days(days);
-            assert_eq!(days_from_civil(year, month, day), days);
+            let original = LogTime { seconds: days * 86_400, zone_minutes: 0 };
+            original.write(&mut |bytes| assert_eq!(LogTime::parse(bytes), Some(original)));
         }
         for text in ["29/Feb/2000:23:59:59 +0530", "31/Dec/1999:00:00:01 -1130"] {
             let mut written = Vec::new();
@@ -213,8 +184,14 @@ mod tests {
     }
 
     #[test]
+    fn a_leap_second_is_the_first_second_of_the_next_minute() {
+        assert_eq!(time("31/Dec/1969:23:59:60 +0000").unwrap().seconds, 0);
+    }
+
+    #[test]
     fn dates_that_do_not_exist_are_refused() {
         for text in [
+            "01/Jan/0000:00:00:00 +0000",
             "29/Feb/1900:00:00:00 +0000",
             "31/Apr/2020:00:00:00 +0000",
             "00/Jan/2020:00:00:00 +0000",

@@ -4,6 +4,12 @@
 //! argument, one that closes ends it, and what is empty is dropped. A command is kept in the
 //! job's properties the way Java encodes forms, because scripts read it from their environment.
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+
+/// The bytes that Java's `URLEncoder` writes as `%XX`. It writes a space as `+`.
+const ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'*').remove(b'_').remove(b' ');
+
 /// The arguments of a command line; none if it is blank.
 pub fn split(line: &str) -> Vec<String> {
     let mut arguments = Vec::new();
@@ -35,37 +41,17 @@ pub fn split(line: &str) -> Vec<String> {
 
 /// The form in which properties hold a command: blanks as `+`, other special bytes as `%XX`.
 pub fn encode(line: &str) -> String {
-    let mut text = String::with_capacity(line.len());
-    for byte in line.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'*' | b'_' => {
-                text.push(char::from(byte));
-            }
-            b' ' => text.push('+'),
-            _ => text.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    text
+    utf8_percent_encode(line, ESCAPED).to_string().replace(' ', "+")
 }
 
 /// The command that a property holds; `None` if its escapes are broken.
 pub fn decode(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&byte, after)) = rest.split_first() {
-        rest = after;
-        match byte {
-            b'+' => bytes.push(b' '),
-            b'%' => {
-                let digits = rest.get(..2)?;
-                let digit = |byte: u8| char::from(byte).to_digit(16);
-                bytes.push((digit(digits[0])? * 16 + digit(digits[1])?) as u8);
-                rest = &rest[2..];
-            }
-            _ => bytes.push(byte),
-        }
+    // The library passes a malformed escape through, but Java rejects it.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return None;
     }
-    String::from_utf8(bytes).ok()
+    String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect()).ok()
 }
 
 #[cfg(test)]
