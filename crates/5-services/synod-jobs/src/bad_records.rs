@@ -9,25 +9,25 @@ use crate::error::{PanickedRecord, panic_message};
 
 /// The most bad records that one attempt collects, because they must fit in the task's record. Later
 /// attempts find the rest.
-pub const MOST_FOUND: usize = 5_000;
+pub const MAX_BAD_RECORDS: usize = 5_000;
 
 /// The records that have failed so far.
 #[derive(Debug)]
 pub(crate) struct BadRecords {
-    most: usize,
+    limit: usize,
     found: Vec<PanickedRecord>,
 }
 
 impl BadRecords {
     /// Collects one more record than the job may skip, which is enough to fail it.
     pub fn up_to(may_leave_out: u64) -> BadRecords {
-        let most = usize::try_from(may_leave_out).unwrap_or(MOST_FOUND).saturating_add(1);
-        BadRecords { most: most.min(MOST_FOUND), found: Vec::new() }
+        let limit = usize::try_from(may_leave_out).unwrap_or(MAX_BAD_RECORDS).saturating_add(1);
+        BadRecords { limit: limit.min(MAX_BAD_RECORDS), found: Vec::new() }
     }
 
     /// Whether the scan can stop.
     pub fn is_full(&self) -> bool {
-        self.found.len() >= self.most
+        self.found.len() >= self.limit
     }
 
     /// Records a failure at this offset and record number.
@@ -48,16 +48,16 @@ mod tests {
 
     #[test]
     fn it_looks_for_one_more_than_may_be_left_out_and_for_no_more_than_records_hold() {
-        for (may, most) in [(1, 2), (7, 8), (u64::MAX, MOST_FOUND)] {
+        for (may, limit) in [(1, 2), (7, 8), (u64::MAX, MAX_BAD_RECORDS)] {
             let mut bad_records = BadRecords::up_to(may);
             let mut noted = 0;
             while !bad_records.is_full() {
                 bad_records.note((10 * noted, noted), &"no");
                 noted += 1;
             }
-            assert_eq!(noted, most as u64);
+            assert_eq!(noted, limit as u64);
             let (first, others) = bad_records.end().unwrap();
-            assert_eq!((first.offset, first.message.as_str(), others.len()), (0, "no", most - 1));
+            assert_eq!((first.offset, first.message.as_str(), others.len()), (0, "no", limit - 1));
             assert_eq!((others[0].offset, others[0].record), (10, 1));
         }
         assert!(BadRecords::up_to(1).end().is_none());

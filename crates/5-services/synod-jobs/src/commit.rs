@@ -81,7 +81,7 @@ impl OutputFolder {
 
     fn create_with(path: &Path, builder: &DirBuilder) -> Result<OutputFolder, JobError> {
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            make_above(path, parent)?;
+            create_parents(path, parent)?;
         }
         builder.create(path).map_err(|error| JobError::output(path, error))?;
         let temporary = path.join(TEMPORARY);
@@ -250,7 +250,7 @@ impl Drop for OutputFolder {
 }
 
 /// Creates the parent folders of an output.
-pub(crate) fn make_above(output: &Path, parent: &Path) -> Result<(), JobError> {
+pub(crate) fn create_parents(output: &Path, parent: &Path) -> Result<(), JobError> {
     match fs::create_dir_all(parent) {
         // A parent is a file, which must not be reported as an existing output.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
@@ -294,15 +294,19 @@ mod tests {
 
     #[test]
     fn another_place_is_advised_only_where_it_would_help() {
-        for (errno, said) in [
+        for (errno, error_text) in [
             (Errno::ACCESS, "choose a location"),
             (Errno::ROFS, "choose a location"),
             (Errno::MFILE, "ulimit -n"),
             (Errno::IO, "cannot create"),
         ] {
             let error = JobError::output(Path::new("out"), errno.into()).to_string();
-            assert!(error.contains(said), "{error}");
-            assert_eq!(error.contains("choose a location"), said == "choose a location", "{error}");
+            assert!(error.contains(error_text), "{error}");
+            assert_eq!(
+                error.contains("choose a location"),
+                error_text == "choose a location",
+                "{error}"
+            );
         }
     }
 

@@ -165,10 +165,10 @@ impl<'t, J: Job> Emitter<'t, J> {
     #[inline]
     pub(crate) fn map_record(&mut self, place: (u64, u64), map: impl FnOnce(&mut Self)) {
         self.stand_at(place.0, place.1);
-        if self.bad_records.is_some() { self.map_surveyed(map) } else { map(self) }
+        if self.bad_records.is_some() { self.map_catching_panic(map) } else { map(self) }
     }
 
-    fn map_surveyed(&mut self, map: impl FnOnce(&mut Self)) {
+    fn map_catching_panic(&mut self, map: impl FnOnce(&mut Self)) {
         if self.bad_records.as_ref().is_some_and(BadRecords::is_full) {
             return;
         }

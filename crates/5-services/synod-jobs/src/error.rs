@@ -293,7 +293,7 @@ impl JobError {
             JobError::Io { path, source, .. } if source.kind() == io::ErrorKind::AlreadyExists => {
                 JobError::OutputExists { path }
             }
-            JobError::Io { path, source, .. } if is_about_the_place(source.kind()) => {
+            JobError::Io { path, source, .. } if is_path_error(source.kind()) => {
                 JobError::OutputNotMade { path, source }
             }
             other => other,
@@ -390,7 +390,7 @@ pub fn is_lack(error: &io::Error) -> bool {
 }
 
 /// Whether creating a folder failed because of its location, so that another path might work.
-fn is_about_the_place(kind: io::ErrorKind) -> bool {
+fn is_path_error(kind: io::ErrorKind) -> bool {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied, ReadOnlyFilesystem};
     matches!(kind, PermissionDenied | ReadOnlyFilesystem | NotADirectory | NotFound)
 }
@@ -405,12 +405,14 @@ fn advice(error: &io::Error) -> &'static str {
 
 /// Runs task code that is not tied to one record or group. A panic becomes a task failure instead of ending
 /// the thread, which others may be waiting for.
-pub(crate) fn without_panic<T>(part: impl FnOnce() -> Result<T, JobError>) -> Result<T, JobError> {
-    catch_unwind(AssertUnwindSafe(part)).unwrap_or_else(|payload| Err(panicked_aside(&*payload)))
+pub(crate) fn catch_task_panic<T>(
+    part: impl FnOnce() -> Result<T, JobError>,
+) -> Result<T, JobError> {
+    catch_unwind(AssertUnwindSafe(part)).unwrap_or_else(|payload| Err(task_panic_error(&*payload)))
 }
 
 /// The error for a panic that is not attributable to a record or group.
-pub(crate) fn panicked_aside(payload: &(dyn std::any::Any + Send)) -> JobError {
+pub(crate) fn task_panic_error(payload: &(dyn std::any::Any + Send)) -> JobError {
     let message = format!(
         "the task panicked, but not on a specific record: {}; check the job's code that handles \
          keys and values, such as `partition`, `group` and the combiner",

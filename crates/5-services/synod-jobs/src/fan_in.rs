@@ -8,12 +8,12 @@ const BYTES_PER_SOURCE: u64 = 512 << 10;
 /// The bounds of the fan-in that is derived from memory.
 const FAN_IN: std::ops::RangeInclusive<u64> = 8..=256;
 /// With fewer nothing can be merged.
-const LEAST: usize = 2;
+const MIN_FAN_IN: usize = 2;
 /// Merges may use one in this many file descriptors. The rest are for connections, inputs, pipes and the
 /// store.
 const FILES_PER_SOURCE: u64 = 2;
 /// Files beside its sources that a task has open while it merges: what it writes, and one to spare.
-const FILES_BESIDE: u64 = 2;
+const RESERVED_FILES: u64 = 2;
 
 /// The fan-in for a task's memory and the number of concurrent tasks.
 pub(crate) fn fan_in(bytes: u64, slots: u32) -> usize {
@@ -28,9 +28,9 @@ pub(crate) fn of_memory(bytes: u64) -> usize {
 /// The fan-in under a limit on open files; `None` is unlimited.
 fn within(bytes: u64, slots: u32, open_files: Option<u64>) -> usize {
     let of_files = open_files.map_or(u64::MAX, |files| {
-        (files / FILES_PER_SOURCE / u64::from(slots.max(1))).saturating_sub(FILES_BESIDE)
+        (files / FILES_PER_SOURCE / u64::from(slots.max(1))).saturating_sub(RESERVED_FILES)
     });
-    of_memory(bytes).min(usize::try_from(of_files).unwrap_or(usize::MAX)).max(LEAST)
+    of_memory(bytes).min(usize::try_from(of_files).unwrap_or(usize::MAX)).max(MIN_FAN_IN)
 }
 
 #[cfg(test)]
@@ -49,7 +49,7 @@ mod tests {
         // All tasks together, with all that they have open, take no more than a half.
         for (files, slots) in [(1024, 8), (256, 16), (4096, 3), (65_536, 64)] {
             let fan_in = within(PLENTY, slots, Some(files)) as u64;
-            assert!((fan_in + FILES_BESIDE) * u64::from(slots) <= files / 2, "{files}, {slots}");
+            assert!((fan_in + RESERVED_FILES) * u64::from(slots) <= files / 2, "{files}, {slots}");
         }
         // It is always a merge.
         for files in [0, 1, 16] {

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The shortest interval over which a rate is computed.
-const SHORTEST: Duration = Duration::from_secs(1);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// More frequent samples are thinned out to stay within this number.
-const MAX_LOOKS: u32 = 64;
+const MAX_SAMPLES: u32 = 64;
 
 /// The estimated progress of a running job.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
@@ -31,7 +31,7 @@ pub struct Forecast {
     /// When the phase was seen first.
     since: Duration,
     /// Moments and bytes, oldest first.
-    looks: VecDeque<(Duration, u64)>,
+    samples: VecDeque<(Duration, u64)>,
     /// The number of finished tasks in this phase, and when it last changed.
     tasks: (u64, Duration),
 }
@@ -44,7 +44,7 @@ impl Forecast {
             window,
             phase: Phase::Planning,
             since: Duration::ZERO,
-            looks: VecDeque::new(),
+            samples: VecDeque::new(),
             tasks: (0, Duration::ZERO),
         }
     }
@@ -58,7 +58,7 @@ impl Forecast {
             Phase::Map => seen.bytes_read,
             _ => seen.bytes_written,
         };
-        self.remember(now, bytes);
+        self.add_sample(now, bytes);
         let (done, total) = (seen.reduces_over(), seen.reduces_total);
         if self.phase == Phase::Reduce && self.tasks.0 != done {
             self.tasks = (done, now);
@@ -72,31 +72,31 @@ impl Forecast {
         Pace { fraction: fraction(seen), rate, left }
     }
 
-    fn remember(&mut self, now: Duration, bytes: u64) {
-        if self.looks.back().is_some_and(|(_, last)| *last > bytes) {
+    fn add_sample(&mut self, now: Duration, bytes: u64) {
+        if self.samples.back().is_some_and(|(_, last)| *last > bytes) {
             // A failed attempt's progress was rolled back, which invalidates the earlier samples.
-            self.looks.clear();
+            self.samples.clear();
         }
-        let pause = self.window / MAX_LOOKS;
-        match self.looks.iter().rev().nth(1) {
+        let pause = self.window / MAX_SAMPLES;
+        match self.samples.iter().rev().nth(1) {
             // The second to last sample is recent enough, so replace the last one.
             Some((before, _)) if now.saturating_sub(*before) < pause => {
-                self.looks.pop_back();
+                self.samples.pop_back();
             }
             _ => {}
         }
-        self.looks.push_back((now, bytes));
+        self.samples.push_back((now, bytes));
         // Keep one sample older than the window, so that the window is covered.
-        while self.looks.get(1).is_some_and(|(at, _)| *at + self.window <= now) {
-            self.looks.pop_front();
+        while self.samples.get(1).is_some_and(|(at, _)| *at + self.window <= now) {
+            self.samples.pop_front();
         }
     }
 
     fn rate(&self) -> Option<f64> {
-        let (&(from, before), &(to, now)) = (self.looks.front()?, self.looks.back()?);
+        let (&(from, before), &(to, now)) = (self.samples.front()?, self.samples.back()?);
         let span = to.saturating_sub(from);
         // Report a rate of zero only after the stall has lasted a while.
-        let known = if now == before { span >= self.window } else { span >= SHORTEST };
+        let known = if now == before { span >= self.window } else { span >= MIN_INTERVAL };
         known.then(|| now.saturating_sub(before) as f64 / span.as_secs_f64())
     }
 
@@ -170,7 +170,7 @@ mod tests {
         }
         let rate = pace.rate.unwrap();
         assert!((4.9..=5.2).contains(&rate), "{rate}");
-        assert!(forecast.looks.len() <= MAX_LOOKS as usize + 3, "{}", forecast.looks.len());
+        assert!(forecast.samples.len() <= MAX_SAMPLES as usize + 3, "{}", forecast.samples.len());
     }
 
     #[test]

@@ -163,7 +163,7 @@ impl Framing {
 
     /// Like `next`, but resumes the search at `searched`, so that a long record that arrives in pieces is
     /// scanned once.
-    pub(crate) fn next_behind(
+    pub(crate) fn next_from(
         &self,
         bytes: &[u8],
         at: usize,

@@ -111,13 +111,13 @@ mod tests {
         assert_eq!(warning(&counted, &[]), None);
         counted.count_given_up(TaskKind::Map);
         let tasks = kept([(TaskId::map(7), "it broke")]);
-        let said = warning(&counted, &tasks).unwrap();
+        let message = warning(&counted, &tasks).unwrap();
         assert!(
-            said.contains("without 1 map task:") && said.contains("m000007: it broke"),
-            "{said}"
+            message.contains("without 1 map task:") && message.contains("m000007: it broke"),
+            "{message}"
         );
         counted.count_given_up(TaskKind::Reduce);
-        let said = warning(&counted, &tasks).unwrap();
-        assert!(said.contains("1 map task and 1 reduce task:"), "{said}");
+        let message = warning(&counted, &tasks).unwrap();
+        assert!(message.contains("1 map task and 1 reduce task:"), "{message}");
     }
 }

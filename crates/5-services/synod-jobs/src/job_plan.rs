@@ -51,6 +51,6 @@ pub(crate) fn is_seekable(input: &InputFile, format: &InputFormat) -> bool {
 
 /// Whether a file is empty although its name implies compression. A compressed file is never empty, so data
 /// is probably missing. Its task reads no records and logs a warning.
-pub(crate) fn lacks_its_packing(input: &InputFile, format: &InputFormat) -> bool {
+pub(crate) fn is_empty_compressed(input: &InputFile, format: &InputFormat) -> bool {
     input.bytes == 0 && !format.keep_compressed && codec_named(&input.path).is_some()
 }

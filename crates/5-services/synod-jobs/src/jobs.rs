@@ -31,7 +31,7 @@ use std::sync::Arc;
 /// checksum. Other workers ignore the job.
 #[derive(Clone, Default)]
 pub struct Jobs {
-    own: Arc<BTreeMap<&'static str, Arc<dyn Known>>>,
+    own: Arc<BTreeMap<&'static str, Arc<dyn ErasedJob>>>,
 }
 
 /// A plan, and what the coordinator must know of the job beside it.
@@ -62,7 +62,7 @@ impl Jobs {
                 format!("a job named `{name}` is already registered in this application")
             }
             () => {
-                Arc::make_mut(&mut self.own).insert(name, Arc::new(Of::<J>(PhantomData)));
+                Arc::make_mut(&mut self.own).insert(name, Arc::new(JobFactory::<J>(PhantomData)));
                 return Ok(self);
             }
         };
@@ -157,7 +157,7 @@ impl Jobs {
     ) -> Result<Option<Box<dyn Passes>>, JobError> {
         match self.own.get(spec.job.as_str()) {
             Some(own) => own.prepare(spec),
-            None => prepare(spec, progress).map_err(|error| self.naming_own(error)),
+            None => prepare(spec, progress).map_err(|error| self.with_own_names(error)),
         }
     }
 
@@ -165,7 +165,7 @@ impl Jobs {
     pub fn own_files(&self, spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
         match self.own.get(spec.job.as_str()) {
             Some(own) => own.own_files(spec),
-            None => own_files(spec).map_err(|error| self.naming_own(error)),
+            None => own_files(spec).map_err(|error| self.with_own_names(error)),
         }
     }
 
@@ -186,11 +186,11 @@ impl Jobs {
         progress: &Progress,
         visitor: V,
     ) -> Result<V::Output, JobError> {
-        with_job(spec, progress, visitor).map_err(|error| self.naming_own(error))
+        with_job(spec, progress, visitor).map_err(|error| self.with_own_names(error))
     }
 
     /// Adds the user-defined jobs to the names listed in an unknown-job error.
-    fn naming_own(&self, error: JobError) -> JobError {
+    fn with_own_names(&self, error: JobError) -> JobError {
         match error {
             JobError::UnknownJob { name, known } if !self.own.is_empty() => {
                 let shown = self.own().filter(|job| job.is_shown).map(|job| job.name);
@@ -267,7 +267,7 @@ impl fmt::Debug for Jobs {
 }
 
 /// The type-erased operations on a user-defined job.
-trait Known: Send + Sync {
+trait ErasedJob: Send + Sync {
     fn info(&self) -> JobInfo;
     fn own_files(&self, spec: &JobSpec) -> Result<Vec<OwnFile>, JobError>;
     fn prepare(&self, spec: &mut JobSpec) -> Result<Option<Box<dyn Passes>>, JobError>;
@@ -282,15 +282,15 @@ trait Known: Send + Sync {
 }
 
 /// Builds a job of this type afresh for each operation.
-struct Of<J>(PhantomData<fn() -> J>);
+struct JobFactory<J>(PhantomData<fn() -> J>);
 
-impl<J: NamedJob> Of<J> {
+impl<J: NamedJob> JobFactory<J> {
     fn build(spec: &JobSpec) -> Result<J, JobError> {
         J::from_options(&Options::of::<J>(spec)?)
     }
 }
 
-impl<J: NamedJob> Known for Of<J> {
+impl<J: NamedJob> ErasedJob for JobFactory<J> {
     fn info(&self) -> JobInfo {
         JobInfo::of::<J>()
     }

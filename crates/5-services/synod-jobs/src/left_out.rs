@@ -13,7 +13,7 @@ use crate::map_input::MapInput;
 use crate::record::Record;
 
 /// The percentage of lines that may be skipped without a warning.
-const FEW_PERCENT: u64 = 1;
+const WARNING_PERCENT: u64 = 1;
 
 /// Lines that do not have the field.
 pub(crate) const WITHOUT_FIELD: &str = "lines_without_field";
@@ -35,20 +35,20 @@ pub(crate) const INPUT_LINES: &str = "input_lines";
 
 /// Counts of lines with missing or suspicious fields.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Noticed {
+pub(crate) struct FieldAnomalies {
     pub without_field: u64,
     pub without_separator: u64,
     pub open_quotes: u64,
 }
 
-impl Noticed {
+impl FieldAnomalies {
     /// Adds it to the job's counters.
     #[inline]
     pub(crate) fn count<J: Job>(self, out: &mut Emitter<'_, J>) {
-        if self == Noticed::default() {
+        if self == FieldAnomalies::default() {
             return;
         }
-        let Noticed { without_field, without_separator, open_quotes } = self;
+        let FieldAnomalies { without_field, without_separator, open_quotes } = self;
         count_some(out, WITHOUT_FIELD, without_field);
         count_some(out, WITHOUT_SEPARATOR, without_separator);
         count_some(out, OPEN_QUOTES, open_quotes);
@@ -57,12 +57,12 @@ impl Noticed {
 
 /// Lines that are not of the form that the job reads.
 #[derive(Debug, Default)]
-pub(crate) struct Malformed {
+pub(crate) struct MalformedLines {
     lines: u64,
     first_lines: u64,
 }
 
-impl Malformed {
+impl MalformedLines {
     pub(crate) fn note(&mut self, line: &Record<'_>) {
         self.lines += 1;
         self.first_lines += u64::from(line.offset == 0);
@@ -82,15 +82,15 @@ fn count_some<J: Job>(out: &mut Emitter<'_, J>, name: &str, lines: u64) {
 }
 
 /// The counters that a last pass carries over if it does not read the original input.
-fn of_pass_before(counted: &Counters) -> Vec<(&'static str, u64)> {
-    let told = [MALFORMED, MALFORMED_FIRST, WITHOUT_SEPARATOR, OPEN_QUOTES];
-    let told = told.into_iter().filter_map(|name| Some((name, *counted.user.get(name)?)));
-    told.chain([(INPUT_LINES, counted.map_records_in)]).collect()
+fn carried_counters(counted: &Counters) -> Vec<(&'static str, u64)> {
+    let carried = [MALFORMED, MALFORMED_FIRST, WITHOUT_SEPARATOR, OPEN_QUOTES];
+    let carried = carried.into_iter().filter_map(|name| Some((name, *counted.user.get(name)?)));
+    carried.chain([(INPUT_LINES, counted.map_records_in)]).collect()
 }
 
 /// Carries over the previous pass's counters about the input lines. They are read from its `_SUCCESS`, so
 /// they reach every worker without an option that older versions would reject.
-pub(crate) fn count_as_before<J: Job>(
+pub(crate) fn carry_over_counters<J: Job>(
     input: &MapInput<'_>,
     out: &mut Emitter<'_, J>,
 ) -> Result<(), JobError> {
@@ -107,7 +107,7 @@ pub(crate) fn count_as_before<J: Job>(
     };
     let manifest: Manifest = serde_json::from_slice(&text)
         .map_err(|error| JobError::io("read", &marker, error.into()))?;
-    for (name, lines) in of_pass_before(&manifest.counters) {
+    for (name, lines) in carried_counters(&manifest.counters) {
         out.count(name, lines);
     }
     Ok(())
@@ -132,12 +132,12 @@ pub fn warnings(counted: &Counters) -> Vec<String> {
     let kinds = if is_join { &sides[..] } else { &[("", whole)] };
     for (place, [with, without]) in kinds {
         let all = with.saturating_add(*without);
-        let lack = match Share::of(*without, all) {
-            Share::Few => continue,
-            Share::Many => {
+        let lack = match Proportion::of(*without, all) {
+            Proportion::Few => continue,
+            Proportion::Many => {
                 format!("{without} of {all} lines{place} do not have the selected field")
             }
-            Share::All => {
+            Proportion::All => {
                 format!("no line{place} has the selected field ({without} checked)")
             }
         };
@@ -145,11 +145,11 @@ pub fn warnings(counted: &Counters) -> Vec<String> {
     }
 
     let (malformed, headers) = (count(MALFORMED), count(MALFORMED_FIRST));
-    let lost = match Share::of(malformed, lines) {
-        Share::All => Some(format!(
+    let lost = match Proportion::of(malformed, lines) {
+        Proportion::All => Some(format!(
             "no line matches the format that the job expects; {malformed} were skipped"
         )),
-        _ if Share::of(malformed.saturating_sub(headers), lines) == Share::Few => None,
+        _ if Proportion::of(malformed.saturating_sub(headers), lines) == Proportion::Few => None,
         _ => Some(format!(
             "{malformed} of {lines} lines do not match the format that the job expects and were \
              skipped"
@@ -158,13 +158,13 @@ pub fn warnings(counted: &Counters) -> Vec<String> {
     warnings.extend(lost);
 
     let alone = count(WITHOUT_SEPARATOR);
-    warnings.extend(match Share::of(alone, lines) {
-        Share::Few => None,
-        Share::Many => Some(format!(
+    warnings.extend(match Proportion::of(alone, lines) {
+        Proportion::Few => None,
+        Proportion::Many => Some(format!(
             "{alone} of {lines} lines do not contain the separator; each was treated as a single \
              field"
         )),
-        Share::All => {
+        Proportion::All => {
             Some("no line contains the separator; each was treated as a single field".to_owned())
         }
     });
@@ -187,21 +187,21 @@ pub fn warnings(counted: &Counters) -> Vec<String> {
 
 /// The fraction of lines that is affected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Share {
+enum Proportion {
     /// Below the warning threshold.
     Few,
     Many,
     All,
 }
 
-impl Share {
-    fn of(some: u64, all: u64) -> Share {
+impl Proportion {
+    fn of(some: u64, all: u64) -> Proportion {
         match some {
-            0 => Share::Few,
-            _ if some >= all => Share::All,
-            1 => Share::Few,
-            _ if some.saturating_mul(100) <= all.saturating_mul(FEW_PERCENT) => Share::Few,
-            _ => Share::Many,
+            0 => Proportion::Few,
+            _ if some >= all => Proportion::All,
+            1 => Proportion::Few,
+            _ if some.saturating_mul(100) <= all.saturating_mul(WARNING_PERCENT) => Proportion::Few,
+            _ => Proportion::Many,
         }
     }
 }
@@ -218,15 +218,18 @@ mod tests {
 
     #[track_caller]
     fn check(lines: u64, counts: &[(&str, u64)], expected: &[&str]) {
-        let said = warned(lines, counts);
-        let fits = said.len() == expected.len()
-            && said.iter().zip(expected).all(|(said, expected)| said.starts_with(expected));
-        assert!(fits, "{lines} {counts:?}: {said:?}");
+        let message = warned(lines, counts);
+        let fits = message.len() == expected.len()
+            && message
+                .iter()
+                .zip(expected)
+                .all(|(message, expected)| message.starts_with(expected));
+        assert!(fits, "{lines} {counts:?}: {message:?}");
     }
 
     #[test]
     fn more_than_one_line_in_a_hundred_is_a_warning_and_so_are_all_of_them() {
-        for (lines, without, is_told) in [
+        for (lines, without, is_reported) in [
             (1_000, 0, false),
             (1_000, 1, false),
             (1_000, 10, false),
@@ -237,11 +240,11 @@ mod tests {
         ] {
             assert_eq!(warned(lines, &[(OPEN_QUOTES, without)]).len(), usize::from(without > 0));
             for name in [WITHOUT_FIELD, MALFORMED, WITHOUT_SEPARATOR] {
-                let said = warned(lines, &[(name, without)]);
+                let message = warned(lines, &[(name, without)]);
                 assert_eq!(
-                    said.len(),
-                    usize::from(is_told),
-                    "{name} {without} of {lines}: {said:?}"
+                    message.len(),
+                    usize::from(is_reported),
+                    "{name} {without} of {lines}: {message:?}"
                 );
             }
         }

@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering::Relaxed;
 const BYPASS_AFTER_PAIRS: u64 = 1 << 16;
 
 /// The minimum number of runs for another combiner pass, like Hadoop's `combine.minspills`.
-const AGAIN_FROM_RUNS: usize = 3;
+const MIN_RUNS_TO_RECOMBINE: usize = 3;
 
 /// The pairs of one map task.
 pub(crate) struct MapBuffers<'t> {
@@ -132,7 +132,7 @@ impl<'t> MapBuffers<'t> {
         fan_in: usize,
     ) -> Result<(), JobError> {
         let pairs_out = self.pairs_in_runs();
-        if self.runs.len() < AGAIN_FROM_RUNS || pairs_out * 5 > counters.map_pairs_out * 4 {
+        if self.runs.len() < MIN_RUNS_TO_RECOMBINE || pairs_out * 5 > counters.map_pairs_out * 4 {
             return Ok(());
         }
         let mut runs = take(&mut self.runs).into_iter();

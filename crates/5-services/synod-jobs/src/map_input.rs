@@ -8,7 +8,7 @@ use crate::error::JobError;
 use crate::framing::{Framing, LongRecords};
 use crate::input::InputFile;
 use crate::job_plan::JobPlan;
-use crate::quarantine::{Bad, LeftOut, Quarantine};
+use crate::quarantine::{LeftOut, Quarantine, SkippedRecord};
 use crate::reader::SplitReader;
 use crate::record::Block;
 use crate::stores::Stores;
@@ -110,7 +110,8 @@ impl<'a> MapInput<'a> {
         self.counters.map_records_in += records;
         self.counters.map_bytes_in += length;
         if let Some(skips) = self.skips.filter(|skips| skips.range(within).next().is_some()) {
-            self.counters.bad_records_skipped += keep_bad(&mut self.quarantine, &block, skips)?;
+            self.counters.bad_records_skipped +=
+                quarantine_skipped(&mut self.quarantine, &block, skips)?;
         }
         if let Some((LongRecords::Skip, _)) = block.long {
             let kept = Block { skips: None, ..block }.records().count() as u64;
@@ -142,7 +143,7 @@ impl<'a> MapInput<'a> {
 }
 
 /// Quarantines the skipped records of a block and returns their number.
-fn keep_bad(
+fn quarantine_skipped(
     quarantine: &mut Quarantine<'_>,
     block: &Block<'_>,
     skips: &LeftOut,
@@ -153,7 +154,7 @@ fn keep_bad(
         let (file, place, all) =
             (Some(record.file), record.offset, [record.key, b"\t", record.bytes]);
         let bytes = if record.key.is_empty() { &all[2..] } else { &all[..] };
-        quarantine.keep(&Bad { file, place, error, bytes })?;
+        quarantine.keep(&SkippedRecord { file, place, error, bytes })?;
         kept += 1;
     }
     Ok(kept)

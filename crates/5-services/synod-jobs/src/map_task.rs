@@ -8,10 +8,10 @@
 use crate::bad_records::BadRecords;
 use crate::counters::Counters;
 use crate::emit::Emitter;
-use crate::error::{JobError, PanickedRecord, panic_message, panicked_aside, without_panic};
+use crate::error::{JobError, PanickedRecord, catch_task_panic, panic_message, task_panic_error};
 use crate::input::codec::Codec;
 use crate::job::Job;
-use crate::job_plan::{JobPlan, lacks_its_packing};
+use crate::job_plan::{JobPlan, is_empty_compressed};
 use crate::map_buffers::MapBuffers;
 use crate::map_input::MapInput;
 use crate::quarantine::LeftOut;
@@ -99,9 +99,9 @@ fn map_to_runs<J: Job>(
     let (job, plan) = (context.job, context.plan);
     let buffers = MapBuffers::new(job, plan, limit_bytes, context.task, context.store);
     let mut emitter = Emitter::new(job, buffers);
-    let mut told = Told::default();
-    let result = without_panic(|| {
-        map_splits(context, next_split, &mut emitter, &mut told)?;
+    let mut reported = ReportedProgress::default();
+    let result = catch_task_panic(|| {
+        map_splits(context, next_split, &mut emitter, &mut reported)?;
         if let Some(fan_in) = again {
             emitter.combine_again(fan_in);
         }
@@ -109,7 +109,7 @@ fn map_to_runs<J: Job>(
         Ok(MapRuns { runs, counters, side_files: side_files(context.task.side_path())? })
     });
     if result.is_err() {
-        told.take_back(context.task);
+        reported.roll_back(context.task);
     }
     result
 }
@@ -124,10 +124,10 @@ pub fn run_map_only_task<J: Job>(
 ) -> Result<ReduceOutput, JobError> {
     let sink = Sink::create(output, codec)?;
     let mut emitter = Emitter::writing(context.job, sink, context.task.progress);
-    let mut told = Told::default();
+    let mut reported = ReportedProgress::default();
     let mut once = Some(split);
-    let result = without_panic(|| {
-        map_splits(context, &mut || once.take(), &mut emitter, &mut told)?;
+    let result = catch_task_panic(|| {
+        map_splits(context, &mut || once.take(), &mut emitter, &mut reported)?;
         let (sink, mut counters) = emitter.into_sink();
         let sink = sink.expect("it was made with one");
         let (written, counted) = sink.finish(sync)?;
@@ -135,21 +135,21 @@ pub fn run_map_only_task<J: Job>(
         part_of(context.task, split as u32, written, counters)
     });
     if result.is_err() {
-        told.take_back(context.task);
+        reported.roll_back(context.task);
     }
     result
 }
 
 /// The progress that an attempt has reported.
 #[derive(Default)]
-struct Told {
+struct ReportedProgress {
     bytes_read: u64,
     splits_mapped: u64,
 }
 
-impl Told {
+impl ReportedProgress {
     /// Rolls back a failed attempt's progress, because its input will be mapped again.
-    fn take_back(&self, task: &TaskContext<'_>) {
+    fn roll_back(&self, task: &TaskContext<'_>) {
         task.progress.maps_done.fetch_sub(self.splits_mapped, Relaxed);
         task.progress.bytes_read.fetch_sub(self.bytes_read, Relaxed);
     }
@@ -159,11 +159,11 @@ fn map_splits<J: Job>(
     context: &MapContext<'_, J>,
     next_split: &mut dyn FnMut() -> Option<usize>,
     emitter: &mut Emitter<'_, J>,
-    told: &mut Told,
+    reported: &mut ReportedProgress,
 ) -> Result<(), JobError> {
     while let Some(split) = next_split() {
-        map_split(context, split, emitter, told)?;
-        told.splits_mapped += 1;
+        map_split(context, split, emitter, reported)?;
+        reported.splits_mapped += 1;
         context.task.progress.maps_done.fetch_add(1, Relaxed);
     }
     Ok(())
@@ -185,7 +185,7 @@ pub fn run_map_task_to_file<J: Job>(
         let sources = runs.iter().map(|run| run.source(partition)).collect();
         limit_fan_in(context.job, sources, fan_in, context.store, progress)
     };
-    let index = without_panic(|| {
+    let index = catch_task_panic(|| {
         write_run_file(context.job, output, context.plan.reduces, progress, sources)
     })?;
     counters.combined_pairs_out = index.sections.iter().map(|section| section.pairs).sum();
@@ -196,7 +196,7 @@ fn map_split<J: Job>(
     context: &MapContext<'_, J>,
     split: usize,
     emitter: &mut Emitter<'_, J>,
-    told: &mut Told,
+    reported: &mut ReportedProgress,
 ) -> Result<(), JobError> {
     let skips = context.skips.get(&split);
     let task = context.task;
@@ -204,15 +204,15 @@ fn map_split<J: Job>(
     emitter.expect(input.range().bytes);
     let looks_on = skips.is_some() && context.may_leave_out > 0;
     emitter.bad_records = looks_on.then(|| BadRecords::up_to(context.may_leave_out));
-    warn_of_what_is_missing(context, split, emitter);
+    warn_if_empty_compressed(context, split, emitter);
     let mapped =
         catch_unwind(AssertUnwindSafe(|| context.job.map_split(task, &mut input, emitter)));
     let (counters, stored_bytes) = input.finish();
-    told.bytes_read += stored_bytes;
+    reported.bytes_read += stored_bytes;
     match mapped {
         Ok(result) => result?,
         // The current record only triggered the spill.
-        Err(payload) if emitter.is_sealing() => return Err(panicked_aside(&*payload)),
+        Err(payload) if emitter.is_sealing() => return Err(task_panic_error(&*payload)),
         Err(payload) => {
             let (offset, record) = emitter.position;
             let bad = PanickedRecord { offset, record, message: panic_message(&*payload) };
@@ -239,14 +239,14 @@ fn panicked(
 }
 
 /// An empty file with a compressed file's name is not an error, but deserves a warning.
-fn warn_of_what_is_missing<J: Job>(
+fn warn_if_empty_compressed<J: Job>(
     context: &MapContext<'_, J>,
     split: usize,
     emitter: &mut Emitter<'_, J>,
 ) {
     let plan = context.plan;
     let input = &plan.inputs[plan.splits[split].input];
-    if lacks_its_packing(input, &plan.format) {
+    if is_empty_compressed(input, &plan.format) {
         let what = "has a compressed file extension but is 0 bytes long: treated as a file with no \
                     records";
         context.task.log.line(format!("[{} {what}]", input.path.display()).as_bytes());

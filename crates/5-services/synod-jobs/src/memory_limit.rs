@@ -48,18 +48,18 @@ pub(crate) fn advice() -> String {
 }
 
 thread_local! {
-    static ASKS: Cell<bool> = const { Cell::new(false) };
+    static IS_FALLIBLE: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Whether this thread is in an allocation whose failure is handled. For allocators that report failures.
 pub fn can_do_without() -> bool {
-    ASKS.get()
+    IS_FALLIBLE.get()
 }
 
 /// Runs an allocation whose failure is handled.
-pub(crate) fn doing_without<T>(ask: impl FnOnce() -> T) -> T {
-    ASKS.set(true);
+pub(crate) fn allocate_fallibly<T>(ask: impl FnOnce() -> T) -> T {
+    IS_FALLIBLE.set(true);
     let answer = ask();
-    ASKS.set(false);
+    IS_FALLIBLE.set(false);
     answer
 }

@@ -5,7 +5,7 @@
 //! nodes and the driver must share it, like the output. The last pass commits the output as usual. If the
 //! driver dies, the folder remains and no output appears.
 
-use crate::commit::make_above;
+use crate::commit::create_parents;
 use crate::error::JobError;
 use crate::local::JobSummary;
 use crate::spec::JobSpec;
@@ -132,7 +132,7 @@ impl PassFolder {
         let path = output.with_file_name(name);
         let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         if let Some(parent) = parent {
-            make_above(output, parent)?;
+            create_parents(output, parent)?;
         }
         std::fs::create_dir(&path).map_err(|error| JobError::output(&path, error))?;
         Ok(PassFolder { path })

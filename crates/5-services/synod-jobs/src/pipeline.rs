@@ -45,7 +45,7 @@ pub struct Stage {
     #[serde(default)]
     pub allow_failed_reduces: u32,
     /// On a cluster: whether its tasks are taken before or after those of other jobs.
-    #[serde(default, deserialize_with = "said_priority")]
+    #[serde(default, deserialize_with = "deserialize_priority")]
     pub priority: Option<Priority>,
     /// Options of the job.
     #[serde(default)]
@@ -107,20 +107,20 @@ impl Pipeline {
 }
 
 /// A priority by its name or its number, as `--priority` takes it.
-fn said_priority<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Priority>, D::Error> {
+fn deserialize_priority<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Priority>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Said {
+    enum RawPriority {
         Name(String),
         Number(u64),
         Other(IgnoredAny),
     }
-    let said = match Said::deserialize(from)? {
-        Said::Name(name) => name,
-        Said::Number(number) => number.to_string(),
-        Said::Other(_) => String::new(),
+    let raw = match RawPriority::deserialize(from)? {
+        RawPriority::Name(name) => name,
+        RawPriority::Number(number) => number.to_string(),
+        RawPriority::Other(_) => String::new(),
     };
-    said.parse().map(Some).map_err(D::Error::custom)
+    raw.parse().map(Some).map_err(D::Error::custom)
 }
 
 #[cfg(test)]
@@ -172,23 +172,23 @@ mod tests {
         }
     }
 
-    fn read(said: &str) -> Result<Pipeline, serde_json::Error> {
+    fn read(raw: &str) -> Result<Pipeline, serde_json::Error> {
         let job = r#"{"job": "sort", "inputs": ["in"], "output": "out""#;
-        serde_json::from_str(&format!(r#"{{"job": [{job}{said}}}]}}"#))
+        serde_json::from_str(&format!(r#"{{"job": [{job}{raw}}}]}}"#))
     }
 
     #[test]
     fn a_stage_says_how_many_of_its_tasks_may_fail_and_when_they_are_taken() {
-        let said = r#", "allow_failed_maps": 7, "allow_failed_reduces": 100, "priority": "high""#;
-        let spec = read(said).unwrap().specs().unwrap().remove(0);
+        let raw = r#", "allow_failed_maps": 7, "allow_failed_reduces": 100, "priority": "high""#;
+        let spec = read(raw).unwrap().specs().unwrap().remove(0);
         assert_eq!((spec.failed_maps_percent, spec.failed_reduces_percent), (7, 100));
         assert_eq!(spec.priority, Priority::High);
         let plain = read("").unwrap().specs().unwrap().remove(0);
         let mut expected = JobSpec::new("sort", ["in"], "out");
         expected.format = InputFormat::text();
         assert_eq!(plain, expected);
-        for (said, priority) in [("\"VERY_LOW\"", Priority::VeryLow), ("5", Priority::VeryHigh)] {
-            let stages = read(&format!(r#", "priority": {said}"#)).unwrap().stages;
+        for (raw, priority) in [("\"VERY_LOW\"", Priority::VeryLow), ("5", Priority::VeryHigh)] {
+            let stages = read(&format!(r#", "priority": {raw}"#)).unwrap().stages;
             assert_eq!(stages[0].priority, Some(priority));
         }
     }

@@ -10,7 +10,7 @@ use crate::input::codec::Codec;
 use crate::input::source::Source;
 use crate::input::{InputFile, check_name};
 use crate::job::Job;
-use crate::job_plan::{is_seekable, lacks_its_packing};
+use crate::job_plan::{is_empty_compressed, is_seekable};
 use crate::progress::Progress;
 use crate::reader::SplitReader;
 use crate::sample::{Sampled, cut_points};
@@ -23,11 +23,11 @@ pub use crate::job_plan::{JobPlan, Split};
 /// The default maximum split size for a local job with a combiner.
 const COMBINED_SPLIT_BYTES: u64 = 32 << 20;
 /// A remainder up to this fraction of the split size joins the last split, like Hadoop's `SPLIT_SLOP`.
-const SLOP: u64 = 10;
-const MOST_AUTO_REDUCES: u64 = 2_000;
+const SPLIT_SLOP: u64 = 10;
+const MAX_AUTO_REDUCES: u64 = 2_000;
 /// How many files have their first block decompressed during planning, at about 50 ms each. If a later file
 /// holds UTF-16, its first task reports that.
-const MOST_LOOKED_INTO: usize = 200;
+const MAX_SNIFFED_FILES: usize = 200;
 
 /// Plans a job for a number of slots. It reports progress and can be cancelled.
 pub fn plan<J: Job>(
@@ -90,7 +90,7 @@ fn plan_with<J: Job>(
     let by_bounds = || spec.split_bounds.size(total, spec.reduces, slots);
     let split_bytes = spec.split_bytes.unwrap_or_else(by_bounds);
     let max_record_bytes = spec.max_record();
-    look_into_blocks(&mut inputs, &format, split_bytes, stores, progress)?;
+    sniff_bzip2_files(&mut inputs, &format, split_bytes, stores, progress)?;
     let splits = match format.lines_per_split {
         Some(records) => {
             let bounds = (records, max_record_bytes);
@@ -119,7 +119,7 @@ fn plan_with<J: Job>(
 
 /// Finds the bzip2 files that hold UTF-16 text, which are unsplittable. Other files are detected when they
 /// are listed.
-fn look_into_blocks(
+fn sniff_bzip2_files(
     inputs: &mut [InputFile],
     format: &InputFormat,
     split_bytes: u64,
@@ -132,9 +132,9 @@ fn look_into_blocks(
     if !format.decodes() {
         return Ok(());
     }
-    for input in inputs.iter_mut().filter(|input| is_cut(input)).take(MOST_LOOKED_INTO) {
+    for input in inputs.iter_mut().filter(|input| is_cut(input)).take(MAX_SNIFFED_FILES) {
         progress.step()?;
-        input.whole = Source::hides_utf16(stores.of(&input.path)?, input, format)?;
+        input.whole = Source::contains_utf16(stores.of(&input.path)?, input, format)?;
     }
     Ok(())
 }
@@ -143,7 +143,7 @@ fn look_into_blocks(
 /// reduce.
 fn auto_reduces(total: u64, splits: u64) -> u32 {
     let by_sections = MAX_SECTIONS / splits.max(1);
-    let reduces = total.div_ceil(BYTES_PER_REDUCE).min(MOST_AUTO_REDUCES).min(by_sections).max(1);
+    let reduces = total.div_ceil(BYTES_PER_REDUCE).min(MAX_AUTO_REDUCES).min(by_sections).max(1);
     u32::try_from(reduces).unwrap_or(1)
 }
 
@@ -167,14 +167,18 @@ fn cut(inputs: &[InputFile], format: &InputFormat, split_bytes: u64) -> Vec<Spli
             }
             _ => size,
         };
-        if input.bytes == 0 && (format.tasks_for_empty_files || lacks_its_packing(input, format)) {
+        if input.bytes == 0 && (format.tasks_for_empty_files || is_empty_compressed(input, format))
+        {
             splits.push(Split { input: index, start: 0, end: 0 });
         }
         let mut start = 0;
         while start < input.bytes {
             let left = input.bytes - start;
-            let end =
-                if left <= size.saturating_add(size / SLOP) { input.bytes } else { start + size };
+            let end = if left <= size.saturating_add(size / SPLIT_SLOP) {
+                input.bytes
+            } else {
+                start + size
+            };
             splits.push(Split { input: index, start, end });
             start = end;
         }
@@ -192,7 +196,7 @@ fn cut_by_records(
 ) -> Result<Vec<Split>, JobError> {
     let mut splits = Vec::new();
     for (index, input) in inputs.iter().enumerate() {
-        if !is_seekable(input, format) || lacks_its_packing(input, format) {
+        if !is_seekable(input, format) || is_empty_compressed(input, format) {
             splits.extend(
                 cut(std::slice::from_ref(input), format, u64::MAX)
                     .into_iter()

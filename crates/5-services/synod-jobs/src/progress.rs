@@ -30,7 +30,7 @@ pub struct Progress {
     cancelled: Arc<AtomicBool>,
     moves: AtomicU64,
     /// Whether per-record progress was reported since the last poll.
-    stirred: AtomicBool,
+    has_record_progress: AtomicBool,
     /// The last status that a task reported.
     status: Mutex<Option<Arc<str>>>,
     pub(crate) bytes_total: AtomicU64,
@@ -98,7 +98,7 @@ impl Progress {
 
     /// The cancellation flag, for users that outlive this borrow. It is never reset.
     #[cfg(feature = "wasm")]
-    pub(crate) fn cancel_switch(&self) -> Arc<AtomicBool> {
+    pub(crate) fn cancel_flag(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.cancelled)
     }
 
@@ -117,8 +117,8 @@ impl Progress {
     /// but the first only read, so threads do not contend for the cache line.
     #[inline]
     pub fn note_small_move(&self) {
-        if !self.stirred.load(Relaxed) {
-            self.stirred.store(true, Relaxed);
+        if !self.has_record_progress.load(Relaxed) {
+            self.has_record_progress.store(true, Relaxed);
         }
     }
 
@@ -131,7 +131,7 @@ impl Progress {
 
     /// A number that changes whenever progress is reported; the value itself has no meaning.
     pub fn moves(&self) -> u64 {
-        if self.stirred.swap(false, Relaxed) {
+        if self.has_record_progress.swap(false, Relaxed) {
             self.note_move();
         }
         self.moves.load(Relaxed)
@@ -139,8 +139,8 @@ impl Progress {
 
     /// Replaces the task's human-readable status.
     pub fn say(&self, status: &str) {
-        let mut said = self.status.lock().unwrap_or_else(PoisonError::into_inner);
-        *said = Some(status.into());
+        let mut current = self.status.lock().unwrap_or_else(PoisonError::into_inner);
+        *current = Some(status.into());
     }
 
     /// The last status that a task reported, if any.

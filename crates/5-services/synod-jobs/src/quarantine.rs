@@ -36,7 +36,7 @@ pub(crate) fn reason(error: &str) -> String {
 }
 
 /// A skipped record or group.
-pub(crate) struct Bad<'r> {
+pub(crate) struct SkippedRecord<'r> {
     /// The input file, if it is a record of one.
     pub file: Option<&'r Path>,
     /// Its offset, or its number.
@@ -60,7 +60,7 @@ impl<'t> Quarantine<'t> {
     }
 
     /// Appends an entry and flushes it to the OS.
-    pub fn keep(&mut self, bad: &Bad<'_>) -> Result<(), JobError> {
+    pub fn keep(&mut self, bad: &SkippedRecord<'_>) -> Result<(), JobError> {
         if self.file.is_none() {
             let letter = match self.task.kind {
                 TaskKind::Map => 'm',
@@ -79,7 +79,7 @@ impl<'t> Quarantine<'t> {
     }
 }
 
-fn write_line(out: &mut impl Write, number: u32, bad: &Bad<'_>) -> io::Result<()> {
+fn write_line(out: &mut impl Write, number: u32, bad: &SkippedRecord<'_>) -> io::Result<()> {
     let file = bad.file.map_or(&b"-"[..], |file| file.as_os_str().as_bytes());
     escaped(out, file, true)?;
     write!(out, "\t{number}\t{}\t", bad.place)?;
@@ -116,7 +116,7 @@ mod tests {
     #[test]
     fn a_line_has_five_fields_whatever_bytes_are_in_them() {
         let mut line = Vec::new();
-        let bad = Bad {
+        let bad = SkippedRecord {
             file: Some(Path::new("/in/a\tb\nc\\n")),
             place: 70,
             error: "it\tfailed\nbadly",

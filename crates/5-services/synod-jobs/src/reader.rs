@@ -10,7 +10,7 @@
 
 use crate::error::JobError;
 use crate::framing::{Found, Framing, InputFormat, LongRecords};
-use crate::input::content::LOOK_BYTES;
+use crate::input::content::SNIFF_BYTES;
 use crate::input::source::Source;
 use crate::input::{InputFile, InputStore};
 use crate::reserve::reserve;
@@ -30,7 +30,7 @@ pub struct SplitReader<'a> {
     start: u64,
     end: u64,
     /// The end is not before this, whatever the boundary says.
-    least_end: u64,
+    min_end: u64,
     max_record: usize,
     buffer: Vec<u8>,
     /// Bytes of the buffer that hold data.
@@ -99,9 +99,9 @@ impl<'a> SplitReader<'a> {
             source,
             start,
             end,
-            least_end: 0,
+            min_end: 0,
             max_record: usize::try_from(max_record).unwrap_or(usize::MAX),
-            buffer: vec![0; chunk.clamp(LOOK_BYTES, CHUNK_BYTES)],
+            buffer: vec![0; chunk.clamp(SNIFF_BYTES, CHUNK_BYTES)],
             filled: 0,
             consumed: 0,
             without_returns: 0,
@@ -138,7 +138,7 @@ impl<'a> SplitReader<'a> {
         loop {
             if self.discarding {
                 searched = 0;
-                if !self.pass_over()? {
+                if !self.discard_rest()? {
                     continue;
                 }
             }
@@ -189,13 +189,13 @@ impl<'a> SplitReader<'a> {
     }
 
     fn next_record(&self, at: usize) -> Result<Option<Found>, JobError> {
-        self.next_behind(at, at)
+        self.next_from(at, at)
     }
 
     /// The record at `at`, which does not end before `searched`.
-    fn next_behind(&self, at: usize, searched: usize) -> Result<Option<Found>, JobError> {
+    fn next_from(&self, at: usize, searched: usize) -> Result<Option<Found>, JobError> {
         let bytes = &self.buffer[..self.filled];
-        let found = self.format.framing.next_behind(bytes, at, searched, self.at_eof);
+        let found = self.format.framing.next_from(bytes, at, searched, self.at_eof);
         found.map_err(|what| JobError::Malformed {
             path: self.input.path.clone(),
             offset: self.base + at as u64,
@@ -236,10 +236,10 @@ impl<'a> SplitReader<'a> {
     }
 
     /// Reads the first bytes until they need no further unpacking or decoding.
-    fn look(&mut self) -> Result<(), JobError> {
+    fn sniff(&mut self) -> Result<(), JobError> {
         loop {
-            self.fill_to(LOOK_BYTES)?;
-            if !self.source.look(&self.buffer[..self.filled])? {
+            self.fill_to(SNIFF_BYTES)?;
+            if !self.source.sniff(&self.buffer[..self.filled])? {
                 return Ok(());
             }
             self.is_one_stream = true;
@@ -252,7 +252,7 @@ impl<'a> SplitReader<'a> {
     fn begin(&mut self) -> Result<(), JobError> {
         self.fill()?;
         if self.format.is_text() || self.format.decodes() {
-            self.look()?;
+            self.sniff()?;
         }
         if self.format.strip_bom {
             self.fill_to(BYTE_ORDER_MARK.len())?;
@@ -260,8 +260,8 @@ impl<'a> SplitReader<'a> {
                 self.consumed = BYTE_ORDER_MARK.len();
                 // The first record belongs to this split even if the split ends inside the mark, because no
                 // other split would find its start.
-                self.least_end = BYTE_ORDER_MARK.len() as u64 + 1;
-                self.end = self.end.max(self.least_end);
+                self.min_end = BYTE_ORDER_MARK.len() as u64 + 1;
+                self.end = self.end.max(self.min_end);
             }
         }
         Ok(())
@@ -290,7 +290,7 @@ impl<'a> SplitReader<'a> {
     }
 
     /// Passes over the rest of a long record. Returns whether its end was found.
-    fn pass_over(&mut self) -> Result<bool, JobError> {
+    fn discard_rest(&mut self) -> Result<bool, JobError> {
         if self.filled > 0
             && let Some(found) = self.next_record(0)?
         {
@@ -338,7 +338,7 @@ impl<'a> SplitReader<'a> {
         let mut at = 0;
         let mut has_long = false;
         while at < self.filled && self.base + (at as u64) < self.end {
-            let Some(found) = self.next_behind(at, from)? else { break };
+            let Some(found) = self.next_from(at, from)? else { break };
             if found.content.len() > self.max_record {
                 has_long = true;
                 if self.format.long_records == LongRecords::Fail || !self.is_delimited() {
@@ -493,7 +493,7 @@ impl<'a> SplitReader<'a> {
         if let Some(bytes) = self.source.bytes_of_split() {
             // The next split always skips its first, possibly partial, record, so a record that starts
             // exactly at the boundary belongs to this split.
-            self.end = (self.start + bytes + 1).max(self.least_end);
+            self.end = (self.start + bytes + 1).max(self.min_end);
         }
         if !length_known {
             self.at_eof = read == 0 && room > 0;

@@ -7,7 +7,7 @@ use crate::counters::Counters;
 use crate::error::JobError;
 use crate::job::Job;
 use crate::progress::Progress;
-use crate::quarantine::{BAD_GROUPS, Bad, LeftOut, Quarantine};
+use crate::quarantine::{BAD_GROUPS, LeftOut, Quarantine, SkippedRecord};
 use crate::run::RunSource;
 use crate::run::merge::Merge;
 use crate::sink::Sink;
@@ -50,7 +50,7 @@ impl<'m, J: Job> ReduceInput<'m, J> {
     }
 
     /// Leaves out these groups of the task's partition.
-    pub(crate) fn leave_out(&mut self, task: &'m TaskContext<'m>, skips: &'m LeftOut) {
+    pub(crate) fn skip_bad(&mut self, task: &'m TaskContext<'m>, skips: &'m LeftOut) {
         self.bad = (!skips.is_empty()).then(|| (skips, Quarantine::new(task, task.number)));
     }
 
@@ -126,7 +126,7 @@ fn is_bad(
     counters: &mut Counters,
 ) -> Result<bool, JobError> {
     let Some(error) = skips.get(&number) else { return Ok(false) };
-    quarantine.keep(&Bad { file: None, place: number, error, bytes: &[group] })?;
+    quarantine.keep(&SkippedRecord { file: None, place: number, error, bytes: &[group] })?;
     counters.count(BAD_GROUPS, 1);
     Ok(true)
 }

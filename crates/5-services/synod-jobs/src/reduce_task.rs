@@ -4,7 +4,7 @@
 //! reduce function is in `reduce_input.rs`.
 
 use crate::counters::Counters;
-use crate::error::{JobError, panic_message, without_panic};
+use crate::error::{JobError, catch_task_panic, panic_message};
 use crate::input::codec::Codec;
 use crate::job::Job;
 use crate::quarantine::LeftOut;
@@ -48,9 +48,9 @@ pub fn run_reduce_task<J: Job>(
     output: &Path,
 ) -> Result<ReduceOutput, JobError> {
     let &ReduceContext { job, store, fan_in, task, .. } = context;
-    let sources = without_panic(|| limit_fan_in(job, sources, fan_in, store, task.progress))?;
+    let sources = catch_task_panic(|| limit_fan_in(job, sources, fan_in, store, task.progress))?;
     let mut input = ReduceInput::new(context.job, task.progress, sources)?;
-    input.leave_out(task, context.skips);
+    input.skip_bad(task, context.skips);
     let mut sink = Sink::create(output, context.codec)?;
     let reduced = catch_unwind(AssertUnwindSafe(|| {
         context.job.reduce_partition(task, &mut input, &mut sink)

@@ -3,13 +3,13 @@
 //! Small allocations are not checked: their failure aborts the process.
 
 use crate::error::JobError;
-use crate::memory_limit::doing_without;
+use crate::memory_limit::allocate_fallibly;
 
 /// Grows a buffer to a total capacity of this many elements.
 pub(crate) fn reserve<T>(buffer: &mut Vec<T>, elements: usize) -> Result<(), JobError> {
     let bytes = elements.saturating_mul(size_of::<T>()) as u64;
     let more = elements.saturating_sub(buffer.len());
-    doing_without(|| buffer.try_reserve_exact(more)).map_err(|_| JobError::NoMemory { bytes })
+    allocate_fallibly(|| buffer.try_reserve_exact(more)).map_err(|_| JobError::NoMemory { bytes })
 }
 
 #[cfg(test)]

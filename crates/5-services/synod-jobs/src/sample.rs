@@ -21,11 +21,11 @@ use crate::stores::Stores;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// The maximum number of sampling sites.
-const PLACES: u64 = 2_000;
+const MAX_SITES: u64 = 2_000;
 /// The minimum size of a site: the range in which its records start.
-const BYTES_PER_PLACE: u64 = 2_048;
+const MIN_SITE_BYTES: u64 = 2_048;
 /// The maximum size of a site.
-const MOST_BYTES_PER_PLACE: u64 = 32 << 10;
+const MAX_SITE_BYTES: u64 = 32 << 10;
 /// Sites grow to cover at most this fraction of the input.
 const LARGEST_PART: u64 = 8;
 /// Samples that each partition should have: 1/sqrt(1,250) is 2.8 %, and a tenth is 3.5 times that.
@@ -33,7 +33,7 @@ const SAMPLES_PER_PARTITION: u64 = 1_250;
 /// Sites do not grow to get more samples than this.
 const ENOUGH_SAMPLES: u64 = 100_000;
 /// The pilot run reads one in this many sites.
-const TRIED: u64 = 64;
+const PILOT_STRIDE: u64 = 64;
 /// The number of blocks read from an unsplittable input.
 const BLOCKS_FROM_BEGINNING: usize = 8;
 /// One in this many records of an unsplittable input is mapped.
@@ -57,15 +57,15 @@ pub(crate) fn cut_points<J: Job>(
     partitions: u32,
 ) -> Result<Vec<Vec<u8>>, JobError> {
     let total: u64 = sampled.inputs.iter().map(|input| input.bytes).sum();
-    let step = (total / PLACES).max(BYTES_PER_PLACE);
-    let mut places = Places { step, bytes: BYTES_PER_PLACE };
-    if step > BYTES_PER_PLACE {
-        let tried = Places { step: step * TRIED, ..places };
-        let found = samples_at(job, sampled, tried, false)?.len() as u64 * TRIED;
+    let step = (total / MAX_SITES).max(MIN_SITE_BYTES);
+    let mut sites = Sites { step, bytes: MIN_SITE_BYTES };
+    if step > MIN_SITE_BYTES {
+        let tried = Sites { step: step * PILOT_STRIDE, ..sites };
+        let found = samples_at(job, sampled, tried, false)?.len() as u64 * PILOT_STRIDE;
         let wanted = (SAMPLES_PER_PARTITION * u64::from(partitions)).min(ENOUGH_SAMPLES);
-        places.bytes = bytes_per_place(step, found, wanted);
+        sites.bytes = site_bytes(step, found, wanted);
     }
-    let mut samples = samples_at(job, sampled, places, true)?;
+    let mut samples = samples_at(job, sampled, sites, true)?;
     samples.sort_unstable();
     let cut = |number: usize| {
         samples.get(number * samples.len() / partitions as usize).cloned().unwrap_or_default()
@@ -75,7 +75,7 @@ pub(crate) fn cut_points<J: Job>(
 
 /// Where samples are taken.
 #[derive(Debug, Clone, Copy)]
-struct Places {
+struct Sites {
     /// Bytes from the beginning of one to that of the next.
     step: u64,
     /// Bytes in which the records of one start.
@@ -83,23 +83,23 @@ struct Places {
 }
 
 /// The site size, given that the minimum size yields `found` samples in total.
-fn bytes_per_place(step: u64, found: u64, wanted: u64) -> u64 {
-    let most = (step / LARGEST_PART).clamp(BYTES_PER_PLACE, MOST_BYTES_PER_PLACE);
+fn site_bytes(step: u64, found: u64, wanted: u64) -> u64 {
+    let most = (step / LARGEST_PART).clamp(MIN_SITE_BYTES, MAX_SITE_BYTES);
     let times = wanted.div_ceil(found.max(1));
-    BYTES_PER_PLACE.saturating_mul(times).clamp(BYTES_PER_PLACE, most)
+    MIN_SITE_BYTES.saturating_mul(times).clamp(MIN_SITE_BYTES, most)
 }
 
 /// Samples all sites and, optionally, the start of each unsplittable input.
 fn samples_at<J: Job>(
     job: &J,
     sampled: Sampled<'_>,
-    places: Places,
+    sites: Sites,
     of_beginnings: bool,
 ) -> Result<Vec<Vec<u8>>, JobError> {
     let mut emitter = Emitter::sampling(job);
     // Start of the current file and of the next place, counted over all files.
     let mut base = 0;
-    let mut place = 0;
+    let mut site = 0;
     for input in sampled.inputs {
         if !is_seekable(input, sampled.format) {
             if of_beginnings {
@@ -107,13 +107,13 @@ fn samples_at<J: Job>(
                 let (blocks, step) = (BLOCKS_FROM_BEGINNING, RECORD_STEP);
                 sample_records(job, sampled, input, whole, (blocks, step), &mut emitter)?;
             }
-            place = place.max(base + input.bytes);
+            site = site.max(base + input.bytes);
         }
-        while place < base + input.bytes {
-            let start = place - base;
-            let end = (start + places.bytes).min(input.bytes);
+        while site < base + input.bytes {
+            let start = site - base;
+            let end = (start + sites.bytes).min(input.bytes);
             sample_records(job, sampled, input, (start, end), (usize::MAX, 1), &mut emitter)?;
-            place += places.step;
+            site += sites.step;
         }
         base += input.bytes;
     }
@@ -208,15 +208,15 @@ mod tests {
     fn a_place_is_as_large_as_the_samples_take_and_the_input_allows() {
         const MB: u64 = 1_000_000;
         for (step, found, wanted, expected) in [
-            (MB, 50_000, 2_500, BYTES_PER_PLACE),
-            (MB, 50_000, 100_000, 2 * BYTES_PER_PLACE),
-            (MB, 4_000, 20_000, 5 * BYTES_PER_PLACE),
-            (MB, 0, 2_500, MOST_BYTES_PER_PLACE),
-            (MB, 1, u64::MAX, MOST_BYTES_PER_PLACE),
+            (MB, 50_000, 2_500, MIN_SITE_BYTES),
+            (MB, 50_000, 100_000, 2 * MIN_SITE_BYTES),
+            (MB, 4_000, 20_000, 5 * MIN_SITE_BYTES),
+            (MB, 0, 2_500, MAX_SITE_BYTES),
+            (MB, 1, u64::MAX, MAX_SITE_BYTES),
             (40_000, 4_000, 20_000, 5_000),
-            (3_000, 100, 20_000, BYTES_PER_PLACE),
+            (3_000, 100, 20_000, MIN_SITE_BYTES),
         ] {
-            assert_eq!(bytes_per_place(step, found, wanted), expected, "{step} {found} {wanted}");
+            assert_eq!(site_bytes(step, found, wanted), expected, "{step} {found} {wanted}");
         }
     }
 }

@@ -37,8 +37,8 @@ mod tests {
     fn memory_has_a_least_size() {
         assert_eq!([parse_memory("1M"), parse_memory("1024k")], [Ok(1 << 20), Ok(1 << 20)]);
         for little in ["0", "1", "1023K", "1048575"] {
-            let said = parse_memory(little).unwrap_err();
-            assert!(said.contains("the minimum is 1M"), "{said}");
+            let message = parse_memory(little).unwrap_err();
+            assert!(message.contains("the minimum is 1M"), "{message}");
         }
     }
 }

@@ -22,7 +22,7 @@ pub use crate::split_size::{DEFAULT_SPLIT_BYTES, MIN_AUTO_SPLIT_BYTES};
 /// Intermediate data kept in memory by one job, unless the spec says otherwise.
 pub const DEFAULT_MEMORY_BYTES: u64 = 1 << 30;
 /// The most memory that is reserved for purposes other than intermediate data.
-const MAX_KEPT_BACK_BYTES: u64 = 96 << 20;
+const MAX_RESERVED_BYTES: u64 = 96 << 20;
 /// Longest record, unless the spec says otherwise; never more than a quarter of the memory.
 pub const DEFAULT_MAX_RECORD_BYTES: u64 = 256 << 20;
 /// Longest record that a spec may ask for: positions in a sort buffer are 32 bits wide.
@@ -206,7 +206,7 @@ impl JobSpec {
     /// The part of the memory that intermediate data may take. The rest is for reading, writing and
     /// the program itself, so that the budget holds for the whole process.
     pub fn data_bytes(&self) -> u64 {
-        self.memory_bytes - (self.memory_bytes / 8).min(MAX_KEPT_BACK_BYTES)
+        self.memory_bytes - (self.memory_bytes / 8).min(MAX_RESERVED_BYTES)
     }
 
     /// The same job with a different memory budget and an unchanged record size limit.

@@ -14,7 +14,7 @@ pub const MIN_AUTO_SPLIT_BYTES: u64 = 1 << 20;
 /// The default minimum number of splits per slot.
 pub(crate) const SPLITS_PER_SLOT: u64 = 4;
 /// Above so many splits they get larger instead.
-pub(crate) const MOST_AUTO_SPLITS: u64 = 20_000;
+pub(crate) const MAX_AUTO_SPLITS: u64 = 20_000;
 /// The limit on maps times reduces on a cluster: every section is listed in a record that all nodes hold.
 pub(crate) const MAX_SECTIONS: u64 = 4_000_000;
 
@@ -50,7 +50,7 @@ impl SplitBounds {
         (slots, usual_bytes): (u32, u64),
     ) -> u64 {
         let by_sections = MAX_SECTIONS / u64::from(reduces.unwrap_or(1).max(1));
-        let fewest_bytes = total.div_ceil(MOST_AUTO_SPLITS.min(by_sections).max(1));
+        let fewest_bytes = total.div_ceil(MAX_AUTO_SPLITS.min(by_sections).max(1));
         let each = match self.wanted {
             Some(wanted) => (total / wanted.max(1)).min(DEFAULT_SPLIT_BYTES),
             None => {

@@ -5,7 +5,7 @@ pub(crate) mod pairs;
 pub(crate) mod table;
 
 #[cfg(test)]
-mod crafted;
+mod hash_flooding;
 
 /// A map task's buffer is never smaller.
 pub(crate) const MIN_BUFFER_BYTES: u64 = 64 << 10;

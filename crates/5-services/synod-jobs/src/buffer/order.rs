@@ -51,7 +51,7 @@ pub(crate) fn sort_entries(entries: &mut [Entry], keys: &impl Keys) {
             slice.sort_unstable_by(|a, b| {
                 a.word
                     .cmp(&b.word)
-                    .then_with(|| compare_behind(keys, a, b, depth))
+                    .then_with(|| compare_suffixes(keys, a, b, depth))
                     .then(a.at.cmp(&b.at))
             });
             continue;
@@ -77,7 +77,7 @@ pub(crate) fn sort_entries(entries: &mut [Entry], keys: &impl Keys) {
 }
 
 /// Compares two keys whose words at `depth` are equal.
-fn compare_behind(keys: &impl Keys, a: &Entry, b: &Entry, depth: usize) -> Ordering {
+fn compare_suffixes(keys: &impl Keys, a: &Entry, b: &Entry, depth: usize) -> Ordering {
     let behind = depth + 8;
     if a.len.min(b.len) as usize <= behind {
         // One of them ends within the word, so it is the beginning of the other one. That needs no look at

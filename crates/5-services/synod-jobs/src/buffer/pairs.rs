@@ -12,7 +12,7 @@ use crate::run::record;
 /// The arena's limit grows in steps, because the entries also use memory.
 const STEP_BYTES: usize = 256 << 10;
 /// Entries that a list begins with; then it doubles.
-const LEAST_ENTRIES: usize = 16;
+const MIN_ENTRIES: usize = 16;
 /// A list of entries that is expected to take no more grows by itself.
 const SMALL_LIST_BYTES: usize = 8 << 20;
 
@@ -20,9 +20,9 @@ const SMALL_LIST_BYTES: usize = 8 << 20;
 pub(crate) struct Pairs {
     arena: Vec<u8>,
     /// The arena's current limit in bytes; its capacity may be larger.
-    room: usize,
+    arena_limit: usize,
     /// The estimated total size of the pairs, in bytes.
-    expected: usize,
+    expected_bytes: usize,
     entries: Vec<Vec<Entry>>,
     count: usize,
 }
@@ -31,24 +31,24 @@ impl Pairs {
     /// An empty buffer for this many partitions.
     pub(crate) fn new(partitions: u32) -> Pairs {
         let entries = vec![Vec::new(); partitions as usize];
-        Pairs { arena: Vec::new(), room: 0, expected: 0, entries, count: 0 }
+        Pairs { arena: Vec::new(), arena_limit: 0, expected_bytes: 0, entries, count: 0 }
     }
 
     /// Sets the expected size of the pairs in bytes. Reserved memory is free until it is written, whereas a
     /// growing buffer is copied and zeroed twice by the OS.
     pub(crate) fn expect(&mut self, bytes: usize) {
-        self.expected = bytes;
+        self.expected_bytes = bytes;
     }
 
     /// Appends a pair. Returns `false` and changes nothing if the buffer is full or allocation fails.
     #[inline]
     pub(crate) fn push(&mut self, partition: u32, key: &[u8], value: &[u8]) -> bool {
-        if self.arena.len() + record::encoded_len(key.len(), value.len()) > self.room {
+        if self.arena.len() + record::encoded_len(key.len(), value.len()) > self.arena_limit {
             return false;
         }
         let entries = &mut self.entries[partition as usize];
         if entries.len() == entries.capacity()
-            && reserve(entries, (entries.len() * 2).max(LEAST_ENTRIES)).is_err()
+            && reserve(entries, (entries.len() * 2).max(MIN_ENTRIES)).is_err()
         {
             return false;
         }
@@ -86,13 +86,14 @@ impl Pairs {
             return false;
         }
         if arena > self.arena.capacity() {
-            let ahead = if self.count == 0 { self.expected } else { self.arena.len() * 3 / 2 };
+            let ahead =
+                if self.count == 0 { self.expected_bytes } else { self.arena.len() * 3 / 2 };
             let capacity = arena.max(ahead.min(limit_bytes).min(u32::MAX as usize));
             let mut set_aside = |bytes| reserve(&mut self.arena, bytes).is_ok();
             if !set_aside(capacity) && !set_aside(arena) {
                 return false;
             }
-            let entries = self.expected.min(limit_bytes) / self.entries.len();
+            let entries = self.expected_bytes.min(limit_bytes) / self.entries.len();
             if self.count == 0 && entries > SMALL_LIST_BYTES {
                 for list in &mut self.entries {
                     // If the reservation fails, the buffer grows on demand.
@@ -100,7 +101,7 @@ impl Pairs {
                 }
             }
         }
-        self.room = arena;
+        self.arena_limit = arena;
         true
     }
 
@@ -108,7 +109,7 @@ impl Pairs {
     pub(crate) fn seal(&mut self) -> Result<MemoryRun, JobError> {
         let arena = std::mem::take(&mut self.arena);
         let lists: Vec<Vec<Entry>> = self.entries.iter_mut().map(std::mem::take).collect();
-        (self.count, self.room) = (0, 0);
+        (self.count, self.arena_limit) = (0, 0);
         let keys = Arena(&arena);
         let mut sealed = Vec::with_capacity(lists.len());
         for mut list in lists {

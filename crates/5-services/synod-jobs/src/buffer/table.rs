@@ -18,7 +18,7 @@ const INLINE_VALUE_BYTES: usize = 8;
 const EMPTY: u32 = u32::MAX;
 const FIRST_SLOTS: usize = 1 << 12;
 /// Slots that are fetched at once when they are read in sorted order.
-const AHEAD_SLOTS: usize = 32;
+const PREFETCH_SLOTS: usize = 32;
 /// What sealing takes for each slot of a full table: five slots in eight have an entry of the sort
 /// and a pair of some 26 bytes, beside what lies in the arena.
 const SEAL_BYTES_PER_SLOT: usize = (size_of::<Entry>() + 26) * 5 / 8;
@@ -28,7 +28,7 @@ const BATCH: usize = 64;
 
 /// A pending lookup: the key's head, its length and the first slot to probe.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct Lookup {
     head: Head,
     len: u32,
     home: u32,
@@ -51,7 +51,7 @@ const EMPTY_SLOT: Slot =
 impl Slot {
     /// Whether it holds this key, which is no longer than a head.
     #[inline]
-    fn is(&self, wanted: &Wanted) -> bool {
+    fn is(&self, wanted: &Lookup) -> bool {
         let head = words(&self.head);
         // A single comparison, to reduce branch mispredictions.
         let differs = (head[0] ^ wanted.head[0]) | (head[1] ^ wanted.head[1]);
@@ -115,7 +115,7 @@ impl CombineTable {
         combine: impl Fn(&mut [u8], &[u8]),
     ) -> usize {
         let key_at = |&[start, end]: &[u32; 2]| (start as usize, end as usize);
-        let mut batch = [Wanted { head: Head::default(), len: 0, home: 0 }; BATCH];
+        let mut batch = [Lookup { head: Head::default(), len: 0, home: 0 }; BATCH];
         for (number, keys) in keys.chunks(BATCH).enumerate() {
             for (wanted, key) in batch.iter_mut().zip(keys) {
                 let (start, end) = key_at(key);
@@ -126,7 +126,7 @@ impl CombineTable {
                     self.hash.hash(head, &buffer[start..end])
                 };
                 let home = home(hash, self.slots.len()) as u32;
-                *wanted = Wanted { head, len: (end - start) as u32, home };
+                *wanted = Lookup { head, len: (end - start) as u32, home };
             }
             let batch = &batch[..keys.len()];
             let slots = batch.iter().map(|wanted| self.slots[wanted.home as usize].len);
@@ -152,7 +152,7 @@ impl CombineTable {
 
     /// The slot of a key that is no longer than a head, if it is there.
     #[inline]
-    fn find_short(&mut self, wanted: &Wanted) -> Option<&mut Slot> {
+    fn find_short(&mut self, wanted: &Lookup) -> Option<&mut Slot> {
         let slots = &mut self.slots[..];
         let mask = slots.len() - 1;
         let mut index = wanted.home as usize;
@@ -312,7 +312,7 @@ impl CombineTable {
             let list = &mut entries[partition(key) as usize];
             if list.len() == list.capacity() {
                 // The vector grows by doubling.
-                reserve(list, (list.len() * 2).max(AHEAD_SLOTS))?;
+                reserve(list, (list.len() * 2).max(PREFETCH_SLOTS))?;
             }
             list.push(entry);
             bytes += record::encoded_len(key.len(), self.value_len);
@@ -322,7 +322,7 @@ impl CombineTable {
         let mut ends = Vec::with_capacity(entries.len());
         for mut list in entries {
             sort_entries(&mut list, self);
-            for some in list.chunks(AHEAD_SLOTS) {
+            for some in list.chunks(PREFETCH_SLOTS) {
                 // Each is a cache miss; together they take hardly longer than one.
                 let slots = some.iter().map(|entry| self.slots[entry.at as usize].len);
                 std::hint::black_box(slots.fold(0, |sum, len| sum ^ len));

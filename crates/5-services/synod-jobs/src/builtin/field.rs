@@ -12,7 +12,7 @@ use crate::builtin::quoted::{Fields, Value};
 use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::job::Job;
-use crate::left_out::Noticed;
+use crate::left_out::FieldAnomalies;
 use crate::named_job::{JobOption, Options};
 use memchr::memmem::Finder;
 use std::ops::Range;
@@ -81,16 +81,16 @@ impl Field {
 
     /// The field's value in a line without its line feed. Anomalies are counted.
     #[inline]
-    pub(crate) fn read(&self, line: &[u8], noticed: &mut Noticed) -> Option<Value> {
+    pub(crate) fn read(&self, line: &[u8], anomalies: &mut FieldAnomalies) -> Option<Value> {
         if let Separator::Bytes(separator) = &self.separator
             && memchr::memchr(b'"', line).is_some()
         {
-            return self.read_quoted(line, separator, noticed);
+            return self.read_quoted(line, separator, anomalies);
         }
         let found = self.find(line);
         match &found {
-            None => noticed.without_field += 1,
-            Some(at) => noticed.without_separator += u64::from(self.is_whole(line, at.end)),
+            None => anomalies.without_field += 1,
+            Some(at) => anomalies.without_separator += u64::from(self.is_whole(line, at.end)),
         }
         found.map(Value::At)
     }
@@ -100,28 +100,28 @@ impl Field {
         &self,
         line: &[u8],
         separator: &Finder<'static>,
-        noticed: &mut Noticed,
+        anomalies: &mut FieldAnomalies,
     ) -> Option<Value> {
         let mut fields = Fields::of(line, separator);
         let value = fields.nth(self.before);
-        noticed.without_field += u64::from(value.is_none());
-        noticed.without_separator += u64::from(self.before == 0 && fields.is_at_end());
+        anomalies.without_field += u64::from(value.is_none());
+        anomalies.without_separator += u64::from(self.before == 0 && fields.is_at_end());
         // An unterminated quote is reported whichever field it is in.
         while !fields.are_plain() && fields.next().is_some() {}
-        noticed.open_quotes += u64::from(fields.has_open_quote);
+        anomalies.open_quotes += u64::from(fields.has_open_quote);
         value
     }
 
     /// Emits a pair of its value in this line, if the line has it.
     #[inline]
     pub(crate) fn emit<J: Job>(&self, line: &[u8], value: &[u8], out: &mut Emitter<'_, J>) {
-        let mut noticed = Noticed::default();
-        match self.read(line, &mut noticed) {
+        let mut anomalies = FieldAnomalies::default();
+        match self.read(line, &mut anomalies) {
             Some(Value::At(range)) => out.emit_within(line, range, value),
-            Some(Value::Apart(key)) => out.emit(&key, value),
+            Some(Value::Unescaped(key)) => out.emit(&key, value),
             None => {}
         }
-        noticed.count(out);
+        anomalies.count(out);
     }
 
     /// Whether a value that ends there is the whole line, where a separator should have ended it.
@@ -257,10 +257,12 @@ mod tests {
                         .map(|_| alphabet[random.usize(..alphabet.len())])
                         .collect();
                     let found =
-                        field.read(&line, &mut Noticed::default()).map(|value| match value {
-                            Value::At(range) => line[range].to_vec(),
-                            Value::Apart(value) => value,
-                        });
+                        field.read(&line, &mut FieldAnomalies::default()).map(
+                            |value| match value {
+                                Value::At(range) => line[range].to_vec(),
+                                Value::Unescaped(value) => value,
+                            },
+                        );
                     assert_eq!(
                         found,
                         naive(&line, number, separator),

@@ -13,7 +13,7 @@ use crate::builtin::sums::{self, ONE, number};
 use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::job::Job;
-use crate::left_out::Noticed;
+use crate::left_out::FieldAnomalies;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::record::{Block, Record};
 use crate::reduce_input::Values;
@@ -49,16 +49,16 @@ impl Job for FieldCount {
     }
 
     fn map_block(&self, block: Block<'_>, out: &mut Emitter<'_, Self>) {
-        let read = |line: Range<usize>, noticed: &mut Noticed| {
+        let read = |line: Range<usize>, anomalies: &mut FieldAnomalies| {
             let start = line.start;
-            Some(match self.field.read(&block.bytes[line], noticed)? {
+            Some(match self.field.read(&block.bytes[line], anomalies)? {
                 Value::At(range) => Value::At(start + range.start..start + range.end),
                 apart => apart,
             })
         };
         if self.field.is_first_between_blanks() {
-            emit_fields(block.bytes, out, |line, noticed| {
-                first_word(block.bytes, &line).map(Value::At).or_else(|| read(line, noticed))
+            emit_fields(block.bytes, out, |line, anomalies| {
+                first_word(block.bytes, &line).map(Value::At).or_else(|| read(line, anomalies))
             });
         } else {
             emit_fields(block.bytes, out, read);
@@ -96,26 +96,26 @@ const BATCH: usize = 128;
 fn emit_fields(
     bytes: &[u8],
     out: &mut Emitter<'_, FieldCount>,
-    read: impl Fn(Range<usize>, &mut Noticed) -> Option<Value>,
+    read: impl Fn(Range<usize>, &mut FieldAnomalies) -> Option<Value>,
 ) {
     let mut found = [[0; 2]; BATCH];
     let mut ends = memchr::memchr_iter(b'\n', bytes);
-    let (mut start, mut noticed) = (0, Noticed::default());
+    let (mut start, mut anomalies) = (0, FieldAnomalies::default());
     while start < bytes.len() {
         let mut count = 0;
         while count < BATCH && start < bytes.len() {
             let end = ends.next().unwrap_or(bytes.len());
-            match read(start..end, &mut noticed) {
+            match read(start..end, &mut anomalies) {
                 Some(Value::At(range)) => {
                     found[count] = [range.start as u32, range.end as u32];
                     count += 1;
                 }
-                Some(Value::Apart(value)) => out.emit(&value, &ONE),
+                Some(Value::Unescaped(value)) => out.emit(&value, &ONE),
                 None => {}
             }
             start = end + 1;
         }
         out.emit_each(bytes, &found[..count], &ONE);
     }
-    noticed.count(out);
+    anomalies.count(out);
 }

@@ -18,7 +18,7 @@ pub(crate) enum Value {
     /// A range of the line.
     At(Range<usize>),
     /// An unescaped copy, because the field contains doubled quotes.
-    Apart(Vec<u8>),
+    Unescaped(Vec<u8>),
 }
 
 /// The fields of a line.
@@ -101,7 +101,7 @@ fn unquoted(line: &[u8], within: Range<usize>) -> Value {
         quote = next;
     }
     value.extend_from_slice(rest);
-    Value::Apart(value)
+    Value::Unescaped(value)
 }
 
 #[cfg(test)]
@@ -113,7 +113,7 @@ mod tests {
         let mut fields = Fields::of(line.as_bytes(), &separator);
         let text = |value| match value {
             Value::At(range) => line[range].to_owned(),
-            Value::Apart(value) => String::from_utf8(value).unwrap(),
+            Value::Unescaped(value) => String::from_utf8(value).unwrap(),
         };
         (fields.by_ref().map(text).collect(), fields.has_open_quote)
     }

@@ -14,7 +14,7 @@ use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::job::{Job, map_blocks};
 use crate::left_out::WITHOUT_FIELD;
-use crate::left_out::count_as_before;
+use crate::left_out::carry_over_counters;
 use crate::map_input::MapInput;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::passes::{Pass, PassDone, Passes};
@@ -177,7 +177,7 @@ impl Job for TopKMerge {
         input: &mut MapInput<'_>,
         out: &mut Emitter<'_, Self>,
     ) -> Result<(), JobError> {
-        count_as_before(input, out)?;
+        carry_over_counters(input, out)?;
         map_blocks(self, input, out)
     }
 

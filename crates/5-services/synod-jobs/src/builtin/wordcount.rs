@@ -68,7 +68,7 @@ const PIECE: usize = 4 << 10;
 /// Smaller for a single line, because the array of positions must be zeroed first.
 const SHORT_PIECE: usize = 128;
 /// Spare positions: a word may continue from the previous piece, and positions are written in batches.
-const SLACK: usize = 1 + AT_ONCE;
+const SLACK: usize = 1 + POSITION_BATCH;
 
 /// Calls `take` with the starts and ends of all words, some at a time. `ROOM` is the length of a piece, a
 /// multiple of 64, and [`SLACK`].
@@ -90,7 +90,7 @@ fn for_words<const ROOM: usize>(bytes: &[u8], mut take: impl FnMut(&[[u32; 2]]))
             let blank = whitespace_mask(chunk);
             let changes = blank ^ (blank << 1 | before);
             before = blank >> 63;
-            put_places(changes, (base + index * 64) as u32, &mut places, &mut found);
+            put_positions(changes, (base + index * 64) as u32, &mut places, &mut found);
         }
         let (words, begun) = places[..found].as_chunks::<2>();
         take(words);
@@ -105,11 +105,11 @@ fn for_words<const ROOM: usize>(bytes: &[u8], mut take: impl FnMut(&[[u32; 2]]))
 }
 
 /// Places that are written together.
-const AT_ONCE: usize = 8;
+const POSITION_BATCH: usize = 8;
 
 /// Appends the position of every set bit.
 #[inline]
-fn put_places<const ROOM: usize>(
+fn put_positions<const ROOM: usize>(
     mut bits: u64,
     base: u32,
     places: &mut [u32; ROOM],
@@ -119,12 +119,13 @@ fn put_places<const ROOM: usize>(
     let mut at = *found;
     while at < end {
         // Always write a full batch, which saves a branch for most positions.
-        let room = places[at..].first_chunk_mut::<AT_ONCE>().expect("a piece has as many places");
+        let room =
+            places[at..].first_chunk_mut::<POSITION_BATCH>().expect("a piece has as many places");
         for place in room {
             *place = base + bits.trailing_zeros();
             bits &= bits.wrapping_sub(1);
         }
-        at += AT_ONCE;
+        at += POSITION_BATCH;
     }
     *found = end;
 }

@@ -9,7 +9,7 @@ use crate::cluster::fetch_failure::Unreadable;
 use crate::cluster::names::{JobId, TaskId, TaskKind};
 use crate::cluster::output;
 use crate::cluster::records::{AttemptFailure, BadRecord, Span, TaskOutput, shortened};
-use crate::cluster::shuffle::{Collected, Fetch, MapLocation, Shuffle, map_file_name};
+use crate::cluster::shuffle::{Fetch, MapLocation, Shuffle, ShuffleSources, map_file_name};
 use crate::cluster::worker::{Held, Identity};
 use crate::commit::Naming;
 use crate::error::JobError;
@@ -184,11 +184,11 @@ impl Attempt<'_> {
             folder: self.folder,
             prefix: self.prefix(),
             maps: self.maps,
-            room_bytes: self.share_bytes(),
+            buffer_bytes: self.share_bytes(),
             progress: self.progress,
             work: self.work,
         };
-        let Collected { sources, fault } = shuffle.collect(fetch)?;
+        let ShuffleSources { sources, fault } = shuffle.collect(fetch)?;
         let store = RunStore::new(self.folder, self.prefix(), MemoryBudget::new(0));
         let id = self.job.to_string();
         let task = self.context(job, &id);
@@ -209,7 +209,7 @@ impl Attempt<'_> {
             (Err(_), Some(Unreadable::Output(map, report))) => {
                 Err(AttemptError::Unreadable(map, report))
             }
-            (Err(_), Some(Unreadable::Ahead(from))) => {
+            (Err(_), Some(Unreadable::Prefetched(from))) => {
                 fetch.forget(self.job, &from);
                 Err(AttemptError::AheadUnreadable(from.map))
             }

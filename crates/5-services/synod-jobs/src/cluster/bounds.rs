@@ -17,13 +17,13 @@ pub const MAX_TASK_BYTES: usize = 1 << 20;
 /// Bytes of the last record of a job together with its report.
 pub const MAX_END_BYTES: usize = 1280 << 10;
 /// The length limit of a job's failure message, in characters.
-const MAX_WHY_CHARS: usize = 8_000;
+const MAX_ERROR_CHARS: usize = 8_000;
 /// Reserved for commas and for the counts of omitted items.
 const SLACK_BYTES: usize = 256;
 
 /// The final state and report of a job, truncated so that `record` with that state and the report fit in
 /// `budget` bytes. User counters are stored once: in the manifest if there is one, else in the report.
-pub(super) fn end_within(
+pub(super) fn final_records(
     budget: usize,
     record: &JobRecord,
     state: JobState,
@@ -61,7 +61,7 @@ pub(super) fn end_within(
 
 impl JobState {
     /// Truncates the failure message.
-    pub(super) fn in_short(self) -> JobState {
+    pub(super) fn truncated(self) -> JobState {
         match self {
             JobState::Failed(why) => JobState::Failed(cut(why)),
             JobState::Ending(Ended::Failed(why)) => JobState::Ending(Ended::Failed(cut(why))),
@@ -71,7 +71,7 @@ impl JobState {
 }
 
 fn cut(mut why: String) -> String {
-    if let Some((end, _)) = why.char_indices().nth(MAX_WHY_CHARS) {
+    if let Some((end, _)) = why.char_indices().nth(MAX_ERROR_CHARS) {
         why.truncate(end);
         why.push('…');
     }

@@ -38,7 +38,7 @@ impl<'v> Capacity<'v> {
 
     /// Whether a worker with this many running tasks is within its share of the cores. The worker checks
     /// its own slot count, because the records may lag behind what it runs.
-    pub(super) fn is_left_to(&self, worker: &WorkerId, running: u32) -> bool {
+    pub(super) fn is_within_share(&self, worker: &WorkerId, running: u32) -> bool {
         let has_own = self.view.workers.get(worker).is_some_and(|found| !found.record.shares_cores);
         self.eligible.contains(worker) && (has_own || running < self.part_of(worker))
     }

@@ -26,12 +26,12 @@ use std::time::Duration;
 use synod_base::Revision;
 
 /// How long a worker with no reduces left in its own share waits before it takes those of other workers.
-const LOCALITY_PATIENCE: Duration = Duration::from_secs(1);
+const LOCALITY_DELAY: Duration = Duration::from_secs(1);
 /// How long a worker defers a task to other workers, restarted after each failure. The limit is needed
 /// because a worker that appears to have a free slot may never claim it.
-const LEFT_PATIENCE: Duration = Duration::from_mins(2);
+const MAX_DEFERRAL: Duration = Duration::from_mins(2);
 /// How many reduces of other workers' shares are examined for a candidate.
-const NEAR_LOOKS: usize = 32;
+const MAX_STEAL_CANDIDATES: usize = 32;
 
 /// A task that the worker may try to claim.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,18 +67,18 @@ pub struct Asking<'a> {
 /// share has had no pending reduce, and per task, since when it has been deferred to other workers.
 #[derive(Debug, Clone, Default)]
 pub struct Chooser {
-    without_own_since: BTreeMap<JobId, Duration>,
+    share_empty_since: BTreeMap<JobId, Duration>,
     /// Also holds the task's failure count at that time.
-    left_since: BTreeMap<(JobId, TaskId), (usize, Duration)>,
+    deferred_since: BTreeMap<(JobId, TaskId), (usize, Duration)>,
 }
 
 impl Chooser {
     /// The next task to claim.
     pub fn next(&mut self, view: &View, ask: Asking<'_>) -> Option<Claim> {
-        let Chooser { without_own_since, left_since } = self;
-        without_own_since.retain(|id, _| view.jobs.contains_key(id));
-        left_since.retain(|(id, _), _| view.jobs.contains_key(id));
-        for Open { id, job_view, job, room } in open_to(view, ask) {
+        let Chooser { share_empty_since, deferred_since } = self;
+        share_empty_since.retain(|id, _| view.jobs.contains_key(id));
+        deferred_since.retain(|(id, _), _| view.jobs.contains_key(id));
+        for EligibleJob { id, job_view, job, free_slots } in eligible_jobs(view, ask) {
             let kind = if job_view.waiting(TaskKind::Map).next().is_some() {
                 TaskKind::Map
             } else if job_view.maps_are_there(&view.workers) {
@@ -91,10 +91,11 @@ impl Chooser {
                     && may_succeed(job_view, *task, &job.record)
             };
             // Do not defer to busy workers, which may stay busy indefinitely.
-            let others: Vec<_> = room.workers().filter(|other| **other != ask.me.id).collect();
+            let others: Vec<_> =
+                free_slots.workers().filter(|other| **other != ask.me.id).collect();
             let mut is_left = |task: &TaskId| {
-                is_better_made_elsewhere(view, job_view, *task, ask.me, &others)
-                    && leaves(left_since, id, job_view, *task, ask.now)
+                should_defer(view, job_view, *task, ask.me, &others)
+                    && is_deferred(deferred_since, id, job_view, *task, ask.now)
             };
             let mut first = |queue: Vec<TaskId>| {
                 let suiting = queue.into_iter().filter(|task| free(task) && !is_left(task));
@@ -103,20 +104,22 @@ impl Chooser {
             let task = match kind {
                 TaskKind::Map => first(queue_of_maps(view, job_view, ask.me)),
                 TaskKind::Reduce => {
-                    let shares = room.shares(job_view);
+                    let shares = free_slots.shares(job_view);
                     let share = shares.of(&ask.me.id);
                     let waiting = job_view.waiting(TaskKind::Reduce);
                     let (own, others) = waiting.partition(|task| share.contains(&task.number));
                     let own = first(own);
                     if own.is_some() {
-                        without_own_since.remove(id);
+                        share_empty_since.remove(id);
                     }
                     own.or_else(|| {
-                        let since = *without_own_since.entry(id.clone()).or_insert(ask.now);
+                        let since = *share_empty_since.entry(id.clone()).or_insert(ask.now);
                         let waited = ask.now.saturating_sub(since);
-                        let others = from_the_back(others, share.start);
-                        match waited < LOCALITY_PATIENCE {
-                            true => first(not_left(view, job_view, &room, &shares, others, ask)),
+                        let others = steal_order(others, share.start);
+                        match waited < LOCALITY_DELAY {
+                            true => {
+                                first(stealable(view, job_view, &free_slots, &shares, others, ask))
+                            }
                             false => first(others),
                         }
                     })
@@ -126,7 +129,7 @@ impl Chooser {
                 return claim(id, job, job_view, task, AttemptSlot::First, ask);
             }
         }
-        open_to(view, ask).find_map(|Open { id, job_view, job, .. }| {
+        eligible_jobs(view, ask).find_map(|EligibleJob { id, job_view, job, .. }| {
             let (task, slot) = slow_task(view, id, job_view, ask)?;
             claim(id, job, job_view, task, slot, ask)
         })
@@ -134,8 +137,8 @@ impl Chooser {
 }
 
 /// Whether the task is still within its deferral period.
-fn leaves(
-    left_since: &mut BTreeMap<(JobId, TaskId), (usize, Duration)>,
+fn is_deferred(
+    deferred_since: &mut BTreeMap<(JobId, TaskId), (usize, Duration)>,
     id: &JobId,
     job: &JobView,
     task: TaskId,
@@ -143,23 +146,23 @@ fn leaves(
 ) -> bool {
     let record = job.tasks.get(&task).map(|task| &task.record);
     let failures = record.map_or(0, |record| record.failures.len() + record.lost_at.len());
-    let since = left_since.entry((id.clone(), task)).or_insert((failures, now));
+    let since = deferred_since.entry((id.clone(), task)).or_insert((failures, now));
     if since.0 != failures {
         *since = (failures, now);
     }
-    now.saturating_sub(since.1) < LEFT_PATIENCE
+    now.saturating_sub(since.1) < MAX_DEFERRAL
 }
 
 /// A job that a worker may take tasks of.
-struct Open<'v> {
+struct EligibleJob<'v> {
     id: &'v JobId,
     job_view: &'v JobView,
     job: &'v Stamped<JobRecord>,
-    room: Capacity<'v>,
+    free_slots: Capacity<'v>,
 }
 
 /// Jobs whose tasks this worker may claim, those of a higher priority first, of one priority the oldest.
-fn open_to<'v>(view: &'v View, ask: Asking<'_>) -> impl Iterator<Item = Open<'v>> {
+fn eligible_jobs<'v>(view: &'v View, ask: Asking<'_>) -> impl Iterator<Item = EligibleJob<'v>> {
     let running = view.active().filter(|(_, job_view, job)| {
         job.record.state == JobState::Running && !job_view.cancel && ask.mine.may_run(&job.record)
     });
@@ -167,10 +170,10 @@ fn open_to<'v>(view: &'v View, ask: Asking<'_>) -> impl Iterator<Item = Open<'v>
     // Jobs are listed by age, and the sort is stable.
     open.sort_by_key(|(.., job)| Reverse(job.record.spec.priority));
     let open = open.into_iter().map(|(id, job_view, job)| {
-        let room = Capacity::of(view, job_view);
-        Open { id, job_view, job, room }
+        let free_slots = Capacity::of(view, job_view);
+        EligibleJob { id, job_view, job, free_slots }
     });
-    open.filter(move |open| open.room.is_left_to(&ask.me.id, ask.running))
+    open.filter(move |open| open.free_slots.is_within_share(&ask.me.id, ask.running))
 }
 
 /// Whether the failures of a task leave it another attempt. If not, the coordinator is about to end the job.
@@ -191,7 +194,7 @@ fn queue_of_maps(view: &View, job: &JobView, me: &Identity) -> Vec<TaskId> {
 
 /// The order in which a worker steals reduces: backwards from the start of its own share, wrapping around.
 /// Each owner reaches the end of its share last, and every worker starts at a different partition.
-fn from_the_back(mut others: Vec<TaskId>, share_begins: u32) -> Vec<TaskId> {
+fn steal_order(mut others: Vec<TaskId>, share_begins: u32) -> Vec<TaskId> {
     let before = others.partition_point(|task| task.number < share_begins);
     others[..before].reverse();
     others[before..].reverse();
@@ -200,19 +203,19 @@ fn from_the_back(mut others: Vec<TaskId>, share_begins: u32) -> Vec<TaskId> {
 
 /// Filters the first few reduces to those that can be taken without delay: the owner is busy with other
 /// work, or this worker holds most of the input.
-fn not_left(
+fn stealable(
     view: &View,
     job: &JobView,
-    room: &Capacity<'_>,
+    free_slots: &Capacity<'_>,
     shares: &Shares<'_>,
     others: Vec<TaskId>,
     ask: Asking<'_>,
 ) -> Vec<TaskId> {
-    let Some(whereabouts) = Whereabouts::of(view, job, &ask.mine.host) else { return others };
-    let reducing = room.reducing(job);
+    let Some(locality) = OutputLocality::of(view, job, &ask.mine.host) else { return others };
+    let reducing = free_slots.reducing(job);
     let is_left = |partition| shares.owner(partition).is_some_and(|owner| reducing.contains(owner));
-    let is_open = |task: &TaskId| !is_left(task.number) || whereabouts.has_most_of(task.number);
-    others.into_iter().take(NEAR_LOOKS).filter(is_open).collect()
+    let is_open = |task: &TaskId| !is_left(task.number) || locality.has_most_of(task.number);
+    others.into_iter().take(MAX_STEAL_CANDIDATES).filter(is_open).collect()
 }
 
 /// Tasks that have failed on every worker come last.
@@ -237,7 +240,7 @@ fn has_failed_at(job: &JobView, task: TaskId, worker: &WorkerId) -> bool {
 /// the task or produced an unreadable output. Half the attempts are also reserved for workers that have not
 /// tried yet, even busy ones: a local problem such as a missing permission would otherwise use up all
 /// attempts and fail the job.
-fn is_better_made_elsewhere(
+fn should_defer(
     view: &View,
     job: &JobView,
     task: TaskId,
@@ -277,7 +280,7 @@ fn slow_task(
     })
 }
 
-/// Whether a worker is fit to run a backup attempt: it must be no worse than the straggler's worker.
+/// Whether a worker may run a backup attempt: another worker that has not failed the task and is not slow.
 pub(super) fn may_back_up(
     job: &JobView,
     task: TaskId,
@@ -308,14 +311,14 @@ fn is_slow_worker(job: &JobView, kind: TaskKind, worker: &WorkerId) -> bool {
 }
 
 /// Where the map outputs of a job are.
-struct Whereabouts<'v> {
+struct OutputLocality<'v> {
     /// Of each output whether it is on this worker's machine.
     outputs: Vec<(bool, &'v TaskOutput)>,
 }
 
-impl<'v> Whereabouts<'v> {
+impl<'v> OutputLocality<'v> {
     /// `None` if all outputs are on one machine, or the worker does not know where it is.
-    fn of(view: &'v View, job: &'v JobView, host: &str) -> Option<Whereabouts<'v>> {
+    fn of(view: &'v View, job: &'v JobView, host: &str) -> Option<OutputLocality<'v>> {
         if host.is_empty() {
             return None;
         }
@@ -327,7 +330,7 @@ impl<'v> Whereabouts<'v> {
             let done = maps.iter().filter_map(|map| job.tasks.get(map)?.record.done.as_ref());
             outputs.extend(done.map(|done| (its_host == host, &done.output)));
         }
-        (hosts.len() > 1).then_some(Whereabouts { outputs })
+        (hosts.len() > 1).then_some(OutputLocality { outputs })
     }
 
     /// Whether enough of a partition's input is on this machine to outweigh another worker's prefetching.

@@ -10,7 +10,7 @@ use crate::task::MAX_ATTEMPTS;
 
 /// How many attempts may start per allowed failure, plus one per lost output. This bounds a task that
 /// crashes its worker, which records no failure.
-const BEGUN_PER_ATTEMPT: u32 = 3;
+const STARTS_PER_ATTEMPT: u32 = 3;
 /// Outputs of one map task that may be lost.
 const MAX_LOSSES: u32 = 8;
 
@@ -18,9 +18,9 @@ const MAX_LOSSES: u32 = 8;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Diagnosis {
     /// The job fails with this message.
-    Ends(String),
+    FailJob(String),
     /// The job gives up this task, which failed with this message.
-    Without(TaskId, String),
+    GiveUpTask(TaskId, String),
 }
 
 /// Examines the task records; `None` if no action is needed.
@@ -32,7 +32,7 @@ pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
         if let Some(failure) = task.fatal_failure(job.attempts_of(id.kind)) {
             let why = sentence(id, failure);
             if failure.whole_job {
-                return Some(Diagnosis::Ends(why));
+                return Some(Diagnosis::FailJob(why));
             }
             if let Some(diagnose) = without(view, job, (id, task), why) {
                 return Some(diagnose);
@@ -42,10 +42,10 @@ pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
         if skipped > limit {
             let last = task.skips.last().map_or("", |bad| &bad.error);
             let why = format!("more than {limit} bad records: the last one was {last} (task {id})");
-            return Some(Diagnosis::Ends(why));
+            return Some(Diagnosis::FailJob(why));
         }
         let is_lost = task.done.is_none()
-            && task.attempts >= most_begun(job.attempts_of(id.kind)) + explained(task)
+            && task.attempts >= max_starts(job.attempts_of(id.kind)) + explained(task)
             && !view.is_claimed(id);
         let why = if task.losses > MAX_LOSSES {
             format!("the output of task {id} was lost {} times", task.losses)
@@ -72,7 +72,7 @@ fn without(
 ) -> Option<Diagnosis> {
     let percent = job.spec.failed_percent(id.kind);
     if percent == 0 {
-        return Some(Diagnosis::Ends(why));
+        return Some(Diagnosis::FailJob(why));
     }
     if task.done.is_some() || view.is_claimed(id) {
         return None;
@@ -84,18 +84,18 @@ fn without(
     let failed = view.given_up(id.kind) + 1;
     if !may_go_on(percent, failed.into(), total.into()) {
         let kind = id.kind.name();
-        return Some(Diagnosis::Ends(format!(
+        return Some(Diagnosis::FailJob(format!(
             "{failed} of {total} {kind} tasks have failed, which exceeds the limit of {percent} \
              percent; the last failure: {why}"
         )));
     }
     if task.losses > 0 && id.kind == TaskKind::Map && may_have_read(view) {
-        return Some(Diagnosis::Ends(format!(
+        return Some(Diagnosis::FailJob(format!(
             "{why}; its earlier output may already have been read, so continuing without it would \
              leave its records in some part files but not in others"
         )));
     }
-    Some(Diagnosis::Without(id, why))
+    Some(Diagnosis::GiveUpTask(id, why))
 }
 
 /// Whether a reduce may have read the output of earlier map attempts.
@@ -109,8 +109,8 @@ fn explained(task: &TaskRecord) -> u32 {
     task.losses + task.given_back + task.backups.len() as u32 + task.forgiven
 }
 
-fn most_begun(attempts: u32) -> u32 {
-    attempts.max(MAX_ATTEMPTS).saturating_mul(BEGUN_PER_ATTEMPT)
+fn max_starts(attempts: u32) -> u32 {
+    attempts.max(MAX_ATTEMPTS).saturating_mul(STARTS_PER_ATTEMPT)
 }
 
 /// The error message for a job that has no eligible worker.
@@ -134,7 +134,7 @@ pub(super) fn no_worker(view: &View, job: &JobRecord) -> String {
 
 /// The state of the jobs that a job depends on.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Precedence {
+pub(super) enum Dependencies {
     /// All of them are done.
     Done,
     Pending,
@@ -143,8 +143,8 @@ pub(super) enum Precedence {
 }
 
 /// How far the jobs are that must be done before this one.
-pub(super) fn precedence(view: &View, job: &JobRecord) -> Precedence {
-    let mut all = Precedence::Done;
+pub(super) fn dependencies(view: &View, job: &JobRecord) -> Dependencies {
+    let mut all = Dependencies::Done;
     for first in &job.spec.after {
         let record = view.jobs.get(first).and_then(|job| job.job.as_ref());
         let why = match record.map(|job| &job.record.state) {
@@ -152,12 +152,12 @@ pub(super) fn precedence(view: &View, job: &JobRecord) -> Precedence {
             Some(JobState::Failed(why)) => format!("failed: {why}"),
             Some(JobState::Cancelled) => "was cancelled".to_owned(),
             Some(_) => {
-                all = Precedence::Pending;
+                all = Dependencies::Pending;
                 continue;
             }
             None => "was not found: it was never submitted, or its record was removed".to_owned(),
         };
-        return Precedence::Never(format!("job {first}, which this job depends on, {why}"));
+        return Dependencies::Never(format!("job {first}, which this job depends on, {why}"));
     }
     all
 }

@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn a_failure_of_very_many_records_fits_their_record_and_old_ones_are_read() {
         let places: Vec<u64> =
-            (0..crate::bad_records::MOST_FOUND as u64).map(|at| at << 40).collect();
+            (0..crate::bad_records::MAX_BAD_RECORDS as u64).map(|at| at << 40).collect();
         let task = after(&[&places[1..], &places, &places]);
         assert!(task.fatal_failure(9).is_none() && task.skips.len() == places.len());
         assert!(bytes_of(&task) < MAX_TASK_BYTES);

@@ -18,7 +18,7 @@ pub(super) enum Unreadable {
     /// A map output.
     Output(TaskId, UnreadableRecord),
     /// This worker's prefetched copy of a map output.
-    Ahead(MapLocation),
+    Prefetched(MapLocation),
 }
 
 /// Where the bytes of a source come from.
@@ -29,7 +29,7 @@ pub(super) enum ReadFrom {
     /// The attempt's fetched copy. Only its length was verified, so corruption may come from the source.
     Copy,
     /// A copy that was prefetched before the attempt started.
-    Ahead,
+    Prefetched,
 }
 
 /// What could not be read, if anything.
@@ -71,7 +71,7 @@ impl TracedSource {
         match (error, self.read_from) {
             (error, _) if error.is_lack() => None,
             (JobError::Io { .. }, ReadFrom::Copy) => None,
-            (_, ReadFrom::Ahead) => Some(Unreadable::Ahead(self.from.clone())),
+            (_, ReadFrom::Prefetched) => Some(Unreadable::Prefetched(self.from.clone())),
             (_, ReadFrom::Output | ReadFrom::Copy) => {
                 Some(Unreadable::Output(self.from.map, self.from.report(&error.to_string())))
             }
@@ -152,7 +152,7 @@ mod tests {
                 assert_eq!((map, &report.worker), (from.map, &from.worker));
                 "output"
             }
-            Some(Unreadable::Ahead(found)) => {
+            Some(Unreadable::Prefetched(found)) => {
                 assert_eq!(found, from);
                 "ahead"
             }
@@ -162,20 +162,21 @@ mod tests {
 
     #[test]
     fn what_the_reader_lacks_is_nobody_elses_fault_and_neither_is_the_disk_under_its_own_copy() {
-        use ReadFrom::{Ahead, Copy, Output};
+        use ReadFrom::{Copy, Output, Prefetched};
         let io =
             |errno: Errno| move || JobError::io("open", Path::new("f"), io::Error::from(errno));
-        for read_from in [Output, Copy, Ahead] {
+        for read_from in [Output, Copy, Prefetched] {
             for lack in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOSPC] {
                 assert_eq!(reported(read_from, io(lack)), "reader", "{read_from:?}: {lack}");
             }
         }
         let damaged = || JobError::DamagedRun { origin: "f".to_owned(), what: "checksum" };
         for errno in [Errno::IO, Errno::NOENT, Errno::ACCESS] {
-            let of_each = [Output, Copy, Ahead].map(|read_from| reported(read_from, io(errno)));
+            let of_each =
+                [Output, Copy, Prefetched].map(|read_from| reported(read_from, io(errno)));
             assert_eq!(of_each, ["output", "reader", "ahead"], "{errno}");
         }
-        let of_each = [Output, Copy, Ahead].map(|read_from| reported(read_from, damaged));
+        let of_each = [Output, Copy, Prefetched].map(|read_from| reported(read_from, damaged));
         assert_eq!(of_each, ["output", "output", "ahead"]);
     }
 }

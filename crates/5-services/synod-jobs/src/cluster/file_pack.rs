@@ -30,7 +30,7 @@ const MAX_DEPTH: u32 = 32;
 pub fn pack(files: &[OwnFile]) -> Result<Vec<u8>, JobError> {
     let mut packer = Packer { tar: tar::Builder::new(Vec::new()) };
     for OwnFile { name, path, is_archive } in files {
-        let found = look(path)?;
+        let found = stat(path)?;
         match (is_archive, path.file_name().and_then(|name| name.to_str())) {
             (true, Some(file)) if found.is_file() => {
                 packer.file(&format!("archives/{name}/{file}"), path, &found)?;
@@ -48,7 +48,7 @@ fn bad<T>(path: &Path, what: &str) -> Result<T, JobError> {
     Err(JobError::BadSpec { what: format!("job file {} {what}", path.display()) })
 }
 
-fn look(path: &Path) -> Result<Metadata, JobError> {
+fn stat(path: &Path) -> Result<Metadata, JobError> {
     match fs::metadata(path) {
         Ok(found) => Ok(found),
         Err(error) if error.kind() == io::ErrorKind::NotFound => bad(path, "does not exist"),
@@ -87,7 +87,7 @@ impl Packer {
             let Some(own) = path.file_name().and_then(|name| name.to_str()) else {
                 return bad(&path, "has a name that is not valid UTF-8");
             };
-            self.any(&format!("{name}/{own}"), &path, &look(&path)?, depth + 1)?;
+            self.any(&format!("{name}/{own}"), &path, &stat(&path)?, depth + 1)?;
         }
         Ok(())
     }

@@ -21,15 +21,15 @@ pub(super) struct Index {
     pub outputs: BTreeMap<WorkerId, BTreeSet<TaskId>>,
     /// Sums over the winning attempts.
     pub sums: Sums,
-    maps: Tally,
-    reduces: Tally,
+    maps: TaskCounts,
+    reduces: TaskCounts,
     /// What a task has added to the sums.
     added: BTreeMap<TaskId, (WorkerId, Sums)>,
 }
 
 /// Tasks of one kind.
 #[derive(Debug, Clone, Copy, Default)]
-struct Tally {
+struct TaskCounts {
     all: u32,
     done: u32,
     given_up: u32,
@@ -52,26 +52,26 @@ impl Index {
         now: Option<&TaskRecord>,
         claimed: bool,
     ) {
-        let tally = self.tally(id.kind);
-        tally.all = tally.all + u32::from(now.is_some()) - u32::from(before.is_some());
+        let counts_of = self.counts_of(id.kind);
+        counts_of.all = counts_of.all + u32::from(now.is_some()) - u32::from(before.is_some());
         let is_done = |task: Option<&TaskRecord>| task.is_some_and(|task| task.done.is_some());
-        tally.done = tally.done + u32::from(is_done(now)) - u32::from(is_done(before));
+        counts_of.done = counts_of.done + u32::from(is_done(now)) - u32::from(is_done(before));
         let is_given_up =
             |task: Option<&TaskRecord>| task.is_some_and(|task| task.given_up.is_some());
-        tally.given_up =
-            tally.given_up + u32::from(is_given_up(now)) - u32::from(is_given_up(before));
+        counts_of.given_up =
+            counts_of.given_up + u32::from(is_given_up(now)) - u32::from(is_given_up(before));
         let done = now.and_then(|task| task.done.as_ref());
         self.account(id, done);
         set(&mut self.waiting, id, now.is_some_and(|task| !task.is_over()) && !claimed);
         set(&mut self.slow, id, now.is_some_and(|task| task.slow.is_some() && !task.is_over()));
-        let is_troubled = |task: &TaskRecord| {
+        let has_retries = |task: &TaskRecord| {
             !task.failures.is_empty()
                 || !task.skips.is_empty()
                 || task.losses > 0
                 || task.given_up.is_some()
                 || task.attempts >= MANY_ATTEMPTS
         };
-        set(&mut self.troubled, id, now.is_some_and(is_troubled));
+        set(&mut self.troubled, id, now.is_some_and(has_retries));
     }
 
     /// Tasks of a kind that have their winner.
@@ -86,7 +86,7 @@ impl Index {
 
     /// Whether every task of a kind has its winner, or was given up.
     pub fn are_over(&self, kind: TaskKind) -> bool {
-        let Tally { all, done, given_up } = self.of(kind);
+        let TaskCounts { all, done, given_up } = self.of(kind);
         done + given_up == all
     }
 
@@ -96,14 +96,14 @@ impl Index {
         self.waiting.range(first..=last).copied()
     }
 
-    fn of(&self, kind: TaskKind) -> Tally {
+    fn of(&self, kind: TaskKind) -> TaskCounts {
         match kind {
             TaskKind::Map => self.maps,
             TaskKind::Reduce => self.reduces,
         }
     }
 
-    fn tally(&mut self, kind: TaskKind) -> &mut Tally {
+    fn counts_of(&mut self, kind: TaskKind) -> &mut TaskCounts {
         match kind {
             TaskKind::Map => &mut self.maps,
             TaskKind::Reduce => &mut self.reduces,

@@ -10,7 +10,7 @@
 
 use crate::cluster::names::{JobId, TaskId};
 use crate::commit::{
-    Account, Manifest, Naming, OutputFolder, Part, Publish, SUCCESS, TEMPORARY, make_above,
+    Account, Manifest, Naming, OutputFolder, Part, Publish, SUCCESS, TEMPORARY, create_parents,
     sync_names,
 };
 use crate::error::JobError;
@@ -49,7 +49,7 @@ pub fn check_absent(output: &Path) -> Result<(), JobError> {
 /// began: if it is there and empty, or bears the job's mark, an earlier coordinator has made it.
 pub fn create(output: &Path, job: &JobId) -> Result<(), JobError> {
     if let Some(parent) = output.parent() {
-        make_above(output, parent)?;
+        create_parents(output, parent)?;
     }
     let own = own_folder(output, job);
     match fs::create_dir(output) {
@@ -144,8 +144,9 @@ fn committed_before(
     });
     let sides = winners.iter().flat_map(|winner| &winner.side_files);
     let is_ours = ours.eq(manifest.parts.iter().cloned()) && sides.eq(&manifest.side_files);
-    let is_told = manifest.counters == account.counters && manifest.given_up == account.given_up;
-    if manifest.job != spec.job || !is_told || !is_ours {
+    let is_same_job =
+        manifest.counters == account.counters && manifest.given_up == account.given_up;
+    if manifest.job != spec.job || !is_same_job || !is_ours {
         return Err(other());
     }
     if spec.sync_output {

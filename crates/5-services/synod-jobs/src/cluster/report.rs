@@ -16,7 +16,7 @@ impl JobReport {
         workers: &'v BTreeMap<WorkerId, Stamped<WorkerRecord>>,
     ) -> JobReport {
         let mut report = JobReport::default();
-        let mut places = Places { of: BTreeMap::new(), workers };
+        let mut places = NodeIndex { of: BTreeMap::new(), workers };
         for (id, task) in &view.tasks {
             let task = &task.record;
             report.lost_outputs = report.lost_outputs.saturating_add(task.losses);
@@ -53,12 +53,12 @@ impl JobReport {
 }
 
 /// Maps workers to indexes into the report's list of nodes.
-struct Places<'v> {
+struct NodeIndex<'v> {
     of: BTreeMap<&'v WorkerId, u32>,
     workers: &'v BTreeMap<WorkerId, Stamped<WorkerRecord>>,
 }
 
-impl<'v> Places<'v> {
+impl<'v> NodeIndex<'v> {
     /// The index of a worker's node, which is added if it is new.
     fn place(&mut self, report: &mut JobReport, worker: &'v WorkerId, node: &str) -> u32 {
         let next = self.of.len() as u32;

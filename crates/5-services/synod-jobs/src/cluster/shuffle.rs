@@ -62,7 +62,7 @@ pub enum FetchError {
 }
 
 /// The sources of one reduce.
-pub(super) struct Collected {
+pub(super) struct ShuffleSources {
     pub sources: Vec<Box<dyn RunSource>>,
     pub fault: FirstFault,
 }
@@ -77,15 +77,15 @@ pub(super) struct Shuffle<'a> {
     pub prefix: String,
     pub maps: &'a [MapLocation],
     /// Memory for what is fetched.
-    pub room_bytes: u64,
+    pub buffer_bytes: u64,
     pub progress: &'a Progress,
     pub work: &'a Arc<WorkMeter>,
 }
 
 impl Shuffle<'_> {
     /// The partition's part of every map output that has any, in order.
-    pub(super) fn collect(&self, fetch: &dyn Fetch) -> Result<Collected, AttemptError> {
-        let mut room = self.room_bytes;
+    pub(super) fn collect(&self, fetch: &dyn Fetch) -> Result<ShuffleSources, AttemptError> {
+        let mut room = self.buffer_bytes;
         let mut sources: Vec<Box<dyn RunSource>> = Vec::new();
         let fault = FirstFault::default();
         let wanted = || self.maps.iter().filter(|from| from.section.pairs > 0);
@@ -101,7 +101,7 @@ impl Shuffle<'_> {
             } else if let Some((path, section)) =
                 fetch.ahead(self.job, self.partition, from, self.progress)
             {
-                read_from = ReadFrom::Ahead;
+                read_from = ReadFrom::Prefetched;
                 self.work.add(bytes);
                 Box::new(self.lazy(path, section, false))
             } else if let Some(mut fetched) = memory_for(bytes, room) {
@@ -116,7 +116,7 @@ impl Shuffle<'_> {
             };
             sources.push(Box::new(fault.source(inner, from, read_from)));
         }
-        Ok(Collected { sources, fault })
+        Ok(ShuffleSources { sources, fault })
     }
 
     /// The file of an output that can be read where it is.
@@ -155,9 +155,10 @@ impl Shuffle<'_> {
         path: &Path,
         into: &mut dyn Write,
     ) -> Result<(), AttemptError> {
-        let mut arriving = Arriving { into, progress: self.progress, work: self.work, untold: 0 };
-        let fetched = fetch.fetch(self.job, self.partition, from, &mut arriving);
-        arriving.tell();
+        let mut writer =
+            FetchWriter { into, progress: self.progress, work: self.work, unreported_bytes: 0 };
+        let fetched = fetch.fetch(self.job, self.partition, from, &mut writer);
+        writer.report_work();
         fetched.map_err(|error| match error {
             FetchError::Local(error) => JobError::io("fetch into", path, error).into(),
             FetchError::Unreadable(message) => {
@@ -175,30 +176,30 @@ fn memory_for(bytes: u64, room: u64) -> Option<Vec<u8>> {
 }
 
 /// Fetched bytes per progress report. A peer that sends less within the task timeout counts as stalled.
-const MOVE_BYTES: u64 = 64 << 10;
+const PROGRESS_BYTES: u64 = 64 << 10;
 
 /// Writes fetched bytes to memory or a file and reports progress. Fails once the attempt is cancelled.
-struct Arriving<'a> {
+struct FetchWriter<'a> {
     into: &'a mut dyn Write,
     progress: &'a Progress,
     work: &'a WorkMeter,
     /// Bytes not yet added to the work meter.
-    untold: u64,
+    unreported_bytes: u64,
 }
 
-impl Arriving<'_> {
-    fn tell(&mut self) {
-        self.work.add(std::mem::take(&mut self.untold));
+impl FetchWriter<'_> {
+    fn report_work(&mut self) {
+        self.work.add(std::mem::take(&mut self.unreported_bytes));
     }
 }
 
-impl Write for Arriving<'_> {
+impl Write for FetchWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.progress.check_cancelled().map_err(JobError::into_io)?;
         let written = self.into.write(bytes)?;
-        self.untold += written as u64;
-        if self.untold >= MOVE_BYTES {
-            self.tell();
+        self.unreported_bytes += written as u64;
+        if self.unreported_bytes >= PROGRESS_BYTES {
+            self.report_work();
         }
         Ok(written)
     }

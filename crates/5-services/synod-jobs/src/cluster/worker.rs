@@ -89,7 +89,7 @@ pub fn done(held: &Held, me: &Identity, now: &Stamped<TaskRecord>, made: Made) -
     let record = TaskRecord { done: Some(done), lost: None, slow: None, ..now.record.clone() };
     let bytes = bytes_of(&record);
     if bytes > MAX_TASK_BYTES {
-        return failed(held, now, too_much(held, me, &record, bytes), false);
+        return failed(held, now, result_too_large(held, me, &record, bytes), false);
     }
     let beside = match held.slot {
         AttemptSlot::First => AttemptSlot::Second,
@@ -101,7 +101,12 @@ pub fn done(held: &Held, me: &Identity, now: &Stamped<TaskRecord>, made: Made) -
         .put(held.task_key(), stored(&record))
 }
 
-fn too_much(held: &Held, me: &Identity, record: &TaskRecord, bytes: usize) -> AttemptFailure {
+fn result_too_large(
+    held: &Held,
+    me: &Identity,
+    record: &TaskRecord,
+    bytes: usize,
+) -> AttemptFailure {
     let output = record.done.as_ref().map(|done| &done.output);
     let names = output.map_or(0, |output| output.counters().user.len());
     let files = output.map_or(0, |output| output.side_files().len());
@@ -175,7 +180,7 @@ pub fn still_held(job: Option<&JobView>, held: &Held) -> bool {
     claim.is_some_and(|claim| claim.created == held.revision)
 }
 
-/// Handles a claim of this worker that it is not running, left by a transaction with an unknown outcome.
+/// Deletes a claim of this worker that it is not running, left by a transaction with an unknown outcome.
 pub fn stray_claim(
     view: &View,
     me: &Identity,

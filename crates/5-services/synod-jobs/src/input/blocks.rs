@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 const BLOCK: u64 = 0x3141_5926_5359;
 /// Stands behind the last block of a stream, before its checksum.
 const END: u64 = 0x1772_4538_5090;
-const MARK_BITS: u64 = 48;
+const MAGIC_BITS: u64 = 48;
 const CRC_BITS: u64 = 32;
 const HEADER_BYTES: u64 = 4;
 /// A header for a block of any size.
@@ -148,7 +148,7 @@ impl SplitBlocks {
 
     /// Starts returning the block that spans `bit` to `end`.
     fn begin(&mut self, decoder: Decompress, bit: u64, end: u64) -> io::Result<()> {
-        let crc = self.window.bits(bit + MARK_BITS, CRC_BITS)?.unwrap_or_default() as u32;
+        let crc = self.window.bits(bit + MAGIC_BITS, CRC_BITS)?.unwrap_or_default() as u32;
         self.stream_crc = self.stream_crc.map(|stream| stream.rotate_left(1) ^ crc);
         self.decoder = Some(decoder);
         self.go_to(end, end / 8)
@@ -175,17 +175,17 @@ impl SplitBlocks {
 
     /// Continues at `bit`. If a block starts there, `place` determines its split.
     fn go_to(&mut self, bit: u64, place: u64) -> io::Result<()> {
-        self.next = match self.window.bits(bit, MARK_BITS)? {
+        self.next = match self.window.bits(bit, MAGIC_BITS)? {
             Some(BLOCK) => Next::Block { bit, place },
             Some(END) => {
-                let crc = self.window.bits(bit + MARK_BITS, CRC_BITS)?.ok_or_else(cut_off)?;
+                let crc = self.window.bits(bit + MAGIC_BITS, CRC_BITS)?.ok_or_else(cut_off)?;
                 if self.stream_crc.is_some_and(|stream| u64::from(stream) != crc) {
                     return Err(io::Error::new(
                         ErrorKind::InvalidData,
                         "bzip2 stream checksum mismatch",
                     ));
                 }
-                Next::Stream((bit + MARK_BITS + CRC_BITS).div_ceil(8))
+                Next::Stream((bit + MAGIC_BITS + CRC_BITS).div_ceil(8))
             }
             Some(_) => {
                 return Err(io::Error::new(ErrorKind::InvalidData, "expected a bzip2 block"));
@@ -311,7 +311,7 @@ impl Window {
     fn find_block(&mut self, bits: Range<u64>) -> io::Result<Option<u64>> {
         let mut at = bits.start / 8;
         let mut word = 0u64;
-        while at < bits.end.div_ceil(8) + MARK_BITS / 8 && self.reach(at + 1)? {
+        while at < bits.end.div_ceil(8) + MAGIC_BITS / 8 && self.reach(at + 1)? {
             word = word << 8 | u64::from(self.bytes[(at - self.start) as usize]);
             at += 1;
             if at.is_multiple_of(CHUNK_BYTES as u64) {
@@ -319,8 +319,8 @@ impl Window {
                 self.forget(at.saturating_sub(16));
             }
             for left in (0..8).rev() {
-                let found = (word >> left) & ((1 << MARK_BITS) - 1) == BLOCK;
-                let Some(bit) = (at * 8).checked_sub(left + MARK_BITS) else { continue };
+                let found = (word >> left) & ((1 << MAGIC_BITS) - 1) == BLOCK;
+                let Some(bit) = (at * 8).checked_sub(left + MAGIC_BITS) else { continue };
                 if found && bits.contains(&bit) {
                     return Ok(Some(bit));
                 }
@@ -364,7 +364,7 @@ impl Window {
         }
         let last = at * 8 + shift;
         for end in (last.saturating_sub(LOOK_AHEAD_BITS).max(bit + 1)..=last).rev() {
-            if matches!(self.bits(end, MARK_BITS)?, Some(BLOCK | END)) {
+            if matches!(self.bits(end, MAGIC_BITS)?, Some(BLOCK | END)) {
                 return Ok((decoder, end));
             }
         }

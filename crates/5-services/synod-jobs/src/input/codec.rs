@@ -5,7 +5,7 @@
 //! would be garbage. Decompression is streamed in bounded memory, and decompression bombs are rejected.
 
 use super::blocks::{Boundary, SplitBlocks};
-use super::content::{Content, LOOK_BYTES, is_skippable_frame, is_utf8_text};
+use super::content::{Content, SNIFF_BYTES, is_skippable_frame, is_utf8_text};
 use super::members::Members;
 use crate::error::JobError;
 use crate::framing::InputFormat;
@@ -28,9 +28,9 @@ const MAX_UNPACKED_BYTES: u64 = 1 << 44;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// Extensions of unsupported compression formats. Reading such files raw would silently produce garbage.
-const NOT_UNPACKED: &[&str] = &["deflate", "lz4", "lzo", "lzo_deflate", "snappy", "xz"];
+const UNSUPPORTED_EXTENSIONS: &[&str] = &["deflate", "lz4", "lzo", "lzo_deflate", "snappy", "xz"];
 /// The same for files that are to hold text. Jobs that read whole files may know what to do with these.
-const NO_TEXT: &[&str] = &["7z", "Z", "lz", "lzma", "rar", "tar", "zip"];
+const BINARY_EXTENSIONS: &[&str] = &["7z", "Z", "lz", "lzma", "rar", "tar", "zip"];
 
 /// How a file with this name should be compressed.
 pub(crate) fn codec_named(path: &Path) -> Option<Codec> {
@@ -42,8 +42,8 @@ pub(crate) fn codec_named(path: &Path) -> Option<Codec> {
 /// its task logs a warning.
 pub fn codec_of(path: &Path, first: &[u8]) -> Result<Option<Codec>, JobError> {
     let extension = extension_of(path);
-    if !first.is_empty() && NOT_UNPACKED.contains(&extension) {
-        return Err(not_unpacked(path, extension));
+    if !first.is_empty() && UNSUPPORTED_EXTENSIONS.contains(&extension) {
+        return Err(unsupported_format(path, extension));
     }
     let named = codec_named(path).filter(|_| !first.is_empty());
     let Some(codec) = named else { return Ok(None) };
@@ -56,7 +56,7 @@ pub fn codec_of(path: &Path, first: &[u8]) -> Result<Option<Codec>, JobError> {
 }
 
 /// How a file is compressed by its name, or by its content where that says nothing.
-pub(crate) fn packing_of(path: &Path, first: &[u8]) -> Result<Option<Codec>, JobError> {
+pub(crate) fn detect_codec(path: &Path, first: &[u8]) -> Result<Option<Codec>, JobError> {
     let by_content = match Content::of(first) {
         Content::Packed(codec) => Some(codec),
         _ => None,
@@ -65,7 +65,7 @@ pub(crate) fn packing_of(path: &Path, first: &[u8]) -> Result<Option<Codec>, Job
 }
 
 /// How many leading bytes are needed to detect an input's format.
-pub const FIRST_BYTES: usize = LOOK_BYTES;
+pub const FIRST_BYTES: usize = SNIFF_BYTES;
 
 /// Detects, from an input's name and its [`FIRST_BYTES`], its codec and whether it is unsplittable despite
 /// being uncompressed.
@@ -85,10 +85,10 @@ pub fn reading_of(
     }
     let extension = extension_of(path);
     match content {
-        _ if NO_TEXT.contains(&extension) => Err(not_unpacked(path, extension)),
+        _ if BINARY_EXTENSIONS.contains(&extension) => Err(unsupported_format(path, extension)),
         // Brotli has no magic number, and a text file about Brazil may have the same extension.
-        _ if extension == "br" && !is_utf8_text(first) => Err(not_unpacked(path, extension)),
-        Content::Foreign(what) => Err(not_unpacked(path, what)),
+        _ if extension == "br" && !is_utf8_text(first) => Err(unsupported_format(path, extension)),
+        Content::Unsupported(what) => Err(unsupported_format(path, what)),
         Content::Packed(codec) => Ok((Some(codec), false)),
         _ => Ok((None, is_utf16)),
     }
@@ -99,7 +99,7 @@ fn extension_of(path: &Path) -> &str {
 }
 
 /// The error for an unsupported compression format.
-pub(crate) fn not_unpacked(path: &Path, way: &str) -> JobError {
+pub(crate) fn unsupported_format(path: &Path, way: &str) -> JobError {
     let what = format!("Synod cannot decompress {way}; only gz, zst and bz2 are supported");
     JobError::BadCompression { path: path.to_owned(), what }
 }

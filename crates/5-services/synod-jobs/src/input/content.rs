@@ -6,9 +6,9 @@
 use super::compression::Codec;
 
 /// The number of leading bytes that detection needs.
-pub(crate) const LOOK_BYTES: usize = 512;
+pub(crate) const SNIFF_BYTES: usize = 512;
 /// The minimum length for detecting UTF-16 without a byte order mark.
-const LEAST_UNMARKED_BYTES: usize = 8;
+const MIN_UNMARKED_BYTES: usize = 8;
 
 /// What a file holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) enum Content {
     /// A supported compression format.
     Packed(Codec),
     /// An unsupported compression or container format, with its common name.
-    Foreign(&'static str),
+    Unsupported(&'static str),
 }
 
 /// Which byte of two comes first.
@@ -37,17 +37,17 @@ pub(crate) enum ByteOrder {
 }
 
 impl Content {
-    /// Classifies the first [`LOOK_BYTES`] of a file, or all of a shorter one.
+    /// Classifies the first [`SNIFF_BYTES`] of a file, or all of a shorter one.
     pub(crate) fn of(first: &[u8]) -> Content {
         let begins = |mark: &&(&[u8], Content)| first.starts_with(mark.0);
-        match MARKS.iter().find(begins) {
+        match MAGIC_NUMBERS.iter().find(begins) {
             Some((_, content)) => *content,
             None if is_gzip(first) => Content::Packed(Codec::Gz),
             None if is_bzip2(first) => Content::Packed(Codec::Bz2),
             None if is_skippable_frame(first) => Content::Packed(Codec::Zst),
-            None if is_lzma(first) => Content::Foreign("lzma"),
-            None if is_compress(first) => Content::Foreign("Z"),
-            None if is_tar(first) => Content::Foreign("tar"),
+            None if is_lzma(first) => Content::Unsupported("lzma"),
+            None if is_compress(first) => Content::Unsupported("Z"),
+            None if is_tar(first) => Content::Unsupported("tar"),
             None if is_unmarked_utf16(first) => Content::UnmarkedUtf16,
             None => Content::Plain,
         }
@@ -55,28 +55,28 @@ impl Content {
 }
 
 /// Magic numbers. One that is a prefix of another must come after it.
-const MARKS: &[(&[u8], Content)] = &[
+const MAGIC_NUMBERS: &[(&[u8], Content)] = &[
     (b"\xff\xfe\0\0", Content::Utf32),
     (b"\0\0\xfe\xff", Content::Utf32),
     (b"\xff\xfe", Content::Utf16(ByteOrder::Little)),
     (b"\xfe\xff", Content::Utf16(ByteOrder::Big)),
     (b"\x28\xb5\x2f\xfd", Content::Packed(Codec::Zst)),
-    (b"PK\x03\x04", Content::Foreign("zip")),
-    (b"PK\x05\x06", Content::Foreign("zip")),
-    (b"PK\x07\x08", Content::Foreign("zip")),
-    (b"7z\xbc\xaf\x27\x1c", Content::Foreign("7z")),
-    (b"Rar!\x1a\x07", Content::Foreign("rar")),
-    (b"\xfd7zXZ\0", Content::Foreign("xz")),
-    (b"\x04\x22\x4d\x18", Content::Foreign("lz4")),
-    (b"\x02\x21\x4c\x18", Content::Foreign("lz4")),
-    (b"LZIP\x01", Content::Foreign("lz")),
-    (b"\x89LZO\0\r\n\x1a\n", Content::Foreign("lzo")),
-    (b"\xff\x06\0\0sNaPpY", Content::Foreign("snappy")),
-    (b"SEQ\x04", Content::Foreign(SEQUENCE_FILE)),
-    (b"SEQ\x05", Content::Foreign(SEQUENCE_FILE)),
-    (b"SEQ\x06", Content::Foreign(SEQUENCE_FILE)),
-    (b"Obj\x01", Content::Foreign("Avro files")),
-    (b"PAR1\x15", Content::Foreign("Parquet files")),
+    (b"PK\x03\x04", Content::Unsupported("zip")),
+    (b"PK\x05\x06", Content::Unsupported("zip")),
+    (b"PK\x07\x08", Content::Unsupported("zip")),
+    (b"7z\xbc\xaf\x27\x1c", Content::Unsupported("7z")),
+    (b"Rar!\x1a\x07", Content::Unsupported("rar")),
+    (b"\xfd7zXZ\0", Content::Unsupported("xz")),
+    (b"\x04\x22\x4d\x18", Content::Unsupported("lz4")),
+    (b"\x02\x21\x4c\x18", Content::Unsupported("lz4")),
+    (b"LZIP\x01", Content::Unsupported("lz")),
+    (b"\x89LZO\0\r\n\x1a\n", Content::Unsupported("lzo")),
+    (b"\xff\x06\0\0sNaPpY", Content::Unsupported("snappy")),
+    (b"SEQ\x04", Content::Unsupported(SEQUENCE_FILE)),
+    (b"SEQ\x05", Content::Unsupported(SEQUENCE_FILE)),
+    (b"SEQ\x06", Content::Unsupported(SEQUENCE_FILE)),
+    (b"Obj\x01", Content::Unsupported("Avro files")),
+    (b"PAR1\x15", Content::Unsupported("Parquet files")),
 ];
 const SEQUENCE_FILE: &str = "Hadoop sequence files";
 
@@ -115,15 +115,21 @@ fn is_compress(first: &[u8]) -> bool {
 
 /// An archive of any age begins with a file's header, which has its own checksum in octal digits.
 fn is_tar(first: &[u8]) -> bool {
-    let Some((header, said)) = first.get(..512).zip(first.get(148..156)) else { return false };
-    let digits = said.trim_ascii_start().split(|byte| !(b'0'..=b'7').contains(byte)).next();
-    let said = digits.and_then(|digits| std::str::from_utf8(digits).ok());
-    let Some(Ok(said)) = said.map(|digits| u32::from_str_radix(digits, 8)) else { return false };
+    let Some((header, stored_checksum)) = first.get(..512).zip(first.get(148..156)) else {
+        return false;
+    };
+    let digits =
+        stored_checksum.trim_ascii_start().split(|byte| !(b'0'..=b'7').contains(byte)).next();
+    let stored_checksum = digits.and_then(|digits| std::str::from_utf8(digits).ok());
+    let Some(Ok(stored_checksum)) = stored_checksum.map(|digits| u32::from_str_radix(digits, 8))
+    else {
+        return false;
+    };
     // Counted as if blanks stood in its place.
     let within = |at: usize| (148..156).contains(&at);
     let bytes = header.iter().enumerate();
     let sum = bytes.map(|(at, byte)| if within(at) { 32 } else { u32::from(*byte) }).sum::<u32>();
-    header[0] != 0 && sum == said
+    header[0] != 0 && sum == stored_checksum
 }
 
 /// Whether it is text in UTF-8 beyond doubt. Its last letter may be cut.
@@ -137,7 +143,7 @@ pub(super) fn is_utf8_text(first: &[u8]) -> bool {
 /// Whether every other byte is zero, as in western text of two bytes for a letter.
 fn is_unmarked_utf16(first: &[u8]) -> bool {
     let (pairs, _) = first.as_chunks::<2>();
-    first.len() >= LEAST_UNMARKED_BYTES
+    first.len() >= MIN_UNMARKED_BYTES
         && (pairs.iter().all(|[low, high]| *low != 0 && *high == 0)
             || pairs.iter().all(|[high, low]| *low != 0 && *high == 0))
 }
@@ -182,7 +188,7 @@ mod tests {
             b"\x5d\0\0\x01\0\x0c\0\0\0\0\0\0\0\0",
             b"\x5d\0\0\x18\0\x0c\0\0\0\0\0\0\0\0",
         ] {
-            assert_eq!(Content::of(first), Content::Foreign("lzma"), "{first:?}");
+            assert_eq!(Content::of(first), Content::Unsupported("lzma"), "{first:?}");
         }
         for first in [b"\x50\x2a\x4d\x18\0\0\0\0", b"\x5f\x2a\x4d\x18\0\0\0\0"] {
             assert_eq!(Content::of(first), Content::Packed(Codec::Zst), "{first:?}");

@@ -117,44 +117,44 @@ fn compare(input: &InputFile, metadata: &Metadata) -> Result<(), JobError> {
 
 /// Which file it is, for processes that see the same mounts.
 #[derive(Debug, PartialEq, Eq)]
-struct Identity<'m> {
+struct FileIdentity<'m> {
     mounts: &'m str,
     file: (u64, u64),
     changed: (i64, i64),
 }
 
-impl fmt::Display for Identity<'_> {
+impl fmt::Display for FileIdentity<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Identity { mounts, file: (device, inode), changed: (seconds, nanos) } = self;
+        let FileIdentity { mounts, file: (device, inode), changed: (seconds, nanos) } = self;
         write!(f, "{mounts} {device} {inode} {seconds} {nanos}")
     }
 }
 
-impl<'m> Identity<'m> {
+impl<'m> FileIdentity<'m> {
     /// Parses the `Display` form.
-    fn parse(text: &'m str) -> Option<Identity<'m>> {
+    fn parse(text: &'m str) -> Option<FileIdentity<'m>> {
         let mut words = text.split(' ');
         let mounts = words.next()?;
         let file = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let changed = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        Some(Identity { mounts, file, changed })
+        Some(FileIdentity { mounts, file, changed })
     }
 
     /// Whether both were seen by the same mounts, and are two files.
-    fn differs(&self, other: &Identity<'_>) -> bool {
+    fn differs(&self, other: &FileIdentity<'_>) -> bool {
         self.mounts == other.mounts && self.file != other.file && self.changed != other.changed
     }
 }
 
 /// `None` where processes cannot tell whether they see the same mounts.
-fn identity(metadata: &Metadata) -> Option<Identity<'static>> {
+fn identity(metadata: &Metadata) -> Option<FileIdentity<'static>> {
     let file = (metadata.dev(), metadata.ino());
     let changed = (metadata.ctime(), metadata.ctime_nsec());
-    Some(Identity { mounts: mounts()?, file, changed })
+    Some(FileIdentity { mounts: mounts()?, file, changed })
 }
 
 fn is_another(input: &InputFile, metadata: &Metadata) -> bool {
-    let frozen = input.version.as_deref().and_then(Identity::parse);
+    let frozen = input.version.as_deref().and_then(FileIdentity::parse);
     frozen.zip(identity(metadata)).is_some_and(|(frozen, found)| frozen.differs(&found))
 }
 
@@ -247,9 +247,9 @@ mod tests {
     fn another_machine_a_renumbered_file_and_an_older_plan_go_by_length_and_time() {
         let (folder, frozen) = frozen();
         let version = frozen.version.clone().unwrap();
-        let seen = Identity::parse(&version).unwrap();
-        let elsewhere = Identity { mounts: "elsewhere-1", ..seen };
-        let renumbered = Identity { file: (seen.file.0, seen.file.1 + 1), ..seen };
+        let seen = FileIdentity::parse(&version).unwrap();
+        let elsewhere = FileIdentity { mounts: "elsewhere-1", ..seen };
+        let renumbered = FileIdentity { file: (seen.file.0, seen.file.1 + 1), ..seen };
         assert!(!renumbered.differs(&seen) && !seen.differs(&seen));
         replace(folder.path(), &frozen);
         for version in [Some(elsewhere.to_string()), None, Some("17".to_owned())] {

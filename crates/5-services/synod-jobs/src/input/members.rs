@@ -63,7 +63,7 @@ impl<R: BufRead> Read for Members<R> {
                 return Ok(read);
             }
             let mut packed = self.member.take().expect("it was just read").into_packed();
-            if !pass_over_zeros(&mut packed)? {
+            if !skip_zeros(&mut packed)? {
                 self.member = Some(Member::open(self.codec, packed)?);
             }
         }
@@ -72,7 +72,7 @@ impl<R: BufRead> Read for Members<R> {
 }
 
 /// Whether nothing follows, or nothing but zeros.
-fn pass_over_zeros(packed: &mut impl BufRead) -> io::Result<bool> {
+fn skip_zeros(packed: &mut impl BufRead) -> io::Result<bool> {
     let mut any = false;
     loop {
         let bytes = match packed.fill_buf() {

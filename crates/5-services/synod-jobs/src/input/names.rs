@@ -83,7 +83,7 @@ fn matches(pattern: &Path, progress: &Progress) -> Result<Vec<PathBuf>, JobError
     let mut found = Vec::new();
     for alternative in unfold(text).map_err(&bad)? {
         let parts = parts_of(&alternative).map_err(&bad)?;
-        found.extend(fitting(&alternative, &parts, progress)?);
+        found.extend(matching(&alternative, &parts, progress)?);
     }
     found.retain(|path| !is_hidden(path));
     found.sort();
@@ -94,7 +94,7 @@ fn matches(pattern: &Path, progress: &Progress) -> Result<Vec<PathBuf>, JobError
 /// All paths that match a pattern without braces, sorted, including hidden ones.
 pub fn paths_of(pattern: &str) -> Result<Vec<PathBuf>, JobError> {
     let bad = |why| JobError::BadSpec { what: format!("pattern {pattern}: {why}") };
-    fitting(pattern, &parts_of(pattern).map_err(bad)?, &Progress::new())
+    matching(pattern, &parts_of(pattern).map_err(bad)?, &Progress::new())
 }
 
 fn parts_of(pattern: &str) -> Result<Vec<Pattern>, String> {
@@ -103,7 +103,7 @@ fn parts_of(pattern: &str) -> Result<Vec<Pattern>, String> {
 
 /// Matches a pattern component by component. Invalid UTF-8 in a name matches wildcards, so no file is
 /// skipped because of its name.
-fn fitting(
+fn matching(
     pattern: &str,
     parts: &[Pattern],
     progress: &Progress,
@@ -257,7 +257,7 @@ mod tests {
         let names: [&[u8]; 5] =
             [b"report [1].txt", b"report 1.txt", b"part*", b"part1", b"a\\b/{x}"];
         let folder = with_files(&names);
-        for (pattern, fitting) in [
+        for (pattern, matching) in [
             (r"report \[1\].txt", 0),
             ("report [1].txt", 0),
             ("report [12].txt", 1),
@@ -267,7 +267,7 @@ mod tests {
             (r"a\\b/\{x\}", 4),
             (r"a?b/\{*", 4),
         ] {
-            assert_eq!(found(folder.path(), pattern), [names[fitting]], "{pattern}");
+            assert_eq!(found(folder.path(), pattern), [names[matching]], "{pattern}");
         }
     }
 

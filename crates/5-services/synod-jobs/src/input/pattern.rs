@@ -17,11 +17,11 @@ pub fn is_pattern(name: &str) -> bool {
 /// The pattern that matches exactly this name.
 pub fn escaped(name: &str) -> String {
     let mut pattern = String::with_capacity(name.len());
-    for letter in name.chars() {
-        if SPECIAL.contains(&letter) {
+    for ch in name.chars() {
+        if SPECIAL.contains(&ch) {
             pattern.push('\\');
         }
-        pattern.push(letter);
+        pattern.push(ch);
     }
     pattern
 }
@@ -34,11 +34,11 @@ pub fn fixed_folders(pattern: &str) -> Vec<String> {
 }
 
 fn has_braces(pattern: &str) -> bool {
-    special_letters(pattern).any(|(_, letter)| letter == '{')
+    unescaped_chars(pattern).any(|(_, ch)| ch == '{')
 }
 
 /// The unescaped characters and their positions.
-fn special_letters(pattern: &str) -> impl Iterator<Item = (usize, char)> {
+fn unescaped_chars(pattern: &str) -> impl Iterator<Item = (usize, char)> {
     let mut letters = pattern.char_indices();
     std::iter::from_fn(move || {
         loop {
@@ -53,8 +53,8 @@ fn special_letters(pattern: &str) -> impl Iterator<Item = (usize, char)> {
 /// Expands `{a,b}` into one pattern per alternative.
 pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
     let (mut depth, mut start, mut choices, mut braces) = (0, 0, Vec::new(), None);
-    for (at, letter) in special_letters(pattern) {
-        match letter {
+    for (at, ch) in unescaped_chars(pattern) {
+        match ch {
             '{' if depth == 0 => (depth, start, braces) = (1, at + 1, Some((at, None))),
             '{' => depth += 1,
             ',' if depth == 1 => {
@@ -86,16 +86,16 @@ pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern {
     text: String,
-    pieces: Vec<Piece>,
+    tokens: Vec<Token>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Piece {
-    Letter(char),
+enum Token {
+    Literal(char),
     /// `?`
     One,
     /// `[a-c]` or `[!a-c]`
-    OneOf {
+    Class {
         ranges: Vec<(char, char)>,
         negated: bool,
     },
@@ -110,20 +110,21 @@ enum Piece {
 impl Pattern {
     /// Parses a pattern. Braces are literal here; see [`unfold`].
     pub fn new(text: &str) -> Result<Pattern, String> {
-        let mut pieces = Vec::new();
+        let mut tokens = Vec::new();
         let mut rest = text.chars().peekable();
-        while let Some(letter) = rest.next() {
-            let piece = match letter {
-                '\\' => Piece::Letter(rest.next().ok_or("it ends with an unescaped backslash")?),
-                '?' => Piece::One,
-                '[' => one_of(&mut rest)?,
-                '*' if rest.next_if_eq(&'*').is_none() => Piece::Any,
+        while let Some(ch) = rest.next() {
+            let token = match ch {
+                '\\' => Token::Literal(rest.next().ok_or("it ends with an unescaped backslash")?),
+                '?' => Token::One,
+                '[' => parse_class(&mut rest)?,
+                '*' if rest.next_if_eq(&'*').is_none() => Token::Any,
                 '*' => {
-                    let before = pieces.last();
-                    let begins = matches!(before, None | Some(Piece::Letter('/') | Piece::Folders));
+                    let before = tokens.last();
+                    let begins =
+                        matches!(before, None | Some(Token::Literal('/') | Token::Folders));
                     match rest.next() {
-                        None if begins => Piece::Rest,
-                        Some('/') if begins => Piece::Folders,
+                        None if begins => Token::Rest,
+                        Some('/') if begins => Token::Folders,
                         _ => {
                             return Err(
                                 "** must be a whole path component, between slashes".to_owned()
@@ -131,14 +132,14 @@ impl Pattern {
                         }
                     }
                 }
-                letter => Piece::Letter(letter),
+                ch => Token::Literal(ch),
             };
             // A repeated `**/` is redundant.
-            if piece != Piece::Folders || pieces.last() != Some(&Piece::Folders) {
-                pieces.push(piece);
+            if token != Token::Folders || tokens.last() != Some(&Token::Folders) {
+                tokens.push(token);
             }
         }
-        Ok(Pattern { text: text.to_owned(), pieces })
+        Ok(Pattern { text: text.to_owned(), tokens })
     }
 
     /// The source text of the pattern.
@@ -148,84 +149,84 @@ impl Pattern {
 
     /// The literal name, if the pattern has no wildcards.
     pub fn name(&self) -> Option<String> {
-        let letter = |piece: &Piece| match piece {
-            Piece::Letter(letter) => Some(*letter),
+        let ch = |token: &Token| match token {
+            Token::Literal(ch) => Some(*ch),
             _ => None,
         };
-        self.pieces.iter().map(letter).collect()
+        self.tokens.iter().map(ch).collect()
     }
 
     /// Whether it matches a text in which slashes are ordinary characters.
     pub fn fits(&self, text: &str) -> bool {
-        self.fits_with(text, |_| true)
+        self.matches_with(text, |_| true)
     }
 
     /// Whether it matches a path: `**` is the only wildcard that matches slashes.
     pub fn fits_path(&self, path: &str) -> bool {
-        self.fits_with(path, |letter| letter != '/')
+        self.matches_with(path, |ch| ch != '/')
     }
 
     /// `may` selects the characters that `*`, `?` and `[..]` can match.
-    fn fits_with(&self, text: &str, may: impl Fn(char) -> bool) -> bool {
+    fn matches_with(&self, text: &str, may: impl Fn(char) -> bool) -> bool {
         // Backtracking points: the last `*` consumes one more character, or the last `**` one more folder.
         // Earlier wildcards need no retry, because what follows them already matches as early as possible.
         let (mut star, mut folders) = (None, None);
-        let (mut piece, mut rest) = (0, text.chars());
+        let (mut token, mut rest) = (0, text.chars());
         loop {
             let here = rest.clone();
-            let fits = match self.pieces.get(piece) {
-                Some(Piece::Rest) => return true,
-                Some(Piece::Any) => {
-                    star = Some((piece + 1, here.clone()));
+            let fits = match self.tokens.get(token) {
+                Some(Token::Rest) => return true,
+                Some(Token::Any) => {
+                    star = Some((token + 1, here.clone()));
                     true
                 }
-                Some(Piece::Folders) => {
-                    (star, folders) = (None, Some((piece + 1, here.clone())));
+                Some(Token::Folders) => {
+                    (star, folders) = (None, Some((token + 1, here.clone())));
                     true
                 }
-                Some(one) => rest.next().is_some_and(|letter| match one {
-                    Piece::Letter(wanted) => letter == *wanted,
-                    Piece::OneOf { ranges, negated } => {
-                        let within = |&(first, last)| (first..=last).contains(&letter);
-                        may(letter) && ranges.iter().any(within) != *negated
+                Some(one) => rest.next().is_some_and(|ch| match one {
+                    Token::Literal(wanted) => ch == *wanted,
+                    Token::Class { ranges, negated } => {
+                        let within = |&(first, last)| (first..=last).contains(&ch);
+                        may(ch) && ranges.iter().any(within) != *negated
                     }
-                    _ => may(letter),
+                    _ => may(ch),
                 }),
                 None if here.as_str().is_empty() => return true,
                 None => false,
             };
             if fits {
-                piece += 1;
+                token += 1;
                 continue;
             }
             let longer = star.take().and_then(|(behind, mut from)| {
-                from.next().filter(|letter| may(*letter)).map(|_| (behind, from))
+                from.next().filter(|ch| may(*ch)).map(|_| (behind, from))
             });
             if let Some((behind, from)) = longer {
-                (piece, rest) = (behind, from.clone());
+                (token, rest) = (behind, from.clone());
                 star = Some((behind, from));
                 continue;
             }
             let Some((behind, mut from)) = folders.take() else { return false };
-            if !from.any(|letter| letter == '/') {
+            if !from.any(|ch| ch == '/') {
                 return false;
             }
-            (piece, rest) = (behind, from.clone());
+            (token, rest) = (behind, from.clone());
             folders = Some((behind, from));
         }
     }
 }
 
 /// Parses a character class after its `[`. A `]` in first position is literal.
-fn one_of(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Piece, String> {
+fn parse_class(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, String> {
     let unclosed = || "unclosed [: missing ]".to_owned();
-    let negated = rest.next_if(|letter| matches!(letter, '!' | '^')).is_some();
+    let negated = rest.next_if(|ch| matches!(ch, '!' | '^')).is_some();
     let mut ranges = Vec::new();
     loop {
         let first = match rest.next().ok_or_else(unclosed)? {
-            ']' if !ranges.is_empty() => return Ok(Piece::OneOf { ranges, negated }),
+            ']' if !ranges.is_empty() => return Ok(Token::Class { ranges, negated }),
             '\\' => rest.next().ok_or_else(unclosed)?,
-            letter => letter,
+            ch => ch,
         };
         let mut behind = rest.clone();
         let last = match (behind.next(), behind.next()) {
@@ -249,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_backslash_takes_the_special_meaning_from_the_letter_behind_it() {
-        for (pattern, fitting, other) in [
+        for (pattern, matching, other) in [
             (r"report \[1\].txt", "report [1].txt", "report 1.txt"),
             (r"part\*", "part*", "part1"),
             (r"a\?", "a?", "ab"),
@@ -261,17 +262,17 @@ mod tests {
             (r"[a\-c]", "-", "b"),
             (r"[\a-\c]", "b", "-"),
         ] {
-            assert!(fits(pattern, fitting), "{pattern} {fitting}");
+            assert!(fits(pattern, matching), "{pattern} {matching}");
             assert!(!fits(pattern, other), "{pattern} {other}");
-            assert!(fits(&escaped(fitting), fitting), "{fitting}");
-            assert_eq!(Pattern::new(&escaped(fitting)).unwrap().name().unwrap(), fitting);
+            assert!(fits(&escaped(matching), matching), "{matching}");
+            assert_eq!(Pattern::new(&escaped(matching)).unwrap().name().unwrap(), matching);
         }
         assert!(Pattern::new("a\\").is_err());
     }
 
     #[test]
     fn letters_in_brackets_are_ranges_and_may_be_negated_in_both_ways() {
-        for (pattern, fitting, other) in [
+        for (pattern, matching, other) in [
             ("[a-c]", "b", "d"),
             ("[!a-c]", "d", "b"),
             ("[^a-c]", "^", "c"),
@@ -281,7 +282,7 @@ mod tests {
             ("[a^!]", "^", "b"),
             ("[?*[]", "[", "a"),
         ] {
-            assert!(fits(pattern, fitting) && !fits(pattern, other), "{pattern}");
+            assert!(fits(pattern, matching) && !fits(pattern, other), "{pattern}");
         }
         for wrong in ["[a", "[]", "[!]", "[", "a**", "**a", "***", "a/**b"] {
             assert!(Pattern::new(wrong).is_err(), "{wrong}");
@@ -290,7 +291,7 @@ mod tests {
 
     /// Tries every way in which a pattern of these letters might fit.
     fn naive(pattern: &str, path: &str, begins: bool) -> bool {
-        let (Some(first), letter) = (pattern.chars().next(), path.chars().next()) else {
+        let (Some(first), ch) = (pattern.chars().next(), path.chars().next()) else {
             return path.is_empty();
         };
         let behind = |text: &str| text.chars().skip(1).collect::<String>();
@@ -298,14 +299,12 @@ mod tests {
             let mut folders = path.match_indices('/').map(|(at, _)| &path[at + 1..]);
             return naive(rest, path, true) || folders.any(|path| naive(rest, path, true));
         }
-        match (first, letter) {
+        match (first, ch) {
             _ if pattern == "**" && begins => true,
-            ('*', Some(letter)) if letter != '/' && naive(pattern, &behind(path), false) => true,
+            ('*', Some(ch)) if ch != '/' && naive(pattern, &behind(path), false) => true,
             ('*', _) => naive(&pattern[1..], path, false),
-            ('?', Some(letter)) => letter != '/' && naive(&pattern[1..], &behind(path), false),
-            (_, Some(letter)) => {
-                first == letter && naive(&behind(pattern), &behind(path), letter == '/')
-            }
+            ('?', Some(ch)) => ch != '/' && naive(&pattern[1..], &behind(path), false),
+            (_, Some(ch)) => first == ch && naive(&behind(pattern), &behind(path), ch == '/'),
             (_, None) => false,
         }
     }
@@ -315,8 +314,8 @@ mod tests {
         let mut random = fastrand::Rng::with_seed(11);
         let mut found = 0;
         for _ in 0..50_000 {
-            let mut text = |pieces: &[&str], most: usize| {
-                (0..random.usize(..=most)).map(|_| pieces[random.usize(..pieces.len())]).collect()
+            let mut text = |tokens: &[&str], most: usize| {
+                (0..random.usize(..=most)).map(|_| tokens[random.usize(..tokens.len())]).collect()
             };
             let pattern: String = text(&["a", "b", "/", "*", "?", "/**/"], 7);
             let path: String = text(&["a", "b", "/", "é"], 8);

@@ -1,12 +1,12 @@
 //! The content of an input from a given offset: decompressed, and converted from UTF-16 to UTF-8.
 //!
 //! The plan knows only the codec that the name implies and whether the input is splittable. The rest is
-//! detected when the reader passes the first bytes to [`Source::look`]; decompressed content is checked
+//! detected when the reader passes the first bytes to [`Source::sniff`]; decompressed content is checked
 //! again, because it may not be text either. `reader.rs` finds the records.
 
 use super::blocks::{Boundary, SplitBlocks};
-use super::codec::{self, Codec, Counted, not_unpacked};
-use super::content::{Content, LOOK_BYTES};
+use super::codec::{self, Codec, Counted, unsupported_format};
+use super::content::{Content, SNIFF_BYTES};
 use super::utf16::FromUtf16;
 use super::{InputFile, InputStore};
 use crate::error::JobError;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// An upper bound on the size of a bzip2 block.
-const MOST_BLOCK_BYTES: u64 = 1 << 20;
+const MAX_BLOCK_BYTES: u64 = 1 << 20;
 
 /// A stream of content.
 pub(crate) struct Source<'a> {
@@ -65,15 +65,15 @@ impl<'a> Source<'a> {
     }
 
     /// Whether a bzip2 file holds UTF-16 text, which makes it unsplittable.
-    pub(crate) fn hides_utf16(
+    pub(crate) fn contains_utf16(
         store: &dyn InputStore,
         input: &InputFile,
         format: &InputFormat,
     ) -> Result<bool, JobError> {
-        let first = 0..input.bytes.min(MOST_BLOCK_BYTES);
+        let first = 0..input.bytes.min(MAX_BLOCK_BYTES);
         let source = Source::open(store, input, format, 0..input.bytes, first)?;
         let mut text = Vec::new();
-        match source.take(LOOK_BYTES as u64).read_to_end(&mut text) {
+        match source.take(SNIFF_BYTES as u64).read_to_end(&mut text) {
             Ok(_) => Ok(matches!(Content::of(&text), Content::Utf16(_))),
             // The task that reads it will say what is wrong.
             Err(_) => Ok(false),
@@ -94,16 +94,16 @@ impl<'a> Source<'a> {
     pub(crate) fn stored_bytes(&mut self, content: usize) -> u64 {
         match &mut self.taken {
             None => content as u64,
-            Some((taken, told)) => {
+            Some((taken, reported)) => {
                 let taken = taken.load(Relaxed);
-                taken - std::mem::replace(told, taken)
+                taken - std::mem::replace(reported, taken)
             }
         }
     }
 
     /// Detects the format from all the bytes read so far. If another decoder is needed, the stream restarts
     /// and the caller must call this again.
-    pub(crate) fn look(&mut self, first: &[u8]) -> Result<bool, JobError> {
+    pub(crate) fn sniff(&mut self, first: &[u8]) -> Result<bool, JobError> {
         let (format, path) = (self.format, &self.input.path);
         let is_text = format.is_text() && !format.keep_compressed;
         let malformed = |what| Err(JobError::Malformed { path: path.clone(), offset: 0, what });
@@ -111,9 +111,9 @@ impl<'a> Source<'a> {
         match content {
             Content::Packed(codec) if is_text && self.codec.is_some() => {
                 let way = format!("{} inside a compressed file", codec.extension());
-                return Err(not_unpacked(path, &way));
+                return Err(unsupported_format(path, &way));
             }
-            Content::Foreign(way) if is_text => return Err(not_unpacked(path, way)),
+            Content::Unsupported(way) if is_text => return Err(unsupported_format(path, way)),
             Content::Utf32 if format.decodes() => {
                 return malformed(
                     "the byte order mark indicates UTF-32, which is not supported: save the file \

@@ -23,7 +23,7 @@ const WORKER: &str = "local";
 pub(super) struct TaskHistory {
     begun: Instant,
     begun_ms: u64,
-    pages: Mutex<Rows>,
+    log: Mutex<Rows>,
 }
 
 #[derive(Default)]
@@ -34,7 +34,7 @@ struct Rows {
 
 /// An attempt that runs.
 #[derive(Clone, Copy)]
-pub(super) struct Begun {
+pub(super) struct RunningAttempt {
     pub task: TaskId,
     attempt: u32,
     started_ms: u64,
@@ -45,7 +45,7 @@ impl TaskHistory {
     pub fn begin() -> TaskHistory {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let begun_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-        TaskHistory { begun: Instant::now(), begun_ms, pages: Mutex::default() }
+        TaskHistory { begun: Instant::now(), begun_ms, log: Mutex::default() }
     }
 
     /// Now, milliseconds since 1970.
@@ -55,13 +55,13 @@ impl TaskHistory {
     }
 
     /// An attempt begins.
-    pub fn begins(&self, task: TaskId, attempt: u32) -> Begun {
-        Begun { task, attempt, started_ms: self.now_ms() }
+    pub fn begins(&self, task: TaskId, attempt: u32) -> RunningAttempt {
+        RunningAttempt { task, attempt, started_ms: self.now_ms() }
     }
 
     /// Records an attempt that mapped these splits. They shared one combine table, so the output is
     /// attributed to the last one.
-    pub fn mapped(&self, splits: &[Begun], plan: &JobPlan, counters: &Counters) {
+    pub fn mapped(&self, splits: &[RunningAttempt], plan: &JobPlan, counters: &Counters) {
         let ends = splits.iter().skip(1).map(|next| next.started_ms).chain([self.now_ms()]);
         let rows = splits.iter().zip(ends).enumerate().map(|(index, (split, ended_ms))| {
             let range = plan.splits[split.task.number as usize];
@@ -69,17 +69,17 @@ impl TaskHistory {
             let pairs = if is_last { counters.combined_pairs_out } else { 0 };
             split.row(ended_ms, range.end - range.start, pairs)
         });
-        lock(&self.pages).tasks.extend(rows);
+        lock(&self.log).tasks.extend(rows);
     }
 
     /// An attempt has reduced its partition.
-    pub fn reduced(&self, begun: Begun, output: &ReduceOutput) {
+    pub fn reduced(&self, begun: RunningAttempt, output: &ReduceOutput) {
         let row = begun.row(self.now_ms(), output.bytes, output.counters.reduce_pairs_in);
-        lock(&self.pages).tasks.push(row);
+        lock(&self.log).tasks.push(row);
     }
 
     /// An attempt has failed, on this record if that is known.
-    pub fn failed(&self, begun: Begun, error: &JobError, bad_record: Option<u64>) {
+    pub fn failed(&self, begun: RunningAttempt, error: &JobError, bad_record: Option<u64>) {
         let span = Span { started_ms: begun.started_ms, ended_ms: self.now_ms() };
         let failure = AttemptFailure {
             attempt: begun.attempt,
@@ -92,18 +92,18 @@ impl TaskHistory {
             whole_job: error.is_of_whole_job(),
             others: Vec::new(),
         };
-        lock(&self.pages).failures.push(FailureRow { task: begun.task, failure });
+        lock(&self.log).failures.push(FailureRow { task: begun.task, failure });
     }
 
     /// Removes the failures on a record or group that is now skipped.
-    pub fn forgive(&self, task: TaskId, bad: u64) {
+    pub fn discount_failures(&self, task: TaskId, bad: u64) {
         let counts = |row: &FailureRow| row.task != task || row.failure.bad_record != Some(bad);
-        lock(&self.pages).failures.retain(counts);
+        lock(&self.log).failures.retain(counts);
     }
 
     /// Builds the final report.
     pub fn report(&self, account: &Account) -> JobReport {
-        let Rows { mut tasks, mut failures } = std::mem::take(&mut *lock(&self.pages));
+        let Rows { mut tasks, mut failures } = std::mem::take(&mut *lock(&self.log));
         tasks.sort_by_key(|row| row.task);
         failures.sort_by_key(|row| (row.task, row.failure.attempt));
         let of_map = |row: &&FailureRow| row.task.kind == TaskKind::Map;
@@ -121,14 +121,14 @@ impl TaskHistory {
     }
 }
 
-impl Begun {
+impl RunningAttempt {
     /// The same attempt, attributed to another task that it also ran.
-    pub fn of(self, task: TaskId) -> Begun {
-        Begun { task, ..self }
+    pub fn of(self, task: TaskId) -> RunningAttempt {
+        RunningAttempt { task, ..self }
     }
 
     fn row(self, ended_ms: u64, bytes: u64, pairs: u64) -> TaskRow {
-        let Begun { task, attempt, started_ms } = self;
+        let RunningAttempt { task, attempt, started_ms } = self;
         TaskRow { task, attempt, backup: false, node: 0, started_ms, ended_ms, bytes, pairs }
     }
 }

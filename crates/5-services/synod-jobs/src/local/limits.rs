@@ -55,7 +55,7 @@ impl FailureLimit {
 
     /// Whether a task with this error may be given up. A problem of this process or its disk affects all
     /// tasks, and there is no other machine to retry on.
-    pub fn cover(&self, error: &JobError) -> bool {
+    pub fn may_give_up(&self, error: &JobError) -> bool {
         let of_machine = matches!(
             error,
             JobError::Io { .. }
@@ -68,7 +68,7 @@ impl FailureLimit {
 
     /// Goes on without a task that has failed for good, or fails itself if there are too many.
     pub fn give_up(&self, number: u32, error: JobError) -> Result<(), JobError> {
-        if !self.cover(&error) {
+        if !self.may_give_up(&error) {
             return Err(error);
         }
         let FailureLimit { kind, percent, total, .. } = *self;

@@ -45,7 +45,7 @@ pub(super) struct MapQueue<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Outcome {
     /// Its splits are mapped again, or the job ends.
-    AgainOrEnd,
+    RetryOrFail,
     /// They are mapped again without the records of this split at these offsets.
     LeftOut(usize, Vec<u64>),
     /// The job goes on without one of them.
@@ -53,7 +53,7 @@ pub(super) enum Outcome {
 }
 
 /// An attempt to be made.
-pub(super) struct Taken {
+pub(super) struct Assignment {
     /// Its first split.
     pub first: usize,
     /// Whether the attempt must not take further splits.
@@ -86,7 +86,7 @@ struct SplitFailures {
     /// Failed attempts that count towards the limit.
     open: u32,
     /// Failed attempts that do not count because their records were skipped; grows by two.
-    paid: u32,
+    discounted: u32,
 }
 
 impl SplitFailures {
@@ -96,10 +96,10 @@ impl SplitFailures {
         bad.into_iter().filter(|(offset, _)| !self.once.insert(*offset)).collect()
     }
 
-    fn pay(&mut self) {
-        let paid = self.open.min(2);
-        self.open -= paid;
-        self.paid += paid;
+    fn discount(&mut self) {
+        let discounted = self.open.min(2);
+        self.open -= discounted;
+        self.discounted += discounted;
     }
 }
 
@@ -121,7 +121,7 @@ impl<'a> MapQueue<'a> {
     }
 
     /// A new attempt. Waits while others may still fail and leave work.
-    pub(super) fn take(&self) -> Option<Taken> {
+    pub(super) fn take(&self) -> Option<Assignment> {
         let mut state = lock(&self.state);
         loop {
             if state.error.is_some() {
@@ -135,7 +135,7 @@ impl<'a> MapQueue<'a> {
                 state.running += 1;
                 let begun = state.begun.entry(first).or_insert(0);
                 *begun += 1;
-                return Some(Taken { first, alone, attempt: *begun - 1 });
+                return Some(Assignment { first, alone, attempt: *begun - 1 });
             }
             if state.running == 0 {
                 return None;
@@ -178,9 +178,9 @@ impl<'a> MapQueue<'a> {
             }
             if twice.is_empty() {
                 state.again.extend(splits);
-                return Outcome::AgainOrEnd;
+                return Outcome::RetryOrFail;
             }
-            failures.pay();
+            failures.discount();
             let mut left_out = Vec::with_capacity(twice.len());
             for (offset, error) in twice {
                 if !self.skip_limit.take() {
@@ -196,8 +196,8 @@ impl<'a> MapQueue<'a> {
         }
         let tries = splits.first().and_then(|first| {
             // Attempts that led to a skipped record do not count.
-            let paid = state.failures.get(first).map_or(0, |failures| failures.paid);
-            Some(state.begun.get(first)?.saturating_sub(paid))
+            let discounted = state.failures.get(first).map_or(0, |failures| failures.discounted);
+            Some(state.begun.get(first)?.saturating_sub(discounted))
         });
         let may_pass = matches!(
             error,
@@ -206,7 +206,7 @@ impl<'a> MapQueue<'a> {
         );
         if may_pass && tries.is_some_and(|tries| tries < self.attempts) {
             state.again.extend(splits);
-            return Outcome::AgainOrEnd;
+            return Outcome::RetryOrFail;
         }
         self.give_up(&mut state, splits, None, error)
     }
@@ -225,13 +225,13 @@ impl<'a> MapQueue<'a> {
         };
         match at_fault {
             // Retry each split alone to find the one that fails.
-            None if self.failure_limit.cover(&error) => {
+            None if self.failure_limit.may_give_up(&error) => {
                 state.again.extend(splits);
-                Outcome::AgainOrEnd
+                Outcome::RetryOrFail
             }
             None => {
                 state.error.get_or_insert(error);
-                Outcome::AgainOrEnd
+                Outcome::RetryOrFail
             }
             Some(split) => match self.failure_limit.give_up(split as u32, error) {
                 Ok(()) => {
@@ -240,7 +240,7 @@ impl<'a> MapQueue<'a> {
                 }
                 Err(error) => {
                     state.error.get_or_insert(error);
-                    Outcome::AgainOrEnd
+                    Outcome::RetryOrFail
                 }
             },
         }

@@ -4,9 +4,9 @@
 //! function panics, everything the task has absorbed is mapped again, split by split, so a pair is
 //! never counted twice; `map_queue.rs` keeps track of that.
 
-use super::history::Begun;
-use super::map_queue::{MapDone, MapQueue, Outcome, Taken, bad_record};
-use super::process::{Local, spawn_some};
+use super::history::RunningAttempt;
+use super::map_queue::{Assignment, MapDone, MapQueue, Outcome, bad_record};
+use super::process::{LocalRun, spawn_up_to};
 use crate::buffer::MIN_BUFFER_BYTES;
 use crate::error::JobError;
 use crate::ids::TaskId;
@@ -18,15 +18,16 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread;
 
-impl<J: Job> Local<'_, J> {
+impl<J: Job> LocalRun<'_, J> {
     /// Maps these splits.
     pub(super) fn map(&self, maps: &[usize]) -> Result<Vec<MapDone>, JobError> {
         let splits = maps.iter().copied();
-        let queue = MapQueue::new(splits, &self.skip_limit, &self.of_maps, self.job.attempts().map);
+        let queue =
+            MapQueue::new(splits, &self.skip_limit, &self.failed_maps, self.job.attempts().map);
         let slots = u64::from(self.slots).min(maps.len().max(1) as u64);
         let buffer_bytes = (self.spec.data_bytes() / 2 / slots).max(MIN_BUFFER_BYTES);
         thread::scope(|scope| {
-            spawn_some(scope, 1..slots, || self.map_slot(&queue, buffer_bytes));
+            spawn_up_to(scope, 1..slots, || self.map_slot(&queue, buffer_bytes));
             self.map_slot(&queue, buffer_bytes);
         });
         queue.finish()
@@ -45,7 +46,7 @@ impl<J: Job> Local<'_, J> {
         }
     }
 
-    fn map_failed(&self, queue: &MapQueue<'_>, taken: &[Begun], error: JobError) {
+    fn map_failed(&self, queue: &MapQueue<'_>, taken: &[RunningAttempt], error: JobError) {
         let splits: Vec<usize> = taken.iter().map(|begun| begun.task.number as usize).collect();
         let found = bad_record(&error, &splits);
         if let Some(&begun) = taken.last() {
@@ -53,10 +54,10 @@ impl<J: Job> Local<'_, J> {
             self.history.failed(begun, &error, found.map(|(_, offset)| offset));
         }
         match queue.failed(splits, error) {
-            Outcome::AgainOrEnd => {}
+            Outcome::RetryOrFail => {}
             Outcome::LeftOut(split, offsets) => {
                 let task = TaskId::map(split as u32);
-                offsets.into_iter().for_each(|offset| self.history.forgive(task, offset));
+                offsets.into_iter().for_each(|offset| self.history.discount_failures(task, offset));
             }
             Outcome::GivenUp => {
                 self.progress.maps_given_up.fetch_add(1, Relaxed);
@@ -68,9 +69,9 @@ impl<J: Job> Local<'_, J> {
     fn map_attempt(
         &self,
         queue: &MapQueue<'_>,
-        &Taken { first, alone, attempt }: &Taken,
+        &Assignment { first, alone, attempt }: &Assignment,
         buffer_bytes: u64,
-        taken: &mut Vec<Begun>,
+        taken: &mut Vec<RunningAttempt>,
     ) -> Result<MapDone, JobError> {
         let begins = |split| self.history.begins(TaskId::map(split as u32), attempt);
         taken.push(begins(first));

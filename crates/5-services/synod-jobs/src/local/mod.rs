@@ -28,7 +28,7 @@ use crate::task::{NoLog, TaskKind};
 use history::TaskHistory;
 use limits::{FailureLimit, SkipLimit};
 use map_queue::MapDone;
-use process::Local;
+use process::LocalRun;
 use reduces::Reduced;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
@@ -90,7 +90,7 @@ pub fn run_local_with<J: Job>(
     progress.check_cancelled()?;
     let (claimed, mut output) = target.claim(spec)?;
     let spill = SpillFolder::new(spec, &output)?;
-    let local = Local {
+    let local = LocalRun {
         spec,
         job,
         plan: &plan,
@@ -101,8 +101,8 @@ pub fn run_local_with<J: Job>(
         spill: spill.path.clone(),
         budget: MemoryBudget::new(spec.data_bytes() / 2),
         skip_limit: SkipLimit::new(spec.skip_bad_records),
-        of_maps: FailureLimit::new(TaskKind::Map, spec.failed_maps_percent, maps.len() as u64),
-        of_reduces: FailureLimit::new(
+        failed_maps: FailureLimit::new(TaskKind::Map, spec.failed_maps_percent, maps.len() as u64),
+        failed_reduces: FailureLimit::new(
             TaskKind::Reduce,
             spec.failed_reduces_percent,
             plan.reduces.into(),

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::thread::{self, Scope};
 
 /// A job that runs in this process.
-pub(super) struct Local<'a, J> {
+pub(super) struct LocalRun<'a, J> {
     pub spec: &'a JobSpec,
     pub job: &'a J,
     pub plan: &'a JobPlan,
@@ -28,15 +28,15 @@ pub(super) struct Local<'a, J> {
     pub spill: PathBuf,
     pub budget: Arc<MemoryBudget>,
     pub skip_limit: SkipLimit,
-    pub of_maps: FailureLimit,
-    pub of_reduces: FailureLimit,
+    pub failed_maps: FailureLimit,
+    pub failed_reduces: FailureLimit,
     pub history: TaskHistory,
 }
 
-impl<J: Job> Local<'_, J> {
+impl<J: Job> LocalRun<'_, J> {
     /// The tasks that the job has gone on without, and their number.
     pub fn given_up(&self) -> Account {
-        let tasks = [self.of_maps.take(), self.of_reduces.take()].concat();
+        let tasks = [self.failed_maps.take(), self.failed_reduces.take()].concat();
         let mut counters = Counters::default();
         tasks.iter().for_each(|(task, _)| counters.count_given_up(task.kind));
         let given_up = kept(tasks.iter().map(|(task, error)| (*task, error.as_str())));
@@ -57,7 +57,7 @@ impl<J: Job> Local<'_, J> {
 
 /// Spawns threads that run the same work as the caller. If the OS refuses a thread, the others take its
 /// share.
-pub(super) fn spawn_some<'scope>(
+pub(super) fn spawn_up_to<'scope>(
     scope: &'scope Scope<'scope, '_>,
     numbers: impl Iterator,
     work: impl FnOnce() + Copy + Send + 'scope,

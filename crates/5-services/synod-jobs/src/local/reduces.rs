@@ -4,7 +4,7 @@
 //! left out, as records are in `map_queue.rs`. A partition that fails for good ends the job, or the job goes
 //! on without its part file, if it may.
 
-use super::process::{Local, spawn_some};
+use super::process::{LocalRun, spawn_up_to};
 use crate::error::JobError;
 use crate::fan_in::fan_in;
 use crate::ids::TaskId;
@@ -35,7 +35,7 @@ struct Failures {
     skips: LeftOut,
 }
 
-impl<J: Job> Local<'_, J> {
+impl<J: Job> LocalRun<'_, J> {
     pub(super) fn reduce(&self, runs: &[Run]) -> Result<Vec<Reduced>, JobError> {
         let next = Mutex::new((0, None::<JobError>));
         let outputs = Mutex::new(Vec::new());
@@ -52,7 +52,7 @@ impl<J: Job> Local<'_, J> {
                 };
                 match self.reduce_partition(runs, partition, slots) {
                     Ok(output) => lock(&outputs).push(output),
-                    Err(error) => match self.of_reduces.give_up(partition, error) {
+                    Err(error) => match self.failed_reduces.give_up(partition, error) {
                         Ok(()) => {
                             self.progress.reduces_given_up.fetch_add(1, Relaxed);
                         }
@@ -64,7 +64,7 @@ impl<J: Job> Local<'_, J> {
             }
         };
         std::thread::scope(|scope| {
-            spawn_some(scope, 1..slots, slot);
+            spawn_up_to(scope, 1..slots, slot);
             slot();
         });
         if let Some(error) = next.into_inner().unwrap_or_else(PoisonError::into_inner).1 {
@@ -112,8 +112,8 @@ impl<J: Job> Local<'_, J> {
                 }
                 Err(error) => {
                     self.history.failed(begun, &error, error.bad_group());
-                    if let Some(bad) = self.judge(&mut failures, error)? {
-                        self.history.forgive(begun.task, bad);
+                    if let Some(bad) = self.on_failure(&mut failures, error)? {
+                        self.history.discount_failures(begun.task, bad);
                     }
                 }
             }
@@ -121,7 +121,11 @@ impl<J: Job> Local<'_, J> {
     }
 
     /// Whether a partition is to be tried again after a failure, and without which group.
-    fn judge(&self, failures: &mut Failures, error: JobError) -> Result<Option<u64>, JobError> {
+    fn on_failure(
+        &self,
+        failures: &mut Failures,
+        error: JobError,
+    ) -> Result<Option<u64>, JobError> {
         failures.attempts += 1;
         // Attempts that led to a skipped group do not count.
         let others = failures.attempts - 2 * failures.skips.len() as u32;

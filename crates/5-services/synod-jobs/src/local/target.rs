@@ -15,7 +15,7 @@ pub(super) struct Target<'a> {
 }
 
 /// The output of a running job. It is removed on drop unless it was published.
-pub(super) struct Claimed<'a> {
+pub(super) struct ClaimedOutput<'a> {
     output: &'a Path,
     /// The store, its mark, and the staging folder.
     store: Option<(&'a dyn OutputStore, String, PathBuf)>,
@@ -40,20 +40,23 @@ impl<'a> Target<'a> {
     }
 
     /// Claims it, and makes the folder that tasks write to.
-    pub(super) fn claim(self, spec: &JobSpec) -> Result<(Claimed<'a>, OutputFolder), JobError> {
+    pub(super) fn claim(
+        self,
+        spec: &JobSpec,
+    ) -> Result<(ClaimedOutput<'a>, OutputFolder), JobError> {
         let output = self.output;
         let Some(store) = self.store else {
             let folder = OutputFolder::create(output)?;
-            return Ok((Claimed { output, store: None, published: false }, folder));
+            return Ok((ClaimedOutput { output, store: None, published: false }, folder));
         };
         let folder = make_staging_folder(spec)?;
         let mark = store.claim(output, None)?;
         let store = Some((store, mark, folder.path().to_owned()));
-        Ok((Claimed { output, store, published: false }, folder))
+        Ok((ClaimedOutput { output, store, published: false }, folder))
     }
 }
 
-impl Claimed<'_> {
+impl ClaimedOutput<'_> {
     /// After the folder was published.
     pub(super) fn publish(
         mut self,
@@ -69,7 +72,7 @@ impl Claimed<'_> {
     }
 }
 
-impl Drop for Claimed<'_> {
+impl Drop for ClaimedOutput<'_> {
     fn drop(&mut self) {
         let Some((store, mark, folder)) = &self.store else { return };
         if !self.published {

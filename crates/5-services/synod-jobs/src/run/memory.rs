@@ -5,7 +5,7 @@ use crate::run::{BLOCK_BYTES, RunSource, record};
 use std::sync::Arc;
 
 /// Pairs that are fetched at once: about as many cache misses as a processor has under way.
-const AHEAD_PAIRS: usize = 32;
+const PREFETCH_PAIRS: usize = 32;
 
 /// Sorted pairs of all partitions of one buffer.
 #[derive(Debug)]
@@ -91,8 +91,8 @@ impl RunSource for MemorySource {
             Order::Positions(lists) => {
                 let list = &lists[self.partition];
                 while self.next < list.len() && block.len() < BLOCK_BYTES {
-                    let ahead = &list[self.next..list.len().min(self.next + AHEAD_PAIRS)];
-                    load(&run.arena, ahead.iter().map(|&at| at as usize));
+                    let ahead = &list[self.next..list.len().min(self.next + PREFETCH_PAIRS)];
+                    prefetch(&run.arena, ahead.iter().map(|&at| at as usize));
                     for &at in ahead {
                         let at = at as usize;
                         block.extend_from_slice(&run.arena[at..pair_end(&run.arena, at)]);
@@ -110,7 +110,7 @@ impl RunSource for MemorySource {
 
 /// Prefetches these positions together. In sorted order every pair is a cache miss, and processing one
 /// takes too long for the CPU to overlap it with the next miss.
-fn load(arena: &[u8], places: impl Iterator<Item = usize>) {
+fn prefetch(arena: &[u8], places: impl Iterator<Item = usize>) {
     std::hint::black_box(places.fold(0, |sum, at| sum ^ arena[at]));
 }
 

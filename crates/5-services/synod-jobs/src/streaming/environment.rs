@@ -80,16 +80,16 @@ pub fn build(
     outer: impl Iterator<Item = (OsString, OsString)>,
 ) -> (BTreeMap<OsString, OsString>, Vec<String>) {
     let mut environment = inherited(properties, outer);
-    let mut told = of_task(properties, settings, place);
+    let mut exported = of_task(properties, settings, place);
     for (name, _) in properties.iter() {
         if !name.starts_with(super::settings::OWN_PREFIX)
             && let Some(value) = properties.get(name)
         {
-            told.set_if_missing(name, value);
+            exported.set_if_missing(name, value);
         }
     }
     let mut truncated = Vec::new();
-    for (name, value) in told.iter() {
+    for (name, value) in exported.iter() {
         for name in variables_of(name) {
             let value = match settings.truncate_limit {
                 Some(limit) if value.encode_utf16().count() > limit => {
@@ -135,25 +135,25 @@ fn inherited(
 fn of_task(properties: &Properties, settings: &Settings, place: &Place<'_>) -> Properties {
     let task = place.task;
     let identity = Identity::of(properties, task.kind, task.number, task.attempt);
-    let mut told = Properties::new();
-    told.set("mapreduce.job.id", identity.job);
-    told.set("mapreduce.task.id", identity.task);
-    told.set("mapreduce.task.attempt.id", identity.attempt);
-    told.set("mapreduce.task.ismap", (task.kind == TaskKind::Map).to_string());
-    told.set("mapreduce.task.partition", task.number.to_string());
-    told.set("mapreduce.job.maps", task.maps.to_string());
-    told.set("mapreduce.job.reduces", task.reduces.to_string());
+    let mut exported = Properties::new();
+    exported.set("mapreduce.job.id", identity.job);
+    exported.set("mapreduce.task.id", identity.task);
+    exported.set("mapreduce.task.attempt.id", identity.attempt);
+    exported.set("mapreduce.task.ismap", (task.kind == TaskKind::Map).to_string());
+    exported.set("mapreduce.task.partition", task.number.to_string());
+    exported.set("mapreduce.job.maps", task.maps.to_string());
+    exported.set("mapreduce.job.reduces", task.reduces.to_string());
     // Also where no property says so.
-    told.set("mapreduce.map.maxattempts", task.attempts.map.to_string());
-    told.set("mapreduce.reduce.maxattempts", task.attempts.reduce.to_string());
-    told.set("mapreduce.task.output.dir", place.output.display().to_string());
+    exported.set("mapreduce.map.maxattempts", task.attempts.map.to_string());
+    exported.set("mapreduce.reduce.maxattempts", task.attempts.reduce.to_string());
+    exported.set("mapreduce.task.output.dir", place.output.display().to_string());
     let folder = place.folder.display().to_string();
-    told.set("mapreduce.job.local.dir", folder.clone());
-    told.set("mapreduce.cluster.local.dir", folder);
+    exported.set("mapreduce.job.local.dir", folder.clone());
+    exported.set("mapreduce.cluster.local.dir", folder);
     if let Some(range) = &place.range {
-        told.set("mapreduce.map.input.file", file_uri(range.file));
-        told.set("mapreduce.map.input.start", range.start.to_string());
-        told.set("mapreduce.map.input.length", range.bytes.to_string());
+        exported.set("mapreduce.map.input.file", file_uri(range.file));
+        exported.set("mapreduce.map.input.start", range.start.to_string());
+        exported.set("mapreduce.map.input.length", range.bytes.to_string());
     }
     for (property, files, local) in [
         ("mapreduce.job.cache.files", &settings.files, "mapreduce.job.cache.local.files"),
@@ -161,15 +161,15 @@ fn of_task(properties: &Properties, settings: &Settings, place: &Place<'_>) -> P
     ] {
         if properties.raw(property).is_some() {
             let here = |file: &JobFile| place.folder.join(&file.name).display().to_string();
-            told.set(local, files.iter().map(here).collect::<Vec<_>>().join(","));
+            exported.set(local, files.iter().map(here).collect::<Vec<_>>().join(","));
         }
     }
     for (name, value) in defaults() {
         if properties.raw(name).is_none() {
-            told.set(name, value);
+            exported.set(name, value);
         }
     }
-    told
+    exported
 }
 
 /// The variables set by `-cmdenv` and related properties; later ones override earlier ones.

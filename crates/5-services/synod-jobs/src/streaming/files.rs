@@ -2,7 +2,7 @@
 
 use super::locations::Locations;
 use crate::error::JobError;
-use crate::input::codec::{FIRST_BYTES, packing_of, unpack};
+use crate::input::codec::{FIRST_BYTES, detect_codec, unpack};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Read, Seek};
@@ -90,7 +90,7 @@ pub fn open_text(path: &Path) -> Result<Box<dyn Read + Send>, JobError> {
     file.by_ref().take(FIRST_BYTES as u64).read_to_end(&mut first).map_err(bad)?;
     file.rewind().map_err(bad)?;
     let file: Box<dyn Read + Send> = Box::new(file);
-    match packing_of(path, &first)? {
+    match detect_codec(path, &first)? {
         Some(codec) => unpack(codec, file, Arc::new(AtomicU64::new(0))).map_err(bad),
         None => Ok(file),
     }

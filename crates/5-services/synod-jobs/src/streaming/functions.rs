@@ -2,7 +2,7 @@
 
 use super::classes::PartitionerClass;
 use super::feeder::with_pair;
-use super::job::{Former, Streaming};
+use super::job::{PairEncoder, Streaming};
 use super::settings::{DEFAULT_ATTEMPTS, Worker};
 use super::{map, reduce};
 use crate::combine::PairSink;
@@ -36,9 +36,9 @@ impl Job for Streaming {
     }
 
     fn map(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
-        let mut former = Former::default();
+        let mut encoder = PairEncoder::default();
         with_pair(&self.settings, record, &mut |key, value| {
-            former.emit(self, 1, (key, value), out);
+            encoder.emit(self, 1, (key, value), out);
         });
     }
 
@@ -46,12 +46,12 @@ impl Job for Streaming {
     /// itself would cost a process for every sample; if it makes other keys, the part files are in
     /// order all the same, only less even in size.
     fn sample(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
-        let mut former = Former::default();
+        let mut encoder = PairEncoder::default();
         match &self.settings.mapper {
             Worker::Command(_) => {
                 let pipes = &self.settings.map;
                 let key = map::key_of_line(record.bytes, &pipes.output_separator, pipes.key_fields);
-                former.emit(self, 1, (key, b""), out);
+                encoder.emit(self, 1, (key, b""), out);
             }
             _ => self.map(record, out),
         }

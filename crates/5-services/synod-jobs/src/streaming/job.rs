@@ -136,13 +136,13 @@ impl Streaming {
 
 /// Encodes the pairs of a mapper or combiner in the form that the engine sorts.
 #[derive(Debug, Default)]
-pub(super) struct Former {
+pub(super) struct PairEncoder {
     key: Vec<u8>,
     value: Vec<u8>,
     lengths: Vec<usize>,
 }
 
-impl Former {
+impl PairEncoder {
     /// Emits a pair of a mapper.
     #[inline]
     pub(super) fn emit(
@@ -164,11 +164,11 @@ impl Former {
         out.emit(&self.key, &self.value);
     }
 
-    /// Adds a combiner's pair to the partition that it is combining; `stands` is a key of that partition.
+    /// Adds a combiner's pair to the partition that it is combining; `partition_key` is a key of that partition.
     pub(super) fn push(
         &mut self,
         job: &Streaming,
-        stands: &[u8],
+        partition_key: &[u8],
         (key, value): (&[u8], &[u8]),
         out: &mut PairSink<'_>,
     ) -> Result<(), JobError> {
@@ -177,7 +177,7 @@ impl Former {
         }
         self.key.clear();
         if !job.total_order() {
-            self.key.extend_from_slice(&stands[..PARTITION_BYTES.min(stands.len())]);
+            self.key.extend_from_slice(&partition_key[..PARTITION_BYTES.min(partition_key.len())]);
         }
         self.form(job, key, value);
         out.push(&self.key, &self.value)

@@ -2,7 +2,7 @@
 
 use super::child::Fed;
 use super::feeder::{Feeder, complete, with_pair};
-use super::job::{Former, Streaming};
+use super::job::{PairEncoder, Streaming};
 use super::settings::Worker;
 use super::skip;
 use super::stage::{HADOOP_BUFFER_BYTES, Stage};
@@ -50,11 +50,11 @@ fn pass_on(
     input: &mut MapInput<'_>,
     out: &mut Emitter<'_, Streaming>,
 ) -> Result<(), JobError> {
-    let mut former = Former::default();
+    let mut encoder = PairEncoder::default();
     while let Some(block) = input.next_block()? {
         for record in complete(&job.settings, block) {
             with_pair(&job.settings, record, &mut |key, value| {
-                former.emit(job, task.reduces, (key, value), out);
+                encoder.emit(job, task.reduces, (key, value), out);
             });
         }
         out.check()?;
@@ -69,10 +69,10 @@ fn run_command(
     input: &mut MapInput<'_>,
     out: &mut Emitter<'_, Streaming>,
 ) -> Result<(), JobError> {
-    let mut former = Former::default();
+    let mut encoder = PairEncoder::default();
     let mut taken = 0u64;
     let mut take = |key: &[u8], value: &[u8]| {
-        former.emit(job, task.reduces, (key, value), out);
+        encoder.emit(job, task.reduces, (key, value), out);
         taken += 1;
         if taken.is_multiple_of(1024) { out.check() } else { Ok(()) }
     };
@@ -96,7 +96,7 @@ fn run_command(
     })();
     let ended = fed.and_then(|()| command.finish(&mut take));
     let outcome = ended.map_err(|error| stage.located(error))?;
-    stage.judge(outcome, closed, offered)
+    stage.check_outcome(outcome, closed, offered)
 }
 
 /// The key of a line as a mapper would print it.

@@ -3,7 +3,7 @@
 use super::aggregate::Aggregator;
 use super::child::Fed;
 use super::child::pump::TakePair;
-use super::job::{Former, Streaming};
+use super::job::{PairEncoder, Streaming};
 use super::settings::Worker;
 use super::skip;
 use super::stage::Stage;
@@ -130,7 +130,7 @@ fn feed_pairs(
     })();
     let ended = fed.and_then(|()| command.finish(take));
     let outcome = ended.map_err(|error| stage.located(error))?;
-    stage.judge(outcome, closed, offered)
+    stage.check_outcome(outcome, closed, offered)
 }
 
 /// Combines one partition of a run.
@@ -140,29 +140,32 @@ pub fn combine(
     input: &mut ReduceInput<'_, Streaming>,
     out: &mut PairSink<'_>,
 ) -> Result<(), JobError> {
-    let mut former = Former::default();
+    let mut encoder = PairEncoder::default();
     match &job.settings.combiner {
         Some(Worker::Command(arguments)) => {
             let command = ("combiner", arguments.as_slice(), &job.settings.reduce);
             let mut stage = Stage::new(job, task, command, None)?;
-            let Some((stands, value)) = input.next_pair()? else { return Ok(()) };
-            let stands = stands.to_vec();
-            let (key, value) = job.real(&stands, value);
+            let Some((partition_key, value)) = input.next_pair()? else { return Ok(()) };
+            let partition_key = partition_key.to_vec();
+            let (key, value) = job.real(&partition_key, value);
             let first = Some((key.to_vec(), value.to_vec()));
-            let mut take = |key: &[u8], value: &[u8]| former.push(job, &stands, (key, value), out);
+            let mut take =
+                |key: &[u8], value: &[u8]| encoder.push(job, &partition_key, (key, value), out);
             feed_pairs(job, &mut stage, first, input, &mut take)?;
             stage.count(&mut |name, amount| out.count(name, amount));
             Ok(())
         }
-        Some(Worker::Aggregate) => aggregate(job, input, &mut |_, (stands, key), aggregator| {
-            let mut pushed = Ok(());
-            aggregator.combined(&mut |value| {
-                if pushed.is_ok() {
-                    pushed = former.push(job, stands, (key, value), out);
-                }
-            });
-            pushed
-        }),
+        Some(Worker::Aggregate) => {
+            aggregate(job, input, &mut |_, (partition_key, key), aggregator| {
+                let mut pushed = Ok(());
+                aggregator.combined(&mut |value| {
+                    if pushed.is_ok() {
+                        pushed = encoder.push(job, partition_key, (key, value), out);
+                    }
+                });
+                pushed
+            })
+        }
         Some(Worker::Identity) | None => {
             while let Some((key, value)) = input.next_pair()? {
                 out.push(key, value)?;
@@ -187,19 +190,19 @@ fn aggregate(
         permanent: true,
         bad_record: None,
     };
-    let (mut stands, mut group) = (Vec::new(), Vec::new());
+    let (mut partition_key, mut group) = (Vec::new(), Vec::new());
     let mut current: Option<Aggregator> = None;
     while let Some((engine_key, engine_value)) = input.next_pair()? {
         let (key, value) = job.real(engine_key, engine_value);
         // A comparator may call keys equal that are not; each has an aggregate of its own.
         if current.is_none() || key != group {
             if let Some(aggregator) = current.take() {
-                take(name_of(&group), (&stands, &group), &aggregator)?;
+                take(name_of(&group), (&partition_key, &group), &aggregator)?;
             }
             let (aggregator, _) = Aggregator::of_key(key, job.settings.most_unique).map_err(bad)?;
             current = Some(aggregator);
-            stands.clear();
-            stands.extend_from_slice(engine_key);
+            partition_key.clear();
+            partition_key.extend_from_slice(engine_key);
             group.clear();
             group.extend_from_slice(key);
         }
@@ -208,7 +211,7 @@ fn aggregate(
         }
     }
     match current {
-        Some(aggregator) => take(name_of(&group), (&stands, &group), &aggregator),
+        Some(aggregator) => take(name_of(&group), (&partition_key, &group), &aggregator),
         None => Ok(()),
     }
 }

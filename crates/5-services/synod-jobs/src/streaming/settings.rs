@@ -442,13 +442,13 @@ mod tests {
     #[test]
     fn maps_and_reduces_are_tried_as_often_as_is_said_of_each() {
         let (map, reduce) = ("mapreduce.map.maxattempts", "mapred.reduce.max.attempts");
-        for (said, expected) in [
+        for (configured, expected) in [
             (&[(map, "1")][..], (1, 4)),
             (&[(reduce, "7")], (4, 7)),
             (&[(map, "9"), (reduce, "0")], (9, 1)),
         ] {
-            let Attempts { map, reduce } = read(said).unwrap().attempts_or(4);
-            assert_eq!((map, reduce), expected, "{said:?}");
+            let Attempts { map, reduce } = read(configured).unwrap().attempts_or(4);
+            assert_eq!((map, reduce), expected, "{configured:?}");
         }
     }
 

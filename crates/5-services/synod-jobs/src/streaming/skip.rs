@@ -14,14 +14,14 @@
 use super::child::Fed;
 use super::child::pump::TakePair;
 use super::feeder::{Feeder, complete};
-use super::job::{Former, Streaming};
+use super::job::{PairEncoder, Streaming};
 use super::report::CountersOf;
 use super::settings::Skipping;
 use super::stage::Stage;
 use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::map_input::MapInput;
-use crate::quarantine::{BAD_GROUPS, Bad, Quarantine, reason};
+use crate::quarantine::{BAD_GROUPS, Quarantine, SkippedRecord, reason};
 use crate::reduce_input::ReduceInput;
 use crate::sink::Sink;
 use crate::task::TaskContext;
@@ -63,13 +63,13 @@ impl Window {
 
 /// Pairs that were printed and not yet handed on.
 #[derive(Default)]
-struct Held {
+struct BufferedPairs {
     bytes: Vec<u8>,
     /// Ends of key and value in turn.
     ends: Vec<usize>,
 }
 
-impl Held {
+impl BufferedPairs {
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), JobError> {
         self.bytes.extend_from_slice(key);
         self.ends.push(self.bytes.len());
@@ -88,7 +88,7 @@ impl Held {
         Ok(())
     }
 
-    fn hand_on(&mut self, take: &mut TakePair<'_>) -> Result<(), JobError> {
+    fn forward(&mut self, take: &mut TakePair<'_>) -> Result<(), JobError> {
         let mut start = 0;
         for ends in self.ends.chunks_exact(2) {
             take(&self.bytes[start..ends[0]], &self.bytes[ends[0]..ends[1]])?;
@@ -154,7 +154,7 @@ struct Search<'s, 'a> {
     task: &'s TaskContext<'s>,
     counted_by: &'static str,
     /// How many records may be skipped together with a bad one.
-    most_around: u64,
+    max_skip_range: u64,
     limit: u64,
     skipped: u64,
     counters: CountersOf,
@@ -177,7 +177,7 @@ pub fn map(
         Search::new(stage, task, "MapProcessedRecords", &skipping, skipping.most_records);
     search.file = Some(file);
     let mut feeder = Feeder::new(&job.settings);
-    let mut former = Former::default();
+    let mut encoder = PairEncoder::default();
     let mut window = Window::default();
     while let Some(block) = input.next_block()? {
         window.clear();
@@ -187,7 +187,7 @@ pub fn map(
             feeder.bytes_of(record, &mut window.bytes);
         }
         let mut take = |key: &[u8], value: &[u8]| {
-            former.emit(job, task.reduces, (key, value), out);
+            encoder.emit(job, task.reduces, (key, value), out);
             Ok(())
         };
         search.work(&window, &mut take)?;
@@ -267,13 +267,13 @@ impl<'s, 'a> Search<'s, 'a> {
         task: &'s TaskContext<'s>,
         counted_by: &'static str,
         skipping: &Skipping,
-        most_around: u64,
+        max_skip_range: u64,
     ) -> Search<'s, 'a> {
         Search {
             stage,
             task,
             counted_by,
-            most_around,
+            max_skip_range,
             limit: skipping.limit,
             skipped: 0,
             counters: CountersOf::new(),
@@ -292,14 +292,14 @@ impl<'s, 'a> Search<'s, 'a> {
                 parts.extend(part.halves());
                 continue;
             }
-            let mut held = Held::default();
+            let mut held = BufferedPairs::default();
             let ran = match part.len() {
                 0 => Ok(CountersOf::new()),
                 _ => self.run(window.range(part.from, part.to), &mut held),
             };
             match ran {
                 Ok(counters) => {
-                    held.hand_on(take)?;
+                    held.forward(take)?;
                     self.add(counters);
                     // The enclosing part failed, so its remainder should fail.
                     if let Some(rest) = parts.last_mut().filter(|_| part.is_first) {
@@ -314,7 +314,7 @@ impl<'s, 'a> Search<'s, 'a> {
                         join_rest(&mut parts);
                     }
                     if self.is_small(&part) {
-                        self.leave_out(window, (part.from, part.to), &failure)?;
+                        self.skip_bad(window, (part.from, part.to), &failure)?;
                         continue;
                     }
                     match self.processed(&counters, &part) {
@@ -329,7 +329,7 @@ impl<'s, 'a> Search<'s, 'a> {
 
     /// Whether a part is left out as it is if it fails.
     fn is_small(&self, part: &Part) -> bool {
-        part.len() as u64 <= self.most_around.max(1)
+        part.len() as u64 <= self.max_skip_range.max(1)
     }
 
     fn add(&mut self, counters: CountersOf) {
@@ -346,7 +346,11 @@ impl<'s, 'a> Search<'s, 'a> {
     }
 
     /// Runs a fresh process over some records. What it counted is for the caller, in either case.
-    fn run(&mut self, bytes: &[u8], held: &mut Held) -> Result<CountersOf, (JobError, CountersOf)> {
+    fn run(
+        &mut self,
+        bytes: &[u8],
+        held: &mut BufferedPairs,
+    ) -> Result<CountersOf, (JobError, CountersOf)> {
         let mut closed = false;
         let mut take = |key: &[u8], value: &[u8]| held.push(key, value);
         let ended = self.stage.start().and_then(|mut command| {
@@ -355,7 +359,7 @@ impl<'s, 'a> Search<'s, 'a> {
         });
         let judged = ended
             .map_err(|error| self.stage.located(error))
-            .and_then(|outcome| self.stage.judge(outcome, closed, bytes.len() as u64));
+            .and_then(|outcome| self.stage.check_outcome(outcome, closed, bytes.len() as u64));
         let counters = self.stage.reports.take_counters();
         match judged {
             Ok(()) => Ok(counters),
@@ -363,7 +367,7 @@ impl<'s, 'a> Search<'s, 'a> {
         }
     }
 
-    fn leave_out(
+    fn skip_bad(
         &mut self,
         window: &Window,
         (from, to): (usize, usize),
@@ -386,7 +390,7 @@ impl<'s, 'a> Search<'s, 'a> {
             let line = window.range(record, record + 1);
             let first = line.split(|&byte| byte == b'\n').next().unwrap_or(line);
             let (file, place) = (self.file, window.offsets[record]);
-            self.quarantine.keep(&Bad { file, place, error: &error, bytes: &[first] })?;
+            self.quarantine.keep(&SkippedRecord { file, place, error: &error, bytes: &[first] })?;
         }
         Ok(())
     }

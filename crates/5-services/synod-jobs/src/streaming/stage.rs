@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 pub const HADOOP_BUFFER_BYTES: u64 = 128 << 10;
 
 /// How long the children of a failed command may keep writing.
-const LAST_WORDS: Duration = Duration::from_millis(250);
+const FAILURE_GRACE: Duration = Duration::from_millis(250);
 
 /// A command of an attempt that may be started, once or, to find bad records, many times.
 pub struct Stage<'a> {
@@ -50,10 +50,10 @@ impl<'a> Stage<'a> {
             }
             None => format!("partition {}", task.number),
         };
-        let told = Place { task, range, folder: &work, output: &output, temporary: &temporary };
+        let context = Place { task, range, folder: &work, output: &output, temporary: &temporary };
         let (settings, properties) = (&job.settings, &job.properties);
         let (environment, truncated) =
-            environment::build(properties, settings, &told, std::env::vars_os());
+            environment::build(properties, settings, &context, std::env::vars_os());
         for name in truncated {
             task.log.line(format!("[environment variable {name} was truncated]").as_bytes());
         }
@@ -78,24 +78,29 @@ impl<'a> Stage<'a> {
             self.job.max_record_bytes,
         );
         let fails = settings.exit_is_failure;
-        let patience = Patience {
+        let timeouts = Patience {
             timeout: settings.timeout,
             for_children: settings.join_delay,
             // The output of a failed command is discarded anyway.
-            after_failure: if fails { Some(LAST_WORDS) } else { settings.join_delay },
+            after_failure: if fails { Some(FAILURE_GRACE) } else { settings.join_delay },
         };
-        Command::start(&self.launch, reader, &mut self.reports, self.task, patience)
+        Command::start(&self.launch, reader, &mut self.reports, self.task, timeouts)
             .map_err(|error| located(&self.label, error))
     }
 
     /// Whether the attempt has failed: by the command's code, or because it did not read `offered`
     /// bytes of input.
-    pub fn judge(&self, outcome: Outcome, closed: bool, offered: u64) -> Result<(), JobError> {
+    pub fn check_outcome(
+        &self,
+        outcome: Outcome,
+        closed: bool,
+        offered: u64,
+    ) -> Result<(), JobError> {
         let settings = &self.job.settings;
         if outcome.code != 0 {
             let words = self.reports.last_words();
-            let said = if words.is_empty() { String::new() } else { format!(": {words}") };
-            let message = format!("it failed with exit code {}{said}", outcome.code);
+            let detail = if words.is_empty() { String::new() } else { format!(": {words}") };
+            let message = format!("it failed with exit code {}{detail}", outcome.code);
             if settings.exit_is_failure {
                 return Err(self.failed(&message));
             }

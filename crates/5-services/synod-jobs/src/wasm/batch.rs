@@ -13,7 +13,7 @@ const GROUP_HEADER: usize = 12;
 /// The group began in the batch before.
 const BEGAN_BEFORE: u32 = 1;
 /// The group goes on in the next batch.
-const GOES_ON: u32 = 2;
+const CONTINUES: u32 = 2;
 /// A batch that was larger than this does not keep its memory.
 const KEPT_BYTES: usize = 4 * BATCH_BYTES;
 
@@ -132,7 +132,7 @@ impl GroupBatch {
         let last = self.groups.last().copied();
         self.end();
         if let Some(last) = last.filter(|_| goes_on) {
-            self.bytes[last + 4] |= GOES_ON as u8;
+            self.bytes[last + 4] |= CONTINUES as u8;
         }
     }
 

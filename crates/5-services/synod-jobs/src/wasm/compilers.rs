@@ -13,12 +13,12 @@ use std::time::Duration;
 const STACK_BYTES: usize = 8 << 20;
 
 /// How often a waiting caller checks for cancellation.
-const LOOK: Duration = Duration::from_millis(20);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const NO_THREAD: &str = "cannot start the compiler thread";
 
 /// Why a module was not compiled.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Fault {
+pub(super) enum CompileError {
     /// The module is invalid on every machine.
     Module(String),
     /// A transient problem of this machine.
@@ -55,16 +55,19 @@ impl<T> Default for Slot<T> {
 
 impl<T: Clone> Slot<T> {
     /// Waits for the result. Returns `None` if the module is no longer being compiled.
-    fn wait(&self, patience: &mut Patience<'_>) -> Result<Option<Result<T, Fault>>, Fault> {
+    fn wait(
+        &self,
+        budget: &mut WaitBudget<'_>,
+    ) -> Result<Option<Result<T, CompileError>>, CompileError> {
         let is_busy = |state: &mut State<T>| matches!(state, State::Busy);
-        let state = patience.wait(&self.changed, self.lock(), is_busy)?;
+        let state = budget.wait(&self.changed, self.lock(), is_busy)?;
         match &*state {
-            State::Done(done) => Ok(Some(done.clone().map_err(Fault::Module))),
+            State::Done(done) => Ok(Some(done.clone().map_err(CompileError::Module))),
             State::Idle => Ok(None),
-            State::Busy => Err(Fault::Host(format!(
+            State::Busy => Err(CompileError::Host(format!(
                 "compilation did not finish within {} s: this machine is slow or busy, or the \
                  module needs smaller functions with fewer loops",
-                patience.limit.as_secs()
+                budget.limit.as_secs()
             ))),
         }
     }
@@ -92,28 +95,28 @@ impl<T> Slot<T> {
 }
 
 /// The remaining time of a cancellable wait.
-struct Patience<'p> {
+struct WaitBudget<'p> {
     limit: Duration,
     left: Duration,
     progress: &'p Progress,
 }
 
-impl Patience<'_> {
-    fn new(limit: Duration, progress: &Progress) -> Patience<'_> {
-        Patience { limit, left: limit, progress }
+impl WaitBudget<'_> {
+    fn new(limit: Duration, progress: &Progress) -> WaitBudget<'_> {
+        WaitBudget { limit, left: limit, progress }
     }
 
-    /// Waits while `is_so` holds, or until the timeout. The caller checks which one happened.
+    /// Waits while `condition` holds, or until the timeout. The caller checks which one happened.
     fn wait<'g, S>(
         &mut self,
         changed: &Condvar,
         mut guard: MutexGuard<'g, S>,
-        mut is_so: impl FnMut(&mut S) -> bool,
-    ) -> Result<MutexGuard<'g, S>, Fault> {
+        mut condition: impl FnMut(&mut S) -> bool,
+    ) -> Result<MutexGuard<'g, S>, CompileError> {
         loop {
-            self.progress.check_cancelled().map_err(|_| Fault::Cancelled)?;
-            let look = LOOK.min(self.left);
-            let waited = changed.wait_timeout_while(guard, look, &mut is_so);
+            self.progress.check_cancelled().map_err(|_| CompileError::Cancelled)?;
+            let look = CANCEL_POLL_INTERVAL.min(self.left);
+            let waited = changed.wait_timeout_while(guard, look, &mut condition);
             let (after, waited) = waited.unwrap_or_else(PoisonError::into_inner);
             guard = after;
             if waited.timed_out() {
@@ -127,16 +130,16 @@ impl Patience<'_> {
 }
 
 /// An LRU cache of compilation slots.
-pub(super) struct Kept<T> {
+pub(super) struct SlotCache<T> {
     /// By the SHA-256 of the module; the one used last at the end.
     slots: Vec<([u8; 32], Arc<Slot<T>>)>,
     most: usize,
 }
 
-impl<T> Kept<T> {
+impl<T> SlotCache<T> {
     /// Slots that are awaited or being compiled are kept beyond this capacity.
-    pub(super) const fn new(most: usize) -> Kept<T> {
-        Kept { slots: Vec::new(), most }
+    pub(super) const fn new(most: usize) -> SlotCache<T> {
+        SlotCache { slots: Vec::new(), most }
     }
 
     /// The slot of a module.
@@ -172,18 +175,18 @@ impl Compilers {
         slot: &Arc<Slot<T>>,
         progress: &Progress,
         compile: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<T, Fault> {
-        let mut patience = Patience::new(self.limit, progress);
+    ) -> Result<T, CompileError> {
+        let mut budget = WaitBudget::new(self.limit, progress);
         loop {
             if slot.claim() {
                 self.start(slot, progress, compile)?;
-                let done = slot.wait(&mut patience)?;
+                let done = slot.wait(&mut budget)?;
                 // Once a thread has started, only that thread completes the slot.
-                return done.unwrap_or_else(|| Err(Fault::Host(NO_THREAD.to_owned())));
+                return done.unwrap_or_else(|| Err(CompileError::Host(NO_THREAD.to_owned())));
             }
             // The first caller may have been cancelled before it got a thread; the next one then takes
             // over.
-            if let Some(done) = slot.wait(&mut patience)? {
+            if let Some(done) = slot.wait(&mut budget)? {
                 return done;
             }
         }
@@ -195,29 +198,29 @@ impl Compilers {
         slot: &Arc<Slot<T>>,
         progress: &Progress,
         compile: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<(), Fault> {
-        let mut patience = Patience::new(self.limit, progress);
-        let waited = patience.wait(&self.freed, self.lock(), |busy| *busy >= self.most);
+    ) -> Result<(), CompileError> {
+        let mut budget = WaitBudget::new(self.limit, progress);
+        let waited = budget.wait(&self.freed, self.lock(), |busy| *busy >= self.most);
         let mut busy = waited.inspect_err(|_| slot.set(State::Idle))?;
         if *busy >= self.most {
             slot.set(State::Idle);
             let most = self.most;
-            return Err(Fault::Host(format!(
+            return Err(CompileError::Host(format!(
                 "timed out waiting for one of {most} other modules to finish compiling"
             )));
         }
         *busy += 1;
         drop(busy);
-        let place = Place { compilers: self, slot: Arc::clone(slot), began: false, made: None };
+        let permit = Permit { compilers: self, slot: Arc::clone(slot), began: false, made: None };
         let work = move || {
-            let mut place = place;
-            place.began = true;
-            place.made = Some(compile());
+            let mut permit = permit;
+            permit.began = true;
+            permit.made = Some(compile());
         };
         let thread = std::thread::Builder::new().name("wasm-compiler".to_owned());
         // If spawning fails, the permit is dropped with the closure.
         let started = thread.stack_size(self.stack_bytes).spawn(work);
-        started.map(drop).map_err(|error| Fault::Host(format!("{NO_THREAD}: {error}")))
+        started.map(drop).map_err(|error| CompileError::Host(format!("{NO_THREAD}: {error}")))
     }
 
     fn lock(&self) -> MutexGuard<'_, usize> {
@@ -226,7 +229,7 @@ impl Compilers {
 }
 
 /// A permit for one compiler thread, released on drop.
-struct Place<T> {
+struct Permit<T> {
     compilers: &'static Compilers,
     slot: Arc<Slot<T>>,
     /// Whether the thread has started. Any later failure is attributed to the module.
@@ -234,7 +237,7 @@ struct Place<T> {
     made: Option<Result<T, String>>,
 }
 
-impl<T> Drop for Place<T> {
+impl<T> Drop for Permit<T> {
     fn drop(&mut self) {
         self.slot.set(match (self.made.take(), self.began) {
             (Some(made), _) => State::Done(made),
@@ -255,9 +258,9 @@ mod tests {
     /// Nothing takes this long on the slowest machine.
     const LONG: Duration = Duration::from_secs(60);
 
-    fn until(what: &str, is_so: impl Fn() -> bool) {
+    fn until(what: &str, condition: impl Fn() -> bool) {
         let began = std::time::Instant::now();
-        while !is_so() {
+        while !condition() {
             assert!(began.elapsed() < LONG, "waited in vain until {what}");
             std::thread::yield_now();
         }
@@ -281,9 +284,9 @@ mod tests {
         })
     }
 
-    fn host_fault(got: Result<u32, Fault>) -> String {
+    fn host_fault(got: Result<u32, CompileError>) -> String {
         match got {
-            Err(Fault::Host(why)) => why,
+            Err(CompileError::Host(why)) => why,
             other => panic!("{other:?}"),
         }
     }
@@ -346,7 +349,7 @@ mod tests {
         let slot = Arc::new(Slot::<u32>::default());
         slot.set(State::Busy);
         *without.lock() += 1;
-        drop(Place { compilers: without, slot: Arc::clone(&slot), began: false, made: None });
+        drop(Permit { compilers: without, slot: Arc::clone(&slot), began: false, made: None });
         assert!(matches!(*slot.lock(), State::Idle));
     }
 
@@ -354,7 +357,7 @@ mod tests {
     fn of_all_modules_those_used_last_are_kept_and_those_that_are_being_compiled() {
         let compilers = compilers(1, SHORT);
         let hash = |number: u8| [number; 32];
-        let mut kept = Kept::new(2);
+        let mut kept = SlotCache::new(2);
         let (end, compile) = slow();
         let slot = kept.slot(hash(0));
         let first = Arc::downgrade(&slot);
@@ -390,12 +393,12 @@ mod tests {
         let slot = Arc::new(Slot::<u32>::default());
         for _ in 0..2 {
             let got = compilers.get(&slot, &idle(), || Err("it is bad".to_owned()));
-            assert_eq!(got, Err(Fault::Module("it is bad".to_owned())));
+            assert_eq!(got, Err(CompileError::Module("it is bad".to_owned())));
         }
         let slot = Arc::new(Slot::<u32>::default());
         for _ in 0..2 {
             let got = compilers.get(&slot, &idle(), || panic!("as a compiler may"));
-            assert_eq!(got, Err(Fault::Module("the compiler panicked".to_owned())));
+            assert_eq!(got, Err(CompileError::Module("the compiler panicked".to_owned())));
         }
         assert_eq!(compilers.get(&Arc::new(Slot::default()), &idle(), || Ok(1)), Ok(1));
     }
@@ -410,7 +413,7 @@ mod tests {
         std::thread::scope(|scope| {
             let first = scope.spawn(|| compilers.get(&slot, &idle(), compile));
             until("it is being made", || *compilers.lock() == 1);
-            let told =
+            let waiter =
                 scope.spawn(|| compilers.get(&slot, &waiting, || panic!("it is being made")));
             // There is no thread for this one; the next one wants the same.
             let queued = scope.spawn(|| compilers.get(&other, &starting, || panic!("cancelled")));
@@ -418,8 +421,8 @@ mod tests {
             let next = scope.spawn(|| compilers.get(&other, &idle(), || Ok(8)));
             waiting.cancel();
             starting.cancel();
-            assert_eq!(told.join().unwrap(), Err(Fault::Cancelled));
-            assert_eq!(queued.join().unwrap(), Err(Fault::Cancelled));
+            assert_eq!(waiter.join().unwrap(), Err(CompileError::Cancelled));
+            assert_eq!(queued.join().unwrap(), Err(CompileError::Cancelled));
             assert_eq!(*compilers.lock(), 1, "the first one goes on");
             end.send(()).unwrap();
             assert_eq!(first.join().unwrap(), Ok(7));

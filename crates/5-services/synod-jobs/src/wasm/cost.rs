@@ -30,7 +30,7 @@ const LOCALS: u64 = 10_000;
 /// Loops of a function: the compiler's time grows with their square.
 const LOOPS: u64 = 1_000;
 /// Blocks and targets of branches of a function.
-const WAYS: u64 = 20_000;
+const EDGES: u64 = 20_000;
 /// Units of work of one function: what the compiler needs memory for at a time, about a KiB for each.
 const FUNCTION_WORK: u64 = 400_000;
 /// Units of work of a module, of about 5 us each.
@@ -185,7 +185,7 @@ impl Module {
             function.operator(self, &operator)?;
         }
         has("loops", function.loops, LOOPS)?;
-        has("blocks and branch targets", function.ways, WAYS)?;
+        has("blocks and branch targets", function.edges, EDGES)?;
         has("units of compiler work", function.work(), FUNCTION_WORK)?;
         self.work += function.work() + function.time();
         let most = format!("units of compiler work in functions 0 to {index}");
@@ -219,7 +219,7 @@ struct Function {
     labels: Vec<u32>,
     locals: u64,
     loops: u64,
-    ways: u64,
+    edges: u64,
     /// Assignments to local variables where control may come from elsewhere.
     assignments: u64,
     /// Operators by their weight, and values that they move.
@@ -241,7 +241,7 @@ impl Function {
                 self.open(signature, signature.parameters);
                 self.loops += 1;
             }
-            Operator::Else => self.ways += 1,
+            Operator::Else => self.edges += 1,
             Operator::End => drop(self.labels.pop()),
             Operator::Br { relative_depth } | Operator::BrIf { relative_depth } => {
                 self.branch(relative_depth);
@@ -272,26 +272,26 @@ impl Function {
 
     fn open(&mut self, signature: Signature, label: u32) {
         self.labels.push(label);
-        self.ways += 1;
+        self.edges += 1;
         self.operators += signature.values();
     }
 
     fn branch(&mut self, depth: u32) {
         let label = self.labels.len().checked_sub(1 + depth as usize);
-        self.ways += 1;
+        self.edges += 1;
         self.operators += label.map_or(0, |label| u64::from(self.labels[label]));
     }
 
     /// The cost in both memory and time: each variable may have a different value on each edge.
     fn work(&self) -> u64 {
-        let crossings = self.locals * (self.ways + self.loops);
-        Self::FIXED + self.operators + self.locals / 64 + self.ways + crossings / 8
+        let crossings = self.locals * (self.edges + self.loops);
+        Self::FIXED + self.operators + self.locals / 64 + self.edges + crossings / 8
     }
 
     /// The additional cost in time, which is quadratic in the loops and in the values that merge at one
     /// point.
     fn time(&self) -> u64 {
         let loops = self.loops * self.loops / 32;
-        loops + self.assignments.saturating_mul(self.locals * self.ways) / 2_500
+        loops + self.assignments.saturating_mul(self.locals * self.edges) / 2_500
     }
 }

@@ -15,7 +15,7 @@ use std::sync::atomic::AtomicBool;
 use wasmtime::{Memory, Store, Trap, TypedFunc, WasmBacktrace, WasmParams, WasmResults};
 
 /// What one batch may give back, through any number of `synod_more`.
-const MAX_GIVEN_BYTES: u64 = 1 << 30;
+const MAX_OUTPUT_BYTES: u64 = 1 << 30;
 /// The bit of an answer that says that there is more.
 const MORE: u64 = 1 << 31;
 
@@ -229,9 +229,10 @@ impl Guest {
                 return Err(Fault::new(what).into());
             };
             given += u64::from(length);
-            if given > MAX_GIVEN_BYTES {
-                let what =
-                    format!("the output of one batch exceeds the limit of {MAX_GIVEN_BYTES} bytes");
+            if given > MAX_OUTPUT_BYTES {
+                let what = format!(
+                    "the output of one batch exceeds the limit of {MAX_OUTPUT_BYTES} bytes"
+                );
                 return Err(Fault::new(what).into());
             }
             take(memory, gift)?;
@@ -250,7 +251,7 @@ impl Guest {
     }
 
     /// Takes the counters and log lines since the last call.
-    pub fn said(&mut self) -> (Counters, Log) {
+    pub fn take_reports(&mut self) -> (Counters, Log) {
         let host = self.store.data_mut();
         (std::mem::take(&mut host.counters), std::mem::take(&mut host.log))
     }

@@ -88,7 +88,7 @@ fn refused(what: String) -> wasmtime::Error {
 }
 
 /// Bytes of the caller's memory, and the host's part of the store.
-fn lent<'c>(
+fn caller_memory<'c>(
     caller: &'c mut Caller<'_, Host>,
     (start, length): (u32, u32),
     function: &str,
@@ -112,7 +112,7 @@ fn count(
     length: u32,
     amount: i64,
 ) -> wasmtime::Result<()> {
-    let (name, bytes, host) = lent(&mut caller, (name, length), "count")?;
+    let (name, bytes, host) = caller_memory(&mut caller, (name, length), "count")?;
     if name.len() > MAX_NAME_BYTES {
         return Err(refused(format!(
             "a counter name of {length} bytes exceeds the limit of {MAX_NAME_BYTES} bytes"
@@ -133,7 +133,7 @@ fn count(
 }
 
 fn log(mut caller: Caller<'_, Host>, line: u32, length: u32) -> wasmtime::Result<()> {
-    let (line, bytes, host) = lent(&mut caller, (line, length), "log")?;
+    let (line, bytes, host) = caller_memory(&mut caller, (line, length), "log")?;
     host.log.add(&bytes[line]);
     Ok(())
 }
@@ -146,7 +146,7 @@ fn config(
     into: u32,
     room: u32,
 ) -> wasmtime::Result<i32> {
-    let (name, bytes, host) = lent(&mut caller, (name, length), "config")?;
+    let (name, bytes, host) = caller_memory(&mut caller, (name, length), "config")?;
     let Some(into) = range(into, room, bytes.len()) else {
         return Err(refused(format!(
             "config was called with a buffer of {room} bytes at {into}, outside the module's \

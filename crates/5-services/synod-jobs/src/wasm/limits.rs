@@ -18,7 +18,7 @@ pub(super) struct Limits {
     /// Time for one batch.
     pub timeout_ms: u32,
     /// The output limit of a task.
-    pub given_bytes: u64,
+    pub output_bytes: u64,
 }
 
 /// Rejects a module whose initial tables exceed the limits.

@@ -6,7 +6,7 @@
 //! cannot be stopped: after a minute nobody waits for it any more. The one engine of all modules is made
 //! here, with every setting that decides what modules may do.
 
-use super::compilers::{Compilers, Fault, Kept, Slot};
+use super::compilers::{CompileError, Compilers, Slot, SlotCache};
 use super::cost::{self, Refusal};
 use super::host::{Host, IMPORTS_FROM, linker};
 use super::limits;
@@ -31,7 +31,7 @@ const COMPILE_LIMIT: Duration = Duration::from_secs(60);
 /// Limits concurrent compilations, including abandoned ones.
 static COMPILERS: Compilers = Compilers::new(4, COMPILE_LIMIT);
 /// Compiled modules that are kept.
-const KEPT: usize = 8;
+const CACHED_MODULES: usize = 8;
 /// Stack of a module. The threads of tasks have at least four times as much.
 const STACK_BYTES: usize = 512 << 10;
 /// What every WebAssembly binary begins with; what does not is text.
@@ -114,10 +114,10 @@ pub(super) fn load(
     let slot = slot_of(hash);
     let compiled = COMPILERS.get(&slot, progress, move || compile(&bytes, hash).map(Arc::new));
     compiled.map_err(|fault| match fault {
-        Fault::Module(what) => refused(path, &what),
+        CompileError::Module(what) => refused(path, &what),
         // Another machine may well be able to, and this one later.
-        Fault::Host(what) => JobError::io("compile module", path, io::Error::other(what)),
-        Fault::Cancelled => JobError::Cancelled,
+        CompileError::Host(what) => JobError::io("compile module", path, io::Error::other(what)),
+        CompileError::Cancelled => JobError::Cancelled,
     })
 }
 
@@ -147,7 +147,7 @@ type ModuleSlot = Arc<Slot<Arc<Compiled>>>;
 
 /// The cache slot of a module.
 fn slot_of(hash: [u8; 32]) -> ModuleSlot {
-    static SLOTS: Mutex<Kept<Arc<Compiled>>> = Mutex::new(Kept::new(KEPT));
+    static SLOTS: Mutex<SlotCache<Arc<Compiled>>> = Mutex::new(SlotCache::new(CACHED_MODULES));
     SLOTS.lock().unwrap_or_else(PoisonError::into_inner).slot(hash)
 }
 

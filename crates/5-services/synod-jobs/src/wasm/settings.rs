@@ -88,8 +88,8 @@ impl<const ADDS: bool> Wasm<ADDS> {
             );
             return Err(JobError::BadSpec { what });
         }
-        let (memory_bytes, given_bytes) = (memory_mb << 20, given_mb << 20);
-        let limits = Limits { memory_bytes, timeout_ms, given_bytes };
+        let (memory_bytes, output_bytes) = (memory_mb << 20, given_mb << 20);
+        let limits = Limits { memory_bytes, timeout_ms, output_bytes };
         Ok(Wasm { module, path, limits, arguments, bare })
     }
 }

@@ -23,66 +23,66 @@ use std::sync::Arc;
 /// Bytes of a key that an error shows.
 const SHOWN_KEY_BYTES: usize = 64;
 
-/// A task may exceed its output limit by this multiple of its input size.
-const GIVEN_TIMES: u64 = 16;
+/// A task may always output this multiple of its input size.
+const OUTPUT_RATIO: u64 = 16;
 
 /// Why a batch was not done.
-enum Stop {
+enum BatchError {
     /// The module is to blame.
     Fault(Fault),
     /// Any other error.
     Failed(JobError),
 }
 
-impl From<Fault> for Stop {
-    fn from(fault: Fault) -> Stop {
-        Stop::Fault(fault)
+impl From<Fault> for BatchError {
+    fn from(fault: Fault) -> BatchError {
+        BatchError::Fault(fault)
     }
 }
 
-impl From<Malformed> for Stop {
-    fn from(what: Malformed) -> Stop {
-        Stop::Fault(Fault::new(what))
+impl From<Malformed> for BatchError {
+    fn from(what: Malformed) -> BatchError {
+        BatchError::Fault(Fault::new(what))
     }
 }
 
-impl From<JobError> for Stop {
-    fn from(error: JobError) -> Stop {
-        Stop::Failed(error)
+impl From<JobError> for BatchError {
+    fn from(error: JobError) -> BatchError {
+        BatchError::Failed(error)
     }
 }
 
 /// An instance at work for a task.
-struct Work<'w, const ADDS: bool> {
+struct TaskInstance<'w, const ADDS: bool> {
     job: &'w Wasm<ADDS>,
     task: &'w TaskContext<'w>,
     entry: Entry,
     settings: Arc<BTreeMap<String, String>>,
     guest: Guest,
-    given: Given,
+    given: IoBytes,
 }
 
 /// Bytes that went into an instance and came out of it.
 #[derive(Default)]
-struct Given {
+struct IoBytes {
     handed: u64,
     given: u64,
 }
 
-impl Given {
+impl IoBytes {
     /// Adds a result's size and enforces the output limit, so that a module cannot fill the disk.
-    fn add<const ADDS: bool>(&mut self, job: &Wasm<ADDS>, bytes: usize) -> Result<(), Stop> {
+    fn add<const ADDS: bool>(&mut self, job: &Wasm<ADDS>, bytes: usize) -> Result<(), BatchError> {
         self.given += bytes as u64;
-        let most = job.limits.given_bytes;
-        if self.given <= most.max(self.handed.saturating_mul(GIVEN_TIMES)) {
+        let most = job.limits.output_bytes;
+        if self.given <= most.max(self.handed.saturating_mul(OUTPUT_RATIO)) {
             return Ok(());
         }
         let what = format!(
             "it produced {} bytes of output for {} bytes of input; the limit per task is {most} \
-             bytes or {GIVEN_TIMES} times the input, whichever is larger",
+             bytes or {OUTPUT_RATIO} times the input, whichever is larger",
             self.given, self.handed
         );
-        Err(Stop::Failed(failed(
+        Err(BatchError::Failed(failed(
             job,
             &Fault::new(what),
             "",
@@ -92,24 +92,24 @@ impl Given {
     }
 }
 
-type Take<'t> = guest::Take<'t, Stop>;
+type Take<'t> = guest::Take<'t, BatchError>;
 
-impl<'w, const ADDS: bool> Work<'w, ADDS> {
+impl<'w, const ADDS: bool> TaskInstance<'w, ADDS> {
     fn start(
         job: &'w Wasm<ADDS>,
         task: &'w TaskContext<'w>,
         entry: Entry,
         place: Option<InputRange<'_>>,
-    ) -> Result<Work<'w, ADDS>, JobError> {
+    ) -> Result<TaskInstance<'w, ADDS>, JobError> {
         let settings = Arc::new(settings(job, task, entry, place));
         let guest = new_guest(job, task, entry, &settings);
         let guest = guest.map_err(|fault| without_place(job, &fault))?;
-        Ok(Work { job, task, entry, settings, guest, given: Given::default() })
+        Ok(TaskInstance { job, task, entry, settings, guest, given: IoBytes::default() })
     }
 
     /// Gives the instance a batch.
-    fn run(&mut self, batch: &[u8], take: Take<'_>) -> Result<(), Stop> {
-        let Work { job, guest, given, .. } = self;
+    fn run(&mut self, batch: &[u8], take: Take<'_>) -> Result<(), BatchError> {
+        let TaskInstance { job, guest, given, .. } = self;
         given.handed += batch.len() as u64;
         guest.run(batch, &mut |memory, gift| {
             given.add(job, gift.len())?;
@@ -119,7 +119,7 @@ impl<'w, const ADDS: bool> Work<'w, ADDS> {
 
     /// Passes on what the instance has logged and counted.
     fn pass_on(&mut self, count: &mut dyn FnMut(&str, u64)) {
-        let (counters, log) = self.guest.said();
+        let (counters, log) = self.guest.take_reports();
         for line in &log.lines {
             self.task.log.line(line);
         }
@@ -134,15 +134,15 @@ impl<'w, const ADDS: bool> Work<'w, ADDS> {
 
     /// Finishes the instance and passes its final output to `take`.
     fn finish(&mut self, take: Take<'_>, count: &mut dyn FnMut(&str, u64)) -> Result<(), JobError> {
-        let Work { job, guest, given, .. } = self;
+        let TaskInstance { job, guest, given, .. } = self;
         let finished = guest.finish(&mut |memory, gift| {
             given.add(job, gift.len())?;
             take(memory, gift)
         });
         self.pass_on(count);
         finished.map_err(|stop| match stop {
-            Stop::Fault(fault) => without_place(self.job, &fault),
-            Stop::Failed(error) => error,
+            BatchError::Fault(fault) => without_place(self.job, &fault),
+            BatchError::Failed(error) => error,
         })
     }
 
@@ -156,8 +156,8 @@ impl<'w, const ADDS: bool> Work<'w, ADDS> {
         let mut guest = new_guest(self.job, self.task, self.entry, &self.settings).ok()?;
         for (place, piece) in pieces {
             match guest.run(piece, check) {
-                Err(Stop::Fault(fault)) if fault.cause == Cause::Cancelled => return None,
-                Err(Stop::Fault(fault)) => return Some((place, fault)),
+                Err(BatchError::Fault(fault)) if fault.cause == Cause::Cancelled => return None,
+                Err(BatchError::Fault(fault)) => return Some((place, fault)),
                 _ if now() - began > limit => return None,
                 _ => {}
             }
@@ -173,7 +173,7 @@ fn new_guest<const ADDS: bool>(
     entry: Entry,
     settings: &Arc<BTreeMap<String, String>>,
 ) -> Result<Guest, Fault> {
-    let (settings, cancelled) = (Arc::clone(settings), task.progress.cancel_switch());
+    let (settings, cancelled) = (Arc::clone(settings), task.progress.cancel_flag());
     Guest::start(&job.module, entry, job.limits, settings, cancelled)
 }
 
@@ -230,8 +230,8 @@ fn failed<const ADDS: bool>(
 fn pairs<const ADDS: bool>(
     memory: &[u8],
     gift: Range<usize>,
-    mut each: impl FnMut(Range<usize>, &[u8]) -> Result<(), Stop>,
-) -> Result<(), Stop> {
+    mut each: impl FnMut(Range<usize>, &[u8]) -> Result<(), BatchError>,
+) -> Result<(), BatchError> {
     let (mut at, given) = (gift.start, &memory[..gift.end]);
     while at < given.len() {
         let found = pair(given, at)?;
@@ -250,7 +250,11 @@ fn pairs<const ADDS: bool>(
 }
 
 /// Walks the records of an answer.
-fn records(memory: &[u8], gift: Range<usize>, mut each: impl FnMut(&[u8])) -> Result<(), Stop> {
+fn records(
+    memory: &[u8],
+    gift: Range<usize>,
+    mut each: impl FnMut(&[u8]),
+) -> Result<(), BatchError> {
     let (mut at, given) = (gift.start, &memory[..gift.end]);
     while at < given.len() {
         let found = record(given, at)?;
@@ -268,7 +272,7 @@ pub(super) fn map<const ADDS: bool>(
     out: &mut Emitter<'_, Wasm<ADDS>>,
 ) -> Result<(), JobError> {
     let place = input.range();
-    let mut work = Work::start(job, task, Entry::Map, Some(place))?;
+    let mut work = TaskInstance::start(job, task, Entry::Map, Some(place))?;
     let mut batch = RecordBatch::default();
     while let Some(block) = input.next_block()? {
         for record in block.records() {
@@ -298,13 +302,13 @@ fn emit<const ADDS: bool>(
     memory: &[u8],
     key: Range<usize>,
     value: &[u8],
-) -> Result<(), Stop> {
+) -> Result<(), BatchError> {
     out.emit_within(memory, key, value);
     Ok(())
 }
 
 fn map_batch<const ADDS: bool>(
-    work: &mut Work<'_, ADDS>,
+    work: &mut TaskInstance<'_, ADDS>,
     place: InputRange<'_>,
     batch: &mut RecordBatch,
     out: &mut Emitter<'_, Wasm<ADDS>>,
@@ -316,8 +320,8 @@ fn map_batch<const ADDS: bool>(
     work.pass_on(&mut |name, amount| out.count(name, amount));
     match ran {
         Ok(()) => {}
-        Err(Stop::Failed(error)) => return Err(error),
-        Err(Stop::Fault(fault)) => return Err(blame_record(work, place, batch, fault)),
+        Err(BatchError::Failed(error)) => return Err(error),
+        Err(BatchError::Fault(fault)) => return Err(blame_record(work, place, batch, fault)),
     }
     batch.clear();
     out.check()
@@ -328,7 +332,7 @@ const ALLOW_SKIPS: &str = "fix the module or allow bad records to be skipped";
 
 /// The error of a batch that failed, with the record that is to blame.
 fn blame_record<const ADDS: bool>(
-    work: &Work<'_, ADDS>,
+    work: &TaskInstance<'_, ADDS>,
     place: InputRange<'_>,
     batch: &RecordBatch,
     fault: Fault,
@@ -396,7 +400,7 @@ pub(super) fn reduce<const ADDS: bool>(
     input: &mut ReduceInput<'_, Wasm<ADDS>>,
     out: &mut Sink,
 ) -> Result<(), JobError> {
-    let mut work = Work::start(job, task, Entry::Reduce, None)?;
+    let mut work = TaskInstance::start(job, task, Entry::Reduce, None)?;
     each_batch(input, &mut |batch| {
         let ran = work.run(batch.bytes(), &mut |memory, gift| write(job, out, memory, gift));
         work.pass_on(&mut |name, amount| out.count(name, amount));
@@ -413,7 +417,7 @@ pub(super) fn reduce<const ADDS: bool>(
     out.check()
 }
 
-fn check_records(memory: &[u8], gift: Range<usize>) -> Result<(), Stop> {
+fn check_records(memory: &[u8], gift: Range<usize>) -> Result<(), BatchError> {
     records(memory, gift, |_| {})
 }
 
@@ -422,7 +426,7 @@ fn write<const ADDS: bool>(
     out: &mut Sink,
     memory: &[u8],
     gift: Range<usize>,
-) -> Result<(), Stop> {
+) -> Result<(), BatchError> {
     records(memory, gift, |record| {
         out.bytes(record);
         if job.bare { out.end_bare_record() } else { out.end_record() }
@@ -437,7 +441,7 @@ pub(super) fn combine<const ADDS: bool>(
     input: &mut ReduceInput<'_, Wasm<ADDS>>,
     out: &mut PairSink<'_>,
 ) -> Result<(), JobError> {
-    let mut work = Work::start(job, task, Entry::Combine, None)?;
+    let mut work = TaskInstance::start(job, task, Entry::Combine, None)?;
     let mut partition = None;
     let mut push = |partition: Option<u32>, memory: &[u8], gift| {
         pairs::<ADDS>(memory, gift, |key, value| {
@@ -470,15 +474,15 @@ pub(super) fn combine<const ADDS: bool>(
 
 /// The error of a batch that failed, with the group that is to blame.
 fn blame_group<const ADDS: bool>(
-    work: &Work<'_, ADDS>,
+    work: &TaskInstance<'_, ADDS>,
     batch: &GroupBatch,
-    stop: Stop,
+    stop: BatchError,
     check: Take<'_>,
 ) -> JobError {
     let fault = match stop {
-        Stop::Fault(fault) if fault.cause == Cause::Cancelled => return JobError::Cancelled,
-        Stop::Fault(fault) => fault,
-        Stop::Failed(error) => return error,
+        BatchError::Fault(fault) if fault.cause == Cause::Cancelled => return JobError::Cancelled,
+        BatchError::Fault(fault) => fault,
+        BatchError::Failed(error) => return error,
     };
     // A group that is not all there cannot be tried alone.
     let whole = batch.numbers().zip(batch.groups()).filter(|(_, (_, whole))| *whole);

@@ -365,8 +365,8 @@ fn a_field_that_no_line_has_is_counted_in_what_the_last_pass_says() {
         spec.reduces = Some(reduces);
         let summary = run(&spec).unwrap();
         assert_eq!((user(&summary, "lines_without_field"), joined(&spec.output).len()), (2, 0));
-        let said = warning(&summary.manifest.counters).unwrap();
-        assert!(said.starts_with("no line has the selected field"), "{job}: {said}");
+        let message = warning(&summary.manifest.counters).unwrap();
+        assert!(message.starts_with("no line has the selected field"), "{job}: {message}");
     }
     let spec = with(bench.spec("fieldcount", &[&path]), &[("field", "2")]);
     assert_eq!(warning(&run(&spec).unwrap().manifest.counters), None);
@@ -390,8 +390,8 @@ fn every_job_takes_an_empty_input_and_one_without_a_last_line_feed() {
         assert_eq!(joined(&spec.output), b"", "{}", job.name);
         let spec = with(bench.spec(job.name, &[&empty, &one]), options);
         let summary = run(&spec).unwrap();
-        let says = job.name == "loganalysis" || !joined(&spec.output).is_empty();
-        assert!(says && summary.input_bytes > 0, "{}", job.name);
+        let has_output = job.name == "loganalysis" || !joined(&spec.output).is_empty();
+        assert!(has_output && summary.input_bytes > 0, "{}", job.name);
     }
 }
 

@@ -279,9 +279,9 @@ fn a_reduce_function_that_always_panics_fails_the_job_with_its_key() {
 }
 
 /// Does something to its own input when it meets the line `now`.
-struct Meddler<F>(F);
+struct ModifiesInput<F>(F);
 
-impl<F: Fn() + Send + Sync> Job for Meddler<F> {
+impl<F: Fn() + Send + Sync> Job for ModifiesInput<F> {
     fn map(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
         if record.bytes == b"now" {
             (self.0)();
@@ -326,7 +326,7 @@ fn an_input_that_shrinks_grows_goes_or_is_replaced_during_the_job_fails_it_by_na
         spec.split_bytes = Some(2 << 20);
         spec.slots = Some(1);
         let once = AtomicU64::new(1);
-        let job = Meddler(|| {
+        let job = ModifiesInput(|| {
             if once_less(&once) {
                 change(&path)
             }
@@ -346,16 +346,16 @@ fn a_cancelled_job_stops_and_leaves_nothing() {
     let before = bench.names();
     let progress = Progress::new();
     let spec = bench.spec("meddler", &[&path]);
-    let job = Meddler(|| progress.cancel());
+    let job = ModifiesInput(|| progress.cancel());
     let error = run_local(&spec, &job, &progress).unwrap_err();
     assert!(matches!(error, JobError::Cancelled), "{error}");
     assert_eq!(bench.names(), before);
 }
 
 /// Cancels itself while it reduces.
-struct Quitter<'p>(&'p Progress);
+struct CancelsItself<'p>(&'p Progress);
 
-impl Job for Quitter<'_> {
+impl Job for CancelsItself<'_> {
     fn map(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
         out.emit(record.bytes, b"");
     }
@@ -378,7 +378,7 @@ fn a_job_that_is_cancelled_within_one_large_group_stops_there() {
     let before = bench.names();
     let progress = Progress::new();
     let spec = bench.spec("quitter", &[&path]);
-    let error = run_local(&spec, &Quitter(&progress), &progress).unwrap_err();
+    let error = run_local(&spec, &CancelsItself(&progress), &progress).unwrap_err();
     assert!(matches!(error, JobError::Cancelled), "{error}");
     assert_eq!(bench.names(), before);
 }

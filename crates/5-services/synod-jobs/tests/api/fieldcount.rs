@@ -112,8 +112,8 @@ fn options_that_make_no_sense_are_refused_with_those_that_exist() {
         spec.options.insert(key.into(), value.into());
         let error = run(&spec).unwrap_err();
         assert!(matches!(error, JobError::BadSpec { .. }), "{error}");
-        let said = error.to_string();
-        assert!(said.contains(reason) && said.contains("field, separator"), "{said}");
+        let message = error.to_string();
+        assert!(message.contains(reason) && message.contains("field, separator"), "{message}");
         assert!(!spec.output.exists());
     }
 }

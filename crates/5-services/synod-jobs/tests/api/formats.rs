@@ -320,8 +320,8 @@ fn a_checksum_that_is_not_that_of_the_text_and_a_packing_that_is_not_known_are_r
     }
     for extension in ["snappy", "lzo", "lz4", "xz"] {
         let path = bench.file(&format!("in.{extension}"), b"whatever");
-        let said = run(&bench.spec("wordcount", &[&path])).unwrap_err().to_string();
-        assert!(said.contains(&format!("Synod cannot decompress {extension}")), "{said}");
+        let message = run(&bench.spec("wordcount", &[&path])).unwrap_err().to_string();
+        assert!(message.contains(&format!("Synod cannot decompress {extension}")), "{message}");
     }
 }
 

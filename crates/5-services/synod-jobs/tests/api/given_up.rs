@@ -10,9 +10,9 @@ use synod_jobs::{
 };
 
 /// Gives every record back, but fails on `bad`; its reduce function on keys that hold `evil`.
-struct Picky<const COMBINES: bool>;
+struct PanicsOnRecord<const COMBINES: bool>;
 
-impl<const COMBINES: bool> Job for Picky<COMBINES> {
+impl<const COMBINES: bool> Job for PanicsOnRecord<COMBINES> {
     const COMBINED_VALUE_BYTES: Option<usize> = if COMBINES { Some(0) } else { None };
     const WRITES_PAIRS: bool = true;
 
@@ -31,8 +31,8 @@ impl<const COMBINES: bool> Job for Picky<COMBINES> {
 
 fn run(spec: &JobSpec, combines: bool, progress: &Progress) -> Result<JobSummary, JobError> {
     match combines {
-        true => run_local(spec, &Picky::<true>, progress),
-        false => run_local(spec, &Picky::<false>, progress),
+        true => run_local(spec, &PanicsOnRecord::<true>, progress),
+        false => run_local(spec, &PanicsOnRecord::<false>, progress),
     }
 }
 
@@ -91,8 +91,8 @@ fn one_map_more_than_may_fail_ends_the_job_and_leaves_no_output() {
             [(49, "2 of 4 map tasks have failed, which exceeds the limit of 49"), (0, "the map")]
         {
             let spec = JobSpec { failed_maps_percent: percent, ..spec(&bench) };
-            let said = run(&spec, combines, &Progress::new()).unwrap_err().to_string();
-            assert!(said.starts_with(why) && said.contains("not this one"), "{said}");
+            let message = run(&spec, combines, &Progress::new()).unwrap_err().to_string();
+            assert!(message.starts_with(why) && message.contains("not this one"), "{message}");
             assert!(!spec.output.exists());
         }
     }
@@ -121,10 +121,10 @@ fn a_reduce_that_fails_has_no_part_file_and_the_others_have_theirs() {
         assert_eq!(manifest.parts.len(), 2);
         let less = JobSpec { failed_reduces_percent: 33, ..spec };
         let less = JobSpec { output: bench.path(&format!("less-{slots}")), ..less };
-        let said = run(&less, false, &Progress::new()).unwrap_err().to_string();
+        let message = run(&less, false, &Progress::new()).unwrap_err().to_string();
         assert!(
-            said.starts_with("1 of 3 reduce tasks have failed, which exceeds the limit of 33"),
-            "{said}"
+            message.starts_with("1 of 3 reduce tasks have failed, which exceeds the limit of 33"),
+            "{message}"
         );
     }
 }
@@ -157,8 +157,8 @@ fn an_input_that_is_broken_is_given_up_and_what_all_tasks_share_is_not() {
     // A record of its own limit is not a task's failure.
     let inputs = inputs(&bench);
     let spec = JobSpec { inputs, skip_bad_records: 1, output: bench.path("limit"), ..spec };
-    let said = run(&spec, false, &Progress::new()).unwrap_err().to_string();
-    assert!(said.starts_with("more than 1 bad records"), "{said}");
+    let message = run(&spec, false, &Progress::new()).unwrap_err().to_string();
+    assert!(message.starts_with("more than 1 bad records"), "{message}");
 }
 
 #[test]
@@ -168,8 +168,8 @@ fn a_job_of_several_passes_is_refused_before_it_begins() {
     for (maps, reduces) in [(50, 0), (0, 1)] {
         let mut spec = bench.spec("top-k", &[&input]);
         (spec.failed_maps_percent, spec.failed_reduces_percent) = (maps, reduces);
-        let said = crate::support::run(&spec).unwrap_err().to_string();
-        assert!(said.contains("runs in multiple passes"), "{said}");
+        let message = crate::support::run(&spec).unwrap_err().to_string();
+        assert!(message.contains("runs in multiple passes"), "{message}");
         assert_eq!(bench.names(), ["in"]);
         spec.reduces = Some(1);
         assert_eq!(crate::support::run(&spec).unwrap().manifest.counters.map_records_in, 1);

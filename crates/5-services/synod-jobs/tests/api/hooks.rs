@@ -140,11 +140,11 @@ fn chosen_maps_and_all_reduces_run_on_the_calling_thread_one_after_the_other() {
         run_local_with(&spec, &job, &Progress::new(), &options).unwrap();
         job.0.into_inner().unwrap()
     };
-    let said = |noted: &[(ThreadId, Vec<u8>)]| -> Vec<String> {
+    let lines_of = |noted: &[(ThreadId, Vec<u8>)]| -> Vec<String> {
         noted.iter().map(|(_, what)| String::from_utf8(what.clone()).unwrap()).collect()
     };
     let noted = run(&[4, 1, 3].into());
-    assert_eq!(said(&noted), ["1", "3", "4", "reduce 1", "reduce 3", "reduce 4"]);
+    assert_eq!(lines_of(&noted), ["1", "3", "4", "reduce 1", "reduce 3", "reduce 4"]);
     let here = std::thread::current().id();
     assert!(noted.iter().all(|(thread, _)| *thread == here));
 }
@@ -219,14 +219,14 @@ impl<const COMBINES: bool> Job for Fragile<COMBINES> {
 
 /// Runs a job on a thread of its own: one that hangs fails the test all the same.
 fn error_of<J: Job + 'static>(job: J, spec: &JobSpec) -> JobError {
-    let (tell, told) = channel();
+    let (sender, receiver) = channel();
     let spec = spec.clone();
     std::thread::spawn(move || {
         let ran = run_local(&spec, &job, &Progress::new());
         // A test that has failed hears nothing any more.
-        drop(tell.send(ran.map(drop)));
+        drop(sender.send(ran.map(drop)));
     });
-    let ended = told.recv_timeout(Duration::from_secs(60));
+    let ended = receiver.recv_timeout(Duration::from_secs(60));
     ended.expect("the job comes to an end").unwrap_err()
 }
 
@@ -249,11 +249,14 @@ fn a_panic_between_map_and_reduce_fails_the_job_stops_no_other_thread_and_blames
                 true => error_of(Fragile::<true>(place), &spec),
                 false => error_of(Fragile::<false>(place), &spec),
             };
-            let said = error.to_string();
-            assert!(matches!(error, JobError::Task { bad_record: None, .. }), "{place:?}: {said}");
+            let lines_of = error.to_string();
             assert!(
-                said.contains("not on a specific record: no place for this key"),
-                "{place:?}: {said}"
+                matches!(error, JobError::Task { bad_record: None, .. }),
+                "{place:?}: {lines_of}"
+            );
+            assert!(
+                lines_of.contains("not on a specific record: no place for this key"),
+                "{place:?}: {lines_of}"
             );
             assert!(!spec.output.exists());
         }

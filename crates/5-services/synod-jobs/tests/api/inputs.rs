@@ -236,8 +236,8 @@ fn no_folder_is_left_out_for_want_of_a_right(bench: &Bench) {
         fs::set_permissions(logs.join("b"), fs::Permissions::from_mode(mode)).unwrap();
         for pattern in ["*/deep/*.log", "*/deep/x.log", "*/*/x.log", "**/x.log", "*/deep/"] {
             let result = run(&bench.spec("wordcount", &[&logs.join(pattern)]));
-            let is_said = matches!(&result, Err(JobError::InputUnreadable { .. }));
-            assert!(is_said, "{mode:o} {pattern}: {result:?}");
+            let is_reported = matches!(&result, Err(JobError::InputUnreadable { .. }));
+            assert!(is_reported, "{mode:o} {pattern}: {result:?}");
         }
     }
     fs::set_permissions(logs.join("b"), fs::Permissions::from_mode(0o755)).unwrap();

@@ -142,8 +142,8 @@ fn text_in_a_way_that_is_not_read_is_refused_by_name() {
             let path = bench.file(&name, &bytes);
             let error = output(&spec(&bench, "wordcount", &path)).unwrap_err();
             assert!(error.is_permanent() && !error.is_of_whole_job(), "{error}");
-            let said = error.to_string();
-            assert!(said.contains(&format!("{name} ")) && said.contains(why), "{said}");
+            let message = error.to_string();
+            assert!(message.contains(&format!("{name} ")) && message.contains(why), "{message}");
         }
     }
 }
@@ -221,9 +221,9 @@ fn a_name_of_something_packed_is_refused_unless_it_is_to_be_read_as_it_is() {
     for extension in ["zip", "7z", "rar", "Z", "tar", "lzma", "xz", "lz4"] {
         let path = bench.file(&format!("in.{extension}"), b"whatever\n");
         let mut spec = spec(&bench, "sort", &path);
-        let said = output(&spec).unwrap_err().to_string();
-        assert!(said.contains(&format!("Synod cannot decompress {extension}")), "{said}");
-        assert!(said.contains("--keep-compressed"), "{said}");
+        let message = output(&spec).unwrap_err().to_string();
+        assert!(message.contains(&format!("Synod cannot decompress {extension}")), "{message}");
+        assert!(message.contains("--keep-compressed"), "{message}");
         spec.format.keep_compressed = true;
         assert_eq!(output(&spec).unwrap(), "whatever\n", "{extension}");
     }

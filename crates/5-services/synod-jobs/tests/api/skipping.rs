@@ -13,9 +13,9 @@ use synod_jobs::{
 
 /// Gives every record back, but fails on those that hold `bad`; its reduce function on keys that hold `evil`,
 /// after it has read and written something.
-struct Picky<const COMBINES: bool>;
+struct PanicsOnRecord<const COMBINES: bool>;
 
-impl<const COMBINES: bool> Job for Picky<COMBINES> {
+impl<const COMBINES: bool> Job for PanicsOnRecord<COMBINES> {
     const COMBINED_VALUE_BYTES: Option<usize> = if COMBINES { Some(0) } else { None };
     const WRITES_PAIRS: bool = true;
 
@@ -38,8 +38,8 @@ fn holds(bytes: &[u8], what: &[u8]) -> bool {
 
 fn run(spec: &JobSpec, combines: bool) -> Result<JobSummary, JobError> {
     match combines {
-        true => run_local(spec, &Picky::<true>, &Progress::new()),
-        false => run_local(spec, &Picky::<false>, &Progress::new()),
+        true => run_local(spec, &PanicsOnRecord::<true>, &Progress::new()),
+        false => run_local(spec, &PanicsOnRecord::<false>, &Progress::new()),
     }
 }
 
@@ -151,7 +151,7 @@ fn records_and_groups_are_left_out_under_one_limit() {
 
 /// Fails on the record and on the group `evil`, and once in each task that is to go on without them.
 #[derive(Default)]
-struct Troubled {
+struct Failing {
     maps: AtomicU64,
     reduces: AtomicU64,
 }
@@ -167,7 +167,7 @@ fn fails_once(begun: &AtomicU64) -> Result<(), JobError> {
     }
 }
 
-impl Job for Troubled {
+impl Job for Failing {
     fn map_split(
         &self,
         _: &TaskContext<'_>,
@@ -213,7 +213,7 @@ fn a_task_that_goes_on_without_something_is_tried_as_often_as_others_when_it_fai
     let path = bench.file("in", b"good\nbad\nevil\n");
     let mut spec = bench.spec("troubled", &[&path]);
     (spec.reduces, spec.skip_bad_records) = (Some(1), 2);
-    let job = Troubled::default();
+    let job = Failing::default();
     let summary = run_local(&spec, &job, &Progress::new()).unwrap();
     // Two for what is left out, one that fails, one more.
     assert_eq!((job.maps.into_inner(), job.reduces.into_inner()), (4, 4));
@@ -223,9 +223,9 @@ fn a_task_that_goes_on_without_something_is_tried_as_often_as_others_when_it_fai
 }
 
 /// Its reduce function fails on a group of its own choice each time, so often.
-struct Unsteady(AtomicU64, u64);
+struct Flaky(AtomicU64, u64);
 
-impl Job for Unsteady {
+impl Job for Flaky {
     fn map(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
         out.emit(record.bytes, b"");
     }
@@ -248,9 +248,9 @@ fn a_reduce_function_that_fails_elsewhere_every_time_fails_the_job_and_one_that_
     let path = bench.file("in", b"0\n1\n2\n3\n4\n5\n");
     let mut spec = bench.spec("unsteady", &[&path]);
     (spec.reduces, spec.skip_bad_records) = (Some(1), 50);
-    let error = run_local(&spec, &Unsteady(0.into(), 9), &Progress::new()).unwrap_err();
+    let error = run_local(&spec, &Flaky(0.into(), 9), &Progress::new()).unwrap_err();
     assert!(matches!(&error, JobError::ReducePanicked { group: 3, .. }), "{error}");
-    run_local(&spec, &Unsteady(0.into(), 3), &Progress::new()).unwrap();
+    run_local(&spec, &Flaky(0.into(), 3), &Progress::new()).unwrap();
     assert_eq!(joined(&spec.output), b"0\n1\n2\n3\n4\n5\n", "nothing is left out, no file is left");
 }
 

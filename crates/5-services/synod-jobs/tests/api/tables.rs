@@ -32,12 +32,12 @@ fn check(
         for counter in first.manifest.counters.user.keys().filter(|name| *name != "input_lines") {
             assert_eq!(user(&summary, counter), user(first, counter), "{job} {split} {counter}");
         }
-        assert_eq!(told(&summary), told(first), "{job} {split}");
+        assert_eq!(warnings_of(&summary), warnings_of(first), "{job} {split}");
     }
     first.unwrap()
 }
 
-fn told(summary: &JobSummary) -> Vec<String> {
+fn warnings_of(summary: &JobSummary) -> Vec<String> {
     warnings(&summary.manifest.counters)
 }
 
@@ -68,7 +68,7 @@ fn a_field_in_quotes_is_one_and_the_same_value_as_one_without() {
             check(&bench, (job, &[path]), &by("2"), &names);
             let drinks = ["\"with\ttab\"\t1", "coffee\t1", "tea\t3"];
             let summary = check(&bench, (job, &[path]), &by("3"), &drinks);
-            assert_eq!(told(&summary), [""; 0]);
+            assert_eq!(warnings_of(&summary), [""; 0]);
         }
         let options = [("field", "3"), ("separator", separator)];
         let drinks = ["\"with\ttab\"", "coffee", "tea"];
@@ -103,11 +103,14 @@ fn a_join_finds_keys_in_quotes_and_says_so_if_no_key_is_on_both_sides() {
     let inputs: &[&Path] = &[&left, &right];
     let summary = check(&bench, ("join", inputs), &options, &expected);
     let keys = ["keys_on_both_sides", "keys_on_one_side"].map(|name| user(&summary, name));
-    assert_eq!((keys, told(&summary)), ([2, 0], vec![]));
+    assert_eq!((keys, warnings_of(&summary)), ([2, 0], vec![]));
     let options = [("left", "people.csv"), ("separator", ",")];
     let summary = check(&bench, ("join", inputs), &options, &[]);
-    let said = told(&summary);
-    assert!(said.len() == 1 && said[0].starts_with("no key occurs on both sides"), "{said:?}");
+    let message = warnings_of(&summary);
+    assert!(
+        message.len() == 1 && message[0].starts_with("no key occurs on both sides"),
+        "{message:?}"
+    );
 }
 
 #[test]
@@ -169,7 +172,7 @@ fn a_line_break_inside_quotes_does_not_end_the_record() {
         for job in ["fieldcount", "top-k"] {
             check(&bench, (job, &[&path]), &by("1"), &["1\t2", "2\t1"]);
             let summary = check(&bench, (job, &[&path]), &by("3"), &["x\t2", "y\t1"]);
-            assert_eq!(told(&summary), [""; 0]);
+            assert_eq!(warnings_of(&summary), [""; 0]);
             let lines = ["\"\t2", "\"tea", "2,\"\"milk\"\"", "tea\t1"];
             let summary = check(&bench, (job, &[&path]), &by("2"), &lines);
             assert_eq!(summary.manifest.counters.map_records_in, 3);
@@ -206,7 +209,7 @@ fn records_of_several_lines_are_counted_once_wherever_splits_and_blocks_end() {
             let summary = run(&spec).unwrap();
             let expected = format!("0\t{}\n1\t{}\n", rows / 2, rows / 2 * 3);
             assert_eq!(String::from_utf8(joined(&spec.output)).unwrap(), expected, "{split}");
-            assert_eq!(told(&summary), [""; 0]);
+            assert_eq!(warnings_of(&summary), [""; 0]);
         }
     }
 }
@@ -217,10 +220,11 @@ fn a_quote_that_is_not_closed_is_text_and_causes_a_warning() {
     let path = bench.file("in", b"1,\"tea\n2,\"y\"\n3,\"milk\n4,x\n");
     let lines = ["\"milk\t1", "\"tea\t1", "x\t1", "y\t1"];
     let options = [("field", "2"), ("separator", ",")];
-    let said = told(&check(&bench, ("fieldcount", &[&path]), &options, &lines)).join("\n");
+    let message =
+        warnings_of(&check(&bench, ("fieldcount", &[&path]), &options, &lines)).join("\n");
     assert!(
-        said.contains("2 of 4 lines have a field that does not end with its closing"),
-        "{said}"
+        message.contains("2 of 4 lines have a field that does not end with its closing"),
+        "{message}"
     );
 
     let far = bench.file("far", format!("a,\"\n{}a,\"x\"\n", "a,b\n".repeat(600_000)).as_bytes());
@@ -238,7 +242,7 @@ fn a_separator_that_is_on_no_line_is_told_of() {
         let options = [("field", "1"), ("separator", ",")];
         let summary = check(&bench, (job, &[&path]), &options, &lines);
         assert_eq!(
-            told(&summary),
+            warnings_of(&summary),
             ["no line contains the separator; each was treated as a single field"]
         );
     }
@@ -251,13 +255,13 @@ fn many_lines_without_the_field_are_told_of_in_one_pass_and_in_two() {
     let few = bench.file("few", format!("{}x\nx\n", "a b\n".repeat(300)).as_bytes());
     for job in ["fieldcount", "top-k"] {
         let summary = check(&bench, (job, &[&path]), &[("field", "2")], &["b\t100"]);
-        let said = told(&summary);
+        let message = warnings_of(&summary);
         assert!(
-            said[0].starts_with("2 of 102 lines do not have the selected field"),
-            "{job}: {said:?}"
+            message[0].starts_with("2 of 102 lines do not have the selected field"),
+            "{job}: {message:?}"
         );
         let summary = check(&bench, (job, &[&few]), &[("field", "2")], &["b\t300"]);
-        assert_eq!((user(&summary, "lines_without_field"), told(&summary)), (2, vec![]));
+        assert_eq!((user(&summary, "lines_without_field"), warnings_of(&summary)), (2, vec![]));
     }
 }
 
@@ -272,8 +276,8 @@ fn lines_that_are_no_points_are_in_the_counters_of_the_whole_job() {
         let summary = run(&spec).unwrap();
         assert_eq!(user(&summary, "malformed_lines"), 3, "{more:?}");
         assert_eq!(user(&summary, "malformed_first_lines"), 1, "{more:?}");
-        let said = told(&summary);
-        assert!(said[0].starts_with("3 of 6 lines do not match the format"), "{said:?}");
+        let message = warnings_of(&summary);
+        assert!(message[0].starts_with("3 of 6 lines do not match the format"), "{message:?}");
         let marker = std::fs::read_to_string(spec.output.join("_SUCCESS")).unwrap();
         assert!(marker.contains("\"malformed_lines\": 3"), "{marker}");
     }
@@ -282,7 +286,7 @@ fn lines_that_are_no_points_are_in_the_counters_of_the_whole_job() {
     let files = files.each_ref().map(std::path::PathBuf::as_path);
     let spec = with(bench.spec("k-means", &files), &[("k", "2")]);
     let summary = run(&spec).unwrap();
-    assert_eq!((user(&summary, "malformed_lines"), told(&summary)), (3, vec![]));
+    assert_eq!((user(&summary, "malformed_lines"), warnings_of(&summary)), (3, vec![]));
 }
 
 #[test]
@@ -301,7 +305,7 @@ fn points_are_read_out_of_tables_with_semicolons_quotes_and_decimal_commas() {
         let spec = with(bench.spec("k-means", &[&path]), &options);
         let summary = run(&spec).unwrap();
         assert_eq!(String::from_utf8(joined(&spec.output)).unwrap(), expected, "{name}");
-        assert_eq!(told(&summary), [""; 0], "{name}");
+        assert_eq!(warnings_of(&summary), [""; 0], "{name}");
     }
 }
 
@@ -319,8 +323,11 @@ fn a_job_that_has_understood_nothing_says_so() {
         ("top-k", &[("field", "9")]),
     ] {
         let summary = run(&with(bench.spec(job, &[&path]), options)).unwrap();
-        let said = told(&summary);
-        assert!(said.len() == 1 && said[0].starts_with("no line "), "{job} {options:?}: {said:?}");
+        let message = warnings_of(&summary);
+        assert!(
+            message.len() == 1 && message[0].starts_with("no line "),
+            "{job} {options:?}: {message:?}"
+        );
     }
     let error = run(&with(bench.spec("k-means", &[&path]), &[("k", "2")])).unwrap_err();
     assert!(error.to_string().contains("1 of 1 lines are not valid points"), "{error}");

@@ -1,6 +1,6 @@
 //! The lines of one key on the left side, which a join reads again for each line on the right.
 //!
-//! Up to [`HELD_BYTES`] stay in memory, the same amount as a task's output buffer. Beyond that they spill
+//! Up to [`SPILL_BYTES`] stay in memory, the same amount as a task's output buffer. Beyond that they spill
 //! to a file of the attempt in the run format. Every read sends all of them to the output, so a key with
 //! many lines costs no more than writing its join result.
 
@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The spill threshold; it can be exceeded by one line.
-const HELD_BYTES: usize = 1 << 20;
+const SPILL_BYTES: usize = 1 << 20;
 
 /// The lines, in the order in which they came.
 pub(super) struct LeftLines<'t> {
@@ -49,7 +49,7 @@ impl<'t> LeftLines<'t> {
             return disk.push(line);
         }
         record::put(&mut self.held, b"", line);
-        if self.held.len() <= HELD_BYTES {
+        if self.held.len() <= SPILL_BYTES {
             return Ok(());
         }
         let disk = self.disk.insert(OnDisk::create(self.task.scratch()?)?);
@@ -203,7 +203,7 @@ mod tests {
                     lines.push(line).unwrap();
                     most = most.max(lines.held.len());
                 }
-                assert!(most <= HELD_BYTES + 201, "{most}");
+                assert!(most <= SPILL_BYTES + 201, "{most}");
                 let is_many = count > 1_000;
                 assert_eq!((lines.is_on_disk(), file.exists()), (is_many, is_many));
                 assert_eq!(lines.held.is_empty(), count == 0 || is_many);

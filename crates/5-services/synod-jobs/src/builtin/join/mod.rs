@@ -24,7 +24,7 @@ use crate::error::JobError;
 use crate::input::InputFile;
 use crate::input::pattern::Pattern;
 use crate::job::Job;
-use crate::left_out::{JOINED_KEYS, LEFT_LINES, Noticed, RIGHT_LINES};
+use crate::left_out::{FieldAnomalies, JOINED_KEYS, LEFT_LINES, RIGHT_LINES};
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::record::Record;
 use crate::reduce_input::ReduceInput;
@@ -93,14 +93,14 @@ impl Job for Join {
         } else {
             (&self.right_field, RIGHT, RIGHT_LINES)
         };
-        let mut noticed = Noticed::default();
-        let value = field.read(record.bytes, &mut noticed);
+        let mut anomalies = FieldAnomalies::default();
+        let value = field.read(record.bytes, &mut anomalies);
         out.count(if value.is_some() { with } else { without }, 1);
-        noticed.count(out);
+        anomalies.count(out);
         let Some(value) = value else { return };
         let field = match &value {
             Value::At(range) => &record.bytes[range.clone()],
-            Value::Apart(value) => value,
+            Value::Unescaped(value) => value,
         };
         let mut key = Vec::with_capacity(field.len() + 3);
         escape(field, &mut key);
@@ -140,7 +140,7 @@ impl Job for Join {
     ) -> Result<(), JobError> {
         let left = LeftLines::new(task);
         let mut both =
-            BothSides { join: self, key: Vec::new(), left, any_right: false, keys: [0; 2] };
+            JoinGroup { join: self, key: Vec::new(), left, any_right: false, keys: [0; 2] };
         let mut group: Option<Vec<u8>> = None;
         while let Some((key, line)) = input.next_pair()? {
             if group.as_deref() != Some(self.group(key)) {
@@ -162,7 +162,7 @@ impl Job for Join {
 }
 
 /// The lines of one key: those on the left, then one after the other those on the right.
-struct BothSides<'t> {
+struct JoinGroup<'t> {
     join: &'t Join,
     key: Vec<u8>,
     left: LeftLines<'t>,
@@ -171,7 +171,7 @@ struct BothSides<'t> {
     keys: [u64; 2],
 }
 
-impl BothSides<'_> {
+impl JoinGroup<'_> {
     fn begin(&mut self, group: &[u8]) {
         self.key = unescape(group);
         self.any_right = false;

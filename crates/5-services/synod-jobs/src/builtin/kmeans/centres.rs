@@ -6,8 +6,8 @@ use super::point::{Centres, text};
 use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::job::{Job, map_blocks};
-use crate::left_out::Malformed;
-use crate::left_out::count_as_before;
+use crate::left_out::MalformedLines;
+use crate::left_out::carry_over_counters;
 use crate::map_input::MapInput;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::record::Record;
@@ -51,7 +51,7 @@ impl Job for KMeansCentres {
         input: &mut MapInput<'_>,
         out: &mut Emitter<'_, Self>,
     ) -> Result<(), JobError> {
-        count_as_before(input, out)?;
+        carry_over_counters(input, out)?;
         map_blocks(self, input, out)
     }
 
@@ -111,7 +111,7 @@ impl Job for KMeansAssign {
             std::fs::write(&path, lines).map_err(|error| JobError::io("write", &path, error))?;
         }
         let mut point = Vec::new();
-        let mut malformed = Malformed::default();
+        let mut malformed = MalformedLines::default();
         while let Some(block) = input.next_block()? {
             for record in block.records() {
                 if self.columns.read_like(&self.centres, record.bytes, &mut point) {

@@ -6,7 +6,7 @@ use super::point::text;
 use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::job::Job;
-use crate::left_out::Malformed;
+use crate::left_out::MalformedLines;
 use crate::map_input::MapInput;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::reduce_input::ReduceInput;
@@ -49,7 +49,7 @@ impl Job for KMeansStart {
     ) -> Result<(), JobError> {
         let mut drawn = BTreeSet::new();
         let mut point = Vec::new();
-        let mut malformed = Malformed::default();
+        let mut malformed = MalformedLines::default();
         while let Some(block) = input.next_block()? {
             for record in block.records() {
                 if !self.columns.read(record.bytes, &mut point) {

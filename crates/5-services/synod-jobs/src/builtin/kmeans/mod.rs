@@ -31,7 +31,7 @@ pub use first::KMeansStart;
 use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::job::Job;
-use crate::left_out::Malformed;
+use crate::left_out::MalformedLines;
 use crate::map_input::MapInput;
 use crate::reduce_input::Values;
 use crate::sink::Sink;
@@ -58,7 +58,7 @@ impl Job for KMeans {
     ) -> Result<(), JobError> {
         let mut sums = vec![Sums::none(self.centres.dimensions()); self.centres.count()];
         let mut point = Vec::new();
-        let mut malformed = Malformed::default();
+        let mut malformed = MalformedLines::default();
         while let Some(block) = input.next_block()? {
             for record in block.records() {
                 if self.columns.read_like(&self.centres, record.bytes, &mut point) {

@@ -26,10 +26,10 @@ pub(super) struct Rounds {
 }
 
 enum State {
-    Begun,
-    Drawing,
+    Initial,
+    Seeding,
     /// An iteration is running: its centres and its number.
-    Moving(Centres, u64),
+    Iterating(Centres, u64),
 }
 
 impl Rounds {
@@ -56,7 +56,7 @@ impl Rounds {
             iterations: iterations.unwrap_or(DEFAULT_ITERATIONS),
             epsilon: options.number("epsilon", 0.0..=f64::MAX)?.unwrap_or(0.0),
             assign: options.flag("assign")?,
-            state: given.map_or(State::Begun, |centres| State::Moving(centres, 0)),
+            state: given.map_or(State::Initial, |centres| State::Iterating(centres, 0)),
         })
     }
 
@@ -80,7 +80,7 @@ impl Rounds {
     /// The pass with these centres.
     fn move_from(&mut self, centres: Centres, number: u64) -> Pass {
         let pass = self.pass(KMeans::NAME, &[(CENTRES.name, centres.text())], Some(1));
-        self.state = State::Moving(centres, number);
+        self.state = State::Iterating(centres, number);
         Pass::More(pass)
     }
 
@@ -137,17 +137,17 @@ fn moved_to(lines: &[Vec<u8>]) -> Result<Centres, JobError> {
 
 impl Passes for Rounds {
     fn next(&mut self, before: Option<&PassDone>) -> Result<Pass, JobError> {
-        match (std::mem::replace(&mut self.state, State::Begun), before) {
-            (State::Begun, _) => {
-                self.state = State::Drawing;
+        match (std::mem::replace(&mut self.state, State::Initial), before) {
+            (State::Initial, _) => {
+                self.state = State::Seeding;
                 Ok(Pass::More(self.draw()))
             }
-            (State::Drawing, Some(before)) => {
+            (State::Seeding, Some(before)) => {
                 let centres = self.drawn(before)?;
                 Ok(self.move_from(centres, 1))
             }
-            (State::Moving(centres, 0), _) => Ok(self.move_from(centres, 1)),
-            (State::Moving(centres, number), Some(before)) => {
+            (State::Iterating(centres, 0), _) => Ok(self.move_from(centres, 1)),
+            (State::Iterating(centres, number), Some(before)) => {
                 let lines = before.lines()?;
                 // Without any input there was no task to write them.
                 let later = if lines.is_empty() { centres.clone() } else { moved_to(&lines)? };
@@ -157,7 +157,7 @@ impl Passes for Rounds {
                 }
                 Ok(self.move_from(later, number + 1))
             }
-            (State::Drawing | State::Moving(..), None) => {
+            (State::Seeding | State::Iterating(..), None) => {
                 unreachable!("a pass that was run is told")
             }
         }

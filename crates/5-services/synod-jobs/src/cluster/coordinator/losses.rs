@@ -10,7 +10,7 @@ use std::time::Duration;
 
 impl Coordinator {
     /// Makes tasks pending again if their output is lost or their attempt has stalled.
-    pub(super) fn send_back(
+    pub(super) fn reschedule(
         &self,
         view: &View,
         id: &JobId,
@@ -45,7 +45,7 @@ impl Coordinator {
         let limit = self.limits.stall;
         // At most one attempt per task at a time, because each change writes the task's record.
         let mut before = None;
-        for (task, slot, claim) in self.paces.unmoved(id, job, now, limit) {
+        for (task, slot, claim) in self.speculator.stalled(id, job, now, limit) {
             if before.replace(task) == Some(task) {
                 continue;
             }
@@ -87,7 +87,7 @@ impl Coordinator {
     ) -> Option<Step> {
         let found = view.tasks.get(&task)?;
         if found.record.losses > 0 && job.modified < found.modified {
-            return Some(Step::Change(self.moved(id, job, job.record.state.clone())));
+            return Some(Step::Change(self.transition(id, job, job.record.state.clone())));
         }
         // Discard the earlier result, including its counters and side files.
         let record =

@@ -10,14 +10,14 @@
 
 mod losses;
 mod planning;
-mod slowness;
+mod speculation;
 
 pub use self::planning::Planner;
-use self::slowness::Paces;
-use crate::cluster::bounds::{MAX_END_BYTES, end_within};
+use self::speculation::Speculator;
+use crate::cluster::bounds::{MAX_END_BYTES, final_records};
 use crate::cluster::change::Change;
 use crate::cluster::diagnosis::{
-    Diagnosis, Precedence, diagnose, no_worker, output_in_use, precedence,
+    Dependencies, Diagnosis, dependencies, diagnose, no_worker, output_in_use,
 };
 use crate::cluster::names::{JobId, JobKey, TaskId, TaskKind};
 use crate::cluster::records::{Ended, JobRecord, JobState, TaskRecord, Totals, encode};
@@ -106,10 +106,10 @@ pub struct Coordinator {
     limits: Limits,
     unix_ms: u64,
     /// The size limit of a job's final transaction, in bytes.
-    room: usize,
+    max_end_bytes: usize,
     without_worker: BTreeMap<JobId, Duration>,
-    still_jobs: BTreeMap<JobId, (Revision, Duration)>,
-    paces: Paces,
+    unchanged_since: BTreeMap<JobId, (Revision, Duration)>,
+    speculator: Speculator,
 }
 
 impl Coordinator {
@@ -119,10 +119,10 @@ impl Coordinator {
             elected,
             limits,
             unix_ms: 0,
-            room: MAX_END_BYTES,
+            max_end_bytes: MAX_END_BYTES,
             without_worker: BTreeMap::new(),
-            still_jobs: BTreeMap::new(),
-            paces: Paces::default(),
+            unchanged_since: BTreeMap::new(),
+            speculator: Speculator::default(),
         }
     }
 
@@ -134,7 +134,7 @@ impl Coordinator {
     /// Halves the size limit of final job records. Call it when the store has rejected a change as too
     /// large, which means that its request limit is below the default.
     pub fn told_too_large(&mut self) {
-        self.room /= 2;
+        self.max_end_bytes /= 2;
     }
 
     /// The next step of an active job; `None`: wait until something changes, or time passes.
@@ -165,14 +165,14 @@ impl Coordinator {
     /// A job that has touched nothing yet.
     fn next_of_new(&self, view: &View, id: &JobId, job: &Stamped<JobRecord>) -> Option<Step> {
         let fail = |why| Some(self.end_now(id, view, job, JobState::Failed(why)));
-        match precedence(view, &job.record) {
-            Precedence::Never(why) => return fail(why),
-            Precedence::Pending if job.record.state == JobState::Waiting => return None,
+        match dependencies(view, &job.record) {
+            Dependencies::Never(why) => return fail(why),
+            Dependencies::Pending if job.record.state == JobState::Waiting => return None,
             // Show the submitter that a coordinator has seen the job.
-            Precedence::Pending => {
-                return Some(Step::Change(self.moved(id, job, JobState::Waiting)));
+            Dependencies::Pending => {
+                return Some(Step::Change(self.transition(id, job, JobState::Waiting)));
             }
-            Precedence::Done => {}
+            Dependencies::Done => {}
         }
         if let Some(why) = output_in_use(view, id, job) {
             return fail(why);
@@ -180,9 +180,9 @@ impl Coordinator {
         Some(Step::Work(Work::Check))
     }
 
-    /// Rewrites the job's record to show the submitter that a coordinator is working on it.
+    /// Moves the job to `Waiting` to show the submitter that a coordinator is working on it.
     pub fn noticed(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
-        self.moved(id, job, JobState::Waiting)
+        self.transition(id, job, JobState::Waiting)
     }
 
     fn next_of_running(
@@ -197,8 +197,8 @@ impl Coordinator {
             return Some(self.end(id, job, Ended::Cancelled));
         }
         match diagnose(job_view, &job.record) {
-            Some(Diagnosis::Ends(why)) => return Some(self.end(id, job, Ended::Failed(why))),
-            Some(Diagnosis::Without(task, why)) => {
+            Some(Diagnosis::FailJob(why)) => return Some(self.end(id, job, Ended::Failed(why))),
+            Some(Diagnosis::GiveUpTask(task, why)) => {
                 return self.give_up(id, (job_view, job), task, why);
             }
             None => {}
@@ -210,14 +210,14 @@ impl Coordinator {
         if job_view.done(last) + job_view.given_up(last) == count {
             return Some(Step::Change(self.committing(id, job)));
         }
-        self.paces.look(id, job_view, now);
-        if let Some(change) = self.send_back(view, id, job_view, now) {
+        self.speculator.observe(id, job_view, now);
+        if let Some(change) = self.reschedule(view, id, job_view, now) {
             return Some(Step::Change(change));
         }
         if let Some(change) = self.back_up(view, id, job_view, job, now) {
             return Some(Step::Change(change));
         }
-        let why = self.standstill(view, id, job_view, job, now)?;
+        let why = self.stall_error(view, id, job_view, job, now)?;
         Some(self.end(id, job, Ended::Failed(why)))
     }
 
@@ -231,14 +231,15 @@ impl Coordinator {
         now: Duration,
     ) -> Option<Change> {
         let job = (job_view, &job.record);
-        let (task, attempt) = self.paces.slowest(view, id, job, now, self.limits.slow_after)?;
+        let (task, attempt) =
+            self.speculator.slowest(view, id, job, now, self.limits.slow_after)?;
         let found = job_view.tasks.get(&task)?;
         let record = TaskRecord { slow: Some(attempt), ..found.record.clone() };
         Some(put_task(self.guarded(), id, task, found, &record))
     }
 
     /// The reason to fail a job that has made no progress for too long.
-    fn standstill(
+    fn stall_error(
         &mut self,
         view: &View,
         id: &JobId,
@@ -254,7 +255,7 @@ impl Coordinator {
         } else {
             self.without_worker.remove(id);
         }
-        let still = self.still_jobs.entry(id.clone()).or_insert((job_view.changed, now));
+        let still = self.unchanged_since.entry(id.clone()).or_insert((job_view.changed, now));
         if still.0 != job_view.changed {
             *still = (job_view.changed, now);
         }
@@ -272,14 +273,14 @@ impl Coordinator {
     /// After [`Work::Check`]: the job is being prepared, or failed.
     pub fn checked(&self, id: &JobId, job: &Stamped<JobRecord>, why: Option<String>) -> Change {
         match why {
-            None => self.moved(id, job, JobState::Preparing),
-            Some(why) => self.moved(id, job, JobState::Failed(why)),
+            None => self.transition(id, job, JobState::Preparing),
+            Some(why) => self.transition(id, job, JobState::Failed(why)),
         }
     }
 
     /// After [`Work::Plan`] has failed: ends the job and has its partial output removed.
     pub fn not_planned(&self, id: &JobId, job: &Stamped<JobRecord>, why: String) -> Change {
-        self.moved(id, job, JobState::Ending(Ended::Failed(why)))
+        self.transition(id, job, JobState::Ending(Ended::Failed(why)))
     }
 
     /// After [`Work::Commit`]: the job is done. Its tasks are forgotten, but for its report.
@@ -295,7 +296,7 @@ impl Coordinator {
 
     /// After [`Work::Commit`] was cancelled by the user before the output became visible.
     pub fn commit_cancelled(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
-        self.moved(id, job, JobState::Ending(Ended::Cancelled))
+        self.transition(id, job, JobState::Ending(Ended::Cancelled))
     }
 
     /// After [`Work::Commit`] has ignored its cancellation. It may still be running, so the output is left
@@ -311,7 +312,7 @@ impl Coordinator {
 
     /// After [`Work::Commit`] has failed repeatedly.
     pub fn not_committed(&self, id: &JobId, job: &Stamped<JobRecord>, why: String) -> Change {
-        self.moved(id, job, JobState::Ending(Ended::Failed(why)))
+        self.transition(id, job, JobState::Ending(Ended::Failed(why)))
     }
 
     /// After [`Work::Clean`]: the job reaches its final state. `left` describes what could not be removed.
@@ -337,8 +338,8 @@ impl Coordinator {
     pub fn prune(&mut self, view: &View) -> Option<Change> {
         let is_active = |id: &JobId| view.active().any(|(active, ..)| active == id);
         self.without_worker.retain(|id, _| is_active(id));
-        self.still_jobs.retain(|id, _| is_active(id));
-        self.paces.retain_jobs(is_active);
+        self.unchanged_since.retain(|id, _| is_active(id));
+        self.speculator.retain_jobs(is_active);
         let is_final = |job: &JobView| job.job.as_ref().is_some_and(|j| j.record.state.is_final());
         // Keep a job that another one depends on, which needs its outcome.
         let wanted: BTreeSet<&JobId> =
@@ -364,22 +365,22 @@ impl Coordinator {
         Change::new().if_created_at(self.elected.key.clone(), self.elected.epoch)
     }
 
-    fn signed(&self, job: &Stamped<JobRecord>) -> JobRecord {
+    fn with_epoch(&self, job: &Stamped<JobRecord>) -> JobRecord {
         JobRecord { epoch: self.elected.epoch.0, ..job.record.clone() }
     }
 
-    fn moved(&self, id: &JobId, job: &Stamped<JobRecord>, state: JobState) -> Change {
+    fn transition(&self, id: &JobId, job: &Stamped<JobRecord>, state: JobState) -> Change {
         let key = id.key(JobKey::Record);
-        let state = state.in_short();
+        let state = state.truncated();
         let ended_ms = if state.is_final() { self.unix_ms } else { 0 };
-        let record = JobRecord { state, ended_ms, ..self.signed(job) };
+        let record = JobRecord { state, ended_ms, ..self.with_epoch(job) };
         self.guarded().if_unchanged(key.clone(), job.modified).put(key, stored(&record))
     }
 
     /// Fixes the set of winners: after this change no attempt can start or finish, not even a re-executed
     /// map.
     fn committing(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
-        let change = self.moved(id, job, JobState::Committing);
+        let change = self.transition(id, job, JobState::Committing);
         id.claim_prefixes().into_iter().fold(change, Change::delete_prefix)
     }
 
@@ -394,8 +395,9 @@ impl Coordinator {
         let has_spare_files = matches!(state, JobState::Done(_)) && job.record.spec.sent.is_some();
         let known = view.jobs.get(id).filter(|job| !job.tasks.is_empty());
         let report = known.map(|job| JobReport::of(job, &view.workers));
-        let (state, report) = end_within(self.room, &self.signed(job), state.in_short(), report);
-        let mut change = self.moved(id, job, state);
+        let (state, report) =
+            final_records(self.max_end_bytes, &self.with_epoch(job), state.truncated(), report);
+        let mut change = self.transition(id, job, state);
         if has_spare_files {
             change = change.delete_prefix(id.files_prefix());
         }
@@ -406,7 +408,7 @@ impl Coordinator {
     }
 
     fn end(&self, id: &JobId, job: &Stamped<JobRecord>, ended: Ended) -> Step {
-        Step::Change(self.moved(id, job, JobState::Ending(ended)))
+        Step::Change(self.transition(id, job, JobState::Ending(ended)))
     }
 
     /// Ends a job that has touched nothing yet.

@@ -43,7 +43,7 @@ impl Coordinator {
                 let is_over = now.saturating_sub(since) >= self.limits.no_worker;
                 let end = || {
                     let why = no_worker(view, &job.record);
-                    self.moved(id, job, JobState::Ending(Ended::Failed(why)))
+                    self.transition(id, job, JobState::Ending(Ended::Failed(why)))
                 };
                 return Planner::Nobody(is_over.then(end));
             }
@@ -111,7 +111,7 @@ impl Coordinator {
             reduce_attempts: (reduce != map).then_some(reduce),
             totals,
             started_ms: self.unix_ms,
-            ..self.signed(job)
+            ..self.with_epoch(job)
         };
         changes.push(change.put(id.key(JobKey::Record), stored(&running)));
         Ok(changes)

@@ -20,17 +20,17 @@ use std::sync::Arc;
 use tempfile::TempDir;
 
 /// A folder with a job's input, the folders of two workers, and a place for the output.
-pub struct Floor {
+pub struct TestFolders {
     folder: TempDir,
 }
 
-impl Floor {
-    pub fn new(input: &str) -> Floor {
-        let floor = Floor { folder: tempfile::tempdir().unwrap() };
-        fs::write(floor.path("in"), input).unwrap();
-        fs::create_dir(floor.theirs()).unwrap();
-        fs::create_dir(floor.mine()).unwrap();
-        floor
+impl TestFolders {
+    pub fn new(input: &str) -> TestFolders {
+        let dirs = TestFolders { folder: tempfile::tempdir().unwrap() };
+        fs::write(dirs.path("in"), input).unwrap();
+        fs::create_dir(dirs.theirs()).unwrap();
+        fs::create_dir(dirs.mine()).unwrap();
+        dirs
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

@@ -24,25 +24,25 @@ fn map_with(counters: Counters, side_files: Vec<SideFile>) -> TaskOutput {
     TaskOutput::Map { sections: vec![(10, 1); 2], index_crc32c: 0, counters, side_files }
 }
 
-fn finish_with(desk: &mut Desk, number: i64, held: &Held, output: TaskOutput) -> bool {
-    let made = Made { output, ended_ms: desk.unix_ms, work: 1 };
-    let change = worker::done(held, &identity(number), &desk.job().tasks[&held.task], made);
-    desk.store.apply(change)
+fn finish_with(cluster: &mut TestCluster, number: i64, held: &Held, output: TaskOutput) -> bool {
+    let made = Made { output, ended_ms: cluster.unix_ms, work: 1 };
+    let change = worker::done(held, &identity(number), &cluster.job().tasks[&held.task], made);
+    cluster.store.apply(change)
 }
 
 /// A job of twelve maps with a thousand names each, about to be committed; what it has counted.
-fn counted() -> (Desk, Counters) {
-    let mut desk = Desk::running(12, 1, 1);
+fn counted() -> (TestCluster, Counters) {
+    let mut cluster = TestCluster::running(12, 1, 1);
     let mut all = Counters::default();
     for task in 0..12 {
-        let held = desk.claim(1).unwrap();
+        let held = cluster.claim(1).unwrap();
         let counters = counters(task, 1_000);
         all.add(&counters);
-        assert!(finish_with(&mut desk, 1, &held, map_with(counters, Vec::new())));
+        assert!(finish_with(&mut cluster, 1, &held, map_with(counters, Vec::new())));
     }
-    desk.finish_all(1);
-    assert_eq!(desk.settle(), Some(Work::Commit));
-    (desk, all)
+    cluster.finish_all(1);
+    assert_eq!(cluster.settle(), Some(Work::Commit));
+    (cluster, all)
 }
 
 fn manifest(counters: &Counters, files: usize) -> Manifest {
@@ -55,19 +55,20 @@ fn manifest(counters: &Counters, files: usize) -> Manifest {
     }
 }
 
-fn commit(desk: &mut Desk, manifest: Manifest) -> (Manifest, JobReport) {
-    let change = desk.coordinator.committed(&desk.id, &desk.store.view, desk.record(), manifest);
-    assert!(desk.store.apply(change));
-    let JobState::Done(kept) = desk.record().record.state.clone() else { panic!("it is done") };
-    (kept, desk.job().report().unwrap())
+fn commit(cluster: &mut TestCluster, manifest: Manifest) -> (Manifest, JobReport) {
+    let change =
+        cluster.coordinator.committed(&cluster.id, &cluster.store.view, cluster.record(), manifest);
+    assert!(cluster.store.apply(change));
+    let JobState::Done(kept) = cluster.record().record.state.clone() else { panic!("it is done") };
+    (kept, cluster.job().report().unwrap())
 }
 
 #[test]
 fn a_job_with_as_many_counters_and_files_as_are_usual_keeps_all_of_them_in_its_records() {
-    let (mut desk, all) = counted();
+    let (mut cluster, all) = counted();
     assert!(all.user.len() > 3_000 && all.user["counters_dropped"] > 0, "{}", all.user.len());
     let whole = manifest(&all, 1_000);
-    let (kept, report) = commit(&mut desk, whole.clone());
+    let (kept, report) = commit(&mut cluster, whole.clone());
     assert_eq!(kept, whole);
     assert_eq!((report.counters, report.counters_left_out), (all, 0));
     assert_eq!(report.tasks.len(), 13);
@@ -75,9 +76,9 @@ fn a_job_with_as_many_counters_and_files_as_are_usual_keeps_all_of_them_in_its_r
 
 #[test]
 fn a_job_with_more_files_than_its_records_can_name_says_how_many_are_missing_there() {
-    let (mut desk, all) = counted();
+    let (mut cluster, all) = counted();
     let whole = manifest(&all, 30_000);
-    let (kept, report) = commit(&mut desk, whole.clone());
+    let (kept, report) = commit(&mut cluster, whole.clone());
     let Cut { parts, side_files, counters } = kept.cut;
     assert!(parts > 10_000 && side_files == 30_000 && counters == 0, "{:?}", kept.cut);
     assert!(kept.parts.iter().eq(whole.parts.iter().take(30_000 - parts as usize)));
@@ -87,18 +88,22 @@ fn a_job_with_more_files_than_its_records_can_name_says_how_many_are_missing_the
 
 #[test]
 fn a_store_that_takes_less_gets_less_until_it_takes_it() {
-    let (mut desk, all) = counted();
+    let (mut cluster, all) = counted();
     let mut before = usize::MAX;
     for _ in 0..8 {
         let manifest = manifest(&all, 3_000);
-        let change =
-            desk.coordinator.committed(&desk.id, &desk.store.view, desk.record(), manifest);
+        let change = cluster.coordinator.committed(
+            &cluster.id,
+            &cluster.store.view,
+            cluster.record(),
+            manifest,
+        );
         let bytes = Store::bytes_of(&change);
         assert!(bytes < before && bytes <= MAX_END_BYTES + 1_000, "{bytes} after {before}");
         before = bytes;
-        desk.coordinator.told_too_large();
+        cluster.coordinator.told_too_large();
     }
-    let (kept, report) = commit(&mut desk, manifest(&all, 3_000));
+    let (kept, report) = commit(&mut cluster, manifest(&all, 3_000));
     assert_eq!(kept.counters.user.len() as u64 + kept.cut.counters, all.user.len() as u64);
     assert_eq!(report.counters_left_out, kept.cut.counters);
     assert_eq!(kept.counters.map_records_in, 12);
@@ -106,19 +111,20 @@ fn a_store_that_takes_less_gets_less_until_it_takes_it() {
 
 #[test]
 fn a_job_that_fails_with_many_counters_tasks_and_words_comes_to_its_end_too() {
-    let (mut desk, all) = counted();
+    let (mut cluster, all) = counted();
     // Each of these takes six bytes when it is written.
     let why = "\u{1}".repeat(100_000);
-    let change = desk.coordinator.not_committed(&desk.id, desk.record(), why);
-    assert!(desk.store.apply(change));
+    let change = cluster.coordinator.not_committed(&cluster.id, cluster.record(), why);
+    assert!(cluster.store.apply(change));
     for _ in 0..2 {
-        desk.coordinator.told_too_large();
+        cluster.coordinator.told_too_large();
     }
     let left = Some("\u{1}".repeat(100_000));
-    let change = desk.coordinator.cleaned(&desk.id, &desk.store.view, desk.record(), left);
-    assert!(desk.store.apply(change));
-    assert!(matches!(&desk.record().record.state, JobState::Failed(why) if why.ends_with('…')));
-    let report = desk.job().report().unwrap();
+    let change =
+        cluster.coordinator.cleaned(&cluster.id, &cluster.store.view, cluster.record(), left);
+    assert!(cluster.store.apply(change));
+    assert!(matches!(&cluster.record().record.state, JobState::Failed(why) if why.ends_with('…')));
+    let report = cluster.job().report().unwrap();
     let kept = report.counters.user.len() as u64;
     assert!(kept > 100 && report.counters_left_out > 100, "{kept}");
     assert_eq!(kept + report.counters_left_out, all.user.len() as u64);
@@ -126,18 +132,18 @@ fn a_job_that_fails_with_many_counters_tasks_and_words_comes_to_its_end_too() {
 
 #[test]
 fn an_attempt_with_more_to_tell_than_its_record_can_hold_fails_for_good_and_says_so() {
-    let mut desk = Desk::running(2, 1, 2);
-    let held = desk.claim(1).unwrap();
+    let mut cluster = TestCluster::running(2, 1, 2);
+    let held = cluster.claim(1).unwrap();
     let output = map_with(Counters::default(), side_files(5_000));
-    assert!(finish_with(&mut desk, 1, &held, output), "so many it can hold");
-    let held = desk.claim(1).unwrap();
+    assert!(finish_with(&mut cluster, 1, &held, output), "so many it can hold");
+    let held = cluster.claim(1).unwrap();
     let output = map_with(counters(0, 3), side_files(10_000));
-    assert!(finish_with(&mut desk, 1, &held, output));
-    let task = desk.task(held.task);
+    assert!(finish_with(&mut cluster, 1, &held, output));
+    let task = cluster.task(held.task);
     assert!(task.done.is_none() && task.failures.len() == 1);
-    assert!(!desk.job().is_claimed(held.task));
-    assert_eq!(desk.settle(), Some(Work::Clean));
-    let why = desk.ended_why();
+    assert!(!cluster.job().is_claimed(held.task));
+    assert_eq!(cluster.settle(), Some(Work::Clean));
+    let why = cluster.ended_why();
     assert!(why.contains("10000 side files and 3 counters"), "{why}");
 }
 
@@ -169,17 +175,17 @@ const MANY: u32 = 100;
 
 #[test]
 fn tasks_with_large_records_that_are_lost_together_wait_again_one_after_the_other() {
-    let mut desk = Desk::running(12, 1, 2);
+    let mut cluster = TestCluster::running(12, 1, 2);
     for task in 0..12 {
-        let held = desk.claim(1).unwrap();
+        let held = cluster.claim(1).unwrap();
         let output = map_with(counters(task, MAX_USER_COUNTERS as u32), Vec::new());
         assert!(output.counters().user.len() * (115 + 24) > MAX_USER_COUNTER_BYTES - 1_000);
-        assert!(finish_with(&mut desk, 1, &held, output));
+        assert!(finish_with(&mut cluster, 1, &held, output));
     }
-    desk.store.end_lease(identity(1).lease);
-    assert_eq!(desk.settle(), None);
+    cluster.store.end_lease(identity(1).lease);
+    assert_eq!(cluster.settle(), None);
     assert_eq!(
-        (desk.job().done(TaskKind::Map), desk.job().waiting(TaskKind::Map).count()),
+        (cluster.job().done(TaskKind::Map), cluster.job().waiting(TaskKind::Map).count()),
         (0, 12)
     );
 }

@@ -14,67 +14,68 @@ fn sharing(number: i64, host: &str) -> WorkerRecord {
 }
 
 /// A job of many maps, and these workers.
-fn desk(hosts: &[&str]) -> Desk {
-    let mut desk = Desk::running(20, 1, hosts.len() as i64);
+fn cluster(hosts: &[&str]) -> TestCluster {
+    let mut cluster = TestCluster::running(20, 1, hosts.len() as i64);
     for (number, host) in (1..).zip(hosts) {
-        desk.register_as(number, sharing(number, host));
+        cluster.register_as(number, sharing(number, host));
     }
-    desk
+    cluster
 }
 
 #[test]
 fn workers_of_one_machine_have_each_a_part_of_its_cores_rounded_up() {
-    let mut desk = desk(&["a", "a", "a"]);
+    let mut cluster = cluster(&["a", "a", "a"]);
     for number in [1, 2, 3] {
-        desk.claim(number).unwrap();
-        assert!(desk.claim(number).is_none(), "the other core is for others");
+        cluster.claim(number).unwrap();
+        assert!(cluster.claim(number).is_none(), "the other core is for others");
     }
-    let slots =
-        |desk: &Desk| slots_together(desk.store.view.workers.values().map(|worker| &worker.record));
-    assert_eq!(slots(&desk), 3);
+    let slots = |cluster: &TestCluster| {
+        slots_together(cluster.store.view.workers.values().map(|worker| &worker.record))
+    };
+    assert_eq!(slots(&cluster), 3);
     // Two have a core each, and one alone has both.
-    desk.store.end_lease(identity(1).lease);
-    assert_eq!(slots(&desk), CORES);
-    assert!([2, 3].into_iter().all(|number| desk.claim(number).is_none()));
-    desk.store.end_lease(identity(2).lease);
-    assert_eq!(slots(&desk), CORES);
-    desk.claim(3).unwrap();
-    assert!(desk.claim(3).is_none());
+    cluster.store.end_lease(identity(1).lease);
+    assert_eq!(slots(&cluster), CORES);
+    assert!([2, 3].into_iter().all(|number| cluster.claim(number).is_none()));
+    cluster.store.end_lease(identity(2).lease);
+    assert_eq!(slots(&cluster), CORES);
+    cluster.claim(3).unwrap();
+    assert!(cluster.claim(3).is_none());
 }
 
 #[test]
 fn a_worker_shares_with_nobody_on_other_machines_nor_with_those_that_have_slots_of_their_own() {
-    let mut desk = desk(&["a", "b", "a"]);
+    let mut cluster = cluster(&["a", "b", "a"]);
     let own = WorkerRecord { slots: 3, shares_cores: false, ..sharing(3, "a") };
-    desk.register_as(3, own);
+    cluster.register_as(3, own);
     for number in [3, 3, 3, 1, 1, 2, 2] {
-        desk.claim(number).unwrap();
+        cluster.claim(number).unwrap();
     }
-    assert!(desk.claim(1).is_none());
-    assert!(desk.claim(2).is_none());
-    let all = desk.store.view.workers.values().map(|worker| &worker.record);
+    assert!(cluster.claim(1).is_none());
+    assert!(cluster.claim(2).is_none());
+    let all = cluster.store.view.workers.values().map(|worker| &worker.record);
     assert_eq!(slots_together(all), CORES + CORES + 3);
 }
 
 #[test]
 fn who_may_not_take_tasks_of_the_job_has_no_part() {
-    let mut desk = desk(&["a", "a", "a"]);
-    desk.register_as(2, WorkerRecord { draining: true, ..sharing(2, "a") });
-    desk.register_as(3, WorkerRecord { build: "other".to_owned(), ..sharing(3, "a") });
-    desk.claim(1).unwrap();
-    desk.claim(1).unwrap();
-    assert!(desk.claim(1).is_none());
+    let mut cluster = cluster(&["a", "a", "a"]);
+    cluster.register_as(2, WorkerRecord { draining: true, ..sharing(2, "a") });
+    cluster.register_as(3, WorkerRecord { build: "other".to_owned(), ..sharing(3, "a") });
+    cluster.claim(1).unwrap();
+    cluster.claim(1).unwrap();
+    assert!(cluster.claim(1).is_none());
 }
 
 #[test]
 fn workers_that_have_taken_their_parts_have_no_room_although_they_have_slots() {
-    let mut desk = desk(&["a", "a", "a"]);
-    assert!(desk.store.view.has_room_for(desk.job()));
-    desk.claim(1).unwrap();
-    assert!(desk.store.view.has_room_for(desk.job()));
-    desk.claim(2).unwrap();
-    desk.claim(3).unwrap();
-    assert!(!desk.store.view.has_room_for(desk.job()));
+    let mut cluster = cluster(&["a", "a", "a"]);
+    assert!(cluster.store.view.has_room_for(cluster.job()));
+    cluster.claim(1).unwrap();
+    assert!(cluster.store.view.has_room_for(cluster.job()));
+    cluster.claim(2).unwrap();
+    cluster.claim(3).unwrap();
+    assert!(!cluster.store.view.has_room_for(cluster.job()));
 }
 
 #[test]
@@ -86,24 +87,24 @@ fn a_record_of_an_older_program_has_slots_of_its_own() {
 }
 
 /// The shares of these workers, of six partitions.
-fn shares(desk: &Desk, workers: &[i64]) -> Vec<Range<u32>> {
-    let shares = desk.store.view.shares(desk.job());
+fn shares(cluster: &TestCluster, workers: &[i64]) -> Vec<Range<u32>> {
+    let shares = cluster.store.view.shares(cluster.job());
     workers.iter().map(|number| shares.of(&identity(*number).id)).collect()
 }
 
 #[test]
 fn who_has_more_room_has_more_of_the_partitions_and_who_takes_no_tasks_has_none() {
-    let mut desk = Desk::running(20, 6, 3);
+    let mut cluster = TestCluster::running(20, 6, 3);
     for (number, host) in (1..).zip(["a", "b", "c"]) {
-        desk.register_as(number, sharing(number, host));
+        cluster.register_as(number, sharing(number, host));
     }
-    assert_eq!(shares(&desk, &[1, 2, 3]), [0..2, 2..4, 4..6]);
-    desk.register_as(2, WorkerRecord { slots: 8, ..sharing(2, "b") });
-    assert_eq!(shares(&desk, &[1, 2, 3]), [0..1, 1..5, 5..6]);
-    desk.register_as(1, WorkerRecord { draining: true, ..sharing(1, "a") });
-    assert_eq!(shares(&desk, &[1, 2, 3]), [0..0, 0..4, 4..6]);
-    desk.register_as(3, WorkerRecord { build: "other".to_owned(), ..sharing(3, "c") });
-    assert_eq!(shares(&desk, &[1, 2, 3]), [0..0, 0..6, 0..0]);
+    assert_eq!(shares(&cluster, &[1, 2, 3]), [0..2, 2..4, 4..6]);
+    cluster.register_as(2, WorkerRecord { slots: 8, ..sharing(2, "b") });
+    assert_eq!(shares(&cluster, &[1, 2, 3]), [0..1, 1..5, 5..6]);
+    cluster.register_as(1, WorkerRecord { draining: true, ..sharing(1, "a") });
+    assert_eq!(shares(&cluster, &[1, 2, 3]), [0..0, 0..4, 4..6]);
+    cluster.register_as(3, WorkerRecord { build: "other".to_owned(), ..sharing(3, "c") });
+    assert_eq!(shares(&cluster, &[1, 2, 3]), [0..0, 0..6, 0..0]);
 }
 
 #[test]
@@ -134,14 +135,14 @@ fn every_partition_is_in_the_share_of_one_worker() {
 
 #[test]
 fn a_worker_begins_with_its_share_and_comes_to_those_of_others_from_behind() {
-    let mut desk = Desk::running(2, 6, 2);
+    let mut cluster = TestCluster::running(2, 6, 2);
     for number in [1, 2] {
         let record = WorkerRecord { slots: 9, ..registration(number, BUILD) };
-        desk.register_as(number, record);
-        let held = desk.claim(number).unwrap();
-        assert!(desk.finish(number, &held));
+        cluster.register_as(number, record);
+        let held = cluster.claim(number).unwrap();
+        assert!(cluster.finish(number, &held));
     }
-    let mut reduces = |number: i64| desk.claim(number).map(|held| held.task.number);
+    let mut reduces = |number: i64| cluster.claim(number).map(|held| held.task.number);
     assert_eq!([1, 2, 2, 2].map(&mut reduces), [Some(0), Some(3), Some(4), Some(5)]);
     assert_eq!([2, 1, 1].map(&mut reduces), [Some(2), Some(1), None]);
 }

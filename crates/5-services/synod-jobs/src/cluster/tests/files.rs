@@ -150,19 +150,19 @@ impl Fetch for FromNowhere {
 
 #[test]
 fn an_output_on_the_same_machine_is_read_where_it_is_if_it_is_the_one_of_the_record() {
-    let floor = Floor::new("b\na\nc\n");
-    let path = |name: &str| floor.path(name);
-    let spec = floor.job("sort", 1);
-    let plan = floor.begin(&spec);
-    let map = floor.map(&spec, &plan, 0);
+    let dirs = TestFolders::new("b\na\nc\n");
+    let path = |name: &str| dirs.path(name);
+    let spec = dirs.job("sort", 1);
+    let plan = dirs.begin(&spec);
+    let map = dirs.map(&spec, &plan, 0);
     let file = path("theirs/m000000-0.run");
     let there = MapLocation { file: Some(file.clone()), ..elsewhere(0, &map, 0) };
     let reduce = |there: &MapLocation| {
         let maps = std::slice::from_ref(there);
-        attempt_from(&spec, &plan, TaskId::reduce(0), &floor.mine(), maps, &FromNowhere)
+        attempt_from(&spec, &plan, TaskId::reduce(0), &dirs.mine(), maps, &FromNowhere)
     };
     reduce(&there).unwrap();
-    assert_eq!(floor.part(0), "a\nb\nc\n");
+    assert_eq!(dirs.part(0), "a\nb\nc\n");
     let asked = |there: &MapLocation| match reduce(there) {
         Err(AttemptError::Unreadable(_, report)) => report.message == "asked for m000000",
         other => panic!("{other:?}"),
@@ -223,24 +223,24 @@ impl Fetch for Ahead<'_> {
 #[test]
 fn what_was_fetched_ahead_is_read_and_not_fetched_and_damage_to_it_is_found() {
     let words: Vec<String> = ('a'..='z').map(String::from).collect();
-    let floor = Floor::new(&words.join("\n"));
-    let spec = floor.job("wordcount", 3);
-    let plan = floor.begin(&spec);
-    let map = floor.map(&spec, &plan, 0);
-    let bytes = fs::read(floor.path("theirs/m000000-0.run")).unwrap();
+    let dirs = TestFolders::new(&words.join("\n"));
+    let spec = dirs.job("wordcount", 3);
+    let plan = dirs.begin(&spec);
+    let map = dirs.map(&spec, &plan, 0);
+    let bytes = fs::read(dirs.path("theirs/m000000-0.run")).unwrap();
     let reduce = |partition: u32, fetch: &dyn Fetch| {
         let maps = [elsewhere(0, &map, partition)];
-        attempt_from(&spec, &plan, TaskId::reduce(partition), &floor.mine(), &maps, fetch)
+        attempt_from(&spec, &plan, TaskId::reduce(partition), &dirs.mine(), &maps, fetch)
     };
     let section = map.section(1).unwrap();
     assert!(section.offset > 0 && section.pairs > 0, "a section that others stand around");
     // The file begins with the section before it.
     let begin = section.offset - map.section(0).unwrap().bytes;
-    let file = floor.path("ahead");
+    let file = dirs.path("ahead");
     fs::write(&file, &bytes[begin as usize..]).unwrap();
     let ahead = Ahead { file: &file, begin, forgotten: Mutex::default() };
     reduce(1, &ahead).unwrap();
-    assert_eq!(floor.part(1).lines().count() as u64, section.pairs);
+    assert_eq!(dirs.part(1).lines().count() as u64, section.pairs);
     let asked = match reduce(2, &ahead) {
         Err(AttemptError::Unreadable(_, report)) => report.message,
         other => panic!("{other:?}"),
@@ -290,10 +290,10 @@ impl Fetch for InPieces<'_> {
 fn a_long_fetch_is_seen_to_move_and_breaks_off_when_the_attempt_is_cancelled() {
     let mut random = fastrand::Rng::with_seed(41);
     let lines: String = (0..40_000).map(|_| format!("{:016x}\n", random.u64(..))).collect();
-    let floor = Floor::new(&lines);
-    let spec = floor.job("sort", 1);
-    let plan = floor.begin(&spec);
-    let there = elsewhere(0, &floor.map(&spec, &plan, 0), 0);
+    let dirs = TestFolders::new(&lines);
+    let spec = dirs.job("sort", 1);
+    let plan = dirs.begin(&spec);
+    let there = elsewhere(0, &dirs.map(&spec, &plan, 0), 0);
     let pieces = there.section.bytes.div_ceil(64 << 10) as usize;
     assert!(pieces > 4, "{pieces}");
     // Into memory, and into a file.
@@ -301,10 +301,10 @@ fn a_long_fetch_is_seen_to_move_and_breaks_off_when_the_attempt_is_cancelled() {
         let spec = JobSpec { memory_bytes, ..spec.clone() };
         for cancels_at in [None, Some(3)] {
             let watch = Watch::default();
-            let (folder, seen) = (&floor.theirs(), Mutex::default());
+            let (folder, seen) = (&dirs.theirs(), Mutex::default());
             let fetch = InPieces { folder, watch: &watch, cancels_at, seen };
             let (task, maps) = (TaskId::reduce(0), std::slice::from_ref(&there));
-            let made = watched_attempt(&spec, &plan, task, &floor.mine(), maps, &fetch, &watch);
+            let made = watched_attempt(&spec, &plan, task, &dirs.mine(), maps, &fetch, &watch);
             let seen = fetch.seen.into_inner().unwrap();
             assert!(seen.is_sorted_by(|before, after| before < after), "{seen:?}");
             match cancels_at {
@@ -352,10 +352,10 @@ impl Fetch for Block<'_> {
 
 #[test]
 fn a_block_with_a_good_checksum_and_no_whole_pairs_is_the_fault_of_its_map_output() {
-    let floor = Floor::new("a\n");
-    let spec = floor.job("sort", 1);
-    let plan = floor.begin(&spec);
-    let map = floor.map(&spec, &plan, 0);
+    let dirs = TestFolders::new("a\n");
+    let spec = dirs.job("sort", 1);
+    let plan = dirs.begin(&spec);
+    let map = dirs.map(&spec, &plan, 0);
     // A key of one byte and no value; then one that is longer than what is left, first or behind another.
     let good = Block(&[1, 0, b'a']);
     for bad in [Block(&[5, 0, b'a']), Block(&[1, 0, b'a', 5, 0, b'b'])] {
@@ -363,7 +363,7 @@ fn a_block_with_a_good_checksum_and_no_whole_pairs_is_the_fault_of_its_map_outpu
             let bytes = fetch.section().len() as u64;
             let section = Section { offset: 0, bytes, pairs: 1 };
             let maps = [MapLocation { section, ..elsewhere(0, &map, 0) }];
-            match attempt_from(&spec, &plan, TaskId::reduce(0), &floor.mine(), &maps, fetch) {
+            match attempt_from(&spec, &plan, TaskId::reduce(0), &dirs.mine(), &maps, fetch) {
                 Ok(_) => assert_eq!(fetch.0, good.0),
                 Err(AttemptError::Unreadable(map, report)) => {
                     assert_eq!((map, fetch.0), (TaskId::map(0), bad.0));

@@ -1,4 +1,4 @@
-//! Tests of jobs on a cluster, and the desk they work at: a store of a few lines, a coordinator, workers.
+//! Tests of jobs on a cluster, and their fixture: a minimal store, a coordinator and workers.
 
 mod attempts;
 mod bounds;
@@ -7,11 +7,11 @@ mod decisions;
 mod failures;
 mod files;
 mod given_up;
-mod own_trouble;
+mod local_disk_errors;
 mod publishing;
 mod queue;
-mod shown;
-mod slowness;
+mod speculation;
+mod status;
 mod winners;
 
 use super::change::Change;
@@ -128,7 +128,7 @@ impl Store {
 }
 
 /// A store with a coordinator, workers and one job.
-struct Desk {
+struct TestCluster {
     store: Store,
     coordinator: Coordinator,
     id: JobId,
@@ -154,23 +154,28 @@ fn election(store: &mut Store, lease: i64) -> Elected {
     Elected { key, epoch: Revision(store.revision) }
 }
 
-impl Desk {
-    fn new(spec: JobSpec) -> Desk {
+impl TestCluster {
+    fn new(spec: JobSpec) -> TestCluster {
         let mut store = Store::default();
         let coordinator = Coordinator::new(election(&mut store, 100), limits());
         let id: JobId = "01".parse().unwrap();
         submit(&mut store, &id, spec);
         let choosers = BTreeMap::new();
-        Desk { store, coordinator, id, now: Duration::ZERO, unix_ms: 2_000, choosers }
+        TestCluster { store, coordinator, id, now: Duration::ZERO, unix_ms: 2_000, choosers }
     }
 
     /// A job with this many tasks that may be claimed by these many workers.
-    fn running(maps: usize, reduces: u32, workers: i64) -> Desk {
-        Desk::running_spec(JobSpec::new("wordcount", ["/in"], "/out"), maps, reduces, workers)
+    fn running(maps: usize, reduces: u32, workers: i64) -> TestCluster {
+        TestCluster::running_spec(
+            JobSpec::new("wordcount", ["/in"], "/out"),
+            maps,
+            reduces,
+            workers,
+        )
     }
 
-    fn running_spec(spec: JobSpec, maps: usize, reduces: u32, workers: i64) -> Desk {
-        Desk::running_program(spec, maps, reduces, workers, PROGRAM)
+    fn running_spec(spec: JobSpec, maps: usize, reduces: u32, workers: i64) -> TestCluster {
+        TestCluster::running_program(spec, maps, reduces, workers, PROGRAM)
     }
 
     fn running_program(
@@ -179,21 +184,29 @@ impl Desk {
         reduces: u32,
         workers: i64,
         program: Program<'_>,
-    ) -> Desk {
-        let mut desk = Desk::new(spec);
+    ) -> TestCluster {
+        let mut cluster = TestCluster::new(spec);
         for number in 1..=workers {
-            desk.register(number, BUILD);
+            cluster.register(number, BUILD);
         }
-        assert_eq!(desk.next(), Some(Step::Work(Work::Check)));
-        assert!(desk.store.apply(desk.coordinator.checked(&desk.id, desk.record(), None)));
-        assert_eq!(desk.next(), Some(Step::Work(Work::Plan)));
-        let changes =
-            desk.coordinator.planned(&desk.id, desk.record(), &a_plan(maps, reduces), program);
+        assert_eq!(cluster.next(), Some(Step::Work(Work::Check)));
+        assert!(cluster.store.apply(cluster.coordinator.checked(
+            &cluster.id,
+            cluster.record(),
+            None
+        )));
+        assert_eq!(cluster.next(), Some(Step::Work(Work::Plan)));
+        let changes = cluster.coordinator.planned(
+            &cluster.id,
+            cluster.record(),
+            &a_plan(maps, reduces),
+            program,
+        );
         for change in changes.unwrap() {
-            assert!(desk.store.apply(change));
+            assert!(cluster.store.apply(change));
         }
-        assert_eq!(desk.record().record.state, JobState::Running);
-        desk
+        assert_eq!(cluster.record().record.state, JobState::Running);
+        cluster
     }
 
     fn register(&mut self, number: i64, build: &str) -> Identity {
@@ -280,10 +293,16 @@ impl Desk {
     }
 
     fn fail(&mut self, number: i64, held: &Held, bad_record: Option<u64>) {
-        self.fail_saying(number, held, bad_record, "it broke".to_owned());
+        self.fail_with_message(number, held, bad_record, "it broke".to_owned());
     }
 
-    fn fail_saying(&mut self, number: i64, held: &Held, bad_record: Option<u64>, message: String) {
+    fn fail_with_message(
+        &mut self,
+        number: i64,
+        held: &Held,
+        bad_record: Option<u64>,
+        message: String,
+    ) {
         let failure = AttemptFailure {
             attempt: held.attempt(),
             worker: identity(number).id,
@@ -309,12 +328,12 @@ impl Desk {
 }
 
 /// Takes a slot of a worker for another job.
-fn occupy(desk: &mut Desk, number: i64) {
-    occupy_with(desk, number, number as u32);
+fn occupy(cluster: &mut TestCluster, number: i64) {
+    occupy_with(cluster, number, number as u32);
 }
 
 /// By one of the other job's map tasks.
-fn occupy_with(desk: &mut Desk, number: i64, task: u32) {
+fn occupy_with(cluster: &mut TestCluster, number: i64, task: u32) {
     let me = identity(number);
     let other: JobId = "00".parse().unwrap();
     let claim = ClaimRecord {
@@ -329,7 +348,7 @@ fn occupy_with(desk: &mut Desk, number: i64, task: u32) {
     };
     let key = other.key(JobKey::Claim(TaskId::map(task)));
     let change = Change::new().put_leased(key, encode(&claim).unwrap(), me.lease);
-    assert!(desk.store.apply(change));
+    assert!(cluster.store.apply(change));
 }
 
 fn map_output(sections: Vec<(u64, u64)>) -> TaskOutput {

@@ -6,10 +6,10 @@ use crate::streaming::properties::Properties;
 use crate::streaming::properties::known::{not_interpreted, without_effect};
 
 /// Names in one notice. A file of a whole cluster's properties has hundreds.
-const MOST_NAMES: usize = 20;
+const MAX_NAMES: usize = 20;
 
 /// Options that are accepted and always ignored.
-const IDLE_OPTIONS: &[&str] = &["debug", "dfs", "fs", "jt", "tokenCacheFile"];
+const IGNORED_OPTIONS: &[&str] = &["debug", "dfs", "fs", "jt", "tokenCacheFile"];
 
 /// Options that name a debug script, which Hadoop runs after a task's last attempt has failed.
 const DEBUG_OPTIONS: &[&str] = &["mapdebug", "reducedebug"];
@@ -24,7 +24,7 @@ pub fn notices(arguments: &Arguments, properties: &Properties) -> Vec<String> {
     let mut idle: Vec<&str> = OPTIONS
         .iter()
         .map(|option| option.name)
-        .filter(|name| IDLE_OPTIONS.contains(name) && arguments.has(name))
+        .filter(|name| IGNORED_OPTIONS.contains(name) && arguments.has(name))
         .collect();
     // On a cluster the job goes on without its submitter; here it is part of this process.
     if arguments.has("background") && !arguments.has("endpoints") {
@@ -79,8 +79,8 @@ fn about_debug_scripts(arguments: &Arguments, properties: &Properties) -> Option
 
 /// The first of the names, and how many more there are.
 fn listed(names: &[&str]) -> String {
-    let first = names.iter().take(MOST_NAMES).copied().collect::<Vec<_>>().join(", ");
-    match names.len().checked_sub(MOST_NAMES) {
+    let first = names.iter().take(MAX_NAMES).copied().collect::<Vec<_>>().join(", ");
+    match names.len().checked_sub(MAX_NAMES) {
         None | Some(0) => first,
         Some(more) => format!("{first} and {more} more"),
     }
@@ -133,10 +133,13 @@ mod tests {
     #[test]
     fn debug_scripts_are_said_not_to_run_however_they_are_named() {
         let pairs = [("mapred.reduce.task.debug.script", "./d.sh")];
-        let said = of("--endpoints a:1 -mapdebug a -reducedebug b", &pairs);
-        assert_eq!(said.len(), 1, "{said:?}");
+        let message = of("--endpoints a:1 -mapdebug a -reducedebug b", &pairs);
+        assert_eq!(message.len(), 1, "{message:?}");
         let names = "(-mapdebug, -reducedebug, mapreduce.reduce.debug.script)";
-        assert!(said[0].contains(names) && said[0].contains("`synod jobs logs`"), "{said:?}");
+        assert!(
+            message[0].contains(names) && message[0].contains("`synod jobs logs`"),
+            "{message:?}"
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! The leader is not reaped until the group has been signalled for the last time. While it is a zombie, its
 //! ID cannot be reused by another group.
 
-use super::guard;
+use super::watchdog;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, waitid};
 use std::io;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 /// The time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_millis(250);
 /// The polling interval on systems without exit notification.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The leader of a process group that this process has started.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ impl Group {
     /// For a child that was started as the leader of a group of its own.
     pub fn new(leader: Child) -> Group {
         let pid = Pid::from_child(&leader);
-        guard::watch(pid);
+        watchdog::watch(pid);
         Group {
             #[cfg(target_os = "linux")]
             exit: rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()).ok(),
@@ -85,7 +85,7 @@ impl Group {
             let _ = poll(&mut [PollFd::new(exit, PollFlags::IN)], Some(&timespec(most)));
             return;
         }
-        let _ = poll(&mut [], Some(&timespec(most.min(LOOK))));
+        let _ = poll(&mut [], Some(&timespec(most.min(POLL_INTERVAL))));
     }
 
     /// Kills the rest of the group and returns the leader's exit status. A running leader first gets
@@ -98,9 +98,9 @@ impl Group {
             let _ = kill_process_group(self.pid, Signal::TERM);
             self.wait_for_end(GRACE);
         }
-        // An empty group needs no signal.
+        // This fails harmlessly if the group is empty.
         let _ = kill_process_group(self.pid, Signal::KILL);
-        guard::forget(self.pid);
+        watchdog::forget(self.pid);
         let status = self.leader.wait()?;
         self.reaped = Some(status);
         Ok(status)

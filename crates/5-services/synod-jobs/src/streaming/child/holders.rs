@@ -6,7 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 
 /// The maximum number of processes in the message.
-const MOST_NAMED: usize = 3;
+const MAX_NAMED: usize = 3;
 
 /// The processes other than this one that have one of the pipes open, as far as this user may see them.
 pub fn holders<'p>(pipes: impl Iterator<Item = BorrowedFd<'p>>) -> String {
@@ -18,7 +18,7 @@ pub fn holders<'p>(pipes: impl Iterator<Item = BorrowedFd<'p>>) -> String {
         let holds = process != std::process::id() && has_open(&entry.path(), &links);
         holds.then(|| named(process, &entry.path()))
     });
-    let named: Vec<String> = processes.take(MOST_NAMED).collect();
+    let named: Vec<String> = processes.take(MAX_NAMED).collect();
     if named.is_empty() { "a process that it started".to_owned() } else { named.join(" and ") }
 }
 

@@ -1,7 +1,7 @@
 //! Starts a command: finds the program, sets up its group, folder, environment and pipes.
 
 use super::end::Group;
-use super::guard;
+use super::watchdog;
 use crate::error::is_lack;
 use rustix::event::poll;
 use rustix::fs::OFlags;
@@ -51,12 +51,12 @@ impl Launch {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .process_group(0);
-        guard::prepare();
+        watchdog::prepare();
         let mut tries = 0;
         let child = loop {
             match command.spawn() {
                 Ok(child) => break child,
-                Err(error) if may_pass(&error) && tries < BUSY_RETRIES => {
+                Err(error) if is_transient(&error) && tries < BUSY_RETRIES => {
                     tries += 1;
                     let _ = poll(&mut [], Some(&super::end::timespec(BUSY_PAUSE)));
                 }
@@ -157,7 +157,7 @@ fn advice(error: &io::Error) -> &'static str {
         io::ErrorKind::PermissionDenied => {
             "; check that it is executable and that its file system allows execution"
         }
-        _ if is_no_program(error) => "; a script needs a first line like #!/bin/sh",
+        _ if is_exec_format_error(error) => "; a script needs a first line like #!/bin/sh",
         _ => "",
     }
 }
@@ -174,18 +174,18 @@ impl LaunchError {
         match source.kind() {
             ArgumentListTooLong | InvalidInput => true,
             NotFound | PermissionDenied => !on_cluster,
-            _ => is_no_program(source),
+            _ => is_exec_format_error(source),
         }
     }
 }
 
 /// Whether the file is not in an executable format.
-fn is_no_program(error: &io::Error) -> bool {
+fn is_exec_format_error(error: &io::Error) -> bool {
     error.raw_os_error() == Some(Errno::NOEXEC.raw_os_error())
 }
 
 /// Whether the error may be transient.
-fn may_pass(error: &io::Error) -> bool {
+fn is_transient(error: &io::Error) -> bool {
     let kinds = [io::ErrorKind::ExecutableFileBusy, io::ErrorKind::WouldBlock];
     kinds.contains(&error.kind()) || is_lack(error)
 }
@@ -210,7 +210,7 @@ mod tests {
         }
         let passing = [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN, Errno::TXTBSY];
         for errno in passing {
-            assert!(may_pass(&errno.into()), "{errno} is waited for");
+            assert!(is_transient(&errno.into()), "{errno} is waited for");
             assert_eq!(is_permanent(errno.into()), [false, false], "{errno}");
         }
         for errno in [Errno::IO, Errno::STALE, Errno::NOTDIR] {

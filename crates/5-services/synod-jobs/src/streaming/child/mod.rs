@@ -1,17 +1,17 @@
 //! Runs a streaming command as a child process.
 //!
 //! [`launch`] starts it in its own process group. [`pump`] drives its pipes on the calling thread, at the
-//! interval that `poll_interval` chooses. [`end`] terminates the group, and `guard` does so if this process
+//! interval that `poll_interval` chooses. [`end`] terminates the group, and `watchdog` does so if this process
 //! is killed. `holders` finds processes that still hold its pipes. [`folder`] prepares its working folder,
 //! and [`archive`] extracts the job's archives.
 
 pub mod archive;
 pub mod end;
 pub mod folder;
-mod guard;
 mod holders;
 pub mod launch;
-mod pace;
+mod poll_interval;
 pub mod pump;
+mod watchdog;
 
 pub use pump::{Command, Fed, Outcome, Patience};

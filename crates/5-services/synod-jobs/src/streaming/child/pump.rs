@@ -19,7 +19,7 @@
 use super::end::{Group, code_of, timespec};
 use super::holders::holders;
 use super::launch::{Launch, PIPE_BYTES, WIDE_PIPE_BYTES, widen};
-use super::pace::Pace;
+use super::poll_interval::PollInterval;
 use crate::error::JobError;
 use crate::streaming::report::Reports;
 use crate::streaming::wire::reader::PairReader;
@@ -84,7 +84,7 @@ pub struct Command<'a> {
     reader: PairReader,
     reports: &'a mut Reports,
     task: &'a TaskContext<'a>,
-    patience: Patience,
+    timeouts: Patience,
     /// Time spent waiting since the last byte moved.
     idle: Duration,
     /// When it was first seen to have ended with input left.
@@ -95,7 +95,7 @@ pub struct Command<'a> {
     fed: u64,
     /// Whether stdin was enlarged; `None` until that has been tried.
     wide: Option<bool>,
-    pace: Pace,
+    poll_interval: PollInterval,
     /// Bytes that were in the pipe when the command closed it.
     unread: u64,
 }
@@ -107,7 +107,7 @@ impl<'a> Command<'a> {
         reader: PairReader,
         reports: &'a mut Reports,
         task: &'a TaskContext<'a>,
-        patience: Patience,
+        timeouts: Patience,
     ) -> Result<Command<'a>, JobError> {
         let mut group = launch.start().map_err(|error| JobError::NotStarted {
             permanent: error.is_permanent(task.on_cluster),
@@ -124,14 +124,14 @@ impl<'a> Command<'a> {
             reader,
             reports,
             task,
-            patience,
+            timeouts,
             idle: Duration::ZERO,
             ended: None,
             pairs: 0,
             errors: vec![0; STDERR_BYTES],
             fed: 0,
             wide: None,
-            pace: Pace::new(),
+            poll_interval: PollInterval::new(),
             unread: 0,
         })
     }
@@ -151,14 +151,14 @@ impl<'a> Command<'a> {
                     rest = &rest[written..];
                     self.idle = Duration::ZERO;
                     self.fed += written as u64;
-                    self.pace.wrote(written);
+                    self.poll_interval.wrote(written);
                     if self.wide.is_none() && self.fed > WIDE_AFTER_BYTES {
                         self.wide = Some(widen(stdin));
                     }
                 }
                 Err(Errno::AGAIN) => {
                     self.turn(true, TICK, take)?;
-                    self.let_go_if_orphaned();
+                    self.close_stdin_if_orphaned();
                 }
                 Err(Errno::INTR) => {}
                 Err(Errno::PIPE) => self.stdin = None,
@@ -169,16 +169,16 @@ impl<'a> Command<'a> {
     }
 
     /// Closes stdin if the command has exited and no useful child remains. A child may keep reading,
-    /// because its output counts. A child without stdout merely holds the pipe, and an idle one gets the
+    /// because its output counts. A child without output merely holds the pipe, and an idle one gets the
     /// same timeout as for output.
-    fn let_go_if_orphaned(&mut self) {
+    fn close_stdin_if_orphaned(&mut self) {
         if self.idle.is_zero() || self.group.ended_with().is_none() {
             return;
         }
         // The command's idle time before it exited does not count against its children.
         let silence = self.idle.min(self.ended.get_or_insert_with(Instant::now).elapsed());
         if self.stdout.is_some() || self.stderr.is_some() {
-            if self.most_for_children().is_none_or(|most| silence < most) {
+            if self.children_timeout().is_none_or(|most| silence < most) {
                 return;
             }
             self.task
@@ -188,18 +188,18 @@ impl<'a> Command<'a> {
             // results.
             let _ = self.group.end();
         }
-        self.let_go();
+        self.close_stdin();
     }
 
     /// How long the children of a command that has ended are waited for; `None` if it still runs.
-    fn most_for_children(&self) -> Option<Duration> {
+    fn children_timeout(&self) -> Option<Duration> {
         match self.group.ended_with()? {
-            0 => self.patience.for_children,
-            _ => self.patience.after_failure,
+            0 => self.timeouts.for_children,
+            _ => self.timeouts.after_failure,
         }
     }
 
-    fn let_go(&mut self) {
+    fn close_stdin(&mut self) {
         if let Some(stdin) = self.stdin.take() {
             // What nobody has read stays in the pipe as long as one end is open.
             self.unread = rustix::io::ioctl_fionread(stdin).unwrap_or(0);
@@ -229,7 +229,7 @@ impl<'a> Command<'a> {
             }
             before = unread;
             self.turn(false, pause, take)?;
-            self.let_go_if_orphaned();
+            self.close_stdin_if_orphaned();
         }
         Ok(Fed::All)
     }
@@ -238,9 +238,9 @@ impl<'a> Command<'a> {
     pub fn finish(mut self, take: &mut TakePair<'_>) -> Result<Outcome, JobError> {
         let left_input = self.drain(take)? == Fed::Closed;
         self.stdin = None;
-        self.hear_out(take)?;
+        self.read_remaining_output(take)?;
         while !self.group.wait_for_end(TICK) {
-            self.pass_idle(TICK)?;
+            self.add_idle_time(TICK)?;
         }
         let status = self.group.end().map_err(|error| JobError::Task {
             message: format!("cannot get the exit status of the command: {error}"),
@@ -259,10 +259,10 @@ impl<'a> Command<'a> {
     }
 
     /// Reads output until all writers have closed the pipes or the timeout expires.
-    fn hear_out(&mut self, take: &mut TakePair<'_>) -> Result<(), JobError> {
+    fn read_remaining_output(&mut self, take: &mut TakePair<'_>) -> Result<(), JobError> {
         let mut since_end = Duration::ZERO;
         while self.stdout.is_some() || self.stderr.is_some() {
-            let most = self.most_for_children();
+            let most = self.children_timeout();
             let left = most.map_or(TICK, |most| most.saturating_sub(since_end));
             if left.is_zero() {
                 self.task.log.line(
@@ -298,7 +298,7 @@ impl<'a> Command<'a> {
         // Also check when the pipes are never idle, as with a command that prints forever and reads
         // nothing.
         self.task.progress.step()?;
-        self.nap()?;
+        self.sleep()?;
         let mut fds = Vec::with_capacity(3);
         let stdin_at = self.stdin.as_ref().map(|stdin| {
             // With no flags, only a hangup is reported.
@@ -325,7 +325,7 @@ impl<'a> Command<'a> {
         let closed = stdin_at.is_some_and(|at| fds[at].revents().contains(PollFlags::ERR));
         drop(fds);
         if closed {
-            self.let_go();
+            self.close_stdin();
         }
         if out {
             self.read_output(take)?;
@@ -336,13 +336,13 @@ impl<'a> Command<'a> {
         if any {
             self.idle = Duration::ZERO;
         } else {
-            self.pass_idle(waited)?;
+            self.add_idle_time(waited)?;
         }
         Ok(waited)
     }
 
     /// Sleeps briefly while a command works through a large input, unless it closes a pipe.
-    fn nap(&mut self) -> Result<(), JobError> {
+    fn sleep(&mut self) -> Result<(), JobError> {
         if self.wide != Some(true) {
             return Ok(());
         }
@@ -350,17 +350,17 @@ impl<'a> Command<'a> {
         let stdin = self.stdin.as_ref().map(|pipe| PollFd::new(pipe, ends));
         let stdout = self.stdout.as_ref().map(|pipe| PollFd::new(pipe, ends));
         let mut fds: Vec<PollFd<'_>> = stdin.into_iter().chain(stdout).collect();
-        match poll(&mut fds, Some(&timespec(self.pace.next_nap()))) {
+        match poll(&mut fds, Some(&timespec(self.poll_interval.next_sleep()))) {
             Ok(_) | Err(Errno::INTR) => Ok(()),
             Err(error) => Err(self.broken("wait for", error)),
         }
     }
 
     /// Accounts for idle time. Fails on timeout or cancellation.
-    fn pass_idle(&mut self, waited: Duration) -> Result<(), JobError> {
+    fn add_idle_time(&mut self, waited: Duration) -> Result<(), JobError> {
         self.task.progress.step()?;
         self.idle += waited;
-        match self.patience.timeout {
+        match self.timeouts.timeout {
             Some(timeout) if self.idle >= timeout => Err(JobError::Task {
                 message: self.without_progress(timeout.as_secs_f64()),
                 permanent: false,
@@ -398,7 +398,7 @@ impl<'a> Command<'a> {
             match rustix::io::read(stdout.as_fd(), room) {
                 Ok(0) => self.stdout = None,
                 Ok(read) => {
-                    self.pace.read(read);
+                    self.poll_interval.read(read);
                     self.reader.filled(read);
                     self.take_pairs(take)?;
                     taken += read;

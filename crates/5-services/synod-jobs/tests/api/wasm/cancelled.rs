@@ -12,7 +12,7 @@ use synod_jobs::{
 };
 
 /// Nothing takes this long on the slowest machine, and everything that is waited for here would take longer.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Nothing;
 
@@ -75,11 +75,11 @@ fn a_module_that_computes_for_long_ends_when_its_job_is_cancelled_and_not_when_i
         // It computes now, or is about to.
         let began = std::time::Instant::now();
         while !has_begun(progress.snapshot()) {
-            assert!(began.elapsed() < PATIENCE, "it does not begin");
+            assert!(began.elapsed() < TIMEOUT, "it does not begin");
             std::thread::yield_now();
         }
         progress.cancel();
-        let error = finished.recv_timeout(PATIENCE).expect("it ends").unwrap_err();
+        let error = finished.recv_timeout(TIMEOUT).expect("it ends").unwrap_err();
         assert!(matches!(error, JobError::Cancelled), "{error}");
         assert!(!spec.output.exists());
     }

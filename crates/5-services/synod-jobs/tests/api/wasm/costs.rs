@@ -56,8 +56,8 @@ fn functions_with_too_much_of_something_are_refused_by_their_index_and_the_limit
             "has 20002 blocks and branch targets in function 2, which exceeds the limit of 20000",
         ),
     ] {
-        let said = refusal(&format!("{before}{function}"));
-        assert!(said.contains(limit), "{limit}: {said}");
+        let message = refusal(&format!("{before}{function}"));
+        assert!(message.contains(limit), "{limit}: {message}");
     }
 }
 
@@ -90,8 +90,8 @@ fn functions_whose_parts_are_few_but_cost_much_together_are_refused() {
             "(call_indirect (type $t) (i32.const 0))".repeat(40_000)
         ),
     ] {
-        let said = refusal(&function);
-        assert!(said.contains("units of compiler work in function 0"), "{said}");
+        let message = refusal(&function);
+        assert!(message.contains("units of compiler work in function 0"), "{message}");
     }
 }
 
@@ -134,8 +134,8 @@ fn modules_with_too_much_of_something_are_refused() {
             "units of compiler work in functions 0 to",
         ),
     ] {
-        let said = refusal(&parts);
-        assert!(said.contains(limit), "{limit}: {said}");
+        let message = refusal(&parts);
+        assert!(message.contains(limit), "{limit}: {message}");
     }
 }
 

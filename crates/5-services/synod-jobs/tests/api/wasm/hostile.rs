@@ -27,9 +27,9 @@ fn failure_with(module: &str, shape: &dyn Fn(&mut JobSpec)) -> String {
 }
 
 #[track_caller]
-fn assert_says(said: &str, parts: &[&str]) {
+fn assert_contains(message: &str, parts: &[&str]) {
     for part in parts {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(message.contains(part), "{part}: {message}");
     }
 }
 
@@ -58,10 +58,10 @@ fn answers_beyond_memory_are_refused() {
         (0xffff_ffff, 0),
         (0x8000_0000, 1),
     ] {
-        let said = failure(&answering(&format!("(i64.const {})", start << 32 | length)));
+        let message = failure(&answering(&format!("(i64.const {})", start << 32 | length)));
         let what =
             format!("synod_map returned {length} bytes at {start}, outside the module's memory");
-        assert_says(&said, &[&what, "on record 0", "offset 0"]);
+        assert_contains(&message, &[&what, "on record 0", "offset 0"]);
     }
 }
 
@@ -78,7 +78,7 @@ fn lengths_that_lie_within_an_answer_are_refused() {
         vec![0; 7],
         [lengths(0, 0), vec![1]].concat(),
     ] {
-        assert_says(
+        assert_contains(
             &failure(&giving(&bytes)),
             &["the pair that it returned at address", "is longer than the remaining"],
         );
@@ -89,18 +89,21 @@ fn lengths_that_lie_within_an_answer_are_refused() {
     );
     let longer = ECHO.replace(&format!("{length}{rest}"), &format!("(i32.const -1)){rest}"));
     assert_ne!(longer, ECHO);
-    let said = failure(&longer);
-    assert_says(&said, &["the record that it returned at address", "on key `one`", "partition 0"]);
+    let message = failure(&longer);
+    assert_contains(
+        &message,
+        &["the record that it returned at address", "on key `one`", "partition 0"],
+    );
 }
 
 #[test]
 fn an_answer_may_overlap_the_batch_or_be_the_same_every_time() {
     // The batch itself, read as pairs: an offset of 0 is a pair of nothing, the rest does not fit.
-    let said = failure(&answering(
+    let message = failure(&answering(
         "(i64.or (i64.shl (i64.extend_i32_u (local.get 0)) (i64.const 32))
             (i64.extend_i32_u (local.get 1)))",
     ));
-    assert_says(&said, &["the pair that it returned"]);
+    assert_contains(&message, &["the pair that it returned"]);
     let bench = Bench::new();
     let path = bench.file("in", &b"x\n".repeat(30_000));
     let module = giving(&[&3_u32.to_le_bytes()[..], &0_u32.to_le_bytes(), b"key"].concat());
@@ -147,15 +150,15 @@ fn endless_loops_end_wherever_they_are() {
             "synod_more",
         ),
     ] {
-        let said = failure(&module);
-        assert_says(&said, &[&format!("{function} timed out"), "timeout_ms"]);
+        let message = failure(&module);
+        assert_contains(&message, &[&format!("{function} timed out"), "timeout_ms"]);
     }
 }
 
 #[test]
 fn instructions_that_do_much_at_once_do_not_stretch_the_time() {
     // 60 MiB each turn: counted as instructions, this would be allowed to run for hours.
-    let said = failure_with(
+    let message = failure_with(
         &guest_that(
             "(drop (memory.grow (i32.const 956)))
             (loop $forever
@@ -164,7 +167,7 @@ fn instructions_that_do_much_at_once_do_not_stretch_the_time() {
         ),
         &|spec| set(spec, "timeout_ms", "50"),
     );
-    assert_says(&said, &["synod_map timed out"]);
+    assert_contains(&message, &["synod_map timed out"]);
 }
 
 #[test]
@@ -179,14 +182,14 @@ fn memory_ends_at_the_limit_and_a_module_that_wants_more_at_once_does_not_start(
             (call $log (i32.const 0) (i32.const 1))
             unreachable)"#,
     );
-    let said = failure_with(&greedy, &|spec| set(spec, "memory_mb", "8"));
+    let message = failure_with(&greedy, &|spec| set(spec, "memory_mb", "8"));
     // 128 pages are 8 MiB.
-    assert_says(&said, &["the last line it logged: 8"]);
-    let said = failure(&guest(r#"(memory (export "memory") 1025)"#));
-    assert_says(&said, &["initialization failed", "memory"]);
+    assert_contains(&message, &["the last line it logged: 8"]);
+    let message = failure(&guest(r#"(memory (export "memory") 1025)"#));
+    assert_contains(&message, &["initialization failed", "memory"]);
     // Two tables that are too large together are found out at the start, one before it.
-    let said = failure(&guest("(table 60000 funcref) (table 60000 funcref)"));
-    assert_says(&said, &["initialization failed", "table", "fix the module"]);
+    let message = failure(&guest("(table 60000 funcref) (table 60000 funcref)"));
+    assert_contains(&message, &["initialization failed", "table", "fix the module"]);
 }
 
 #[test]
@@ -204,10 +207,10 @@ fn a_machine_without_room_for_an_instance_is_to_blame_and_not_the_module() {
     command.args(["-c", "ulimit -v 3000000 && exec \"$0\" \"$@\""]);
     command.arg(std::env::current_exe().unwrap()).args(["--exact", name, "--nocapture"]);
     let output = command.env(INSIDE, "1").output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success(), "{said}");
-    assert_says(
-        &said,
+    let message = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{message}");
+    assert_contains(
+        &message,
         &["permanent: false", "not enough resources", "mmap", "run it on a machine with more"],
     );
 }
@@ -242,23 +245,26 @@ fn deep_recursion_and_other_traps_are_named_with_their_function() {
         ("(drop (i32.div_s (i32.const 1) (i32.const 0)))", "integer divide by zero"),
         ("(memory.fill (i32.const 1) (i32.const 0) (i32.const -1))", "out of bounds memory access"),
     ] {
-        assert_says(&failure(&guest_that(body)), &["synod_map stopped with", what, "(in one)"]);
+        assert_contains(&failure(&guest_that(body)), &["synod_map stopped with", what, "(in one)"]);
     }
     let start = guest("(func $bad unreachable) (start $bad)");
-    assert_says(&failure(&start), &["initialization stopped with", "unreachable"]);
+    assert_contains(&failure(&start), &["initialization stopped with", "unreachable"]);
 }
 
 #[test]
 fn buffers_that_are_not_there_are_refused() {
     for start in ["0x3fff0", "-1", "0x80000000"] {
-        let said = failure(&guest(&format!(
+        let message = failure(&guest(&format!(
             r#"(func (export "synod_buffer") (param i32) (result i32) (i32.const {start}))"#
         )));
-        assert_says(&said, &["synod_buffer returned", "outside the module's memory"]);
+        assert_contains(&message, &["synod_buffer returned", "outside the module's memory"]);
     }
-    let said =
+    let message =
         failure(&guest(r#"(func (export "synod_buffer") (param i32) (result i32) (i32.const 0))"#));
-    assert_says(&said, &["synod_buffer could not allocate a batch of 19 bytes", "on record 0"]);
+    assert_contains(
+        &message,
+        &["synod_buffer could not allocate a batch of 19 bytes", "on record 0"],
+    );
 }
 
 #[test]
@@ -283,20 +289,20 @@ fn imports_do_not_reach_beyond_memory() {
             "config was called with a buffer of 2 bytes at 262143",
         ),
     ] {
-        let said = failure(&guest(&format!(
+        let message = failure(&guest(&format!(
             r#"(import "synod" "log" (func $log (param i32 i32)))
             (import "synod" "count" (func $count (param i32 i32 i64)))
             (import "synod" "config" (func $config (param i32 i32 i32 i32) (result i32)))
             (func $one (param i32 i32) {call})"#
         )));
-        assert_says(&said, &["synod_map failed:", what]);
+        assert_contains(&message, &["synod_map failed:", what]);
     }
 }
 
 #[test]
 fn more_is_asked_for_only_where_it_can_be_had_and_only_up_to_a_limit() {
-    let said = failure(&answering("(i64.const 0x80000000)"));
-    assert_says(&said, &["reported more output, but synod_more is not exported"]);
+    let message = failure(&answering("(i64.const 0x80000000)"));
+    assert_contains(&message, &["reported more output, but synod_more is not exported"]);
     // A pair of 16 MiB, again and again.
     let endless = guest(
         r#"(data (i32.const 0x20000) "\00\00\00\00\00\00\00\01")
@@ -306,11 +312,11 @@ fn more_is_asked_for_only_where_it_can_be_had_and_only_up_to_a_limit() {
         (func $more (export "synod_more") (result i64)
             (i64.const 0x2000081000008))"#,
     );
-    let said = failure_with(&endless, &|spec| {
+    let message = failure_with(&endless, &|spec| {
         spec.memory_bytes = 64 << 20;
         set(spec, "timeout_ms", "60000");
     });
-    assert_says(&said, &["the output of one batch exceeds the limit"]);
+    assert_contains(&message, &["the output of one batch exceeds the limit"]);
 }
 
 #[test]
@@ -353,12 +359,12 @@ fn a_task_gives_no_more_than_its_limit_or_many_times_what_it_is_handed() {
         (func (export "synod_map") (param i32 i32) (result i64) (call $more))
         (func $more (export "synod_more") (result i64) (i64.const 0x2000080010000))"#,
     );
-    let said = failure_with(&endless, &|spec| {
+    let message = failure_with(&endless, &|spec| {
         set(spec, "given_mb", "1");
         set(spec, "timeout_ms", "60000");
     });
-    assert_says(
-        &said,
+    assert_contains(
+        &message,
         &[
             "it produced 1114112 bytes of output for 59 bytes of input",
             "the limit per task is 1048576 bytes or 16 times",
@@ -370,10 +376,10 @@ fn a_task_gives_no_more_than_its_limit_or_many_times_what_it_is_handed() {
 #[test]
 fn another_version_of_the_interface_is_refused() {
     for version in [0, 2, -1] {
-        let said = failure(&guest(&format!(
+        let message = failure(&guest(&format!(
             r#"(func (export "synod_abi") (result i32) (i32.const {version}))"#
         )));
-        assert_says(&said, &["but Synod supports version 1"]);
+        assert_contains(&message, &["but Synod supports version 1"]);
     }
 }
 
@@ -387,15 +393,18 @@ fn counts_that_are_not_eight_bytes_and_combiners_that_change_keys_are_refused() 
     };
     for length in [0, 7, 9] {
         let module = giving(&pair(length)).replacen("(module", &format!("(module {marker}"), 1);
-        let said = failure(&module);
-        assert_says(
-            &said,
+        let message = failure(&module);
+        assert_contains(
+            &message,
             &[&format!("a value of {length} bytes, but a count must be 8"), "on record 0"],
         );
     }
     let combiner = r#"(data (i32.const 16) "\05\00\00\00\00\00\00\00other")
         (func (export "synod_combine") (param i32 i32) (result i64) (i64.const 0x100000000d))"#;
     let module = ECHO.replacen("(module", &format!("(module {combiner}"), 1);
-    let said = failure_with(&module, &|spec| spec.reduces = Some(1_000));
-    assert_says(&said, &["the combiner returned key `other`, which belongs to another partition"]);
+    let message = failure_with(&module, &|spec| spec.reduces = Some(1_000));
+    assert_contains(
+        &message,
+        &["the combiner returned key `other`, which belongs to another partition"],
+    );
 }

@@ -61,8 +61,8 @@ fn a_module_that_does_not_speak_the_interface_is_refused_by_the_name_of_what_is_
         ),
         (guest(r#"(import "synod" "log" (global i32))"#), "import synod.log must be a function"),
     ] {
-        let said = refusal(&wasm(&bench, &module, &[&path]));
-        assert!(said.contains(named), "{named}: {said}");
+        let message = refusal(&wasm(&bench, &module, &[&path]));
+        assert!(message.contains(named), "{named}: {message}");
     }
 }
 
@@ -97,8 +97,8 @@ fn options_are_checked_and_a_module_that_is_not_there_is_named() {
     ] {
         let mut spec = wasm(&bench, ECHO, &[&path]);
         set(&mut spec, option, value);
-        let said = refusal(&spec);
-        assert!(said.contains(named), "{named}: {said}");
+        let message = refusal(&spec);
+        assert!(message.contains(named), "{named}: {message}");
     }
     let mut spec = wasm(&bench, ECHO, &[&path]);
     spec.options.remove("module");
@@ -126,6 +126,9 @@ fn a_submitted_job_is_held_to_the_module_that_was_there() {
     run(&spec).unwrap();
     bench.file("out-1.wat", guest("").as_bytes());
     spec.output = bench.path("out-after");
-    let said = refusal(&spec);
-    assert!(said.contains("SHA-256 mismatch") && said.contains(&spec.options["hash"]), "{said}");
+    let message = refusal(&spec);
+    assert!(
+        message.contains("SHA-256 mismatch") && message.contains(&spec.options["hash"]),
+        "{message}"
+    );
 }

@@ -47,9 +47,9 @@ fn a_trap_is_traced_to_its_record_in_the_middle_of_a_batch() {
         matches!(error, JobError::Task { bad_record: Some(offset), .. } if offset == offsets[0]),
         "{error}"
     );
-    let (said, offset) = (error.to_string(), offsets[0]);
+    let (message, offset) = (error.to_string(), offsets[0]);
     for part in [path.to_str().unwrap(), "record 7000 ", &format!("offset {offset};"), "(in one)"] {
-        assert!(said.contains(part), "{part}: {said}");
+        assert!(message.contains(part), "{part}: {message}");
     }
 }
 
@@ -136,8 +136,8 @@ fn a_trap_that_depends_on_what_came_before_names_the_batch() {
     spec.slots = Some(1);
     let error = run(&spec).unwrap_err();
     assert!(matches!(error, JobError::Task { bad_record: None, permanent: true, .. }), "{error}");
-    let said = error.to_string();
-    let range = said.split_once("in the records at offsets ").unwrap().1;
+    let message = error.to_string();
+    let range = message.split_once("in the records at offsets ").unwrap().1;
     let (first, rest) = range.split_once(" to ").unwrap();
     let last = rest.split_once(' ').unwrap().0;
     let offset = "line 1\n".len() * 10
@@ -145,7 +145,7 @@ fn a_trap_that_depends_on_what_came_before_names_the_batch() {
         + "line 100\n".len() * 900
         + "line 1000\n".len() * 7_999;
     let range = first.parse::<usize>().unwrap()..=last.parse().unwrap();
-    assert!(range.contains(&offset), "{said}");
+    assert!(range.contains(&offset), "{message}");
 }
 
 #[test]
@@ -166,8 +166,11 @@ fn a_failing_reduce_names_the_key_or_the_keys_of_the_batch() {
         matches!(error, JobError::Task { bad_record: Some(1), permanent: false, .. }),
         "{error}"
     );
-    let said = error.to_string();
-    assert!(said.contains("synod_reduce stopped with") && said.contains("on key `beta`"), "{said}");
+    let message = error.to_string();
+    assert!(
+        message.contains("synod_reduce stopped with") && message.contains("on key `beta`"),
+        "{message}"
+    );
     // Fails on the third group of an instance.
     let counting = guest(
         r#"(global $seen (mut i32) (i32.const 0))
@@ -177,6 +180,6 @@ fn a_failing_reduce_names_the_key_or_the_keys_of_the_batch() {
             (if (i32.gt_u (local.get 1) (i32.const 40)) (then unreachable))
             (i64.const 0))"#,
     );
-    let said = run(&wasm(&bench, &counting, &[&path])).unwrap_err().to_string();
-    assert!(said.contains("in the keys `a` to `c` of partition 0"), "{said}");
+    let message = run(&wasm(&bench, &counting, &[&path])).unwrap_err().to_string();
+    assert!(message.contains("in the keys `a` to `c` of partition 0"), "{message}");
 }

@@ -7,7 +7,7 @@
 pub mod scripts;
 mod shell;
 
-use self::scripts::{Beside, EVERYWHERE, Look, Place, lint_script, locale_warning};
+use self::scripts::{Beside, Look, Place, STANDARD_PROGRAMS, lint_script, locale_warning};
 use super::Arguments;
 use super::submission::Submission;
 use crate::error::JobError;
@@ -82,8 +82,8 @@ pub fn lint(
         found.push(format!("not interpreted by Synod: {}", unknown.join(", ")));
     }
     // Two stages may have one script.
-    let mut said = BTreeSet::new();
-    found.retain(|line| said.insert(line.clone()));
+    let mut seen = BTreeSet::new();
+    found.retain(|line| seen.insert(line.clone()));
     Ok(found)
 }
 
@@ -246,7 +246,7 @@ fn lint_command(option: &str, line: &str, files: &[JobFile], found: &mut Vec<Str
     let plain = program.trim_start_matches("./");
     if program.starts_with('/') {
         found.push(format!("-{option}: {program} must exist on every machine"));
-    } else if !shipped(plain) && !EVERYWHERE.contains(&plain) && !plain.contains('/') {
+    } else if !shipped(plain) && !STANDARD_PROGRAMS.contains(&plain) && !plain.contains('/') {
         found.push(format!(
             "-{option}: {program} is not shipped by -files; check that it is installed on every \
              machine"

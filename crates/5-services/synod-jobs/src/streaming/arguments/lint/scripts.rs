@@ -94,7 +94,7 @@ pub fn lint_script(
             "{name}: the script does not appear to read standard input, but must read all of it"
         ));
     }
-    if let Some(what) = language.chance(&code, beside) {
+    if let Some(what) = language.nondeterminism(&code, beside) {
         found.push(format!(
             "{name}: {what} is not deterministic; a task that is retried or run speculatively must \
              produce the same output"
@@ -140,7 +140,7 @@ fn lint_start(
     let interpreter = words.next().unwrap_or_default();
     let by_name = interpreter.ends_with("/env").then(|| words.find(|word| !word.starts_with('-')));
     match by_name.flatten() {
-        Some(program) if !EVERYWHERE.contains(&program) => {
+        Some(program) if !STANDARD_PROGRAMS.contains(&program) => {
             found.push(format!(
                 "{name}: its #! line requires {program}; check that it is installed on every \
                  machine"
@@ -237,7 +237,7 @@ impl Language {
     }
 
     /// The first source of nondeterminism in the code.
-    fn chance(self, code: &str, beside: &Beside<'_>) -> Option<&'static str> {
+    fn nondeterminism(self, code: &str, beside: &Beside<'_>) -> Option<&'static str> {
         let any = |names: &[&str]| names.iter().any(|name| code.contains(name));
         let seeded =
             any(&["seed(", "srand(", "Random("]) && !any(&["seed()", "srand()", "Random()"]);
@@ -284,7 +284,7 @@ fn has_word(code: &str, name: &str) -> bool {
 }
 
 /// Programs that are scripts' interpreters or belong to every system.
-pub(super) const EVERYWHERE: &[&str] = &[
+pub(super) const STANDARD_PROGRAMS: &[&str] = &[
     "awk", "bash", "cat", "cut", "egrep", "env", "fgrep", "grep", "head", "perl", "python",
     "python3", "ruby", "sed", "sh", "sort", "tail", "tr", "uniq", "wc",
 ];

@@ -12,7 +12,7 @@ const WITHOUT_INPUT: &[&str] = &[
     "set", "sleep", "true", "uname", "whoami", "yes",
 ];
 /// Commands that may stop reading early.
-const EARLY: &[&str] = &["head"];
+const STOP_EARLY: &[&str] = &["head"];
 
 /// Words that a command follows.
 const KEYWORDS: &[&str] =
@@ -42,7 +42,7 @@ fn is_before_command(word: &str) -> bool {
 
 /// A command that does not read all its input, if none of them does.
 pub fn without_input<'t>(commands: &[&'t str]) -> Option<&'t str> {
-    let reads_less = |word: &str| WITHOUT_INPUT.contains(&word) || EARLY.contains(&word);
+    let reads_less = |word: &str| WITHOUT_INPUT.contains(&word) || STOP_EARLY.contains(&word);
     let all = !commands.is_empty() && commands.iter().all(|word| reads_less(word));
     all.then(|| commands[0])
 }

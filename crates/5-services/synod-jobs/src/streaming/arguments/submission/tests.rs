@@ -266,8 +266,12 @@ fn shares_of_tasks_that_may_fail_are_read_under_old_and_new_names() {
     assert_eq!(shares(&["-jobconf", "mapred.max.reduce.failures.percent=1000"]), (0, 100));
     for wrong in ["-1", "5%", " ", "0.5"] {
         let property = format!("mapreduce.map.failures.maxpercent={wrong}");
-        let said = submit(&[&["-D", &property], BASE, &["-mapper", "cat"]].concat()).unwrap_err();
-        assert!(said.to_string().contains("mapreduce.map.failures.maxpercent"), "{wrong}: {said}");
+        let message =
+            submit(&[&["-D", &property], BASE, &["-mapper", "cat"]].concat()).unwrap_err();
+        assert!(
+            message.to_string().contains("mapreduce.map.failures.maxpercent"),
+            "{wrong}: {message}"
+        );
     }
 }
 
@@ -300,8 +304,8 @@ fn a_priority_is_hadoops_word_or_number() {
     );
     assert_eq!(priority("VERY_HIGH").unwrap(), Priority::VeryHigh);
     assert_eq!(priority("1").unwrap(), Priority::VeryLow);
-    let said = priority("URGENT").unwrap_err().to_string();
-    assert!(said.contains("mapreduce.job.priority: `URGENT`"), "{said}");
+    let message = priority("URGENT").unwrap_err().to_string();
+    assert!(message.contains("mapreduce.job.priority: `URGENT`"), "{message}");
 }
 
 #[test]
@@ -321,7 +325,7 @@ fn memory_is_a_size_as_for_other_jobs_or_a_number_of_mib() {
         (&["--memory-mib", "0"], "--memory-mib 0: the minimum is 1"),
         (&["--memory", "1G", "--memory-mib", "64"], "specify only one"),
     ] {
-        let said = memory(words).unwrap_err().to_string();
-        assert!(said.contains(why), "{words:?}: {said}");
+        let message = memory(words).unwrap_err().to_string();
+        assert!(message.contains(why), "{words:?}: {message}");
     }
 }

@@ -1,6 +1,6 @@
 //! Disks that do not give back to a reduce what it has fetched: it is the reduce that has failed.
 
-use super::attempts::{Floor, attempt_from, elsewhere, section_in};
+use super::attempts::{TestFolders, attempt_from, elsewhere, section_in};
 use crate::cluster::JobId;
 use crate::cluster::attempt::AttemptError;
 use crate::cluster::names::TaskId;
@@ -13,14 +13,14 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 
 /// Gets sections from a folder; before the last one something happens to the reduce's copy of the first.
-struct Harming<'a> {
+struct Corrupting<'a> {
     theirs: &'a Path,
     mine: &'a Path,
     last: TaskId,
     harm: fn(&Path),
 }
 
-impl Fetch for Harming<'_> {
+impl Fetch for Corrupting<'_> {
     fn fetch(
         &self,
         _: &JobId,
@@ -54,21 +54,20 @@ impl Fetch for WithoutDescriptors {
 fn a_copy_that_the_readers_own_disk_does_not_give_back_is_a_failure_of_the_reader() {
     let mut random = fastrand::Rng::with_seed(7);
     let lines: String = (0..30_000).map(|_| format!("{:016x}\n", random.u64(..))).collect();
-    let floor = Floor::new(&lines);
+    let dirs = TestFolders::new(&lines);
     // Two sections that do not fit into memory.
-    let spec = floor.job("sort", 1);
+    let spec = dirs.job("sort", 1);
     let spec = JobSpec { split_bytes: Some(300_000), memory_bytes: 1 << 16, ..spec };
-    let plan = floor.begin(&spec);
-    let (theirs, mine) = (floor.theirs(), floor.mine());
-    let made =
-        (0..plan.splits.len() as u32).map(|number| (number, floor.map(&spec, &plan, number)));
+    let plan = dirs.begin(&spec);
+    let (theirs, mine) = (dirs.theirs(), dirs.mine());
+    let made = (0..plan.splits.len() as u32).map(|number| (number, dirs.map(&spec, &plan, number)));
     let maps: Vec<MapLocation> = made.map(|(number, map)| elsewhere(number, &map, 0)).collect();
     assert!(maps.len() > 1 && maps[0].section.bytes > 1 << 16);
     let last = maps[maps.len() - 1].map;
     let reduce = |fetch: &dyn Fetch| {
         attempt_from(&spec, &plan, TaskId::reduce(0), &mine, &maps, fetch).map(drop)
     };
-    let harmed = |harm| reduce(&Harming { theirs: &theirs, mine: &mine, last, harm });
+    let harmed = |harm| reduce(&Corrupting { theirs: &theirs, mine: &mine, last, harm });
     harmed(|_| ()).unwrap();
     type Harm = fn(&Path);
     let harms: [(&str, Harm); 3] = [

@@ -10,21 +10,21 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// The bounds of the interval.
-const NAP: RangeInclusive<Duration> = Duration::from_micros(100)..=Duration::from_millis(2);
+const SLEEP: RangeInclusive<Duration> = Duration::from_micros(100)..=Duration::from_millis(2);
 
 /// Adapts the interval to the command's throughput.
 #[derive(Debug)]
-pub struct Pace {
-    nap: Duration,
+pub struct PollInterval {
+    sleep: Duration,
     /// Bytes since the last sleep.
     written: usize,
     read: usize,
 }
 
-impl Pace {
+impl PollInterval {
     /// Starts with a short interval.
-    pub fn new() -> Pace {
-        Pace { nap: *NAP.start(), written: 0, read: 0 }
+    pub fn new() -> PollInterval {
+        PollInterval { sleep: *SLEEP.start(), written: 0, read: 0 }
     }
 
     /// Records bytes written to the command.
@@ -38,15 +38,15 @@ impl Pace {
     }
 
     /// The duration of the next sleep.
-    pub fn next_nap(&mut self) -> Duration {
+    pub fn next_sleep(&mut self) -> Duration {
         let moved = self.written.max(self.read);
         if moved > WIDE_PIPE_BYTES / 2 {
-            self.nap = (self.nap / 2).max(*NAP.start());
+            self.sleep = (self.sleep / 2).max(*SLEEP.start());
         } else if moved < WIDE_PIPE_BYTES / 4 {
-            self.nap = (self.nap * 2).min(*NAP.end());
+            self.sleep = (self.sleep * 2).min(*SLEEP.end());
         }
         (self.written, self.read) = (0, 0);
-        self.nap
+        self.sleep
     }
 }
 
@@ -56,24 +56,24 @@ mod tests {
 
     #[test]
     fn naps_grow_while_little_moves_and_shrink_when_a_pipe_runs_full_or_empty() {
-        let mut pace = Pace::new();
-        let naps: Vec<Duration> = (0..20).map(|_| pace.next_nap()).collect();
+        let mut poll_interval = PollInterval::new();
+        let naps: Vec<Duration> = (0..20).map(|_| poll_interval.next_sleep()).collect();
         assert!(naps.is_sorted());
-        assert_eq!(naps.last(), Some(NAP.end()));
-        pace.read(WIDE_PIPE_BYTES / 5);
-        pace.wrote(WIDE_PIPE_BYTES / 5);
-        assert_eq!(pace.next_nap(), *NAP.end());
+        assert_eq!(naps.last(), Some(SLEEP.end()));
+        poll_interval.read(WIDE_PIPE_BYTES / 5);
+        poll_interval.wrote(WIDE_PIPE_BYTES / 5);
+        assert_eq!(poll_interval.next_sleep(), *SLEEP.end());
         // Neither much nor little, and much.
-        pace.read(WIDE_PIPE_BYTES / 5);
-        pace.read(WIDE_PIPE_BYTES / 5);
-        assert_eq!(pace.next_nap(), *NAP.end());
-        pace.wrote(WIDE_PIPE_BYTES);
-        assert_eq!(pace.next_nap(), *NAP.end() / 2);
+        poll_interval.read(WIDE_PIPE_BYTES / 5);
+        poll_interval.read(WIDE_PIPE_BYTES / 5);
+        assert_eq!(poll_interval.next_sleep(), *SLEEP.end());
+        poll_interval.wrote(WIDE_PIPE_BYTES);
+        assert_eq!(poll_interval.next_sleep(), *SLEEP.end() / 2);
         for _ in 0..20 {
-            pace.read(WIDE_PIPE_BYTES);
-            pace.next_nap();
+            poll_interval.read(WIDE_PIPE_BYTES);
+            poll_interval.next_sleep();
         }
-        pace.read(WIDE_PIPE_BYTES);
-        assert_eq!(pace.next_nap(), *NAP.start());
+        poll_interval.read(WIDE_PIPE_BYTES);
+        assert_eq!(poll_interval.next_sleep(), *SLEEP.start());
     }
 }

@@ -23,45 +23,45 @@ while read -r word; do
 done
 for group in $groups; do kill -KILL \"-$group\"; done";
 
-/// The pipe to the guard of this process, once it has been started.
-static GUARD: Mutex<Option<Guard>> = Mutex::new(None);
+/// The pipe to the watchdog of this process, once it has been started.
+static WATCHDOG: Mutex<Option<Watchdog>> = Mutex::new(None);
 
-enum Guard {
-    Reads(ChildStdin),
+enum Watchdog {
+    Running(ChildStdin),
     /// It could not be started, or has ended.
     Gone,
 }
 
-/// Starts the guard, if nobody has yet. To be called before a command is started, so that little time
+/// Starts the watchdog, if nobody has yet. To be called before a command is started, so that little time
 /// passes before its group can be watched.
 pub fn prepare() {
-    GUARD.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(start);
+    WATCHDOG.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(start);
 }
 
 /// From now on the group ends when this process does.
 pub fn watch(group: Pid) {
-    tell('+', group);
+    send('+', group);
 }
 
 /// Unregisters a group. Must be called before its leader is reaped.
 pub fn forget(group: Pid) {
-    tell('-', group);
+    send('-', group);
 }
 
-fn tell(sign: char, group: Pid) {
-    let mut guard = GUARD.lock().unwrap_or_else(PoisonError::into_inner);
-    let guard = guard.get_or_insert_with(start);
-    if let Guard::Reads(pipe) = guard {
+fn send(sign: char, group: Pid) {
+    let mut watchdog = WATCHDOG.lock().unwrap_or_else(PoisonError::into_inner);
+    let watchdog = watchdog.get_or_insert_with(start);
+    if let Watchdog::Running(pipe) = watchdog {
         let line = format!("{sign}{}\n", group.as_raw_nonzero());
         // A pipe write of this size is atomic.
         if pipe.write_all(line.as_bytes()).is_err() {
-            *guard = Guard::Gone;
+            *watchdog = Watchdog::Gone;
         }
     }
 }
 
 /// Starts the shell. It is not waited for: it ends after this process.
-fn start() -> Guard {
+fn start() -> Watchdog {
     let shell = Command::new("/bin/sh")
         .args(["-c", SCRIPT])
         .env_clear()
@@ -73,7 +73,7 @@ fn start() -> Guard {
         .process_group(0)
         .spawn();
     match shell.ok().and_then(|mut shell| shell.stdin.take()) {
-        Some(pipe) => Guard::Reads(pipe),
-        None => Guard::Gone,
+        Some(pipe) => Watchdog::Running(pipe),
+        None => Watchdog::Gone,
     }
 }

@@ -21,33 +21,33 @@ const SLOTS_PER_BACKUP: usize = 10;
 
 /// Tracks the progress of running attempts.
 #[derive(Debug, Default)]
-pub(super) struct Paces {
-    of: BTreeMap<(JobId, TaskId, AttemptSlot), Pace>,
+pub(super) struct Speculator {
+    of: BTreeMap<(JobId, TaskId, AttemptSlot), ObservedProgress>,
 }
 
 /// The observed progress of one attempt.
 #[derive(Debug, Clone, Copy)]
-struct Pace {
+struct ObservedProgress {
     /// The claim's create revision.
     created: Revision,
     first_seen: Duration,
     /// Bytes done when it was first seen.
     first_done: u64,
     modified: Revision,
-    moved_at: Duration,
+    active_at: Duration,
     /// Bytes done at the last observation; `worked_at` is when that number last changed.
     work_done: u64,
     worked_at: Duration,
 }
 
-impl Pace {
-    fn of(claim: &Stamped<ClaimRecord>, now: Duration) -> Pace {
-        Pace {
+impl ObservedProgress {
+    fn of(claim: &Stamped<ClaimRecord>, now: Duration) -> ObservedProgress {
+        ObservedProgress {
             created: claim.created,
             first_seen: now,
             first_done: claim.record.work_done,
             modified: claim.modified,
-            moved_at: now,
+            active_at: now,
             work_done: claim.record.work_done,
             worked_at: now,
         }
@@ -73,18 +73,18 @@ impl Pace {
     }
 }
 
-impl Paces {
+impl Speculator {
     /// Updates the progress of a job's running attempts.
-    pub(super) fn look(&mut self, id: &JobId, job: &JobView, now: Duration) {
+    pub(super) fn observe(&mut self, id: &JobId, job: &JobView, now: Duration) {
         for (task, slot, claim) in job.attempts() {
-            let fresh = Pace::of(claim, now);
-            let pace = self.of.entry((id.clone(), task, slot)).or_insert(fresh);
-            if pace.created != claim.created {
-                *pace = fresh;
-            } else if pace.modified != claim.modified {
-                (pace.modified, pace.moved_at) = (claim.modified, now);
-                if pace.work_done != claim.record.work_done {
-                    (pace.work_done, pace.worked_at) = (claim.record.work_done, now);
+            let fresh = ObservedProgress::of(claim, now);
+            let observed = self.of.entry((id.clone(), task, slot)).or_insert(fresh);
+            if observed.created != claim.created {
+                *observed = fresh;
+            } else if observed.modified != claim.modified {
+                (observed.modified, observed.active_at) = (claim.modified, now);
+                if observed.work_done != claim.record.work_done {
+                    (observed.work_done, observed.worked_at) = (claim.record.work_done, now);
                 }
             }
         }
@@ -96,7 +96,7 @@ impl Paces {
     }
 
     /// The attempts that have made no progress within the timeout, by task.
-    pub(super) fn unmoved<'v>(
+    pub(super) fn stalled<'v>(
         &self,
         id: &JobId,
         job: &'v JobView,
@@ -104,12 +104,12 @@ impl Paces {
         limit: Duration,
     ) -> Vec<(TaskId, AttemptSlot, &'v Stamped<ClaimRecord>)> {
         let of_job = self.of.iter().filter(|((of, ..), _)| of == id);
-        let still = of_job.filter(|(_, pace)| now.saturating_sub(pace.moved_at) >= limit);
+        let still = of_job.filter(|(_, observed)| now.saturating_sub(observed.active_at) >= limit);
         let claim = |slot: AttemptSlot, task| slot.claims(job).get(task);
         still.filter_map(|((_, task, slot), _)| Some((*task, *slot, claim(*slot, task)?))).collect()
     }
 
-    fn get(&self, id: &JobId, task: TaskId, slot: AttemptSlot) -> Option<&Pace> {
+    fn get(&self, id: &JobId, task: TaskId, slot: AttemptSlot) -> Option<&ObservedProgress> {
         self.of.get(&(id.clone(), task, slot))
     }
 
@@ -137,16 +137,16 @@ impl Paces {
         };
         let slots = AttemptSlot::ALL.into_iter();
         let running = slots.flat_map(|slot| slot.claims(job_view).iter().map(move |c| (slot, c)));
-        let running: Vec<Running<'_>> = running
+        let running: Vec<Candidate<'_>> = running
             .filter(|(_, (task, _))| task.kind == kind)
             .filter_map(|(slot, (task, claim))| {
-                let pace = self.get(id, *task, slot)?;
-                let left = pace.millis_left(&claim.record, now);
-                let age = pace.age(now);
-                Some(Running { task: *task, claim: &claim.record, age, left })
+                let observed = self.get(id, *task, slot)?;
+                let left = observed.millis_left(&claim.record, now);
+                let age = observed.age(now);
+                Some(Candidate { task: *task, claim: &claim.record, age, left })
             })
             .collect();
-        let ordinary = Ordinary::of(job_view, kind, &running)?;
+        let typical = TypicalDuration::of(job_view, kind, &running)?;
         let is_unmarked = |task: TaskId| {
             job_view.tasks.get(&task).is_some_and(|found| found.record.slow.is_none())
         };
@@ -154,14 +154,14 @@ impl Paces {
             .iter()
             .filter(|one| one.age >= slow_after)
             .filter(|one| is_unmarked(one.task) && job_view.lone_attempt(one.task).is_some())
-            .filter(|one| ordinary.is_exceeded_by(one) && may_be_helped(one.task, one.claim))
+            .filter(|one| typical.is_exceeded_by(one) && may_be_helped(one.task, one.claim))
             .max_by_key(|one| one.left)?;
         Some((slow.task, slow.claim.attempt))
     }
 }
 
 /// A candidate for a backup attempt.
-struct Running<'v> {
+struct Candidate<'v> {
     task: TaskId,
     claim: &'v ClaimRecord,
     age: Duration,
@@ -170,21 +170,21 @@ struct Running<'v> {
 }
 
 /// The typical duration of the tasks of one kind.
-struct Ordinary {
+struct TypicalDuration {
     /// In milliseconds.
     median: u64,
     /// The duration and work of the median finished task, among those whose work is known.
     fresh: Option<(u64, u64)>,
 }
 
-impl Ordinary {
+impl TypicalDuration {
     /// Uses the finished tasks, or the estimates for running tasks if there are none.
-    fn of(job: &JobView, kind: TaskKind, running: &[Running<'_>]) -> Option<Ordinary> {
+    fn of(job: &JobView, kind: TaskKind, running: &[Candidate<'_>]) -> Option<TypicalDuration> {
         let done = job.tasks_of(kind).filter_map(|(_, task)| task.record.done.as_ref());
         let done: Vec<(u64, u64)> = done.map(|done| (done.span.millis(), done.work)).collect();
         let mut times: Vec<u64> = done.iter().map(|(millis, _)| *millis).collect();
         if times.is_empty() {
-            let whole = |one: &Running<'_>| millis(one.age).saturating_add(one.left);
+            let whole = |one: &Candidate<'_>| millis(one.age).saturating_add(one.left);
             times = running.iter().map(whole).collect();
         }
         times.sort_unstable();
@@ -197,11 +197,11 @@ impl Ordinary {
             a.cmp(&b)
         });
         let fresh = known.get(known.len() / 2).copied();
-        Some(Ordinary { median, fresh })
+        Some(TypicalDuration { median, fresh })
     }
 
     /// Whether the attempt is an outlier that a backup would probably overtake.
-    fn is_exceeded_by(&self, one: &Running<'_>) -> bool {
+    fn is_exceeded_by(&self, one: &Candidate<'_>) -> bool {
         let fresh = match self.fresh {
             Some((millis, work)) => scaled(millis, one.claim.work_total, work),
             None => None,

@@ -9,24 +9,24 @@ use crate::cluster::worker::Pace;
 use crate::commit::Manifest;
 use crate::forecast;
 
-fn row(desk: &Desk) -> JobRow {
-    JobRow::of(&desk.id, desk.job(), None).unwrap()
+fn row(cluster: &TestCluster) -> JobRow {
+    JobRow::of(&cluster.id, cluster.job(), None).unwrap()
 }
 
-fn detail(desk: &Desk) -> JobDetail {
-    JobDetail::of(&desk.id, &desk.store.view, None).unwrap()
+fn detail(cluster: &TestCluster) -> JobDetail {
+    JobDetail::of(&cluster.id, &cluster.store.view, None).unwrap()
 }
 
 #[test]
 fn a_running_job_shows_its_attempts_its_failures_and_how_far_it_is() {
-    let mut desk = Desk::running(4, 2, 2);
-    let failing = desk.claim(1).unwrap();
-    desk.fail(1, &failing, None);
-    let done = desk.claim(1).unwrap();
-    assert!(desk.finish(1, &done));
-    let running = desk.claim(2).unwrap();
-    desk.tell(2, &running, 30);
-    let shown = detail(&desk);
+    let mut cluster = TestCluster::running(4, 2, 2);
+    let failing = cluster.claim(1).unwrap();
+    cluster.fail(1, &failing, None);
+    let done = cluster.claim(1).unwrap();
+    assert!(cluster.finish(1, &done));
+    let running = cluster.claim(2).unwrap();
+    cluster.report_work(2, &running, 30);
+    let shown = detail(&cluster);
     assert_eq!((shown.row.state, shown.row.progress.phase), ("running", "map"));
     assert_eq!((shown.row.progress.maps_done, shown.row.progress.maps_total), (1, 4));
     assert_eq!((shown.row.progress.attempts_running, shown.row.progress.attempts_failed), (1, 1));
@@ -35,22 +35,22 @@ fn a_running_job_shows_its_attempts_its_failures_and_how_far_it_is() {
     assert_eq!((&*attempt.node, attempt.work_done, attempt.backup), ("n2", 30, false));
     assert_eq!(shown.report.failures[0].task, failing.task);
     assert_eq!(shown.report.tasks.len(), 1);
-    let busy: Vec<u32> = workers(&desk.store.view).iter().map(|worker| worker.running).collect();
+    let busy: Vec<u32> = workers(&cluster.store.view).iter().map(|worker| worker.running).collect();
     assert_eq!(busy, [0, 1]);
 }
 
 #[test]
 fn how_fast_a_job_is_and_how_long_it_takes_are_shown_as_far_as_they_are_known() {
-    let desk = Desk::running(4, 2, 2);
+    let cluster = TestCluster::running(4, 2, 2);
     let shown = |rate, left| {
         let pace = forecast::Pace { fraction: 0.5, rate, left };
-        let detail = JobDetail::of(&desk.id, &desk.store.view, Some(pace)).unwrap().row;
-        let row = JobRow::of(&desk.id, desk.job(), Some(pace)).unwrap();
+        let detail = JobDetail::of(&cluster.id, &cluster.store.view, Some(pace)).unwrap().row;
+        let row = JobRow::of(&cluster.id, cluster.job(), Some(pace)).unwrap();
         assert_eq!(detail.pace, row.pace, "one page says what the other does");
         // The pages take them from here.
-        let told = serde_json::to_value(&row).unwrap();
-        assert_eq!(told["rate"].as_u64(), row.pace.rate);
-        assert_eq!(told["left_ms"].as_u64(), row.pace.left_ms);
+        let serialized = serde_json::to_value(&row).unwrap();
+        assert_eq!(serialized["rate"].as_u64(), row.pace.rate);
+        assert_eq!(serialized["left_ms"].as_u64(), row.pace.left_ms);
         (row.pace.rate, row.pace.left_ms)
     };
     let left = Some(Duration::from_millis(90_500));
@@ -58,20 +58,21 @@ fn how_fast_a_job_is_and_how_long_it_takes_are_shown_as_far_as_they_are_known() 
     assert_eq!(shown(Some(0.0), None), (Some(0), None));
     assert_eq!(shown(None, None), (None, None));
     assert_eq!(shown(None, Some(Duration::MAX)).1, Some(u64::MAX));
-    assert_eq!(row(&desk).pace, PaceRow::default(), "nobody has looked");
+    assert_eq!(row(&cluster).pace, PaceRow::default(), "nobody has looked");
 }
 
 #[test]
 fn a_job_that_is_done_shows_the_whole_of_what_it_did() {
-    let mut desk = Desk::running(3, 1, 1);
-    desk.finish_all(1);
-    desk.finish_all(1);
-    assert_eq!(desk.settle(), Some(Work::Commit));
-    let counters = JobReport::of(desk.job(), &desk.store.view.workers).counters;
+    let mut cluster = TestCluster::running(3, 1, 1);
+    cluster.finish_all(1);
+    cluster.finish_all(1);
+    assert_eq!(cluster.settle(), Some(Work::Commit));
+    let counters = JobReport::of(cluster.job(), &cluster.store.view.workers).counters;
     let manifest = Manifest { job: "wordcount".to_owned(), counters, ..Manifest::default() };
-    let change = desk.coordinator.committed(&desk.id, &desk.store.view, desk.record(), manifest);
-    assert!(desk.store.apply(change));
-    let shown = detail(&desk);
+    let change =
+        cluster.coordinator.committed(&cluster.id, &cluster.store.view, cluster.record(), manifest);
+    assert!(cluster.store.apply(change));
+    let shown = detail(&cluster);
     let progress = &shown.row.progress;
     assert_eq!((shown.row.state, progress.phase), ("done", "done"));
     assert_eq!(progress.bytes_read, progress.bytes_total);
@@ -82,26 +83,27 @@ fn a_job_that_is_done_shows_the_whole_of_what_it_did() {
 
 #[test]
 fn a_job_that_failed_or_is_being_cancelled_says_so() {
-    let mut desk = Desk::running(1, 1, 1);
-    let change = Change::new().put(desk.id.key(JobKey::Cancel), "");
-    assert!(desk.store.apply(change));
-    assert!(row(&desk).cancelling);
-    assert_eq!(desk.settle(), Some(Work::Clean));
-    assert_eq!((row(&desk).state, row(&desk).message), ("ending", None));
-    let change = desk.coordinator.cleaned(&desk.id, &desk.store.view, desk.record(), None);
-    assert!(desk.store.apply(change));
-    assert_eq!((row(&desk).state, row(&desk).cancelling), ("cancelled", false));
+    let mut cluster = TestCluster::running(1, 1, 1);
+    let change = Change::new().put(cluster.id.key(JobKey::Cancel), "");
+    assert!(cluster.store.apply(change));
+    assert!(row(&cluster).cancelling);
+    assert_eq!(cluster.settle(), Some(Work::Clean));
+    assert_eq!((row(&cluster).state, row(&cluster).message), ("ending", None));
+    let change =
+        cluster.coordinator.cleaned(&cluster.id, &cluster.store.view, cluster.record(), None);
+    assert!(cluster.store.apply(change));
+    assert_eq!((row(&cluster).state, row(&cluster).cancelling), ("cancelled", false));
 
-    let mut desk = Desk::running(1, 1, 1);
+    let mut cluster = TestCluster::running(1, 1, 1);
     for _ in 0..4 {
-        let held = desk.claim(1).unwrap();
-        desk.fail(1, &held, Some(7));
-        if desk.settle() == Some(Work::Clean) {
+        let held = cluster.claim(1).unwrap();
+        cluster.fail(1, &held, Some(7));
+        if cluster.settle() == Some(Work::Clean) {
             break;
         }
     }
-    assert_eq!(row(&desk).state, "ending");
-    assert!(row(&desk).message.unwrap().contains("it broke"));
+    assert_eq!(row(&cluster).state, "ending");
+    assert!(row(&cluster).message.unwrap().contains("it broke"));
 }
 
 #[test]
@@ -110,8 +112,8 @@ fn whatever_a_job_is_made_of_what_is_shown_has_a_bound() {
         JobSpec::new("x".repeat(100_000), (0..5_000).map(|n| format!("/in/{n}")), "/out");
     spec.name = Some("ü".repeat(100_000));
     spec.options = (0..5_000).map(|n| (format!("o{n}"), "v".repeat(5_000))).collect();
-    let desk = Desk::new(spec);
-    let shown = detail(&desk);
+    let cluster = TestCluster::new(spec);
+    let shown = detail(&cluster);
     assert_eq!(shown.row.name.chars().count(), 1_001);
     assert_eq!(shown.spec.inputs.len() as u64 + shown.spec.inputs_left_out, 5_000);
     assert!(serde_json::to_vec(&shown).unwrap().len() < 100_000);
@@ -121,20 +123,20 @@ fn whatever_a_job_is_made_of_what_is_shown_has_a_bound() {
 
 #[test]
 fn what_a_running_attempt_has_said_is_shown_and_claims_without_it_are_read_as_before() {
-    let mut desk = Desk::running(1, 1, 1);
-    let held = desk.claim(1).unwrap();
-    let stored = |desk: &Desk| encode(&desk.job().claims[&held.task].record).unwrap();
-    let silent = stored(&desk);
+    let mut cluster = TestCluster::running(1, 1, 1);
+    let held = cluster.claim(1).unwrap();
+    let stored = |cluster: &TestCluster| encode(&cluster.job().claims[&held.task].record).unwrap();
+    let silent = stored(&cluster);
     assert!(!String::from_utf8(silent.clone()).unwrap().contains("status"), "it costs nothing");
-    assert_eq!(detail(&desk).running[0].status, "");
-    let mut say = |status: String| {
+    assert_eq!(detail(&cluster).running[0].status, "");
+    let mut report_status = |status: String| {
         let pace = Pace { activity: 1, status, ..Pace::default() };
-        assert!(desk.store.apply(worker::refreshed(&held, &identity(1), pace)));
-        detail(&desk).running[0].status.clone()
+        assert!(cluster.store.apply(worker::refreshed(&held, &identity(1), pace)));
+        detail(&cluster).running[0].status.clone()
     };
-    assert_eq!(say("half <b>way</b>".to_owned()), "half <b>way</b>");
+    assert_eq!(report_status("half <b>way</b>".to_owned()), "half <b>way</b>");
     // Whatever another program has stored, what is shown has a bound.
-    assert_eq!(say("ü".repeat(100_000)).chars().count(), 1_001);
-    assert_eq!(say(String::new()), "");
+    assert_eq!(report_status("ü".repeat(100_000)).chars().count(), 1_001);
+    assert_eq!(report_status(String::new()), "");
     assert_eq!(decode::<ClaimRecord>(&silent).unwrap().status, "");
 }
