@@ -45,13 +45,13 @@ mod limits {
     use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
     use rustix::io::Errno;
-    use synod::jobs::memory_limit::{MemoryLimit, can_do_without};
+    use synod::jobs::memory_limit::{MemoryLimit, is_allocation_fallible};
 
     static REPORTED: AtomicBool = AtomicBool::new(false);
 
     /// Called by the allocator, so it must not need memory itself.
     pub extern "C" fn report_error(code: c_int, _: *mut c_void) {
-        if code != Errno::NOMEM.raw_os_error() || can_do_without() {
+        if code != Errno::NOMEM.raw_os_error() || is_allocation_fallible() {
             return;
         }
         let Some(limit) = MemoryLimit::of_this_process() else { return };

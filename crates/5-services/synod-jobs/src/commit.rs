@@ -16,7 +16,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-pub use crate::manifest::{Account, Cut, Manifest, Part};
+pub use crate::manifest::{Cut, JobStats, Manifest, Part};
+
+#[doc(hidden)]
+pub use crate::deprecated::commit::*;
 
 /// Name of the folder for everything that is not published.
 pub const TEMPORARY: &str = "_temporary";
@@ -25,7 +28,7 @@ pub const SUCCESS: &str = "_SUCCESS";
 
 /// The files of one task that are to be published.
 #[derive(Debug, Clone)]
-pub struct Publish<'a> {
+pub struct TaskFiles<'a> {
     /// The part file and where it is; none for a map task of a job with reduce tasks.
     pub part: Option<(&'a ReduceOutput, PathBuf)>,
     /// The files beside it and the folder they are in.
@@ -114,15 +117,15 @@ impl OutputFolder {
         &mut self,
         job: &str,
         naming: Naming,
-        tasks: &[Publish<'_>],
-        account: &Account,
+        tasks: &[TaskFiles<'_>],
+        account: &JobStats,
         sync: bool,
         progress: &Progress,
     ) -> Result<Manifest, JobError> {
         // If an earlier try wrote `_SUCCESS`, the output is visible and the commit must be completed.
         let is_visible = self.path.join(SUCCESS).exists();
         let go_on = || {
-            progress.note_move();
+            progress.report_progress();
             if is_visible { Ok(()) } else { progress.check_cancelled() }
         };
         let mut parts = Vec::with_capacity(tasks.len());
@@ -135,7 +138,7 @@ impl OutputFolder {
                 return Err(JobError::Task { message, permanent: true, bad_record: None });
             }
         }
-        for Publish { part, side: (files, folder) } in tasks {
+        for TaskFiles { part, side: (files, folder) } in tasks {
             go_on()?;
             if let Some((output, file)) = part
                 && !(naming.lazy && output.records == 0)
@@ -156,7 +159,7 @@ impl OutputFolder {
             }
         }
         let (job, id) = (job.to_owned(), self.id.clone());
-        let Account { counters, given_up } = account.clone();
+        let JobStats { counters, given_up } = account.clone();
         let cut = Cut::default();
         let manifest = Manifest { job, id, parts, side_files, counters, given_up, cut };
         go_on()?;
@@ -195,7 +198,7 @@ impl OutputFolder {
     }
 
     /// Removes the temporary files after [`OutputFolder::publish`]. A failure does not fail the job.
-    pub fn tidy(&self) -> Result<(), JobError> {
+    pub fn remove_temporary(&self) -> Result<(), JobError> {
         let temporary = self.temporary();
         fs::remove_dir_all(&temporary).map_err(|error| JobError::io("remove", &temporary, error))
     }

@@ -153,10 +153,10 @@ impl<'t, J: Job> Emitter<'t, J> {
 
     /// Sets the current record, which a panic is attributed to, and reports progress.
     #[inline]
-    pub fn stand_at(&mut self, offset: u64, number: u64) {
+    pub fn set_position(&mut self, offset: u64, number: u64) {
         self.position = (offset, number);
         if let Some(progress) = self.progress {
-            progress.note_small_move();
+            progress.report_record_progress();
         }
     }
 
@@ -164,7 +164,7 @@ impl<'t, J: Job> Emitter<'t, J> {
     /// discarded, because the attempt has failed. Otherwise the panic propagates.
     #[inline]
     pub(crate) fn map_record(&mut self, place: (u64, u64), map: impl FnOnce(&mut Self)) {
-        self.stand_at(place.0, place.1);
+        self.set_position(place.0, place.1);
         if self.bad_records.is_some() { self.map_catching_panic(map) } else { map(self) }
     }
 

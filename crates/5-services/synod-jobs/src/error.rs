@@ -9,6 +9,9 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
+#[doc(hidden)]
+pub use crate::deprecated::error::*;
+
 /// Why a plan, a task or a whole job failed.
 #[derive(Debug, thiserror::Error)]
 pub enum JobError {
@@ -332,11 +335,11 @@ impl JobError {
         }
     }
 
-    /// Whether this process or machine is out of resources; see [`is_lack`].
-    pub fn is_lack(&self) -> bool {
+    /// Whether this process or machine is out of resources; see [`is_resource_exhausted`].
+    pub fn is_resource_exhausted(&self) -> bool {
         match self {
             JobError::DiskFull { .. } | JobError::NoMemory { .. } => true,
-            JobError::Io { source, .. } => is_lack(source),
+            JobError::Io { source, .. } => is_resource_exhausted(source),
             _ => false,
         }
     }
@@ -361,7 +364,7 @@ impl JobError {
 
     /// Whether the error affects the whole job: every task would fail the same way, or the job itself is
     /// invalid. Such an error fails even a job that may give up tasks.
-    pub fn is_of_whole_job(&self) -> bool {
+    pub fn affects_whole_job(&self) -> bool {
         let of_one_input = matches!(
             self,
             JobError::RecordTooLong { .. }
@@ -382,7 +385,7 @@ impl JobError {
 
 /// Whether an OS error means that this process or machine is out of file descriptors, memory or disk space.
 /// Such an error may be transient and says nothing about the file or peer.
-pub fn is_lack(error: &io::Error) -> bool {
+pub fn is_resource_exhausted(error: &io::Error) -> bool {
     use rustix::io::Errno;
     let lacks =
         [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::NOBUFS, Errno::NOSPC, Errno::DQUOT];

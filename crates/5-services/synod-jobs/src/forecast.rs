@@ -7,6 +7,9 @@ use crate::progress::{Phase, Snapshot};
 use std::collections::VecDeque;
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use crate::deprecated::forecast::*;
+
 /// The shortest interval over which a rate is computed.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// More frequent samples are thinned out to stay within this number.
@@ -14,7 +17,7 @@ const MAX_SAMPLES: u32 = 64;
 
 /// The estimated progress of a running job.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Pace {
+pub struct Estimate {
     /// How much of the phase is done, 0 to 1.
     pub fraction: f64,
     /// Bytes per second over the last seconds: read while it maps, written while it reduces.
@@ -50,7 +53,7 @@ impl Forecast {
     }
 
     /// Adds a sample taken at the monotonic time `now`, and returns the new estimate.
-    pub fn look(&mut self, now: Duration, seen: &Snapshot) -> Pace {
+    pub fn observe(&mut self, now: Duration, seen: &Snapshot) -> Estimate {
         if self.phase != seen.phase {
             *self = Forecast { phase: seen.phase, since: now, ..Forecast::over(self.window) };
         }
@@ -69,7 +72,7 @@ impl Forecast {
             Phase::Reduce => self.time_for_tasks(now, total),
             _ => None,
         };
-        Pace { fraction: fraction(seen), rate, left }
+        Estimate { fraction: fraction(seen), rate, left }
     }
 
     fn add_sample(&mut self, now: Duration, bytes: u64) {
@@ -151,22 +154,23 @@ mod tests {
     #[test]
     fn nothing_is_said_of_the_rate_before_a_second_has_passed() {
         let mut forecast = Forecast::over(at(5.0));
-        for look in 0..10 {
-            let pace = forecast.look(at(0.1 * f64::from(look)), &mapping(10 * look as u64));
-            assert_eq!((pace.rate, pace.left), (None, None), "{look}");
+        for observe in 0..10 {
+            let pace =
+                forecast.observe(at(0.1 * f64::from(observe)), &mapping(10 * observe as u64));
+            assert_eq!((pace.rate, pace.left), (None, None), "{observe}");
         }
-        let pace = forecast.look(at(1.0), &mapping(100));
-        assert_eq!(pace, Pace { fraction: 0.1, rate: Some(100.0), left: Some(at(9.0)) });
+        let pace = forecast.observe(at(1.0), &mapping(100));
+        assert_eq!(pace, Estimate { fraction: 0.1, rate: Some(100.0), left: Some(at(9.0)) });
     }
 
     #[test]
     fn the_rate_is_that_of_the_last_seconds_and_not_of_the_whole_time() {
         let mut forecast = Forecast::over(at(5.0));
-        let mut pace = Pace::default();
+        let mut pace = Estimate::default();
         for tenth in 0..=200_u64 {
             // Fast for ten seconds, then at a tenth of that.
             let read = if tenth < 100 { tenth * 5 } else { 500 + (tenth - 100) / 2 };
-            pace = forecast.look(at(tenth as f64 / 10.0), &mapping(read));
+            pace = forecast.observe(at(tenth as f64 / 10.0), &mapping(read));
         }
         let rate = pace.rate.unwrap();
         assert!((4.9..=5.2).contains(&rate), "{rate}");
@@ -176,32 +180,32 @@ mod tests {
     #[test]
     fn progress_that_comes_in_steps_is_no_standstill_until_the_window_is_over() {
         let mut forecast = Forecast::over(at(5.0));
-        forecast.look(at(0.0), &mapping(0));
-        assert_eq!(forecast.look(at(4.0), &mapping(0)).rate, None);
-        let still = forecast.look(at(5.0), &mapping(0));
+        forecast.observe(at(0.0), &mapping(0));
+        assert_eq!(forecast.observe(at(4.0), &mapping(0)).rate, None);
+        let still = forecast.observe(at(5.0), &mapping(0));
         assert_eq!((still.rate, still.left), (Some(0.0), None));
-        assert_eq!(forecast.look(at(10.0), &mapping(300)).rate, Some(60.0));
+        assert_eq!(forecast.observe(at(10.0), &mapping(300)).rate, Some(60.0));
         // A failed attempt is taken back.
-        assert_eq!(forecast.look(at(11.0), &mapping(0)).rate, None);
+        assert_eq!(forecast.observe(at(11.0), &mapping(0)).rate, None);
     }
 
     #[test]
     fn the_time_left_of_reduces_is_worked_out_from_those_that_are_done() {
         let mut forecast = Forecast::over(at(5.0));
-        forecast.look(at(10.0), &mapping(1_000));
-        assert_eq!(forecast.look(at(20.0), &reducing(0, 0)).left, None);
-        assert_eq!(forecast.look(at(30.0), &reducing(2, 50)).left, Some(at(10.0)));
-        let later = forecast.look(at(34.0), &reducing(2, 90));
+        forecast.observe(at(10.0), &mapping(1_000));
+        assert_eq!(forecast.observe(at(20.0), &reducing(0, 0)).left, None);
+        assert_eq!(forecast.observe(at(30.0), &reducing(2, 50)).left, Some(at(10.0)));
+        let later = forecast.observe(at(34.0), &reducing(2, 90));
         assert_eq!((later.fraction, later.left), (0.5, Some(at(6.0))));
-        assert_eq!(forecast.look(at(40.0), &reducing(2, 90)).left, None);
-        assert_eq!(forecast.look(at(41.0), &reducing(4, 90)).left, None);
+        assert_eq!(forecast.observe(at(40.0), &reducing(2, 90)).left, None);
+        assert_eq!(forecast.observe(at(41.0), &reducing(4, 90)).left, None);
     }
 
     #[test]
     fn more_read_than_there_was_is_no_more_than_all() {
         let mut forecast = Forecast::over(at(5.0));
-        assert_eq!(forecast.look(at(0.0), &mapping(3_000)).fraction, 1.0);
+        assert_eq!(forecast.observe(at(0.0), &mapping(3_000)).fraction, 1.0);
         let empty = Snapshot { bytes_total: 0, ..mapping(0) };
-        assert_eq!(forecast.look(at(0.0), &empty).fraction, 0.0);
+        assert_eq!(forecast.observe(at(0.0), &empty).fraction, 0.0);
     }
 }

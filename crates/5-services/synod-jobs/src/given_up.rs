@@ -3,13 +3,16 @@
 //! file.
 //!
 //! They are always listed in the manifest, the report and the job's status. The spec sets the limit, and
-//! [`JobError::is_of_whole_job`](crate::JobError::is_of_whole_job) defines the errors that are never
+//! [`JobError::affects_whole_job`](crate::JobError::affects_whole_job) defines the errors that are never
 //! tolerated.
 
 use crate::counters::Counters;
 use crate::ids::{TaskId, TaskKind};
 use crate::quarantine::reason;
 use serde::{Deserialize, Serialize};
+
+#[doc(hidden)]
+pub use crate::deprecated::given_up::*;
 
 /// The maximum number of tasks that are listed; all are counted.
 pub const MAX_NAMED: usize = 1_000;
@@ -26,7 +29,7 @@ pub struct GivenUp {
 
 /// Whether a job tolerates this many failed tasks of one kind. As in Hadoop, it fails when
 /// `failed * 100 > percent * total`.
-pub fn may_go_on(percent: u32, failed: u64, total: u64) -> bool {
+pub fn is_within_failure_limit(percent: u32, failed: u64, total: u64) -> bool {
     failed.saturating_mul(100) <= u64::from(percent).saturating_mul(total)
 }
 
@@ -90,7 +93,11 @@ mod tests {
             (100, 3, 3, true),
             (50, 0, 0, true),
         ] {
-            assert_eq!(may_go_on(percent, failed, total), may, "{failed} of {total}, {percent} %");
+            assert_eq!(
+                is_within_failure_limit(percent, failed, total),
+                may,
+                "{failed} of {total}, {percent} %"
+            );
         }
     }
 

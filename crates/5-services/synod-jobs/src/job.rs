@@ -86,7 +86,7 @@ pub trait Job: Send + Sync + Sized {
     /// does not identify the record.
     fn map_block(&self, block: Block<'_>, out: &mut Emitter<'_, Self>) {
         for record in block.records() {
-            out.stand_at(record.offset, record.number);
+            out.set_position(record.offset, record.number);
             self.map(record, out);
         }
     }
@@ -204,7 +204,7 @@ pub(crate) fn map_one_block<J: Job>(
     block: Block<'_>,
     out: &mut Emitter<'_, J>,
 ) -> Result<(), JobError> {
-    out.stand_at(block.offset, block.first_number);
+    out.set_position(block.offset, block.first_number);
     if block.is_plain() || J::MAPS_ANY_LINES && block.is_any_lines() {
         job.map_block(block, out);
     } else {

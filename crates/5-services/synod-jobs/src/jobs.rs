@@ -13,7 +13,7 @@ use crate::error::JobError;
 use crate::job::Job;
 use crate::local::{JobSummary, LocalOptions, run_local_with};
 use crate::named_job::{JobInfo, JobVisitor, NamedJob, Options};
-use crate::own_files::OwnFile;
+use crate::own_files::CacheFile;
 use crate::passes::{Passes, run_each};
 use crate::plan::{JobPlan, plan_for_records};
 use crate::progress::Progress;
@@ -162,7 +162,7 @@ impl Jobs {
     }
 
     /// The files beside its inputs that a job needs where it runs, see [`NamedJob::own_files`].
-    pub fn own_files(&self, spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
+    pub fn own_files(&self, spec: &JobSpec) -> Result<Vec<CacheFile>, JobError> {
         match self.own.get(spec.job.as_str()) {
             Some(own) => own.own_files(spec),
             None => own_files(spec).map_err(|error| self.with_own_names(error)),
@@ -269,7 +269,7 @@ impl fmt::Debug for Jobs {
 /// The type-erased operations on a user-defined job.
 trait ErasedJob: Send + Sync {
     fn info(&self) -> JobInfo;
-    fn own_files(&self, spec: &JobSpec) -> Result<Vec<OwnFile>, JobError>;
+    fn own_files(&self, spec: &JobSpec) -> Result<Vec<CacheFile>, JobError>;
     fn prepare(&self, spec: &mut JobSpec) -> Result<Option<Box<dyn Passes>>, JobError>;
     fn check(&self, spec: &JobSpec) -> Result<(), JobError>;
     fn plan(&self, make: MakePlan<'_>) -> Result<PlannedJob, JobError>;
@@ -295,7 +295,7 @@ impl<J: NamedJob> ErasedJob for JobFactory<J> {
         JobInfo::of::<J>()
     }
 
-    fn own_files(&self, spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
+    fn own_files(&self, spec: &JobSpec) -> Result<Vec<CacheFile>, JobError> {
         J::own_files(spec)
     }
 

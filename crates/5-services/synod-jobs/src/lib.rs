@@ -22,10 +22,10 @@ pub mod given_up;
 pub mod hash;
 pub mod ids;
 pub mod input;
+pub mod input_warnings;
 pub mod job;
 pub mod job_plan;
 pub mod jobs;
-pub mod left_out;
 pub mod local;
 pub mod manifest;
 pub mod map_input;
@@ -60,6 +60,7 @@ pub mod wasm;
 mod bad_records;
 mod buffer;
 mod csv;
+mod deprecated;
 mod fan_in;
 mod lock;
 mod map_buffers;
@@ -71,7 +72,7 @@ pub use combine::PairSink;
 pub use counters::Counters;
 pub use emit::Emitter;
 pub use error::JobError;
-pub use forecast::{Forecast, Pace};
+pub use forecast::{Estimate, Forecast};
 pub use framing::{Framing, InputFormat, LongRecords};
 pub use job::Job;
 pub use jobs::{Jobs, PlannedJob, only_pass, run_built_in, run_built_in_with, run_passes};
@@ -90,10 +91,5 @@ pub use spec::JobSpec;
 pub use stores::Stores;
 pub use task::{Attempts, NoLog, TaskContext, TaskKind, TaskLog};
 
-/// As programs written for earlier releases call it.
 #[doc(hidden)]
-pub mod outlook {
-    pub use crate::forecast::{Forecast as Outlook, Pace};
-}
-#[doc(hidden)]
-pub use forecast::Forecast as Outlook;
+pub use crate::deprecated::root::*;

@@ -5,6 +5,9 @@ use crate::given_up::GivenUp;
 use crate::side_files::SideFile;
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use crate::deprecated::manifest::*;
+
 /// A part file and what was counted for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReduceOutput {
@@ -35,16 +38,16 @@ pub struct Part {
 
 /// The parts of a manifest other than its files.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Account {
+pub struct JobStats {
     /// What the job counted.
     pub counters: Counters,
     /// The tasks that it went on without.
     pub given_up: Vec<GivenUp>,
 }
 
-impl From<Counters> for Account {
-    fn from(counters: Counters) -> Account {
-        Account { counters, given_up: Vec::new() }
+impl From<Counters> for JobStats {
+    fn from(counters: Counters) -> JobStats {
+        JobStats { counters, given_up: Vec::new() }
     }
 }
 

@@ -8,7 +8,7 @@ use crate::error::JobError;
 use crate::framing::{Framing, LongRecords};
 use crate::input::InputFile;
 use crate::job_plan::JobPlan;
-use crate::quarantine::{LeftOut, Quarantine, SkippedRecord};
+use crate::quarantine::{Quarantine, SkipList, SkippedRecord};
 use crate::reader::SplitReader;
 use crate::record::Block;
 use crate::stores::Stores;
@@ -35,7 +35,7 @@ pub struct MapInput<'a> {
     plan: &'a JobPlan,
     file: &'a InputFile,
     split: usize,
-    skips: Option<&'a LeftOut>,
+    skips: Option<&'a SkipList>,
     quarantine: Quarantine<'a>,
     task: &'a TaskContext<'a>,
     next_number: u64,
@@ -49,7 +49,7 @@ impl<'a> MapInput<'a> {
         plan: &'a JobPlan,
         stores: &'a Stores,
         split: usize,
-        skips: Option<&'a LeftOut>,
+        skips: Option<&'a SkipList>,
         task: &'a TaskContext<'a>,
     ) -> Result<MapInput<'a>, JobError> {
         let range = plan.splits[split];
@@ -122,7 +122,7 @@ impl<'a> MapInput<'a> {
     }
 
     /// The records that are to be left out.
-    pub(crate) fn skips(&self) -> Option<&'a LeftOut> {
+    pub(crate) fn skips(&self) -> Option<&'a SkipList> {
         self.skips
     }
 
@@ -146,7 +146,7 @@ impl<'a> MapInput<'a> {
 fn quarantine_skipped(
     quarantine: &mut Quarantine<'_>,
     block: &Block<'_>,
-    skips: &LeftOut,
+    skips: &SkipList,
 ) -> Result<u64, JobError> {
     let mut kept = 0;
     for record in (Block { skips: None, ..*block }).records() {

@@ -14,7 +14,7 @@ use crate::job::Job;
 use crate::job_plan::{JobPlan, is_empty_compressed};
 use crate::map_buffers::MapBuffers;
 use crate::map_input::MapInput;
-use crate::quarantine::LeftOut;
+use crate::quarantine::SkipList;
 use crate::reduce_task::{ReduceOutput, part_of};
 use crate::run::store::{Run, RunStore, limit_fan_in, write_run_file};
 use crate::run::writer::RunIndex;
@@ -30,7 +30,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// The records to skip, per split. A split with an entry has failed before and is mapped record by record
 /// even if the entry is empty, because a failure in a block does not identify the record.
-pub type Skips = BTreeMap<usize, LeftOut>;
+pub type Skips = BTreeMap<usize, SkipList>;
 
 /// What a map task needs beside its splits.
 pub struct MapContext<'a, J> {

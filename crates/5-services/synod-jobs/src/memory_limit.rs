@@ -5,6 +5,9 @@ use rustix::process::{Resource, getrlimit};
 use std::cell::Cell;
 use std::fmt;
 
+#[doc(hidden)]
+pub use crate::deprecated::memory_limit::*;
+
 /// A limit on virtual memory, whether or not it is resident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryLimit {
@@ -52,7 +55,7 @@ thread_local! {
 }
 
 /// Whether this thread is in an allocation whose failure is handled. For allocators that report failures.
-pub fn can_do_without() -> bool {
+pub fn is_allocation_fallible() -> bool {
     IS_FALLIBLE.get()
 }
 

@@ -6,7 +6,7 @@
 
 use crate::error::JobError;
 use crate::job::Job;
-use crate::own_files::OwnFile;
+use crate::own_files::CacheFile;
 use crate::passes::Passes;
 use crate::spec::JobSpec;
 use std::fmt;
@@ -37,7 +37,7 @@ pub trait NamedJob: Job {
 
     /// The files that must be shipped with the job, excluding its inputs and files that all nodes can read.
     /// On a cluster they are in [`JobSpec::at_hand`] when a task runs, but not during checking or planning.
-    fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
+    fn own_files(spec: &JobSpec) -> Result<Vec<CacheFile>, JobError> {
         let _ = spec;
         Ok(Vec::new())
     }

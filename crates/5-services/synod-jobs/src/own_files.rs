@@ -6,12 +6,15 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;
 
+#[doc(hidden)]
+pub use crate::deprecated::own_files::*;
+
 /// Bytes of one piece, below the store's limit for a request.
 pub const PIECE_BYTES: usize = 512 << 10;
 
 /// A file, a folder or an archive that comes with a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OwnFile {
+pub struct CacheFile {
     /// The name that tasks see: a single path component.
     pub name: String,
     /// The path on the submitter's machine.
@@ -52,12 +55,12 @@ impl FilePack {
 
 /// Verifies the length and checksum of a pack as its pieces are fetched.
 #[derive(Debug, Default)]
-pub struct Check {
+pub struct PackVerifier {
     bytes: u64,
     hash: Sha256,
 }
 
-impl Check {
+impl PackVerifier {
     /// Takes in the next piece.
     pub fn add(&mut self, piece: &[u8]) {
         self.bytes += piece.len() as u64;

@@ -4,6 +4,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
+#[doc(hidden)]
+pub use crate::deprecated::priority::*;
+
 /// Workers take tasks of jobs with a higher priority first, and of one priority those of the oldest job.
 /// Tasks that run are not stopped for it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -27,7 +30,7 @@ pub enum Priority {
     "the priority must be very-high, high, normal, low or very-low, or a number from 1 (very-low) \
      to 5"
 )]
-pub struct NoPriority;
+pub struct ParsePriorityError;
 
 impl Priority {
     const ALL: [Priority; 5] =
@@ -57,18 +60,18 @@ impl fmt::Display for Priority {
 }
 
 impl FromStr for Priority {
-    type Err = NoPriority;
+    type Err = ParsePriorityError;
 
     /// `very-high`, or as Hadoop writes it: `VERY_HIGH`, `DEFAULT`, or a number, of which 1 to 5 are
     /// `VERY_LOW` to `VERY_HIGH`, 0 is the default, and those above 5 are the highest there is.
-    fn from_str(text: &str) -> Result<Priority, NoPriority> {
+    fn from_str(text: &str) -> Result<Priority, ParsePriorityError> {
         let text = text.trim().to_ascii_lowercase().replace('_', "-");
         let named = Priority::ALL.into_iter().find(|priority| priority.name() == text);
         match text.parse::<u32>() {
             Ok(0) => Ok(Priority::Normal),
             Ok(number) => Ok(Priority::ALL[(number as usize).min(Priority::ALL.len()) - 1]),
             Err(_) if text == "default" => Ok(Priority::Normal),
-            Err(_) => named.ok_or(NoPriority),
+            Err(_) => named.ok_or(ParsePriorityError),
         }
     }
 }
@@ -95,7 +98,7 @@ mod tests {
         }
         for wrong in ["", "highest", "-1", "3.5", "very high", "UNDEFINED_PRIORITY", "99999999999"]
         {
-            assert_eq!(wrong.parse::<Priority>(), Err(NoPriority), "{wrong}");
+            assert_eq!(wrong.parse::<Priority>(), Err(ParsePriorityError), "{wrong}");
         }
         assert!(Priority::VeryHigh > Priority::High && Priority::Low > Priority::VeryLow);
     }

@@ -28,7 +28,7 @@ pub enum Phase {
 pub struct Progress {
     phase: AtomicU8,
     cancelled: Arc<AtomicBool>,
-    moves: AtomicU64,
+    activity: AtomicU64,
     /// Whether per-record progress was reported since the last poll.
     has_record_progress: AtomicBool,
     /// The last status that a task reported.
@@ -103,20 +103,20 @@ impl Progress {
     }
 
     /// Reports progress that no counter shows, which resets the stall timeout.
-    pub fn note_move(&self) {
-        self.moves.fetch_add(1, Relaxed);
+    pub fn report_progress(&self) {
+        self.activity.fetch_add(1, Relaxed);
     }
 
     /// Reports progress, and fails if the work was cancelled.
     pub fn step(&self) -> Result<(), JobError> {
-        self.note_move();
+        self.report_progress();
         self.check_cancelled()
     }
 
     /// Reports progress cheaply enough to call for every record. Calls between two polls are coalesced: all
     /// but the first only read, so threads do not contend for the cache line.
     #[inline]
-    pub fn note_small_move(&self) {
+    pub fn report_record_progress(&self) {
         if !self.has_record_progress.load(Relaxed) {
             self.has_record_progress.store(true, Relaxed);
         }
@@ -125,20 +125,20 @@ impl Progress {
     /// Reports per-record progress, and fails if the work was cancelled.
     #[inline]
     pub fn small_step(&self) -> Result<(), JobError> {
-        self.note_small_move();
+        self.report_record_progress();
         self.check_cancelled()
     }
 
     /// A number that changes whenever progress is reported; the value itself has no meaning.
-    pub fn moves(&self) -> u64 {
+    pub fn activity(&self) -> u64 {
         if self.has_record_progress.swap(false, Relaxed) {
-            self.note_move();
+            self.report_progress();
         }
-        self.moves.load(Relaxed)
+        self.activity.load(Relaxed)
     }
 
     /// Replaces the task's human-readable status.
-    pub fn say(&self, status: &str) {
+    pub fn set_status(&self, status: &str) {
         let mut current = self.status.lock().unwrap_or_else(PoisonError::into_inner);
         *current = Some(status.into());
     }

@@ -21,8 +21,11 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+#[doc(hidden)]
+pub use crate::deprecated::quarantine::*;
+
 /// What a task must skip, with the error of each: records by offset, or groups by number.
-pub type LeftOut = BTreeMap<u64, String>;
+pub type SkipList = BTreeMap<u64, String>;
 
 /// The counter of groups that were left out.
 pub(crate) const BAD_GROUPS: &str = "bad_groups_skipped";

@@ -4,7 +4,7 @@
 //! cuts blocks.
 
 use crate::framing::{Framing, LongRecords};
-use crate::quarantine::LeftOut;
+use crate::quarantine::SkipList;
 use std::path::Path;
 
 /// One record of input.
@@ -39,7 +39,7 @@ pub struct Block<'b> {
     pub framing: &'b Framing,
     /// The offsets of records to skip. `Some` means that an attempt has failed, so the block must be mapped
     /// record by record even if none of them is in it.
-    pub skips: Option<&'b LeftOut>,
+    pub skips: Option<&'b SkipList>,
     /// What to do with records longer than so many bytes, if there are any.
     pub long: Option<(LongRecords, usize)>,
 }

@@ -7,7 +7,7 @@ use crate::counters::Counters;
 use crate::error::JobError;
 use crate::job::Job;
 use crate::progress::Progress;
-use crate::quarantine::{BAD_GROUPS, LeftOut, Quarantine, SkippedRecord};
+use crate::quarantine::{BAD_GROUPS, Quarantine, SkipList, SkippedRecord};
 use crate::run::RunSource;
 use crate::run::merge::Merge;
 use crate::sink::Sink;
@@ -30,7 +30,7 @@ pub struct ReduceInput<'m, J> {
     pub(crate) number: u64,
     pub(crate) counters: Counters,
     /// Groups to leave out, and where they are kept.
-    bad: Option<(&'m LeftOut, Quarantine<'m>)>,
+    bad: Option<(&'m SkipList, Quarantine<'m>)>,
     /// Whether the group is left out.
     passing: bool,
     /// Whether the merge's current pair has been returned.
@@ -50,7 +50,7 @@ impl<'m, J: Job> ReduceInput<'m, J> {
     }
 
     /// Leaves out these groups of the task's partition.
-    pub(crate) fn skip_bad(&mut self, task: &'m TaskContext<'m>, skips: &'m LeftOut) {
+    pub(crate) fn skip_bad(&mut self, task: &'m TaskContext<'m>, skips: &'m SkipList) {
         self.bad = (!skips.is_empty()).then(|| (skips, Quarantine::new(task, task.number)));
     }
 
@@ -120,7 +120,7 @@ impl<'m, J: Job> ReduceInput<'m, J> {
 
 /// Whether a group must be skipped. If so, it is quarantined.
 fn is_bad(
-    (skips, quarantine): &mut (&LeftOut, Quarantine<'_>),
+    (skips, quarantine): &mut (&SkipList, Quarantine<'_>),
     number: u64,
     group: &[u8],
     counters: &mut Counters,

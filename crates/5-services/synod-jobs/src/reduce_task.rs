@@ -7,7 +7,7 @@ use crate::counters::Counters;
 use crate::error::{JobError, catch_task_panic, panic_message};
 use crate::input::codec::Codec;
 use crate::job::Job;
-use crate::quarantine::LeftOut;
+use crate::quarantine::SkipList;
 use crate::reduce_input::ReduceInput;
 use crate::run::RunSource;
 use crate::run::store::{RunStore, limit_fan_in};
@@ -35,7 +35,7 @@ pub struct ReduceContext<'a, J> {
     /// How the part file is compressed.
     pub codec: Option<Codec>,
     /// Groups to leave out.
-    pub skips: &'a LeftOut,
+    pub skips: &'a SkipList,
     pub task: &'a TaskContext<'a>,
 }
 

@@ -19,7 +19,7 @@ mod tests {
     #[test]
     fn memory_that_cannot_be_had_is_a_lack_and_no_fault_of_the_job() {
         let error = reserve(&mut vec![0u64; 3], usize::MAX / 32).unwrap_err();
-        assert!(error.is_lack() && !error.is_permanent(), "{error}");
+        assert!(error.is_resource_exhausted() && !error.is_permanent(), "{error}");
         assert!(error.to_string().contains("--memory"), "{error}");
     }
 }

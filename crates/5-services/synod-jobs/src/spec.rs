@@ -194,12 +194,12 @@ impl JobSpec {
     }
 
     /// Whether speculative execution is enabled for this kind of task.
-    pub fn may_run_twice(&self, kind: TaskKind) -> bool {
+    pub fn is_speculative(&self, kind: TaskKind) -> bool {
         self.speculative && self.not_speculative != Some(kind)
     }
 
     /// The name shown to users: `name`, or else `job`.
-    pub fn shown_name(&self) -> &str {
+    pub fn display_name(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.job)
     }
 

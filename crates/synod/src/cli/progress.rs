@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use synod::jobs::{Forecast, Pace, Phase, Snapshot};
+use synod::jobs::{Estimate, Forecast, Phase, Snapshot};
 
 use super::output;
 
@@ -69,7 +69,7 @@ impl View {
 
     /// The same, and on a terminal what one of its tasks has said last of how it does.
     pub fn show_with_status(&mut self, now: &Snapshot, status: &str) {
-        let pace = self.forecast.look(self.began.elapsed(), now);
+        let pace = self.forecast.observe(self.began.elapsed(), now);
         match &mut self.kind {
             Kind::Nothing => {}
             Kind::Bar(bar) => {
@@ -125,7 +125,7 @@ fn columns() -> usize {
 }
 
 /// Name, bar and text, last what a task says; the bar takes what the text leaves.
-fn line(now: &Snapshot, pace: &Pace, status: &str, columns: usize) -> String {
+fn line(now: &Snapshot, pace: &Estimate, status: &str, columns: usize) -> String {
     let (name, mut text) = (phase_name(now.phase), what(now, pace));
     if !status.is_empty() {
         text = format!("{text}  {}", output::plain(status));
@@ -155,7 +155,7 @@ pub fn phase_name(phase: Phase) -> &'static str {
 }
 
 /// The most important first: what does not fit into a narrow window is cut off by it.
-fn what(now: &Snapshot, pace: &Pace) -> String {
+fn what(now: &Snapshot, pace: &Estimate) -> String {
     let mut parts = Vec::new();
     let percent = || format!("{:.0} %", (pace.fraction * 100.0).floor());
     let rate = || pace.rate.map(|rate| format!("{}/s", output::size(rate as u64)));
@@ -216,7 +216,7 @@ mod tests {
     #[test]
     fn the_bar_takes_what_the_text_leaves_of_the_terminal() {
         let (rate, left) = (Some(1e9), Some(Duration::from_secs(250)));
-        let pace = Pace { fraction: 0.5, rate, left };
+        let pace = Estimate { fraction: 0.5, rate, left };
         for columns in [65, 70, 80, 85] {
             assert_eq!(line(&at(Phase::Map), &pace, "", columns).len(), columns, "{columns}");
         }
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn a_rate_and_the_time_left_are_shown_when_they_are_known() {
-        let mut pace = Pace { fraction: 1.0 / 3.0, rate: None, left: None };
+        let mut pace = Estimate { fraction: 1.0 / 3.0, rate: None, left: None };
         assert_eq!(what(&at(Phase::Map), &pace), "33 %  1.0 of 3.0 GiB");
         pace.rate = Some(512.0 * 1024.0 * 1024.0);
         pace.left = Some(Duration::from_millis(3_100));

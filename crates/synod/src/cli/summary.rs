@@ -8,7 +8,7 @@ use serde_json::json;
 use synod::jobs::cluster::{JobId, JobReport};
 use synod::jobs::commit::Manifest;
 use synod::jobs::given_up::warning;
-use synod::jobs::left_out;
+use synod::jobs::input_warnings;
 use synod::jobs::{Counters, JobSummary};
 
 use super::output::{self, count, duration, plain, size};
@@ -88,7 +88,7 @@ impl Done<'_> {
             "seconds": self.took.map(|took| took.as_secs_f64()),
             "splits": splits,
             "input_bytes": input_bytes,
-            "warnings": left_out::warnings(&manifest.counters),
+            "warnings": input_warnings::warnings(&manifest.counters),
             "manifest": manifest,
             "report": report,
         });
@@ -126,7 +126,7 @@ pub fn facts(counted: &Counters, report: &JobReport, files: u64) -> Vec<(&'stati
     if !warnings.is_empty() {
         facts.push(("trouble", warnings.join(", ")));
     }
-    facts.extend(left_out::warnings(counted).into_iter().map(|warning| ("warning", warning)));
+    facts.extend(input_warnings::warnings(counted).into_iter().map(|warning| ("warning", warning)));
     facts
 }
 
@@ -176,7 +176,7 @@ pub fn warn_of_given_up(manifest: &Manifest) {
 
 /// Says on stderr what a job has left out of its input; for those who do not see a summary.
 pub fn warn_of_left_out(manifest: &Manifest) {
-    for warning in left_out::warnings(&manifest.counters) {
+    for warning in input_warnings::warnings(&manifest.counters) {
         eprintln!("synod: warning: {warning}");
     }
 }

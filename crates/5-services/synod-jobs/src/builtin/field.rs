@@ -11,13 +11,13 @@
 use crate::builtin::quoted::{Fields, Value};
 use crate::emit::Emitter;
 use crate::error::JobError;
+use crate::input_warnings::FieldAnomalies;
 use crate::job::Job;
-use crate::left_out::FieldAnomalies;
 use crate::named_job::{JobOption, Options};
 use memchr::memmem::Finder;
 use std::ops::Range;
 
-pub use crate::left_out::warning;
+pub use crate::input_warnings::warning;
 
 /// Which field of a line.
 #[derive(Debug, Clone)]

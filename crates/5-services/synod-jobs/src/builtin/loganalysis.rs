@@ -10,8 +10,8 @@
 use crate::builtin::access_log::{LogLine, LogTime};
 use crate::emit::Emitter;
 use crate::error::JobError;
+use crate::input_warnings;
 use crate::job::Job;
-use crate::left_out;
 use crate::named_job::{NamedJob, Options};
 use crate::record::Record;
 use crate::reduce_input::Values;
@@ -23,7 +23,7 @@ pub struct LogAnalysis;
 
 impl LogAnalysis {
     /// The counter of lines that are not of the format.
-    pub const MALFORMED: &'static str = left_out::MALFORMED;
+    pub const MALFORMED: &'static str = input_warnings::MALFORMED;
 }
 
 impl NamedJob for LogAnalysis {

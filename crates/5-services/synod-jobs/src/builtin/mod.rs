@@ -23,14 +23,5 @@ pub mod wordcount;
 
 pub use registry::{BUILT_IN, is_planned_with_its_files, with_job};
 
-/// As programs written for earlier releases call them.
 #[doc(hidden)]
-pub use crate::{
-    jobs::{run_built_in, run_built_in_with},
-    named_job::{self as options, JobVisitor},
-};
-#[doc(hidden)]
-pub mod passes {
-    pub use crate::jobs::{only_pass, run_passes};
-    pub use crate::passes::*;
-}
+pub use crate::deprecated::builtin::*;

@@ -2,7 +2,7 @@
 
 use crate::error::JobError;
 use crate::named_job::{JobInfo, JobVisitor, NamedJob, Options};
-use crate::own_files::OwnFile;
+use crate::own_files::CacheFile;
 use crate::passes::Passes;
 use crate::progress::Progress;
 use crate::spec::JobSpec;
@@ -39,7 +39,7 @@ macro_rules! registry {
 
         /// The files that must be shipped with the job, excluding its inputs and files that all nodes can
         /// read.
-        pub(crate) fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
+        pub(crate) fn own_files(spec: &JobSpec) -> Result<Vec<CacheFile>, JobError> {
             $(if spec.job == <$job>::NAME {
                 return <$job>::own_files(spec);
             })+

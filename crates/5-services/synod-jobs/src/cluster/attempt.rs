@@ -10,7 +10,7 @@ use crate::cluster::names::{JobId, TaskId, TaskKind};
 use crate::cluster::output;
 use crate::cluster::records::{AttemptFailure, BadRecord, Span, TaskOutput, shortened};
 use crate::cluster::shuffle::{Fetch, MapLocation, Shuffle, ShuffleSources, map_file_name};
-use crate::cluster::worker::{Held, Identity};
+use crate::cluster::worker::{ClaimedTask, WorkerIdentity};
 use crate::commit::Naming;
 use crate::error::JobError;
 use crate::fan_in::fan_in;
@@ -19,7 +19,7 @@ use crate::map_task::{MapContext, Skips, run_map_only_task, run_map_task_to_file
 use crate::named_job::JobVisitor;
 use crate::plan::JobPlan;
 use crate::progress::Progress;
-use crate::quarantine::LeftOut;
+use crate::quarantine::SkipList;
 use crate::reduce_task::{ReduceContext, run_reduce_task};
 use crate::run::store::{MemoryBudget, RunStore};
 use crate::spec::JobSpec;
@@ -61,8 +61,8 @@ pub struct Attempt<'a> {
 /// skip it; otherwise this is an ordinary failure, and another node may succeed.
 pub fn failure_of(
     error: &JobError,
-    held: &Held,
-    me: &Identity,
+    held: &ClaimedTask,
+    me: &WorkerIdentity,
     span: Span,
     skips_allowed: bool,
 ) -> AttemptFailure {
@@ -80,7 +80,7 @@ pub fn failure_of(
         message: shortened(&error.to_string()),
         bad_record,
         permanent: error.is_permanent(),
-        whole_job: error.is_of_whole_job(),
+        whole_job: error.affects_whole_job(),
         others: within_text(error.each_panic().into_iter().skip(1).map(as_text)),
     }
 }
@@ -137,7 +137,7 @@ impl Attempt<'_> {
         (self.spec.data_bytes() / 2 / u64::from(self.slots.max(1))).max(MIN_BUFFER_BYTES)
     }
 
-    fn left_out(&self) -> LeftOut {
+    fn left_out(&self) -> SkipList {
         self.skips.iter().map(|bad| (bad.place, bad.error.clone())).collect()
     }
 

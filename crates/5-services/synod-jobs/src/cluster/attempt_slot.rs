@@ -6,12 +6,11 @@
 
 use crate::cluster::names::{JobKey, TaskId};
 use crate::cluster::records::ClaimRecord;
-use crate::cluster::view::{JobView, Stamped};
+use crate::cluster::view::{JobView, Versioned};
 use std::collections::BTreeMap;
 
-/// As programs written for earlier releases call it.
 #[doc(hidden)]
-pub use AttemptSlot as Seat;
+pub use crate::deprecated::cluster_attempt_slot::*;
 
 /// One of the two claims that a task can have at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +34,7 @@ impl AttemptSlot {
     }
 
     /// The claims on this slot, by task.
-    pub fn claims(self, job: &JobView) -> &BTreeMap<TaskId, Stamped<ClaimRecord>> {
+    pub fn claims(self, job: &JobView) -> &BTreeMap<TaskId, Versioned<ClaimRecord>> {
         match self {
             AttemptSlot::First => &job.claims,
             AttemptSlot::Second => &job.backups,
@@ -48,21 +47,21 @@ impl JobView {
     pub fn attempts_of(
         &self,
         task: TaskId,
-    ) -> impl Iterator<Item = (AttemptSlot, &Stamped<ClaimRecord>)> {
+    ) -> impl Iterator<Item = (AttemptSlot, &Versioned<ClaimRecord>)> {
         AttemptSlot::ALL
             .into_iter()
             .filter_map(move |slot| Some((slot, slot.claims(self).get(&task)?)))
     }
 
     /// The running attempts of all tasks.
-    pub fn attempts(&self) -> impl Iterator<Item = (TaskId, AttemptSlot, &Stamped<ClaimRecord>)> {
+    pub fn attempts(&self) -> impl Iterator<Item = (TaskId, AttemptSlot, &Versioned<ClaimRecord>)> {
         AttemptSlot::ALL.into_iter().flat_map(|slot| {
             slot.claims(self).iter().map(move |(task, claim)| (*task, slot, claim))
         })
     }
 
     /// If exactly one attempt of the task is running, returns it and the free slot.
-    pub fn lone_attempt(&self, task: TaskId) -> Option<(AttemptSlot, &Stamped<ClaimRecord>)> {
+    pub fn lone_attempt(&self, task: TaskId) -> Option<(AttemptSlot, &Versioned<ClaimRecord>)> {
         match (self.claims.get(&task), self.backups.get(&task)) {
             (Some(claim), None) => Some((AttemptSlot::Second, claim)),
             (None, Some(claim)) => Some((AttemptSlot::First, claim)),

@@ -11,6 +11,9 @@ use crate::cluster::shares::Shares;
 use crate::cluster::view::{JobView, View};
 use std::collections::{BTreeMap, BTreeSet};
 
+#[doc(hidden)]
+pub use crate::deprecated::cluster_capacity::*;
+
 /// The free slots of all workers for one job.
 #[derive(Debug)]
 pub(super) struct Capacity<'v> {
@@ -70,7 +73,7 @@ impl<'v> Capacity<'v> {
 }
 
 /// Tasks that these workers may run at a time, all together.
-pub fn slots_together<'a>(workers: impl Iterator<Item = &'a WorkerRecord> + Clone) -> u32 {
+pub fn total_slots<'a>(workers: impl Iterator<Item = &'a WorkerRecord> + Clone) -> u32 {
     let sharers = sharers(workers.clone());
     workers.fold(0, |sum: u32, worker| sum.saturating_add(part(worker, &sharers)))
 }

@@ -17,13 +17,16 @@ use crate::cluster::records::{
     ClaimRecord, JobRecord, JobState, TaskOutput, TaskRecord, WorkerRecord, encode,
 };
 use crate::cluster::shares::Shares;
-use crate::cluster::view::{JobView, Stamped, View};
-use crate::cluster::worker::Identity;
+use crate::cluster::view::{JobView, Versioned, View};
+use crate::cluster::worker::WorkerIdentity;
 use crate::task::MAX_ATTEMPTS;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_base::Revision;
+
+#[doc(hidden)]
+pub use crate::deprecated::cluster_claim::*;
 
 /// How long a worker with no reduces left in its own share waits before it takes those of other workers.
 const LOCALITY_DELAY: Duration = Duration::from_secs(1);
@@ -49,8 +52,8 @@ pub struct Claim {
 
 /// The state of a worker that requests a task.
 #[derive(Debug, Clone, Copy)]
-pub struct Asking<'a> {
-    pub me: &'a Identity,
+pub struct ClaimRequest<'a> {
+    pub me: &'a WorkerIdentity,
     /// The worker's registration.
     pub mine: &'a WorkerRecord,
     /// Tasks that this process is still running, even if the records disagree.
@@ -66,22 +69,22 @@ pub struct Asking<'a> {
 /// Selects tasks for one worker. It tracks the two scheduling delays: per job, since when the worker's own
 /// share has had no pending reduce, and per task, since when it has been deferred to other workers.
 #[derive(Debug, Clone, Default)]
-pub struct Chooser {
+pub struct TaskSelector {
     share_empty_since: BTreeMap<JobId, Duration>,
     /// Also holds the task's failure count at that time.
     deferred_since: BTreeMap<(JobId, TaskId), (usize, Duration)>,
 }
 
-impl Chooser {
+impl TaskSelector {
     /// The next task to claim.
-    pub fn next(&mut self, view: &View, ask: Asking<'_>) -> Option<Claim> {
-        let Chooser { share_empty_since, deferred_since } = self;
+    pub fn next(&mut self, view: &View, ask: ClaimRequest<'_>) -> Option<Claim> {
+        let TaskSelector { share_empty_since, deferred_since } = self;
         share_empty_since.retain(|id, _| view.jobs.contains_key(id));
         deferred_since.retain(|(id, _), _| view.jobs.contains_key(id));
         for EligibleJob { id, job_view, job, free_slots } in eligible_jobs(view, ask) {
             let kind = if job_view.waiting(TaskKind::Map).next().is_some() {
                 TaskKind::Map
-            } else if job_view.maps_are_there(&view.workers) {
+            } else if job_view.map_outputs_available(&view.workers) {
                 TaskKind::Reduce
             } else {
                 continue;
@@ -157,12 +160,15 @@ fn is_deferred(
 struct EligibleJob<'v> {
     id: &'v JobId,
     job_view: &'v JobView,
-    job: &'v Stamped<JobRecord>,
+    job: &'v Versioned<JobRecord>,
     free_slots: Capacity<'v>,
 }
 
 /// Jobs whose tasks this worker may claim, those of a higher priority first, of one priority the oldest.
-fn eligible_jobs<'v>(view: &'v View, ask: Asking<'_>) -> impl Iterator<Item = EligibleJob<'v>> {
+fn eligible_jobs<'v>(
+    view: &'v View,
+    ask: ClaimRequest<'_>,
+) -> impl Iterator<Item = EligibleJob<'v>> {
     let running = view.active().filter(|(_, job_view, job)| {
         job.record.state == JobState::Running && !job_view.cancel && ask.mine.may_run(&job.record)
     });
@@ -184,7 +190,7 @@ fn may_succeed(view: &JobView, task: TaskId, job: &JobRecord) -> bool {
 }
 
 /// The maps that wait. Workers start at different places of the queue, so they seldom want the same one.
-fn queue_of_maps(view: &View, job: &JobView, me: &Identity) -> Vec<TaskId> {
+fn queue_of_maps(view: &View, job: &JobView, me: &WorkerIdentity) -> Vec<TaskId> {
     let mut queue: Vec<TaskId> = job.waiting(TaskKind::Map).collect();
     let rank = view.workers.keys().position(|worker| *worker == me.id).unwrap_or(0);
     let start = rank * queue.len() / view.workers.len().max(1);
@@ -209,7 +215,7 @@ fn stealable(
     free_slots: &Capacity<'_>,
     shares: &Shares<'_>,
     others: Vec<TaskId>,
-    ask: Asking<'_>,
+    ask: ClaimRequest<'_>,
 ) -> Vec<TaskId> {
     let Some(locality) = OutputLocality::of(view, job, &ask.mine.host) else { return others };
     let reducing = free_slots.reducing(job);
@@ -222,7 +228,7 @@ fn stealable(
 fn first_not_failed(
     job: &JobView,
     mut queue: impl Iterator<Item = TaskId>,
-    me: &Identity,
+    me: &WorkerIdentity,
 ) -> Option<TaskId> {
     let first = queue.next()?;
     if !has_failed_at(job, first, &me.id) {
@@ -244,7 +250,7 @@ fn should_defer(
     view: &View,
     job: &JobView,
     task: TaskId,
-    me: &Identity,
+    me: &WorkerIdentity,
     with_room: &[&WorkerId],
 ) -> bool {
     let Some(record) = job.tasks.get(&task).map(|task| &task.record) else { return false };
@@ -267,10 +273,10 @@ fn slow_task(
     view: &View,
     id: &JobId,
     job: &JobView,
-    ask: Asking<'_>,
+    ask: ClaimRequest<'_>,
 ) -> Option<(TaskId, AttemptSlot)> {
     // A backup reduce that starts while a map output is lost would miss that input, and might win.
-    let all_is_there = job.maps_are_there(&view.workers);
+    let all_is_there = job.map_outputs_available(&view.workers);
     let slow = job.slow().filter(|task| task.kind == TaskKind::Map || all_is_there);
     slow.into_iter().find_map(|task| {
         let (slot, running) = job.lone_attempt(task)?;
@@ -347,11 +353,11 @@ impl<'v> OutputLocality<'v> {
 
 fn claim(
     id: &JobId,
-    job: &Stamped<JobRecord>,
+    job: &Versioned<JobRecord>,
     job_view: &JobView,
     task: TaskId,
     slot: AttemptSlot,
-    ask: Asking<'_>,
+    ask: ClaimRequest<'_>,
 ) -> Option<Claim> {
     let found = job_view.tasks.get(&task)?;
     let mut record =

@@ -3,7 +3,7 @@
 
 use crate::cluster::names::JobId;
 use crate::cluster::output::{self, Winner};
-use crate::commit::{Account, Manifest, sync_names};
+use crate::commit::{JobStats, Manifest, sync_names};
 use crate::error::JobError;
 use crate::output_store::{OutputStore, Publication};
 use crate::progress::Progress;
@@ -47,11 +47,11 @@ impl<'a> Destination<'a> {
     }
 
     /// Publishes the winners' files. It can be cancelled until the output is visible as complete; after
-    /// that it ignores cancellation. Call [`Destination::tidy`] afterwards.
+    /// that it ignores cancellation. Call [`Destination::remove_temporary`] afterwards.
     pub fn commit(
         &self,
         winners: &[Winner],
-        account: &Account,
+        account: &JobStats,
         progress: &Progress,
     ) -> Result<Manifest, JobError> {
         let Some(store) = self.store else {
@@ -70,16 +70,16 @@ impl<'a> Destination<'a> {
     }
 
     /// Removes the temporary files of a committed output. A failure does not affect the output.
-    pub fn tidy(&self, progress: &Progress) -> Result<(), JobError> {
+    pub fn remove_temporary(&self, progress: &Progress) -> Result<(), JobError> {
         match self.store {
             Some(_) => self.remove_folder(),
-            None => output::tidy(&self.folder, self.job, progress),
+            None => output::remove_temporary(&self.folder, self.job, progress),
         }
     }
 
     /// Removes the output if the job owns it and it is incomplete. If a deposed coordinator has completed
     /// it meanwhile, the job has succeeded: nothing is removed and the manifest is returned. Call
-    /// [`Destination::tidy`] in that case.
+    /// [`Destination::remove_temporary`] in that case.
     pub fn clean(&self, progress: &Progress) -> Result<Option<Manifest>, JobError> {
         let found = match self.store {
             Some(store) => {

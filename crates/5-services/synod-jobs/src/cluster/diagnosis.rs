@@ -3,8 +3,8 @@
 use crate::cluster::failures::sentence;
 use crate::cluster::names::{JobId, TaskId, TaskKind};
 use crate::cluster::records::{JobRecord, JobState, TaskRecord, WorkerRecord};
-use crate::cluster::view::{JobView, Stamped, View};
-use crate::given_up::may_go_on;
+use crate::cluster::view::{JobView, Versioned, View};
+use crate::given_up::is_within_failure_limit;
 use crate::output_store::are_nested;
 use crate::task::MAX_ATTEMPTS;
 
@@ -27,7 +27,7 @@ pub(super) enum Diagnosis {
 pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
     let limit = job.spec.skip_bad_records;
     let mut skipped = 0;
-    for (id, task) in view.troubled().filter(|(_, task)| task.record.given_up.is_none()) {
+    for (id, task) in view.retried().filter(|(_, task)| task.record.given_up.is_none()) {
         let task = &task.record;
         if let Some(failure) = task.fatal_failure(job.attempts_of(id.kind)) {
             let why = sentence(id, failure);
@@ -82,7 +82,7 @@ fn without(
         TaskKind::Reduce => job.totals.reduces,
     };
     let failed = view.given_up(id.kind) + 1;
-    if !may_go_on(percent, failed.into(), total.into()) {
+    if !is_within_failure_limit(percent, failed.into(), total.into()) {
         let kind = id.kind.name();
         return Some(Diagnosis::FailJob(format!(
             "{failed} of {total} {kind} tasks have failed, which exceeds the limit of {percent} \
@@ -164,7 +164,7 @@ pub(super) fn dependencies(view: &View, job: &JobRecord) -> Dependencies {
 
 /// The error message if another job writes to the same, an enclosing or a nested output. If both jobs are
 /// already preparing, the one submitted first continues.
-pub(super) fn output_in_use(view: &View, id: &JobId, job: &Stamped<JobRecord>) -> Option<String> {
+pub(super) fn output_in_use(view: &View, id: &JobId, job: &Versioned<JobRecord>) -> Option<String> {
     let ours = &job.record.spec.output;
     let preparing = job.record.state == JobState::Preparing;
     let (other, theirs) = view.active().find_map(|(other, _, record)| {

@@ -69,7 +69,7 @@ impl TracedSource {
     /// `None` if the reader itself is at fault.
     fn unreadable(&self, error: &JobError) -> Option<Unreadable> {
         match (error, self.read_from) {
-            (error, _) if error.is_lack() => None,
+            (error, _) if error.is_resource_exhausted() => None,
             (JobError::Io { .. }, ReadFrom::Copy) => None,
             (_, ReadFrom::Prefetched) => Some(Unreadable::Prefetched(self.from.clone())),
             (_, ReadFrom::Output | ReadFrom::Copy) => {

@@ -7,18 +7,17 @@
 //! Unpacked files are read-only and executable by everyone.
 
 use crate::error::JobError;
-use crate::streaming::child::archive::{self, Limits};
+use crate::streaming::child::archive::{self, UnpackLimits};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-pub use crate::own_files::{Check, FilePack, OwnFile, PIECE_BYTES};
+pub use crate::own_files::{CacheFile, FilePack, PIECE_BYTES, PackVerifier};
 
-/// As programs written for earlier releases call it.
 #[doc(hidden)]
-pub use FilePack as Sent;
+pub use crate::deprecated::cluster_file_pack::*;
 
 /// Longest pack. It passes through the store's log and is copied to each of its nodes.
 pub const MAX_PACK_BYTES: u64 = 64 << 20;
@@ -27,9 +26,9 @@ pub const MAX_PACK_BYTES: u64 = 64 << 20;
 const MAX_DEPTH: u32 = 32;
 
 /// Builds a pack from the current contents of these files.
-pub fn pack(files: &[OwnFile]) -> Result<Vec<u8>, JobError> {
+pub fn pack(files: &[CacheFile]) -> Result<Vec<u8>, JobError> {
     let mut packer = Packer { tar: tar::Builder::new(Vec::new()) };
-    for OwnFile { name, path, is_archive } in files {
+    for CacheFile { name, path, is_archive } in files {
         let found = stat(path)?;
         match (is_archive, path.file_name().and_then(|name| name.to_str())) {
             (true, Some(file)) if found.is_file() => {
@@ -146,7 +145,7 @@ fn too_large(path: &Path) -> JobError {
 /// tasks see.
 pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, JobError> {
     // The checksum was verified, so the error is local to this machine.
-    archive::unpack(tar, place, &Limits::default()).map_err(|error| JobError::Task {
+    archive::unpack(tar, place, &UnpackLimits::default()).map_err(|error| JobError::Task {
         message: error.to_string(),
         permanent: false,
         bad_record: None,
@@ -166,7 +165,7 @@ pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, Job
         let made = fs::create_dir_all(&unpacked);
         made.map_err(|error| JobError::io("create", &unpacked, error))?;
         for packed in entries_of(&folder)? {
-            archive::unpack(&packed, &unpacked, &Limits::default())?;
+            archive::unpack(&packed, &unpacked, &UnpackLimits::default())?;
             fs::remove_file(&packed).map_err(|error| JobError::io("remove", &packed, error))?;
         }
         found.insert(name, unpacked);
@@ -193,8 +192,8 @@ mod tests {
     use super::*;
     use std::os::unix::fs::symlink;
 
-    fn own(path: &Path, name: &str, is_archive: bool) -> OwnFile {
-        OwnFile { name: name.to_owned(), path: path.to_owned(), is_archive }
+    fn own(path: &Path, name: &str, is_archive: bool) -> CacheFile {
+        CacheFile { name: name.to_owned(), path: path.to_owned(), is_archive }
     }
 
     fn mode(path: &Path) -> u32 {
@@ -237,7 +236,7 @@ mod tests {
     fn what_cannot_be_sent_is_refused_by_its_name() {
         let place = tempfile::tempdir().unwrap();
         let path = |name: &str| place.path().join(name);
-        let refused = |file: OwnFile| {
+        let refused = |file: CacheFile| {
             let error = pack(std::slice::from_ref(&file)).unwrap_err();
             assert!(error.is_permanent(), "{error}");
             error.to_string()
@@ -265,7 +264,7 @@ mod tests {
         assert_eq!((sent.pieces, sent.bytes), (2, PIECE_BYTES as u64 + 1));
         assert_eq!(sent.key(1), "synod/job-files/0f-1/000001");
         let check = |pieces: &[&[u8]]| {
-            let mut check = Check::default();
+            let mut check = PackVerifier::default();
             pieces.iter().for_each(|piece| check.add(piece));
             check.is(&sent)
         };

@@ -14,7 +14,7 @@ pub(super) struct Index {
     /// Tasks that are neither over nor claimed.
     pub waiting: BTreeSet<TaskId>,
     /// Tasks with failures, lost outputs, skipped records or many attempts.
-    pub troubled: BTreeSet<TaskId>,
+    pub retried: BTreeSet<TaskId>,
     /// Tasks that are marked for a backup attempt.
     pub slow: BTreeSet<TaskId>,
     /// Finished maps by the worker that keeps their output.
@@ -71,7 +71,7 @@ impl Index {
                 || task.given_up.is_some()
                 || task.attempts >= MANY_ATTEMPTS
         };
-        set(&mut self.troubled, id, now.is_some_and(has_retries));
+        set(&mut self.retried, id, now.is_some_and(has_retries));
     }
 
     /// Tasks of a kind that have their winner.

@@ -19,8 +19,8 @@ pub mod output;
 pub mod records;
 pub mod report;
 pub mod shares;
-pub mod shown;
 pub mod shuffle;
+pub mod status;
 pub mod view;
 pub mod winners;
 pub mod worker;
@@ -34,18 +34,15 @@ mod work_meter;
 
 pub use attempt_slot::AttemptSlot;
 pub use change::Change;
-pub use claim::Chooser;
-pub use coordinator::{Coordinator, Elected, Limits, Planner, Program, Step, Work};
+pub use claim::TaskSelector;
+pub use coordinator::{Coordinator, LeaderKey, Limits, Planner, Program, Step, Work};
 pub use names::{JobId, TaskId, TaskKind, WorkerId};
 pub use records::{JobRecord, JobState, TaskRecord, WorkerRecord};
 pub use report::JobReport;
-pub use view::{JobView, Stamped, View};
+pub use view::{JobView, Versioned, View};
 
-/// As programs written for earlier releases call them.
 #[doc(hidden)]
-pub use {attempt_slot as seat, capacity as room, file_pack as sent};
-#[doc(hidden)]
-pub use {attempt_slot::AttemptSlot as Seat, coordinator::Elected as Office};
+pub use crate::deprecated::cluster::*;
 
 #[cfg(test)]
 mod tests;

@@ -10,7 +10,7 @@
 
 use crate::cluster::names::{JobId, TaskId};
 use crate::commit::{
-    Account, Manifest, Naming, OutputFolder, Part, Publish, SUCCESS, TEMPORARY, create_parents,
+    JobStats, Manifest, Naming, OutputFolder, Part, SUCCESS, TEMPORARY, TaskFiles, create_parents,
     sync_names,
 };
 use crate::error::JobError;
@@ -21,6 +21,9 @@ use crate::spec::JobSpec;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+
+#[doc(hidden)]
+pub use crate::deprecated::cluster_output::*;
 
 /// How often a removal is retried while attempts are still creating files.
 const MAX_REMOVALS: u32 = 10;
@@ -94,12 +97,12 @@ pub fn remove_attempt(output: &Path, job: &JobId, task: TaskId, attempt: u32) {
 }
 
 /// Publishes the winners' part files. Idempotent, also across nodes, and cancellable until `_SUCCESS`
-/// exists. Call [`tidy`] afterwards.
+/// exists. Call [`remove_temporary`] afterwards.
 pub fn commit(
     spec: &JobSpec,
     job: &JobId,
     winners: &[Winner],
-    account: &Account,
+    account: &JobStats,
     progress: &Progress,
 ) -> Result<Manifest, JobError> {
     let own = own_folder(&spec.output, job);
@@ -118,7 +121,7 @@ pub fn commit(
                 check_length(if file.exists() { file } else { &target }, output.bytes)?;
             }
         }
-        tasks.push(Publish { part, side: (side_files, side_folder(&own)) });
+        tasks.push(TaskFiles { part, side: (side_files, side_folder(&own)) });
     }
     folder.publish(&spec.job, naming, &tasks, account, spec.sync_output, progress)
 }
@@ -130,7 +133,7 @@ fn committed_before(
     spec: &JobSpec,
     naming: Naming,
     winners: &[Winner],
-    account: &Account,
+    account: &JobStats,
 ) -> Result<Manifest, JobError> {
     let marker = spec.output.join(SUCCESS);
     let text = fs::read(&marker).map_err(|error| JobError::io("read", &marker, error))?;
@@ -157,12 +160,12 @@ fn committed_before(
 
 /// Removes the temporary files of a committed job, reporting progress for each entry. A failure does not
 /// affect the output.
-pub fn tidy(output: &Path, job: &JobId, progress: &Progress) -> Result<(), JobError> {
+pub fn remove_temporary(output: &Path, job: &JobId, progress: &Progress) -> Result<(), JobError> {
     for folder in [own_folder(output, job), ended_folder(output, job)] {
         if folder.is_dir() {
             // Not cancellable, because the job has already succeeded.
             let mut step = || {
-                progress.note_move();
+                progress.report_progress();
                 Ok(())
             };
             remove_where(&folder, |_| true, &mut step)?;
@@ -187,7 +190,8 @@ pub fn attempt_path(output: &Path, job: &JobId, task: TaskId, attempt: u32) -> P
 /// only files, so a subfolder is another job's output and is kept.
 ///
 /// If `_SUCCESS` was written before the commit was fenced off, the job has succeeded, even if its temporary
-/// files are gone. Then nothing is removed and the manifest is returned; call [`tidy`] in that case.
+/// files are gone. Then nothing is removed and the manifest is returned; call [`remove_temporary`] in that
+/// case.
 pub fn clean(
     output: &Path,
     job: &JobId,

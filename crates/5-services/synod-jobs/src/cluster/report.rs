@@ -2,7 +2,7 @@
 //! transaction that ends the job.
 
 use crate::cluster::records::{TaskOutput, WorkerRecord};
-use crate::cluster::view::{JobView, Stamped};
+use crate::cluster::view::{JobView, Versioned};
 use crate::failure::{AttemptFailure, Span};
 use crate::ids::{TaskKind, WorkerId};
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ impl JobReport {
     /// The report of a job as it is now; `workers` are those that are registered.
     pub fn of<'v>(
         view: &'v JobView,
-        workers: &'v BTreeMap<WorkerId, Stamped<WorkerRecord>>,
+        workers: &'v BTreeMap<WorkerId, Versioned<WorkerRecord>>,
     ) -> JobReport {
         let mut report = JobReport::default();
         let mut places = NodeIndex { of: BTreeMap::new(), workers };
@@ -55,7 +55,7 @@ impl JobReport {
 /// Maps workers to indexes into the report's list of nodes.
 struct NodeIndex<'v> {
     of: BTreeMap<&'v WorkerId, u32>,
-    workers: &'v BTreeMap<WorkerId, Stamped<WorkerRecord>>,
+    workers: &'v BTreeMap<WorkerId, Versioned<WorkerRecord>>,
 }
 
 impl<'v> NodeIndex<'v> {

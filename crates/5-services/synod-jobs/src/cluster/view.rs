@@ -17,12 +17,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_base::Revision;
 use synod_request::kv::{Event, EventKind, KeyValue};
 
+#[doc(hidden)]
+pub use crate::deprecated::cluster_view::*;
+
 /// A worker that has failed this many different tasks is excluded from the job.
 const FAILED_TASKS_PER_WORKER: usize = 3;
 
 /// A record with its create and mod revisions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stamped<T> {
+pub struct Versioned<T> {
     pub record: T,
     /// When its key was created.
     pub created: Revision,
@@ -34,7 +37,7 @@ pub struct Stamped<T> {
 #[derive(Debug, Clone, Default)]
 pub struct View {
     /// Workers that are alive.
-    pub workers: BTreeMap<WorkerId, Stamped<WorkerRecord>>,
+    pub workers: BTreeMap<WorkerId, Versioned<WorkerRecord>>,
     /// Jobs, oldest first.
     pub jobs: BTreeMap<JobId, JobView>,
     revision: Revision,
@@ -44,19 +47,19 @@ pub struct View {
 #[derive(Debug, Clone, Default)]
 pub struct JobView {
     /// Spec and state; absent for a moment when keys come in the order of their names.
-    pub job: Option<Stamped<JobRecord>>,
+    pub job: Option<Versioned<JobRecord>>,
     /// Whether cancellation was requested.
     pub cancel: bool,
     /// Pieces of the plan.
     pub plan: BTreeMap<u32, Bytes>,
     /// Tasks, maps first.
-    pub tasks: BTreeMap<TaskId, Stamped<TaskRecord>>,
+    pub tasks: BTreeMap<TaskId, Versioned<TaskRecord>>,
     /// Tasks that are running.
-    pub claims: BTreeMap<TaskId, Stamped<ClaimRecord>>,
+    pub claims: BTreeMap<TaskId, Versioned<ClaimRecord>>,
     /// Claims on the second attempt slot.
-    pub backups: BTreeMap<TaskId, Stamped<ClaimRecord>>,
+    pub backups: BTreeMap<TaskId, Versioned<ClaimRecord>>,
     /// Reports about map outputs.
-    pub unreadable: BTreeMap<TaskId, Stamped<UnreadableRecord>>,
+    pub unreadable: BTreeMap<TaskId, Versioned<UnreadableRecord>>,
     /// The report of a job that has ended, as stored; see [`JobView::report`].
     pub stored_report: Option<Bytes>,
     /// Last revision that changed anything of it.
@@ -93,7 +96,7 @@ impl View {
         match Key::parse(&kv.key) {
             None => {}
             Some(Key::Worker(worker)) => {
-                if let Some(record) = stamped(kv) {
+                if let Some(record) = versioned(kv) {
                     self.workers.insert(worker, record);
                 }
             }
@@ -123,7 +126,7 @@ impl View {
     }
 
     /// Jobs that are not in a final state.
-    pub fn active(&self) -> impl Iterator<Item = (&JobId, &JobView, &Stamped<JobRecord>)> {
+    pub fn active(&self) -> impl Iterator<Item = (&JobId, &JobView, &Versioned<JobRecord>)> {
         self.jobs.iter().filter_map(|(id, view)| {
             let job = view.job.as_ref()?;
             (!job.record.state.is_final()).then_some((id, view, job))
@@ -164,13 +167,13 @@ impl JobView {
         match key {
             // The previous record is not kept: no change guarded by its revision could succeed, and
             // the job would hold its output and its place in the queue for ever.
-            JobKey::Record => self.job = stamped(kv),
+            JobKey::Record => self.job = versioned(kv),
             JobKey::Cancel => self.cancel = true,
             JobKey::Plan(piece) => {
                 self.plan.insert(piece, kv.value.clone());
             }
             JobKey::Task(task) => {
-                if let Some(found) = stamped(kv) {
+                if let Some(found) = versioned(kv) {
                     self.set_task(task, Some(found));
                 }
             }
@@ -206,7 +209,7 @@ impl JobView {
         }
     }
 
-    fn set_task(&mut self, id: TaskId, now: Option<Stamped<TaskRecord>>) {
+    fn set_task(&mut self, id: TaskId, now: Option<Versioned<TaskRecord>>) {
         let claimed = self.is_claimed(id);
         let before = match now.clone() {
             Some(now) => self.tasks.insert(id, now),
@@ -252,7 +255,10 @@ impl JobView {
     }
 
     /// Tasks of a kind, by number.
-    pub fn tasks_of(&self, kind: TaskKind) -> impl Iterator<Item = (TaskId, &Stamped<TaskRecord>)> {
+    pub fn tasks_of(
+        &self,
+        kind: TaskKind,
+    ) -> impl Iterator<Item = (TaskId, &Versioned<TaskRecord>)> {
         let first = TaskId { kind, number: 0 };
         let last = TaskId { kind, number: u32::MAX };
         self.tasks.range(first..=last).map(|(id, task)| (*id, task))
@@ -270,10 +276,10 @@ impl JobView {
 
     /// The tasks that the job goes on without, as a manifest and a report keep them.
     pub fn tasks_given_up(&self) -> Vec<GivenUp> {
-        let given_up = |(id, task): (TaskId, &'_ Stamped<TaskRecord>)| {
+        let given_up = |(id, task): (TaskId, &'_ Versioned<TaskRecord>)| {
             task.record.given_up.clone().map(|why| (id, why))
         };
-        let all: Vec<(TaskId, String)> = self.troubled().filter_map(given_up).collect();
+        let all: Vec<(TaskId, String)> = self.retried().filter_map(given_up).collect();
         kept(all.iter().map(|(id, why)| (*id, why.as_str())))
     }
 
@@ -293,8 +299,8 @@ impl JobView {
     }
 
     /// Tasks with failures, lost outputs, skipped records or unusually many attempts.
-    pub fn troubled(&self) -> impl Iterator<Item = (TaskId, &Stamped<TaskRecord>)> {
-        self.index.troubled.iter().filter_map(|id| Some((*id, self.tasks.get(id)?)))
+    pub fn retried(&self) -> impl Iterator<Item = (TaskId, &Versioned<TaskRecord>)> {
+        self.index.retried.iter().filter_map(|id| Some((*id, self.tasks.get(id)?)))
     }
 
     /// Finished maps by the worker that keeps their output.
@@ -308,7 +314,10 @@ impl JobView {
     }
 
     /// Whether every map is either done on a live worker or given up.
-    pub fn maps_are_there(&self, workers: &BTreeMap<WorkerId, Stamped<WorkerRecord>>) -> bool {
+    pub fn map_outputs_available(
+        &self,
+        workers: &BTreeMap<WorkerId, Versioned<WorkerRecord>>,
+    ) -> bool {
         self.unreadable.is_empty()
             && self.index.are_over(TaskKind::Map)
             && self.index.outputs.keys().all(|worker| workers.contains_key(worker))
@@ -335,7 +344,7 @@ impl JobView {
         let spec = self.job.as_ref().map(|job| &job.record.spec);
         let leaves_out = spec.is_some_and(|spec| spec.skip_bad_records > 0);
         let mut failed: BTreeMap<&WorkerId, BTreeSet<TaskId>> = BTreeMap::new();
-        for (id, task) in self.troubled() {
+        for (id, task) in self.retried() {
             let done_by = task.record.done.as_ref().map(|done| &done.worker);
             let may_fail = spec.is_some_and(|spec| spec.failed_percent(id.kind) > 0);
             let failures = task.record.failures.iter();
@@ -385,13 +394,17 @@ impl JobView {
     }
 }
 
-fn insert<T: DeserializeOwned>(map: &mut BTreeMap<TaskId, Stamped<T>>, id: TaskId, kv: &KeyValue) {
-    if let Some(record) = stamped(kv) {
+fn insert<T: DeserializeOwned>(
+    map: &mut BTreeMap<TaskId, Versioned<T>>,
+    id: TaskId,
+    kv: &KeyValue,
+) {
+    if let Some(record) = versioned(kv) {
         map.insert(id, record);
     }
 }
 
-fn stamped<T: DeserializeOwned>(kv: &KeyValue) -> Option<Stamped<T>> {
+fn versioned<T: DeserializeOwned>(kv: &KeyValue) -> Option<Versioned<T>> {
     let record = decode(&kv.value)?;
-    Some(Stamped { record, created: kv.create_revision, modified: kv.mod_revision })
+    Some(Versioned { record, created: kv.create_revision, modified: kv.mod_revision })
 }

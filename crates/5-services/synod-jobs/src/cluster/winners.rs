@@ -4,14 +4,14 @@
 use crate::cluster::output::Winner;
 use crate::cluster::records::TaskOutput;
 use crate::cluster::view::JobView;
-use crate::commit::Account;
+use crate::commit::JobStats;
 
 /// What is to be committed.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Winners {
     /// Winning attempts that have left files, maps first. A task that was given up is not among them.
     pub outputs: Vec<Winner>,
-    pub account: Account,
+    pub account: JobStats,
 }
 
 impl Winners {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 pub struct WorkMeter {
     total: AtomicU64,
     done: AtomicU64,
-    moves: AtomicU64,
+    activity: AtomicU64,
 }
 
 impl WorkMeter {
@@ -23,8 +23,8 @@ impl WorkMeter {
     }
 
     /// A number that changes whenever the attempt makes progress.
-    pub fn moves(&self) -> u64 {
-        self.moves.load(Relaxed)
+    pub fn activity(&self) -> u64 {
+        self.activity.load(Relaxed)
     }
 
     pub(super) fn set_total(&self, bytes: u64) {
@@ -33,6 +33,6 @@ impl WorkMeter {
 
     pub(super) fn add(&self, bytes: u64) {
         self.done.fetch_add(bytes, Relaxed);
-        self.moves.fetch_add(1, Relaxed);
+        self.activity.fetch_add(1, Relaxed);
     }
 }

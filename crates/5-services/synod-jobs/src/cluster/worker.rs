@@ -12,13 +12,16 @@ use crate::cluster::names::{JobId, JobKey, TaskId, WorkerId};
 use crate::cluster::records::{
     AttemptFailure, ClaimRecord, Span, TaskDone, TaskOutput, TaskRecord, UnreadableRecord, encode,
 };
-use crate::cluster::view::{JobView, Stamped, View};
+use crate::cluster::view::{JobView, Versioned, View};
 use std::collections::BTreeSet;
 use synod_base::{LeaseId, Revision};
 
+#[doc(hidden)]
+pub use crate::deprecated::cluster_worker::*;
+
 /// A registered worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Identity {
+pub struct WorkerIdentity {
     pub id: WorkerId,
     pub lease: LeaseId,
     /// Name of its node.
@@ -27,7 +30,7 @@ pub struct Identity {
 
 /// A task that this worker has claimed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Held {
+pub struct ClaimedTask {
     pub job: JobId,
     pub task: TaskId,
     pub slot: AttemptSlot,
@@ -39,7 +42,7 @@ pub struct Held {
     pub started_ms: u64,
 }
 
-impl Held {
+impl ClaimedTask {
     /// The attempt's number.
     pub fn attempt(&self) -> u32 {
         self.record.attempts - 1
@@ -56,7 +59,7 @@ impl Held {
 
 /// The result of a successful attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Made {
+pub struct AttemptOutput {
     pub output: TaskOutput,
     /// When it ended by the worker's clock, milliseconds since 1970.
     pub ended_ms: u64,
@@ -66,7 +69,7 @@ pub struct Made {
 
 /// The progress that a running attempt reports in its claim.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Pace {
+pub struct AttemptProgress {
     /// Increases whenever the attempt makes progress.
     pub activity: u64,
     /// Bytes of input read.
@@ -81,8 +84,13 @@ pub struct Pace {
 
 /// Commits the attempt, unless another has won. `now` is the task in the worker's view. A result that does
 /// not fit in the task's record becomes a permanent failure.
-pub fn done(held: &Held, me: &Identity, now: &Stamped<TaskRecord>, made: Made) -> Change {
-    let Made { output, ended_ms, work } = made;
+pub fn done(
+    held: &ClaimedTask,
+    me: &WorkerIdentity,
+    now: &Versioned<TaskRecord>,
+    made: AttemptOutput,
+) -> Change {
+    let AttemptOutput { output, ended_ms, work } = made;
     let span = Span { started_ms: held.started_ms, ended_ms };
     let (worker, node) = (me.id.clone(), me.node.clone());
     let done = TaskDone { attempt: held.attempt(), worker, node, span, output, work };
@@ -102,8 +110,8 @@ pub fn done(held: &Held, me: &Identity, now: &Stamped<TaskRecord>, made: Made) -
 }
 
 fn result_too_large(
-    held: &Held,
-    me: &Identity,
+    held: &ClaimedTask,
+    me: &WorkerIdentity,
     record: &TaskRecord,
     bytes: usize,
 ) -> AttemptFailure {
@@ -129,8 +137,8 @@ fn result_too_large(
 
 /// The attempt failed. `now` is the task as the worker sees it.
 pub fn failed(
-    held: &Held,
-    now: &Stamped<TaskRecord>,
+    held: &ClaimedTask,
+    now: &Versioned<TaskRecord>,
     failure: AttemptFailure,
     skips_allowed: bool,
 ) -> Change {
@@ -141,8 +149,8 @@ pub fn failed(
 /// The attempt could not read the output of a map task: no failure of its own. `now` is the task as the
 /// worker sees it.
 pub fn unreadable(
-    held: &Held,
-    now: &Stamped<TaskRecord>,
+    held: &ClaimedTask,
+    now: &Versioned<TaskRecord>,
     map: TaskId,
     report: &UnreadableRecord,
 ) -> Change {
@@ -151,14 +159,14 @@ pub fn unreadable(
 
 /// The attempt ends without a result: the task waits for another one. `now` is the task as the worker sees
 /// it.
-pub fn given_back(held: &Held, now: &Stamped<TaskRecord>) -> Change {
+pub fn given_back(held: &ClaimedTask, now: &Versioned<TaskRecord>) -> Change {
     let times = now.record.given_back.saturating_add(1);
     let record = TaskRecord { given_back: times, ..now.record.clone() };
     ended(held).if_unchanged(held.task_key(), now.modified).put(held.task_key(), stored(&record))
 }
 
 /// The heartbeat: writes the attempt's progress to its claim.
-pub fn refreshed(held: &Held, me: &Identity, pace: Pace) -> Change {
+pub fn refreshed(held: &ClaimedTask, me: &WorkerIdentity, pace: AttemptProgress) -> Change {
     let claim = ClaimRecord {
         worker: me.id.clone(),
         attempt: held.attempt(),
@@ -175,7 +183,7 @@ pub fn refreshed(held: &Held, me: &Identity, pace: Pace) -> Change {
 }
 
 /// Whether the claim still exists.
-pub fn still_held(job: Option<&JobView>, held: &Held) -> bool {
+pub fn holds_claim(job: Option<&JobView>, held: &ClaimedTask) -> bool {
     let claim = job.and_then(|job| held.slot.claims(job).get(&held.task));
     claim.is_some_and(|claim| claim.created == held.revision)
 }
@@ -183,7 +191,7 @@ pub fn still_held(job: Option<&JobView>, held: &Held) -> bool {
 /// Deletes a claim of this worker that it is not running, left by a transaction with an unknown outcome.
 pub fn stray_claim(
     view: &View,
-    me: &Identity,
+    me: &WorkerIdentity,
     known: &BTreeSet<(JobId, TaskId)>,
 ) -> Option<Change> {
     for (id, job) in &view.jobs {
@@ -198,7 +206,7 @@ pub fn stray_claim(
 }
 
 /// The common part of every outcome: requires that the claim exists, and deletes it.
-fn ended(held: &Held) -> Change {
+fn ended(held: &ClaimedTask) -> Change {
     let claim = held.claim_key();
     Change::new().if_created_at(claim.clone(), held.revision).delete(claim)
 }

@@ -25,7 +25,7 @@ use compression::Codec;
 pub(crate) use local::LocalFiles;
 use memchr::memmem;
 pub use names::paths_of;
-pub use pattern::unfold;
+pub use pattern::expand_braces;
 pub(crate) use protected::UnprotectedFiles;
 use serde::{Deserialize, Serialize};
 use std::ffi::OsStr;
@@ -33,6 +33,9 @@ use std::io::Read;
 use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
+
+#[doc(hidden)]
+pub use crate::deprecated::input::*;
 
 /// One input file as it was when the job was planned.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,7 +3,7 @@
 //! A name that exists is taken literally. Otherwise it may be a pattern (`pattern.rs`). As in Hadoop,
 //! folder entries and matches that start with `_` or `.` are ignored.
 
-use super::pattern::{Pattern, is_pattern, unfold};
+use super::pattern::{Pattern, PatternError, expand_braces, is_pattern};
 use crate::error::JobError;
 use crate::progress::Progress;
 use std::ffi::OsString;
@@ -81,8 +81,8 @@ fn matches(pattern: &Path, progress: &Progress) -> Result<Vec<PathBuf>, JobError
     };
     let text = pattern.to_str().ok_or_else(|| bad("it is not valid UTF-8".to_owned()))?;
     let mut found = Vec::new();
-    for alternative in unfold(text).map_err(&bad)? {
-        let parts = parts_of(&alternative).map_err(&bad)?;
+    for alternative in expand_braces(text).map_err(|error| bad(error.to_string()))? {
+        let parts = parts_of(&alternative).map_err(|error| bad(error.to_string()))?;
         found.extend(matching(&alternative, &parts, progress)?);
     }
     found.retain(|path| !is_hidden(path));
@@ -97,8 +97,8 @@ pub fn paths_of(pattern: &str) -> Result<Vec<PathBuf>, JobError> {
     matching(pattern, &parts_of(pattern).map_err(bad)?, &Progress::new())
 }
 
-fn parts_of(pattern: &str) -> Result<Vec<Pattern>, String> {
-    pattern.split('/').filter(|part| !matches!(*part, "" | ".")).map(Pattern::new).collect()
+fn parts_of(pattern: &str) -> Result<Vec<Pattern>, PatternError> {
+    pattern.split('/').filter(|part| !matches!(*part, "" | ".")).map(Pattern::parse).collect()
 }
 
 /// Matches a pattern component by component. Invalid UTF-8 in a name matches wildcards, so no file is
@@ -120,7 +120,7 @@ fn matching(
                 next.extend(is_there.then_some(path));
             } else {
                 let names = entries(&folder, progress)?;
-                let names = names.iter().filter(|name| part.fits(&name.to_string_lossy()));
+                let names = names.iter().filter(|name| part.matches(&name.to_string_lossy()));
                 next.extend(names.map(|name| folder.join(name)));
             }
         }

@@ -2,8 +2,11 @@
 //!
 //! `*` matches any characters, `?` one character, `[a-c]` one in the set, and `[!a-c]` or `[^a-c]` one
 //! outside it. `**` as a whole path component matches any folders, and `{a,b}` expands to two patterns
-//! ([`unfold`]). A backslash escapes the next character, as in Hadoop's `FileSystem.globStatus`. `names.rs`
-//! searches the file system; callers try the literal name first.
+//! ([`expand_braces`]). A backslash escapes the next character, as in Hadoop's `FileSystem.globStatus`.
+//! `names.rs` searches the file system; callers try the literal name first.
+
+#[doc(hidden)]
+pub use crate::deprecated::input_pattern::*;
 
 /// The maximum number of patterns that brace expansion may produce.
 const MAX_ALTERNATIVES: usize = 10_000;
@@ -29,7 +32,7 @@ pub fn escaped(name: &str) -> String {
 /// The leading literal components of a pattern, never including the last one. All matches lie below them.
 pub fn fixed_folders(pattern: &str) -> Vec<String> {
     let parts: Vec<&str> = pattern.trim_end_matches('/').split('/').collect();
-    let name = |part: &&str| Pattern::new(part).ok().filter(|_| !has_braces(part))?.name();
+    let name = |part: &&str| Pattern::parse(part).ok().filter(|_| !has_braces(part))?.name();
     parts[..parts.len() - 1].iter().map_while(name).collect()
 }
 
@@ -51,7 +54,7 @@ fn unescaped_chars(pattern: &str) -> impl Iterator<Item = (usize, char)> {
 }
 
 /// Expands `{a,b}` into one pattern per alternative.
-pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
+pub fn expand_braces(pattern: &str) -> Result<Vec<String>, PatternError> {
     let (mut depth, mut start, mut choices, mut braces) = (0, 0, Vec::new(), None);
     for (at, ch) in unescaped_chars(pattern) {
         match ch {
@@ -71,12 +74,12 @@ pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
         }
     }
     let Some((open, end)) = braces else { return Ok(vec![pattern.to_owned()]) };
-    let end: usize = end.ok_or("unclosed {: missing }")?;
+    let end: usize = end.ok_or(PatternError::UnclosedBrace)?;
     let mut all = Vec::new();
     for choice in choices {
-        all.extend(unfold(&format!("{}{choice}{}", &pattern[..open], &pattern[end..]))?);
+        all.extend(expand_braces(&format!("{}{choice}{}", &pattern[..open], &pattern[end..]))?);
         if all.len() > MAX_ALTERNATIVES {
-            return Err(format!("its braces expand to more than {MAX_ALTERNATIVES} patterns"));
+            return Err(PatternError::TooManyAlternatives);
         }
     }
     Ok(all)
@@ -108,13 +111,13 @@ enum Token {
 }
 
 impl Pattern {
-    /// Parses a pattern. Braces are literal here; see [`unfold`].
-    pub fn new(text: &str) -> Result<Pattern, String> {
+    /// Parses a pattern. Braces are literal here; see [`expand_braces`].
+    pub fn parse(text: &str) -> Result<Pattern, PatternError> {
         let mut tokens = Vec::new();
         let mut rest = text.chars().peekable();
         while let Some(ch) = rest.next() {
             let token = match ch {
-                '\\' => Token::Literal(rest.next().ok_or("it ends with an unescaped backslash")?),
+                '\\' => Token::Literal(rest.next().ok_or(PatternError::TrailingBackslash)?),
                 '?' => Token::One,
                 '[' => parse_class(&mut rest)?,
                 '*' if rest.next_if_eq(&'*').is_none() => Token::Any,
@@ -125,11 +128,7 @@ impl Pattern {
                     match rest.next() {
                         None if begins => Token::Rest,
                         Some('/') if begins => Token::Folders,
-                        _ => {
-                            return Err(
-                                "** must be a whole path component, between slashes".to_owned()
-                            );
-                        }
+                        _ => return Err(PatternError::MisplacedGlobstar),
                     }
                 }
                 ch => Token::Literal(ch),
@@ -157,12 +156,12 @@ impl Pattern {
     }
 
     /// Whether it matches a text in which slashes are ordinary characters.
-    pub fn fits(&self, text: &str) -> bool {
+    pub fn matches(&self, text: &str) -> bool {
         self.matches_with(text, |_| true)
     }
 
     /// Whether it matches a path: `**` is the only wildcard that matches slashes.
-    pub fn fits_path(&self, path: &str) -> bool {
+    pub fn matches_path(&self, path: &str) -> bool {
         self.matches_with(path, |ch| ch != '/')
     }
 
@@ -174,7 +173,7 @@ impl Pattern {
         let (mut token, mut rest) = (0, text.chars());
         loop {
             let here = rest.clone();
-            let fits = match self.tokens.get(token) {
+            let matches = match self.tokens.get(token) {
                 Some(Token::Rest) => return true,
                 Some(Token::Any) => {
                     star = Some((token + 1, here.clone()));
@@ -195,7 +194,7 @@ impl Pattern {
                 None if here.as_str().is_empty() => return true,
                 None => false,
             };
-            if fits {
+            if matches {
                 token += 1;
                 continue;
             }
@@ -218,21 +217,20 @@ impl Pattern {
 }
 
 /// Parses a character class after its `[`. A `]` in first position is literal.
-fn parse_class(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, String> {
-    let unclosed = || "unclosed [: missing ]".to_owned();
+fn parse_class(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, PatternError> {
     let negated = rest.next_if(|ch| matches!(ch, '!' | '^')).is_some();
     let mut ranges = Vec::new();
     loop {
-        let first = match rest.next().ok_or_else(unclosed)? {
+        let first = match rest.next().ok_or(PatternError::UnclosedBracket)? {
             ']' if !ranges.is_empty() => return Ok(Token::Class { ranges, negated }),
-            '\\' => rest.next().ok_or_else(unclosed)?,
+            '\\' => rest.next().ok_or(PatternError::UnclosedBracket)?,
             ch => ch,
         };
         let mut behind = rest.clone();
         let last = match (behind.next(), behind.next()) {
             (Some('-'), Some(last)) if last != ']' => {
                 *rest = behind;
-                if last == '\\' { rest.next().ok_or_else(unclosed)? } else { last }
+                if last == '\\' { rest.next().ok_or(PatternError::UnclosedBracket)? } else { last }
             }
             _ => first,
         };
@@ -240,12 +238,27 @@ fn parse_class(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<To
     }
 }
 
+/// Why a glob pattern is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("unclosed {{: missing }}")]
+    UnclosedBrace,
+    #[error("unclosed [: missing ]")]
+    UnclosedBracket,
+    #[error("its braces expand to more than {MAX_ALTERNATIVES} patterns")]
+    TooManyAlternatives,
+    #[error("it ends with an unescaped backslash")]
+    TrailingBackslash,
+    #[error("** must be a whole path component, between slashes")]
+    MisplacedGlobstar,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn fits(pattern: &str, name: &str) -> bool {
-        Pattern::new(pattern).unwrap().fits_path(name)
+    fn matches(pattern: &str, name: &str) -> bool {
+        Pattern::parse(pattern).unwrap().matches_path(name)
     }
 
     #[test]
@@ -262,12 +275,12 @@ mod tests {
             (r"[a\-c]", "-", "b"),
             (r"[\a-\c]", "b", "-"),
         ] {
-            assert!(fits(pattern, matching), "{pattern} {matching}");
-            assert!(!fits(pattern, other), "{pattern} {other}");
-            assert!(fits(&escaped(matching), matching), "{matching}");
-            assert_eq!(Pattern::new(&escaped(matching)).unwrap().name().unwrap(), matching);
+            assert!(matches(pattern, matching), "{pattern} {matching}");
+            assert!(!matches(pattern, other), "{pattern} {other}");
+            assert!(matches(&escaped(matching), matching), "{matching}");
+            assert_eq!(Pattern::parse(&escaped(matching)).unwrap().name().unwrap(), matching);
         }
-        assert!(Pattern::new("a\\").is_err());
+        assert!(Pattern::parse("a\\").is_err());
     }
 
     #[test]
@@ -282,10 +295,10 @@ mod tests {
             ("[a^!]", "^", "b"),
             ("[?*[]", "[", "a"),
         ] {
-            assert!(fits(pattern, matching) && !fits(pattern, other), "{pattern}");
+            assert!(matches(pattern, matching) && !matches(pattern, other), "{pattern}");
         }
         for wrong in ["[a", "[]", "[!]", "[", "a**", "**a", "***", "a/**b"] {
-            assert!(Pattern::new(wrong).is_err(), "{wrong}");
+            assert!(Pattern::parse(wrong).is_err(), "{wrong}");
         }
     }
 
@@ -319,22 +332,22 @@ mod tests {
             };
             let pattern: String = text(&["a", "b", "/", "*", "?", "/**/"], 7);
             let path: String = text(&["a", "b", "/", "é"], 8);
-            let Ok(compiled) = Pattern::new(&pattern) else { continue };
+            let Ok(compiled) = Pattern::parse(&pattern) else { continue };
             let expected = naive(&pattern, &path, true);
             found += u32::from(expected);
-            assert_eq!(compiled.fits_path(&path), expected, "{pattern} {path}");
+            assert_eq!(compiled.matches_path(&path), expected, "{pattern} {path}");
         }
         assert!(found > 1_000, "{found}");
         // Nor does it take long if there are many ways.
-        assert!(!fits(&("*a".repeat(30) + "b"), &"a".repeat(3_000)));
+        assert!(!matches(&("*a".repeat(30) + "b"), &"a".repeat(3_000)));
     }
 
     #[test]
     fn a_text_is_fitted_across_its_slashes_and_a_path_is_not() {
-        let pattern = Pattern::new("left*").unwrap();
-        assert!(pattern.fits("left/part-0") && !pattern.fits_path("left/part-0"));
-        let any = Pattern::new("a/**").unwrap();
-        assert!(any.fits_path("a/b/c") && !any.fits_path("a"));
+        let pattern = Pattern::parse("left*").unwrap();
+        assert!(pattern.matches("left/part-0") && !pattern.matches_path("left/part-0"));
+        let any = Pattern::parse("a/**").unwrap();
+        assert!(any.matches_path("a/b/c") && !any.matches_path("a"));
     }
 
     #[test]
@@ -350,9 +363,9 @@ mod tests {
             (r"{a\}", Err(())),
         ] {
             let expected = expected.map(|all| all.into_iter().map(str::to_owned).collect());
-            assert_eq!(unfold(pattern).map_err(drop), expected, "{pattern}");
+            assert_eq!(expand_braces(pattern).map_err(drop), expected, "{pattern}");
         }
-        assert!(unfold(&"{a,b}".repeat(20)).is_err());
+        assert!(expand_braces(&"{a,b}".repeat(20)).is_err());
     }
 
     #[test]

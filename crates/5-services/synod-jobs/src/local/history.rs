@@ -2,7 +2,7 @@
 //!
 //! Timestamps are only displayed. They advance monotonically even if the system clock is changed.
 
-use crate::commit::Account;
+use crate::commit::JobStats;
 use crate::counters::Counters;
 use crate::error::JobError;
 use crate::failure::{AttemptFailure, Span, shortened};
@@ -89,7 +89,7 @@ impl TaskHistory {
             message: shortened(&error.to_string()),
             bad_record,
             permanent: error.is_permanent(),
-            whole_job: error.is_of_whole_job(),
+            whole_job: error.affects_whole_job(),
             others: Vec::new(),
         };
         lock(&self.log).failures.push(FailureRow { task: begun.task, failure });
@@ -102,7 +102,7 @@ impl TaskHistory {
     }
 
     /// Builds the final report.
-    pub fn report(&self, account: &Account) -> JobReport {
+    pub fn report(&self, account: &JobStats) -> JobReport {
         let Rows { mut tasks, mut failures } = std::mem::take(&mut *lock(&self.log));
         tasks.sort_by_key(|row| row.task);
         failures.sort_by_key(|row| (row.task, row.failure.attempt));

@@ -1,7 +1,7 @@
 //! The job-wide limits on skipped records and groups, and on failed tasks.
 
 use crate::error::JobError;
-use crate::given_up::may_go_on;
+use crate::given_up::is_within_failure_limit;
 use crate::ids::TaskId;
 use crate::lock::lock;
 use crate::task::TaskKind;
@@ -63,7 +63,7 @@ impl FailureLimit {
                 | JobError::NoMemory { .. }
                 | JobError::DamagedRun { .. }
         );
-        self.percent > 0 && !of_machine && !error.is_of_whole_job()
+        self.percent > 0 && !of_machine && !error.affects_whole_job()
     }
 
     /// Goes on without a task that has failed for good, or fails itself if there are too many.
@@ -74,7 +74,7 @@ impl FailureLimit {
         let FailureLimit { kind, percent, total, .. } = *self;
         let mut given_up = lock(&self.given_up);
         let failed = given_up.len() as u64 + 1;
-        if !may_go_on(percent, failed, total) {
+        if !is_within_failure_limit(percent, failed, total) {
             let last = Box::new(error);
             return Err(JobError::TooManyFailedTasks { kind, failed, total, percent, last });
         }

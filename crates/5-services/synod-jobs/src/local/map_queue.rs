@@ -47,7 +47,7 @@ pub(super) enum Outcome {
     /// Its splits are mapped again, or the job ends.
     RetryOrFail,
     /// They are mapped again without the records of this split at these offsets.
-    LeftOut(usize, Vec<u64>),
+    Skipped(usize, Vec<u64>),
     /// The job goes on without one of them.
     GivenUp,
 }
@@ -192,7 +192,7 @@ impl<'a> MapQueue<'a> {
                 left_out.push(offset);
             }
             state.again.extend(splits);
-            return Outcome::LeftOut(split, left_out);
+            return Outcome::Skipped(split, left_out);
         }
         let tries = splits.first().and_then(|first| {
             // Attempts that led to a skipped record do not count.

@@ -55,7 +55,7 @@ impl<J: Job> LocalRun<'_, J> {
         }
         match queue.failed(splits, error) {
             Outcome::RetryOrFail => {}
-            Outcome::LeftOut(split, offsets) => {
+            Outcome::Skipped(split, offsets) => {
                 let task = TaskId::map(split as u32);
                 offsets.into_iter().for_each(|offset| self.history.discount_failures(task, offset));
             }

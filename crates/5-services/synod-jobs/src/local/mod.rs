@@ -15,7 +15,7 @@ mod process;
 mod reduces;
 mod target;
 
-use crate::commit::{Manifest, Naming, OutputFolder, Publish, private};
+use crate::commit::{Manifest, Naming, OutputFolder, TaskFiles, private};
 use crate::error::JobError;
 use crate::job::Job;
 use crate::plan::{JobPlan, plan_for_process};
@@ -125,18 +125,18 @@ pub fn run_local_with<J: Job>(
     for MapDone { part, side: (side, folder), counters: counted, .. } in &mapped {
         counters.add(counted);
         let part = part.as_ref().map(|(output, file)| (output, file.clone()));
-        tasks.push(Publish { part, side: (side, folder.clone()) });
+        tasks.push(TaskFiles { part, side: (side, folder.clone()) });
     }
     for Reduced { output, file, side } in &reduced {
         counters.add(&output.counters);
         let part = Some((output, file.clone()));
-        tasks.push(Publish { part, side: (&output.side_files, side.clone()) });
+        tasks.push(TaskFiles { part, side: (&output.side_files, side.clone()) });
     }
     let report = local.history.report(&account);
     let sync = spec.sync_output;
     let naming = Naming::of(spec);
     let manifest = output.publish(&spec.job, naming, &tasks, &account, sync, progress)?;
-    if let Err(left) = output.tidy() {
+    if let Err(left) = output.remove_temporary() {
         options.log.line(format!("the output is complete, but cleanup failed: {left}").as_bytes());
     }
     claimed.publish(&manifest, progress)?;

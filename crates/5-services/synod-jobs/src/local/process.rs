@@ -7,7 +7,7 @@ use crate::counters::Counters;
 use crate::given_up::kept;
 use crate::job::Job;
 use crate::job_plan::JobPlan;
-use crate::manifest::Account;
+use crate::manifest::JobStats;
 use crate::progress::Progress;
 use crate::run::store::MemoryBudget;
 use crate::spec::JobSpec;
@@ -35,12 +35,12 @@ pub(super) struct LocalRun<'a, J> {
 
 impl<J: Job> LocalRun<'_, J> {
     /// The tasks that the job has gone on without, and their number.
-    pub fn given_up(&self) -> Account {
+    pub fn given_up(&self) -> JobStats {
         let tasks = [self.failed_maps.take(), self.failed_reduces.take()].concat();
         let mut counters = Counters::default();
         tasks.iter().for_each(|(task, _)| counters.count_given_up(task.kind));
         let given_up = kept(tasks.iter().map(|(task, error)| (*task, error.as_str())));
-        Account { counters, given_up }
+        JobStats { counters, given_up }
     }
 
     /// One attempt of a task.

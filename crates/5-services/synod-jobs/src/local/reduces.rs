@@ -10,7 +10,7 @@ use crate::fan_in::fan_in;
 use crate::ids::TaskId;
 use crate::job::Job;
 use crate::lock::lock;
-use crate::quarantine::{LeftOut, reason};
+use crate::quarantine::{SkipList, reason};
 use crate::reduce_task::{ReduceContext, ReduceOutput, run_reduce_task};
 use crate::run::store::{MemoryBudget, Run, RunStore};
 use crate::task::{MAX_ATTEMPTS, TaskKind};
@@ -32,7 +32,7 @@ pub(super) struct Reduced {
 struct Failures {
     attempts: u32,
     groups: BTreeMap<u64, u32>,
-    skips: LeftOut,
+    skips: SkipList,
 }
 
 impl<J: Job> LocalRun<'_, J> {

@@ -14,6 +14,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+#[doc(hidden)]
+pub use crate::deprecated::run_store::*;
+
 /// Memory that finished runs of one job may occupy together.
 #[derive(Debug)]
 pub struct MemoryBudget {
@@ -23,7 +26,7 @@ pub struct MemoryBudget {
 
 /// Part of a budget, given back when dropped.
 #[derive(Debug)]
-pub struct Grant {
+pub struct Reservation {
     budget: Arc<MemoryBudget>,
     bytes: u64,
 }
@@ -35,14 +38,14 @@ impl MemoryBudget {
     }
 
     /// Takes `bytes` if they are free.
-    pub fn try_take(self: &Arc<Self>, bytes: u64) -> Option<Grant> {
+    pub fn try_take(self: &Arc<Self>, bytes: u64) -> Option<Reservation> {
         let fits = |used: u64| used.checked_add(bytes).filter(|&sum| sum <= self.limit_bytes);
         self.used_bytes.fetch_update(Relaxed, Relaxed, fits).ok()?;
-        Some(Grant { budget: Arc::clone(self), bytes })
+        Some(Reservation { budget: Arc::clone(self), bytes })
     }
 }
 
-impl Drop for Grant {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.budget.used_bytes.fetch_sub(self.bytes, Relaxed);
     }
@@ -66,7 +69,7 @@ impl Drop for DiskRun {
 #[derive(Debug, Clone)]
 pub enum Run {
     /// In this process, with the part of the budget that it holds.
-    Memory(Arc<MemoryRun>, Arc<Grant>),
+    Memory(Arc<MemoryRun>, Arc<Reservation>),
     /// In a local file.
     Disk(Arc<DiskRun>),
 }

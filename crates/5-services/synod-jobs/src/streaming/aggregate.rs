@@ -45,13 +45,12 @@ pub struct Distinct {
 impl Aggregator {
     /// The aggregator that a key asks for, and the rest of the key. `most_unique` limits
     /// `UniqValueCount`.
-    pub fn of_key(key: &[u8], most_unique: Option<usize>) -> Result<(Aggregator, &[u8]), String> {
+    pub fn for_key(
+        key: &[u8],
+        most_unique: Option<usize>,
+    ) -> Result<(Aggregator, &[u8]), AggregateError> {
         let Some(at) = memchr::memchr(b':', key) else {
-            return Err(format!(
-                "the key `{}` has no aggregator prefix: it must start with one, such as \
-                 LongValueSum:",
-                shown(key)
-            ));
+            return Err(AggregateError::MissingPrefix { key: shown(key) });
         };
         let aggregator = match key[..at].to_ascii_lowercase().as_slice() {
             b"longvaluesum" => Aggregator::LongSum(0),
@@ -66,26 +65,21 @@ impl Aggregator {
             }
             b"valuehistogram" => Aggregator::Histogram(Distinct::default()),
             _ => {
-                return Err(format!(
-                    "unknown aggregator `{}`: expected LongValueSum, LongValueMax, LongValueMin, \
-                     DoubleValueSum, StringValueMax, StringValueMin, UniqValueCount or \
-                     ValueHistogram",
-                    shown(&key[..at])
-                ));
+                return Err(AggregateError::UnknownAggregator { name: shown(&key[..at]) });
             }
         };
         Ok((aggregator, &key[at + 1..]))
     }
 
     /// Adds a value.
-    pub fn add(&mut self, value: &[u8]) -> Result<(), String> {
+    pub fn add_value(&mut self, value: &[u8]) -> Result<(), AggregateError> {
         match self {
             Aggregator::LongSum(sum) => *sum = sum.wrapping_add(long(value)?),
             Aggregator::LongMax(max) => *max = long(value)?.max(*max),
             Aggregator::LongMin(min) => *min = long(value)?.min(*min),
             Aggregator::DoubleSum(sum) => {
                 *sum += java_text::parse_double(value)
-                    .ok_or_else(|| format!("`{}` is not a number", shown(value)))?;
+                    .ok_or_else(|| AggregateError::NotANumber { value: shown(value) })?;
             }
             Aggregator::StringMax(max) => keep(max, value, Ordering::Greater),
             Aggregator::StringMin(min) => keep(min, value, Ordering::Less),
@@ -131,7 +125,7 @@ impl Aggregator {
 }
 
 impl Distinct {
-    fn add(&mut self, value: &[u8], count: i64) -> Result<(), String> {
+    fn add(&mut self, value: &[u8], count: i64) -> Result<(), AggregateError> {
         if let Some(seen) = self.counts.get_mut(value) {
             *seen = seen.wrapping_add(count);
             return Ok(());
@@ -141,10 +135,7 @@ impl Distinct {
         }
         self.bytes += value.len();
         if self.bytes > MAX_DISTINCT_BYTES {
-            return Err(format!(
-                "the distinct values of one key exceed the limit of {MAX_DISTINCT_BYTES} bytes: \
-                 set mapreduce.aggregate.max.num.unique.values to limit their number"
-            ));
+            return Err(AggregateError::TooManyDistinctValues);
         }
         self.counts.insert(value.to_vec(), count);
         Ok(())
@@ -183,8 +174,8 @@ fn keep(best: &mut Option<String>, value: &[u8], wanted: Ordering) {
     }
 }
 
-fn long(value: &[u8]) -> Result<i64, String> {
-    java_text::parse_long(value).ok_or_else(|| format!("`{}` is not an integer", shown(value)))
+fn long(value: &[u8]) -> Result<i64, AggregateError> {
+    java_text::parse_long(value).ok_or_else(|| AggregateError::NotAnInteger { value: shown(value) })
 }
 
 /// A key or value for an error: short, and without control characters.
@@ -192,16 +183,39 @@ fn shown(bytes: &[u8]) -> String {
     bytes[..bytes.len().min(64)].escape_ascii().to_string()
 }
 
+/// Why a pair cannot be aggregated. Keys and values are truncated and escaped.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AggregateError {
+    #[error(
+        "the key `{key}` has no aggregator prefix: it must start with one, such as LongValueSum:"
+    )]
+    MissingPrefix { key: String },
+    #[error(
+        "unknown aggregator `{name}`: expected LongValueSum, LongValueMax, LongValueMin, \
+         DoubleValueSum, StringValueMax, StringValueMin, UniqValueCount or ValueHistogram"
+    )]
+    UnknownAggregator { name: String },
+    #[error("`{value}` is not a number")]
+    NotANumber { value: String },
+    #[error("`{value}` is not an integer")]
+    NotAnInteger { value: String },
+    #[error(
+        "the distinct values of one key exceed the limit of {MAX_DISTINCT_BYTES} bytes: \
+         set mapreduce.aggregate.max.num.unique.values to limit their number"
+    )]
+    TooManyDistinctValues,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn report(kind: &str, values: &[&str]) -> Result<String, String> {
+    fn report(kind: &str, values: &[&str]) -> Result<String, AggregateError> {
         let key = format!("{kind}:k:1");
-        let (mut aggregator, rest) = Aggregator::of_key(key.as_bytes(), None)?;
+        let (mut aggregator, rest) = Aggregator::for_key(key.as_bytes(), None)?;
         assert_eq!(rest, b"k:1");
         for value in values {
-            aggregator.add(value.as_bytes())?;
+            aggregator.add_value(value.as_bytes())?;
         }
         Ok(aggregator.report())
     }
@@ -231,9 +245,9 @@ mod tests {
     fn a_combiner_keeps_what_a_later_round_needs() {
         let combine = |kind: &str, values: &[&str]| {
             let key = format!("{kind}:k");
-            let (mut aggregator, _) = Aggregator::of_key(key.as_bytes(), None).unwrap();
+            let (mut aggregator, _) = Aggregator::for_key(key.as_bytes(), None).unwrap();
             for value in values {
-                aggregator.add(value.as_bytes()).unwrap();
+                aggregator.add_value(value.as_bytes()).unwrap();
             }
             let mut out = Vec::new();
             aggregator.combined(&mut |value| out.push(String::from_utf8_lossy(value).into_owned()));
@@ -246,9 +260,9 @@ mod tests {
 
     #[test]
     fn distinct_values_may_be_limited() {
-        let (mut aggregator, _) = Aggregator::of_key(b"UniqValueCount:k", Some(2)).unwrap();
+        let (mut aggregator, _) = Aggregator::for_key(b"UniqValueCount:k", Some(2)).unwrap();
         for value in ["a", "b", "c", "d", "a"] {
-            aggregator.add(value.as_bytes()).unwrap();
+            aggregator.add_value(value.as_bytes()).unwrap();
         }
         // Hadoop looks before it adds, so that one more gets in.
         assert_eq!(aggregator.report(), "3");
@@ -256,10 +270,12 @@ mod tests {
 
     #[test]
     fn bad_keys_and_values_are_named() {
-        assert!(Aggregator::of_key(b"no colon", None).unwrap_err().contains("no colon"));
-        assert!(Aggregator::of_key(b"Mean:x", None).unwrap_err().contains("Mean"));
+        assert!(
+            Aggregator::for_key(b"no colon", None).unwrap_err().to_string().contains("no colon")
+        );
+        assert!(Aggregator::for_key(b"Mean:x", None).unwrap_err().to_string().contains("Mean"));
         for (kind, value) in [("LongValueSum", "1.5"), ("DoubleValueSum", "x")] {
-            assert!(report(kind, &[value]).unwrap_err().contains(value));
+            assert!(report(kind, &[value]).unwrap_err().to_string().contains(value));
         }
     }
 }

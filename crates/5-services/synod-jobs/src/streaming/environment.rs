@@ -15,6 +15,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_environment::*;
+
 /// Variables of Synod's own environment that commands get; a `*` at the end stands for any rest.
 pub const ALWAYS_INHERITED: &[&str] = &[
     "HOME",
@@ -35,7 +38,7 @@ pub const UNNAMED_JOB: &str = "job_0_0001";
 
 /// The job, task and attempt IDs in Hadoop's format, which scripts parse.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Identity {
+pub struct AttemptIds {
     /// `job_1700000000000_0001`
     pub job: String,
     /// `task_1700000000000_0001_m_000003`
@@ -44,9 +47,9 @@ pub struct Identity {
     pub attempt: String,
 }
 
-impl Identity {
+impl AttemptIds {
     /// The IDs of an attempt of the job with these properties.
-    pub fn of(properties: &Properties, kind: TaskKind, number: u32, attempt: u32) -> Identity {
+    pub fn of(properties: &Properties, kind: TaskKind, number: u32, attempt: u32) -> AttemptIds {
         let job = properties.get_or("mapreduce.job.id", UNNAMED_JOB);
         let digits = job.strip_prefix("job_").unwrap_or(&job);
         let letter = match kind {
@@ -54,12 +57,16 @@ impl Identity {
             TaskKind::Reduce => 'r',
         };
         let task = format!("{digits}_{letter}_{number:06}");
-        Identity { attempt: format!("attempt_{task}_{attempt}"), task: format!("task_{task}"), job }
+        AttemptIds {
+            attempt: format!("attempt_{task}_{attempt}"),
+            task: format!("task_{task}"),
+            job,
+        }
     }
 }
 
 /// The per-attempt values in a command's environment.
-pub struct Place<'a> {
+pub struct CommandContext<'a> {
     pub task: &'a TaskContext<'a>,
     /// What a map task reads.
     pub range: Option<InputRange<'a>>,
@@ -76,7 +83,7 @@ pub struct Place<'a> {
 pub fn build(
     properties: &Properties,
     settings: &Settings,
-    place: &Place<'_>,
+    place: &CommandContext<'_>,
     outer: impl Iterator<Item = (OsString, OsString)>,
 ) -> (BTreeMap<OsString, OsString>, Vec<String>) {
     let mut environment = inherited(properties, outer);
@@ -132,9 +139,9 @@ fn inherited(
 }
 
 /// The properties that differ from task to task.
-fn of_task(properties: &Properties, settings: &Settings, place: &Place<'_>) -> Properties {
+fn of_task(properties: &Properties, settings: &Settings, place: &CommandContext<'_>) -> Properties {
     let task = place.task;
-    let identity = Identity::of(properties, task.kind, task.number, task.attempt);
+    let identity = AttemptIds::of(properties, task.kind, task.number, task.attempt);
     let mut exported = Properties::new();
     exported.set("mapreduce.job.id", identity.job);
     exported.set("mapreduce.task.id", identity.task);

@@ -1,7 +1,7 @@
 //! Formats the records of a split as a mapper's standard input.
 
 use super::child::pump::TakePair;
-use super::child::{Command, Fed};
+use super::child::{Command, FeedResult};
 use super::classes::InputClass;
 use super::settings::{Marks, Settings};
 use super::wire::number_key;
@@ -39,10 +39,10 @@ impl<'s> Feeder<'s> {
         block: Block<'_>,
         command: &mut Command<'_>,
         take: &mut TakePair<'_>,
-    ) -> Result<Fed, JobError> {
+    ) -> Result<FeedResult, JobError> {
         if self.is_as_read(&block) {
             let fed = command.feed(block.bytes, take)?;
-            if fed == Fed::Closed || block.bytes.ends_with(b"\n") {
+            if fed == FeedResult::Closed || block.bytes.ends_with(b"\n") {
                 return Ok(fed);
             }
             return command.feed(b"\n", take);
@@ -51,8 +51,8 @@ impl<'s> Feeder<'s> {
         for record in complete(self.settings, block) {
             self.put(record);
             if self.chunk.len() >= CHUNK_BYTES {
-                if command.feed(&self.chunk, take)? == Fed::Closed {
-                    return Ok(Fed::Closed);
+                if command.feed(&self.chunk, take)? == FeedResult::Closed {
+                    return Ok(FeedResult::Closed);
                 }
                 self.chunk.clear();
             }

@@ -3,7 +3,7 @@
 use super::classes::PartitionerClass;
 use super::feeder::with_pair;
 use super::job::{PairEncoder, Streaming};
-use super::settings::{DEFAULT_ATTEMPTS, Worker};
+use super::settings::{DEFAULT_ATTEMPTS, TaskFunction};
 use super::{map, reduce};
 use crate::combine::PairSink;
 use crate::emit::Emitter;
@@ -48,7 +48,7 @@ impl Job for Streaming {
     fn sample(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
         let mut encoder = PairEncoder::default();
         match &self.settings.mapper {
-            Worker::Command(_) => {
+            TaskFunction::Command(_) => {
                 let pipes = &self.settings.map;
                 let key = map::key_of_line(record.bytes, &pipes.output_separator, pipes.key_fields);
                 encoder.emit(self, 1, (key, b""), out);

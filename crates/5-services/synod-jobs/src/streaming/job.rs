@@ -11,7 +11,7 @@ use super::files::JobFile;
 use super::locations::HDFS_ROOT;
 use super::partition;
 use super::properties::Properties;
-use super::settings::{Settings, Worker};
+use super::settings::{Settings, TaskFunction};
 use super::wire::output::LineWriter;
 use super::wire::writer::PairWriter;
 use super::wire::{Kind, key_number};
@@ -20,7 +20,7 @@ use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::job::Job;
 use crate::named_job::{NamedJob, Options};
-use crate::own_files::OwnFile;
+use crate::own_files::CacheFile;
 use crate::spec::JobSpec;
 use crate::task::TaskContext;
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl Streaming {
     ) -> Result<Streaming, JobError> {
         let settings = Settings::read(&properties)?;
         let combines_to = match &settings.combiner {
-            Some(Worker::Command(_)) => settings.reduce.output.kinds(),
+            Some(TaskFunction::Command(_)) => settings.reduce.output.kinds(),
             _ => settings.map_kinds(),
         };
         if combines_to != settings.map_kinds() {
@@ -164,7 +164,8 @@ impl PairEncoder {
         out.emit(&self.key, &self.value);
     }
 
-    /// Adds a combiner's pair to the partition that it is combining; `partition_key` is a key of that partition.
+    /// Adds a combiner's pair to the partition that it is combining; `partition_key` is a key of that
+    /// partition.
     pub(super) fn push(
         &mut self,
         job: &Streaming,
@@ -220,7 +221,7 @@ impl NamedJob for Streaming {
         Ok(Streaming { at_hand: spec.at_hand.clone(), ..job })
     }
 
-    fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
+    fn own_files(spec: &JobSpec) -> Result<Vec<CacheFile>, JobError> {
         let properties = Properties::of_options(&spec.options);
         let settings = Settings::read(&properties)?;
         // Like HDFS itself, the folder that replaces it is shared by all nodes.
@@ -231,7 +232,7 @@ impl NamedJob for Streaming {
         let files = settings.files.iter().map(|file| (file, false));
         let archives = settings.archives.iter().map(|file| (file, true));
         let own = files.chain(archives).filter(|(file, _)| !everywhere(file));
-        let own = own.map(|(JobFile { name, path }, is_archive)| OwnFile {
+        let own = own.map(|(JobFile { name, path }, is_archive)| CacheFile {
             name: name.clone(),
             path: path.clone(),
             is_archive,
@@ -242,5 +243,5 @@ impl NamedJob for Streaming {
 
 /// The attempt ID for logs and errors.
 pub(super) fn attempt_name(properties: &Properties, task: &TaskContext<'_>) -> String {
-    environment::Identity::of(properties, task.kind, task.number, task.attempt).attempt
+    environment::AttemptIds::of(properties, task.kind, task.number, task.attempt).attempt
 }

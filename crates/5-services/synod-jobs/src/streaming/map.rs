@@ -1,9 +1,9 @@
 //! Map tasks: a split goes through the mapper.
 
-use super::child::Fed;
+use super::child::FeedResult;
 use super::feeder::{Feeder, complete, with_pair};
 use super::job::{PairEncoder, Streaming};
-use super::settings::Worker;
+use super::settings::TaskFunction;
 use super::skip;
 use super::stage::{HADOOP_BUFFER_BYTES, Stage};
 use crate::emit::Emitter;
@@ -18,7 +18,7 @@ pub fn run(
     input: &mut MapInput<'_>,
     out: &mut Emitter<'_, Streaming>,
 ) -> Result<(), JobError> {
-    let Worker::Command(arguments) = &job.settings.mapper else {
+    let TaskFunction::Command(arguments) = &job.settings.mapper else {
         return pass_on(job, task, input, out);
     };
     let command = ("mapper", arguments.as_slice(), &job.settings.map);
@@ -82,7 +82,7 @@ fn run_command(
     let fed = (|| {
         while let Some(block) = input.next_block()? {
             offered += block.bytes.len() as u64;
-            if !closed && feeder.feed(block, &mut command, &mut take)? == Fed::Closed {
+            if !closed && feeder.feed(block, &mut command, &mut take)? == FeedResult::Closed {
                 closed = true;
             }
             if closed && offered > HADOOP_BUFFER_BYTES && job.settings.unread_is_failure {

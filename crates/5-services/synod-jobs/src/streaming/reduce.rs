@@ -1,10 +1,10 @@
 //! Reduce tasks and combiners: a partition in its order goes through the reducer.
 
-use super::aggregate::Aggregator;
-use super::child::Fed;
+use super::aggregate::{AggregateError, Aggregator};
+use super::child::FeedResult;
 use super::child::pump::TakePair;
 use super::job::{PairEncoder, Streaming};
-use super::settings::Worker;
+use super::settings::TaskFunction;
 use super::skip;
 use super::stage::Stage;
 use crate::combine::PairSink;
@@ -26,13 +26,13 @@ pub fn run(
     out: &mut Sink,
 ) -> Result<(), JobError> {
     match &job.settings.reducer {
-        Worker::Identity => pass_on(job, input, out),
-        Worker::Aggregate => aggregate(job, input, &mut |key, _, aggregator| {
+        TaskFunction::Identity => pass_on(job, input, out),
+        TaskFunction::Aggregate => aggregate(job, input, &mut |key, _, aggregator| {
             let report = aggregator.report();
             job.reduce_lines.write(key, report.as_bytes(), out);
             out.check()
         }),
-        Worker::Command(arguments) => {
+        TaskFunction::Command(arguments) => {
             let command = ("reducer", arguments.as_slice(), &job.settings.reduce);
             let mut stage = Stage::new(job, task, command, None)?;
             let skipping = job.settings.skipping.filter(|skipping| {
@@ -116,7 +116,7 @@ fn feed_pairs(
             }
             if chunk.len() >= CHUNK_BYTES || pair.is_none() {
                 offered += chunk.len() as u64;
-                if command.feed(&chunk, take)? == Fed::Closed {
+                if command.feed(&chunk, take)? == FeedResult::Closed {
                     closed = true;
                 }
                 chunk.clear();
@@ -142,7 +142,7 @@ pub fn combine(
 ) -> Result<(), JobError> {
     let mut encoder = PairEncoder::default();
     match &job.settings.combiner {
-        Some(Worker::Command(arguments)) => {
+        Some(TaskFunction::Command(arguments)) => {
             let command = ("combiner", arguments.as_slice(), &job.settings.reduce);
             let mut stage = Stage::new(job, task, command, None)?;
             let Some((partition_key, value)) = input.next_pair()? else { return Ok(()) };
@@ -155,7 +155,7 @@ pub fn combine(
             stage.count(&mut |name, amount| out.count(name, amount));
             Ok(())
         }
-        Some(Worker::Aggregate) => {
+        Some(TaskFunction::Aggregate) => {
             aggregate(job, input, &mut |_, (partition_key, key), aggregator| {
                 let mut pushed = Ok(());
                 aggregator.combined(&mut |value| {
@@ -166,7 +166,7 @@ pub fn combine(
                 pushed
             })
         }
-        Some(Worker::Identity) | None => {
+        Some(TaskFunction::Identity) | None => {
             while let Some((key, value)) = input.next_pair()? {
                 out.push(key, value)?;
             }
@@ -185,8 +185,8 @@ fn aggregate(
     input: &mut ReduceInput<'_, Streaming>,
     take: &mut TakeGroup<'_>,
 ) -> Result<(), JobError> {
-    let bad = |message: String| JobError::Task {
-        message: format!("-reducer aggregate: {message}"),
+    let bad = |error: AggregateError| JobError::Task {
+        message: format!("-reducer aggregate: {error}"),
         permanent: true,
         bad_record: None,
     };
@@ -199,7 +199,8 @@ fn aggregate(
             if let Some(aggregator) = current.take() {
                 take(name_of(&group), (&partition_key, &group), &aggregator)?;
             }
-            let (aggregator, _) = Aggregator::of_key(key, job.settings.most_unique).map_err(bad)?;
+            let (aggregator, _) =
+                Aggregator::for_key(key, job.settings.most_unique).map_err(bad)?;
             current = Some(aggregator);
             partition_key.clear();
             partition_key.extend_from_slice(engine_key);
@@ -207,7 +208,7 @@ fn aggregate(
             group.extend_from_slice(key);
         }
         if let Some(aggregator) = &mut current {
-            aggregator.add(value).map_err(bad)?;
+            aggregator.add_value(value).map_err(bad)?;
         }
     }
     match current {

@@ -8,6 +8,9 @@ use super::java_text::{decode, parse_long};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_report::*;
+
 /// Different counters of one task.
 const MAX_COUNTERS: usize = 10_000;
 /// Bytes of group and name of a counter, each.
@@ -46,7 +49,7 @@ pub struct Reports {
 }
 
 /// Amounts by group and name.
-pub type CountersOf = BTreeMap<(String, String), i64>;
+pub type CounterGroups = BTreeMap<(String, String), i64>;
 
 impl Reports {
     /// Reports begin with `prefix`, which is `reporter:` as a rule.
@@ -108,7 +111,7 @@ impl Reports {
     }
 
     /// What was counted since the last call.
-    pub fn take_counters(&mut self) -> CountersOf {
+    pub fn take_counters(&mut self) -> CounterGroups {
         std::mem::take(&mut self.counters)
     }
 
@@ -118,7 +121,7 @@ impl Reports {
     }
 
     /// The last lines that it printed, one after the other; empty if there are none.
-    pub fn last_words(&self) -> String {
+    pub fn stderr_tail(&self) -> String {
         let lines: Vec<String> = self.tail.iter().map(|line| decode(line)).collect();
         lines.join(" | ")
     }
@@ -151,7 +154,7 @@ impl Reports {
             self.status = Some(shown(&decode(trim(status))));
             return self.reuse(line);
         } else {
-            Some("this reporter line is neither a counter nor a status")
+            Some(ReporterError::UnknownKind)
         };
         if !trim(&line).is_empty() {
             if self.tail.len() == TAIL_LINES {
@@ -182,17 +185,17 @@ impl Reports {
     }
 
     /// Exactly three fields, as Java splits them: empty ones at the end do not count.
-    fn count(&mut self, text: &[u8]) -> Result<(), &'static str> {
+    fn count(&mut self, text: &[u8]) -> Result<(), ReporterError> {
         let mut fields: Vec<&[u8]> = trim(text).split(|&byte| byte == b',').collect();
         while fields.last().is_some_and(|field| field.is_empty()) {
             fields.pop();
         }
         let [group, name, amount] = fields[..] else {
-            return Err("invalid counter: expected group,name,amount");
+            return Err(ReporterError::FieldCount);
         };
-        let amount = parse_long(amount).ok_or("the counter amount is not a number")?;
+        let amount = parse_long(amount).ok_or(ReporterError::InvalidAmount)?;
         if group.len() > MAX_NAME_BYTES || name.len() > MAX_NAME_BYTES {
-            return Err("the counter name is too long");
+            return Err(ReporterError::NameTooLong);
         }
         let key = (decode(group), decode(name));
         if let Some(value) = self.counters.get_mut(&key) {
@@ -200,7 +203,7 @@ impl Reports {
         } else if self.counters.len() < MAX_COUNTERS {
             self.counters.insert(key, amount);
         } else if !std::mem::replace(&mut self.counters_full, true) {
-            return Err("too many counters; this one and any further new ones are dropped");
+            return Err(ReporterError::TooManyCounters);
         }
         Ok(())
     }
@@ -222,6 +225,21 @@ fn trim(bytes: &[u8]) -> &[u8] {
     let start = bytes.iter().position(is_content).unwrap_or(bytes.len());
     let end = bytes.iter().rposition(is_content).map_or(start, |last| last + 1);
     &bytes[start..end]
+}
+
+/// Why a reporter line is logged instead of applied.
+#[derive(Debug, thiserror::Error)]
+enum ReporterError {
+    #[error("this reporter line is neither a counter nor a status")]
+    UnknownKind,
+    #[error("invalid counter: expected group,name,amount")]
+    FieldCount,
+    #[error("the counter amount is not a number")]
+    InvalidAmount,
+    #[error("the counter name is too long")]
+    NameTooLong,
+    #[error("too many counters; this one and any further new ones are dropped")]
+    TooManyCounters,
 }
 
 #[cfg(test)]

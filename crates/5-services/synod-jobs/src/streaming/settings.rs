@@ -14,6 +14,9 @@ use crate::error::JobError;
 use crate::task::Attempts;
 use std::time::Duration;
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_settings::*;
+
 /// Properties that Hadoop does not have begin with it.
 pub const OWN_PREFIX: &str = "synod.";
 /// `false`: as a Unix user would have it, not as Hadoop does. Carriage returns and byte order marks
@@ -42,7 +45,7 @@ const DEFAULT_SKIP_LIMIT: u64 = 100;
 
 /// The implementation of a mapper, combiner or reducer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Worker {
+pub enum TaskFunction {
     /// A program and its arguments.
     Command(Vec<String>),
     /// Pairs pass as they are.
@@ -91,10 +94,10 @@ pub struct Skipping {
 /// A streaming job as its tasks see it.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    pub mapper: Worker,
+    pub mapper: TaskFunction,
     /// What combines, if anything does.
-    pub combiner: Option<Worker>,
-    pub reducer: Worker,
+    pub combiner: Option<TaskFunction>,
+    pub reducer: TaskFunction,
     /// What the records of the input are.
     pub input: InputClass,
     /// Between key and value of an input line.
@@ -159,7 +162,8 @@ impl Settings {
             None if properties.raw("stream.recordreader.class").is_some() => InputClass::Marked,
             None => InputClass::Text,
         };
-        let mapper = worker(properties, "stream.map.streamprocessor")?.unwrap_or(Worker::Identity);
+        let mapper =
+            worker(properties, "stream.map.streamprocessor")?.unwrap_or(TaskFunction::Identity);
         let (reducer, combiner) = reducer_and_combiner(properties)?;
         let map = pipes(properties, "map")?;
         let reduce = pipes(properties, "reduce")?;
@@ -225,7 +229,7 @@ impl Settings {
         if !self.sort_keys.is_plain() && self.map_kinds().key != Kind::Text {
             return bad("KeyFieldBasedComparator compares text: the mapper's output must be text");
         }
-        if self.reducer == Worker::Aggregate && self.map_kinds() != Wire::Text.kinds() {
+        if self.reducer == TaskFunction::Aggregate && self.map_kinds() != Wire::Text.kinds() {
             return bad("-reducer aggregate only supports text: the mapper's output must be text");
         }
         Ok(self)
@@ -243,23 +247,23 @@ impl Settings {
     /// What a mapper gives.
     pub fn map_kinds(&self) -> Kinds {
         match self.mapper {
-            Worker::Command(_) => self.map.output.kinds(),
-            Worker::Identity | Worker::Aggregate => self.input_kinds(),
+            TaskFunction::Command(_) => self.map.output.kinds(),
+            TaskFunction::Identity | TaskFunction::Aggregate => self.input_kinds(),
         }
     }
 
     /// What a reducer gives.
     pub fn reduce_kinds(&self) -> Kinds {
         match self.reducer {
-            Worker::Command(_) => self.reduce.output.kinds(),
-            Worker::Identity => self.map_kinds(),
-            Worker::Aggregate => Wire::Text.kinds(),
+            TaskFunction::Command(_) => self.reduce.output.kinds(),
+            TaskFunction::Identity => self.map_kinds(),
+            TaskFunction::Aggregate => Wire::Text.kinds(),
         }
     }
 
     /// Whether a program of the user runs somewhere in the job.
     pub fn runs_commands(&self) -> bool {
-        let is_command = |worker: &Worker| matches!(worker, Worker::Command(_));
+        let is_command = |worker: &TaskFunction| matches!(worker, TaskFunction::Command(_));
         is_command(&self.mapper)
             || is_command(&self.reducer)
             || self.combiner.as_ref().is_some_and(is_command)
@@ -267,7 +271,7 @@ impl Settings {
 }
 
 /// The command that a property holds, split into arguments.
-fn worker(properties: &Properties, name: &str) -> Result<Option<Worker>, JobError> {
+fn worker(properties: &Properties, name: &str) -> Result<Option<TaskFunction>, JobError> {
     let Some(text) = properties.raw(name) else { return Ok(None) };
     let bad = |what: String| JobError::BadSpec { what };
     let line = command::decode(text)
@@ -279,16 +283,18 @@ fn worker(properties: &Properties, name: &str) -> Result<Option<Worker>, JobErro
     if arguments.iter().any(|argument| argument.contains('\0')) {
         return Err(bad(format!("property {name}: arguments must not contain a NUL byte")));
     }
-    Ok(Some(Worker::Command(arguments)))
+    Ok(Some(TaskFunction::Command(arguments)))
 }
 
-fn reducer_and_combiner(properties: &Properties) -> Result<(Worker, Option<Worker>), JobError> {
+fn reducer_and_combiner(
+    properties: &Properties,
+) -> Result<(TaskFunction, Option<TaskFunction>), JobError> {
     let combiner = worker(properties, "stream.combine.streamprocessor")?;
     if properties.raw("mapred.reducer.class") == Some(AGGREGATE_CLASS) {
-        return Ok((Worker::Aggregate, Some(Worker::Aggregate)));
+        return Ok((TaskFunction::Aggregate, Some(TaskFunction::Aggregate)));
     }
     let reducer = worker(properties, "stream.reduce.streamprocessor")?;
-    Ok((reducer.unwrap_or(Worker::Identity), combiner))
+    Ok((reducer.unwrap_or(TaskFunction::Identity), combiner))
 }
 
 /// What `mapred.reducer.class` is for `-reducer aggregate`.
@@ -413,7 +419,7 @@ mod tests {
         let settings = read(&[]).unwrap();
         assert_eq!(
             (settings.mapper.clone(), settings.reducer.clone()),
-            (Worker::Identity, Worker::Identity)
+            (TaskFunction::Identity, TaskFunction::Identity)
         );
         assert!(settings.combiner.is_none() && !settings.runs_commands() && settings.compatible);
         assert_eq!(settings.timeout, Some(Duration::from_secs(600)));
@@ -432,7 +438,7 @@ mod tests {
         ])
         .unwrap();
         let command = ["awk", "{ print }"].map(str::to_owned).to_vec();
-        assert_eq!(settings.mapper, Worker::Command(command));
+        assert_eq!(settings.mapper, TaskFunction::Command(command));
         assert!(settings.runs_commands());
         assert_eq!((settings.map.key_fields, settings.reduce.key_fields), (2, 3));
         assert_eq!(settings.timeout, None);

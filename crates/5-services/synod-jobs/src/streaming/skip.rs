@@ -11,11 +11,11 @@
 //! has failed on its own and is within the allowed size. Skipped records, or the first pair of a skipped
 //! group, are saved by `quarantine.rs`, and their number is limited.
 
-use super::child::Fed;
+use super::child::FeedResult;
 use super::child::pump::TakePair;
 use super::feeder::{Feeder, complete};
 use super::job::{PairEncoder, Streaming};
-use super::report::CountersOf;
+use super::report::CounterGroups;
 use super::settings::Skipping;
 use super::stage::Stage;
 use crate::emit::Emitter;
@@ -157,7 +157,7 @@ struct Search<'s, 'a> {
     max_skip_range: u64,
     limit: u64,
     skipped: u64,
-    counters: CountersOf,
+    counters: CounterGroups,
     /// The input, if there is one.
     file: Option<&'s Path>,
     quarantine: Quarantine<'s>,
@@ -254,7 +254,7 @@ pub fn reduce(
     Ok(())
 }
 
-fn count(counters: &CountersOf, count: &mut dyn FnMut(&str, u64)) {
+fn count(counters: &CounterGroups, count: &mut dyn FnMut(&str, u64)) {
     for ((group, name), amount) in counters {
         let sign = if *amount < 0 { ",-" } else { "" };
         count(&format!("{group},{name}{sign}"), amount.unsigned_abs());
@@ -276,7 +276,7 @@ impl<'s, 'a> Search<'s, 'a> {
             max_skip_range,
             limit: skipping.limit,
             skipped: 0,
-            counters: CountersOf::new(),
+            counters: CounterGroups::new(),
             file: None,
             quarantine: Quarantine::new(task, task.number),
         }
@@ -294,7 +294,7 @@ impl<'s, 'a> Search<'s, 'a> {
             }
             let mut held = BufferedPairs::default();
             let ran = match part.len() {
-                0 => Ok(CountersOf::new()),
+                0 => Ok(CounterGroups::new()),
                 _ => self.run(window.range(part.from, part.to), &mut held),
             };
             match ran {
@@ -332,7 +332,7 @@ impl<'s, 'a> Search<'s, 'a> {
         part.len() as u64 <= self.max_skip_range.max(1)
     }
 
-    fn add(&mut self, counters: CountersOf) {
+    fn add(&mut self, counters: CounterGroups) {
         for (name, amount) in counters {
             let sum = self.counters.entry(name).or_insert(0);
             *sum = sum.saturating_add(amount);
@@ -340,7 +340,7 @@ impl<'s, 'a> Search<'s, 'a> {
     }
 
     /// How many records of a part a program says that it has processed before it failed.
-    fn processed(&self, counters: &CountersOf, part: &Part) -> Option<usize> {
+    fn processed(&self, counters: &CounterGroups, part: &Part) -> Option<usize> {
         let processed = counters.get(&(GROUP.to_owned(), self.counted_by.to_owned()))?;
         usize::try_from(*processed).ok().filter(|&count| count < part.len())
     }
@@ -350,11 +350,11 @@ impl<'s, 'a> Search<'s, 'a> {
         &mut self,
         bytes: &[u8],
         held: &mut BufferedPairs,
-    ) -> Result<CountersOf, (JobError, CountersOf)> {
+    ) -> Result<CounterGroups, (JobError, CounterGroups)> {
         let mut closed = false;
         let mut take = |key: &[u8], value: &[u8]| held.push(key, value);
         let ended = self.stage.start().and_then(|mut command| {
-            closed = command.feed(bytes, &mut take)? == Fed::Closed;
+            closed = command.feed(bytes, &mut take)? == FeedResult::Closed;
             command.finish(&mut take)
         });
         let judged = ended

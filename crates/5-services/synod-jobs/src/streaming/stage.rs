@@ -2,8 +2,8 @@
 
 use super::child::folder::AttemptFolder;
 use super::child::launch::Launch;
-use super::child::{Command, Outcome, Patience};
-use super::environment::{self, Place};
+use super::child::{Command, Outcome, Timeouts};
+use super::environment::{self, CommandContext};
 use super::job::{Streaming, attempt_name};
 use super::report::Reports;
 use super::settings::Pipes;
@@ -50,7 +50,8 @@ impl<'a> Stage<'a> {
             }
             None => format!("partition {}", task.number),
         };
-        let context = Place { task, range, folder: &work, output: &output, temporary: &temporary };
+        let context =
+            CommandContext { task, range, folder: &work, output: &output, temporary: &temporary };
         let (settings, properties) = (&job.settings, &job.properties);
         let (environment, truncated) =
             environment::build(properties, settings, &context, std::env::vars_os());
@@ -78,7 +79,7 @@ impl<'a> Stage<'a> {
             self.job.max_record_bytes,
         );
         let fails = settings.exit_is_failure;
-        let timeouts = Patience {
+        let timeouts = Timeouts {
             timeout: settings.timeout,
             for_children: settings.join_delay,
             // The output of a failed command is discarded anyway.
@@ -98,7 +99,7 @@ impl<'a> Stage<'a> {
     ) -> Result<(), JobError> {
         let settings = &self.job.settings;
         if outcome.code != 0 {
-            let words = self.reports.last_words();
+            let words = self.reports.stderr_tail();
             let detail = if words.is_empty() { String::new() } else { format!(": {words}") };
             let message = format!("it failed with exit code {}{detail}", outcome.code);
             if settings.exit_is_failure {

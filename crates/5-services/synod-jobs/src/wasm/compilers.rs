@@ -5,6 +5,7 @@
 //! module are cached too; a timeout or a failure to start a thread is not. Abandoned threads count towards
 //! the pool size, so a module that never finishes occupies one thread and not one per task.
 
+use super::error::ModuleError;
 use crate::progress::Progress;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,7 +21,7 @@ const NO_THREAD: &str = "cannot start the compiler thread";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CompileError {
     /// The module is invalid on every machine.
-    Module(String),
+    Module(ModuleError),
     /// A transient problem of this machine.
     Host(String),
     Cancelled,
@@ -44,7 +45,7 @@ pub(super) struct Slot<T> {
 enum State<T> {
     Idle,
     Busy,
-    Done(Result<T, String>),
+    Done(Result<T, ModuleError>),
 }
 
 impl<T> Default for Slot<T> {
@@ -174,7 +175,7 @@ impl Compilers {
         &'static self,
         slot: &Arc<Slot<T>>,
         progress: &Progress,
-        compile: impl FnOnce() -> Result<T, String> + Send + 'static,
+        compile: impl FnOnce() -> Result<T, ModuleError> + Send + 'static,
     ) -> Result<T, CompileError> {
         let mut budget = WaitBudget::new(self.limit, progress);
         loop {
@@ -197,7 +198,7 @@ impl Compilers {
         &'static self,
         slot: &Arc<Slot<T>>,
         progress: &Progress,
-        compile: impl FnOnce() -> Result<T, String> + Send + 'static,
+        compile: impl FnOnce() -> Result<T, ModuleError> + Send + 'static,
     ) -> Result<(), CompileError> {
         let mut budget = WaitBudget::new(self.limit, progress);
         let waited = budget.wait(&self.freed, self.lock(), |busy| *busy >= self.most);
@@ -234,14 +235,14 @@ struct Permit<T> {
     slot: Arc<Slot<T>>,
     /// Whether the thread has started. Any later failure is attributed to the module.
     began: bool,
-    made: Option<Result<T, String>>,
+    made: Option<Result<T, ModuleError>>,
 }
 
 impl<T> Drop for Permit<T> {
     fn drop(&mut self) {
         self.slot.set(match (self.made.take(), self.began) {
             (Some(made), _) => State::Done(made),
-            (None, true) => State::Done(Err("the compiler panicked".to_owned())),
+            (None, true) => State::Done(Err(ModuleError::CompilerPanicked)),
             (None, false) => State::Idle,
         });
         *self.compilers.lock() -= 1;
@@ -276,7 +277,7 @@ mod tests {
     }
 
     /// A compiler that goes on until it is told to end, or nobody can tell it any more.
-    fn slow() -> (Sender<()>, impl FnOnce() -> Result<u32, String> + Send + 'static) {
+    fn slow() -> (Sender<()>, impl FnOnce() -> Result<u32, ModuleError> + Send + 'static) {
         let (end, ended): (Sender<()>, Receiver<()>) = channel();
         (end, move || {
             let _ended = ended.recv();
@@ -298,7 +299,7 @@ mod tests {
         let (end, compile) = slow();
         let why = host_fault(compilers.get(&slot, &idle(), compile));
         assert!(why.contains("did not finish within"), "{why}");
-        let again = || -> Result<u32, String> { panic!("it is being made") };
+        let again = || -> Result<u32, ModuleError> { panic!("it is being made") };
         let why = host_fault(compilers.get(&slot, &idle(), again));
         assert!(why.contains("did not finish within"), "{why}");
         end.send(()).unwrap();
@@ -367,7 +368,7 @@ mod tests {
             kept.slot(hash(number));
         }
         assert_eq!(kept.slots.len(), 2);
-        let again = || -> Result<u32, String> { panic!("it is being made") };
+        let again = || -> Result<u32, ModuleError> { panic!("it is being made") };
         let why = host_fault(compilers.get(&kept.slot(hash(0)), &idle(), again));
         assert!(why.contains("did not finish within"), "{why}");
         end.send(()).unwrap();
@@ -392,13 +393,13 @@ mod tests {
         let compilers = compilers(1, LONG);
         let slot = Arc::new(Slot::<u32>::default());
         for _ in 0..2 {
-            let got = compilers.get(&slot, &idle(), || Err("it is bad".to_owned()));
-            assert_eq!(got, Err(CompileError::Module("it is bad".to_owned())));
+            let got = compilers.get(&slot, &idle(), || Err(ModuleError::MissingMemory));
+            assert_eq!(got, Err(CompileError::Module(ModuleError::MissingMemory)));
         }
         let slot = Arc::new(Slot::<u32>::default());
         for _ in 0..2 {
             let got = compilers.get(&slot, &idle(), || panic!("as a compiler may"));
-            assert_eq!(got, Err(CompileError::Module("the compiler panicked".to_owned())));
+            assert_eq!(got, Err(CompileError::Module(ModuleError::CompilerPanicked)));
         }
         assert_eq!(compilers.get(&Arc::new(Slot::default()), &idle(), || Ok(1)), Ok(1));
     }

@@ -40,7 +40,7 @@ const WORK: u64 = 8_000_000;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
     /// It breaks a limit.
-    Limit(String),
+    Limit { what: String, count: u64, limit: u64 },
     /// The module could not be parsed.
     Malformed(String),
 }
@@ -87,9 +87,7 @@ impl Signature {
 
 fn limit(what: &str, has: u64, most: u64) -> Result<(), Refusal> {
     match has > most {
-        true => {
-            Err(Refusal::Limit(format!("it has {has} {what}, which exceeds the limit of {most}")))
-        }
+        true => Err(Refusal::Limit { what: what.to_owned(), count: has, limit: most }),
         false => Ok(()),
     }
 }

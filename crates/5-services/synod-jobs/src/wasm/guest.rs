@@ -96,7 +96,7 @@ impl Guest {
         settings: Arc<BTreeMap<String, String>>,
         cancelled: Arc<AtomicBool>,
     ) -> Result<Guest, Fault> {
-        let engine = engine().map_err(host_fault)?;
+        let engine = engine().map_err(|error| host_fault(error.to_string()))?;
         let ticking = Ticking::begin(engine)
             .map_err(|error| host_fault(format!("cannot start the timer thread: {error}")))?;
         let host = Host {

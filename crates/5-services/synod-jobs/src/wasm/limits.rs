@@ -3,6 +3,7 @@
 //! A request beyond the limits is denied and is the module's fault. A failed allocation within the limits
 //! is the host's fault, and another machine may succeed.
 
+use super::error::ModuleError;
 use wasmtime::{ResourceLimiter, ResourcesRequired};
 
 /// Elements of all tables of an instance together; they are outside its memory.
@@ -22,14 +23,15 @@ pub(super) struct Limits {
 }
 
 /// Rejects a module whose initial tables exceed the limits.
-pub(super) fn check(wants: &ResourcesRequired) -> Result<(), String> {
+pub(super) fn check(wants: &ResourcesRequired) -> Result<(), ModuleError> {
     let largest = wants.max_initial_table_size.unwrap_or(0);
     if wants.num_tables as usize > TABLES || largest > TABLE_ELEMENTS as u64 {
-        return Err(format!(
-            "it has {} tables, the largest with {largest} elements: the limit is {TABLES} tables \
-             with {TABLE_ELEMENTS} elements in total",
-            wants.num_tables
-        ));
+        return Err(ModuleError::TablesTooLarge {
+            tables: wants.num_tables as usize,
+            largest,
+            max_tables: TABLES,
+            max_elements: TABLE_ELEMENTS,
+        });
     }
     Ok(())
 }

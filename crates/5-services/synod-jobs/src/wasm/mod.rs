@@ -12,6 +12,7 @@
 mod batch;
 mod compilers;
 mod cost;
+mod error;
 mod guest;
 mod host;
 mod limits;

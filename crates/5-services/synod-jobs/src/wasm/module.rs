@@ -8,6 +8,7 @@
 
 use super::compilers::{CompileError, Compilers, Slot, SlotCache};
 use super::cost::{self, Refusal};
+use super::error::ModuleError;
 use super::host::{Host, IMPORTS_FROM, linker};
 use super::limits;
 use crate::error::JobError;
@@ -114,7 +115,7 @@ pub(super) fn load(
     let slot = slot_of(hash);
     let compiled = COMPILERS.get(&slot, progress, move || compile(&bytes, hash).map(Arc::new));
     compiled.map_err(|fault| match fault {
-        CompileError::Module(what) => refused(path, &what),
+        CompileError::Module(error) => refused(path, &error.to_string()),
         // Another machine may well be able to, and this one later.
         CompileError::Host(what) => JobError::io("compile module", path, io::Error::other(what)),
         CompileError::Cancelled => JobError::Cancelled,
@@ -152,8 +153,8 @@ fn slot_of(hash: [u8; 32]) -> ModuleSlot {
 }
 
 /// The engine of all modules.
-pub(super) fn engine() -> Result<&'static Engine, String> {
-    static ENGINE: OnceLock<Result<Engine, String>> = OnceLock::new();
+pub(super) fn engine() -> Result<&'static Engine, ModuleError> {
+    static ENGINE: OnceLock<Result<Engine, ModuleError>> = OnceLock::new();
     let made = ENGINE.get_or_init(|| {
         let mut config = Config::new();
         config
@@ -171,65 +172,66 @@ pub(super) fn engine() -> Result<&'static Engine, String> {
             .wasm_tail_call(false)
             .max_wasm_stack(STACK_BYTES)
             .epoch_interruption(true);
-        Engine::new(&config)
-            .map_err(|error| format!("WebAssembly cannot run on this machine: {error:#}"))
+        Engine::new(&config).map_err(|error| ModuleError::NoEngine { reason: format!("{error:#}") })
     });
     made.as_ref().map_err(Clone::clone)
 }
 
-fn compile(bytes: &[u8], hash: [u8; 32]) -> Result<Compiled, String> {
+fn compile(bytes: &[u8], hash: [u8; 32]) -> Result<Compiled, ModuleError> {
     let binary = if bytes.starts_with(MAGIC) {
         bytes.into()
     } else {
-        wat::parse_bytes(bytes).map_err(|error| {
-            format!("it is not valid WebAssembly in binary or text format: {error}")
-        })?
+        wat::parse_bytes(bytes)
+            .map_err(|error| ModuleError::Syntax { reason: error.to_string() })?
     };
     check_cost(&binary)?;
-    let module = Module::new(engine()?, &*binary).map_err(|error| format!("{error:#}"))?;
+    let module = Module::new(engine()?, &*binary).map_err(rejected)?;
     check_exports(&module)?;
     check_imports(&module)?;
     limits::check(&module.resources_required())?;
     let instance = linker(engine()?).and_then(|linker| linker.instantiate_pre(&module));
-    let instance = instance.map_err(|error| format!("{error:#}"))?;
+    let instance = instance.map_err(rejected)?;
     let compiled = Compiled { hash, instance };
     if compiled.adds() && compiled.combines() {
-        return Err(
-            "it exports both synod_combine and synod_combine_add_u64; export only one of them"
-                .to_owned(),
-        );
+        return Err(ModuleError::TwoCombiners);
     }
     Ok(compiled)
 }
 
 /// Rejects a module that exceeds a cost limit. If it cannot be parsed, the engine's validator provides the
 /// error.
-fn check_cost(binary: &[u8]) -> Result<(), String> {
+fn check_cost(binary: &[u8]) -> Result<(), ModuleError> {
     match cost::check(binary) {
         Ok(()) => Ok(()),
-        Err(Refusal::Limit(what)) => Err(what),
+        Err(Refusal::Limit { what, count, limit }) => {
+            Err(ModuleError::TooCostly { what, count, limit })
+        }
         Err(Refusal::Malformed(what)) => {
             let invalid = Module::validate(engine()?, binary).err();
-            Err(invalid.map_or(what, |error| format!("{error:#}")))
+            Err(invalid.map_or(ModuleError::Invalid { reason: what }, rejected))
         }
     }
 }
 
-fn check_exports(module: &Module) -> Result<(), String> {
+fn rejected(error: wasmtime::Error) -> ModuleError {
+    ModuleError::Invalid { reason: format!("{error:#}") }
+}
+
+fn check_exports(module: &Module) -> Result<(), ModuleError> {
     if !matches!(module.get_export("memory"), Some(ExternType::Memory(_))) {
-        return Err("it does not export its memory as `memory`".to_owned());
+        return Err(ModuleError::MissingMemory);
     }
     for (name, parameters, results, must) in EXPORTS {
         match module.get_export(name) {
             Some(ExternType::Func(is)) if has_type(&is, parameters, results) => {}
             Some(_) => {
-                return Err(format!("export {name} must be {}", shown(parameters, results)));
+                return Err(ModuleError::ExportType { name, expected: shown(parameters, results) });
             }
             None if must => {
-                return Err(format!(
-                    "export {name} is missing: expected {}",
-                    shown(parameters, results)
-                ));
+                return Err(ModuleError::MissingExport {
+                    name,
+                    expected: shown(parameters, results),
+                });
             }
             None => {}
         }
@@ -239,24 +241,29 @@ fn check_exports(module: &Module) -> Result<(), String> {
         .map(|export| export.name())
         .find(|name| name.starts_with(PREFIX) && !EXPORTS.iter().any(|(known, ..)| known == name));
     match unknown {
-        Some(name) => Err(format!("unknown export {name}: see docs/formats/wasm.md")),
+        Some(name) => Err(ModuleError::UnknownExport { name: name.to_owned() }),
         None => Ok(()),
     }
 }
 
-fn check_imports(module: &Module) -> Result<(), String> {
+fn check_imports(module: &Module) -> Result<(), ModuleError> {
     for import in module.imports() {
         let (from, name) = (import.module(), import.name());
         let known = IMPORTS.iter().find(|(known, ..)| from == IMPORTS_FROM && *known == name);
         let Some((_, parameters, results)) = known else {
             let known = IMPORTS.map(|(known, ..)| known).join(", ");
-            return Err(format!(
-                "unknown import {from}.{name}: only {known} from {IMPORTS_FROM} are available"
-            ));
+            return Err(ModuleError::UnknownImport {
+                name: format!("{from}.{name}"),
+                known,
+                host: IMPORTS_FROM,
+            });
         };
         let ty = import.ty();
         if !ty.func().is_some_and(|is| has_type(is, parameters, results)) {
-            return Err(format!("import {from}.{name} must be {}", shown(parameters, results)));
+            return Err(ModuleError::ImportType {
+                name: format!("{from}.{name}"),
+                expected: shown(parameters, results),
+            });
         }
     }
     Ok(())

@@ -4,7 +4,7 @@ use super::limits::Limits;
 use super::module::{self, Compiled};
 use crate::error::JobError;
 use crate::named_job::{JobOption, NamedJob, Options};
-use crate::own_files::OwnFile;
+use crate::own_files::CacheFile;
 use crate::progress::Progress;
 use crate::spec::JobSpec;
 use std::collections::BTreeMap;
@@ -50,8 +50,8 @@ impl<const ADDS: bool> NamedJob for Wasm<ADDS> {
         Wasm::load(options, &Progress::new())
     }
 
-    fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
-        let module = spec.options.get(MODULE).map(|path| OwnFile {
+    fn own_files(spec: &JobSpec) -> Result<Vec<CacheFile>, JobError> {
+        let module = spec.options.get(MODULE).map(|path| CacheFile {
             name: MODULE.to_owned(),
             path: PathBuf::from(path),
             is_archive: false,

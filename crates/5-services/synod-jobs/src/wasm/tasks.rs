@@ -313,7 +313,7 @@ fn map_batch<const ADDS: bool>(
     batch: &mut RecordBatch,
     out: &mut Emitter<'_, Wasm<ADDS>>,
 ) -> Result<(), JobError> {
-    out.stand_at(batch.first, batch.number(0));
+    out.set_position(batch.first, batch.number(0));
     let ran = work.run(batch.bytes(), &mut |memory, gift| {
         pairs::<ADDS>(memory, gift, |key, value| emit(out, memory, key, value))
     });

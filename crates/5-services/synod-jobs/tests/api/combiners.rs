@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use crate::support::{Bench, joined, sorted_lines};
 use synod_jobs::counters::Counters;
 use synod_jobs::map_task::{MapContext, Skips, run_map_task_to_file};
-use synod_jobs::quarantine::LeftOut;
+use synod_jobs::quarantine::SkipList;
 use synod_jobs::reduce_task::{ReduceContext, run_reduce_task};
 use synod_jobs::run::file::open_section;
 use synod_jobs::run::store::{MemoryBudget, RunStore};
@@ -133,7 +133,7 @@ fn by_tasks(job: &Largest, buffer_bytes: u64) -> Counters {
             fan_in: 2,
             sync: false,
             codec: None,
-            skips: &LeftOut::new(),
+            skips: &SkipList::new(),
             task: &task(TaskKind::Reduce, partition),
         };
         let source = open_section(&mapped.path, section).unwrap();

@@ -141,7 +141,7 @@ fn text_in_a_way_that_is_not_read_is_refused_by_name() {
             };
             let path = bench.file(&name, &bytes);
             let error = output(&spec(&bench, "wordcount", &path)).unwrap_err();
-            assert!(error.is_permanent() && !error.is_of_whole_job(), "{error}");
+            assert!(error.is_permanent() && !error.affects_whole_job(), "{error}");
             let message = error.to_string();
             assert!(message.contains(&format!("{name} ")) && message.contains(why), "{message}");
         }

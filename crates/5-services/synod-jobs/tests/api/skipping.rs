@@ -177,7 +177,7 @@ impl Job for Failing {
         fails_once(&self.maps)?;
         while let Some(block) = input.next_block()? {
             for record in block.records() {
-                out.stand_at(record.offset, record.number);
+                out.set_position(record.offset, record.number);
                 self.map(record, out);
             }
             out.check()?;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 use synod_jobs::streaming::arguments::Arguments;
-use synod_jobs::streaming::arguments::submission::{Outside, Submission};
+use synod_jobs::streaming::arguments::submission::{Submission, SubmitContext};
 use synod_jobs::streaming::locations::Locations;
 use synod_jobs::{JobError, JobSummary, Progress, run_built_in};
 
@@ -18,7 +18,7 @@ const MAPS: &[&str] = &["-mapper", "cat", "-reducer", "NONE"];
 fn run(folder: &Path, more: &[&str]) -> Result<JobSummary, JobError> {
     let words = [more, &["-input", "in.txt", "-output", "out"]].concat();
     let words: Vec<String> = words.into_iter().map(str::to_owned).collect();
-    let outside = Outside {
+    let outside = SubmitContext {
         read: &|path| std::fs::read_to_string(path),
         look: &|path| path.metadata().map(drop),
         variable: &|_| None,

@@ -3,7 +3,7 @@
 use crate::support::{Bench, joined, run, sorted_lines};
 use std::path::Path;
 use synod_jobs::framing::InputFormat;
-use synod_jobs::left_out::warnings;
+use synod_jobs::input_warnings::warnings;
 use synod_jobs::{JobSpec, JobSummary};
 
 fn with(mut spec: JobSpec, options: &[(&str, &str)]) -> JobSpec {

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use synod_jobs::builtin::sort::Sort;
 use synod_jobs::builtin::wordcount::WordCount;
 use synod_jobs::map_task::{MapContext, MapOutput, Skips, run_map_task, run_map_task_to_file};
-use synod_jobs::quarantine::LeftOut;
+use synod_jobs::quarantine::SkipList;
 use synod_jobs::reduce_task::{ReduceContext, run_reduce_task};
 use synod_jobs::run::file::{SectionSource, open_section, read_index};
 use synod_jobs::run::store::{MemoryBudget, RunStore};
@@ -64,7 +64,7 @@ fn reduce<J: Job>(
         fan_in: 2,
         sync: false,
         codec: None,
-        skips: &LeftOut::new(),
+        skips: &SkipList::new(),
         task: &task(bench, TaskKind::Reduce, partition, &progress),
     };
     run_reduce_task(&context, partition, sources, output)
@@ -303,7 +303,7 @@ struct Watched {
 
 impl RunSource for Watched {
     fn next_block(&mut self, block: &mut Vec<u8>) -> Result<bool, JobError> {
-        self.seen.lock().unwrap().push(self.progress.moves());
+        self.seen.lock().unwrap().push(self.progress.activity());
         block.clear();
         let Some(key) = self.keys.next() else { return Ok(false) };
         if self.cancels_at == Some(key) {
@@ -332,7 +332,7 @@ fn a_merge_before_the_last_one_is_seen_to_move_and_ends_when_it_is_told_to() {
             fan_in: 2,
             sync: false,
             codec: None,
-            skips: &LeftOut::new(),
+            skips: &SkipList::new(),
             task: &task(&bench, TaskKind::Reduce, 0, &progress),
         };
         let reduced = run_reduce_task(&context, 0, sources.collect(), &bench.path("part"));
@@ -361,7 +361,7 @@ struct Noting<const BY_PAIRS: bool> {
 impl<const BY_PAIRS: bool> Noting<BY_PAIRS> {
     fn note(&self) {
         let mut seen = self.seen.lock().unwrap();
-        seen.push(self.progress.moves());
+        seen.push(self.progress.activity());
         if self.cancels_at == Some(seen.len()) {
             self.progress.cancel();
         }

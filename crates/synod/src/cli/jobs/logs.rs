@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal, Write};
 use hyper::StatusCode;
 use serde_json::json;
 use synod::client::Remote;
-use synod::jobs::cluster::shown::{JobDetail, workers};
+use synod::jobs::cluster::status::{JobDetail, workers};
 use synod::jobs::cluster::{JobId, TaskId, View};
 use synod::server::read_job;
 

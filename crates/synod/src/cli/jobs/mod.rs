@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use synod::client::Remote;
 use synod::jobs::JobError;
-use synod::jobs::cluster::shown::JobRow;
+use synod::jobs::cluster::status::JobRow;
 use synod::jobs::cluster::{JobId, TaskId};
 use synod::server::{Cancelling, SubmitError, cancel_job, read_jobs, retry_job};
 

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use synod::client::Remote;
 use synod::jobs::cluster::JobId;
-use synod::jobs::cluster::shown::{JobDetail, RunningRow};
+use synod::jobs::cluster::status::{JobDetail, RunningRow};
 use synod::server::read_job;
 
 use super::{ago, millis, now_ms, print_json, unknown};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synod::client::Remote;
 use synod::jobs::cluster::JobId;
-use synod::jobs::cluster::shown::JobRow;
+use synod::jobs::cluster::status::JobRow;
 use synod::jobs::{JobError, Progress};
 use synod::server::{SubmitError, read_job, wait_for_job};
 
@@ -50,7 +50,7 @@ pub async fn wait(
     if as_json || is_quiet {
         warn_of_left_out(&summary.manifest);
     }
-    let (name, output) = (spec.shown_name(), spec.output.as_path());
+    let (name, output) = (spec.display_name(), spec.output.as_path());
     let done = Done { name, id: Some(id), output, took: took(kv, id).await?, summary: &summary };
     match () {
         () if as_json => done.print_json(out)?,

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod::jobs::input::paths_of;
-use synod::jobs::input::pattern::{escaped, fixed_folders, is_pattern, unfold};
+use synod::jobs::input::pattern::{escaped, expand_braces, fixed_folders, is_pattern};
 use synod::jobs::streaming::locations::Locations;
 
 use crate::cli::dates::Date;
@@ -173,7 +173,7 @@ pub fn named(word: &str, locations: &Locations) -> Result<Vec<Item>, String> {
     let root = locations.hdfs_root.as_deref().map(|root| escaped(&root.to_string_lossy()));
     let locations = Locations { hdfs_root: root.map(PathBuf::from) };
     let mut items = Vec::new();
-    for pattern in unfold(word).map_err(|why| format!("`{word}`: {why}"))? {
+    for pattern in expand_braces(word).map_err(|why| format!("`{word}`: {why}"))? {
         let path = locations.resolve(&pattern).map_err(|error| error.to_string())?;
         let text = path.to_str().ok_or("the pattern is not valid UTF-8")?;
         for path in paths_of(text).map_err(|error| error.to_string())? {

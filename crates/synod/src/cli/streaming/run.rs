@@ -9,9 +9,9 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use synod::jobs::given_up::warning;
 use synod::jobs::streaming::arguments::lint::lint;
-use synod::jobs::streaming::arguments::lint::scripts::{LOOKED_AT_BYTES, Shipped};
+use synod::jobs::streaming::arguments::lint::scripts::{MAX_SCRIPT_BYTES, ShippedFile};
 use synod::jobs::streaming::arguments::notices::notices;
-use synod::jobs::streaming::arguments::submission::{Outside, Submission};
+use synod::jobs::streaming::arguments::submission::{Submission, SubmitContext};
 use synod::jobs::streaming::arguments::{Arguments, usage};
 use synod::jobs::streaming::child::folder::is_readable;
 use synod::jobs::streaming::locations::{HDFS_ROOT_VARIABLE, Locations};
@@ -109,12 +109,12 @@ fn check(arguments: &Arguments, submission: &Submission) -> Result<(), Stop> {
 }
 
 /// The beginning of a shipped file, for the lint.
-fn shipped(path: &Path) -> std::io::Result<Shipped> {
+fn shipped(path: &Path) -> std::io::Result<ShippedFile> {
     let file = File::open(path)?;
     let mode = file.metadata()?.permissions().mode();
     let mut first = Vec::new();
-    file.take(LOOKED_AT_BYTES).read_to_end(&mut first)?;
-    Ok(Shipped { first, may_execute: mode & 0o111 != 0 })
+    file.take(MAX_SCRIPT_BYTES).read_to_end(&mut first)?;
+    Ok(ShippedFile { first, may_execute: mode & 0o111 != 0 })
 }
 
 fn print_message(style: Style, level: &str, text: &str) {
@@ -133,7 +133,7 @@ pub fn submission(arguments: &Arguments) -> Result<Submission, Stop> {
         None if name == "java.io.tmpdir" => Some(std::env::temp_dir().display().to_string()),
         None => None,
     };
-    let outside = Outside {
+    let outside = SubmitContext {
         read: &|path: &Path| std::fs::read_to_string(path),
         look: &is_readable,
         variable: &variable,

@@ -2,6 +2,7 @@
 //! their flags, metrics and library names still exist. See `tests/released/README.md`.
 
 mod names;
+#[allow(deprecated, reason = "a released name may remain as a deprecated alias")]
 mod names_e6f3728;
 mod nodes;
 mod replay;

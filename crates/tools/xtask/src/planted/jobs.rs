@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! package: synod-jobs
-//! tests: cluster::tests::slowness::two_ends_in_the_same_moment_are_one_win_and_one_loss, ..
+//! tests: cluster::tests::speculation::two_ends_in_the_same_moment_are_one_win_and_one_loss, ..
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -189,7 +189,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-jobs/src/commit.rs", &["files"], "renames outputs; workers only"),
     ("synod-jobs/src/csv/splits.rs", &["threads"], "overlaps many small reads of inputs"),
     ("synod-jobs/src/input/", &["files"], "reads users' files; workers only"),
-    ("synod-jobs/src/left_out.rs", &["files"], "reads what one pass wrote for the next"),
+    ("synod-jobs/src/input_warnings.rs", &["files"], "reads what one pass wrote for the next"),
     ("synod-jobs/src/quarantine.rs", &["files"], "keeps what a task left out"),
     ("synod-jobs/src/reader.rs", &["files"], "reads users' files; workers only"),
     ("synod-jobs/src/run/", &["files"], "spills to local disk; workers only"),

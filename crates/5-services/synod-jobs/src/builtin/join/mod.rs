@@ -23,8 +23,8 @@ use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::input::InputFile;
 use crate::input::pattern::Pattern;
+use crate::input_warnings::{FieldAnomalies, JOINED_KEYS, LEFT_LINES, RIGHT_LINES};
 use crate::job::Job;
-use crate::left_out::{FieldAnomalies, JOINED_KEYS, LEFT_LINES, RIGHT_LINES};
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::record::Record;
 use crate::reduce_input::ReduceInput;
@@ -62,7 +62,7 @@ impl NamedJob for Join {
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {
         let wanted = "a pattern that matches the files of the left side";
         let text = options.text("left").ok_or_else(|| options.bad("left", wanted))?;
-        let left = Pattern::new(text).map_err(|_| options.bad("left", wanted))?;
+        let left = Pattern::parse(text).map_err(|_| options.bad("left", wanted))?;
         let kinds = [
             ("inner", (false, false)),
             ("left", (true, false)),
@@ -220,7 +220,7 @@ fn write(out: &mut Sink, key: &[u8], left: &[u8], right: &[u8]) {
 fn is_on_left(pattern: &Pattern, file: &Path) -> bool {
     let path = file.to_string_lossy();
     let starts = path.match_indices('/').map(|(at, _)| at + 1);
-    std::iter::once(0).chain(starts).any(|start| pattern.fits(&path[start..]))
+    std::iter::once(0).chain(starts).any(|start| pattern.matches(&path[start..]))
 }
 
 /// Appends bytes so that no key is the beginning of another and their order stays: a NUL becomes
@@ -286,7 +286,7 @@ mod tests {
             (r"users \[1\].txt", "/data/users [1].txt", true),
             (r"users \[1\].txt", "/data/users 1.txt", false),
         ] {
-            let pattern = Pattern::new(pattern).unwrap();
+            let pattern = Pattern::parse(pattern).unwrap();
             assert_eq!(is_on_left(&pattern, Path::new(path)), fits, "{pattern:?} {path}");
         }
     }

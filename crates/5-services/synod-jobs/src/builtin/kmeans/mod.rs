@@ -30,8 +30,8 @@ pub use first::KMeansStart;
 
 use crate::emit::Emitter;
 use crate::error::JobError;
+use crate::input_warnings::MalformedLines;
 use crate::job::Job;
-use crate::left_out::MalformedLines;
 use crate::map_input::MapInput;
 use crate::reduce_input::Values;
 use crate::sink::Sink;

@@ -54,25 +54,27 @@ impl Centres {
         let bad = || options.bad(CENTRES.name, wanted);
         let text = options.text(CENTRES.name).ok_or_else(bad)?;
         let points: Option<Vec<Vec<f64>>> = text.split(';').map(read).collect();
-        Centres::new(&points.ok_or_else(bad)?).map_err(|what| JobError::BadSpec { what })
+        Centres::new(&points.ok_or_else(bad)?)
     }
 
     /// Fails if the points differ in dimension or have too many coordinates in total.
-    pub(super) fn new(points: &[Vec<f64>]) -> Result<Centres, String> {
+    pub(super) fn new(points: &[Vec<f64>]) -> Result<Centres, JobError> {
         let dimensions = points.first().map_or(0, Vec::len);
         if let Some(other) = points.iter().find(|point| point.len() != dimensions) {
-            return Err(format!(
+            let what = format!(
                 "points with {dimensions} and {} coordinates cannot be clustered together",
                 other.len()
-            ));
+            );
+            return Err(JobError::BadSpec { what });
         }
         let numbers = points.concat();
         if numbers.len() > MAX_NUMBERS {
-            return Err(format!(
+            let what = format!(
                 "{} centers with {dimensions} coordinates each exceed the limit of {MAX_NUMBERS} \
                  coordinates in total",
                 points.len()
-            ));
+            );
+            return Err(JobError::BadSpec { what });
         }
         Ok(Centres { numbers, dimensions })
     }

@@ -7,7 +7,7 @@ use super::point::{Centres, read};
 use super::{KMeans, KMeansAssign, KMeansCentres, KMeansStart};
 use crate::builtin::field::separator;
 use crate::error::JobError;
-use crate::left_out::MALFORMED;
+use crate::input_warnings::MALFORMED;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::passes::{Pass, PassDone, Passes};
 use crate::spec::JobSpec;
@@ -123,7 +123,7 @@ fn centres_of<'l>(lines: impl Iterator<Item = &'l [u8]>) -> Result<Centres, JobE
         let text = std::str::from_utf8(line).ok();
         points.push(text.and_then(read).expect("the pass before writes points"));
     }
-    Centres::new(&points).map_err(|what| JobError::BadSpec { what })
+    Centres::new(&points)
 }
 
 /// The centres in the output of a pass, in the order of their clusters.

@@ -5,7 +5,7 @@ use super::{Coordinator, Step, put_task};
 use crate::cluster::change::Change;
 use crate::cluster::names::{JobId, JobKey, TaskId, WorkerId};
 use crate::cluster::records::{AttemptFailure, JobRecord, Span, TaskDone, TaskRecord};
-use crate::cluster::view::{JobView, Stamped, View};
+use crate::cluster::view::{JobView, Versioned, View};
 use std::time::Duration;
 
 impl Coordinator {
@@ -81,7 +81,7 @@ impl Coordinator {
     pub(super) fn give_up(
         &self,
         id: &JobId,
-        (view, job): (&JobView, &Stamped<JobRecord>),
+        (view, job): (&JobView, &Versioned<JobRecord>),
         task: TaskId,
         why: String,
     ) -> Option<Step> {
@@ -101,7 +101,7 @@ fn lost(
     change: Change,
     id: &JobId,
     task: TaskId,
-    found: &Stamped<TaskRecord>,
+    found: &Versioned<TaskRecord>,
     at: Option<&WorkerId>,
 ) -> Change {
     let mut record = found.record.clone();

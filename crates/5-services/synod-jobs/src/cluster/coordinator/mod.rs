@@ -12,7 +12,7 @@ mod losses;
 mod planning;
 mod speculation;
 
-pub use self::planning::Planner;
+pub use self::planning::{PlanError, Planner};
 use self::speculation::Speculator;
 use crate::cluster::bounds::{MAX_END_BYTES, final_records};
 use crate::cluster::change::Change;
@@ -22,7 +22,7 @@ use crate::cluster::diagnosis::{
 use crate::cluster::names::{JobId, JobKey, TaskId, TaskKind};
 use crate::cluster::records::{Ended, JobRecord, JobState, TaskRecord, Totals, encode};
 use crate::cluster::report::JobReport;
-use crate::cluster::view::{JobView, Stamped, View};
+use crate::cluster::view::{JobView, Versioned, View};
 use crate::commit::Manifest;
 use crate::task::Attempts;
 use bytes::Bytes;
@@ -30,9 +30,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_base::Revision;
 
-/// As programs written for earlier releases call it.
 #[doc(hidden)]
-pub use Elected as Office;
+pub use crate::deprecated::cluster_coordinator::*;
 
 /// The coordinator's timeouts and retention limit.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +59,7 @@ impl Default for Limits {
 
 /// The proof of leadership that guards the coordinator's transactions, like etcd's `LeaderKey`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Elected {
+pub struct LeaderKey {
     /// Its election key.
     pub key: Bytes,
     /// The key's create revision.
@@ -102,7 +101,7 @@ pub enum Work {
 /// The elected coordinator. Its only state outside the records is what it needs to detect stalls.
 #[derive(Debug)]
 pub struct Coordinator {
-    elected: Elected,
+    leader_key: LeaderKey,
     limits: Limits,
     unix_ms: u64,
     /// The size limit of a job's final transaction, in bytes.
@@ -114,9 +113,9 @@ pub struct Coordinator {
 
 impl Coordinator {
     /// A coordinator that has just won the election.
-    pub fn new(elected: Elected, limits: Limits) -> Coordinator {
+    pub fn new(leader_key: LeaderKey, limits: Limits) -> Coordinator {
         Coordinator {
-            elected,
+            leader_key,
             limits,
             unix_ms: 0,
             max_end_bytes: MAX_END_BYTES,
@@ -127,13 +126,13 @@ impl Coordinator {
     }
 
     /// Sets the wall-clock time in milliseconds since 1970. It is only written to records.
-    pub fn tell_time(&mut self, unix_ms: u64) {
+    pub fn set_wall_clock(&mut self, unix_ms: u64) {
         self.unix_ms = unix_ms;
     }
 
     /// Halves the size limit of final job records. Call it when the store has rejected a change as too
     /// large, which means that its request limit is below the default.
-    pub fn told_too_large(&mut self) {
+    pub fn on_change_too_large(&mut self) {
         self.max_end_bytes /= 2;
     }
 
@@ -163,7 +162,7 @@ impl Coordinator {
     }
 
     /// A job that has touched nothing yet.
-    fn next_of_new(&self, view: &View, id: &JobId, job: &Stamped<JobRecord>) -> Option<Step> {
+    fn next_of_new(&self, view: &View, id: &JobId, job: &Versioned<JobRecord>) -> Option<Step> {
         let fail = |why| Some(self.end_now(id, view, job, JobState::Failed(why)));
         match dependencies(view, &job.record) {
             Dependencies::Never(why) => return fail(why),
@@ -181,7 +180,7 @@ impl Coordinator {
     }
 
     /// Moves the job to `Waiting` to show the submitter that a coordinator is working on it.
-    pub fn noticed(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
+    pub fn acknowledge(&self, id: &JobId, job: &Versioned<JobRecord>) -> Change {
         self.transition(id, job, JobState::Waiting)
     }
 
@@ -190,7 +189,7 @@ impl Coordinator {
         view: &View,
         id: &JobId,
         job_view: &JobView,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         now: Duration,
     ) -> Option<Step> {
         if job_view.cancel {
@@ -227,7 +226,7 @@ impl Coordinator {
         view: &View,
         id: &JobId,
         job_view: &JobView,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         now: Duration,
     ) -> Option<Change> {
         let job = (job_view, &job.record);
@@ -244,7 +243,7 @@ impl Coordinator {
         view: &View,
         id: &JobId,
         job_view: &JobView,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         now: Duration,
     ) -> Option<String> {
         if view.eligible(job_view).is_empty() {
@@ -271,7 +270,7 @@ impl Coordinator {
     }
 
     /// After [`Work::Check`]: the job is being prepared, or failed.
-    pub fn checked(&self, id: &JobId, job: &Stamped<JobRecord>, why: Option<String>) -> Change {
+    pub fn checked(&self, id: &JobId, job: &Versioned<JobRecord>, why: Option<String>) -> Change {
         match why {
             None => self.transition(id, job, JobState::Preparing),
             Some(why) => self.transition(id, job, JobState::Failed(why)),
@@ -279,7 +278,7 @@ impl Coordinator {
     }
 
     /// After [`Work::Plan`] has failed: ends the job and has its partial output removed.
-    pub fn not_planned(&self, id: &JobId, job: &Stamped<JobRecord>, why: String) -> Change {
+    pub fn planning_failed(&self, id: &JobId, job: &Versioned<JobRecord>, why: String) -> Change {
         self.transition(id, job, JobState::Ending(Ended::Failed(why)))
     }
 
@@ -288,20 +287,20 @@ impl Coordinator {
         &self,
         id: &JobId,
         view: &View,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         manifest: Manifest,
     ) -> Change {
         self.finished(id, view, job, JobState::Done(manifest))
     }
 
     /// After [`Work::Commit`] was cancelled by the user before the output became visible.
-    pub fn commit_cancelled(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
+    pub fn commit_cancelled(&self, id: &JobId, job: &Versioned<JobRecord>) -> Change {
         self.transition(id, job, JobState::Ending(Ended::Cancelled))
     }
 
     /// After [`Work::Commit`] has ignored its cancellation. It may still be running, so the output is left
     /// alone.
-    pub fn commit_unanswered(&self, id: &JobId, view: &View, job: &Stamped<JobRecord>) -> Change {
+    pub fn commit_hung(&self, id: &JobId, view: &View, job: &Versioned<JobRecord>) -> Change {
         let output = job.record.spec.output.display();
         let why = format!(
             "publishing the output has stalled and may still be running: check {output} and remove \
@@ -311,7 +310,7 @@ impl Coordinator {
     }
 
     /// After [`Work::Commit`] has failed repeatedly.
-    pub fn not_committed(&self, id: &JobId, job: &Stamped<JobRecord>, why: String) -> Change {
+    pub fn commit_failed(&self, id: &JobId, job: &Versioned<JobRecord>, why: String) -> Change {
         self.transition(id, job, JobState::Ending(Ended::Failed(why)))
     }
 
@@ -320,7 +319,7 @@ impl Coordinator {
         &self,
         id: &JobId,
         view: &View,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         left: Option<String>,
     ) -> Change {
         let left = left.map(|left| format!("; its output could not be removed: {left}"));
@@ -362,14 +361,14 @@ impl Coordinator {
     }
 
     fn guarded(&self) -> Change {
-        Change::new().if_created_at(self.elected.key.clone(), self.elected.epoch)
+        Change::new().if_created_at(self.leader_key.key.clone(), self.leader_key.epoch)
     }
 
-    fn with_epoch(&self, job: &Stamped<JobRecord>) -> JobRecord {
-        JobRecord { epoch: self.elected.epoch.0, ..job.record.clone() }
+    fn with_epoch(&self, job: &Versioned<JobRecord>) -> JobRecord {
+        JobRecord { epoch: self.leader_key.epoch.0, ..job.record.clone() }
     }
 
-    fn transition(&self, id: &JobId, job: &Stamped<JobRecord>, state: JobState) -> Change {
+    fn transition(&self, id: &JobId, job: &Versioned<JobRecord>, state: JobState) -> Change {
         let key = id.key(JobKey::Record);
         let state = state.truncated();
         let ended_ms = if state.is_final() { self.unix_ms } else { 0 };
@@ -379,7 +378,7 @@ impl Coordinator {
 
     /// Fixes the set of winners: after this change no attempt can start or finish, not even a re-executed
     /// map.
-    fn committing(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
+    fn committing(&self, id: &JobId, job: &Versioned<JobRecord>) -> Change {
         let change = self.transition(id, job, JobState::Committing);
         id.claim_prefixes().into_iter().fold(change, Change::delete_prefix)
     }
@@ -388,7 +387,7 @@ impl Coordinator {
         &self,
         id: &JobId,
         view: &View,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         state: JobState,
     ) -> Change {
         // Only a job without output can be retried with the same files.
@@ -407,12 +406,18 @@ impl Coordinator {
         id.working_prefixes().into_iter().fold(change, Change::delete_prefix)
     }
 
-    fn end(&self, id: &JobId, job: &Stamped<JobRecord>, ended: Ended) -> Step {
+    fn end(&self, id: &JobId, job: &Versioned<JobRecord>, ended: Ended) -> Step {
         Step::Change(self.transition(id, job, JobState::Ending(ended)))
     }
 
     /// Ends a job that has touched nothing yet.
-    fn end_now(&self, id: &JobId, view: &View, job: &Stamped<JobRecord>, state: JobState) -> Step {
+    fn end_now(
+        &self,
+        id: &JobId,
+        view: &View,
+        job: &Versioned<JobRecord>,
+        state: JobState,
+    ) -> Step {
         Step::Change(self.finished(id, view, job, state))
     }
 }
@@ -421,7 +426,7 @@ fn put_task(
     change: Change,
     id: &JobId,
     task: TaskId,
-    found: &Stamped<TaskRecord>,
+    found: &Versioned<TaskRecord>,
     record: &TaskRecord,
 ) -> Change {
     let key = id.key(JobKey::Task(task));

@@ -5,7 +5,7 @@ use crate::cluster::change::Change;
 use crate::cluster::diagnosis::no_worker;
 use crate::cluster::names::{JobId, JobKey, TaskId};
 use crate::cluster::records::{Ended, JobRecord, JobState, TaskRecord, Totals, encode};
-use crate::cluster::view::{Stamped, View};
+use crate::cluster::view::{Versioned, View};
 use crate::plan::JobPlan;
 use crate::split_size::MAX_SECTIONS;
 use crate::task::Attempts;
@@ -53,28 +53,20 @@ impl Coordinator {
     }
 
     /// After [`Work::Plan`]: the changes that store the plan and its tasks, then let them run.
-    pub fn planned(
+    pub fn store_plan(
         &self,
         id: &JobId,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         plan: &JobPlan,
         program: Program<'_>,
-    ) -> Result<Vec<Change>, String> {
+    ) -> Result<Vec<Change>, PlanError> {
         let maps = plan.splits.len() as u64;
         if maps * u64::from(plan.reduces) > MAX_SECTIONS {
-            let reduces = plan.reduces;
-            return Err(format!(
-                "{maps} splits times {reduces} reduce tasks exceeds the limit of {MAX_SECTIONS} \
-                 map output sections on a cluster: use larger splits or fewer reduce tasks"
-            ));
+            return Err(PlanError::TooManySections { maps, reduces: plan.reduces });
         }
-        let text = encode(plan).map_err(|error| format!("the plan cannot be stored: {error}"))?;
+        let text = encode(plan).map_err(PlanError::Encode)?;
         if text.len() > MAX_PLAN_BYTES {
-            let bytes = text.len();
-            return Err(format!(
-                "the job plan of {bytes} bytes exceeds the limit of {MAX_PLAN_BYTES} bytes: \
-                 specify fewer inputs, or use larger splits"
-            ));
+            return Err(PlanError::TooLarge { bytes: text.len() });
         }
         let text = Bytes::from(text);
         let guarded = || self.guarded().if_unchanged(id.key(JobKey::Record), job.modified);
@@ -116,4 +108,21 @@ impl Coordinator {
         changes.push(change.put(id.key(JobKey::Record), stored(&running)));
         Ok(changes)
     }
+}
+
+/// Why a plan cannot be stored on a cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    #[error(
+        "{maps} splits times {reduces} reduce tasks exceeds the limit of {MAX_SECTIONS} \
+         map output sections on a cluster: use larger splits or fewer reduce tasks"
+    )]
+    TooManySections { maps: u64, reduces: u32 },
+    #[error("the plan cannot be stored: {0}")]
+    Encode(serde_json::Error),
+    #[error(
+        "the job plan of {bytes} bytes exceeds the limit of {MAX_PLAN_BYTES} bytes: \
+         specify fewer inputs, or use larger splits"
+    )]
+    TooLarge { bytes: usize },
 }

@@ -7,11 +7,11 @@
 //! anything.
 
 use crate::cluster::attempt_slot::AttemptSlot;
-use crate::cluster::capacity::{Capacity, slots_together};
+use crate::cluster::capacity::{Capacity, total_slots};
 use crate::cluster::claim::may_back_up;
 use crate::cluster::names::{JobId, TaskId, TaskKind, WorkerId};
 use crate::cluster::records::{ClaimRecord, JobRecord};
-use crate::cluster::view::{JobView, Stamped, View};
+use crate::cluster::view::{JobView, Versioned, View};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use synod_base::Revision;
@@ -41,7 +41,7 @@ struct ObservedProgress {
 }
 
 impl ObservedProgress {
-    fn of(claim: &Stamped<ClaimRecord>, now: Duration) -> ObservedProgress {
+    fn of(claim: &Versioned<ClaimRecord>, now: Duration) -> ObservedProgress {
         ObservedProgress {
             created: claim.created,
             first_seen: now,
@@ -102,7 +102,7 @@ impl Speculator {
         job: &'v JobView,
         now: Duration,
         limit: Duration,
-    ) -> Vec<(TaskId, AttemptSlot, &'v Stamped<ClaimRecord>)> {
+    ) -> Vec<(TaskId, AttemptSlot, &'v Versioned<ClaimRecord>)> {
         let of_job = self.of.iter().filter(|((of, ..), _)| of == id);
         let still = of_job.filter(|(_, observed)| now.saturating_sub(observed.active_at) >= limit);
         let claim = |slot: AttemptSlot, task| slot.claims(job).get(task);
@@ -125,7 +125,7 @@ impl Speculator {
     ) -> Option<(TaskId, u32)> {
         let maps_left = !job_view.are_over(TaskKind::Map);
         let kind = if maps_left { TaskKind::Map } else { TaskKind::Reduce };
-        if !job.spec.may_run_twice(kind) {
+        if !job.spec.is_speculative(kind) {
             return None;
         }
         if job_view.waiting(kind).next().is_some() || backups(view) >= backups_allowed(view) {
@@ -223,7 +223,7 @@ fn backups(view: &View) -> usize {
 
 fn backups_allowed(view: &View) -> usize {
     let all = view.workers.values().map(|worker| &worker.record);
-    let slots = slots_together(all.filter(|worker| !worker.draining)) as usize;
+    let slots = total_slots(all.filter(|worker| !worker.draining)) as usize;
     (slots / SLOTS_PER_BACKUP).max(1)
 }
 

@@ -24,8 +24,13 @@ fn map_with(counters: Counters, side_files: Vec<SideFile>) -> TaskOutput {
     TaskOutput::Map { sections: vec![(10, 1); 2], index_crc32c: 0, counters, side_files }
 }
 
-fn finish_with(cluster: &mut TestCluster, number: i64, held: &Held, output: TaskOutput) -> bool {
-    let made = Made { output, ended_ms: cluster.unix_ms, work: 1 };
+fn finish_with(
+    cluster: &mut TestCluster,
+    number: i64,
+    held: &ClaimedTask,
+    output: TaskOutput,
+) -> bool {
+    let made = AttemptOutput { output, ended_ms: cluster.unix_ms, work: 1 };
     let change = worker::done(held, &identity(number), &cluster.job().tasks[&held.task], made);
     cluster.store.apply(change)
 }
@@ -101,7 +106,7 @@ fn a_store_that_takes_less_gets_less_until_it_takes_it() {
         let bytes = Store::bytes_of(&change);
         assert!(bytes < before && bytes <= MAX_END_BYTES + 1_000, "{bytes} after {before}");
         before = bytes;
-        cluster.coordinator.told_too_large();
+        cluster.coordinator.on_change_too_large();
     }
     let (kept, report) = commit(&mut cluster, manifest(&all, 3_000));
     assert_eq!(kept.counters.user.len() as u64 + kept.cut.counters, all.user.len() as u64);
@@ -114,10 +119,10 @@ fn a_job_that_fails_with_many_counters_tasks_and_words_comes_to_its_end_too() {
     let (mut cluster, all) = counted();
     // Each of these takes six bytes when it is written.
     let why = "\u{1}".repeat(100_000);
-    let change = cluster.coordinator.not_committed(&cluster.id, cluster.record(), why);
+    let change = cluster.coordinator.commit_failed(&cluster.id, cluster.record(), why);
     assert!(cluster.store.apply(change));
     for _ in 0..2 {
-        cluster.coordinator.told_too_large();
+        cluster.coordinator.on_change_too_large();
     }
     let left = Some("\u{1}".repeat(100_000));
     let change =

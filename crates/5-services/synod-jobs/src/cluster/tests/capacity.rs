@@ -1,7 +1,7 @@
 //! Workers of one machine, and its cores.
 
 use super::*;
-use crate::cluster::capacity::slots_together;
+use crate::cluster::capacity::total_slots;
 use crate::cluster::shares::Shares;
 use std::ops::Range;
 
@@ -30,7 +30,7 @@ fn workers_of_one_machine_have_each_a_part_of_its_cores_rounded_up() {
         assert!(cluster.claim(number).is_none(), "the other core is for others");
     }
     let slots = |cluster: &TestCluster| {
-        slots_together(cluster.store.view.workers.values().map(|worker| &worker.record))
+        total_slots(cluster.store.view.workers.values().map(|worker| &worker.record))
     };
     assert_eq!(slots(&cluster), 3);
     // Two have a core each, and one alone has both.
@@ -54,7 +54,7 @@ fn a_worker_shares_with_nobody_on_other_machines_nor_with_those_that_have_slots_
     assert!(cluster.claim(1).is_none());
     assert!(cluster.claim(2).is_none());
     let all = cluster.store.view.workers.values().map(|worker| &worker.record);
-    assert_eq!(slots_together(all), CORES + CORES + 3);
+    assert_eq!(total_slots(all), CORES + CORES + 3);
 }
 
 #[test]

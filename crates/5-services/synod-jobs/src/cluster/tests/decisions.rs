@@ -1,7 +1,7 @@
 //! What coordinator and workers decide, one transaction at a time.
 
 use super::*;
-use crate::cluster::worker::Pace;
+use crate::cluster::worker::AttemptProgress;
 use crate::commit::Manifest;
 
 #[test]
@@ -103,11 +103,11 @@ fn an_attempt_that_does_not_move_fails_and_one_that_does_goes_on() {
     assert!(cluster.store.apply(worker::refreshed(
         &moving,
         &identity(2),
-        Pace { activity: 7, ..Pace::default() }
+        AttemptProgress { activity: 7, ..AttemptProgress::default() }
     )));
     assert_eq!(cluster.settle(), None);
-    assert!(!worker::still_held(Some(cluster.job()), &stuck));
-    assert!(worker::still_held(Some(cluster.job()), &moving));
+    assert!(!worker::holds_claim(Some(cluster.job()), &stuck));
+    assert!(worker::holds_claim(Some(cluster.job()), &moving));
     assert_eq!(cluster.task(stuck.task).failures.len(), 1);
     assert!(cluster.finish(2, &moving));
 }
@@ -164,12 +164,16 @@ fn two_jobs_do_not_write_to_one_folder() {
 #[test]
 fn plans_that_are_too_large_for_the_store_are_refused() {
     let cluster = TestCluster::new(JobSpec::new("wordcount", ["/in"], "/out"));
-    let planned =
-        cluster.coordinator.planned(&cluster.id, cluster.record(), &a_plan(401, 10_000), PROGRAM);
-    assert!(planned.unwrap_err().contains("larger splits"));
+    let planned = cluster.coordinator.store_plan(
+        &cluster.id,
+        cluster.record(),
+        &a_plan(401, 10_000),
+        PROGRAM,
+    );
+    assert!(planned.unwrap_err().to_string().contains("larger splits"));
     let long = JobPlan { cuts: vec![vec![255; 20 << 20]], ..a_plan(1, 2) };
-    let planned = cluster.coordinator.planned(&cluster.id, cluster.record(), &long, PROGRAM);
-    assert!(planned.unwrap_err().contains("bytes"));
+    let planned = cluster.coordinator.store_plan(&cluster.id, cluster.record(), &long, PROGRAM);
+    assert!(planned.unwrap_err().to_string().contains("bytes"));
 }
 
 #[test]
@@ -215,7 +219,7 @@ fn a_job_that_has_ended_leaves_a_report_in_the_place_of_its_tasks() {
     cluster.finish_all(2);
     assert_eq!(cluster.settle(), Some(Work::Commit));
     let manifest = Manifest { job: "wordcount".to_owned(), ..Manifest::default() };
-    cluster.coordinator.tell_time(10_000);
+    cluster.coordinator.set_wall_clock(10_000);
     let change =
         cluster.coordinator.committed(&cluster.id, &cluster.store.view, cluster.record(), manifest);
     assert!(cluster.store.apply(change));
@@ -260,7 +264,7 @@ fn a_job_that_runs_commands_goes_to_workers_that_allow_it_and_without_one_it_end
     assert!(cluster.store.apply(cluster.coordinator.checked(&cluster.id, cluster.record(), None)));
     let program = Program { runs_commands: true, ..PROGRAM };
     let changes =
-        cluster.coordinator.planned(&cluster.id, cluster.record(), &plan, program).unwrap();
+        cluster.coordinator.store_plan(&cluster.id, cluster.record(), &plan, program).unwrap();
     assert!(changes.into_iter().all(|change| cluster.store.apply(change)));
     assert!(cluster.claim(1).is_none());
     assert_eq!(cluster.settle(), None);
@@ -301,7 +305,7 @@ fn maps_without_reduces_are_the_output_and_outlive_their_worker() {
         counters: Counters::default(),
         side_files: Vec::new(),
     };
-    let made = Made { output: TaskOutput::Reduce(part), ended_ms: 0, work: 1 };
+    let made = AttemptOutput { output: TaskOutput::Reduce(part), ended_ms: 0, work: 1 };
     let change = worker::done(&held, &identity(1), &cluster.job().tasks[&held.task], made);
     assert!(cluster.store.apply(change));
     assert!(!cluster.job().has_outputs_of(&identity(1).id));

@@ -224,7 +224,7 @@ fn a_group_that_fails_twice_is_left_out_or_else_tried_as_often_as_anything_that_
 #[test]
 fn a_worker_that_fails_three_tasks_gets_no_more_while_there_is_another() {
     let mut cluster = TestCluster::running(5, 1, 2);
-    let held: Vec<Held> = (0..3).map(|_| cluster.claim(1).unwrap()).collect();
+    let held: Vec<ClaimedTask> = (0..3).map(|_| cluster.claim(1).unwrap()).collect();
     for held in &held {
         cluster.fail(1, held, None);
     }
@@ -249,7 +249,7 @@ fn bad_records_that_may_be_left_out_say_nothing_about_a_worker_nor_what_it_has_d
     for skip_bad_records in [0, 100] {
         let spec = JobSpec { skip_bad_records, ..JobSpec::new("wordcount", ["/in"], "/out") };
         let mut cluster = TestCluster::running_spec(spec, 8, 1, 2);
-        let held: Vec<Held> = (0..3).map(|_| cluster.claim(1).unwrap()).collect();
+        let held: Vec<ClaimedTask> = (0..3).map(|_| cluster.claim(1).unwrap()).collect();
         for held in &held {
             cluster.fail(1, held, Some(7));
         }
@@ -257,7 +257,7 @@ fn bad_records_that_may_be_left_out_say_nothing_about_a_worker_nor_what_it_has_d
     }
     for does_them_again in [false, true] {
         let mut cluster = TestCluster::running(4, 1, 1);
-        let failed: Vec<Held> = (0..3).map(|_| cluster.claim(1).unwrap()).collect();
+        let failed: Vec<ClaimedTask> = (0..3).map(|_| cluster.claim(1).unwrap()).collect();
         for held in &failed {
             cluster.fail(1, held, None);
         }

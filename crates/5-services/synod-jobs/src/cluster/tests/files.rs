@@ -6,7 +6,7 @@ use crate::cluster::names::{JobId, TaskId};
 use crate::cluster::output::{self, Winner};
 use crate::cluster::records::TaskOutput;
 use crate::cluster::shuffle::{Fetch, FetchError, MapLocation};
-use crate::commit::{Account, SUCCESS};
+use crate::commit::{JobStats, SUCCESS};
 use crate::error::JobError;
 use crate::progress::Progress;
 use crate::run::writer::Section;
@@ -72,11 +72,11 @@ fn attempts_run_one_by_one_give_the_output_of_a_local_run() {
     let left = fs::read_dir(path("work")).unwrap().count();
     assert_eq!(left, maps.len(), "only map outputs stay");
     let manifest =
-        output::commit(&spec, &id, &winners, &Account::default(), &Progress::new()).unwrap();
-    output::tidy(&spec.output, &id, &Progress::new()).unwrap();
+        output::commit(&spec, &id, &winners, &JobStats::default(), &Progress::new()).unwrap();
+    output::remove_temporary(&spec.output, &id, &Progress::new()).unwrap();
     // Publishing may be repeated by another coordinator.
     assert_eq!(
-        output::commit(&spec, &id, &winners, &Account::default(), &Progress::new()).unwrap(),
+        output::commit(&spec, &id, &winners, &JobStats::default(), &Progress::new()).unwrap(),
         manifest
     );
     for part in ["part-00000", "part-00001"] {
@@ -276,7 +276,7 @@ impl Fetch for InPieces<'_> {
     ) -> Result<(), FetchError> {
         for piece in section_in(self.folder, from).unwrap().chunks(64 << 10) {
             let mut seen = self.seen.lock().unwrap();
-            seen.push(self.watch.work.moves());
+            seen.push(self.watch.work.activity());
             if self.cancels_at == Some(seen.len()) {
                 self.watch.progress.cancel();
             }

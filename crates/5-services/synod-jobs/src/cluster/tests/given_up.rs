@@ -216,7 +216,7 @@ fn a_lost_map_that_cannot_be_made_again_is_given_up_only_if_no_reduce_may_have_r
 }
 
 /// An attempt fails, and no other one of the task will do better.
-fn fail_for_good(cluster: &mut TestCluster, number: i64, held: &Held) {
+fn fail_for_good(cluster: &mut TestCluster, number: i64, held: &ClaimedTask) {
     let failure = AttemptFailure {
         attempt: held.attempt(),
         worker: identity(number).id,
@@ -237,8 +237,8 @@ fn claim_of_one_behind(cluster: &TestCluster, number: i64, seen: &View) -> Claim
     let me = identity(number);
     let (mine, busy) = (seen.workers[&me.id].record.clone(), BTreeSet::new());
     let (now, unix_ms) = (cluster.now, cluster.unix_ms);
-    let ask = Asking { me: &me, mine: &mine, busy: &busy, running: 0, now, unix_ms };
-    Chooser::default().next(seen, ask).unwrap()
+    let ask = ClaimRequest { me: &me, mine: &mine, busy: &busy, running: 0, now, unix_ms };
+    TaskSelector::default().next(seen, ask).unwrap()
 }
 
 #[test]

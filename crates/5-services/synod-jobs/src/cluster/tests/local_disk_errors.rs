@@ -96,7 +96,10 @@ fn a_copy_that_the_readers_own_disk_does_not_give_back_is_a_failure_of_the_reade
     assert!(matches!(&damaged, Err(AttemptError::Unreadable(map, _)) if *map == TaskId::map(0)));
     match reduce(&WithoutDescriptors) {
         Err(AttemptError::Failed(error)) => {
-            assert!(error.is_lack() && error.to_string().contains("fetch into"), "{error}");
+            assert!(
+                error.is_resource_exhausted() && error.to_string().contains("fetch into"),
+                "{error}"
+            );
         }
         other => panic!("{other:?}"),
     }

@@ -15,13 +15,13 @@ mod status;
 mod winners;
 
 use super::change::Change;
-use super::claim::{Asking, Chooser, Claim};
-use super::coordinator::{Coordinator, Elected, Limits, Program, Step, Work};
+use super::claim::{Claim, ClaimRequest, TaskSelector};
+use super::coordinator::{Coordinator, LeaderKey, Limits, Program, Step, Work};
 use super::names::{JobId, JobKey, PREFIX, TaskId, TaskKind};
 use super::records::*;
 use super::report::JobReport;
-use super::view::{JobView, Stamped, View};
-use super::worker::{self, Held, Identity, Made};
+use super::view::{JobView, Versioned, View};
+use super::worker::{self, AttemptOutput, ClaimedTask, WorkerIdentity};
 use crate::counters::Counters;
 use crate::framing::InputFormat;
 use crate::input::InputFile;
@@ -135,7 +135,7 @@ struct TestCluster {
     now: Duration,
     /// What every clock says.
     unix_ms: u64,
-    choosers: BTreeMap<i64, Chooser>,
+    selectors: BTreeMap<i64, TaskSelector>,
 }
 
 fn limits() -> Limits {
@@ -148,10 +148,10 @@ fn limits() -> Limits {
     }
 }
 
-fn election(store: &mut Store, lease: i64) -> Elected {
+fn election(store: &mut Store, lease: i64) -> LeaderKey {
     let key = Bytes::from(format!("{PREFIX}coordinator/{lease}"));
     assert!(store.apply(Change::new().put_leased(key.clone(), "", LeaseId(lease))));
-    Elected { key, epoch: Revision(store.revision) }
+    LeaderKey { key, epoch: Revision(store.revision) }
 }
 
 impl TestCluster {
@@ -160,8 +160,8 @@ impl TestCluster {
         let coordinator = Coordinator::new(election(&mut store, 100), limits());
         let id: JobId = "01".parse().unwrap();
         submit(&mut store, &id, spec);
-        let choosers = BTreeMap::new();
-        TestCluster { store, coordinator, id, now: Duration::ZERO, unix_ms: 2_000, choosers }
+        let selectors = BTreeMap::new();
+        TestCluster { store, coordinator, id, now: Duration::ZERO, unix_ms: 2_000, selectors }
     }
 
     /// A job with this many tasks that may be claimed by these many workers.
@@ -196,7 +196,7 @@ impl TestCluster {
             None
         )));
         assert_eq!(cluster.next(), Some(Step::Work(Work::Plan)));
-        let changes = cluster.coordinator.planned(
+        let changes = cluster.coordinator.store_plan(
             &cluster.id,
             cluster.record(),
             &a_plan(maps, reduces),
@@ -209,11 +209,11 @@ impl TestCluster {
         cluster
     }
 
-    fn register(&mut self, number: i64, build: &str) -> Identity {
+    fn register(&mut self, number: i64, build: &str) -> WorkerIdentity {
         self.register_as(number, registration(number, build))
     }
 
-    fn register_as(&mut self, number: i64, record: WorkerRecord) -> Identity {
+    fn register_as(&mut self, number: i64, record: WorkerRecord) -> WorkerIdentity {
         let me = identity(number);
         let change = Change::new().put_leased(me.id.key(), encode(&record).unwrap(), me.lease);
         assert!(self.store.apply(change));
@@ -224,7 +224,7 @@ impl TestCluster {
         &self.store.view.jobs[&self.id]
     }
 
-    fn record(&self) -> &Stamped<JobRecord> {
+    fn record(&self) -> &Versioned<JobRecord> {
         self.job().job.as_ref().unwrap()
     }
 
@@ -233,7 +233,7 @@ impl TestCluster {
     }
 
     fn next(&mut self) -> Option<Step> {
-        self.coordinator.tell_time(self.unix_ms);
+        self.coordinator.set_wall_clock(self.unix_ms);
         self.coordinator.next(&self.store.view, &self.id, self.now)
     }
 
@@ -248,20 +248,20 @@ impl TestCluster {
         }
     }
 
-    fn claim(&mut self, number: i64) -> Option<Held> {
+    fn claim(&mut self, number: i64) -> Option<ClaimedTask> {
         let me = identity(number);
         let mine = self.store.view.workers.get(&me.id)?.record.clone();
         let (now, unix_ms, busy) = (self.now, self.unix_ms, BTreeSet::new());
         let running = self.store.view.running_on().get(&me.id).copied().unwrap_or(0);
-        let ask = Asking { me: &me, mine: &mine, busy: &busy, running, now, unix_ms };
-        let claim = self.choosers.entry(number).or_default().next(&self.store.view, ask)?;
+        let ask = ClaimRequest { me: &me, mine: &mine, busy: &busy, running, now, unix_ms };
+        let claim = self.selectors.entry(number).or_default().next(&self.store.view, ask)?;
         assert!(self.store.apply(claim.change));
         let revision = Revision(self.store.revision);
         let Claim { job, task, slot, record, started_ms, .. } = claim;
-        Some(Held { job, task, slot, record, revision, started_ms })
+        Some(ClaimedTask { job, task, slot, record, revision, started_ms })
     }
 
-    fn finish(&mut self, number: i64, held: &Held) -> bool {
+    fn finish(&mut self, number: i64, held: &ClaimedTask) -> bool {
         let output = match held.task.kind {
             TaskKind::Map => TaskOutput::Map {
                 sections: vec![(10, 1); 2],
@@ -280,7 +280,7 @@ impl TestCluster {
         };
         let job = self.store.view.jobs.get(&held.job);
         let Some(now) = job.and_then(|job| job.tasks.get(&held.task)) else { return false };
-        let made = Made { output, ended_ms: self.unix_ms, work: 100 };
+        let made = AttemptOutput { output, ended_ms: self.unix_ms, work: 100 };
         let change = worker::done(held, &identity(number), now, made);
         self.store.apply(change)
     }
@@ -292,14 +292,14 @@ impl TestCluster {
         }
     }
 
-    fn fail(&mut self, number: i64, held: &Held, bad_record: Option<u64>) {
+    fn fail(&mut self, number: i64, held: &ClaimedTask, bad_record: Option<u64>) {
         self.fail_with_message(number, held, bad_record, "it broke".to_owned());
     }
 
     fn fail_with_message(
         &mut self,
         number: i64,
-        held: &Held,
+        held: &ClaimedTask,
         bad_record: Option<u64>,
         message: String,
     ) {
@@ -356,9 +356,9 @@ fn map_output(sections: Vec<(u64, u64)>) -> TaskOutput {
     TaskOutput::Map { sections, index_crc32c: 0, counters, side_files: Vec::new() }
 }
 
-fn identity(number: i64) -> Identity {
+fn identity(number: i64) -> WorkerIdentity {
     let (id, node) = (format!("w{number}").parse().unwrap(), format!("n{number}"));
-    Identity { id, lease: LeaseId(number), node }
+    WorkerIdentity { id, lease: LeaseId(number), node }
 }
 
 fn registration(number: i64, build: &str) -> WorkerRecord {

@@ -2,7 +2,7 @@
 
 use crate::cluster::names::{JobId, TaskId};
 use crate::cluster::output::{self, Winner};
-use crate::commit::{Account, SUCCESS};
+use crate::commit::{JobStats, SUCCESS};
 use crate::counters::Counters;
 use crate::error::JobError;
 use crate::progress::Progress;
@@ -59,9 +59,9 @@ fn a_commit_that_was_cut_short_after_any_step_is_brought_to_its_end_by_the_next(
     let folder = tempfile::tempdir().unwrap();
     let (spec, id, winners) = about_to_commit(folder.path());
     let counters = Counters { map_records_in: 5, ..Counters::default() };
-    let account = Account::from(counters.clone());
+    let account = JobStats::from(counters.clone());
     let manifest = output::commit(&spec, &id, &winners, &account, &Progress::new()).unwrap();
-    output::tidy(&spec.output, &id, &Progress::new()).unwrap();
+    output::remove_temporary(&spec.output, &id, &Progress::new()).unwrap();
     let whole = contents(&spec.output);
     assert_eq!(whole.len(), 5, "{whole:?}");
     // The steps in their order: what a crash after the first so many of them leaves.
@@ -95,7 +95,7 @@ fn a_commit_that_was_cut_short_after_any_step_is_brought_to_its_end_by_the_next(
         }
         let again = output::commit(&spec, &id, &winners, &account, &Progress::new()).unwrap();
         assert_eq!(again, manifest, "after {steps} steps");
-        output::tidy(&spec.output, &id, &Progress::new()).unwrap();
+        output::remove_temporary(&spec.output, &id, &Progress::new()).unwrap();
         assert_eq!(contents(&spec.output), whole, "after {steps} steps");
         fs::remove_dir_all(&spec.output).unwrap();
     }
@@ -104,7 +104,7 @@ fn a_commit_that_was_cut_short_after_any_step_is_brought_to_its_end_by_the_next(
 #[test]
 fn a_commit_can_be_cancelled_until_success_is_there_and_not_afterwards() {
     let folder = tempfile::tempdir().unwrap();
-    let account = Account::default();
+    let account = JobStats::default();
     let cancelled = Progress::new();
     cancelled.cancel();
     // Whatever was moved already: readers must not take it for the output.
@@ -120,18 +120,18 @@ fn a_commit_can_be_cancelled_until_success_is_there_and_not_afterwards() {
         let progress = Progress::new();
         output::clean(&spec.output, &id, &progress).unwrap();
         assert!(!spec.output.exists());
-        assert!(progress.moves() > 0, "whoever watches sees that it moves");
+        assert!(progress.activity() > 0, "whoever watches sees that it moves");
     }
     let (spec, id, winners) = about_to_commit(folder.path());
     let progress = Progress::new();
     let manifest = output::commit(&spec, &id, &winners, &account, &progress).unwrap();
-    assert!(progress.moves() >= 4, "each file is a move");
+    assert!(progress.activity() >= 4, "each file is a move");
     // A coordinator that died between the last two steps.
     fs::create_dir_all(spec.output.join("_temporary/01")).unwrap();
     for _ in 0..2 {
         let again = output::commit(&spec, &id, &winners, &account, &cancelled).unwrap();
         assert_eq!(again, manifest);
-        output::tidy(&spec.output, &id, &cancelled).unwrap();
+        output::remove_temporary(&spec.output, &id, &cancelled).unwrap();
         assert_eq!(contents(&spec.output).len(), 5);
     }
 }
@@ -140,9 +140,9 @@ fn a_commit_can_be_cancelled_until_success_is_there_and_not_afterwards() {
 fn a_coordinator_that_wakes_up_late_does_not_publish_into_what_is_somebody_elses_now() {
     let folder = tempfile::tempdir().unwrap();
     let (spec, id, winners) = about_to_commit(folder.path());
-    let account = Account::default();
+    let account = JobStats::default();
     output::commit(&spec, &id, &winners, &account, &Progress::new()).unwrap();
-    output::tidy(&spec.output, &id, &Progress::new()).unwrap();
+    output::remove_temporary(&spec.output, &id, &Progress::new()).unwrap();
     // The user has removed the output, and another job writes there.
     fs::remove_dir_all(&spec.output).unwrap();
     assert!(output::commit(&spec, &id, &winners, &account, &Progress::new()).is_err());
@@ -196,7 +196,7 @@ fn a_removal_that_was_cut_short_anywhere_is_brought_to_its_end_by_the_next() {
 #[test]
 fn a_replaced_coordinator_publishes_before_the_end_of_its_job_or_never() {
     let folder = tempfile::tempdir().unwrap();
-    let (account, progress, wish) = (Account::default(), Progress::new(), Progress::new());
+    let (account, progress, wish) = (JobStats::default(), Progress::new(), Progress::new());
     wish.cancel();
     for is_first in [true, false] {
         // The old one stands right before the last step; the new one has heard of a wish to cancel.
@@ -214,7 +214,7 @@ fn a_replaced_coordinator_publishes_before_the_end_of_its_job_or_never() {
                 }
                 let ended = output::clean(&spec.output, &id, &progress).unwrap();
                 assert_eq!(ended.as_ref(), Some(&manifest), "it has succeeded, crash: {crash}");
-                output::tidy(&spec.output, &id, &progress).unwrap();
+                output::remove_temporary(&spec.output, &id, &progress).unwrap();
                 let whole = contents(&spec.output);
                 assert_eq!(whole.len(), 5, "{whole:?}");
             }
@@ -240,7 +240,7 @@ fn a_replaced_coordinator_publishes_before_the_end_of_its_job_or_never() {
 fn an_output_of_which_nobody_can_tell_whether_it_is_complete_is_not_removed() {
     let folder = tempfile::tempdir().unwrap();
     let (spec, id, winners) = about_to_commit(folder.path());
-    output::commit(&spec, &id, &winners, &Account::default(), &Progress::new()).unwrap();
+    output::commit(&spec, &id, &winners, &JobStats::default(), &Progress::new()).unwrap();
     // Reading it fails, and not because it is absent.
     fs::remove_file(spec.output.join(SUCCESS)).unwrap();
     fs::create_dir(spec.output.join(SUCCESS)).unwrap();
@@ -254,19 +254,19 @@ fn an_output_of_which_nobody_can_tell_whether_it_is_complete_is_not_removed() {
 fn what_cannot_be_tidied_up_is_named_and_the_output_stays_complete() {
     let folder = tempfile::tempdir().unwrap();
     let (spec, id, winners) = about_to_commit(folder.path());
-    let (account, progress) = (Account::default(), Progress::new());
+    let (account, progress) = (JobStats::default(), Progress::new());
     let manifest = output::commit(&spec, &id, &winners, &account, &progress).unwrap();
     // Entries that nobody can remove: the kernel's own.
     let own = spec.output.join("_temporary/01");
     fs::remove_dir_all(&own).unwrap();
     std::os::unix::fs::symlink("/proc/self/fdinfo", &own).unwrap();
-    let why = output::tidy(&spec.output, &id, &progress).unwrap_err().to_string();
+    let why = output::remove_temporary(&spec.output, &id, &progress).unwrap_err().to_string();
     assert!(why.contains("_temporary/01/"), "{why}");
     fs::remove_file(&own).unwrap();
     // Whoever publishes again finds the same.
     let again = output::commit(&spec, &id, &winners, &account, &progress).unwrap();
     assert_eq!(again, manifest);
-    output::tidy(&spec.output, &id, &progress).unwrap();
+    output::remove_temporary(&spec.output, &id, &progress).unwrap();
     assert_eq!(contents(&spec.output).len(), 5);
 }
 
@@ -291,7 +291,7 @@ fn a_side_file_of_a_record_is_published_within_the_output_folder_under_a_name_of
         fs::create_dir(own.join("side/a")).unwrap();
         fs::write(own.join("side/a/b"), "theirs").unwrap();
         winners[1].side_files.push(SideFile { name: name.to_owned(), bytes: 6 });
-        let account = Account::default();
+        let account = JobStats::default();
         let error = output::commit(&spec, &id, &winners, &account, &Progress::new()).unwrap_err();
         let why = error.to_string();
         assert!(why.contains(&format!("side file {name}: ")) && error.is_permanent(), "{why}");
@@ -307,9 +307,9 @@ fn a_side_file_of_a_record_is_published_within_the_output_folder_under_a_name_of
 fn who_publishes_again_does_not_take_names_from_a_manifest_that_the_records_do_not_know() {
     let folder = tempfile::tempdir().unwrap();
     let (spec, id, winners) = about_to_commit(folder.path());
-    let (account, progress) = (Account::default(), Progress::new());
+    let (account, progress) = (JobStats::default(), Progress::new());
     let manifest = output::commit(&spec, &id, &winners, &account, &progress).unwrap();
-    output::tidy(&spec.output, &id, &progress).unwrap();
+    output::remove_temporary(&spec.output, &id, &progress).unwrap();
     assert_eq!(output::commit(&spec, &id, &winners, &account, &progress).unwrap(), manifest);
     let mut part = manifest.clone();
     part.parts[0].name = "../mine".to_owned();

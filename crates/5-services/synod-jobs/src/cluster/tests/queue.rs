@@ -162,7 +162,7 @@ fn open_job(cluster: &mut TestCluster, id: &str, priority: Priority) -> JobId {
     let record = |cluster: &TestCluster| cluster.store.view.jobs[&id].job.clone().unwrap();
     assert!(cluster.store.apply(cluster.coordinator.checked(&id, &record(cluster), None)));
     let changes =
-        cluster.coordinator.planned(&id, &record(cluster), &a_plan(1, 1), PROGRAM).unwrap();
+        cluster.coordinator.store_plan(&id, &record(cluster), &a_plan(1, 1), PROGRAM).unwrap();
     assert!(changes.into_iter().all(|change| cluster.store.apply(change)));
     id
 }
@@ -191,7 +191,7 @@ fn tasks_of_a_higher_priority_are_claimed_first_and_of_one_priority_those_of_the
         order,
         ["06", "06", "03", "03", "05", "05", "01", "07", "07", "02", "02", "04", "04"]
     );
-    assert!(worker::still_held(Some(cluster.job()), &running));
+    assert!(worker::holds_claim(Some(cluster.job()), &running));
     assert!(cluster.finish(1, &running));
     assert_eq!(cluster.claim(2).unwrap().task, TaskId::reduce(0));
 }
@@ -234,7 +234,7 @@ fn on_two_machines() -> TestCluster {
         let held = cluster.claim(number).unwrap();
         let sections = if host == "a" { vec![(50, 5), (1, 1)] } else { vec![(10, 1), (90, 9)] };
         let output = map_output(sections);
-        let made = Made { output, ended_ms: 0, work: 1 };
+        let made = AttemptOutput { output, ended_ms: 0, work: 1 };
         let change = worker::done(&held, &identity(number), &cluster.job().tasks[&held.task], made);
         assert!(cluster.store.apply(change));
     }
@@ -277,7 +277,7 @@ fn a_reduce_is_left_to_the_worker_whose_share_it_is_in_for_a_second_while_that_o
         }
         for number in [1, 2] {
             let held = cluster.claim(number).unwrap();
-            let made = Made { output: map_output(vec![(50, 5); 4]), ended_ms: 0, work: 1 };
+            let made = AttemptOutput { output: map_output(vec![(50, 5); 4]), ended_ms: 0, work: 1 };
             let change =
                 worker::done(&held, &identity(number), &cluster.job().tasks[&held.task], made);
             assert!(cluster.store.apply(change));
@@ -327,7 +327,7 @@ fn what_a_worker_has_failed_waits_for_one_that_has_not() {
 fn half_the_attempts_are_kept_for_workers_that_are_busy_and_have_not_tried() {
     let slots = registration(2, BUILD).slots;
     let mut cluster = TestCluster::running(1 + slots as usize, 1, 2);
-    let busy: Vec<Held> = (0..slots).map(|_| cluster.claim(2).unwrap()).collect();
+    let busy: Vec<ClaimedTask> = (0..slots).map(|_| cluster.claim(2).unwrap()).collect();
     for _ in 0..2 {
         // Without a right, say, it would fail all the attempts there are.
         let held = cluster.claim(1).unwrap();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::attempt_slot::AttemptSlot;
-use crate::cluster::worker::Pace;
+use crate::cluster::worker::AttemptProgress;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -14,12 +14,13 @@ impl TestCluster {
     }
 
     /// The attempt has done this much of its 100 bytes.
-    pub(super) fn report_work(&mut self, number: i64, held: &Held, work_done: u64) {
+    pub(super) fn report_work(&mut self, number: i64, held: &ClaimedTask, work_done: u64) {
         self.report_activity(number, held, work_done, work_done);
     }
 
-    fn report_activity(&mut self, number: i64, held: &Held, work_done: u64, activity: u64) {
-        let pace = Pace { activity, work_done, work_total: 100, ..Pace::default() };
+    fn report_activity(&mut self, number: i64, held: &ClaimedTask, work_done: u64, activity: u64) {
+        let pace =
+            AttemptProgress { activity, work_done, work_total: 100, ..AttemptProgress::default() };
         assert!(self.store.apply(worker::refreshed(held, &identity(number), pace)));
     }
 
@@ -30,7 +31,7 @@ impl TestCluster {
 
 /// Three workers finish a map each in two seconds; the fourth, on `n4`, has done a tenth of its own
 /// after ten.
-fn straggler(spec: JobSpec) -> (TestCluster, Held) {
+fn straggler(spec: JobSpec) -> (TestCluster, ClaimedTask) {
     let mut cluster = TestCluster::running_spec(spec, 4, 1, 4);
     let slow = cluster.claim(4).unwrap();
     let others = [1, 2, 3].map(|number| (number, cluster.claim(number).unwrap()));
@@ -49,7 +50,7 @@ fn straggler(spec: JobSpec) -> (TestCluster, Held) {
 }
 
 /// The same with four reduces of one map.
-fn slow_reduce(spec: JobSpec) -> (TestCluster, Held) {
+fn slow_reduce(spec: JobSpec) -> (TestCluster, ClaimedTask) {
     let mut cluster = TestCluster::running_spec(spec, 1, 4, 4);
     let map = cluster.claim(1).unwrap();
     assert!(cluster.finish(1, &map));
@@ -90,7 +91,7 @@ fn a_slow_attempt_gets_company_and_the_first_to_commit_wins_for_both() {
         let (winner, loser) =
             if straggler_wins { ((4, &slow), (1, &second)) } else { ((1, &second), (4, &slow)) };
         assert!(cluster.finish(winner.0, winner.1));
-        assert!(!worker::still_held(Some(cluster.job()), loser.1), "it is told to stop");
+        assert!(!worker::holds_claim(Some(cluster.job()), loser.1), "it is told to stop");
         assert!(!cluster.finish(loser.0, loser.1));
         assert_eq!(cluster.task(slow.task).done.as_ref().unwrap().attempt, winner.1.attempt());
         assert_eq!(cluster.job().snapshot().bytes_read, 400, "counted once");
@@ -159,7 +160,7 @@ fn two_ends_in_the_same_moment_are_one_win_and_one_loss() {
             if worker == 1 { &second } else { &slow },
             &identity(worker),
             &cluster.job().tasks[&slow.task],
-            Made { output, ended_ms: 1, work: 1 },
+            AttemptOutput { output, ended_ms: 1, work: 1 },
         )
     };
     let (first, late) = (made(1), made(4));
@@ -227,7 +228,12 @@ fn a_spec_that_says_nothing_of_kinds_of_tasks_lets_both_run_twice() {
 fn what_is_slow_because_it_is_large_is_left_alone() {
     let (mut cluster, slow) = straggler(count());
     // A hundred times the work of the others: at ten bytes a second it is as fast as they are.
-    let pace = Pace { activity: 1, work_done: 500, work_total: 10_000, ..Pace::default() };
+    let pace = AttemptProgress {
+        activity: 1,
+        work_done: 500,
+        work_total: 10_000,
+        ..AttemptProgress::default()
+    };
     assert!(cluster.store.apply(worker::refreshed(&slow, &identity(4), pace)));
     assert_eq!(cluster.settle(), None);
     assert!(cluster.marked().is_empty());
@@ -237,7 +243,7 @@ fn what_is_slow_because_it_is_large_is_left_alone() {
 fn second_attempts_wait_for_first_ones_and_are_one_in_ten_slots_at_most() {
     // Twenty workers, two of twenty tasks hang.
     let mut cluster = TestCluster::running_spec(count(), 20, 1, 20);
-    let held: Vec<Held> = (1..=20).map(|number| cluster.claim(number).unwrap()).collect();
+    let held: Vec<ClaimedTask> = (1..=20).map(|number| cluster.claim(number).unwrap()).collect();
     assert_eq!(cluster.settle(), None);
     cluster.pass(2);
     for (number, held) in (1..).zip(&held).skip(4) {

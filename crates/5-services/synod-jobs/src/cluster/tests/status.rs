@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::*;
 use crate::cluster::records::decode;
-use crate::cluster::shown::{JobDetail, JobRow, PaceRow, workers};
-use crate::cluster::worker::Pace;
+use crate::cluster::status::{EstimateRow, JobDetail, JobRow, workers};
+use crate::cluster::worker::AttemptProgress;
 use crate::commit::Manifest;
 use crate::forecast;
 
@@ -43,7 +43,7 @@ fn a_running_job_shows_its_attempts_its_failures_and_how_far_it_is() {
 fn how_fast_a_job_is_and_how_long_it_takes_are_shown_as_far_as_they_are_known() {
     let cluster = TestCluster::running(4, 2, 2);
     let shown = |rate, left| {
-        let pace = forecast::Pace { fraction: 0.5, rate, left };
+        let pace = forecast::Estimate { fraction: 0.5, rate, left };
         let detail = JobDetail::of(&cluster.id, &cluster.store.view, Some(pace)).unwrap().row;
         let row = JobRow::of(&cluster.id, cluster.job(), Some(pace)).unwrap();
         assert_eq!(detail.pace, row.pace, "one page says what the other does");
@@ -58,7 +58,7 @@ fn how_fast_a_job_is_and_how_long_it_takes_are_shown_as_far_as_they_are_known() 
     assert_eq!(shown(Some(0.0), None), (Some(0), None));
     assert_eq!(shown(None, None), (None, None));
     assert_eq!(shown(None, Some(Duration::MAX)).1, Some(u64::MAX));
-    assert_eq!(row(&cluster).pace, PaceRow::default(), "nobody has looked");
+    assert_eq!(row(&cluster).pace, EstimateRow::default(), "nobody has looked");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn what_a_running_attempt_has_said_is_shown_and_claims_without_it_are_read_as_be
     assert!(!String::from_utf8(silent.clone()).unwrap().contains("status"), "it costs nothing");
     assert_eq!(detail(&cluster).running[0].status, "");
     let mut report_status = |status: String| {
-        let pace = Pace { activity: 1, status, ..Pace::default() };
+        let pace = AttemptProgress { activity: 1, status, ..AttemptProgress::default() };
         assert!(cluster.store.apply(worker::refreshed(&held, &identity(1), pace)));
         detail(&cluster).running[0].status.clone()
     };

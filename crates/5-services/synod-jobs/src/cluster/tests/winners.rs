@@ -6,20 +6,26 @@ use crate::commit::Manifest;
 use crate::side_files::SideFile;
 
 /// A map's end: `bytes` read, and a side file of that name.
-fn finish_map(cluster: &mut TestCluster, number: i64, held: &Held, bytes: u64, side: &str) -> bool {
+fn finish_map(
+    cluster: &mut TestCluster,
+    number: i64,
+    held: &ClaimedTask,
+    bytes: u64,
+    side: &str,
+) -> bool {
     let output = TaskOutput::Map {
         sections: vec![(10, 1)],
         index_crc32c: 0,
         counters: Counters { map_bytes_in: bytes, ..Counters::default() },
         side_files: vec![SideFile { name: side.to_owned(), bytes: 1 }],
     };
-    let made = Made { output, ended_ms: cluster.unix_ms, work: bytes };
+    let made = AttemptOutput { output, ended_ms: cluster.unix_ms, work: bytes };
     let change = worker::done(held, &identity(number), &cluster.job().tasks[&held.task], made);
     cluster.store.apply(change)
 }
 
 /// A map of worker 1 is lost while worker 2 runs the reduce, which has its pairs: both of them.
-fn lost_while_reduced() -> (TestCluster, Held, Held) {
+fn lost_while_reduced() -> (TestCluster, ClaimedTask, ClaimedTask) {
     let mut cluster = TestCluster::running(1, 1, 2);
     let map = cluster.claim(1).unwrap();
     assert!(finish_map(&mut cluster, 1, &map, 70, "first"));
@@ -79,7 +85,7 @@ fn nothing_that_still_runs_when_a_job_is_committed_ends_or_begins_any_more() {
     let again = cluster.claim(3).unwrap();
     assert!(cluster.finish(2, &reduce));
     assert_eq!(cluster.settle(), Some(Work::Commit));
-    assert!(!worker::still_held(Some(cluster.job()), &again));
+    assert!(!worker::holds_claim(Some(cluster.job()), &again));
     assert!(!finish_map(&mut cluster, 3, &again, 90, "second"));
     assert!(!cluster.store.apply(worker::given_back(&again, &cluster.job().tasks[&again.task])));
     assert!([1, 2, 3].into_iter().all(|number| cluster.claim(number).is_none()));

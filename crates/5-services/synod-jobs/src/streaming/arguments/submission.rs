@@ -1,6 +1,6 @@
 //! From arguments to a job: properties, files, inputs and output.
 //!
-//! All access to the environment goes through [`Outside`], so the result has no hidden inputs.
+//! All access to the environment goes through [`SubmitContext`], so the result has no hidden inputs.
 //! Configuration files are applied first, then `-D` and `-jobconf`, then the other options. The result
 //! becomes the options of a [`JobSpec`]; `spec.rs` fills in its other fields.
 
@@ -20,8 +20,11 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_arguments_submission::*;
+
 /// The submitter's environment.
-pub struct Outside<'o> {
+pub struct SubmitContext<'o> {
     /// Reads a file of properties.
     pub read: &'o dyn Fn(&Path) -> io::Result<String>,
     /// Whether a file is there and may be read.
@@ -50,7 +53,7 @@ pub struct Submission {
 
 impl Submission {
     /// Makes a job of arguments.
-    pub fn new(arguments: &Arguments, outside: &Outside<'_>) -> Result<Submission, JobError> {
+    pub fn new(arguments: &Arguments, outside: &SubmitContext<'_>) -> Result<Submission, JobError> {
         let mut properties = given_properties(arguments, outside)?;
         properties.resolve_outside(outside.variable);
         let locations = match properties.get(HDFS_ROOT) {
@@ -87,13 +90,16 @@ fn bad<T>(what: String) -> Result<T, JobError> {
 }
 
 /// The properties of files, then those of the command line.
-fn given_properties(arguments: &Arguments, outside: &Outside<'_>) -> Result<Properties, JobError> {
+fn given_properties(
+    arguments: &Arguments,
+    outside: &SubmitContext<'_>,
+) -> Result<Properties, JobError> {
     let mut files = ConfFiles::default();
     for name in arguments.values("conf").chain(arguments.values("additionalconfspec")) {
         let path = outside.locations.resolve(name)?;
         let wrong = |what: String| JobError::BadSpec { what: format!("-conf {name}: {what}") };
         let text = (outside.read)(&path).map_err(|error| wrong(error.to_string()))?;
-        files.add(&text).map_err(wrong)?;
+        files.add_resource(&text).map_err(|error| wrong(error.to_string()))?;
     }
     let mut properties = files.into_properties();
     for pair in arguments.values("D") {
@@ -114,7 +120,7 @@ fn given_properties(arguments: &Arguments, outside: &Outside<'_>) -> Result<Prop
 
 struct Builder<'b> {
     arguments: &'b Arguments,
-    outside: &'b Outside<'b>,
+    outside: &'b SubmitContext<'b>,
     locations: Locations,
     properties: Properties,
 }

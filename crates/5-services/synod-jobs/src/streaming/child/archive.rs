@@ -12,9 +12,12 @@ use std::io::{self, BufReader, Read};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_child_archive::*;
+
 /// What an archive may unpack to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Limits {
+pub struct UnpackLimits {
     /// Files, folders and links together.
     pub entries: u64,
     /// Bytes of all files.
@@ -26,14 +29,14 @@ pub struct Limits {
 /// Below it the ratio does not matter: an empty file in an archive is infinitely well packed.
 pub const RATIO_FROM_BYTES: u64 = 64 << 20;
 
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits { entries: 1_000_000, bytes: 64 << 30, ratio: 1_000 }
+impl Default for UnpackLimits {
+    fn default() -> UnpackLimits {
+        UnpackLimits { entries: 1_000_000, bytes: 64 << 30, ratio: 1_000 }
     }
 }
 
 /// Unpacks the archive into `folder`, which is empty.
-pub fn unpack(path: &Path, folder: &Path, limits: &Limits) -> Result<(), JobError> {
+pub fn unpack(path: &Path, folder: &Path, limits: &UnpackLimits) -> Result<(), JobError> {
     let bad = |error: io::Error| {
         if is_of_this_machine(&error) {
             return JobError::io("extract", path, error);
@@ -123,7 +126,7 @@ fn unpack_tar(reader: impl Read, target: &mut Target) -> io::Result<()> {
 /// The destination folder, and the usage so far against the limits.
 struct Target {
     folder: PathBuf,
-    limits: Limits,
+    limits: UnpackLimits,
     packed_bytes: u64,
     entries: u64,
     bytes: u64,

@@ -11,6 +11,9 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
 use std::time::{Duration, Instant};
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_child_end::*;
+
 /// The time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_millis(250);
 /// The polling interval on systems without exit notification.
@@ -18,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The leader of a process group that this process has started.
 #[derive(Debug)]
-pub struct Group {
+pub struct ProcessGroup {
     leader: Child,
     pid: Pid,
     #[cfg(target_os = "linux")]
@@ -26,12 +29,12 @@ pub struct Group {
     reaped: Option<ExitStatus>,
 }
 
-impl Group {
+impl ProcessGroup {
     /// For a child that was started as the leader of a group of its own.
-    pub fn new(leader: Child) -> Group {
+    pub fn new(leader: Child) -> ProcessGroup {
         let pid = Pid::from_child(&leader);
         watchdog::watch(pid);
-        Group {
+        ProcessGroup {
             #[cfg(target_os = "linux")]
             exit: rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()).ok(),
             leader,
@@ -107,7 +110,7 @@ impl Group {
     }
 }
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         let _ = self.end();
     }
@@ -137,7 +140,7 @@ mod tests {
     use std::os::unix::process::CommandExt;
     use std::process::{Command, Stdio};
 
-    fn start(script: &str) -> (Group, BufReader<std::process::ChildStdout>) {
+    fn start(script: &str) -> (ProcessGroup, BufReader<std::process::ChildStdout>) {
         let mut child = Command::new("/bin/sh")
             .args(["-c", script])
             .stdout(Stdio::piped())
@@ -145,7 +148,7 @@ mod tests {
             .spawn()
             .unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
-        (Group::new(child), out)
+        (ProcessGroup::new(child), out)
     }
 
     fn is_alive(pid: &str) -> bool {

@@ -5,7 +5,7 @@
 //! of its own, with links to them. Large files are not copied but linked where they are. On a worker of a
 //! cluster most files were sent with the job, see `cluster/file_pack.rs`.
 
-use super::archive::{self, Limits};
+use super::archive::{self, UnpackLimits};
 use crate::error::JobError;
 use crate::streaming::files::JobFile;
 use rustix::fs::Access;
@@ -52,7 +52,7 @@ impl JobFolder {
             let target = folder.path.join("archives").join(&archive.name);
             std::fs::create_dir_all(&target)
                 .map_err(|error| JobError::io("create", &target, error))?;
-            archive::unpack(&archive.path, &target, &Limits::default())?;
+            archive::unpack(&archive.path, &target, &UnpackLimits::default())?;
             folder.links.push((archive.name.clone(), target));
         }
         Ok(folder)

@@ -1,8 +1,8 @@
 //! Starts a command: finds the program, sets up its group, folder, environment and pipes.
 
-use super::end::Group;
+use super::end::ProcessGroup;
 use super::watchdog;
-use crate::error::is_lack;
+use crate::error::is_resource_exhausted;
 use rustix::event::poll;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -38,7 +38,7 @@ pub struct Launch {
 
 impl Launch {
     /// Starts it. The pipes on our side do not block.
-    pub fn start(&self) -> Result<Group, LaunchError> {
+    pub fn start(&self) -> Result<ProcessGroup, LaunchError> {
         let name = self.arguments.first().map(String::as_str).unwrap_or_default();
         let program = self.program(name)?;
         let mut command = Command::new(&program);
@@ -64,7 +64,7 @@ impl Launch {
             }
         };
         // From here on, dropping the group terminates the child.
-        let mut group = Group::new(child);
+        let mut group = ProcessGroup::new(child);
         let child = group.leader();
         let pipes = [
             child.stdin.as_ref().map(AsFd::as_fd),
@@ -187,7 +187,7 @@ fn is_exec_format_error(error: &io::Error) -> bool {
 /// Whether the error may be transient.
 fn is_transient(error: &io::Error) -> bool {
     let kinds = [io::ErrorKind::ExecutableFileBusy, io::ErrorKind::WouldBlock];
-    kinds.contains(&error.kind()) || is_lack(error)
+    kinds.contains(&error.kind()) || is_resource_exhausted(error)
 }
 
 #[cfg(test)]

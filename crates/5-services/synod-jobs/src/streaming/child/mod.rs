@@ -1,9 +1,9 @@
 //! Runs a streaming command as a child process.
 //!
 //! [`launch`] starts it in its own process group. [`pump`] drives its pipes on the calling thread, at the
-//! interval that `poll_interval` chooses. [`end`] terminates the group, and `watchdog` does so if this process
-//! is killed. `holders` finds processes that still hold its pipes. [`folder`] prepares its working folder,
-//! and [`archive`] extracts the job's archives.
+//! interval that `poll_interval` chooses. [`end`] terminates the group, and `watchdog` does so if this
+//! process is killed. `holders` finds processes that still hold its pipes. [`folder`] prepares its working
+//! folder, and [`archive`] extracts the job's archives.
 
 pub mod archive;
 pub mod end;
@@ -14,4 +14,7 @@ mod poll_interval;
 pub mod pump;
 mod watchdog;
 
-pub use pump::{Command, Fed, Outcome, Patience};
+pub use pump::{Command, FeedResult, Outcome, Timeouts};
+
+#[doc(hidden)]
+pub use crate::deprecated::streaming_child::*;

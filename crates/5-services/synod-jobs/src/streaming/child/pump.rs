@@ -16,7 +16,7 @@
 //! count. Until then the task keeps reporting progress, so that the cluster's stall timeout cannot expire
 //! first.
 
-use super::end::{Group, code_of, timespec};
+use super::end::{ProcessGroup, code_of, timespec};
 use super::holders::holders;
 use super::launch::{Launch, PIPE_BYTES, WIDE_PIPE_BYTES, widen};
 use super::poll_interval::PollInterval;
@@ -29,6 +29,9 @@ use rustix::io::Errno;
 use std::os::fd::AsFd;
 use std::process::{ChildStderr, ChildStdin, ChildStdout};
 use std::time::{Duration, Instant};
+
+#[doc(hidden)]
+pub use crate::deprecated::streaming_child_pump::*;
 
 /// How often cancellation is checked while the pipes are idle.
 const TICK: Duration = Duration::from_millis(100);
@@ -43,7 +46,7 @@ const STDOUT_BYTES: usize = WIDE_PIPE_BYTES;
 
 /// The timeouts of a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Patience {
+pub struct Timeouts {
     /// The longest time without progress; `None` is unlimited.
     pub timeout: Option<Duration>,
     /// How long its children may outlive it before they are killed; `None` is unlimited.
@@ -57,7 +60,7 @@ pub type TakePair<'t> = dyn FnMut(&[u8], &[u8]) -> Result<(), JobError> + 't;
 
 /// Whether bytes reached the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fed {
+pub enum FeedResult {
     /// All of them are in the pipe.
     All,
     /// The command does not read any more.
@@ -77,14 +80,14 @@ pub struct Outcome {
 
 /// A running command.
 pub struct Command<'a> {
-    group: Group,
+    group: ProcessGroup,
     stdin: Option<ChildStdin>,
     stdout: Option<ChildStdout>,
     stderr: Option<ChildStderr>,
     reader: PairReader,
     reports: &'a mut Reports,
     task: &'a TaskContext<'a>,
-    timeouts: Patience,
+    timeouts: Timeouts,
     /// Time spent waiting since the last byte moved.
     idle: Duration,
     /// When it was first seen to have ended with input left.
@@ -107,7 +110,7 @@ impl<'a> Command<'a> {
         reader: PairReader,
         reports: &'a mut Reports,
         task: &'a TaskContext<'a>,
-        timeouts: Patience,
+        timeouts: Timeouts,
     ) -> Result<Command<'a>, JobError> {
         let mut group = launch.start().map_err(|error| JobError::NotStarted {
             permanent: error.is_permanent(task.on_cluster),
@@ -142,10 +145,10 @@ impl<'a> Command<'a> {
     }
 
     /// Gives it bytes to read, and takes what it prints meanwhile.
-    pub fn feed(&mut self, bytes: &[u8], take: &mut TakePair<'_>) -> Result<Fed, JobError> {
+    pub fn feed(&mut self, bytes: &[u8], take: &mut TakePair<'_>) -> Result<FeedResult, JobError> {
         let mut rest = bytes;
         while !rest.is_empty() {
-            let Some(stdin) = &self.stdin else { return Ok(Fed::Closed) };
+            let Some(stdin) = &self.stdin else { return Ok(FeedResult::Closed) };
             match rustix::io::write(stdin, rest) {
                 Ok(written) => {
                     rest = &rest[written..];
@@ -165,7 +168,7 @@ impl<'a> Command<'a> {
                 Err(error) => return Err(self.broken("write to", error)),
             }
         }
-        Ok(Fed::All)
+        Ok(FeedResult::All)
     }
 
     /// Closes stdin if the command has exited and no useful child remains. A child may keep reading,
@@ -207,13 +210,13 @@ impl<'a> Command<'a> {
     }
 
     /// Waits until a wide pipe holds no more than a default one. Returns whether that happened.
-    fn drain(&mut self, take: &mut TakePair<'_>) -> Result<Fed, JobError> {
+    fn drain(&mut self, take: &mut TakePair<'_>) -> Result<FeedResult, JobError> {
         let (mut before, mut pause) = (WIDE_PIPE_BYTES as u64, DRAIN_PAUSE);
         while self.wide == Some(true) {
             let Some(stdin) = &self.stdin else {
                 // It may have read all of it, and ended without looking whether there is more.
                 let rest = self.unread <= PIPE_BYTES as u64;
-                return Ok(if rest { Fed::All } else { Fed::Closed });
+                return Ok(if rest { FeedResult::All } else { FeedResult::Closed });
             };
             // A system that cannot report the fill level has no wide pipes either.
             let unread = rustix::io::ioctl_fionread(stdin).unwrap_or(0);
@@ -231,12 +234,12 @@ impl<'a> Command<'a> {
             self.turn(false, pause, take)?;
             self.close_stdin_if_orphaned();
         }
-        Ok(Fed::All)
+        Ok(FeedResult::All)
     }
 
     /// Closes stdin, reads the remaining output and terminates the process group.
     pub fn finish(mut self, take: &mut TakePair<'_>) -> Result<Outcome, JobError> {
-        let left_input = self.drain(take)? == Fed::Closed;
+        let left_input = self.drain(take)? == FeedResult::Closed;
         self.stdin = None;
         self.read_remaining_output(take)?;
         while !self.group.wait_for_end(TICK) {
@@ -450,7 +453,7 @@ impl<'a> Command<'a> {
 
     fn pass_status_on(&mut self) {
         if let Some(status) = self.reports.take_status() {
-            self.task.progress.say(&status);
+            self.task.progress.set_status(&status);
         }
     }
 

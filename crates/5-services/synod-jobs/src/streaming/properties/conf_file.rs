@@ -29,14 +29,14 @@ struct Property {
 }
 
 impl ConfFiles {
-    /// Adds the properties of one file; the error says what is wrong with it.
-    pub fn add(&mut self, text: &str) -> Result<(), String> {
+    /// Adds the properties of one file, like Hadoop's `Configuration.addResource`.
+    pub fn add_resource(&mut self, text: &str) -> Result<(), ConfError> {
         let mut finals_here = Vec::new();
         for property in read(text)? {
             let name = property.name.trim();
             let Some(value) = property.value else { continue };
             if name.is_empty() {
-                return Err("a property has no name".to_owned());
+                return Err(ConfError::UnnamedProperty);
             }
             let present = present_name(name).to_owned();
             if !self.finals.contains(&present) {
@@ -56,7 +56,7 @@ impl ConfFiles {
     }
 }
 
-fn read(text: &str) -> Result<Vec<Property>, String> {
+fn read(text: &str) -> Result<Vec<Property>, ConfError> {
     let mut reader = Reader::from_str(text.trim_start_matches('\u{feff}'));
     reader.config_mut().expand_empty_elements = true;
     let mut found = Vec::new();
@@ -64,9 +64,9 @@ fn read(text: &str) -> Result<Vec<Property>, String> {
     let mut property = Property::default();
     let mut seen_root = false;
     loop {
-        let event = reader.read_event().map_err(|error| {
-            format!("malformed XML at byte {}: {error}", reader.error_position())
-        })?;
+        let event = reader
+            .read_event()
+            .map_err(|error| ConfError::Syntax { offset: reader.error_position(), error })?;
         match event {
             Event::Start(tag) => {
                 let name = String::from_utf8_lossy(tag.name().as_ref()).into_owned();
@@ -85,20 +85,20 @@ fn read(text: &str) -> Result<Vec<Property>, String> {
                 }
             }
             Event::Text(text) => {
-                let text = text.decode().map_err(|error| error.to_string())?;
+                let text = text.decode()?;
                 add_text(&open, &mut property, &text);
             }
             Event::CData(data) => {
-                let text = data.decode().map_err(|error| error.to_string())?;
+                let text = data.decode()?;
                 add_text(&open, &mut property, &text);
             }
             Event::GeneralRef(reference) => {
                 add_text(&open, &mut property, &of_reference(&reference)?);
             }
             Event::Eof if !open.is_empty() => {
-                return Err(format!("unexpected end of file inside <{}>", open[open.len() - 1]));
+                return Err(ConfError::UnexpectedEof { element: open[open.len() - 1].clone() });
             }
-            Event::Eof if !seen_root => return Err("no <configuration> element found".to_owned()),
+            Event::Eof if !seen_root => return Err(ConfError::MissingRoot),
             Event::Eof => return Ok(found),
             Event::Comment(_) | Event::Decl(_) | Event::PI(_) | Event::DocType(_) => {}
             Event::Empty(_) => {}
@@ -106,28 +106,25 @@ fn read(text: &str) -> Result<Vec<Property>, String> {
     }
 }
 
-fn check_place(open: &[String], name: &str, seen_root: bool) -> Result<(), String> {
+fn check_place(open: &[String], name: &str, seen_root: bool) -> Result<(), ConfError> {
     if open.len() >= MAX_DEPTH {
-        return Err(format!("<{name}> is nested too deeply"));
+        return Err(ConfError::TooDeep { element: name.to_owned() });
     }
     if name.ends_with("include") {
-        return Err("including another file is not supported: pass each file with -conf".to_owned());
+        return Err(ConfError::Include);
     }
     if open.is_empty() && (name != "configuration" || seen_root) {
-        return Err(format!("unexpected <{name}>: expected a single <configuration> root element"));
+        return Err(ConfError::UnexpectedRoot { element: name.to_owned() });
     }
     Ok(())
 }
 
 /// `<property name=".." value=".." final=".."/>`
-fn of_attributes(tag: &BytesStart<'_>) -> Result<Property, String> {
+fn of_attributes(tag: &BytesStart<'_>) -> Result<Property, ConfError> {
     let mut property = Property::default();
     for attribute in tag.attributes() {
-        let attribute = attribute.map_err(|error| error.to_string())?;
-        let value = attribute
-            .normalized_value(quick_xml::XmlVersion::Implicit1_0)
-            .map_err(|error| error.to_string())?
-            .into_owned();
+        let attribute = attribute?;
+        let value = attribute.normalized_value(quick_xml::XmlVersion::Implicit1_0)?.into_owned();
         match attribute.key.as_ref() {
             b"name" => property.name = value,
             b"value" => property.value = Some(value),
@@ -152,28 +149,55 @@ fn add_text(open: &[String], property: &mut Property, text: &str) {
 }
 
 /// A character or one of the five entities that every document has.
-fn of_reference(reference: &BytesRef<'_>) -> Result<String, String> {
-    if let Some(character) = reference.resolve_char_ref().map_err(|error| error.to_string())? {
+fn of_reference(reference: &BytesRef<'_>) -> Result<String, ConfError> {
+    if let Some(character) = reference.resolve_char_ref()? {
         return Ok(character.to_string());
     }
-    let name = reference.decode().map_err(|error| error.to_string())?;
+    let name = reference.decode()?;
     match name.as_ref() {
         "lt" => Ok("<".to_owned()),
         "gt" => Ok(">".to_owned()),
         "amp" => Ok("&".to_owned()),
         "quot" => Ok("\"".to_owned()),
         "apos" => Ok("'".to_owned()),
-        other => Err(format!("&{other}; is not a predefined XML entity")),
+        other => Err(ConfError::UnknownEntity { name: other.to_owned() }),
     }
+}
+
+/// Why a configuration file is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfError {
+    #[error("malformed XML at byte {offset}: {error}")]
+    Syntax { offset: u64, error: quick_xml::Error },
+    #[error(transparent)]
+    Encoding(#[from] quick_xml::encoding::EncodingError),
+    #[error(transparent)]
+    Attribute(#[from] quick_xml::events::attributes::AttrError),
+    #[error(transparent)]
+    Escape(#[from] quick_xml::Error),
+    #[error("&{name}; is not a predefined XML entity")]
+    UnknownEntity { name: String },
+    #[error("unexpected end of file inside <{element}>")]
+    UnexpectedEof { element: String },
+    #[error("no <configuration> element found")]
+    MissingRoot,
+    #[error("unexpected <{element}>: expected a single <configuration> root element")]
+    UnexpectedRoot { element: String },
+    #[error("<{element}> is nested too deeply")]
+    TooDeep { element: String },
+    #[error("including another file is not supported: pass each file with -conf")]
+    Include,
+    #[error("a property has no name")]
+    UnnamedProperty,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn one(text: &str) -> Result<Properties, String> {
+    fn one(text: &str) -> Result<Properties, ConfError> {
         let mut files = ConfFiles::default();
-        files.add(text)?;
+        files.add_resource(text)?;
         Ok(files.into_properties())
     }
 
@@ -211,9 +235,9 @@ mod tests {
                  </configuration>"
             )
         };
-        files.add(&file("1", "")).unwrap();
-        files.add(&file("2", "<final>true</final>")).unwrap();
-        files.add(&file("3", "")).unwrap();
+        files.add_resource(&file("1", "")).unwrap();
+        files.add_resource(&file("2", "<final>true</final>")).unwrap();
+        files.add_resource(&file("3", "")).unwrap();
         assert_eq!(files.into_properties().raw("a"), Some("2"));
     }
 

@@ -2,11 +2,18 @@
 
 use super::Properties;
 
-pub use super::table::{Use, use_of};
+pub use super::table::{Support, support_of};
+
+#[doc(hidden)]
+pub use crate::deprecated::streaming_properties_known::*;
 
 /// The properties that Synod does not interpret, ascending.
 pub fn not_interpreted(properties: &Properties) -> Vec<&str> {
-    properties.iter().map(|(name, _)| name).filter(|name| use_of(name) == Use::Unknown).collect()
+    properties
+        .iter()
+        .map(|(name, _)| name)
+        .filter(|name| support_of(name) == Support::Unknown)
+        .collect()
 }
 
 /// The properties that are understood and change nothing, ascending; without those that ask for what
@@ -14,7 +21,7 @@ pub fn not_interpreted(properties: &Properties) -> Vec<&str> {
 pub fn without_effect(properties: &Properties) -> Vec<&str> {
     let asks_for_more = |name: &str| match name {
         "mapreduce.fileoutputcommitter.marksuccessfuljobs" => !properties.flag(name, true),
-        _ => use_of(name) == Use::WithoutEffect,
+        _ => support_of(name) == Support::WithoutEffect,
     };
     properties.iter().map(|(name, _)| name).filter(|name| asks_for_more(name)).collect()
 }

@@ -9,14 +9,13 @@ pub mod conf_file;
 pub mod known;
 pub mod table;
 
-/// As programs written for earlier releases call it.
-#[doc(hidden)]
-pub use table as aliases;
-
 use self::table::present_name;
 use crate::error::JobError;
 use std::collections::BTreeMap;
 use std::str::FromStr;
+
+#[doc(hidden)]
+pub use crate::deprecated::streaming_properties::*;
 
 /// Replacements in one value; Hadoop's own limit. It ends values that name each other in a circle.
 const MAX_REPLACEMENTS: usize = 20;

@@ -6,9 +6,12 @@
 //! guide prints `mapreduce.task.is.map` and `stream.num.reduce.output.fields`, where its code asks for the
 //! present names, and its code `aggregate.max.num.unique.values`, where its documents print the other.
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_properties_table::*;
+
 /// How far Synod supports a property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Use {
+pub enum Support {
     /// It changes what the job does.
     Heeded,
     /// It is recognized but needs no action: Synod does the equivalent anyway, or it concerns a part of
@@ -24,21 +27,21 @@ struct Property {
     name: &'static str,
     /// Its old names, with blanks between them.
     old: &'static str,
-    is: Use,
+    is: Support,
     /// The default that Hadoop exports to commands, if it also holds in Synod.
     default: Option<&'static str>,
 }
 
 const fn supported(name: &'static str, old: &'static str) -> Property {
-    Property { name, old, is: Use::Heeded, default: None }
+    Property { name, old, is: Support::Heeded, default: None }
 }
 
 const fn without_effect(name: &'static str, old: &'static str) -> Property {
-    Property { name, old, is: Use::WithoutEffect, default: None }
+    Property { name, old, is: Support::WithoutEffect, default: None }
 }
 
 const fn exported(name: &'static str, old: &'static str) -> Property {
-    Property { name, old, is: Use::Unknown, default: None }
+    Property { name, old, is: Support::Unknown, default: None }
 }
 
 impl Property {
@@ -349,10 +352,10 @@ pub fn old_names(present: &str) -> impl Iterator<Item = &'static str> + use<> {
 }
 
 /// The level of support for the property with this current name.
-pub fn use_of(present: &str) -> Use {
+pub fn support_of(present: &str) -> Support {
     let exact = TABLE.iter().find(|row| row.name == present);
     let found = exact.or_else(|| TABLE.iter().find(|row| row.covers(present)));
-    found.map_or(Use::Unknown, |row| row.is)
+    found.map_or(Support::Unknown, |row| row.is)
 }
 
 /// The default values, by current name.
@@ -387,8 +390,8 @@ mod tests {
 
     #[test]
     fn a_family_is_used_like_its_row_unless_a_name_has_one_of_its_own() {
-        assert_eq!(use_of("yarn.app.x"), Use::WithoutEffect);
-        assert_eq!(use_of("mapreduce.job.reduces"), Use::Heeded);
-        assert_eq!(use_of("mapreduce.job.nonsense"), Use::Unknown);
+        assert_eq!(support_of("yarn.app.x"), Support::WithoutEffect);
+        assert_eq!(support_of("mapreduce.job.reduces"), Support::Heeded);
+        assert_eq!(support_of("mapreduce.job.nonsense"), Support::Unknown);
     }
 }

@@ -18,6 +18,9 @@
 use crate::streaming::java_text;
 use std::cmp::Ordering;
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_wire_typed_bytes::*;
+
 /// How deep values may lie within values.
 const MAX_DEPTH: usize = 64;
 
@@ -25,7 +28,7 @@ const MARKER: u8 = 255;
 
 /// Why bytes are not a typed value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum NotTyped {
+pub enum TypedBytesError {
     /// No type has this code.
     #[error("unknown type code {code}")]
     Code { code: u8 },
@@ -39,7 +42,7 @@ pub enum NotTyped {
 
 /// Length of the value that `bytes` begins with; `None` if it does not end in them. A marker, which
 /// ends a list, counts as a value of one byte.
-pub fn length(bytes: &[u8]) -> Result<Option<usize>, NotTyped> {
+pub fn length(bytes: &[u8]) -> Result<Option<usize>, TypedBytesError> {
     let mut at = 0;
     Ok(skip(bytes, &mut at, 0)?.then_some(at))
 }
@@ -50,9 +53,9 @@ pub fn is_marker(value: &[u8]) -> bool {
 }
 
 /// Moves `at` behind the value there; `false` if it does not end within `bytes`.
-fn skip(bytes: &[u8], at: &mut usize, depth: usize) -> Result<bool, NotTyped> {
+fn skip(bytes: &[u8], at: &mut usize, depth: usize) -> Result<bool, TypedBytesError> {
     if depth > MAX_DEPTH {
-        return Err(NotTyped::Depth);
+        return Err(TypedBytesError::Depth);
     }
     let Some(&code) = bytes.get(*at) else { return Ok(false) };
     *at += 1;
@@ -89,18 +92,18 @@ fn skip(bytes: &[u8], at: &mut usize, depth: usize) -> Result<bool, NotTyped> {
             }
             0
         }
-        _ => return Err(NotTyped::Code { code }),
+        _ => return Err(TypedBytesError::Code { code }),
     };
     *at = at.saturating_add(fixed);
     Ok(*at <= bytes.len())
 }
 
-fn count(bytes: &[u8], at: &mut usize) -> Result<Option<usize>, NotTyped> {
+fn count(bytes: &[u8], at: &mut usize) -> Result<Option<usize>, TypedBytesError> {
     let Some(number) = bytes.get(*at..).and_then(|rest| rest.first_chunk()) else {
         return Ok(None);
     };
     *at += 4;
-    usize::try_from(i32::from_be_bytes(*number)).map(Some).map_err(|_| NotTyped::Length)
+    usize::try_from(i32::from_be_bytes(*number)).map(Some).map_err(|_| TypedBytesError::Length)
 }
 
 /// A value as the text that Java makes of it. It must be one that [`length`] has measured.
@@ -249,9 +252,9 @@ mod tests {
 
     #[test]
     fn what_is_no_typed_value_is_refused() {
-        assert_eq!(length(b"\x0b"), Err(NotTyped::Code { code: 11 }));
-        assert_eq!(length(b"\x07\xff\xff\xff\xff"), Err(NotTyped::Length));
-        assert_eq!(length(&[9; 100]), Err(NotTyped::Depth));
+        assert_eq!(length(b"\x0b"), Err(TypedBytesError::Code { code: 11 }));
+        assert_eq!(length(b"\x07\xff\xff\xff\xff"), Err(TypedBytesError::Length));
+        assert_eq!(length(&[9; 100]), Err(TypedBytesError::Depth));
         assert!(is_marker(b"\xff") && !is_marker(b"\x01\x01"));
     }
 

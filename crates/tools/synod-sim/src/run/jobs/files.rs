@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_jobs::cluster::output::Winner;
 use synod_jobs::cluster::winners::Winners;
 use synod_jobs::cluster::{JobId, TaskId, WorkerId};
-use synod_jobs::commit::{Account, Manifest};
+use synod_jobs::commit::{JobStats, Manifest};
 
 use crate::history::Violation;
 
@@ -135,6 +135,6 @@ impl Files {
 
 /// The manifest lists no files, because the checker inspects them directly.
 pub(super) fn manifest(job: &JobId, winners: &Winners) -> Manifest {
-    let Account { counters, given_up } = winners.account.clone();
+    let JobStats { counters, given_up } = winners.account.clone();
     Manifest { id: Some(job.to_string()), counters, given_up, ..Manifest::default() }
 }

@@ -7,7 +7,9 @@
 pub mod scripts;
 mod shell;
 
-use self::scripts::{Beside, Look, Place, STANDARD_PROGRAMS, lint_script, locale_warning};
+use self::scripts::{
+    LintContext, ReadShipped, STANDARD_PROGRAMS, ScriptRole, lint_script, locale_warning,
+};
 use super::Arguments;
 use super::submission::Submission;
 use crate::error::JobError;
@@ -16,7 +18,7 @@ use crate::streaming::files::JobFile;
 use crate::streaming::locations::HDFS_ROOT;
 use crate::streaming::properties::Properties;
 use crate::streaming::properties::known::not_interpreted;
-use crate::streaming::settings::{CMDENV_PREFIX, OWN_PREFIX, Pipes, Settings, Worker};
+use crate::streaming::settings::{CMDENV_PREFIX, OWN_PREFIX, Pipes, Settings, TaskFunction};
 use crate::streaming::wire::Wire;
 use std::collections::BTreeSet;
 
@@ -27,7 +29,7 @@ const SHELL_WORDS: &[&str] = &["|", "||", "&&", ";", ">", ">>", "<", "<<", "2>",
 pub fn lint(
     arguments: &Arguments,
     submission: &Submission,
-    look: &Look<'_>,
+    look: &ReadShipped<'_>,
 ) -> Result<Vec<String>, JobError> {
     let properties = &submission.properties;
     let settings = Settings::read(properties)?;
@@ -50,8 +52,8 @@ pub fn lint(
             found.push(format!("-cmdenv {pair}: Hadoop truncates the value at the first space"));
         }
     }
-    if settings.mapper == Worker::Identity
-        && matches!(settings.reducer, Worker::Command(_))
+    if settings.mapper == TaskFunction::Identity
+        && matches!(settings.reducer, TaskFunction::Command(_))
         && properties.raw("mapred.input.format.class").is_none()
     {
         found.push(
@@ -90,7 +92,7 @@ pub fn lint(
 /// Checks for records that are not lines.
 fn lint_records(settings: &Settings, properties: &Properties, found: &mut Vec<String>) {
     let by_lines =
-        matches!(settings.mapper, Worker::Command(_)) && settings.map.input == Wire::Text;
+        matches!(settings.mapper, TaskFunction::Command(_)) && settings.map.input == Wire::Text;
     let end = match &settings.marks {
         Some(marks) => String::from_utf8_lossy(&marks.end).into_owned(),
         None => properties.get_or("textinputformat.record.delimiter", ""),
@@ -106,9 +108,10 @@ fn lint_records(settings: &Settings, properties: &Properties, found: &mut Vec<St
 
 /// Checks for binary pipe formats and inconsistent field splitting.
 fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
-    let stages: [(&str, &Worker, &Pipes); 2] =
+    let stages: [(&str, &TaskFunction, &Pipes); 2] =
         [("map", &settings.mapper, &settings.map), ("reduce", &settings.reducer, &settings.reduce)];
-    let commands = stages.into_iter().filter(|(_, worker, _)| matches!(worker, Worker::Command(_)));
+    let commands =
+        stages.into_iter().filter(|(_, worker, _)| matches!(worker, TaskFunction::Command(_)));
     for (stage, _, pipes) in commands {
         for (direction, wire) in [("input", pipes.input), ("output", pipes.output)] {
             if wire != Wire::Text {
@@ -121,8 +124,8 @@ fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
         }
     }
     let Pipes { output, output_separator, key_fields, .. } = &settings.map;
-    let to_command = matches!(settings.reducer, Worker::Command(_));
-    let both = to_command && matches!(settings.mapper, Worker::Command(_));
+    let to_command = matches!(settings.reducer, TaskFunction::Command(_));
+    let both = to_command && matches!(settings.mapper, TaskFunction::Command(_));
     if !both || *output != Wire::Text {
         return;
     }
@@ -171,31 +174,31 @@ fn lint_shipped(
     line: &str,
     settings: &Settings,
     properties: &Properties,
-    look: &Look<'_>,
+    look: &ReadShipped<'_>,
 ) -> Vec<String> {
     let words = command::split(line);
     let shipped =
         |word: &str| settings.files.iter().find(|file| file.name == word.trim_start_matches("./"));
     let Some((program, arguments)) = words.split_first() else { return Vec::new() };
     let script = match shipped(program) {
-        Some(file) => Some((file, Place::Program)),
+        Some(file) => Some((file, ScriptRole::Program)),
         // What an interpreter runs is its first file; others are what the script reads.
         None if is_interpreter(last_part(program)) => arguments
             .iter()
             .find_map(|word| shipped(word))
-            .map(|file| (file, Place::ArgumentOf(last_part(program)))),
+            .map(|file| (file, ScriptRole::ArgumentOf(last_part(program)))),
         None => None,
     };
     let Some((file, place)) = script else { return Vec::new() };
     let Ok(text) = look(&file.path) else { return Vec::new() };
     let names: Vec<&str> = settings.files.iter().map(|file| file.name.as_str()).collect();
-    let beside = Beside {
+    let context = LintContext {
         names: &names,
         archives: !settings.archives.is_empty(),
         bytewise: is_bytewise(properties),
         hash_seed: variable(properties, "PYTHONHASHSEED").is_some(),
     };
-    lint_script(&file.name, place, &text, &beside)
+    lint_script(&file.name, place, &text, &context)
 }
 
 fn last_part(program: &str) -> &str {

@@ -7,24 +7,27 @@ use super::shell;
 use std::io;
 use std::path::Path;
 
+#[doc(hidden)]
+pub use crate::deprecated::streaming_arguments_lint_scripts::*;
+
 /// How much of a script is examined.
-pub const LOOKED_AT_BYTES: u64 = 1 << 20;
+pub const MAX_SCRIPT_BYTES: u64 = 1 << 20;
 
 /// The start and the mode of a shipped file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Shipped {
-    /// Its first bytes, [`LOOKED_AT_BYTES`] at most.
+pub struct ShippedFile {
+    /// Its first bytes, [`MAX_SCRIPT_BYTES`] at most.
     pub first: Vec<u8>,
     /// Whether its mode lets anybody start it.
     pub may_execute: bool,
 }
 
 /// Reads the beginning of a shipped file.
-pub type Look<'l> = dyn Fn(&Path) -> io::Result<Shipped> + 'l;
+pub type ReadShipped<'l> = dyn Fn(&Path) -> io::Result<ShippedFile> + 'l;
 
 /// How a command uses a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Place<'c> {
+pub enum ScriptRole<'c> {
     /// It is the program.
     Program,
     /// It is an argument of this program, usually its interpreter.
@@ -44,7 +47,7 @@ enum Language {
 
 /// The facts about the job that the checks need.
 #[derive(Debug, Clone, Copy)]
-pub struct Beside<'b> {
+pub struct LintContext<'b> {
     /// Names of all shipped files, for what a script may import.
     pub names: &'b [&'b str],
     /// There are archives, which may hold modules.
@@ -58,9 +61,9 @@ pub struct Beside<'b> {
 /// The findings for the script `name`.
 pub fn lint_script(
     name: &str,
-    place: Place<'_>,
-    shipped: &Shipped,
-    beside: &Beside<'_>,
+    place: ScriptRole<'_>,
+    shipped: &ShippedFile,
+    context: &LintContext<'_>,
 ) -> Vec<String> {
     let mut found = Vec::new();
     // These checks do not apply to a compiled program.
@@ -70,7 +73,7 @@ pub fn lint_script(
     let text = String::from_utf8_lossy(&shipped.first);
     let first_line = text.lines().next().unwrap_or_default();
     let shebang = text.starts_with("#!").then_some(first_line);
-    if place == Place::Program {
+    if place == ScriptRole::Program {
         lint_start(name, &text, shebang, shipped.may_execute, &mut found);
     }
     let language = Language::of(name, place, shebang);
@@ -84,17 +87,17 @@ pub fn lint_script(
             ));
         }
         if let Some(command) = shell::by_locale(&commands)
-            && !beside.bytewise
+            && !context.bytewise
             && !shell::sets_byte_order(&code)
         {
             found.push(locale_warning(name, command));
         }
-    } else if !language.reads_input(&code, shebang) && !imports_shipped(&code, name, beside) {
+    } else if !language.reads_input(&code, shebang) && !imports_shipped(&code, name, context) {
         found.push(format!(
             "{name}: the script does not appear to read standard input, but must read all of it"
         ));
     }
-    if let Some(what) = language.nondeterminism(&code, beside) {
+    if let Some(what) = language.nondeterminism(&code, context) {
         found.push(format!(
             "{name}: {what} is not deterministic; a task that is retried or run speculatively must \
              produce the same output"
@@ -165,12 +168,12 @@ fn code_lines(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// A module that is shipped, too, may do what the script itself does not.
-fn imports_shipped(code: &str, name: &str, beside: &Beside<'_>) -> bool {
+fn imports_shipped(code: &str, name: &str, context: &LintContext<'_>) -> bool {
     let imports = ["import", "require", "use ", "source"].iter().any(|word| code.contains(word));
-    let others = beside.names.iter().filter(|other| **other != name);
+    let others = context.names.iter().filter(|other| **other != name);
     let modules = others.filter_map(|other| other.split('.').next());
     let names_one = |module: &str| !module.is_empty() && code.contains(module);
-    imports && (beside.archives || modules.into_iter().any(names_one))
+    imports && (context.archives || modules.into_iter().any(names_one))
 }
 
 fn names_output_folder(code: &str) -> bool {
@@ -178,10 +181,10 @@ fn names_output_folder(code: &str) -> bool {
 }
 
 impl Language {
-    fn of(name: &str, place: Place<'_>, shebang: Option<&str>) -> Language {
+    fn of(name: &str, place: ScriptRole<'_>, shebang: Option<&str>) -> Language {
         let interpreter = match place {
-            Place::ArgumentOf(program) => program,
-            Place::Program => shebang.unwrap_or_default(),
+            ScriptRole::ArgumentOf(program) => program,
+            ScriptRole::Program => shebang.unwrap_or_default(),
         };
         let last = interpreter.rsplit(['/', ' ']).next().unwrap_or_default();
         let by_interpreter = [
@@ -237,7 +240,7 @@ impl Language {
     }
 
     /// The first source of nondeterminism in the code.
-    fn nondeterminism(self, code: &str, beside: &Beside<'_>) -> Option<&'static str> {
+    fn nondeterminism(self, code: &str, context: &LintContext<'_>) -> Option<&'static str> {
         let any = |names: &[&str]| names.iter().any(|name| code.contains(name));
         let seeded =
             any(&["seed(", "srand(", "Random("]) && !any(&["seed()", "srand()", "Random()"]);
@@ -259,7 +262,7 @@ impl Language {
         };
         let by_seed = by_seed.iter().filter(|_| !seeded);
         let named = by_seed.chain(always).find(|name| has_word(code, name)).copied();
-        let hash = self == Language::Python && !beside.hash_seed && has_word(code, "hash(");
+        let hash = self == Language::Python && !context.hash_seed && has_word(code, "hash(");
         named.or_else(|| hash.then_some("hash() of a string (without -cmdenv PYTHONHASHSEED=0)"))
     }
 
@@ -300,17 +303,18 @@ pub(super) fn locale_warning(place: &str, command: &str) -> String {
 mod tests {
     use super::*;
 
-    fn look(name: &str, place: Place<'_>, text: &str) -> String {
-        let shipped = Shipped { first: text.as_bytes().to_vec(), may_execute: true };
+    fn look(name: &str, place: ScriptRole<'_>, text: &str) -> String {
+        let shipped = ShippedFile { first: text.as_bytes().to_vec(), may_execute: true };
         let names = ["m.py", "helper.py", "m.sh", "m.rb", "m.pl", "m.awk", "m"];
-        let beside = Beside { names: &names, archives: false, bytewise: false, hash_seed: false };
-        lint_script(name, place, &shipped, &beside).join("\n")
+        let context =
+            LintContext { names: &names, archives: false, bytewise: false, hash_seed: false };
+        lint_script(name, place, &shipped, &context).join("\n")
     }
 
     #[test]
     fn a_script_that_is_started_by_its_name_needs_a_line_that_says_by_what() {
         let body = "import sys\nfor line in sys.stdin: print(line)\n";
-        let started = |first: &str| look("m.py", Place::Program, &format!("{first}{body}"));
+        let started = |first: &str| look("m.py", ScriptRole::Program, &format!("{first}{body}"));
         assert_eq!(started("#!/usr/bin/env python3\n"), "");
         assert_eq!(started("#!/usr/bin/python3 -u\n"), "");
         assert!(started("").contains("without a #! line"));
@@ -318,27 +322,29 @@ mod tests {
         assert!(started("#!/usr/bin/env python3\r\n").contains("Windows"));
         assert!(started("#!/usr/bin/env julia\n").contains("julia; check that it is installed"));
         assert!(started("#!/home/me/venv/bin/python\n").contains("on every machine"));
-        assert_eq!(look("m.py", Place::ArgumentOf("python3"), body), "");
+        assert_eq!(look("m.py", ScriptRole::ArgumentOf("python3"), body), "");
         let first = format!("#!/usr/bin/env python3\n{body}").into_bytes();
-        let beside = Beside { names: &[], archives: false, bytewise: true, hash_seed: false };
-        let shipped = Shipped { first, may_execute: false };
-        let found = lint_script("m.py", Place::Program, &shipped, &beside);
+        let context = LintContext { names: &[], archives: false, bytewise: true, hash_seed: false };
+        let shipped = ShippedFile { first, may_execute: false };
+        let found = lint_script("m.py", ScriptRole::Program, &shipped, &context);
         assert!(found.len() == 1 && found[0].contains("cat in | ./m.py"), "{found:?}");
-        let compiled = Shipped { first: b"\x7fELF\0\0".to_vec(), may_execute: true };
-        assert!(lint_script("m", Place::Program, &compiled, &beside).is_empty());
+        let compiled = ShippedFile { first: b"\x7fELF\0\0".to_vec(), may_execute: true };
+        assert!(lint_script("m", ScriptRole::Program, &compiled, &context).is_empty());
     }
 
     #[test]
     fn a_script_is_to_read_its_input() {
-        let python = |code: &str| look("m.py", Place::ArgumentOf("python3"), code);
+        let python = |code: &str| look("m.py", ScriptRole::ArgumentOf("python3"), code);
         assert!(python("print('a')\n# sys.stdin\n").contains("standard input"));
         assert_eq!(python("import fileinput\nfor l in fileinput.input(): pass\n"), "");
         assert_eq!(python("import helper\nhelper.run()\n"), "");
-        assert!(look("m.rb", Place::ArgumentOf("ruby"), "puts 1\n").contains("standard input"));
-        assert_eq!(look("m.rb", Place::ArgumentOf("ruby"), "while line = gets; end\n"), "");
-        assert_eq!(look("m.pl", Place::Program, "#!/usr/bin/perl -ne\nprint;\n"), "");
-        assert!(look("m.pl", Place::Program, "#!/usr/bin/perl\nprint 1;\n").contains("input"));
-        let shell = |code: &str| look("m.sh", Place::Program, &format!("#!/bin/sh\n{code}\n"));
+        assert!(
+            look("m.rb", ScriptRole::ArgumentOf("ruby"), "puts 1\n").contains("standard input")
+        );
+        assert_eq!(look("m.rb", ScriptRole::ArgumentOf("ruby"), "while line = gets; end\n"), "");
+        assert_eq!(look("m.pl", ScriptRole::Program, "#!/usr/bin/perl -ne\nprint;\n"), "");
+        assert!(look("m.pl", ScriptRole::Program, "#!/usr/bin/perl\nprint 1;\n").contains("input"));
+        let shell = |code: &str| look("m.sh", ScriptRole::Program, &format!("#!/bin/sh\n{code}\n"));
         assert!(shell("echo begin").contains("echo does not read"));
         assert!(shell("date | head -n 1").contains("does not read"));
         for reads in ["cat", "echo begin; cat", "while read line; do echo $line; done", "$PROGRAM"]
@@ -357,7 +363,7 @@ mod tests {
             ("m.awk", "awk", "BEGIN { srand() } { print rand() }", "rand("),
             ("m.sh", "bash", "cat; echo $RANDOM", "$RANDOM"),
         ] {
-            let found = look(name, Place::ArgumentOf(program), code);
+            let found = look(name, ScriptRole::ArgumentOf(program), code);
             assert!(
                 found.contains(part) && found.contains("must produce the same output"),
                 "{code}: {found}"
@@ -368,13 +374,13 @@ mod tests {
             "print(my_hash(input()))",
             "print(operand(input()))",
         ] {
-            assert_eq!(look("m.py", Place::ArgumentOf("python3"), code), "", "{code}");
+            assert_eq!(look("m.py", ScriptRole::ArgumentOf("python3"), code), "", "{code}");
         }
     }
 
     #[test]
     fn files_beside_the_output_and_reports_are_looked_at() {
-        let python = |code: &str| look("m.py", Place::ArgumentOf("python3"), code);
+        let python = |code: &str| look("m.py", ScriptRole::ArgumentOf("python3"), code);
         let reads = "import sys, os\nfor line in sys.stdin: pass\n";
         for mode in ["open('x', 'w')", "open(name, mode=\"ab\")"] {
             let found = python(&format!("{reads}{mode}\n"));
@@ -382,7 +388,7 @@ mod tests {
         }
         let there = "open(os.environ['mapreduce_task_output_dir'] + '/x', 'w')\n";
         assert_eq!(python(&format!("{reads}{there}open('words.txt', 'r')\n")), "");
-        let shell = look("m.sh", Place::ArgumentOf("sh"), "cat | tee copy");
+        let shell = look("m.sh", ScriptRole::ArgumentOf("sh"), "cat | tee copy");
         assert!(shell.contains("tee writes a file"), "{shell}");
         let report = "for line in iter(input, ''): print('reporter:counter:a,b,1'";
         assert!(python(&format!("{report})\n")).contains("only recognized on standard error"));
@@ -391,7 +397,7 @@ mod tests {
 
     #[test]
     fn the_order_of_a_sort_in_a_script_is_that_of_bytes_or_it_is_said() {
-        let shell = |code: &str| look("m.sh", Place::ArgumentOf("sh"), code);
+        let shell = |code: &str| look("m.sh", ScriptRole::ArgumentOf("sh"), code);
         assert!(shell("cut -f1 | sort | uniq -c").contains("LC_ALL=C"));
         assert_eq!(shell("export LC_ALL=C\nsort | uniq -c"), "");
         assert_eq!(shell("LC_ALL=C sort"), "");

@@ -1,13 +1,13 @@
 //! Submissions from words, in a world made of closures.
 
 use super::super::lint::lint;
-use super::super::lint::scripts::Shipped;
+use super::super::lint::scripts::ShippedFile;
 use super::*;
 use crate::framing::{Framing, LongRecords};
 use crate::input::codec::Codec;
 use crate::priority::Priority;
 use crate::split_size::SplitBounds;
-use crate::streaming::settings::{Settings, Worker};
+use crate::streaming::settings::{Settings, TaskFunction};
 use crate::task::TaskKind;
 
 fn arguments(words: &[&str]) -> Arguments {
@@ -15,7 +15,7 @@ fn arguments(words: &[&str]) -> Arguments {
 }
 
 fn submit(words: &[&str]) -> Result<Submission, JobError> {
-    let outside = Outside {
+    let outside = SubmitContext {
         read: &|path| match path.to_str() {
             Some("conf.xml") => Ok("<configuration><property><name>mapred.reduce.tasks</name>\
                 <value>5</value></property><property><name>x</name><value>file</value></property>\
@@ -57,7 +57,7 @@ fn a_plain_job_has_one_reduce_task_and_hadoops_lines() {
     assert_eq!(spec.options["mapreduce.job.id"], "job_1700000000000_0001");
     assert_eq!(submission.output_as_given, "out");
     let wc = ["wc", "-l"].map(str::to_owned).to_vec();
-    assert_eq!(settings(&submission).reducer, Worker::Command(wc));
+    assert_eq!(settings(&submission).reducer, TaskFunction::Command(wc));
     assert_eq!(spec.job, "streaming");
 }
 
@@ -76,9 +76,9 @@ fn the_command_line_wins_over_files_of_properties() {
 fn none_as_reducer_is_a_job_of_maps() {
     let submission = with(&["-mapper", "cat", "-reducer", "NONE", "-numReduceTasks", "4"]);
     assert_eq!(submission.spec.reduces, Some(0));
-    assert_eq!(settings(&submission).reducer, Worker::Identity);
+    assert_eq!(settings(&submission).reducer, TaskFunction::Identity);
     let aggregate = with(&["-mapper", "cat", "-reducer", "Aggregate"]);
-    assert_eq!(settings(&aggregate).combiner, Some(Worker::Aggregate));
+    assert_eq!(settings(&aggregate).combiner, Some(TaskFunction::Aggregate));
 }
 
 #[test]
@@ -124,7 +124,8 @@ fn files_are_named_once_and_commands_are_unqualified() {
     assert_eq!(names, ["map.py", "w", "red.sh", "y"]);
     assert_eq!(settings.files[3].path, Path::new("/srv/hdfs/x"));
     assert_eq!(settings.archives[0].name, "lib");
-    let command = |words: &[&str]| Worker::Command(words.iter().map(|w| (*w).to_owned()).collect());
+    let command =
+        |words: &[&str]| TaskFunction::Command(words.iter().map(|w| (*w).to_owned()).collect());
     assert_eq!(settings.mapper, command(&["map.py", "-v"]));
     assert_eq!(settings.reducer, command(&["red.sh"]));
     assert!(submit(&[BASE, &["-files", "missing"]].concat()).is_err());
@@ -202,8 +203,12 @@ fn the_lint_names_what_is_not_portable() {
     let look = |more: &[&str]| {
         let words = [more, BASE].concat();
         let read = |path: &Path| match path.to_str() {
-            Some("/work/silent.py") => Ok(Shipped { first: b"print(1)".into(), may_execute: true }),
-            Some("/work/bare.py") => Ok(Shipped { first: b"input()".into(), may_execute: false }),
+            Some("/work/silent.py") => {
+                Ok(ShippedFile { first: b"print(1)".into(), may_execute: true })
+            }
+            Some("/work/bare.py") => {
+                Ok(ShippedFile { first: b"input()".into(), may_execute: false })
+            }
             _ => Err(io::Error::from(io::ErrorKind::IsADirectory)),
         };
         lint(&arguments(&words), &submit(&words).unwrap(), &read).unwrap().join("\n")
@@ -284,7 +289,7 @@ fn maps_and_reduces_may_run_twice_each_for_itself() {
     };
     for (maps, reduces) in [(true, true), (true, false), (false, true), (false, false)] {
         let spec = spec_of(&maps.to_string(), &reduces.to_string());
-        let twice = [TaskKind::Map, TaskKind::Reduce].map(|kind| spec.may_run_twice(kind));
+        let twice = [TaskKind::Map, TaskKind::Reduce].map(|kind| spec.is_speculative(kind));
         assert_eq!(twice, [maps, reduces]);
     }
     assert!(with(&["-mapper", "cat"]).spec.not_speculative.is_none());

@@ -71,7 +71,7 @@ fn bz2(bytes: &[u8]) -> Vec<u8> {
 fn unpacked(
     name: &str,
     bytes: &[u8],
-    limits: &Limits,
+    limits: &UnpackLimits,
 ) -> (tempfile::TempDir, Result<(), JobError>) {
     let place = tempfile::tempdir().unwrap();
     let archive = place.path().join(name);
@@ -84,7 +84,7 @@ fn unpacked(
 
 #[track_caller]
 fn assert_refused(name: &str, bytes: &[u8], part: &str) {
-    let (place, result) = unpacked(name, bytes, &Limits::default());
+    let (place, result) = unpacked(name, bytes, &UnpackLimits::default());
     let error = result.unwrap_err().to_string();
     assert!(error.contains(part), "{error}");
     let names: Vec<_> =
@@ -112,7 +112,7 @@ fn good_archives_of_every_kind_are_unpacked() {
         ("a.zip", zip_of(&entries)),
         ("a.jar", zip_of(&entries)),
     ] {
-        let (place, result) = unpacked(name, &bytes, &Limits::default());
+        let (place, result) = unpacked(name, &bytes, &UnpackLimits::default());
         result.unwrap_or_else(|error| panic!("{name}: {error}"));
         let out = place.path().join("out");
         assert_eq!(std::fs::read(out.join("d/link")).unwrap(), b"text", "{name}");
@@ -126,7 +126,7 @@ fn good_archives_of_every_kind_are_unpacked() {
 #[test]
 fn a_hard_link_becomes_a_copy() {
     let entries = [File("a", b"same", 0o644), HardLink("b", "a")];
-    let (place, result) = unpacked("a.tar", &tar_of(&entries), &Limits::default());
+    let (place, result) = unpacked("a.tar", &tar_of(&entries), &UnpackLimits::default());
     result.unwrap();
     assert_eq!(std::fs::read(place.path().join("out/b")).unwrap(), b"same");
     assert_refused("a.tar", &tar_of(&[HardLink("b", "../a.tar")]), "points outside");
@@ -176,7 +176,7 @@ fn devices_and_pipes_and_what_is_no_archive_are_refused() {
 
 #[test]
 fn count_size_and_ratio_are_limited() {
-    let limits = |entries, bytes, ratio| Limits { entries, bytes, ratio };
+    let limits = |entries, bytes, ratio| UnpackLimits { entries, bytes, ratio };
     let files = [File("a", &[b'x'; 1000], 0o644), File("b", &[b'x'; 1000], 0o644)];
     let tar = tar_of(&files);
     assert!(unpacked("a.tar", &tar, &limits(2, 2000, 1000)).1.is_ok());

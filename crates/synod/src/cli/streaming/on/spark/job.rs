@@ -14,7 +14,7 @@ use synod::jobs::streaming::classes::{InputClass, OutputClass, PartitionerClass}
 use synod::jobs::streaming::environment::{ALWAYS_INHERITED, of_options, variables_of};
 use synod::jobs::streaming::files::JobFile;
 use synod::jobs::streaming::properties::Properties;
-use synod::jobs::streaming::properties::known::{Use, use_of};
+use synod::jobs::streaming::properties::known::{Support, support_of};
 use synod::jobs::streaming::settings::{CMDENV_PREFIX, INHERITED, OWN_PREFIX, Settings, Worker};
 use synod::jobs::streaming::wire::Wire;
 use synod::jobs::{JobError, TaskKind};
@@ -288,12 +288,12 @@ fn notices(arguments: &Arguments, properties: &Properties) -> Result<Vec<String>
     let (mut left, mut unknown) = (Vec::new(), Vec::new());
     for (name, _) in properties.iter() {
         let followed = SUPPORTED.contains(&name) || name.starts_with(CMDENV_PREFIX);
-        match use_of(name) {
+        match support_of(name) {
             _ if followed || CHECKED_SEPARATELY.contains(&name) || name.starts_with("spark.") => {}
             _ if LEFT_TO_SPARK.contains(&name) => left.push(name),
-            Use::Heeded => return refuse(&format!("-D {name}")),
-            Use::WithoutEffect => {}
-            Use::Unknown => unknown.push(name),
+            Support::Heeded => return refuse(&format!("-D {name}")),
+            Support::WithoutEffect => {}
+            Support::Unknown => unknown.push(name),
         }
     }
     if !left.is_empty() {

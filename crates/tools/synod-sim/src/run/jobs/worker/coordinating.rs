@@ -8,7 +8,7 @@ use bytes::Bytes;
 use synod_jobs::Attempts;
 use synod_jobs::cluster::winners::Winners;
 use synod_jobs::cluster::{
-    Change, Coordinator, Elected, JobId, JobState, Limits, Program, Step, Work,
+    Change, Coordinator, JobId, JobState, LeaderKey, Limits, Program, Step, Work,
 };
 use synod_jobs::commit::Manifest;
 
@@ -64,7 +64,7 @@ impl Worker {
             }
             Some((_, &epoch)) => {
                 if member.coordinator.is_none() {
-                    member.coordinator = Some(Coordinator::new(Elected { key, epoch }, LIMITS));
+                    member.coordinator = Some(Coordinator::new(LeaderKey { key, epoch }, LIMITS));
                     self.failed_commits.clear();
                 }
             }
@@ -108,7 +108,7 @@ impl Worker {
         for id in ids.into_iter().filter(|id| !self.working.contains_key(id)).collect::<Vec<_>>() {
             let view = self.view.as_ref()?;
             let coordinator = self.member.as_mut()?.coordinator.as_mut()?;
-            coordinator.tell_time(now / MILLIS);
+            coordinator.set_wall_clock(now / MILLIS);
             match coordinator.next(view, &id, Duration::from_nanos(now)) {
                 None => {}
                 Some(Step::Change(change)) => return Some(change),
@@ -148,21 +148,23 @@ impl Worker {
         let Some(coordinator) = coordinator.filter(|_| worked.fits(&job.record.state)) else {
             return Vec::new();
         };
-        coordinator.tell_time(now / MILLIS);
+        coordinator.set_wall_clock(now / MILLIS);
         vec![match worked {
             WorkResult::Checked(free) => {
                 coordinator.checked(id, job, (!free).then(|| "the output exists".to_owned()))
             }
             WorkResult::Planned => {
                 let plan = plan_of(&job.record.spec);
-                return coordinator.planned(id, job, &plan, PROGRAM).expect("it is a small plan");
+                return coordinator
+                    .store_plan(id, job, &plan, PROGRAM)
+                    .expect("it is a small plan");
             }
             WorkResult::Committed(Ok(manifest)) => coordinator.committed(id, view, job, *manifest),
             WorkResult::Committed(Err(_)) if failed < COMMIT_TRIES => {
                 self.failed_commits.insert(id.clone(), failed);
                 return Vec::new();
             }
-            WorkResult::Committed(Err(why)) => coordinator.not_committed(id, job, why),
+            WorkResult::Committed(Err(why)) => coordinator.commit_failed(id, job, why),
             WorkResult::CommitCancelled => coordinator.commit_cancelled(id, job),
             WorkResult::Cleaned(Some(manifest)) => coordinator.committed(id, view, job, *manifest),
             WorkResult::Cleaned(None) => coordinator.cleaned(id, view, job, None),

@@ -13,9 +13,9 @@ use fastrand::Rng;
 use synod_base::{LeaseId, NodeId, Revision};
 use synod_jobs::cluster::names::{ELECTION, PREFIX};
 use synod_jobs::cluster::records::encode;
-use synod_jobs::cluster::worker::{Held, Identity};
+use synod_jobs::cluster::worker::{ClaimedTask, WorkerIdentity};
 use synod_jobs::cluster::{
-    Change, Chooser, Coordinator, JobId, TaskId, View, WorkerId, WorkerRecord,
+    Change, Coordinator, JobId, TaskId, TaskSelector, View, WorkerId, WorkerRecord,
 };
 use synod_node::{Request, RequestToken, StreamId};
 use synod_state::kv::{Command, Event, EventKind, KeyRange, KeyValue, RangeRequest};
@@ -58,7 +58,7 @@ pub(super) struct PendingCall {
 /// Its place among the workers.
 #[derive(Debug)]
 struct Member {
-    identity: Identity,
+    identity: WorkerIdentity,
     record: WorkerRecord,
     /// When it was registered; 0 before that is known.
     since: Revision,
@@ -98,8 +98,8 @@ pub(super) struct Worker {
     view: Option<View>,
     candidates: BTreeMap<Bytes, Revision>,
     member: Option<Member>,
-    chooser: Chooser,
-    ended: VecDeque<(Held, Outcome)>,
+    chooser: TaskSelector,
+    ended: VecDeque<(ClaimedTask, Outcome)>,
     worked: VecDeque<(JobId, WorkResult)>,
     /// Of one decision, to be written in this order.
     changes: VecDeque<Change>,
@@ -132,7 +132,7 @@ impl Worker {
             view: None,
             candidates: BTreeMap::new(),
             member: None,
-            chooser: Chooser::default(),
+            chooser: TaskSelector::default(),
             ended: VecDeque::new(),
             worked: VecDeque::new(),
             changes: VecDeque::new(),
@@ -263,7 +263,7 @@ impl Worker {
             draining: false,
         };
         self.member = Some(Member {
-            identity: Identity { id, lease, node },
+            identity: WorkerIdentity { id, lease, node },
             record,
             since: Revision(0),
             standing: false,

@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_base::Revision;
-use synod_jobs::cluster::claim::{Asking, Claim};
+use synod_jobs::cluster::claim::{Claim, ClaimRequest};
 use synod_jobs::cluster::records::{AttemptFailure, Span, TaskOutput, UnreadableRecord};
-use synod_jobs::cluster::worker::{self, Held, Identity, Made, Pace};
+use synod_jobs::cluster::worker::{
+    self, AttemptOutput, AttemptProgress, ClaimedTask, WorkerIdentity,
+};
 use synod_jobs::cluster::{Change, JobId, JobView, TaskId, TaskKind, View, WorkerId};
 
 use super::{Begun, SLOTS, Worker};
@@ -20,7 +22,7 @@ const PROGRESS_INTERVAL: u64 = 700 * MILLIS;
 #[derive(Debug)]
 pub(in super::super) struct Running {
     pub number: u64,
-    pub held: Held,
+    pub held: ClaimedTask,
     /// For a reduce: where each map's output is.
     pub maps: Vec<(TaskId, u32, WorkerId)>,
     pub cancelled: bool,
@@ -60,12 +62,12 @@ impl Worker {
             let job = view.jobs.get(&held.job);
             let task = job.and_then(|job| job.tasks.get(&held.task));
             if let Some(task) = task
-                && worker::still_held(job, held)
+                && worker::holds_claim(job, held)
             {
                 let ended_ms = now / MILLIS;
                 return Some(match outcome {
                     Outcome::Made(output) => {
-                        let made = Made { output: output.clone(), ended_ms, work: 100 };
+                        let made = AttemptOutput { output: output.clone(), ended_ms, work: 100 };
                         worker::done(held, me, task, made)
                     }
                     Outcome::Failed { message, permanent } => {
@@ -99,16 +101,20 @@ impl Worker {
         for running in self.running.values_mut() {
             let job = view.jobs.get(&running.held.job);
             // A claim that the view has not come to is not gone.
-            let is_gone =
-                view.revision() >= running.held.revision && !worker::still_held(job, &running.held);
+            let is_gone = view.revision() >= running.held.revision
+                && !worker::holds_claim(job, &running.held);
             if is_gone || job.is_some_and(|job| job.cancel) {
                 running.cancelled = true;
             } else if now >= running.reported_at + PROGRESS_INTERVAL {
                 running.reported_at = now;
                 running.moves += 1;
                 let work_done = (running.moves * 10).min(90);
-                let pace =
-                    Pace { activity: running.moves, work_done, work_total: 100, ..Pace::default() };
+                let pace = AttemptProgress {
+                    activity: running.moves,
+                    work_done,
+                    work_total: 100,
+                    ..AttemptProgress::default()
+                };
                 due_report = Some(worker::refreshed(&running.held, &me, pace));
             }
         }
@@ -137,7 +143,7 @@ impl Worker {
         let (me, mine) = (&member.identity, &member.record);
         let (unix_ms, now) = (now / MILLIS, Duration::from_nanos(now));
         let running = self.running.len() as u32;
-        let ask = Asking { me, mine, busy: &busy, running, now, unix_ms };
+        let ask = ClaimRequest { me, mine, busy: &busy, running, now, unix_ms };
         let claim = self.chooser.next(view, ask)?;
         let maps = match claim.task.kind {
             TaskKind::Map => Vec::new(),
@@ -149,7 +155,7 @@ impl Worker {
     /// A claim has taken effect: the attempt begins.
     pub(super) fn start(&mut self, wanted: Wanted, revision: Revision, now: TrueTime) {
         let Wanted { claim: Claim { job, task, slot, record, started_ms, .. }, maps } = wanted;
-        let held = Held { job: job.clone(), task, slot, record, revision, started_ms };
+        let held = ClaimedTask { job: job.clone(), task, slot, record, revision, started_ms };
         let number = self.number();
         let running = Running { number, held, maps, cancelled: false, moves: 0, reported_at: now };
         self.running.insert((job, task), running);
@@ -164,7 +170,11 @@ impl Worker {
     }
 }
 
-fn failure(held: &Held, me: &Identity, (message, permanent): (&str, bool)) -> AttemptFailure {
+fn failure(
+    held: &ClaimedTask,
+    me: &WorkerIdentity,
+    (message, permanent): (&str, bool),
+) -> AttemptFailure {
     AttemptFailure {
         attempt: held.attempt(),
         worker: me.id.clone(),

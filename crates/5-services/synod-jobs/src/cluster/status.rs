@@ -10,12 +10,15 @@ use crate::cluster::records::{Ended, JobRecord, JobState};
 use crate::cluster::report::{JobReport, TaskRow};
 use crate::cluster::view::{JobView, View};
 use crate::counters::Counters;
-use crate::forecast::Pace;
-use crate::left_out::warnings;
+use crate::forecast::Estimate;
+use crate::input_warnings::warnings;
 use crate::progress::{Phase, Snapshot};
 use crate::spec::JobSpec;
 use serde::Serialize;
 use std::collections::BTreeMap;
+
+#[doc(hidden)]
+pub use crate::deprecated::cluster_status::*;
 
 /// Running attempts, workers and names of counters that are shown.
 pub const MAX_ROWS: usize = 1_000;
@@ -49,15 +52,15 @@ pub struct JobRow {
     pub started_ms: u64,
     pub ended_ms: u64,
     #[serde(flatten)]
-    pub progress: Progressed,
+    pub progress: ProgressRow,
     /// Empty until the job has been observed for long enough.
     #[serde(flatten)]
-    pub pace: PaceRow,
+    pub pace: EstimateRow,
 }
 
 /// The progress counters of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Progressed {
+pub struct ProgressRow {
     /// `planning`, `map`, `reduce`, `commit` or `done`; `ended` without success.
     pub phase: &'static str,
     /// Bytes of input.
@@ -82,7 +85,7 @@ pub struct Progressed {
 
 /// The throughput and estimated remaining time of a job.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct PaceRow {
+pub struct EstimateRow {
     /// Bytes per second over the last seconds: read while it maps, written while it reduces.
     pub rate: Option<u64>,
     /// Milliseconds until its phase ends, if it goes on like this.
@@ -169,12 +172,16 @@ pub struct WorkerRow {
 
 impl JobRow {
     /// A job as it is now; `None` if its record is not there or not readable.
-    pub fn of(id: &JobId, view: &JobView, pace: Option<Pace>) -> Option<JobRow> {
+    pub fn of(id: &JobId, view: &JobView, pace: Option<Estimate>) -> Option<JobRow> {
         let record = &view.job.as_ref()?.record;
         let (state, message) = state_of(&record.state);
         Some(JobRow {
             id: id.clone(),
-            name: cut(if record.name.is_empty() { record.spec.shown_name() } else { &record.name }),
+            name: cut(if record.name.is_empty() {
+                record.spec.display_name()
+            } else {
+                &record.name
+            }),
             job: cut(&record.spec.job),
             state,
             priority: record.spec.priority.name(),
@@ -184,8 +191,8 @@ impl JobRow {
             submitted_ms: record.submitted_ms,
             started_ms: record.started_ms,
             ended_ms: record.ended_ms,
-            progress: Progressed::of(view, record),
-            pace: pace.map(PaceRow::of).unwrap_or_default(),
+            progress: ProgressRow::of(view, record),
+            pace: pace.map(EstimateRow::of).unwrap_or_default(),
         })
     }
 
@@ -196,15 +203,15 @@ impl JobRow {
     }
 }
 
-impl Progressed {
-    fn of(view: &JobView, record: &JobRecord) -> Progressed {
-        let now = shown_snapshot(view, record);
+impl ProgressRow {
+    fn of(view: &JobView, record: &JobRecord) -> ProgressRow {
+        let now = progress_snapshot(view, record);
         // The tasks' records are gone when the job has ended.
         let failed = match view.stored_report {
             Some(_) => view.report().map_or(0, |report| report.failed_attempts),
-            None => view.troubled().map(|(_, task)| task.record.failures.len() as u32).sum(),
+            None => view.retried().map(|(_, task)| task.record.failures.len() as u32).sum(),
         };
-        Progressed {
+        ProgressRow {
             phase: match record.state {
                 JobState::Failed(_) | JobState::Cancelled => "ended",
                 _ => phase_name(now.phase),
@@ -225,17 +232,17 @@ impl Progressed {
     }
 }
 
-impl PaceRow {
-    fn of(pace: Pace) -> PaceRow {
+impl EstimateRow {
+    fn of(pace: Estimate) -> EstimateRow {
         let millis =
             |left: std::time::Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-        PaceRow { rate: pace.rate.map(|rate| rate as u64), left_ms: pace.left.map(millis) }
+        EstimateRow { rate: pace.rate.map(|rate| rate as u64), left_ms: pace.left.map(millis) }
     }
 }
 
 impl JobDetail {
     /// A job as it is now, in a view that knows the workers, too; `None` as [`JobRow::of`].
-    pub fn of(id: &JobId, view: &View, pace: Option<Pace>) -> Option<JobDetail> {
+    pub fn of(id: &JobId, view: &View, pace: Option<Estimate>) -> Option<JobDetail> {
         let job = view.jobs.get(id)?;
         let row = JobRow::of(id, job, pace)?;
         let record = &job.job.as_ref()?.record;
@@ -299,7 +306,7 @@ impl SpecRow {
 pub fn workers(view: &View) -> Vec<WorkerRow> {
     let running = view.running_on();
     let row =
-        |(id, worker): (&_, &crate::cluster::Stamped<crate::cluster::WorkerRecord>)| WorkerRow {
+        |(id, worker): (&_, &crate::cluster::Versioned<crate::cluster::WorkerRecord>)| WorkerRow {
             node: cut(&worker.record.node),
             address: cut(&worker.record.address),
             slots: worker.record.slots,
@@ -310,7 +317,7 @@ pub fn workers(view: &View) -> Vec<WorkerRow> {
 }
 
 /// The progress of a job, including a finished one for which only totals remain.
-pub fn shown_snapshot(view: &JobView, record: &JobRecord) -> Snapshot {
+pub fn progress_snapshot(view: &JobView, record: &JobRecord) -> Snapshot {
     let now = view.snapshot();
     let ended = |phase, counted: &Counters| Snapshot {
         phase,
