@@ -4,10 +4,11 @@ use std::io;
 use std::path::PathBuf;
 
 use synod_base::NodeId;
+use synod_net::listen::BindError;
+use synod_net::tls::TlsError;
 use synod_node::StopReason;
+use synod_worker::TooLittleMemory;
 use thiserror::Error;
-
-use crate::tls::TlsError;
 
 /// Options that cannot work.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -269,6 +270,27 @@ pub enum ServerError {
     /// A bug. What was not acknowledged may be lost, nothing else.
     #[error("the server thread panicked; see the log for details")]
     Panicked,
+}
+
+impl From<BindError> for ServerError {
+    fn from(error: BindError) -> Self {
+        match error {
+            BindError::BadAddress { address, why } => {
+                OptionsError::BadAddress { address, why }.into()
+            }
+            BindError::InsecureAddress { address } => {
+                OptionsError::InsecureAddress { address }.into()
+            }
+            BindError::AddressInUse { address } => ServerError::AddressInUse { address },
+            BindError::Listen { address, source } => ServerError::Listen { address, source },
+        }
+    }
+}
+
+impl From<TooLittleMemory> for OptionsError {
+    fn from(TooLittleMemory { given_bytes, slots, least_bytes }: TooLittleMemory) -> Self {
+        OptionsError::TooLittleJobMemory { given_bytes, slots, least_bytes }
+    }
 }
 
 fn advice_on_folder(error: &io::Error) -> &'static str {

@@ -4,21 +4,14 @@
 //! a client's protocol lives in `synod-api`, what jobs are in `synod-jobs`. Here is what drives them on
 //! this machine.
 
-mod accept;
-mod auth;
 mod backup;
-mod client;
 mod cluster_naming;
 mod data_folder;
-mod der;
 mod engine_watch;
 mod error;
 mod extra_options;
 mod faces;
-mod html;
-mod jobs;
 mod listeners;
-mod log_limit;
 mod metrics;
 mod node_loop;
 mod options;
@@ -26,7 +19,7 @@ mod peer;
 mod running;
 mod server;
 mod threads;
-mod tls;
+mod worker;
 
 pub use backup::{
     Bump, HashCheck, RestoreFailure, RestoreOptions, Restored, SaveError, SnapshotError,
@@ -36,16 +29,18 @@ pub use data_folder::{WalDirError, set_wal_dir};
 pub use error::{FolderError, JoinError, OptionsError, ServerError};
 pub use extra_options::ExtraOptions;
 pub use faces::services::Probes;
-pub use jobs::{
-    Cancelling, JobsOptions, SubmitError, WorkerOptions, WorkerReady, cancel_job, follow_job,
-    local_stores, local_stores_with, read_job, read_jobs, retry_job, retry_job_with, run_worker,
-    stores_of_job, submit, submit_job, submit_job_with, submit_with, wait_for_job,
-};
 pub use listeners::{DiscoveryAddresses, Listeners};
-pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, JwtOptions, KeepHistory, ServerOptions};
+pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, KeepHistory, ServerOptions};
 pub use server::{ReadyInfo, Server, run, run_and_tell, run_with};
 pub use synod_api::consul::{Datacenter, InvalidDatacenter};
 pub use synod_api::etcd::API_VERSION;
+pub use synod_net::auth::JwtOptions;
+pub use synod_net::tls::{AllowedNames, IdentityFiles, TlsError, TlsOptions, TlsRules, TlsVersion};
 pub use synod_node::{Rules, Timing};
 pub use synod_redis::RedisMode;
-pub use tls::{AllowedNames, IdentityFiles, TlsError, TlsOptions, TlsRules, TlsVersion};
+pub use synod_worker::{
+    Cancelling, JobsOptions, SubmitError, cancel_job, follow_job, local_stores, local_stores_with,
+    read_job, read_jobs, retry_job, retry_job_with, stores_of_job, submit, submit_job,
+    submit_job_with, submit_with, wait_for_job,
+};
+pub use worker::{WorkerOptions, WorkerReady, run_worker};

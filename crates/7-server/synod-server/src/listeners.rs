@@ -1,14 +1,17 @@
 //! The sockets a server listens on, bound before anything else can go wrong with them.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use synod_base::address;
+use synod_net::listen::{
+    BindError, Bound, Protection, TokioBound, addresses, are_loopback, bind_all, listen_addresses,
+    not_bound, urls,
+};
 
-use crate::error::{OptionsError, ServerError};
+use crate::error::ServerError;
 use crate::faces::dns::DnsPort;
-use crate::options::{ServerOptions, listen_addresses};
-use crate::tls::TlsOptions;
+use crate::options::ServerOptions;
 
 /// Bound sockets for clients, for peers, for those who read metrics alone, for Consul's API, Redis's and DNS.
 #[derive(Debug)]
@@ -31,14 +34,6 @@ pub struct DiscoveryAddresses {
     pub dns: Vec<SocketAddr>,
     /// Redis's protocol.
     pub redis: Vec<SocketAddr>,
-}
-
-/// A socket, and how to speak there.
-#[derive(Debug)]
-pub(crate) struct Bound<S = TcpListener> {
-    pub(crate) socket: S,
-    /// Whether within TLS.
-    pub(crate) is_tls: bool,
 }
 
 impl Listeners {
@@ -151,97 +146,29 @@ impl Listeners {
     }
 }
 
-pub(crate) type TokioBound = Bound<tokio::net::TcpListener>;
-
-impl Bound {
-    /// Where it listens, and how.
-    pub(crate) fn url(&self) -> String {
-        let scheme = if self.is_tls { "https" } else { "http" };
-        let address = self.socket.local_addr().map(|address| address.to_string());
-        format!("{scheme}://{}", address.unwrap_or_default())
-    }
-
-    /// For the runtime this is called in.
-    pub(crate) fn into_tokio(self) -> io::Result<TokioBound> {
-        Ok(Bound { socket: tokio::net::TcpListener::from_std(self.socket)?, is_tls: self.is_tls })
-    }
-}
-
-fn addresses(sockets: &[Bound]) -> Vec<SocketAddr> {
-    sockets.iter().filter_map(|bound| bound.socket.local_addr().ok()).collect()
-}
-
-fn urls(sockets: &[Bound]) -> Vec<String> {
-    sockets.iter().map(Bound::url).collect()
-}
-
-/// Whether only this machine can reach these sockets.
-pub(crate) fn are_loopback(sockets: &[Bound]) -> bool {
-    addresses(sockets).iter().all(|address| address.ip().is_loopback())
-}
-
-/// What an address needs that other machines can reach.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Protection {
-    /// Nothing: the operator insists.
-    None,
-    /// TLS.
-    Tls,
-    /// TLS, and certificates of those who connect.
-    Certificates,
-}
-
-/// Binds what these name: `host:port` or a URL; port 0 picks a free one.
-pub(crate) fn bind_all(
-    urls: &[String],
-    tls: &TlsOptions,
-    wanted: Protection,
-) -> Result<Vec<Bound>, ServerError> {
-    let mut sockets = Vec::new();
-    for url in address::urls(urls) {
-        let is_tls = tls.is_for(&url);
-        if tls.is_on() && !is_tls && wanted != Protection::None {
-            tracing::warn!(
-                "{url} does not use TLS although a certificate is configured; use https:// to \
-                 enable it"
-            );
-        }
-        let may_be_open = match wanted {
-            Protection::None => true,
-            Protection::Tls => is_tls,
-            Protection::Certificates => is_tls && tls.demands_certificates(),
-        };
-        for address in listen_addresses(&url, may_be_open)? {
-            let socket = bind(address).map_err(|source| not_bound(address, source))?;
-            sockets.push(Bound { socket, is_tls });
-        }
-    }
-    Ok(sockets)
-}
-
 /// Binds each of these, but for those that are taken if the options allow that.
 fn bind_free<S>(
     options: &ServerOptions,
     urls: &[String],
-    bind: impl Fn(String) -> Result<Vec<S>, ServerError>,
-) -> Result<Vec<S>, ServerError> {
+    bind: impl Fn(String) -> Result<Vec<S>, BindError>,
+) -> Result<Vec<S>, BindError> {
     let mut sockets = Vec::new();
     for url in address::urls(urls) {
         match bind(url) {
-            Err(ServerError::AddressInUse { .. }) if options.skip_taken_ports => {}
+            Err(BindError::AddressInUse { .. }) if options.skip_taken_ports => {}
             bound => sockets.extend(bound?),
         }
     }
     Ok(sockets)
 }
 
-fn bind_dns(url: &str, may_be_open: bool) -> Result<Vec<DnsPort>, ServerError> {
-    let bad = |why: &str| OptionsError::BadAddress { address: url.to_owned(), why: why.to_owned() };
+fn bind_dns(url: &str, may_be_open: bool) -> Result<Vec<DnsPort>, BindError> {
+    let bad = |why: &str| BindError::BadAddress { address: url.to_owned(), why: why.to_owned() };
     if address::scheme(url) != Ok(None) {
-        return Err(bad("a DNS address must have the form host:port").into());
+        return Err(bad("a DNS address must have the form host:port"));
     }
     let addresses = listen_addresses(url, may_be_open).map_err(|error| match error {
-        OptionsError::InsecureAddress { .. } => bad(DNS_IS_OPEN),
+        BindError::InsecureAddress { .. } => bad(DNS_IS_OPEN),
         error => error,
     })?;
     let bind = |address| DnsPort::bind(address).map_err(|source| not_bound(address, source));
@@ -250,19 +177,6 @@ fn bind_dns(url: &str, may_be_open: bool) -> Result<Vec<DnsPort>, ServerError> {
 
 const DNS_IS_OPEN: &str = "it is reachable from other machines, and DNS reveals service addresses \
     without authentication; listen on 127.0.0.1, or allow this with --open-dns";
-
-fn not_bound(address: SocketAddr, source: io::Error) -> ServerError {
-    match source.kind() {
-        io::ErrorKind::AddrInUse => ServerError::AddressInUse { address: address.to_string() },
-        _ => ServerError::Listen { address: address.to_string(), source },
-    }
-}
-
-fn bind(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = TcpListener::bind(address)?;
-    socket.set_nonblocking(true)?;
-    Ok(socket)
-}
 
 #[cfg(test)]
 mod tests {

@@ -19,7 +19,7 @@ use synod_node::{Header, NodeStatus};
 
 use crate::node_loop::RequestKind;
 pub(crate) use calls::CallMetrics;
-pub(crate) use etcd::{ClientBytes, EtcdMetrics, PeerMetrics};
+pub(crate) use etcd::{EtcdMetrics, PeerMetrics};
 pub(crate) use format::Format;
 
 /// All metrics of one server.

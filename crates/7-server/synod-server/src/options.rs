@@ -2,15 +2,15 @@
 //! files into it is the binary's business; checking that it makes sense is done here, before a port
 //! opens or a file is touched.
 
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use synod_base::address::{self, AddressError, Scheme, host_and_port};
+use synod_net::auth::JwtOptions;
+use synod_net::tls::{TlsOptions, TlsRules};
+use synod_worker::JobsOptions;
 
 use crate::error::OptionsError;
-use crate::jobs::JobsOptions;
-use crate::tls::{TlsOptions, TlsRules};
 
 /// Whether the first start founds a cluster or joins one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,19 +29,6 @@ pub enum KeepHistory {
     For(Duration),
     /// So many revisions.
     Revisions(i64),
-}
-
-/// How users' tokens are signed by a key of the operator's.
-#[derive(Clone, Debug)]
-pub struct JwtOptions {
-    /// As in JSON web tokens: `RS256`, `ES256`, `EdDSA`, `HS256`, ..
-    pub sign_method: String,
-    /// Signs; a node without it gives no tokens. A PEM file, or any for `HS..`.
-    pub private_key: Option<PathBuf>,
-    /// Checks: a public key or a certificate; not needed beside the private key.
-    pub public_key: Option<PathBuf>,
-    /// A token is good for so long.
-    pub ttl: Duration,
 }
 
 /// What a server is told. Only the first start of a data folder looks at `initial_cluster` and
@@ -215,11 +202,12 @@ impl ServerOptions {
         }
         self.listen_redis.iter().chain(&self.advertise_redis).try_for_each(|url| check_url(url))?;
         self.check_tls()?;
-        self.jobs.check()
+        Ok(self.jobs.check()?)
     }
 
     fn check_tls(&self) -> Result<(), OptionsError> {
-        let refused = |error: crate::tls::TlsError| OptionsError::Tls { what: error.to_string() };
+        let refused =
+            |error: synod_net::tls::TlsError| OptionsError::Tls { what: error.to_string() };
         self.tls_rules.check().map_err(refused)?;
         for (tls, urls) in [
             (&self.client_tls, &self.listen_client),
@@ -249,22 +237,6 @@ impl ServerOptions {
     }
 }
 
-/// The addresses behind `host:port` or a URL; refuses what is open to other machines unless it `may_be_open`.
-pub(crate) fn listen_addresses(
-    url: &str,
-    may_be_open: bool,
-) -> Result<Vec<SocketAddr>, OptionsError> {
-    check_url(url)?;
-    let resolved = host_and_port(url)
-        .to_socket_addrs()
-        .map_err(|e| OptionsError::BadAddress { address: url.to_owned(), why: e.to_string() })?;
-    let addresses: Vec<SocketAddr> = resolved.collect();
-    match addresses.iter().find(|address| !address.ip().is_loopback()) {
-        Some(_) if !may_be_open => Err(OptionsError::InsecureAddress { address: url.to_owned() }),
-        _ => Ok(addresses),
-    }
-}
-
 fn with_http_scheme(url: &str) -> String {
     match url.split_once("://") {
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("redis") => format!("http://{rest}"),
@@ -287,23 +259,6 @@ pub const DEFAULT_CLUSTER_TOKEN: &str = "synod-cluster";
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_address_open_to_other_machines_needs_to_be_asked_for() {
-        let refused = listen_addresses("0.0.0.0:0", false);
-        assert!(matches!(refused, Err(OptionsError::InsecureAddress { .. })), "{refused:?}");
-        assert!(listen_addresses("0.0.0.0:0", true).is_ok());
-        assert!(listen_addresses("http://127.0.0.1:0", false).is_ok());
-        assert!(listen_addresses("[::1]:0", false).is_ok());
-    }
-
-    #[test]
-    fn addresses_that_mean_nothing_are_refused_with_a_reason() {
-        for url in ["unix://127.0.0.1:1", "ftp://127.0.0.1:1", "127.0.0.1", ":1", "a:99999", ""] {
-            let refused = listen_addresses(url, true);
-            assert!(matches!(refused, Err(OptionsError::BadAddress { .. })), "{url}: {refused:?}");
-        }
-    }
 
     #[test]
     fn blanks_in_lists_of_addresses_do_not_count_and_empty_entries_are_refused() {

@@ -9,6 +9,10 @@ use synod_base::ClusterId;
 use synod_base::disk::RealDisk;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_client::{Embedded, NodeHandle};
+use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer};
+use synod_net::listen::Bound;
+use synod_net::port::{ClientPort, NeedsLeader, PortOptions};
+use synod_net::tls::{Port, PortTls};
 use synod_node::{
     LogRetention, Member, NodeConfig, PieceSize, Request, Start, boot, member::host_and_port,
 };
@@ -20,16 +24,14 @@ use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use crate::auth::{Gate, Known, Passwords, Signer};
 use crate::backup::Snapshots;
-use crate::client::{ClientPort, NeedsLeader, PortOptions};
 use crate::cluster_naming::{cluster_id, first_members};
 use crate::data_folder::{DataFolder, Identity, Stage};
 use crate::engine_watch::WatchedEngine;
 use crate::error::{OptionsError, ServerError};
 use crate::extra_options::ExtraOptions;
 use crate::faces;
-use crate::listeners::{Bound, Listeners};
+use crate::listeners::Listeners;
 use crate::metrics::Metrics;
 use crate::node_loop::{Clock, LoopParts, NodeLoop};
 use crate::options::{InitialState, ServerOptions};
@@ -38,7 +40,6 @@ use crate::peer::{
     check_founder, join_cluster, refuse_all,
 };
 use crate::server::ReadyInfo;
-use crate::tls::{Port, PortTls};
 
 /// A node with its ports open, about to run.
 pub(crate) struct Running {
@@ -76,13 +77,13 @@ impl Running {
     ) -> Result<Option<Self>, ServerError> {
         let client_tls = client_tls(&options, &folder)?;
         let peer_tls = peer_tls(&options, &folder)?;
-        let greeter_of = |tls: &Option<PortTls>, is_tls| {
-            tls.as_ref().filter(|_| is_tls).map(|tls| tls.greeter.clone())
+        let acceptor_of = |tls: &Option<PortTls>, is_tls| {
+            tls.as_ref().filter(|_| is_tls).map(|tls| tls.acceptor.clone())
         };
         let dialer = Dialer::new(peer_tls.as_ref().map(|tls| tls.dialing.clone()));
         let early = listeners.peers_to_tokio().map_err(ServerError::Runtime)?;
         let early =
-            early.into_iter().map(|b| (b.socket, greeter_of(&peer_tls, b.is_tls))).collect();
+            early.into_iter().map(|b| (b.socket, acceptor_of(&peer_tls, b.is_tls))).collect();
         let origin = tokio::select! {
             // A restart has nobody to ask: then no peer meets the early port.
             biased;
@@ -148,11 +149,11 @@ impl Running {
                 ends.send_replace(true);
             }
         });
-        let (users, known) = watch::channel(Known::of(node.auth()));
+        let (users, known) = watch::channel(AuthSnapshot::of(node.auth()));
         let jwt = options.jwt.as_ref().map(Signer::load).transpose();
         let jwt = jwt.map_err(OptionsError::BadTokenKey)?;
-        let gate = Arc::new(Gate::new(known, options.auth_token_ttl, jwt));
-        let passwords = Passwords::new(handle.clone(), gate.clone(), options.bcrypt_cost);
+        let authenticator = Arc::new(Authenticator::new(known, options.auth_token_ttl, jwt));
+        let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost);
         let passwords = Arc::new(passwords);
         let services = View::start(&Embedded::new(handle.clone()), synod_registry::keys::all());
         let context = faces::Context {
@@ -204,7 +205,7 @@ impl Running {
             max_connections: options.max_client_connections,
             first_request_timeout: options.first_request_timeout,
             bypass: None,
-            gate: Some(gate.clone()),
+            authenticator: Some(authenticator.clone()),
             needs_leader: Some(NeedsLeader::new(node_loop.has_leader(), election_timeout)),
             connections: metrics.connections.clone(),
             connections_refused: metrics.connections_refused.clone(),
@@ -213,7 +214,7 @@ impl Running {
         let only_metrics = PortOptions { name: "metrics port", needs_leader: None, ..port.clone() };
         let readers = ClientPort::new(metrics_routes, only_metrics, end.clone());
         for Bound { socket, is_tls } in metrics_sockets {
-            faces.spawn(readers.clone().run(socket, greeter_of(&client_tls, is_tls)));
+            faces.spawn(readers.clone().run(socket, acceptor_of(&client_tls, is_tls)));
         }
         for dns_port in dns_ports {
             let dns = faces::dns::serve(&context, dns_port, extra.datacenter.clone());
@@ -224,14 +225,14 @@ impl Running {
         let only_consul = PortOptions { name: "Consul port", needs_leader: None, ..port.clone() };
         let agent = ClientPort::new(consul.routes.clone(), only_consul, end.clone());
         for Bound { socket, is_tls } in consul_sockets {
-            faces.spawn(agent.clone().run(socket, greeter_of(&client_tls, is_tls)));
+            faces.spawn(agent.clone().run(socket, acceptor_of(&client_tls, is_tls)));
         }
         let is_ready = watch::Sender::new(false);
         let redis = faces::redis::Parts {
             sockets: redis_sockets,
             mode: extra.redis_mode,
-            greeter: greeter_of(&client_tls, true),
-            users: gate.known(),
+            acceptor: acceptor_of(&client_tls, true),
+            users: authenticator.known(),
             is_ready: is_ready.subscribe(),
             local,
             dialer,
@@ -241,10 +242,10 @@ impl Running {
         let port = PortOptions { bypass: Some(faces::etcd::bypass(&context)), ..port };
         let clients = ClientPort::new(routes.merge(consul.routes), port, end);
         for Bound { socket, is_tls } in peer_sockets {
-            tokio::spawn(peers.clone().run(socket, greeter_of(&peer_tls, is_tls)));
+            tokio::spawn(peers.clone().run(socket, acceptor_of(&peer_tls, is_tls)));
         }
         for Bound { socket, is_tls } in client_sockets {
-            faces.spawn(clients.clone().run(socket, greeter_of(&client_tls, is_tls)));
+            faces.spawn(clients.clone().run(socket, acceptor_of(&client_tls, is_tls)));
         }
         Ok(Some(Running {
             info,

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use synod_base::{ClusterId, NodeId};
 use synod_client::NodeHandle;
+use synod_net::auth::passwords_at_once;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::auth::passwords_at_once;
 use crate::backup::MAX_SNAPSHOTS;
 use crate::data_folder::DataFolder;
 use crate::error::ServerError;

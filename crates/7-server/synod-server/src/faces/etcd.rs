@@ -9,9 +9,9 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use hyper::body::Incoming;
 use synod_api::etcd::service::{ShortCall, Shortcut, routes_with_users};
+use synod_net::port::{BoxedAnswer, Bypass};
 
 use super::{Context, Face};
-use crate::client::{BoxedAnswer, Bypass};
 use crate::metrics::Metrics;
 
 pub(super) fn face(context: &Context<'_>) -> Option<Face> {

@@ -23,13 +23,13 @@ use synod_api::etcd::Rejection;
 use synod_api::etcd::json::{Call, calls, error, http_status};
 use synod_api::etcd::service::{MESSAGE_OVERHEAD_BYTES, Sender};
 use synod_base::limits::LARGEST_REQUEST_BYTES;
+use synod_net::auth::logins::{Logins, basic};
 use synod_node::RequestError;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
 use super::etcd::routes;
 use super::{Context, Face, JSON, respond};
-use crate::auth::logins::{Logins, basic};
 
 /// Base64 takes a third more than what it stands for, and names and braces take some, too.
 const MAX_JSON_BYTES: usize = (LARGEST_REQUEST_BYTES + MESSAGE_OVERHEAD_BYTES) * 3 / 2;

@@ -12,6 +12,7 @@ mod directory;
 pub(crate) mod dns;
 pub(crate) mod etcd;
 mod health;
+mod jobs;
 mod json;
 pub(crate) mod redis;
 mod reflection;
@@ -29,14 +30,13 @@ use axum::response::{IntoResponse, Response};
 use synod_api::etcd::service::is_grpc;
 use synod_client::NodeHandle;
 use synod_client::tls::Tls;
+use synod_net::auth::Passwords;
 use synod_registry::View;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::Status;
 
-use crate::auth::Passwords;
 use crate::data_folder::DataFolder;
-use crate::jobs;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
 pub(crate) use coordination::Objects;
@@ -91,7 +91,7 @@ pub(crate) struct Context<'a> {
 pub(crate) struct Face {
     /// What it answers on the client port.
     pub routes: Router,
-    /// What runs beside that: a service, or [`accept`](crate::accept::accept) on a socket of its own. It ends
+    /// What runs beside that: a service, or [`accept`](synod_net::accept::accept) on a socket of its own. It ends
     /// soon after it was told to.
     pub task: Pin<Box<dyn Future<Output = ()> + Send>>,
 }

@@ -1,9 +1,9 @@
 use axum::http::Request;
 use synod_client::Embedded;
+use synod_net::auth::{AuthSnapshot, Authenticator};
 use tower::ServiceExt;
 
 use super::*;
-use crate::auth::{Gate, Known};
 use crate::peer::{Dialer, Local};
 
 /// What the client port of a node with these options answers to GETs of some paths, how many tasks run beside
@@ -13,9 +13,9 @@ async fn asked(options: &ServerOptions, paths: [&str; 3]) -> ([StatusCode; 3], u
     let (node, _) = NodeHandle::new(1);
     let (_end, stop) = watch::channel(false);
     let metrics = Arc::new(Metrics::new());
-    let (_users, known) = watch::channel(Known::default());
-    let gate = Arc::new(Gate::new(known, options.auth_token_ttl, None));
-    let passwords = Arc::new(Passwords::new(node.clone(), gate.clone(), 4));
+    let (_users, known) = watch::channel(AuthSnapshot::default());
+    let authenticator = Arc::new(Authenticator::new(known, options.auth_token_ttl, None));
+    let passwords = Arc::new(Passwords::new(node.clone(), authenticator.clone(), 4));
     let local = Local { cluster: synod_base::ClusterId(1), node: synod_base::NodeId(1) };
     let context = Context {
         tls: None,

@@ -6,6 +6,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use synod_base::NodeId;
+use synod_net::port::ClientBytes;
 use synod_node::{Header, NodeStatus, Reply, RequestError};
 
 /// Those that have no twin among ours.
@@ -21,15 +22,6 @@ pub(crate) struct EtcdMetrics {
     pub(crate) client_bytes: ClientBytes,
     peers: PeerFamilies,
     gauges: Gauges,
-}
-
-/// Bytes on clients' connections, with all that is around their calls.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ClientBytes {
-    /// From clients.
-    pub(crate) received: Counter,
-    /// To clients.
-    pub(crate) sent: Counter,
 }
 
 /// What goes to and comes from one peer.

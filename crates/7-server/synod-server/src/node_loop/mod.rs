@@ -33,16 +33,16 @@ use std::time::Duration;
 
 use synod_base::{Instant, NodeId};
 use synod_client::Inbound;
+use synod_net::auth::AuthSnapshot;
+use synod_net::log_limit::LogLimit;
 use synod_node::request::Reply;
 use synod_node::{Effects, Identity, LogBatch, Node, Request};
 use synod_storage::engine::{Engine, EngineError};
 use synod_storage::wal::Wal;
+use synod_worker::check_job_records;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use crate::auth::Known;
 use crate::error::ServerError;
-use crate::jobs::check_job_records;
-use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
 use crate::peer::{JoinAnswer, PeerEvent, Transport};
 use crate::threads::Takeover;
@@ -70,7 +70,7 @@ pub(crate) struct LoopParts {
     /// Turns true when the server is to stop.
     pub(crate) stop: watch::Receiver<bool>,
     /// Told of changes of users.
-    pub(crate) users: watch::Sender<Known>,
+    pub(crate) users: watch::Sender<AuthSnapshot>,
     pub(crate) clock: Clock,
     pub(crate) partition_threads: NonZeroUsize,
 }
@@ -101,7 +101,7 @@ pub(crate) struct NodeLoop {
     /// For those who ask only where there is a leader.
     has_leader: watch::Sender<bool>,
     /// For those who find out who asks.
-    users: watch::Sender<Known>,
+    users: watch::Sender<AuthSnapshot>,
     /// The next log file is ready, as far as is known.
     spare_ready: bool,
     /// Under steady load there is no idle time to prepare it in.
@@ -395,7 +395,7 @@ impl NodeLoop {
     /// In the order that `Effects` demands.
     async fn do_effects(&mut self, effects: &mut Effects) -> Result<(), ServerError> {
         if std::mem::take(&mut effects.auth_changed) {
-            self.users.send_replace(Known::of(self.node.auth()));
+            self.users.send_replace(AuthSnapshot::of(self.node.auth()));
         }
         let members_changed = std::mem::take(&mut effects.members_changed);
         if members_changed {

@@ -3,10 +3,9 @@
 
 use synod_base::address::{self, Scheme, host_and_port};
 use synod_client::tls::{Tls, reason_of_io, server_name};
+use synod_net::tls::Stream;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-
-use crate::tls::Stream;
 
 /// How this node reaches its peers. Cheap to clone.
 #[derive(Clone, Debug, Default)]

@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::NodeId;
+use synod_net::log_limit::LogLimit;
 use tokio::sync::{Notify, watch};
 
 use super::hello::{ExpectedDirectories, HelloRefusal};
 use crate::data_folder::{DirectoryId, DirectoryIds};
 use crate::error::FolderError;
-use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
 
 /// What a node knows about data directories. The default has no ID, and checks nothing.

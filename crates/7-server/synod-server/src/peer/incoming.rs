@@ -7,6 +7,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use synod_base::NodeId;
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
+use synod_net::accept::{AcceptError, accept};
+use synod_net::log_limit::LogLimit;
+use synod_net::tls::{Acceptor, Stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
@@ -17,9 +20,6 @@ use super::directories::Directories;
 use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Topic};
 use super::notes::Notes;
-use crate::accept::{Refused, accept};
-use crate::log_limit::LogLimit;
-use crate::tls::{Greeter, Stream};
 
 /// An accepted connection, as the node's loop knows it.
 #[derive(Debug)]
@@ -101,19 +101,19 @@ impl Listener {
     }
 
     /// Accepts for ever; the runtime ends it with itself. If somebody greets the peers they speak TLS.
-    pub(crate) async fn run(self, socket: TcpListener, greeter: Option<Greeter>) {
+    pub(crate) async fn run(self, socket: TcpListener, acceptor: Option<Acceptor>) {
         let shared = self.shared;
         let on_refused = |refused| match refused {
-            Refused::CannotAccept(error) => {
+            AcceptError::CannotAccept(error) => {
                 shared.complain(&format!("cannot accept a connection: {error}"))
             }
-            Refused::TooMany => shared.complain("too many peer connections"),
+            AcceptError::TooMany => shared.complain("too many peer connections"),
         };
         let serve = |stream: TcpStream| {
-            let (shared, greeter) = (shared.clone(), greeter.clone());
+            let (shared, acceptor) = (shared.clone(), acceptor.clone());
             async move {
                 let from = stream.peer_addr().map(|a| a.to_string()).unwrap_or_default();
-                if let Err(why) = shared.greet_and_serve(stream, greeter).await {
+                if let Err(why) = shared.greet_and_serve(stream, acceptor).await {
                     shared.complain(&format!("connection from {from}: {why}"));
                 }
             }
@@ -133,13 +133,13 @@ impl Shared {
     async fn greet_and_serve(
         &self,
         stream: TcpStream,
-        greeter: Option<Greeter>,
+        acceptor: Option<Acceptor>,
     ) -> Result<(), String> {
         stream.set_nodelay(true).map_err(|e| e.to_string())?;
-        let Some(greeter) = greeter else { return self.serve(Stream::Plain(stream)).await };
-        match greeter.greet(stream).await {
+        let Some(acceptor) = acceptor else { return self.serve(Stream::Plain(stream)).await };
+        match acceptor.accept(stream).await {
             Ok(peer) => self.serve(peer.stream).await,
-            Err(error) if error.is_worth_a_word() => Err(error.to_string()),
+            Err(error) if error.should_log() => Err(error.to_string()),
             Err(_) => Ok(()),
         }
     }

@@ -16,6 +16,8 @@ use bytes::{Bytes, BytesMut};
 use synod_base::NodeId;
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
 use synod_client::tls::reason_of_io;
+use synod_net::log_limit::LogLimit;
+use synod_net::tls::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
@@ -30,8 +32,6 @@ use super::hello::{
 };
 use super::incoming::HELLO_TIMEOUT;
 use super::wire::{Heard, Wire};
-use crate::log_limit::LogLimit;
-use crate::tls::Stream;
 
 /// The way to one peer.
 #[derive(Debug)]

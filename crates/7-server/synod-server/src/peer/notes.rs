@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use synod_base::NodeId;
 use synod_base::limits::MAX_PEER_FRAME_BYTES;
+use synod_net::tls::Stream;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -16,7 +17,6 @@ use super::dialer::Dialer;
 use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::hello::{Hello, HelloAnswer, Local, Topic};
 use super::link::exchange;
-use crate::tls::Stream;
 
 /// This node's note, and those that peers have left.
 #[derive(Debug, Default)]

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::future::select_all;
+use synod_net::accept::accept;
+use synod_net::tls::{Acceptor, Stream};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -14,16 +16,14 @@ use tokio::time::timeout;
 
 use super::frame::{FrameReader, put_frame};
 use super::hello::{HelloAnswer, HelloRefusal, MAX_HELLO_BYTES};
-use crate::accept::accept;
-use crate::tls::{Greeter, Stream};
 
 /// Answers everybody until it is dropped; where somebody greets, within TLS.
-pub(crate) async fn refuse_all(sockets: Vec<(TcpListener, Option<Greeter>)>) -> Infallible {
+pub(crate) async fn refuse_all(sockets: Vec<(TcpListener, Option<Acceptor>)>) -> Infallible {
     let slots = Arc::new(Semaphore::new(MAX_ANSWERING));
-    let answer = |(socket, greeter): (TcpListener, Option<Greeter>)| {
+    let answer = |(socket, acceptor): (TcpListener, Option<Acceptor>)| {
         let serve = move |stream| {
-            let greeter = greeter.clone();
-            async move { drop(timeout(ANSWER_TIMEOUT, refuse(stream, greeter)).await) }
+            let acceptor = acceptor.clone();
+            async move { drop(timeout(ANSWER_TIMEOUT, refuse(stream, acceptor)).await) }
         };
         // Who is one too many is closed without an answer.
         accept(socket, slots.clone(), std::future::pending(), drop, serve)
@@ -31,10 +31,10 @@ pub(crate) async fn refuse_all(sockets: Vec<(TcpListener, Option<Greeter>)>) -> 
     select_all(sockets.into_iter().map(|socket| Box::pin(answer(socket)))).await.0
 }
 
-async fn refuse(stream: TcpStream, greeter: Option<Greeter>) {
-    let stream = match greeter {
+async fn refuse(stream: TcpStream, acceptor: Option<Acceptor>) {
+    let stream = match acceptor {
         None => Stream::Plain(stream),
-        Some(greeter) => match greeter.greet(stream).await {
+        Some(acceptor) => match acceptor.accept(stream).await {
             Ok(peer) => peer.stream,
             // It tries again when there is a node, which says why not.
             Err(_) => return,

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use rustls::ClientConnection;
+use synod_net::tls::Stream;
 use tokio::net::TcpStream;
-
-use crate::tls::Stream;
 
 /// A connection to a peer on which only this side speaks.
 #[derive(Debug)]

@@ -21,6 +21,8 @@ const LEVELS: &[&[&str]] = &[
     &["synod-testkit"],
     &["synod-jobs", "synod-tasks", "synod-registry", "synod-tables"],
     &["synod-api", "synod-rpc", "synod-alerts", "synod-redis"],
+    &["synod-net"],
+    &["synod-worker"],
     &["synod-server", "synod-sim"],
     &["synod", "synod-bench"],
 ];

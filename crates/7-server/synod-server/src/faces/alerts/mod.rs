@@ -25,12 +25,12 @@ use synod_alerts::{Board, Settings, keys};
 use synod_api::etcd::service::Sender;
 use synod_client::mirror::Mirror;
 use synod_client::{Embedded, NodeHandle, RequestError};
+use synod_net::auth::logins::{Logins, basic};
+use synod_net::auth::pages::{demand, refusal};
 use synod_state::auth::{Access, AuthRefusal, Permission};
 use tokio::sync::watch;
 
 use super::{Context, Face, JSON, respond};
-use crate::auth::logins::{Logins, basic};
-use crate::auth::pages::{demand, refusal};
 use crate::peer::{Dialer, Local, Notes};
 
 pub(super) fn face(context: &Context<'_>) -> Option<Face> {

@@ -6,11 +6,11 @@ use std::fmt;
 use bytes::Bytes;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 use synod_base::Revision;
+use synod_net::html::Section;
 
 use super::refused::Refused;
 use super::spelling;
 use super::widgets::ROWS;
-use crate::html::Section;
 
 /// What a request says in its query and its form.
 pub(super) struct Fields(BTreeMap<String, String>);

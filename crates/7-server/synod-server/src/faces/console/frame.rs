@@ -4,12 +4,13 @@ use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, WWW_AUTHENTICATE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use synod_net::auth::pages::CHALLENGE;
+use synod_net::html;
+use synod_net::html::{Html, Section};
 
 use super::routes::ROUTES;
 use super::visit::Visit;
-use crate::auth::pages::CHALLENGE;
 use crate::faces::respond;
-use crate::html::{Html, Section, html};
 
 /// What a GET gives.
 pub(super) enum Page {

@@ -3,13 +3,14 @@
 use axum::http::StatusCode;
 use synod_alerts::AlertError;
 use synod_client::{Advice, ClientError, Happened, OwnershipError, RequestError};
+use synod_net::html;
+use synod_net::html::Html;
 use synod_registry::RegistryError;
 use synod_state::auth::AuthRefusal;
 use synod_tables::TableError;
 use synod_tasks::TaskError;
 
 use super::frame::Page;
-use crate::html::{Html, html};
 
 /// A request that was not done.
 #[derive(Debug)]

@@ -1,12 +1,12 @@
 //! Which parts of a range a visitor may read, so that a list shows those instead of being refused.
 
 use synod_client::NodeHandle;
+use synod_net::auth::pages::demand;
 use synod_node::{Identity, Request, RequestError, Response};
 use synod_state::auth::{Access, AuthAnswer, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
 
 use super::refused::Refused;
-use crate::auth::pages::demand;
 
 /// What somebody may read.
 pub(super) struct Rights {

@@ -1,6 +1,7 @@
 //! Every page and action. A GET of an action's path asks, or shows what it is about; a POST does it.
 
 use futures_util::future::LocalBoxFuture;
+use synod_net::html::Section;
 
 use super::fields::Link;
 use super::frame::Page;
@@ -9,7 +10,6 @@ use super::pages::{
 };
 use super::refused::Refused;
 use super::visit::Visit;
-use crate::html::Section;
 
 /// One path.
 pub(super) struct Route {

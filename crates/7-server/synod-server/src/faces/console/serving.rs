@@ -14,6 +14,7 @@ use axum::routing::{any, get};
 use bytes::Bytes;
 use synod_api::etcd::service::is_grpc;
 use synod_client::{Access, NodeHandle};
+use synod_net::auth::logins::{Logins, basic};
 use synod_node::{Identity, RequestError};
 use synod_registry::View;
 use tokio::sync::{Semaphore, oneshot};
@@ -24,7 +25,6 @@ use super::refused::Refused;
 use super::routes::{ROUTES, Route};
 use super::visit::Visit;
 use super::{frame, site};
-use crate::auth::logins::{Logins, basic};
 use crate::faces::alerts::Lookout;
 use crate::faces::{Context, Face, nothing_here, respond, text};
 
@@ -63,7 +63,7 @@ pub(in crate::faces) fn face(context: &Context<'_>) -> Option<Face> {
         most_form_bytes: 3 * context.options.rules.max_request_bytes,
     });
     let style = async || {
-        let style = [crate::html::STYLE, include_str!("style.css")].concat();
+        let style = [synod_net::html::STYLE, include_str!("style.css")].concat();
         respond(StatusCode::OK, "text/css; charset=utf-8", style)
     };
     let mut routes = Router::new()

@@ -6,9 +6,9 @@
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 use axum::http::{Method, StatusCode, Uri};
+use synod_net::port::WithinTls;
 
 use super::refused::Refused;
-use crate::client::WithinTls;
 use crate::faces::json::is_address;
 
 /// Refuses what a page of another site may have sent.

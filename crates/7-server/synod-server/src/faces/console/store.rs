@@ -15,6 +15,7 @@ use synod_client::{
     Answer, ClientError, Consistency, Deleted, Embedded, Header, Kv, LeaseGranted, LeaseTimeToLive,
     NodeHandle, WatchSpec, Watcher,
 };
+use synod_net::auth::pages::demand;
 use synod_node::{Request, Response};
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::{
@@ -23,7 +24,6 @@ use synod_state::kv::{
 };
 
 use super::spelling::{MOST_KEY_BYTES, linkable};
-use crate::auth::pages::demand;
 
 /// What one page reads. Its clones share the bounds.
 #[derive(Clone)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use synod_base::NodeId;
 use synod_client::{Embedded, NodeHandle};
+use synod_net::auth::pages::demand;
 use synod_node::{Header, Identity, Member, NodeStatus, Request, RequestError, Response};
 use synod_state::auth::{Access, AuthQuestion, Permission};
 use synod_state::kv::KeyRange;
@@ -16,7 +17,6 @@ use super::refused::Refused;
 use super::rights::Rights;
 use super::serving::Console;
 use super::store::Store;
-use crate::auth::pages::demand;
 
 /// What a page is made from.
 pub(super) struct Visit {

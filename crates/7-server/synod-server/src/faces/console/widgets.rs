@@ -4,10 +4,11 @@ use std::fmt::Display;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use synod_base::readable::{about, count};
+use synod_net::html;
+use synod_net::html::{Html, ToHtml};
 
 use super::fields::Link;
 use super::frame::Page;
-use crate::html::{Html, ToHtml, html};
 
 /// Of a list on one page.
 pub(super) const ROWS: usize = 50;

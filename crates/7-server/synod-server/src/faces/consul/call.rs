@@ -14,15 +14,15 @@ use synod_api::consul::store::MOST_VALUE_BYTES;
 use synod_api::consul::{Endpoint, Failure, Query};
 use synod_api::etcd::service::Sender;
 use synod_client::NodeHandle;
+use synod_net::auth::logins::basic;
+use synod_net::auth::pages::demand;
+use synod_net::port::Caller;
 use synod_node::Identity;
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
 use tokio::time::timeout;
 
 use super::Consul;
-use crate::auth::logins::basic;
-use crate::auth::pages::demand;
-use crate::client::Caller;
 use crate::faces::console::is_rightly_named;
 use crate::faces::json::is_from_another_site;
 

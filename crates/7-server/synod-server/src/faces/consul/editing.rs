@@ -8,12 +8,12 @@ use synod_api::consul::services::{
 };
 use synod_api::consul::{Edit, Failure, Freshness, Reply, decode};
 use synod_client::Embedded;
+use synod_net::port::Caller;
 use synod_registry::{Catalog, Instance, Listed, Registry, Status, Verdict, keys};
 use synod_state::auth::Access;
 
 use super::Consul;
 use super::call::Call;
-use crate::client::Caller;
 use crate::faces::directory::locked;
 
 type Done = Result<(), Failure>;

@@ -27,13 +27,13 @@ use synod_api::consul::{Datacenter, Endpoint, Failure, Reply, clean_path};
 use synod_base::Revision;
 use synod_client::Embedded;
 use synod_client::mirror::Mirror;
+use synod_net::auth::Passwords;
+use synod_net::auth::logins::Logins;
 use synod_node::NodeStatus;
 use tokio::sync::watch;
 
 use super::directory::{Directory, locked};
 use super::{Context, Face, respond};
-use crate::auth::Passwords;
-use crate::auth::logins::Logins;
 use answers::Answers;
 use call::Call;
 use waiting::Waiting;

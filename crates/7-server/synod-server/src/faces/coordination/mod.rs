@@ -21,12 +21,12 @@ use serde_json::Value;
 use synod_api::etcd::service::Sender;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_client::{Embedded, NodeHandle, RequestError};
+use synod_net::auth::logins::{Logins, basic};
 use synod_node::Identity;
 use synod_state::auth::AuthRefusal;
 
 use super::json::is_from_another_site;
 use super::{Context, Face, JSON, respond};
-use crate::auth::logins::{Logins, basic};
 use counters::Counters;
 use ids::Sources;
 pub(super) use refused::Refused;

@@ -7,10 +7,10 @@ use serde_json::json;
 use synod_client::counter::NumberError;
 use synod_client::ids::IdError;
 use synod_client::{ClientError, Happened, OwnershipError, RequestError};
+use synod_net::auth::pages::CHALLENGE;
 use synod_state::auth::AuthRefusal;
 use synod_tasks::TaskError;
 
-use crate::auth::pages::CHALLENGE;
 use crate::faces::{JSON, respond};
 
 /// A request that was not done.

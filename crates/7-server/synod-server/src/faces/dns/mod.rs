@@ -12,6 +12,8 @@ use synod_api::consul::Datacenter;
 use synod_api::consul::services::{Part, Scene};
 use synod_api::dns::{Answer, Code, Name, Question, Transport};
 use synod_client::{ClientError, NodeHandle};
+use synod_net::accept::accept;
+use synod_net::auth::pages::demand;
 use synod_node::{Identity, RequestError};
 use synod_state::auth::{Access, AuthRevision, Permission};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,8 +24,6 @@ use tokio::time::timeout;
 
 use super::Context;
 use super::directory::Directory;
-use crate::accept::accept;
-use crate::auth::pages::demand;
 pub(crate) use port::DnsPort;
 
 /// What answers on this port until the server stops.

@@ -5,6 +5,7 @@
 
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::Credentials;
+use synod_net::auth::{AuthSnapshot, User};
 use synod_node::{Identity, Request, RequestError};
 use synod_resp::Reply;
 use synod_resp::partition::Rights;
@@ -14,7 +15,6 @@ use super::guest::DEFAULT_USER;
 use super::rules::{self, CHANNELS, ONE_PASSWORD, Rules, refusal};
 use super::words::{Answer, Words, failed, maybe_done, nothing_done, syntax};
 use super::{Door, rights};
-use crate::auth::{Known, User};
 
 pub(super) async fn run(
     door: &Door,
@@ -52,15 +52,15 @@ pub(super) async fn run(
     }
 }
 
-fn is_everybody(known: &Known, name: &str) -> bool {
+fn is_everybody(known: &AuthSnapshot, name: &str) -> bool {
     !known.enabled && name == DEFAULT_USER
 }
 
-fn flags(known: &Known, name: &str) -> &'static str {
+fn flags(known: &AuthSnapshot, name: &str) -> &'static str {
     if is_everybody(known, name) { "on nopass" } else { "on" }
 }
 
-fn line(known: &Known, name: &str, user: &User) -> Vec<u8> {
+fn line(known: &AuthSnapshot, name: &str, user: &User) -> Vec<u8> {
     let [keys, channels] = rules::written(&rights::granted(known, &user.roles));
     let head = format!("user {name} {}", flags(known, name));
     let mut parts = vec![head.as_bytes(), &keys, &channels, b"+@all"];
@@ -68,7 +68,7 @@ fn line(known: &Known, name: &str, user: &User) -> Vec<u8> {
     parts.join(&b' ')
 }
 
-fn fields(known: &Known, name: &str, user: &User) -> Reply {
+fn fields(known: &AuthSnapshot, name: &str, user: &User) -> Reply {
     let [keys, channels] = rules::written(&rights::granted(known, &user.roles));
     Reply::fields([
         ("flags", Reply::Set(flags(known, name).split(' ').map(Reply::from).collect())),
@@ -80,7 +80,7 @@ fn fields(known: &Known, name: &str, user: &User) -> Reply {
     ])
 }
 
-async fn set(door: &Door, who: &Identity, known: &Known, mut words: Words<'_>) -> Answer {
+async fn set(door: &Door, who: &Identity, known: &AuthSnapshot, mut words: Words<'_>) -> Answer {
     let name = words.text()?;
     if name.is_empty() || name.contains(|sign: char| sign.is_whitespace() || sign == '\0') {
         return Err(Reply::error("ERR Usernames can't contain spaces or null characters"));
@@ -144,7 +144,7 @@ async fn password_step(
 }
 
 /// Those that take rights, and those that give.
-fn key_steps(known: &Known, name: &str, rules: &Rules) -> Answer<[Vec<AuthCommand>; 2]> {
+fn key_steps(known: &AuthSnapshot, name: &str, rules: &Rules) -> Answer<[Vec<AuthCommand>; 2]> {
     let role = role_of(name);
     let roles = known.users.get(name).into_iter().flat_map(|user| &user.roles);
     let (own, others): (Vec<_>, Vec<_>) = roles.partition(|held| **held == role);
@@ -203,7 +203,7 @@ fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer
     if rights::merged(&all) == by_keys { Ok(after) } else { Err(refusal(CHANNELS)) }
 }
 
-async fn delete(door: &Door, who: &Identity, known: &Known, words: Words<'_>) -> Answer {
+async fn delete(door: &Door, who: &Identity, known: &AuthSnapshot, words: Words<'_>) -> Answer {
     let named = words.0.iter().filter_map(|word| str::from_utf8(word).ok());
     let mut names: Vec<&str> = named.filter(|name| known.users.contains_key(*name)).collect();
     // The asker goes last, and its authority with it.
@@ -247,7 +247,7 @@ fn role_of(name: &str) -> String {
 }
 
 /// Whether somebody else was given this user's role.
-fn is_shared(known: &Known, name: &str) -> bool {
+fn is_shared(known: &AuthSnapshot, name: &str) -> bool {
     let role = role_of(name);
     known.users.iter().any(|(other, user)| other != name && user.roles.contains(&role))
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synod_api::etcd::common_name::CommonName;
+use synod_net::auth::AuthSnapshot;
 use synod_node::{Identity, RequestError};
 use synod_redis::{Access, Address, Host, RedisMode};
 use synod_resp::Reply;
@@ -14,7 +15,6 @@ use tokio::sync::watch;
 
 use super::words::{Words, nothing_done};
 use super::{Door, acl, objects, rights};
-use crate::auth::Known;
 
 /// Whom `AUTH` means if it names nobody.
 pub(super) const DEFAULT_USER: &str = "default";
@@ -24,7 +24,7 @@ pub(super) struct Guest {
     /// Who it is before `AUTH`.
     at_first: Identity,
     who: Identity,
-    users: watch::Receiver<Known>,
+    users: watch::Receiver<AuthSnapshot>,
     /// As of the `users` that were last seen.
     access: Access,
     port: u16,

@@ -17,6 +17,12 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use synod_client::NodeHandle;
+use synod_net::accept::{AcceptError, accept};
+use synod_net::auth::logins::Logins;
+use synod_net::auth::{AuthSnapshot, Passwords};
+use synod_net::listen::{Bound, TokioBound};
+use synod_net::log_limit::LogLimit;
+use synod_net::tls::{Acceptor, Stream};
 use synod_redis::{ConnectionAddrs, RedisMode, RedisService};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -25,13 +31,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Context, Objects};
-use crate::accept::{Refused, accept};
-use crate::auth::logins::Logins;
-use crate::auth::{Known, Passwords};
-use crate::listeners::{Bound, TokioBound};
-use crate::log_limit::LogLimit;
 use crate::peer::{Dialer, Local, Notes};
-use crate::tls::{Greeter, Stream};
 use addresses::Addresses;
 use guest::Guest;
 
@@ -40,8 +40,8 @@ pub(crate) struct Parts {
     pub sockets: Vec<TokioBound>,
     pub mode: RedisMode,
     /// The client port's.
-    pub greeter: Option<Greeter>,
-    pub users: watch::Receiver<Known>,
+    pub acceptor: Option<Acceptor>,
+    pub users: watch::Receiver<AuthSnapshot>,
     /// Whether the node has caught up since its start.
     pub is_ready: watch::Receiver<bool>,
     pub local: Local,
@@ -72,7 +72,7 @@ pub(crate) fn start(
         logins: Logins::new(context.passwords.clone()),
         users: parts.users,
         is_ready: parts.is_ready,
-        greeter: parts.greeter,
+        acceptor: parts.acceptor,
         slots: Arc::new(Semaphore::new(slots)),
         started: Instant::now(),
         complaints: Mutex::new(LogLimit::new()),
@@ -93,9 +93,9 @@ struct Door {
     objects: Objects,
     passwords: Arc<Passwords>,
     logins: Logins,
-    users: watch::Receiver<Known>,
+    users: watch::Receiver<AuthSnapshot>,
     is_ready: watch::Receiver<bool>,
-    greeter: Option<Greeter>,
+    acceptor: Option<Acceptor>,
     slots: Arc<Semaphore>,
     started: Instant,
     complaints: Mutex<LogLimit>,
@@ -108,10 +108,10 @@ impl Door {
         stop: watch::Receiver<bool>,
     ) {
         let on_refused = |refused| match refused {
-            Refused::CannotAccept(error) => {
+            AcceptError::CannotAccept(error) => {
                 self.complain(&format!("cannot accept a connection: {error}"))
             }
-            Refused::TooMany => self.complain("too many connections"),
+            AcceptError::TooMany => self.complain("too many connections"),
         };
         let serve = |socket| self.clone().serve(socket, is_tls);
         let goodbye = async {
@@ -129,12 +129,12 @@ impl Door {
     async fn serve(self: Arc<Self>, socket: TcpStream, is_tls: bool) {
         // It fails if the client is gone already.
         let Ok((ends, port)) = prepare(&socket) else { return };
-        let (mut stream, certified) = match self.greeter.as_ref().filter(|_| is_tls) {
+        let (mut stream, certified) = match self.acceptor.as_ref().filter(|_| is_tls) {
             None => (Stream::Plain(socket), None),
             // Boxed, so that connections without TLS do not carry its room.
-            Some(greeter) => match Box::pin(greeter.greet(socket)).await {
+            Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
                 Ok(client) => (client.stream, client.common_name),
-                Err(error) if error.is_worth_a_word() => {
+                Err(error) if error.should_log() => {
                     return self.complain(&format!("{} is not served: {error}", ends.remote));
                 }
                 Err(_) => return,

@@ -1,6 +1,7 @@
 //! Roles know only Synod's keys, so Redis's key or channel K is judged as the key `synod/redis/K`.
 
 use bytes::Bytes;
+use synod_net::auth::AuthSnapshot;
 use synod_node::Identity;
 use synod_redis::Access;
 use synod_resp::partition::{Names, Rights};
@@ -8,15 +9,13 @@ use synod_state::auth::Access::{Read, Write};
 use synod_state::auth::{Permission, ROOT};
 use synod_state::kv::KeyRange;
 
-use crate::auth::Known;
-
 pub(super) const PREFIX: &[u8] = b"synod/redis/";
 
 /// From one name on, and before another or to the end.
 pub(super) type Span = (Bytes, Option<Bytes>);
 
 /// Who is gone, or has another password by now, must log in again.
-pub(super) fn access(known: &Known, who: &Identity) -> Access {
+pub(super) fn access(known: &AuthSnapshot, who: &Identity) -> Access {
     if !known.enabled {
         return Access::All;
     }
@@ -30,7 +29,7 @@ pub(super) fn access(known: &Known, who: &Identity) -> Access {
 
 /// What these roles were granted.
 pub(super) fn granted<'a>(
-    known: &Known,
+    known: &AuthSnapshot,
     roles: impl IntoIterator<Item = &'a String>,
 ) -> Vec<Permission> {
     let of_role = |role: &String| match role.as_str() {

@@ -8,6 +8,8 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_client::{NodeHandle, RequestError};
+use synod_net::auth::logins::Logins;
+use synod_net::auth::pages::demand;
 use synod_proto::xds::aggregated_discovery_service_server::{
     AggregatedDiscoveryService, AggregatedDiscoveryServiceServer,
 };
@@ -18,8 +20,6 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::routes::{NodeRoutes, OpenStream};
-use crate::auth::logins::Logins;
-use crate::auth::pages::demand;
 use crate::faces::Context;
 
 pub(super) fn routes(context: &Context<'_>, routes: Arc<NodeRoutes>) -> Router {

@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use axum::routing::post;
 use synod_client::NodeHandle;
+use synod_net::auth::logins::Logins;
 use synod_tables::{ASK_PATH, reconcile};
 
 use super::{Context, Face};
-use crate::auth::logins::Logins;
 use counted::Counted;
 
 pub(super) fn face(context: &Context<'_>) -> Option<Face> {

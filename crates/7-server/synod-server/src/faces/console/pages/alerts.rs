@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use synod_alerts::{Alert, AlertError, Alerts, Board, Rule, ShownRule, State, keys};
+use synod_net::html;
+use synod_net::html::{Html, Section};
 
 use super::instance;
 use super::summary::{Finding, Summary};
@@ -14,7 +16,6 @@ use crate::faces::console::widgets::{
     Tone, actions, aside, button, card, code, confirmation, cut, input, link, next_page, offer,
     select, several, since_1970, table, text, when,
 };
-use crate::html::{Html, Section, html};
 
 pub(in crate::faces::console) const ADD: &str = "/console/alerts/add";
 pub(in crate::faces::console) const REMOVE: &str = "/console/alerts/remove";

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use synod_api::consul::services::NODES;
 use synod_base::LeaseId;
+use synod_net::html;
+use synod_net::html::Html;
 use synod_registry::{Listed, Probe, Registry, Status, keys};
 
 use super::services;
@@ -15,7 +17,6 @@ use crate::faces::console::widgets::{
     Tone, actions, button, card, code, confirmation, cut, facts, input, link, offer, table, text,
 };
 use crate::faces::services::redacted;
-use crate::html::{Html, html};
 
 pub(in crate::faces::console) const VIEW: &str = "/console/services/instance";
 pub(in crate::faces::console) const DRAIN: &str = "/console/services/drain";

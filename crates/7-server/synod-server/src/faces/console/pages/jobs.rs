@@ -3,7 +3,10 @@
 use synod_jobs::cluster::JobId;
 use synod_jobs::cluster::names::PREFIX;
 use synod_jobs::cluster::shown::JobRow;
+use synod_net::html;
+use synod_net::html::{Html, Section};
 use synod_state::kv::KeyRange;
+use synod_worker::{Cancelling, cancel_job, read_job, read_jobs};
 
 use super::summary::Summary;
 use crate::faces::console::fields::Link;
@@ -13,8 +16,6 @@ use crate::faces::console::visit::Visit;
 use crate::faces::console::widgets::{
     actions, aside, card, confirmation, link, next_page, offer, table, text, when,
 };
-use crate::html::{Html, Section, html};
-use crate::jobs::{Cancelling, cancel_job, read_job, read_jobs};
 
 pub(in crate::faces::console) const CANCEL: &str = "/console/jobs/cancel";
 

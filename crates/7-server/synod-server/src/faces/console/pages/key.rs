@@ -7,6 +7,8 @@ use bytes::Bytes;
 use synod_base::readable::size;
 use synod_base::{LeaseId, Revision};
 use synod_client::Kv;
+use synod_net::html;
+use synod_net::html::Html;
 use synod_state::kv::{Change, KeyRange, KeyValue};
 
 use super::keys::{below, folder_of, preview, trail};
@@ -18,7 +20,6 @@ use crate::faces::console::visit::Visit;
 use crate::faces::console::widgets::{
     actions, card, code, confirmation, facts, input, offer, select, text,
 };
-use crate::html::{Html, html};
 
 pub(in crate::faces::console) const VIEW: &str = "/console/keys/view";
 pub(in crate::faces::console) const DOWNLOAD: &str = "/console/keys/download";

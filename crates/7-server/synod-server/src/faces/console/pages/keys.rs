@@ -2,6 +2,8 @@
 
 use synod_base::readable::{count, size};
 use synod_client::Kv;
+use synod_net::html;
+use synod_net::html::{Html, Section};
 use synod_state::kv::KeyRange;
 
 use super::key;
@@ -15,7 +17,6 @@ use crate::faces::console::visit::Visit;
 use crate::faces::console::widgets::{
     ROWS, Tone, aside, card, code, cut, input, link, next_page, offer, search, table, text,
 };
-use crate::html::{Html, Section, html};
 
 pub(super) fn summary(visit: &Visit) -> Summary {
     let (stored, quota) = (visit.status.stored_bytes, visit.status.quota_bytes);

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use synod_base::LeaseId;
 use synod_base::readable::count;
 use synod_client::{Consistency, Kv, lock};
+use synod_net::html;
+use synod_net::html::{Html, Section};
 use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
 
 use super::keys::preview;
@@ -21,7 +23,6 @@ use crate::faces::console::widgets::{
     ROWS, Tone, actions, aside, card, code, confirmation, input, link, next_page, offer, search,
     table, text,
 };
-use crate::html::{Html, Section, html};
 
 pub(in crate::faces::console) const VIEW: &str = "/console/locks/view";
 pub(in crate::faces::console) const BREAK: &str = "/console/locks/break";

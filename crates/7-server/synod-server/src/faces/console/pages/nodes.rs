@@ -3,6 +3,8 @@
 use std::io;
 
 use synod_base::readable::{count, size};
+use synod_net::html;
+use synod_net::html::{Html, Section};
 use synod_node::{Member, Request, RequestError};
 
 use super::summary::{Finding, Summary};
@@ -15,7 +17,6 @@ use crate::faces::console::visit::Visit;
 use crate::faces::console::widgets::{
     Tone, actions, aside, card, code, confirmation, facts, offer, table, text,
 };
-use crate::html::{Html, Section, html};
 
 pub(in crate::faces::console) const LEAD: &str = "/console/nodes/lead";
 pub(in crate::faces::console) const PROMOTE: &str = "/console/nodes/promote";

@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 
 use axum::http::StatusCode;
+use synod_net::html;
+use synod_net::html::{Html, Section};
 
 use super::summary::{Finding, Summary};
 use super::{alerts, jobs, keys, nodes, services, tasks};
@@ -10,7 +12,6 @@ use crate::faces::console::frame::Page;
 use crate::faces::console::refused::Refused;
 use crate::faces::console::visit::Visit;
 use crate::faces::console::widgets::{Tone, aside, card, cut, link, several};
-use crate::html::{Html, Section, html};
 
 pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refused> {
     let parts = [

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use synod_client::Embedded;
+use synod_net::html;
+use synod_net::html::{Html, Section};
 use synod_registry::{Listed, Registry, Service, Status, View, keys};
 
 use super::instance;
@@ -16,7 +18,6 @@ use crate::faces::console::visit::Visit;
 use crate::faces::console::widgets::{
     ROWS, Tone, card, code, cut, hidden, input, link, next_page, search, several, table, text,
 };
-use crate::html::{Html, Section, html};
 
 pub(in crate::faces::console) const VIEW: &str = "/console/services/view";
 

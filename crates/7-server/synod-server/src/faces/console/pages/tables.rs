@@ -4,6 +4,9 @@ use std::collections::BTreeMap;
 
 use synod_base::NodeId;
 use synod_base::readable::{count, size};
+use synod_net::auth::pages::demand;
+use synod_net::html;
+use synod_net::html::{Html, Section};
 use synod_node::Member;
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
@@ -11,7 +14,6 @@ use synod_tables::{
     CATALOG_PREFIX, GroupId, GroupStatus, Overview, Partition, Scheme, Table, Tables,
 };
 
-use crate::auth::pages::demand;
 use crate::faces::console::fields::Link;
 use crate::faces::console::frame::Page;
 use crate::faces::console::refused::Refused;
@@ -19,7 +21,6 @@ use crate::faces::console::visit::Visit;
 use crate::faces::console::widgets::{
     Tone, actions, aside, card, code, facts, link, next_page, offer, several, table, text,
 };
-use crate::html::{Html, Section, html};
 
 pub(in crate::faces::console) const VIEW: &str = "/console/tables/view";
 

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use synod_base::readable::count;
+use synod_net::html;
+use synod_net::html::{Html, Section};
 use synod_state::kv::KeyRange;
 use synod_tasks::{Queue, Task, TaskCounts, TaskState};
 
@@ -16,7 +18,6 @@ use crate::faces::console::widgets::{
     ROWS, Tone, actions, aside, button, card, code, confirmation, cut, link, next_page, offer,
     several, table, text, when,
 };
-use crate::html::{Html, Section, html};
 
 pub(in crate::faces::console) const VIEW: &str = "/console/tasks/view";
 pub(in crate::faces::console) const RETRY: &str = "/console/tasks/retry";

@@ -17,11 +17,11 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use synod_api::etcd::service::Sender;
+use synod_net::auth::logins::basic;
 use synod_node::Identity;
 use synod_tables::{Ask, Key, Reply, Tables};
 
 use super::{Door, rights};
-use crate::auth::logins::basic;
 use crate::faces::json::is_from_another_site;
 use crate::faces::{JSON, respond};
 use refused::Refused;

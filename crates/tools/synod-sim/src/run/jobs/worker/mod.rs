@@ -1,6 +1,6 @@
 //! One simulated worker process: its copy of the records, its lease, its place among the workers. What it
 //! decides comes from the same functions that real workers ask; what it does itself follows
-//! `synod-server/src/jobs/service/`, with one change of records in flight at a time. Its attempts are in
+//! `synod-worker/src/service/`, with one change of records in flight at a time. Its attempts are in
 //! `tasks.rs`, the coordinator that it may be in `coordinating.rs`.
 
 mod coordinating;

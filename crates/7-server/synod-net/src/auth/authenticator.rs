@@ -1,0 +1,219 @@
+//! In front of every route: finds out who sends a request, and notes it there.
+//!
+//! A token counts before a certificate. While nobody need say who it is, requests pass untouched. Nothing
+//! here refuses: what a call is about decides whether it matters who asks.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use axum::http::header::AUTHORIZATION;
+use axum::http::{HeaderMap, Request};
+use synod_api::etcd::common_name::CommonName;
+use synod_api::etcd::service::Sender;
+use synod_node::Identity;
+use synod_state::auth::{AuthRefusal, AuthRevision, TokenKey};
+use tokio::sync::watch;
+
+use super::AuthSnapshot;
+use super::jwt::{self, Signer};
+use super::tokens::{self, Claims};
+
+/// A token is of a revision that this node has not seen yet: [`Authenticator::reach`] it first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Early(pub AuthRevision);
+
+/// Knows who is who.
+pub struct Authenticator {
+    known: watch::Receiver<AuthSnapshot>,
+    token_ttl: Duration,
+    /// Signs users' tokens instead of the cluster's secret.
+    jwt: Option<Signer>,
+    seen: Mutex<Seen>,
+    /// The last revision that was waited for and did not come.
+    in_vain: Mutex<AuthRevision>,
+}
+
+/// Tokens that were read here before: to check a signature may take longer than the whole request.
+#[derive(Debug, Default)]
+struct Seen {
+    key: TokenKey,
+    tokens: HashMap<String, (Identity, Good)>,
+}
+
+/// How long a token that was read is good.
+#[derive(Clone, Copy, Debug)]
+enum Good {
+    /// For a while after this use.
+    SinceUsed(Instant),
+    /// Until then, in seconds since 1970.
+    Until(u64),
+}
+
+impl Authenticator {
+    /// A token is good for so long after it was last used here.
+    pub fn new(
+        known: watch::Receiver<AuthSnapshot>,
+        token_ttl: Duration,
+        jwt: Option<Signer>,
+    ) -> Self {
+        Authenticator { known, token_ttl, jwt, seen: Mutex::default(), in_vain: Mutex::default() }
+    }
+
+    /// Notes in a request who sends it.
+    pub fn admit<B>(&self, request: &mut Request<B>) -> Result<(), Early> {
+        let revision = token(request.headers()).and_then(tokens::revision_of).unwrap_or_default();
+        if revision > self.known.borrow().revision && revision > *self.in_vain() {
+            return Err(Early(revision));
+        }
+        self.note(request);
+        Ok(())
+    }
+
+    /// The same, once this node knows users as of that revision, or after a while: somebody may have made it
+    /// up.
+    pub async fn reach<B>(&self, revision: AuthRevision, request: &mut Request<B>) {
+        let mut known = self.known.clone();
+        let reached = known.wait_for(|known| known.revision >= revision);
+        if tokio::time::timeout(REACH_TIMEOUT, reached).await.is_err() {
+            // It may be from before a backup was restored: nobody else waits for it.
+            let mut in_vain = self.in_vain();
+            *in_vain = revision.max(*in_vain);
+        }
+        // Either way what is known now counts.
+        self.note(request);
+    }
+
+    fn in_vain(&self) -> MutexGuard<'_, AuthRevision> {
+        self.in_vain.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note<B>(&self, request: &mut Request<B>) {
+        let known = self.known.borrow();
+        let certified = request.extensions().get::<CommonName>();
+        let who = match (token(request.headers()), certified) {
+            (Some(token), _) if known.enabled => self.identity(&known, token),
+            // Each connection proves it anew. It is noted before anybody is asked, too: a watch lasts.
+            (_, Some(CommonName(name))) => {
+                Ok(Identity::User { name: name.clone(), proved_at: AuthRevision(u64::MAX) })
+            }
+            _ if known.enabled => Ok(Identity::Nobody),
+            _ => return,
+        };
+        request.extensions_mut().insert(Sender(who));
+    }
+
+    /// A token for a user who has proved it; `None` where only others give them.
+    pub fn give(&self, name: String, proved_at: AuthRevision) -> Option<String> {
+        let given_at = seconds_since_1970();
+        let claims = Claims { name, proved_at, given_at };
+        match &self.jwt {
+            Some(Signer { keys, ttl }) => jwt::sign(keys, &claims, given_at + ttl.as_secs()),
+            None => Some(tokens::sign(&self.known.borrow().token_key, &claims)),
+        }
+    }
+
+    /// Users and roles, for connections that follow their changes.
+    pub fn known(&self) -> watch::Receiver<AuthSnapshot> {
+        self.known.clone()
+    }
+
+    /// Of users and roles, as this node knows them.
+    pub fn revision(&self) -> AuthRevision {
+        self.known.borrow().revision
+    }
+
+    /// Whether users are asked for.
+    pub fn is_enabled(&self) -> bool {
+        self.known.borrow().enabled
+    }
+
+    /// Whether users are asked for and there is nothing yet to sign their tokens with.
+    pub fn lacks_key(&self) -> bool {
+        let known = self.known.borrow();
+        known.enabled && known.token_key.0.is_empty()
+    }
+
+    fn identity(&self, known: &AuthSnapshot, token: &str) -> Result<Identity, AuthRefusal> {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        if seen.key != known.token_key {
+            *seen = Seen { key: known.token_key.clone(), tokens: HashMap::new() };
+        }
+        if let Some((who, good)) = seen.tokens.get_mut(token)
+            && self.is_good(*good)
+        {
+            if let Good::SinceUsed(used) = good {
+                *used = Instant::now();
+            }
+            return Ok(who.clone());
+        }
+        let Some((claims, good)) = self.read(known, token) else {
+            seen.tokens.remove(token);
+            return Err(AuthRefusal::InvalidToken);
+        };
+        if seen.tokens.len() >= MAX_SEEN {
+            seen.tokens.retain(|_, (_, good)| self.is_good(*good));
+        }
+        let who = Identity::User { name: Arc::from(claims.name), proved_at: claims.proved_at };
+        // One more than that is read anew each time, and ends by its age.
+        if seen.tokens.len() < MAX_SEEN {
+            seen.tokens.insert(token.to_owned(), (who.clone(), good));
+        }
+        Ok(who)
+    }
+
+    fn is_good(&self, good: Good) -> bool {
+        match good {
+            Good::SinceUsed(used) => used.elapsed() <= self.token_ttl,
+            Good::Until(end) => seconds_since_1970() < end,
+        }
+    }
+
+    /// What a token says, if it is signed and its time is not over.
+    fn read(&self, known: &AuthSnapshot, token: &str) -> Option<(Claims, Good)> {
+        let now = seconds_since_1970();
+        if let Some(Signer { keys, .. }) = &self.jwt {
+            let (claims, expires_at) = jwt::read(keys, token, now)?;
+            return Some((claims, Good::Until(expires_at)));
+        }
+        if known.token_key.0.is_empty() {
+            return None;
+        }
+        let claims = tokens::read(&known.token_key, token)?;
+        let is_young = now.saturating_sub(claims.given_at) <= self.token_ttl.as_secs();
+        is_young.then_some((claims, Good::SinceUsed(Instant::now())))
+    }
+}
+
+impl std::fmt::Debug for Authenticator {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Gate").field("token_ttl", &self.token_ttl).finish_non_exhaustive()
+    }
+}
+
+/// As etcd's clients send it: in the metadata `token`, or over HTTP as `Authorization`, bare or as a
+/// bearer's. Consul's clients have a header of their own, which with a colon holds name and password.
+fn token(headers: &HeaderMap) -> Option<&str> {
+    let Some(value) = headers.get("token").or_else(|| headers.get(AUTHORIZATION)) else {
+        let token = headers.get("x-consul-token")?.to_str().ok();
+        return token.filter(|token| !token.is_empty() && !token.contains(':'));
+    };
+    let value = value.to_str().ok()?;
+    // That is a password: pages take it (`pages.rs`).
+    if value.starts_with("Basic ") {
+        return None;
+    }
+    Some(value.strip_prefix("Bearer ").unwrap_or(value))
+}
+
+fn seconds_since_1970() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
+}
+
+/// Tokens remembered at once.
+const MAX_SEEN: usize = 100_000;
+/// A node that is further behind than this answers as it can.
+const REACH_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,84 @@
+//! Users who send name and password with every request, as browsers do (HTTP's `Basic`). A password that was
+//! right is remembered for a while: to compare it takes longer than many requests.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use axum::http::header::AUTHORIZATION;
+use axum::http::{Extensions, HeaderMap};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ring::digest;
+use synod_api::etcd::service::Sender;
+use synod_node::{Identity, RequestError};
+use tokio::sync::OnceCell;
+
+use super::Passwords;
+
+/// Finds out who asks. Cheap to clone.
+#[derive(Clone)]
+pub struct Logins {
+    passwords: Arc<Passwords>,
+    /// By the hash of name and password.
+    known: Arc<Mutex<HashMap<[u8; 32], Login>>>,
+}
+
+/// What came of a comparison, and when. Requests that come together share one.
+type Login = Arc<OnceCell<(Result<Identity, RequestError>, Instant)>>;
+
+impl Logins {
+    pub fn new(passwords: Arc<Passwords>) -> Self {
+        Logins { passwords, known: Arc::default() }
+    }
+
+    /// Who sends a request: by token or certificate, else by this name and password, else nobody.
+    pub async fn who(
+        &self,
+        extensions: &Extensions,
+        written: Option<(String, String)>,
+    ) -> Result<Identity, RequestError> {
+        // The gate notes a sender wherever users are asked for.
+        let Some(Sender(who)) = extensions.get().cloned() else { return Ok(Identity::Nobody) };
+        match (who, written) {
+            (Ok(Identity::Nobody), Some((name, password))) => self.log_in(name, password).await,
+            (who, _) => Ok(who?),
+        }
+    }
+
+    /// Who knows this password.
+    pub async fn log_in(&self, name: String, password: String) -> Result<Identity, RequestError> {
+        let written = format!("{}:{name}{password}", name.len());
+        let hash = digest::digest(&digest::SHA256, written.as_bytes());
+        let hash: [u8; 32] = hash.as_ref().try_into().unwrap_or_default();
+        let login = {
+            let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+            if !known.get(&hash).is_some_and(|login| self.holds(login)) {
+                known.retain(|_, login| self.holds(login));
+            }
+            known.entry(hash).or_default().clone()
+        };
+        let check = async || (self.passwords.check(name, password).await, Instant::now());
+        login.get_or_init(check).await.0.clone()
+    }
+
+    /// Whether it was right a short while ago, or is being compared.
+    fn holds(&self, login: &Login) -> bool {
+        match login.get() {
+            Some((Ok(who), since)) => since.elapsed() < REMEMBERED && self.passwords.is_recent(who),
+            Some((Err(_), _)) => false,
+            None => Arc::strong_count(login) > 1,
+        }
+    }
+}
+
+/// Name and password, as browsers send them.
+pub fn basic(headers: &HeaderMap) -> Option<(String, String)> {
+    let value = headers.get(AUTHORIZATION)?.to_str().ok()?.strip_prefix("Basic ")?;
+    let text = String::from_utf8(STANDARD.decode(value).ok()?).ok()?;
+    let (name, password) = text.split_once(':')?;
+    Some((name.to_owned(), password.to_owned()))
+}
+
+/// Then the password is compared again.
+const REMEMBERED: Duration = Duration::from_secs(300);

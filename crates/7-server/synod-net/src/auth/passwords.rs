@@ -1,0 +1,143 @@
+//! Passwords: hashed slowly, on threads that hold up nothing else, and by half of the processors at most, so
+//! that whoever tries many does not take them from the node.
+
+use std::sync::Arc;
+
+use synod_api::etcd::Rejection;
+use synod_api::etcd::service::Credentials;
+use synod_client::NodeHandle;
+use synod_node::{Identity, Request, RequestError, Response};
+use synod_state::auth::{
+    AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal, PasswordHash, TokenKey,
+};
+use tokio::sync::Semaphore;
+
+use super::Authenticator;
+
+/// Hashes and compares.
+pub struct Passwords {
+    node: NodeHandle,
+    authenticator: Arc<Authenticator>,
+    /// bcrypt's: each one more takes twice the time.
+    cost: u32,
+    at_work: Arc<Semaphore>,
+}
+
+impl Passwords {
+    /// Whether users are switched on.
+    pub fn are_asked_for(&self) -> bool {
+        self.authenticator.is_enabled()
+    }
+
+    /// Whether no user or role has changed since this one proved who it is.
+    pub fn is_recent(&self, who: &Identity) -> bool {
+        matches!(who, Identity::User { proved_at, .. } if *proved_at >= self.authenticator.revision())
+    }
+
+    /// For the users of this node.
+    pub fn new(node: NodeHandle, authenticator: Arc<Authenticator>, cost: u32) -> Self {
+        Passwords { node, authenticator, cost, at_work: Arc::new(Semaphore::new(at_once())) }
+    }
+
+    async fn work<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<T, bcrypt::BcryptError> + Send + 'static,
+    ) -> Result<T, RequestError> {
+        let place = self.at_work.clone().acquire_owned().await;
+        let place = place.map_err(|_| RequestError::Stopped)?;
+        let done = tokio::task::spawn_blocking(move || {
+            let done = work();
+            drop(place);
+            done
+        });
+        match done.await {
+            Ok(Ok(done)) => Ok(done),
+            Ok(Err(error)) => {
+                tracing::warn!("cannot hash a password: {error}");
+                Err(AuthRefusal::Failed.into())
+            }
+            Err(_) => Err(RequestError::Stopped),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Credentials for Passwords {
+    fn new_token_key(&self) -> Result<TokenKey, Rejection> {
+        let mut key = vec![0; TOKEN_KEY_BYTES];
+        let dice = ring::rand::SystemRandom::new();
+        ring::rand::SecureRandom::fill(&dice, &mut key).map_err(|_| RequestError::Overloaded)?;
+        Ok(TokenKey(key.into()))
+    }
+
+    async fn hash(&self, password: String) -> Result<PasswordHash, Rejection> {
+        if password.len() > MAX_PASSWORD_BYTES {
+            return Err(Rejection::PasswordTooLong);
+        }
+        let cost = self.cost;
+        Ok(PasswordHash(self.work(move || bcrypt::hash(password, cost)).await?))
+    }
+
+    async fn authenticate(&self, name: String, password: String) -> Result<String, Rejection> {
+        let who = self.check(name, password).await?;
+        if self.authenticator.lacks_key() {
+            let enable = AuthCommand::Enable { token_key: self.new_token_key()? };
+            self.node.request(Request::ChangeAuth(enable)).await?;
+        }
+        match who {
+            Identity::User { name, proved_at } => {
+                self.authenticator.give(name.to_string(), proved_at).ok_or(CANNOT_SIGN)
+            }
+            _ => Err(Rejection::UnexpectedAnswer),
+        }
+    }
+}
+
+impl Passwords {
+    /// Who knows this password.
+    pub(super) async fn check(
+        &self,
+        name: String,
+        password: String,
+    ) -> Result<Identity, RequestError> {
+        let question = AuthQuestion::Password { name: name.clone() };
+        let (hash, revision) = match self.node.request(Request::AskAuth(question)).await {
+            Ok((_, Response::Auth(AuthAnswer::Password { hash, revision }))) => (hash, revision),
+            Ok(_) => return Err(RequestError::Stopped),
+            Err(RequestError::Forbidden(AuthRefusal::Failed)) => {
+                // It takes as long as for a name that is there: nobody learns which are.
+                let cost = self.cost;
+                self.work(move || bcrypt::hash(password, cost)).await?;
+                return Err(AuthRefusal::Failed.into());
+            }
+            Err(error) => return Err(error),
+        };
+        self.verify(name, password, hash, revision).await
+    }
+
+    /// The same by the hash that this user had at that revision.
+    pub async fn verify(
+        &self,
+        name: String,
+        password: String,
+        hash: synod_state::auth::PasswordHash,
+        revision: synod_state::auth::AuthRevision,
+    ) -> Result<Identity, RequestError> {
+        match self.work(move || bcrypt::verify(password, &hash.0)).await? {
+            true => Ok(Identity::User { name: name.into(), proved_at: revision }),
+            false => Err(AuthRefusal::Failed.into()),
+        }
+    }
+}
+
+/// How many passwords are worked on at a time.
+pub fn at_once() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
+}
+
+/// Its operator has given it only the public key.
+const CANNOT_SIGN: Rejection =
+    Rejection::Unsupported("synod: this node has no private key to sign tokens with");
+/// bcrypt leaves out what is behind them.
+const MAX_PASSWORD_BYTES: usize = 72;
+const TOKEN_KEY_BYTES: usize = 32;

@@ -1,0 +1,11 @@
+//! Networking that servers, workers and protocols share: listening sockets, TLS, authentication, the port
+//! that serves HTTP and gRPC, and HTML.
+
+pub mod accept;
+pub mod auth;
+mod der;
+pub mod html;
+pub mod listen;
+pub mod log_limit;
+pub mod port;
+pub mod tls;

@@ -1,0 +1,161 @@
+//! What holds for every call of gRPC, whatever it calls: it may have a deadline (`grpc-timeout`), and need a
+//! leader. Requests that are no calls go to the routes as they are.
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use axum::Router;
+use axum::response::Response;
+use hyper::body::Incoming;
+use hyper::header::HeaderValue;
+use hyper::{Method, Request};
+use synod_api::etcd::common_name::CommonName;
+use synod_api::etcd::service::{ShortCall, is_grpc};
+use synod_state::auth::AuthRevision;
+use tonic::Status;
+use tower::Service as _;
+
+use super::PortOptions;
+use super::needs_leader::NeedsLeader;
+use crate::auth::{Authenticator, Early};
+
+/// Where a request comes from. Noted in PUTs alone: it costs an allocation, and no others need it.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller(pub IpAddr);
+
+/// Noted in a request that came within TLS and is no call of gRPC.
+#[derive(Clone, Copy)]
+pub struct WithinTls;
+
+/// Answers the most frequent calls as the routes would, with less work.
+pub trait Bypass: std::fmt::Debug + Send + Sync {
+    /// Nothing is done before the answer is polled.
+    fn answer(self: Arc<Self>, call: ShortCall, request: Request<Incoming>) -> BoxedAnswer;
+}
+
+/// Answers the requests of one connection.
+#[derive(Clone)]
+pub(super) struct Calls {
+    routes: Router,
+    bypass: Option<Arc<dyn Bypass>>,
+    authenticator: Option<Arc<Authenticator>>,
+    needs_leader: Option<NeedsLeader>,
+    /// Who the client is by its certificate; every request tells its route.
+    common_name: Option<CommonName>,
+    caller: Caller,
+    is_tls: bool,
+    spoken: Arc<AtomicBool>,
+}
+
+pub(super) type Answer = Result<Response, Infallible>;
+pub type BoxedAnswer = Pin<Box<dyn Future<Output = Answer> + Send>>;
+
+impl Calls {
+    /// For a new connection; `spoken` turns true with its first request.
+    pub(super) fn new(
+        routes: Router,
+        options: &PortOptions,
+        common_name: Option<CommonName>,
+        caller: Caller,
+        is_tls: bool,
+        spoken: Arc<AtomicBool>,
+    ) -> Self {
+        let PortOptions { bypass, authenticator, needs_leader, .. } = options.clone();
+        Calls { routes, bypass, authenticator, needs_leader, common_name, caller, is_tls, spoken }
+    }
+}
+
+impl Calls {
+    /// Has it noted who sends a request. A revision: that must be reached before.
+    fn admit(&self, request: &mut Request<Incoming>) -> Option<(Arc<Authenticator>, AuthRevision)> {
+        let authenticator = self.authenticator.as_ref()?;
+        authenticator.admit(request).err().map(|Early(revision)| (authenticator.clone(), revision))
+    }
+}
+
+impl hyper::service::Service<Request<Incoming>> for Calls {
+    type Response = Response;
+    type Error = Infallible;
+    /// Boxed: the task of a request is moved several times before it runs, and this keeps it small.
+    type Future = BoxedAnswer;
+
+    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        self.spoken.store(true, Ordering::Relaxed);
+        if let Some(name) = &self.common_name {
+            request.extensions_mut().insert(name.clone());
+        }
+        if request.method() == Method::PUT {
+            request.extensions_mut().insert(self.caller);
+        }
+        let headers = request.headers();
+        let (patience, leader) = if is_grpc(headers) {
+            let leader = self.needs_leader.as_ref().filter(|_| NeedsLeader::is_asked(headers));
+            (headers.get("grpc-timeout").and_then(grpc_timeout), leader.cloned())
+        } else {
+            if self.is_tls {
+                request.extensions_mut().insert(WithinTls);
+            }
+            (None, None)
+        };
+        // The routes are always ready; a clone of them is a pointer.
+        let answer: BoxedAnswer = if let Some((authenticator, revision)) = self.admit(&mut request)
+        {
+            let mut routes = self.routes.clone();
+            Box::pin(async move {
+                authenticator.reach(revision, &mut request).await;
+                routes.call(request).await
+            })
+        } else if let (Some(bypass), Some(call)) = (&self.bypass, ShortCall::of(&request)) {
+            bypass.clone().answer(call, request)
+        } else {
+            Box::pin(self.routes.clone().call(request))
+        };
+        match (patience, leader) {
+            (None, None) => answer,
+            (Some(patience), None) => Box::pin(in_time(patience, answer)),
+            (None, Some(leader)) => Box::pin(leader.answer(answer)),
+            (Some(patience), Some(leader)) => Box::pin(in_time(patience, leader.answer(answer))),
+        }
+    }
+}
+
+/// The answer, or gRPC's word for one that came too late. A stream is in time once it has begun; its
+/// client ends it.
+async fn in_time(patience: Duration, answer: impl Future<Output = Answer>) -> Answer {
+    match tokio::time::timeout(patience, answer).await {
+        Ok(answer) => answer,
+        Err(_) => Ok(Status::deadline_exceeded("context deadline exceeded").into_http()),
+    }
+}
+
+fn grpc_timeout(value: &HeaderValue) -> Option<Duration> {
+    synod_base::grpc_timeout::read(value.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grpc_timeouts_are_digits_and_a_unit() {
+        let parse = |text| grpc_timeout(&HeaderValue::from_static(text));
+        assert_eq!(parse("5S"), Some(Duration::from_secs(5)));
+        assert_eq!(parse("99999999H"), Some(Duration::from_secs(99_999_999 * 3600)));
+        assert_eq!(parse("20m"), Some(Duration::from_millis(20)));
+        assert_eq!(parse("7n"), Some(Duration::from_nanos(7)));
+        for odd in ["", "S", "5", "+5S", "5.0S", "5s", "123456789S"] {
+            assert_eq!(parse(odd), None, "{odd}");
+        }
+    }
+
+    #[tokio::test(flavor = "current_thread")]
+    async fn an_answer_that_takes_longer_than_the_client_waits_is_deadline_exceeded() {
+        let answer = in_time(Duration::from_millis(1), std::future::pending()).await;
+        assert_eq!(answer.unwrap().headers().get("grpc-status").unwrap(), "4");
+    }
+}

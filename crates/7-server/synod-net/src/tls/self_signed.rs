@@ -1,0 +1,141 @@
+//! Certificates that a node makes itself, where etcd keeps them: `fixtures/client/cert.pem` in the data
+//! folder, say. They encrypt; who wants to know whom it talks to takes that very file for an authority.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, KeyPair};
+use rustls::pki_types::UnixTime;
+use synod_base::address::host_and_port;
+use synod_client::tls::{certified_key, provider};
+use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+
+use super::{IdentityFiles, TlsError};
+
+/// What a certificate is for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Port {
+    /// Clients.
+    Client,
+    /// Peers.
+    Peer,
+}
+
+/// The certificate that this data folder has for a port at these addresses. It is made if there is none, or
+/// none that is valid for another month.
+pub fn self_signed(
+    data: &Path,
+    port: Port,
+    addresses: &[String],
+    years: u32,
+) -> Result<IdentityFiles, TlsError> {
+    let folder = data.join("fixtures").join(match port {
+        Port::Client => "client",
+        Port::Peer => "peer",
+    });
+    let files = IdentityFiles { certificate: folder.join("cert.pem"), key: folder.join("key.pem") };
+    if is_usable(&files) {
+        return Ok(files);
+    }
+    make(&folder, &files, addresses, years)
+        .map_err(|what| TlsError::NotMade { path: folder, what })?;
+    tracing::info!("generated a self-signed certificate: {}", files.certificate.display());
+    Ok(files)
+}
+
+fn is_usable(files: &IdentityFiles) -> bool {
+    let (Ok(certificate), Ok(key)) = (fs::read(&files.certificate), fs::read(&files.key)) else {
+        return false;
+    };
+    let Ok(certified) = certified_key(&certificate, &key) else { return false };
+    let in_a_month = UnixTime::now().as_secs() + MONTH.as_secs();
+    let is_valid = || {
+        let certificate = certified.end_entity_cert().ok()?;
+        let itself = [anchor_from_trusted_cert(certificate).ok()?];
+        let certificate = EndEntityCert::try_from(certificate).ok()?;
+        let verified = certificate.verify_for_usage(
+            provider().signature_verification_algorithms.all,
+            &itself,
+            &[],
+            UnixTime::since_unix_epoch(Duration::from_secs(in_a_month)),
+            KeyUsage::server_auth(),
+            None,
+            None,
+        );
+        verified.ok().map(drop)
+    };
+    is_valid().is_some()
+}
+
+fn make(
+    folder: &Path,
+    files: &IdentityFiles,
+    addresses: &[String],
+    years: u32,
+) -> Result<(), String> {
+    let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
+    for address in addresses {
+        let host = host_and_port(address).rsplit_once(':').map_or("", |(host, _)| host);
+        let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+        if !host.is_empty() && !hosts.contains(&host) {
+            hosts.push(host);
+        }
+    }
+    let text = |error: rcgen::Error| error.to_string();
+    let mut parameters = CertificateParams::new(hosts).map_err(text)?;
+    parameters.distinguished_name.remove(DnType::CommonName);
+    parameters.distinguished_name.push(DnType::OrganizationName, "synod");
+    // Peers show theirs on both sides.
+    parameters.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    let now = SystemTime::now();
+    parameters.not_before = now.into();
+    parameters.not_after = (now + YEAR * years).into();
+    let key = KeyPair::generate().map_err(text)?;
+    let certificate = parameters.self_signed(&key).map_err(text)?;
+    write(folder, files, &certificate.pem(), &key.serialize_pem())
+        .map_err(|error| error.to_string())
+}
+
+fn write(
+    folder: &Path,
+    files: &IdentityFiles,
+    certificate: &str,
+    key: &str,
+) -> std::io::Result<()> {
+    fs::create_dir_all(folder)?;
+    fs::write(&files.certificate, certificate)?;
+    // Another one may have been readable for all.
+    drop(fs::remove_file(&files.key));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&files.key)?;
+    file.write_all(key.as_bytes())
+}
+
+const MONTH: Duration = Duration::from_hours(30 * 24);
+const YEAR: Duration = Duration::from_hours(365 * 24);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_kept_until_its_last_month() {
+        let data = tempfile::tempdir().unwrap();
+        let make = |years| {
+            let files = self_signed(data.path(), Port::Client, &["10.1.2.3:1".into()], years);
+            fs::read(files.unwrap().certificate).unwrap()
+        };
+        let first = make(0);
+        let second = make(1);
+        assert_ne!(first, second);
+        assert_eq!(make(1), second);
+        let key = data.path().join("fixtures/client/key.pem");
+        assert_eq!(
+            std::os::unix::fs::MetadataExt::mode(&fs::metadata(key).unwrap()) & 0o777,
+            0o600
+        );
+    }
+}

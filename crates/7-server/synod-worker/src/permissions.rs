@@ -1,0 +1,94 @@
+//! Who may write a job's record: only a user who may read and write the keys that the job will.
+//!
+//! Workers access the store as themselves, and dedicated workers cannot act as another user. So
+//! the node that receives a write checks it, whichever client or protocol it comes from. This
+//! happens before the write is proposed, against this node's copy of the permissions: what is in
+//! the log is applied alike by all versions.
+//!
+//! Only the record is checked. The other records of a job, its plan among them, grant nothing,
+//! because a worker reads no keys outside the inputs that the record names (`stores/kv/`).
+
+use synod_jobs::JobSpec;
+use synod_jobs::cluster::JobRecord;
+use synod_jobs::cluster::names::{JobKey, Key};
+use synod_jobs::cluster::records::decode;
+use synod_state::auth::{Access, Auth, AuthRefusal, Identity, Permission};
+use synod_state::kv::{Command, KeyRange, Kv, PutRequest, RangeRequest, TxnOp, TxnRequest};
+
+use super::stores::{input_range, output_range};
+
+/// Refuses a command that writes the record of a job which needs more permissions than `who` has.
+pub fn check_job_records(
+    auth: &Auth,
+    kv: &Kv,
+    who: &Identity,
+    command: &Command,
+) -> Result<(), AuthRefusal> {
+    if !auth.is_enabled() || *who == Identity::Node {
+        return Ok(());
+    }
+    let writer = Writer { auth, kv, who };
+    match command {
+        Command::Put(put) => writer.check_put(put),
+        Command::Txn(txn) => writer.check_txn(txn),
+        Command::DeleteRange(_)
+        | Command::Compact { .. }
+        | Command::LeaseGrant { .. }
+        | Command::LeaseRevoke { .. } => Ok(()),
+    }
+}
+
+/// The permissions that a job's `kv://` inputs and output need, each with the URL that needs it.
+pub(super) fn needed_for_urls(spec: &JobSpec) -> impl Iterator<Item = (String, Permission)> {
+    let inputs = spec.inputs.iter().map(|url| (url, Access::Read, input_range(url)));
+    // The job checks that its output is empty, and that each key is new.
+    let output = (&spec.output, Access::ReadWrite, output_range(&spec.output));
+    inputs.chain([output]).filter_map(|(url, access, range)| {
+        let range = range?;
+        Some((url.display().to_string(), Permission { access, range }))
+    })
+}
+
+struct Writer<'a> {
+    auth: &'a Auth,
+    kv: &'a Kv,
+    who: &'a Identity,
+}
+
+impl Writer<'_> {
+    fn check_txn(&self, txn: &TxnRequest) -> Result<(), AuthRefusal> {
+        txn.success.iter().chain(&txn.failure).try_for_each(|op| match op {
+            TxnOp::Put(put) => self.check_put(put),
+            TxnOp::Txn(inner) => self.check_txn(inner),
+            TxnOp::Range(_) | TxnOp::DeleteRange(_) => Ok(()),
+        })
+    }
+
+    fn check_put(&self, put: &PutRequest) -> Result<(), AuthRefusal> {
+        if put.ignore_value || !matches!(Key::parse(&put.key), Some(Key::Job(_, JobKey::Record))) {
+            return Ok(());
+        }
+        // A worker of another version may understand a record that this node cannot check.
+        let Some(JobRecord { spec, .. }) = decode(&put.value) else {
+            return self.auth.check_root(self.who);
+        };
+        let files = spec.sent.iter().map(|pack| Permission {
+            access: Access::Read,
+            range: KeyRange::prefix(pack.job.files_prefix()),
+        });
+        let mut needed = needed_for_urls(&spec).map(|(_, permission)| permission).chain(files);
+        needed
+            .try_for_each(|Permission { access, range }| self.auth.check(self.who, access, &range))
+            .or_else(|refusal| if self.is_active(put, &spec) { Ok(()) } else { Err(refusal) })
+    }
+
+    /// Whether the key holds an unfinished job with this very spec. A dedicated worker that is
+    /// coordinator must be able to advance such a job, if only to fail it for its own lack of
+    /// permissions.
+    fn is_active(&self, put: &PutRequest, spec: &JobSpec) -> bool {
+        let request = RangeRequest { range: KeyRange::one(put.key.clone()), ..Default::default() };
+        let Ok(Ok(found)) = self.kv.range(&request) else { return false };
+        let stored = found.kvs.first().and_then(|stored| decode::<JobRecord>(&stored.value));
+        stored.is_some_and(|stored| !stored.state.is_final() && stored.spec == *spec)
+    }
+}

@@ -1,0 +1,153 @@
+//! Starts a worker, inside a node or as a dedicated process, and builds the routes that it serves.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::{Method, StatusCode};
+use axum::routing::any;
+use futures_util::future::BoxFuture;
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use synod_base::address::{self, Scheme, host_and_port};
+use synod_client::tls::Tls;
+use synod_client::{Embedded, Kv, NodeHandle, Remote};
+use synod_jobs::cluster::names::PREFIX;
+use synod_net::auth::{Guard, Passwords};
+use synod_net::html::{Html, Section};
+use synod_net::port::{ClientBytes, ClientPort, PortOptions};
+use synod_state::auth::{Access, Permission};
+use synod_state::kv::KeyRange;
+use tokio::sync::{oneshot, watch};
+
+use super::failpoints::Failpoints;
+use super::host::host_of_this_process;
+use super::serve::JobFiles;
+use super::{JobMetrics, JobService, JobsOptions, NodeFacts, page};
+
+/// The status pages of a node, for users who may read the job records.
+pub fn status_pages(node: &NodeHandle, passwords: Arc<Passwords>, name: String) -> Router {
+    let needs = Permission { access: Access::Read, range: KeyRange::prefix(PREFIX) };
+    let guard = Guard::new(node.clone(), passwords, needs);
+    guard.before(page::routes(Embedded::new(node.clone()), name, Section::Jobs.menu()))
+}
+
+/// A worker that has not started yet. Any worker may be elected coordinator.
+///
+/// Its futures are boxed so that they are compiled in this crate, not in the caller's.
+pub struct Worker {
+    pub name: String,
+    /// Where other workers fetch its map outputs.
+    pub url: String,
+    /// For fetching from other workers over TLS.
+    pub tls: Option<Tls>,
+    /// Where map outputs are stored.
+    pub folder: PathBuf,
+    /// Whether only this machine can reach it. If so, jobs may run programs by default.
+    pub is_loopback: bool,
+    pub options: JobsOptions,
+    /// The worker ends when this becomes true.
+    pub stop: watch::Receiver<bool>,
+}
+
+impl Worker {
+    /// The routes for the node's client port, and the worker's task. No job may read or write the
+    /// `protected` paths.
+    pub fn in_node(
+        self,
+        node: NodeHandle,
+        protected: Vec<PathBuf>,
+        metrics: JobMetrics,
+    ) -> (Router, BoxFuture<'static, ()>) {
+        let service = JobService::new(Embedded::new(node), self.facts(), self.options, self.stop);
+        let task = service.protecting(protected).counting_in(metrics).run();
+        (JobFiles::new(self.folder).routes(), Box::pin(task))
+    }
+
+    /// The port and the task of a worker without a node. The port serves as long as the task runs.
+    /// `ready` is sent once the records have been read. After `drain` becomes true, the task ends as
+    /// soon as no job needs this worker.
+    pub fn dedicated(
+        self,
+        kv: Remote,
+        ready: oneshot::Sender<()>,
+        drain: watch::Receiver<bool>,
+    ) -> (ClientPort, BoxFuture<'static, ()>) {
+        let facts = self.facts();
+        let (keep_serving, stop_port) = watch::channel(false);
+        let port = port_of_worker(kv.clone(), &facts, stop_port);
+        let service = JobService::new(kv, facts, self.options, self.stop)
+            .draining_when(drain)
+            .telling_when_it_follows(ready);
+        let task = async move {
+            service.run().await;
+            drop(keep_serving);
+        };
+        (port, Box::pin(task))
+    }
+
+    fn facts(&self) -> NodeFacts {
+        NodeFacts {
+            name: self.name.clone(),
+            address: told_address(&self.url),
+            tls: self.tls.clone(),
+            folder: self.folder.clone(),
+            runs_commands: self.options.commands.unwrap_or(self.is_loopback),
+            host: host_of_this_process(),
+            failpoints: Failpoints::default(),
+        }
+    }
+}
+
+/// A URL as workers register it: what does not speak TLS is a mere `host:port`, as it always was.
+fn told_address(url: &str) -> String {
+    let address = host_and_port(url);
+    match address::scheme(url) {
+        Ok(Some(Scheme::Tls)) => format!("https://{address}"),
+        _ => address.to_owned(),
+    }
+}
+
+/// The port of a worker without a node: the same, and whether it is alive.
+pub(super) fn port_of_worker<K: Kv>(
+    kv: K,
+    facts: &NodeFacts,
+    stop: watch::Receiver<bool>,
+) -> ClientPort {
+    // It has no console that a menu could lead to.
+    let routes = page::routes(kv, facts.name.clone(), Html::default())
+        .merge(JobFiles::new(facts.folder.clone()).routes())
+        .route("/health", any(health))
+        .fallback(async || nothing_here());
+    let options = PortOptions {
+        name: "worker port",
+        max_connections: MAX_CONNECTIONS,
+        first_request_timeout: FIRST_REQUEST_TIMEOUT,
+        bypass: None,
+        authenticator: None,
+        needs_leader: None,
+        // Nobody can ask for them.
+        connections: Gauge::default(),
+        connections_refused: Counter::default(),
+        bytes: ClientBytes::default(),
+    };
+    ClientPort::new(routes, options, stop)
+}
+
+async fn health(method: Method) -> (StatusCode, Body) {
+    match method {
+        Method::GET => (StatusCode::OK, Body::from("{\"health\":\"true\"}")),
+        _ => nothing_here(),
+    }
+}
+
+fn nothing_here() -> (StatusCode, Body) {
+    (StatusCode::NOT_FOUND, Body::from("404 page not found\n"))
+}
+
+/// Of a worker without a node.
+const MAX_CONNECTIONS: usize = 1_024;
+/// Its neighbours hold connections and ask nothing. One that is closed they make anew.
+pub const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
