@@ -277,9 +277,9 @@ fn many_small_keys_written_in_random_order_are_scanned_in_order() {
     for (name, mut rig) in rigs() {
         let mut order: Vec<u32> = (0..KEYS).collect();
         fastrand::Rng::with_seed(3).shuffle(&mut order);
-        for piece in order.chunks(500) {
+        for chunk in order.chunks(500) {
             let mut batch = WriteBatch::default();
-            for key in piece {
+            for key in chunk {
                 batch.put(Space::History, key.to_be_bytes().to_vec(), key.to_le_bytes().to_vec());
             }
             rig.engine().write(batch).unwrap();

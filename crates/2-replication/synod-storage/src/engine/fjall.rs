@@ -1,16 +1,16 @@
-//! `FjallEngine`: LSM trees on disk (fjall): one for the history, one for data, one for the other spaces.
+//! `FjallEngine`: three LSM trees on disk, for the history, for partition data, and for the other spaces.
 //!
-//! The history has a tree to itself because its keys only ever grow, so merging its tables moves no
-//! data. The others hold little and share a tree, a byte before each key: each further tree costs a
-//! dozen syncs when a node starts for the first time.
+//! The history has its own tree because its keys ascend, so its compactions move no data. The small
+//! spaces share a tree, with a one-byte key prefix, because each tree costs a dozen syncs at a node's
+//! first start.
 //!
-//! A batch goes to fjall's journal with one flush to the operating system and no sync: it survives the
-//! process, and a power loss may take a suffix of batches. [`Engine::persist`] syncs the journal.
+//! A batch is flushed to fjall's journal without a sync: it survives a process crash, and a power loss
+//! can drop a suffix of batches. [`Engine::persist`] syncs the journal.
 //!
-//! A full disk must not reach fjall: an `ENOSPC` in its journal or its background threads poisons the
-//! whole database. So writes are refused while less than a reserve is free, and if it happens all
-//! the same the database is opened anew, in place, once there is room. After any other error it stays
-//! closed and the node stops: what a failed sync left behind is unknown, and the log knows better.
+//! `ENOSPC` in fjall's journal or background threads poisons the whole database. So writes are rejected
+//! while less than a reserve is free. If the disk fills up anyway, the database is reopened in place once
+//! there is space. After any other error it stays closed and the node stops: the state after a failed
+//! sync is unknown, and the WAL is authoritative.
 
 mod journal;
 mod reclaim;
@@ -28,7 +28,7 @@ use fjall::{Database, KeyspaceCreateOptions, PersistMode, Readable, Snapshot};
 
 use super::{Engine, EngineError, EngineRead, ReclaimControl, Space, Visit, WriteBatch, WriteOp};
 use reclaim::{Outcome, Reclaim};
-use trees::{Trees, is_alone, lower_bound, stored_key, upper_bound};
+use trees::{Trees, has_own_tree, lower_bound, stored_key, upper_bound};
 
 /// How much memory and disk the engine may take.
 #[derive(Clone, Copy, Debug)]
@@ -53,17 +53,16 @@ impl Default for FjallOptions {
 pub struct FjallEngine {
     path: PathBuf,
     options: FjallOptions,
-    /// `None` only if opening anew failed; then every call says so, and a write tries again.
+    /// `None` only after a failed reopen. Calls then fail, and a write tries to reopen again.
     open: RwLock<Option<Open>>,
-    /// Bytes written since room was last looked up.
+    /// Bytes written since the free space was last checked.
     unchecked_bytes: AtomicU64,
-    /// The disk was found full since fjall last took a batch: that explains why it stopped.
+    /// The disk has been full since the last successful batch, which explains a poisoned database.
     was_full: AtomicBool,
-    /// It met an error that room does not mend.
+    /// An error other than a full disk has occurred. Never cleared.
     failed: AtomicBool,
-    /// One more than the newest batch's sequence number when it was last closed: opened anew, it must
-    /// have that batch.
-    reached: AtomicU64,
+    /// One more than the newest sequence number at the last close. A reopened database must reach it.
+    next_seqno: AtomicU64,
     /// A reclaim pass is worthwhile once this many bytes are free. 0 after a delete.
     reclaim_at_free_bytes: AtomicU64,
 }
@@ -79,7 +78,7 @@ impl FjallEngine {
             unchecked_bytes: AtomicU64::new(u64::MAX / 2),
             was_full: AtomicBool::new(false),
             failed: AtomicBool::new(false),
-            reached: AtomicU64::new(0),
+            next_seqno: AtomicU64::new(0),
             reclaim_at_free_bytes: AtomicU64::new(0),
         })
     }
@@ -90,7 +89,7 @@ impl FjallEngine {
 
     /// Refuses a write while there is less than the reserve free. Looks it up once per
     /// [`CHECK_EVERY_BYTES`], and on every write once it was short.
-    fn check_room(&self, batch_bytes: u64) -> Result<(), EngineError> {
+    fn check_free_space(&self, batch_bytes: u64) -> Result<(), EngineError> {
         let unchecked = self.unchecked_bytes.fetch_add(batch_bytes, Ordering::Relaxed);
         if unchecked < CHECK_EVERY_BYTES {
             return Ok(());
@@ -106,8 +105,8 @@ impl FjallEngine {
         Ok(())
     }
 
-    /// What an error of fjall means for it: room can mend a full disk, nothing else.
-    fn judge(&self, error: fjall::Error) -> EngineError {
+    /// Converts an error, and records whether it is recoverable. Only a full disk is.
+    fn record_error(&self, error: fjall::Error) -> EngineError {
         let error = from_fjall(error);
         let why =
             if matches!(error, EngineError::NoSpace(_)) { &self.was_full } else { &self.failed };
@@ -115,11 +114,11 @@ impl FjallEngine {
         error
     }
 
-    /// fjall refuses everything after an error in its files, also a passing one. If that was a full disk,
-    /// and there is room now, opens it anew: its journal still has all batches that were visible.
-    fn open_anew(&self) -> Result<(), EngineError> {
+    /// fjall is poisoned by any IO error, even a transient one. If the cause was a full disk and there is
+    /// space now, reopens it. Its journal still has all batches that were visible.
+    fn reopen(&self) -> Result<(), EngineError> {
         self.unchecked_bytes.store(CHECK_EVERY_BYTES, Ordering::Relaxed);
-        self.check_room(self.options.memtable_bytes)?;
+        self.check_free_space(self.options.memtable_bytes)?;
         if self.failed.load(Ordering::Relaxed) || !self.was_full.load(Ordering::Relaxed) {
             return Err(EngineError::Io(STOPPED.to_owned()));
         }
@@ -134,11 +133,11 @@ impl FjallEngine {
             }
         }
         if let Some(closing) = open.take() {
-            self.reached.fetch_max(closing.trees.reached(), Ordering::Relaxed);
+            self.next_seqno.fetch_max(closing.trees.next_seqno(), Ordering::Relaxed);
         }
         journal::write_back(&self.path).map_err(|e| from_io(&e))?;
         let opened = Open::new(&self.path, self.options)?;
-        let (had, has) = (self.reached.load(Ordering::Relaxed), opened.trees.reached());
+        let (had, has) = (self.next_seqno.load(Ordering::Relaxed), opened.trees.next_seqno());
         if has < had {
             self.failed.store(true, Ordering::Relaxed);
             return Err(EngineError::Io(format!(
@@ -213,12 +212,12 @@ impl Engine for FjallEngine {
             return Ok(());
         }
         batch.check_keys()?;
-        self.check_room(batch.ops.iter().map(op_bytes).sum())?;
+        self.check_free_space(batch.ops.iter().map(op_bytes).sum())?;
         // A batch enters the journal before it becomes visible, so one that failed is not visible; what
         // it left in the journal is cut off when the database is opened anew.
-        if !self.try_write(&batch).map_err(|e| self.judge(e))? {
-            self.open_anew()?;
-            if !self.try_write(&batch).map_err(|e| self.judge(e))? {
+        if !self.try_write(&batch).map_err(|e| self.record_error(e))? {
+            self.reopen()?;
+            if !self.try_write(&batch).map_err(|e| self.record_error(e))? {
                 return Err(EngineError::Io(STOPPED.to_owned()));
             }
         }
@@ -230,9 +229,9 @@ impl Engine for FjallEngine {
     }
 
     fn persist(&self) -> Result<(), EngineError> {
-        if !self.try_persist().map_err(|e| self.judge(e))? {
-            self.open_anew()?;
-            if !self.try_persist().map_err(|e| self.judge(e))? {
+        if !self.try_persist().map_err(|e| self.record_error(e))? {
+            self.reopen()?;
+            if !self.try_persist().map_err(|e| self.record_error(e))? {
                 return Err(EngineError::Io(STOPPED.to_owned()));
             }
         }
@@ -316,11 +315,11 @@ impl EngineRead for FjallSnapshot {
         if to.is_some_and(|to| to <= from || from.len() > limit && to.starts_with(&from[..limit])) {
             return Ok(());
         }
-        let skip = usize::from(!is_alone(space));
+        let skip = usize::from(!has_own_tree(space));
         let from = stored_key(space, from);
         let to = match to {
             Some(to) => Some(stored_key(space, to).into_owned()),
-            None if is_alone(space) => None,
+            None if has_own_tree(space) => None,
             None => Some(vec![space.number() + 1]),
         };
         let range = (lower_bound(&from), to.as_deref().map_or(Bound::Unbounded, upper_bound));
@@ -424,7 +423,7 @@ fn from_io(error: &std::io::Error) -> EngineError {
     }
 }
 
-/// What it says once fjall has stopped for good.
+/// The error message once fjall is permanently poisoned.
 const STOPPED: &str = "the engine stopped after an error other than a full disk";
 
 const MIB: u64 = 1024 * 1024;
@@ -432,7 +431,7 @@ const MIB: u64 = 1024 * 1024;
 /// Room is looked up after this many bytes of writes: far less than the reserve.
 const CHECK_EVERY_BYTES: u64 = MIB;
 
-/// fjall flushes spaces that rest when its journals exceed this; a restart reads them all.
+/// fjall flushes idle trees when its journals exceed this. A restart reads all journals.
 const MAX_JOURNAL_BYTES: u64 = 64 * MIB;
 
 /// Memtable of the spaces that share a tree.

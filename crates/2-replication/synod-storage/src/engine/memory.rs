@@ -37,7 +37,7 @@ impl MemoryEngine {
             Crash::KeepRandomSubset => rng.usize(..=unpersisted),
             Crash::KeepEverything => 0,
         };
-        store.take_back(lost);
+        store.roll_back(lost);
         store.full = false;
     }
 
@@ -69,18 +69,18 @@ impl MemoryEngine {
             if !is_forward(&from, &to) {
                 return;
             }
-            let piece: Vec<(Bytes, Option<Bytes>)> = self
+            let chunk: Vec<(Bytes, Option<Bytes>)> = self
                 .lock()
                 .space(space)
                 .range((from.clone(), to.clone()))
-                .take(SCAN_PIECE_KEYS)
+                .take(SCAN_CHUNK_KEYS)
                 .map(|(key, versions)| (key.clone(), versions.at(at).cloned()))
                 .collect();
-            let Some((last, _)) = piece.last() else {
+            let Some((last, _)) = chunk.last() else {
                 return;
             };
             from = Bound::Excluded(last.clone());
-            for (key, value) in &piece {
+            for (key, value) in &chunk {
                 if let Some(value) = value
                     && visit(key, value) == ControlFlow::Break(())
                 {
@@ -172,7 +172,7 @@ impl Drop for MemorySnapshot {
 const NOW: u64 = u64::MAX;
 
 /// Keys a scan copies out of the lock at a time.
-const SCAN_PIECE_KEYS: usize = 256;
+const SCAN_CHUNK_KEYS: usize = 256;
 
 fn is_forward(from: &Bound<Bytes>, to: &Bound<Bytes>) -> bool {
     match (from, to) {
@@ -192,7 +192,7 @@ struct Store {
     /// Open snapshots: how many at which sequence.
     snapshots: BTreeMap<u64, usize>,
     /// Keys that hold more than their newest value, or only a removal.
-    cluttered: BTreeSet<(Space, Bytes)>,
+    needs_gc: BTreeSet<(Space, Bytes)>,
     /// What each batch since the last persist replaced, oldest batch first.
     undo: Vec<Vec<(Space, Bytes, Option<Bytes>)>>,
     full: bool,
@@ -225,7 +225,7 @@ impl Store {
         let versions = map.entry(key.clone()).or_default();
         let old = versions.at(NOW).cloned();
         match versions.0.last_mut() {
-            // Nobody can see the newest version apart: it gives way.
+            // No snapshot can see the newest version, so it is overwritten.
             Some(last) if newest_snapshot.is_none_or(|snapshot| snapshot < last.0) => {
                 *last = (sequence, value);
             }
@@ -237,7 +237,7 @@ impl Store {
         if newest_snapshot.is_none() && versions.0.len() == 1 {
             map.remove(&key);
         } else {
-            self.cluttered.insert((space, key));
+            self.needs_gc.insert((space, key));
         }
         old
     }
@@ -252,7 +252,7 @@ impl Store {
         if !self.snapshots.is_empty() {
             return;
         }
-        for (space, key) in std::mem::take(&mut self.cluttered) {
+        for (space, key) in std::mem::take(&mut self.needs_gc) {
             let map = self.space(space);
             if let Some(versions) = map.get_mut(&key) {
                 versions.keep_newest();
@@ -263,7 +263,7 @@ impl Store {
         }
     }
 
-    fn take_back(&mut self, batches: usize) {
+    fn roll_back(&mut self, batches: usize) {
         for _ in 0..batches {
             self.sequence += 1;
             for (space, key, old) in self.undo.pop().into_iter().flatten().rev() {

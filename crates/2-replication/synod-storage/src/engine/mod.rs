@@ -18,20 +18,19 @@ use std::sync::atomic::AtomicBool;
 use bytes::Bytes;
 use thiserror::Error;
 
-/// A named part of an engine; keys of different spaces never meet.
+/// A separate key namespace within an engine.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Space {
     /// Applied index, membership, format version, counters: small and few.
     Meta,
     /// Key-value history by revision.
     History,
-    /// Leases.
     Lease,
-    /// This replica's own notes; never part of a snapshot.
+    /// This replica's local metadata. Never part of a snapshot.
     Local,
-    /// A snapshot on its way in: keys of other spaces behind the space's number.
+    /// A snapshot being received: keys of other spaces, prefixed with a number for the space.
     Staging,
-    /// Much, under keys in any order: the states of all groups beside coordination, each in a [`Scope`].
+    /// The state of all partitions, each in a [`Scope`]. Large, and written in any key order.
     Data,
 }
 
@@ -53,7 +52,7 @@ impl Space {
         }
     }
 
-    /// The byte before its keys where spaces lie together: never changed.
+    /// The key prefix where spaces share a tree. It is stored, so it must never change.
     fn number(self) -> u8 {
         match self {
             Space::Meta => 1,
@@ -69,7 +68,6 @@ impl Space {
 /// One change in a batch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WriteOp {
-    /// Sets a key.
     Put(Space, Bytes, Bytes),
     /// Removes a key; fine if it is not there.
     Delete(Space, Bytes),
@@ -122,7 +120,7 @@ pub enum EngineError {
     /// The disk is full. Nothing of the batch is visible.
     #[error("no space left for the storage engine: {0}")]
     NoSpace(String),
-    /// Stored bytes do not check out.
+    /// Stored data failed verification.
     #[error("the storage engine's files are corrupt: {0}")]
     Damaged(String),
     /// The operating system refused, or the files cannot hold a key.
@@ -203,7 +201,7 @@ pub trait Engine: EngineRead + Send + Sync {
     }
 }
 
-/// Steers [`Engine::reclaim`] from another thread.
+/// Controls [`Engine::reclaim`] from another thread.
 #[derive(Debug, Default)]
 pub struct ReclaimControl {
     /// The call is to end as soon as possible.

@@ -1,5 +1,5 @@
-//! `Scope`: a part of an engine that looks like a whole one. Each replica's machine lives in its own, so it
-//! need not know that there are others, and all of it lies in one span of keys.
+//! `Scope`: a key prefix of an engine, presented as a whole engine. Each partition has its own, so it is
+//! isolated from the others and its state is one contiguous key range.
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use std::io;
 use synod_base::{ClusterId, NodeId};
 use thiserror::Error;
 
-/// Why the log refused.
+/// Why a WAL operation failed.
 #[derive(Debug, Error)]
 pub enum WalError {
     /// The disk is full. The operation did not happen, the log stays usable: retry when there is room.
@@ -26,7 +26,6 @@ pub enum WalError {
         offset: u64,
         /// The frame that should be there.
         frame: u64,
-        /// What does not fit.
         reason: &'static str,
     },
 
@@ -36,13 +35,11 @@ pub enum WalError {
          {node} of cluster {cluster}"
     )]
     OtherIdentity {
-        /// Whose log was asked for.
+        /// With `node`, the expected identity.
         cluster: ClusterId,
-        /// Whose log was asked for.
         node: NodeId,
-        /// Whose log it is.
+        /// With `found_node`, the identity in the files.
         found_cluster: ClusterId,
-        /// Whose log it is.
         found_node: NodeId,
     },
 
@@ -60,12 +57,7 @@ pub enum WalError {
 
     /// A write or sync failed. Whether it happened is unknown; the log is poisoned.
     #[error("the write-ahead log could not {action}: {error}")]
-    Io {
-        /// What was tried.
-        action: &'static str,
-        /// What the operating system said.
-        error: io::Error,
-    },
+    Io { action: &'static str, error: io::Error },
 
     /// An earlier write or sync failed. What is on disk is unknown until the log is opened again.
     #[error("the write-ahead log stopped after an earlier error")]

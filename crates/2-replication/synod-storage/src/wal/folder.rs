@@ -62,9 +62,9 @@ impl Folder {
         Ok((Folder { disk, dir, segment_bytes, max_spares, spares, filling: None }, listing))
     }
 
-    /// Removes what a crash left behind and takes over the spares. Only after the segments were found
-    /// in order: a damaged log is left as it is.
-    pub(super) fn tidy(&mut self, listing: &Listing) -> Result<(), WalError> {
+    /// Removes the leftovers of a crash and adopts the spares. Call it only after the segments were
+    /// verified, so that a corrupt log is left untouched.
+    pub(super) fn clean_up(&mut self, listing: &Listing) -> Result<(), WalError> {
         let leftovers = listing.leftovers.iter().map(|segment| segment_name(*segment));
         let part = listing.part.then(|| PART.to_owned());
         let mut changed = false;
@@ -85,7 +85,7 @@ impl Folder {
                 self.disk.remove(&path).map_err(|e| WalError::from_io("remove a spare file", e))?;
             }
         }
-        if changed { self.sync_names() } else { Ok(()) }
+        if changed { self.sync_dir() } else { Ok(()) }
     }
 
     pub(super) fn open_segment(&self, segment: u64) -> Result<Box<dyn DiskFile>, WalError> {
@@ -134,13 +134,13 @@ impl Folder {
         if spare.is_some() {
             self.spares.pop();
         }
-        self.sync_names()?;
+        self.sync_dir()?;
         let len = file.len().map_err(|error| WalError::Io { action: "create a segment", error })?;
         Ok((file, len))
     }
 
-    /// Takes segments out of the log, oldest first: a whole file becomes a spare if one is wanted.
-    /// Segments that cannot go for lack of room stay; how many went.
+    /// Removes segments, oldest first, recycling full-size files as spares. Stops early if the disk is
+    /// full. Returns how many were removed.
     pub(super) fn retire(&mut self, segments: &[(u64, u64)]) -> Result<usize, WalError> {
         let mut retired = 0;
         for (segment, bytes) in segments {
@@ -160,7 +160,7 @@ impl Folder {
             }
         }
         if retired > 0 {
-            self.sync_names()?;
+            self.sync_dir()?;
         }
         Ok(retired)
     }
@@ -185,7 +185,7 @@ impl Folder {
             drop(file);
             let (from, to) = (self.path(PART), self.path(&spare_name(spare)));
             self.disk.rename(&from, &to).map_err(failed)?;
-            self.sync_names()?;
+            self.sync_dir()?;
             self.spares.push(spare);
             return Ok(true);
         }
@@ -220,7 +220,7 @@ impl Folder {
         unused.expect("there are fewer spares than numbers")
     }
 
-    fn sync_names(&self) -> Result<(), WalError> {
+    fn sync_dir(&self) -> Result<(), WalError> {
         self.disk
             .sync_dir(&self.dir)
             .map_err(|error| WalError::Io { action: "sync its directory", error })
@@ -253,12 +253,12 @@ impl Listing {
 
 /// Writes zeros and makes them durable.
 pub(super) fn fill(file: &mut dyn DiskFile, offset: u64, bytes: u64) -> std::io::Result<()> {
-    let zeros = vec![0; bytes.min(FILL_PIECE_BYTES) as usize];
+    let zeros = vec![0; bytes.min(FILL_CHUNK_BYTES) as usize];
     let mut done = 0;
     while done < bytes {
-        let piece = (bytes - done).min(FILL_PIECE_BYTES);
-        file.write_at(offset + done, &zeros[..piece as usize])?;
-        done += piece;
+        let chunk = (bytes - done).min(FILL_CHUNK_BYTES);
+        file.write_at(offset + done, &zeros[..chunk as usize])?;
+        done += chunk;
     }
     file.sync_data()
 }
@@ -282,4 +282,4 @@ fn spare_name(spare: u32) -> String {
 const PART: &str = "part";
 
 /// Zeros are written in pieces of this size.
-const FILL_PIECE_BYTES: u64 = 256 * 1024;
+const FILL_CHUNK_BYTES: u64 = 256 * 1024;

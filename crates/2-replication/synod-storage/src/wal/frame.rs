@@ -23,7 +23,7 @@ pub(super) struct FrameHeader {
 
 impl FrameHeader {
     /// Reads the header at the start of `bytes`, if it looks like one. Nothing is checked beyond the
-    /// magic number; see [`FrameHeader::checks_out`].
+    /// magic number; see [`FrameHeader::verify`].
     pub(super) fn peek(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; FRAME_HEADER_BYTES] = bytes.first_chunk()?;
         if bytes[..4] != MAGIC {
@@ -44,7 +44,7 @@ impl FrameHeader {
     }
 
     /// The payload, if `bytes`, which begin with this header, hold it whole and it checks out.
-    pub(super) fn checks_out<'a>(&self, bytes: &'a [u8], seed: u32) -> Option<&'a [u8]> {
+    pub(super) fn verify<'a>(&self, bytes: &'a [u8], seed: u32) -> Option<&'a [u8]> {
         let end = FRAME_HEADER_BYTES.checked_add(self.payload_bytes as usize)?;
         let frame = bytes.get(..end)?;
         (checksum(frame, seed) == self.crc).then(|| &frame[FRAME_HEADER_BYTES..])
@@ -118,20 +118,20 @@ mod tests {
         let header = FrameHeader::peek(&bytes).unwrap();
         assert_eq!((header.number, header.synced_through, header.previous), (7, 5, 0x1234));
         assert_eq!(header.total_bytes(), 40);
-        assert_eq!(header.checks_out(&bytes, 99), Some(&b"hello"[..]));
+        assert_eq!(header.verify(&bytes, 99), Some(&b"hello"[..]));
     }
 
     #[test]
     fn another_logs_frame_a_flipped_bit_and_a_missing_end_do_not_check_out() {
         let bytes = frame(b"hello");
         let header = FrameHeader::peek(&bytes).unwrap();
-        assert_eq!(header.checks_out(&bytes, 98), None);
-        assert_eq!(header.checks_out(&bytes[..36], 99), None);
+        assert_eq!(header.verify(&bytes, 98), None);
+        assert_eq!(header.verify(&bytes[..36], 99), None);
         for at in 4..37 {
             let mut bytes = bytes.clone();
             bytes[at] ^= 1;
             let header = FrameHeader::peek(&bytes).unwrap();
-            assert_eq!(header.checks_out(&bytes, 99), None, "byte {at}");
+            assert_eq!(header.verify(&bytes, 99), None, "byte {at}");
         }
     }
 }

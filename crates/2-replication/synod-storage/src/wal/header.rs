@@ -8,12 +8,10 @@ use synod_base::{ClusterId, NodeId};
 
 use super::error::WalError;
 
-/// Whose log it is. Files of two logs never mix.
+/// The owner of a log. Segments with another identity are rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WalIdentity {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The node.
     pub node: NodeId,
 }
 

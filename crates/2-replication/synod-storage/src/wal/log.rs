@@ -60,7 +60,7 @@ pub(super) struct Segment {
     pub(super) number: u64,
     pub(super) file: Box<dyn DiskFile>,
     /// Where its checkpoint ends.
-    pub(super) begun: u64,
+    pub(super) checkpoint_end: u64,
     /// Where the next frame goes.
     pub(super) tail: u64,
     /// How far the file reaches: bytes up to there exist.
@@ -82,7 +82,7 @@ impl Wal {
         let (mut folder, listing) =
             Folder::open(disk, dir, limits.segment_bytes, limits.max_spares)?;
         if listing.segments.is_empty() {
-            folder.tidy(&listing)?;
+            folder.clean_up(&listing)?;
             return Ok((Wal::begin(folder, identity, limits)?, Recovered::default()));
         }
         recovery::recover(folder, &listing, identity, limits)
@@ -124,7 +124,7 @@ impl Wal {
         }
         self.assemble(records);
         let result = self.write_frame();
-        self.note(&result);
+        self.poison_on_error(&result);
         result?;
         for record in records {
             self.table.apply(record, self.current.number);
@@ -139,23 +139,23 @@ impl Wal {
     pub fn sync(&mut self) -> Result<(), WalError> {
         self.check_usable()?;
         let result = self.sync_current().and_then(|()| self.retire_segments());
-        self.note(&result);
+        self.poison_on_error(&result);
         result
     }
 
-    /// Fills the current file, or else the next one, by at most `max_bytes`: one write and one sync.
-    /// Whether both are ready. To be called when there is nothing else to do, and now and then when
-    /// there always is: a log that finds no file filled grows one, which makes each sync slower.
+    /// Preallocates at most `max_bytes` of the current or else the next file, with one write and one
+    /// sync. Returns whether both are ready. Call it when idle, and occasionally under load: without a
+    /// preallocated file the log must grow one, which slows every sync.
     pub fn prepare_spare(&mut self, max_bytes: usize) -> Result<bool, WalError> {
         self.check_usable()?;
         let result = self.fill_step(max_bytes);
-        self.note(&result);
+        self.poison_on_error(&result);
         result
     }
 
-    /// Writes an empty frame behind a durable one, without a sync, if there is none yet. A frame that
-    /// rots is told from one that was never finished only by what follows it: this is for the newest
-    /// frame, before the node rests or stops.
+    /// Appends an empty frame after the newest durable one, without a sync, unless there is one. Recovery
+    /// can tell a corrupt frame from a torn one only by a later frame, so call this before the node idles
+    /// or stops.
     pub fn witness(&mut self) -> Result<(), WalError> {
         self.check_usable()?;
         let room = self.current.tail + FRAME_HEADER_BYTES as u64 <= self.current.filled;
@@ -164,7 +164,7 @@ impl Wal {
         }
         self.assemble(&[]);
         let result = self.write_frame();
-        self.note(&result);
+        self.poison_on_error(&result);
         self.newest_is_witness = result.is_ok();
         result
     }
@@ -181,7 +181,7 @@ impl Wal {
     }
 
     /// Stops the log after an error that leaves the files in an unknown state.
-    fn note<T>(&mut self, result: &Result<T, WalError>) {
+    fn poison_on_error<T>(&mut self, result: &Result<T, WalError>) {
         self.poisoned |= matches!(result, Err(error) if !matches!(error, WalError::NoSpace));
     }
 
@@ -222,7 +222,9 @@ impl Wal {
         let frame_bytes = frame::padded(self.frame.len() as u64);
         let room_to = self.limits.segment_bytes.max(self.current.filled);
         // A segment with nothing but its checkpoint takes any frame: another would not have more room.
-        if self.current.tail > self.current.begun && self.current.tail + frame_bytes > room_to {
+        if self.current.tail > self.current.checkpoint_end
+            && self.current.tail + frame_bytes > room_to
+        {
             self.next_segment(frame_bytes)?;
         }
         let seed = self.identity.checksum_seed();
@@ -318,7 +320,7 @@ impl Wal {
     }
 }
 
-/// What tests look at.
+/// Accessors for tests.
 #[cfg(test)]
 impl Wal {
     /// How many segments there are.
@@ -382,7 +384,7 @@ fn begin_segment(
     let tail = FIRST_FRAME_AT + checkpoint.len() as u64;
     let (file, filled) =
         folder.create_segment(header, FIRST_FRAME_AT, &checkpoint, tail + frame_bytes)?;
-    Ok((Segment { number: at.segment, file, begun: tail, tail, filled }, crc))
+    Ok((Segment { number: at.segment, file, checkpoint_end: tail, tail, filled }, crc))
 }
 
 /// Segment lengths are multiples of this: a block of most file systems.

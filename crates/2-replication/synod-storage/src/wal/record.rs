@@ -11,47 +11,29 @@ use synod_base::{
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LogRecord {
     /// The node was started; counts from 1. Part of every proposal id and read context.
-    NodeStart {
-        /// This start's number.
-        start_number: u32,
-    },
+    NodeStart { start_number: u32 },
     /// Entries of one group, indexes without a gap. The first one may lie at or before the group's
     /// last index: then everything from there on is replaced (Raft paper, section 5.3).
     Entries {
-        /// Whose.
         group: GroupId,
         /// At least one.
         entries: Vec<Entry>,
     },
     /// A group's term or vote changed.
-    HardState {
-        /// Whose.
-        group: GroupId,
-        /// Its new value.
-        state: HardState,
-    },
+    HardState { group: GroupId, state: HardState },
     /// A group's entries up to this one are committed: the host needs to know that after a crash, and its
     /// engine had no room to remember it. Never beyond the last entry.
     Committed {
-        /// Whose.
         group: GroupId,
-        /// Up to this one.
+        /// The commit index, inclusive.
         index: LogIndex,
     },
     /// A group's log now begins after this position: what lies before is covered by the engine's
     /// durable state (prefix truncation), or everything was replaced by an installed snapshot (then
     /// `start` lies past the last entry, or at an entry of another term, and the log becomes empty).
-    Start {
-        /// Whose.
-        group: GroupId,
-        /// The new beginning.
-        start: LogStart,
-    },
-    /// The node has given up its replica of a group: the log knows nothing of it any more, not even its vote.
-    Forget {
-        /// Which.
-        group: GroupId,
-    },
+    Start { group: GroupId, start: LogStart },
+    /// The node has removed its replica of a group. The log drops all state of the group, even its vote.
+    Forget { group: GroupId },
 }
 
 /// A record as it is in the file.

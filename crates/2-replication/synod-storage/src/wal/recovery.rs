@@ -47,7 +47,6 @@ pub struct RecoveredGroup {
 /// Where an unfinished end was cut off.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TornTail {
-    /// The segment.
     pub segment: u64,
     /// The byte it now ends at.
     pub offset: u64,
@@ -73,13 +72,13 @@ pub(super) fn recover(
     let mut file = folder.open_segment(*newest)?;
     let bytes = read_all(&*file)?;
     replay.segment(*newest, &bytes)?;
-    let torn = replay.judge_tail(&bytes)?;
+    let torn = replay.check_tail(&bytes)?;
     replay.check_entries()?;
 
-    // All is well; only now is anything written.
-    settle_tail(&mut *file, &bytes, &replay, torn)?;
-    folder.tidy(listing)?;
-    let Replay { at, begun, table, mut entries, next_frame, previous, .. } = replay;
+    // Nothing is written before verification has passed.
+    repair_tail(&mut *file, &bytes, &replay, torn)?;
+    folder.clean_up(listing)?;
+    let Replay { at, checkpoint_end, table, mut entries, next_frame, previous, .. } = replay;
     let groups = table.groups().iter().map(|(group, log)| {
         let entries = entries.remove(group).unwrap_or_default();
         let GroupLog { hard_state, start, .. } = *log;
@@ -99,7 +98,7 @@ pub(super) fn recover(
         limits,
         table,
         older,
-        current: Segment { number: *newest, file, begun, tail: at, filled },
+        current: Segment { number: *newest, file, checkpoint_end, tail: at, filled },
         next_frame,
         previous,
         synced_through: next_frame - 1,
@@ -111,7 +110,7 @@ pub(super) fn recover(
     Ok((wal, recovered))
 }
 
-/// Goes through segments, oldest first, and gathers what they say.
+/// Replays segments, oldest first.
 struct Replay {
     seed: u32,
     identity: WalIdentity,
@@ -124,7 +123,7 @@ struct Replay {
     /// Byte of the segment.
     at: u64,
     /// Where the segment's first frame, its checkpoint, ends.
-    begun: u64,
+    checkpoint_end: u64,
     next_frame: u64,
     previous: u32,
     /// The newest frame that a later one proves to have been durable.
@@ -143,7 +142,7 @@ impl Replay {
             entries: BTreeMap::new(),
             segment: 0,
             at: 0,
-            begun: 0,
+            checkpoint_end: 0,
             next_frame: 0,
             previous: 0,
             witnessed: 0,
@@ -185,7 +184,7 @@ impl Replay {
             self.frames_at.push(self.at);
             self.at += frame.total_bytes();
             if is_checkpoint {
-                self.begun = self.at;
+                self.checkpoint_end = self.at;
             }
             self.witnessed = frame.synced_through;
             self.next_frame += 1;
@@ -203,14 +202,14 @@ impl Replay {
         if (frame.number, frame.previous) != (self.next_frame, self.previous) {
             return None;
         }
-        Some((frame, frame.checks_out(rest, self.seed)?))
+        Some((frame, frame.verify(rest, self.seed)?))
     }
 
     fn apply(&mut self, record: StoredRecord) -> Result<(), WalError> {
         match record {
             StoredRecord::NodeStart(number) => self.table.start_number = number,
             StoredRecord::HardState(group, state) => self.table.group(group).hard_state = state,
-            StoredRecord::Committed(group, index) => self.table.group(group).note_committed(index),
+            StoredRecord::Committed(group, index) => self.table.group(group).advance_commit(index),
             StoredRecord::Forget(group) => {
                 self.table.forget(group);
                 self.entries.remove(&group);
@@ -251,9 +250,9 @@ impl Replay {
         Ok(())
     }
 
-    /// Whether the newest segment, read up to `at`, ends there torn (`true`) or just ends. Looks at
-    /// every place behind for a frame of this log that should not be there without those before.
-    fn judge_tail(&self, bytes: &[u8]) -> Result<bool, WalError> {
+    /// Whether the newest segment has a torn tail after `at`. Fails if any later frame proves that the
+    /// frame at `at` had been synced.
+    fn check_tail(&self, bytes: &[u8]) -> Result<bool, WalError> {
         let mut torn = false;
         let mut at = self.at as usize;
         while at + FRAME_HEADER_BYTES <= bytes.len() {
@@ -262,7 +261,7 @@ impl Replay {
                 torn = true;
                 if frame.number > self.next_frame
                     && frame.synced_through >= self.next_frame
-                    && frame.checks_out(&bytes[at..], self.seed).is_some()
+                    && frame.verify(&bytes[at..], self.seed).is_some()
                 {
                     return Err(self.damaged("a frame that was synced to disk failed verification"));
                 }
@@ -291,7 +290,7 @@ impl Replay {
 /// Frames that no later frame proves durable are written again before the sync: after a sync that failed
 /// in an earlier life, the operating system may hold them in memory, marked as written, though they are
 /// not on disk.
-fn settle_tail(
+fn repair_tail(
     file: &mut dyn DiskFile,
     bytes: &[u8],
     replay: &Replay,

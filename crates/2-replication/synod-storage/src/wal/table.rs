@@ -63,7 +63,7 @@ impl GroupTable {
             LogRecord::NodeStart { start_number } => self.start_number = *start_number,
             LogRecord::Entries { group, entries } => self.group(*group).append(entries, segment),
             LogRecord::HardState { group, state } => self.group(*group).hard_state = *state,
-            LogRecord::Committed { group, index } => self.group(*group).note_committed(*index),
+            LogRecord::Committed { group, index } => self.group(*group).advance_commit(*index),
             LogRecord::Forget { group } => self.forget(*group),
             LogRecord::Start { group, start } => {
                 let log = self.group(*group);
@@ -125,7 +125,7 @@ impl GroupLog {
         }
     }
 
-    pub(super) fn note_committed(&mut self, index: LogIndex) {
+    pub(super) fn advance_commit(&mut self, index: LogIndex) {
         self.committed = self.committed.max(index);
     }
 

@@ -1,9 +1,9 @@
 //! The log over a virtual disk: what comes back, what is refused, what survives.
 
+mod basic;
 mod crash;
 mod damage;
 mod full;
-mod story;
 
 use std::sync::Arc;
 

@@ -27,9 +27,9 @@ use xxhash_rust::xxh3::Xxh3;
 
 use crate::engine::EngineError;
 
-/// What the journals hold once their torn tail is off.
+/// The contents of the journals after their torn tail is truncated.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Found {
+pub(super) struct JournalSummary {
     /// Sequence number of the last batch, if there is one.
     pub(super) last: Option<u64>,
     /// That of the first one that was cut off, if its first bytes were there.
@@ -38,7 +38,7 @@ pub(super) struct Found {
     pub(super) had_any: bool,
 }
 
-impl Found {
+impl JournalSummary {
     /// Whether a batch that a table holds was cut off, or lay behind the last one.
     pub(super) fn lacks(&self, newest_in_tables: u64) -> bool {
         let behind = |last| newest_in_tables > last;
@@ -48,11 +48,11 @@ impl Found {
 }
 
 /// Cuts the torn tail off the journals in `folder`.
-pub(super) fn cut_torn_tail(folder: &Path) -> Result<Found, EngineError> {
+pub(super) fn cut_torn_tail(folder: &Path) -> Result<JournalSummary, EngineError> {
     let failed = |e: io::Error| EngineError::Io(format!("cannot read the journals: {e}"));
-    // Never under the hands of one who writes them.
-    let _held = hold(folder)?;
-    let mut all = Found::default();
+    // Another process must not be writing them.
+    let _held = acquire_lock(folder)?;
+    let mut all = JournalSummary::default();
     let mut torn: Vec<(PathBuf, u64)> = Vec::new();
     for (number, path) in list(folder).map_err(failed)? {
         all.had_any |= number == 0;
@@ -79,8 +79,8 @@ pub(super) fn cut_torn_tail(folder: &Path) -> Result<Found, EngineError> {
     Ok(all)
 }
 
-/// fjall's own lock, if there is an engine yet; let go of before fjall takes it.
-fn hold(folder: &Path) -> Result<Option<File>, EngineError> {
+/// Acquires fjall's lock file, if it exists. It must be released before fjall opens.
+fn acquire_lock(folder: &Path) -> Result<Option<File>, EngineError> {
     let failed = |e: io::Error| EngineError::Io(format!("cannot acquire the lock file: {e}"));
     let lock = match OpenOptions::new().read(true).write(true).open(folder.join("lock")) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
@@ -93,8 +93,8 @@ fn hold(folder: &Path) -> Result<Option<File>, EngineError> {
     }
 }
 
-/// Writes the journals over themselves and syncs them. After a failed sync the operating system may take
-/// for written what is only in its memory; a later sync would then promise what is not so.
+/// Rewrites the journals in place and syncs them. After a failed sync the kernel may mark unwritten pages
+/// as clean, and a later sync would skip them.
 pub(super) fn write_back(folder: &Path) -> io::Result<()> {
     list(folder)?.iter().try_for_each(|(_, path)| write_over(path))
 }
@@ -102,15 +102,15 @@ pub(super) fn write_back(folder: &Path) -> io::Result<()> {
 fn write_over(path: &Path) -> io::Result<()> {
     use std::os::unix::fs::FileExt;
     let file = OpenOptions::new().read(true).write(true).open(path)?;
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut chunk = vec![0; CHUNK_BYTES];
     let mut at = 0;
     loop {
-        match file.read_at(&mut piece, at)? {
+        match file.read_at(&mut chunk, at)? {
             0 => return file.sync_all(),
-            // A hole stays one.
-            n if piece[..n] == ZEROS[..n] => at += n as u64,
+            // Keep the file sparse.
+            n if chunk[..n] == ZEROS[..n] => at += n as u64,
             n => {
-                file.write_all_at(&piece[..n], at)?;
+                file.write_all_at(&chunk[..n], at)?;
                 at += n as u64;
             }
         }
@@ -127,7 +127,7 @@ fn list(folder: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     for entry in entries {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        // What else is there is fjall's to judge.
+        // Other files are left to fjall.
         if let Some(number) = name.strip_suffix(".jnl").and_then(|number| number.parse().ok()) {
             journals.push((number, path));
         }
@@ -168,11 +168,11 @@ fn scan(path: &Path) -> io::Result<Scan> {
     found.next = input.sequence;
     let mut rest = input.file.into_inner();
     io::Seek::seek(&mut rest, io::SeekFrom::Start(found.good_bytes))?;
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut chunk = vec![0; CHUNK_BYTES];
     while found.rest_is_zeros {
-        match rest.read(&mut piece)? {
+        match rest.read(&mut chunk)? {
             0 => break,
-            n => found.rest_is_zeros = piece[..n] == ZEROS[..n],
+            n => found.rest_is_zeros = chunk[..n] == ZEROS[..n],
         }
     }
     Ok(found)
@@ -181,7 +181,7 @@ fn scan(path: &Path) -> io::Result<Scan> {
 struct Input {
     file: BufReader<File>,
     at: u64,
-    /// Of the batch that was begun last.
+    /// The sequence number of the batch being read.
     sequence: Option<u64>,
 }
 
@@ -218,14 +218,14 @@ impl Input {
     }
 
     fn sum(&mut self, mut bytes: u64, checksum: &mut Xxh3) -> io::Result<()> {
-        let mut piece = [0; 4096];
+        let mut chunk = [0; 4096];
         while bytes > 0 {
-            let most = usize::try_from(bytes).unwrap_or(usize::MAX).min(piece.len());
-            let read = self.file.read(&mut piece[..most])?;
+            let most = usize::try_from(bytes).unwrap_or(usize::MAX).min(chunk.len());
+            let read = self.file.read(&mut chunk[..most])?;
             if read == 0 {
                 return Err(ErrorKind::UnexpectedEof.into());
             }
-            checksum.update(&piece[..read]);
+            checksum.update(&chunk[..read]);
             bytes -= read as u64;
             self.at += read as u64;
         }
@@ -250,11 +250,11 @@ const TAG_END: u8 = 3;
 const TAG_CLEAR: u8 = 4;
 const TRAILER: &[u8; 4] = b"FJL\x03";
 
-/// What another opener is told.
+/// The error message for a second process that opens the engine.
 pub(super) const LOCKED: &str = "the files are locked by another process";
 
 const BUFFER_BYTES: usize = 64 * 1024;
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Compared with as a whole: most of a new journal is zeros.
-static ZEROS: [u8; PIECE_BYTES] = [0; PIECE_BYTES];
+static ZEROS: [u8; CHUNK_BYTES] = [0; CHUNK_BYTES];

@@ -17,7 +17,7 @@ pub(super) struct Trees {
 
 impl Trees {
     /// One more than the newest batch's sequence number.
-    pub(super) fn reached(&self) -> u64 {
+    pub(super) fn next_seqno(&self) -> u64 {
         self.all()
             .filter_map(|tree| tree.tree.get_highest_seqno())
             .max()
@@ -29,7 +29,6 @@ impl Trees {
         self.all().filter_map(|tree| tree.tree.get_highest_persisted_seqno()).max()
     }
 
-    /// All three.
     pub(super) fn all(&self) -> impl Iterator<Item = &Keyspace> {
         [&self.history, &self.data, &self.others].into_iter()
     }
@@ -45,13 +44,13 @@ impl Trees {
 }
 
 /// Whether a space has a tree to itself.
-pub(super) fn is_alone(space: Space) -> bool {
+pub(super) fn has_own_tree(space: Space) -> bool {
     matches!(space, Space::History | Space::Data)
 }
 
 /// A key as it stands in its tree.
 pub(super) fn stored_key(space: Space, key: &[u8]) -> Cow<'_, [u8]> {
-    if is_alone(space) {
+    if has_own_tree(space) {
         return Cow::Borrowed(key);
     }
     let mut stored = Vec::with_capacity(key.len() + 1);

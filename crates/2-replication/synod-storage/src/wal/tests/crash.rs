@@ -1,4 +1,4 @@
-//! Random lives with crashes: what was synced is there, and nothing else but a prefix of what followed.
+//! Random workloads with crashes: recovery returns everything that was synced, and a prefix of the rest.
 
 use std::collections::BTreeMap;
 

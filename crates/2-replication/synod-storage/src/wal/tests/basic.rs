@@ -1,4 +1,4 @@
-//! Undisturbed lives: what was appended comes back, and files go when nobody needs them.
+//! Operation without faults: appended records are recovered, and unneeded segments are removed.
 
 use super::*;
 
