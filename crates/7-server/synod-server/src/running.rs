@@ -165,7 +165,7 @@ impl Running {
                 &handle,
                 local,
                 dialer.clone(),
-                peers.notes(Topic::Alerts),
+                peers.gossip(Topic::Alerts),
             ),
             objects: &faces::Objects::new(&handle),
             metrics: &metrics,
@@ -236,7 +236,7 @@ impl Running {
             is_ready: is_ready.subscribe(),
             local,
             dialer,
-            notes: peers.notes(Topic::Redis),
+            notes: peers.gossip(Topic::Redis),
         };
         faces::redis::start(&context, redis, &mut faces).map_err(ServerError::Runtime)?;
         let port = PortOptions { bypass: Some(faces::etcd::bypass(&context)), ..port };

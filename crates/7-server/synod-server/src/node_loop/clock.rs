@@ -14,7 +14,6 @@ impl Clock {
         Clock { start: std::time::Instant::now() }
     }
 
-    /// Now.
     pub(crate) fn now(&self) -> Instant {
         self.node_time(std::time::Instant::now())
     }

@@ -19,14 +19,13 @@ pub(super) struct LogWriter {
 pub(super) struct Written {
     /// Now durable, in order.
     pub(super) durable: Vec<LogBatch>,
-    /// Records among them.
+    /// The number of records in `durable`.
     pub(super) records: usize,
-    /// Roughly.
+    /// An estimate of their encoded size.
     pub(super) bytes: usize,
 }
 
 impl LogWriter {
-    /// Writes to `wal`.
     pub(super) fn new(wal: Wal) -> Self {
         LogWriter { wal, waiting: VecDeque::new() }
     }

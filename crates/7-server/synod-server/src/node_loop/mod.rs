@@ -3,7 +3,7 @@
 //! ```text
 //! wait      for a request, a peer's frame, a timer, a finished task or persist
 //! take      everything else that is waiting, up to a bound
-//! settle    turn the node; start partition tasks; send; answer; append and sync, right here; tell it; send; until quiet
+//! turn      turn the node; start partition tasks; send; answer; append and sync, right here; tell it; send; until quiet
 //! ```
 //!
 //! Requests that arrive while the disk syncs gather in the inbox and become the next batch: that is all
@@ -11,14 +11,14 @@
 //! it lets the connections' tasks run once.
 
 mod clock;
-mod disk_room;
-mod hand_over;
+mod deferred_reads;
+mod disk_space;
 mod log_writer;
 mod partition_tasks;
 mod peer_traffic;
-mod readings;
 mod reclaimer;
 mod request_kind;
+mod shutdown;
 mod streams;
 mod waiting;
 
@@ -46,11 +46,11 @@ use crate::error::ServerError;
 use crate::metrics::Metrics;
 use crate::peer::{JoinAnswer, PeerEvent, Transport};
 use crate::threads::Takeover;
-use disk_room::DiskRoom;
+use deferred_reads::DeferredReads;
+use disk_space::DiskMonitor;
 use log_writer::LogWriter;
 use partition_tasks::{Finished, PartitionTasks};
 use peer_traffic::PeerTraffic;
-use readings::Readings;
 use reclaimer::Reclaimer;
 use streams::Streams;
 use waiting::{Waiting, WaitingRequest};
@@ -89,18 +89,18 @@ pub(crate) struct NodeLoop {
     stop: watch::Receiver<bool>,
     waiting: Waiting,
     tasks: PartitionTasks,
-    readings: Readings,
+    deferred_reads: DeferredReads,
     streams: Streams,
-    room: DiskRoom,
+    disk: DiskMonitor,
     reclaimer: Reclaimer,
     metrics: Arc<Metrics>,
     traffic: PeerTraffic,
     clock: Clock,
     effects: Effects,
     leader: NodeId,
-    /// For those who ask only where there is a leader.
+    /// Read by requests that require a leader.
     has_leader: watch::Sender<bool>,
-    /// For those who find out who asks.
+    /// Read by the listeners to authenticate clients.
     users: watch::Sender<AuthSnapshot>,
     /// The next log file is ready, as far as is known.
     spare_ready: bool,
@@ -148,9 +148,9 @@ impl NodeLoop {
             stop: parts.stop,
             waiting: Waiting::default(),
             tasks: PartitionTasks::new(parts.partition_threads),
-            readings: Readings::new(parts.metrics.clone()),
+            deferred_reads: DeferredReads::new(parts.metrics.clone()),
             streams: Streams::new(parts.metrics.watch_streams.clone()),
-            room: DiskRoom::new(parts.data, parts.disk_reserve_bytes, now),
+            disk: DiskMonitor::new(parts.data, parts.disk_reserve_bytes, now),
             traffic: PeerTraffic::new(parts.metrics.clone()),
             metrics: parts.metrics,
             clock: parts.clock,
@@ -180,13 +180,13 @@ impl NodeLoop {
         let mut stop = self.stop.clone();
         let mut stop = pin!(async { drop(stop.wait_for(|stop| *stop).await) });
         let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
-        let (mut was_busy, mut rest_at) = (true, self.clock.now());
+        let (mut was_busy, mut idle_at) = (true, self.clock.now());
         loop {
-            self.watch_the_disk()?;
-            let deadline = self.settle().await?.min(self.room.next_check());
+            self.run_periodic_checks()?;
+            let deadline = self.run_turns().await?.min(self.disk.next_check());
             let now = self.clock.now();
             if was_busy {
-                rest_at = now + IDLE;
+                idle_at = now + IDLE;
             }
             if deadline <= now {
                 // More to do at once; but everybody else gets a turn first.
@@ -194,12 +194,13 @@ impl NodeLoop {
                 if *self.stop.borrow() {
                     break;
                 }
-                self.take_waiting()?;
+                self.drain_inputs()?;
                 was_busy = true;
                 continue;
             }
-            let has_chores = !self.spare_ready && !self.room.is_full();
-            let deadline = self.clock.at(if has_chores { deadline.min(rest_at) } else { deadline });
+            let has_idle_work = !self.spare_ready && !self.disk.is_full();
+            let deadline =
+                self.clock.at(if has_idle_work { deadline.min(idle_at) } else { deadline });
             // Setting a timer costs more than one that comes too early.
             if deadline < timer.deadline() || timer.is_elapsed() {
                 timer.as_mut().reset(deadline);
@@ -208,8 +209,8 @@ impl NodeLoop {
             was_busy = !matches!(wake, Wake::Timer);
             match wake {
                 Wake::Stop => break,
-                Wake::Timer if has_chores && rest_at <= self.clock.now() => {
-                    self.rest()?;
+                Wake::Timer if has_idle_work && idle_at <= self.clock.now() => {
+                    self.do_idle_work()?;
                     was_busy = true;
                 }
                 Wake::Timer => {}
@@ -225,9 +226,9 @@ impl NodeLoop {
                     tokio::task::yield_now().await;
                 }
             }
-            self.take_waiting()?;
+            self.drain_inputs()?;
         }
-        self.hand_over().await?;
+        self.transfer_leadership().await?;
         self.reclaimer.stop().await;
         self.log.witness()?;
         // A restart is quicker from here; what was acknowledged is in the log anyway.
@@ -244,13 +245,14 @@ impl NodeLoop {
             job = self.tasks.next() => Wake::TasksFinished(job),
             Some(inbound) = self.inbox.recv() => Wake::Inbound(inbound),
             Some(persisted) = self.persisted.recv() => Wake::Persisted(persisted),
-            error = self.readings.failed() => Wake::Unreadable(error),
+            error = self.deferred_reads.failed() => Wake::Unreadable(error),
             _ = timer => Wake::Timer,
         }
     }
 
-    /// Nothing to do: what makes later log writes quick, and a rotten last record recognizable.
-    fn rest(&mut self) -> Result<(), ServerError> {
+    /// Preallocates the next WAL segment, then writes the frame that makes corruption of the last one
+    /// detectable.
+    fn do_idle_work(&mut self) -> Result<(), ServerError> {
         self.spare_ready = self.log.prepare()?;
         if self.spare_ready {
             self.log.witness()?;
@@ -259,9 +261,9 @@ impl NodeLoop {
         Ok(())
     }
 
-    /// Everything that has come meanwhile, up to a bound: then the node must turn.
-    fn take_waiting(&mut self) -> Result<(), ServerError> {
-        // Also while the node is never idle: until it hears of its persist it keeps all of its log.
+    /// Takes a bounded amount of pending input without waiting.
+    fn drain_inputs(&mut self) -> Result<(), ServerError> {
+        // Needed under constant load too: the node truncates its log only after a persist completes.
         if let Ok(persisted) = self.persisted.try_recv() {
             self.on_persisted(persisted)?;
         }
@@ -286,9 +288,9 @@ impl NodeLoop {
         let now = self.clock.node_time(since);
         match inbound {
             Inbound::Request(request, reply) => {
-                self.take(now, since, Identity::Node, request, reply)
+                self.submit(now, since, Identity::Node, request, reply)
             }
-            Inbound::RequestBy(who, request, reply) => self.take(now, since, who, request, reply),
+            Inbound::RequestBy(who, request, reply) => self.submit(now, since, who, request, reply),
             Inbound::OpenStream(stream, deliveries) => self.streams.open(stream, deliveries),
             Inbound::Watch(request) => {
                 self.streams.on_request(&request);
@@ -297,7 +299,7 @@ impl NodeLoop {
         }
     }
 
-    fn take(
+    fn submit(
         &mut self,
         now: Instant,
         since: std::time::Instant,
@@ -328,7 +330,7 @@ impl NodeLoop {
 
     fn on_peer(&mut self, event: PeerEvent) {
         match event {
-            PeerEvent::Frame { from, body, connection, room } => {
+            PeerEvent::Frame { from, body, connection, permit } => {
                 self.metrics.peer_frames_received.inc();
                 self.traffic.received(from, &body);
                 if let Err(error) = self.node.on_frame(self.clock.now(), from, body) {
@@ -338,9 +340,9 @@ impl NodeLoop {
                     }
                     connection.close();
                 }
-                drop(room);
+                drop(permit);
             }
-            PeerEvent::Greeted { from, peer_url } => self.transport.learn(from, &peer_url),
+            PeerEvent::Connected { from, peer_url } => self.transport.learn(from, &peer_url),
             PeerEvent::Unreachable(peer) => self.node.on_peer_unreachable(peer),
             PeerEvent::Join(answer) => {
                 let cluster = self.node.header().cluster;
@@ -355,15 +357,15 @@ impl NodeLoop {
             Ok(()) => self.node.on_engine_persisted(persisted.ticket),
             Err(EngineError::NoSpace(why)) => {
                 tracing::warn!("the storage engine ran out of disk space: {why}");
-                self.room.retry_persist(persisted.ticket);
+                self.disk.retry_persist(persisted.ticket);
             }
             Err(error) => return Err(error.into()),
         }
         Ok(())
     }
 
-    /// Turns the node, and does what it wants, for a limited time. Returns when it needs its next turn.
-    async fn settle(&mut self) -> Result<Instant, ServerError> {
+    /// Runs turns and their effects for a limited time. Returns when the next turn is due.
+    async fn run_turns(&mut self) -> Result<Instant, ServerError> {
         let began = std::time::Instant::now();
         let is_idle = loop {
             self.node.on_wall_clock(std::time::UNIX_EPOCH.elapsed().unwrap_or_default());
@@ -382,7 +384,7 @@ impl NodeLoop {
             // Its buffers are used again.
             self.effects = effects;
             // Long work, such as a batch of many entries, must not hold up other input.
-            if began.elapsed() > LONGEST_SETTLING {
+            if began.elapsed() > TURN_TIME_BUDGET {
                 break false;
             }
         };
@@ -404,7 +406,7 @@ impl NodeLoop {
         self.send(effects.send.drain(..));
         if !effects.log.is_empty() {
             if !effects.replies.is_empty() && !members_changed {
-                // They are of earlier writes. Their clients can think while the disk works.
+                // These replies are for earlier writes, so they need not wait for this sync.
                 self.answer(effects);
                 tokio::task::yield_now().await;
             }
@@ -415,9 +417,9 @@ impl NodeLoop {
             self.transport.drop_removed(&self.node.members());
         }
         self.answer(effects);
-        for reading in effects.deferred_reads.drain(..) {
-            let request = self.waiting.take(reading.token);
-            self.readings.start(reading, request.expect("the node answers each request once"));
+        for read in effects.deferred_reads.drain(..) {
+            let request = self.waiting.take(read.token);
+            self.deferred_reads.start(read, request.expect("the node answers each request once"));
         }
         for delivery in effects.watch.drain(..) {
             if let Some(close) = self.streams.deliver(delivery) {
@@ -484,27 +486,27 @@ impl NodeLoop {
             self.node.on_log_durable(batch.number);
             self.send(batch.send_after.into_iter());
         }
-        if self.room.on_log(self.log.is_full(), now) {
-            self.tell_room();
+        if self.disk.on_log(self.log.is_full(), now) {
+            self.report_disk_state();
         }
-        if self.room.on_logged(written.bytes as u64) {
-            self.check_room(now);
+        if self.disk.on_logged(written.bytes as u64) {
+            self.check_disk_space(now);
         }
         Ok(())
     }
 
     /// Once a second, more often while the log waits for room.
-    fn watch_the_disk(&mut self) -> Result<(), ServerError> {
+    fn run_periodic_checks(&mut self) -> Result<(), ServerError> {
         let now = self.clock.now();
-        if !self.room.is_due(now) {
+        if !self.disk.is_due(now) {
             return Ok(());
         }
         if self.log.is_full() {
             self.write_log(std::iter::empty())?;
         }
-        self.check_room(now);
-        self.reclaimer.on_check(self.room.is_full());
-        if let Some(ticket) = self.room.take_persist_retry() {
+        self.check_disk_space(now);
+        self.reclaimer.on_check(self.disk.is_full());
+        if let Some(ticket) = self.disk.take_persist_retry() {
             self.persist(ticket);
         }
         let leader = self.node.status().leader;
@@ -516,17 +518,17 @@ impl NodeLoop {
         Ok(())
     }
 
-    fn check_room(&mut self, now: Instant) {
-        if self.room.check(now, &*self.engine, self.node.unwritten_bytes()) {
-            self.tell_room();
+    fn check_disk_space(&mut self, now: Instant) {
+        if self.disk.check(now, &*self.engine, self.node.unwritten_bytes()) {
+            self.report_disk_state();
         }
-        if let Some(bytes) = self.room.room_bytes() {
+        if let Some(bytes) = self.disk.available_bytes() {
             self.node.on_free_space(bytes);
         }
     }
 
-    fn tell_room(&mut self) {
-        let full = self.room.is_full();
+    fn report_disk_state(&mut self) {
+        let full = self.disk.is_full();
         if full {
             tracing::warn!("the disk is full: writes are rejected until space is freed");
         } else {
@@ -549,10 +551,9 @@ impl NodeLoop {
 /// Requests, and frames, that the node takes before it must turn.
 const MAX_INPUTS_PER_TURN: usize = 4096;
 
-const LONGEST_SETTLING: Duration = Duration::from_millis(10);
+const TURN_TIME_BUDGET: Duration = Duration::from_millis(10);
 
-/// Nothing to do for this long is idle: a lone client that asks again at once shall not wait for what
-/// is done then.
+/// Idle work starts after this long without input, so that it does not delay a sequential client.
 const IDLE: Duration = Duration::from_millis(2);
 
 /// A loop that is never idle prepares the next log file by a step after this many writes and bytes: twice as

@@ -18,33 +18,30 @@ pub(super) struct PeerTraffic {
 struct Peer {
     metrics: PeerMetrics,
     /// When a heartbeat left that has no answer yet.
-    asked: Option<Instant>,
+    heartbeat_sent_at: Option<Instant>,
 }
 
 impl PeerTraffic {
-    /// Nothing yet.
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
         PeerTraffic { metrics, peers: BTreeMap::new() }
     }
 
-    /// A frame leaves.
     pub(super) fn sent(&mut self, to: NodeId, frame: &[u8]) {
         let peer = self.peer(to);
         peer.metrics.sent_bytes.inc_by(frame.len() as u64);
         if heartbeat(frame) == Some(Heartbeat::Beat) {
             // Of several that are under way the first one is answered first.
-            peer.asked.get_or_insert_with(Instant::now);
+            peer.heartbeat_sent_at.get_or_insert_with(Instant::now);
         }
     }
 
-    /// A frame has come.
     pub(super) fn received(&mut self, from: NodeId, frame: &[u8]) {
         let peer = self.peer(from);
         peer.metrics.received_bytes.inc_by(frame.len() as u64);
         if heartbeat(frame) == Some(Heartbeat::Answer)
-            && let Some(asked) = peer.asked.take()
+            && let Some(heartbeat_sent_at) = peer.heartbeat_sent_at.take()
         {
-            peer.metrics.round_trip_seconds.observe(asked.elapsed().as_secs_f64());
+            peer.metrics.round_trip_seconds.observe(heartbeat_sent_at.elapsed().as_secs_f64());
         }
     }
 
@@ -52,11 +49,11 @@ impl PeerTraffic {
     pub(super) fn lost(&mut self, to: NodeId) {
         let peer = self.peer(to);
         peer.metrics.sent_failures.inc();
-        peer.asked = None;
+        peer.heartbeat_sent_at = None;
     }
 
     fn peer(&mut self, peer: NodeId) -> &mut Peer {
-        let new = || Peer { metrics: self.metrics.etcd.of_peer(peer), asked: None };
+        let new = || Peer { metrics: self.metrics.etcd.of_peer(peer), heartbeat_sent_at: None };
         self.peers.entry(peer).or_insert_with(new)
     }
 }

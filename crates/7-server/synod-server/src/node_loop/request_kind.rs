@@ -6,19 +6,14 @@ use synod_state::kv::Command;
 /// What a request is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum RequestKind {
-    /// A put.
     Put,
-    /// A deletion.
     DeleteRange,
     /// A transaction, also one that only reads.
     Txn,
-    /// A compaction.
     Compact,
-    /// A read.
     Range,
     /// Grant, revoke, time to live, list.
     Lease,
-    /// A keep-alive.
     LeaseKeepAlive,
     /// The member table.
     Member,
@@ -46,7 +41,7 @@ impl RequestKind {
         RequestKind::Groups,
     ];
 
-    /// Its label.
+    /// The value of the metric label.
     pub(crate) fn name(self) -> &'static str {
         match self {
             RequestKind::Put => "put",

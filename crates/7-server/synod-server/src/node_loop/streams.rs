@@ -15,18 +15,17 @@ pub(super) struct Streams {
 }
 
 impl Streams {
-    /// None yet; `count` follows.
+    /// Keeps `count` equal to the number of open streams.
     pub(super) fn new(count: Gauge) -> Self {
         Streams { open: BTreeMap::new(), count }
     }
 
-    /// A new stream.
     pub(super) fn open(&mut self, stream: StreamId, deliveries: mpsc::Sender<WatchDelivery>) {
         self.open.insert(stream, deliveries);
         self.count();
     }
 
-    /// Sees what a stream asks of the node: it may end.
+    /// Removes the stream if the request closes it.
     pub(super) fn on_request(&mut self, request: &WatchRequest) {
         if let WatchRequest::Close { stream } = request {
             self.open.remove(stream);

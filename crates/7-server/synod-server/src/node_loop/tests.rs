@@ -87,13 +87,13 @@ fn build() -> (NodeLoop, NodeHandle, VirtualDisk, watch::Sender<bool>) {
 async fn put(node: &NodeHandle, key: &'static str, bytes: usize) -> Reply {
     let put =
         PutRequest { key: key.into(), value: vec![b'v'; bytes].into(), ..PutRequest::default() };
-    timeout(PATIENCE, node.request(Request::Write(Command::Put(put)))).await.expect("an answer")
+    timeout(TIMEOUT, node.request(Request::Write(Command::Put(put)))).await.expect("an answer")
 }
 
 async fn has(node: &NodeHandle, key: &'static str) -> bool {
     let request = RangeRequest { range: KeyRange::one(key), ..RangeRequest::default() };
     let read = node.request(Request::Range { request, linearizable: true });
-    match timeout(PATIENCE, read).await.expect("an answer") {
+    match timeout(TIMEOUT, read).await.expect("an answer") {
         Ok((_, Response::Range(found))) => !found.kvs.is_empty(),
         other => panic!("{other:?}"),
     }
@@ -101,7 +101,7 @@ async fn has(node: &NodeHandle, key: &'static str) -> bool {
 
 async fn status(node: &NodeHandle) -> NodeStatus {
     let asked = node.request(Request::Status);
-    match timeout(PATIENCE, asked).await.expect("an answer") {
+    match timeout(TIMEOUT, asked).await.expect("an answer") {
         Ok((_, Response::Status(status))) => status,
         other => panic!("{other:?}"),
     }
@@ -114,7 +114,7 @@ async fn put_until_taken(node: &NodeHandle, key: &'static str) {
             tokio::task::yield_now().await;
         }
     };
-    timeout(PATIENCE, taken).await.expect("a put is taken in time");
+    timeout(TIMEOUT, taken).await.expect("a put is taken in time");
 }
 
 fn local_test(body: impl Future<Output = ()>) {
@@ -130,7 +130,7 @@ fn a_lone_node_answers_and_stops_when_told() {
         assert!(has(&rig.node, "a").await);
         assert!(!has(&rig.node, "b").await);
         rig.stop.send_replace(true);
-        timeout(PATIENCE, rig.ended).await.unwrap().unwrap().unwrap();
+        timeout(TIMEOUT, rig.ended).await.unwrap().unwrap().unwrap();
         assert_eq!(put(&rig.node, "c", 1).await.unwrap_err(), RequestError::Stopped);
     });
 }
@@ -142,7 +142,7 @@ fn a_persist_that_ended_is_taken_also_by_a_node_that_is_never_idle() {
         let result = Err(EngineError::Io("the disk is gone".to_owned()));
         node_loop.persist_done.send(Persisted { ticket: 1, result }).unwrap();
         // All that such a node does between two turns.
-        let taken = node_loop.take_waiting();
+        let taken = node_loop.drain_inputs();
         assert!(matches!(taken, Err(ServerError::Engine(_))), "{taken:?}");
     });
 }
@@ -193,9 +193,9 @@ fn a_failed_sync_ends_the_node_and_acknowledges_nothing() {
         put_until_taken(&rig.node, "before").await;
         rig.disk.arm(DiskFault::SyncError);
         assert_eq!(put(&rig.node, "lost", 8).await.unwrap_err(), RequestError::Stopped);
-        let ended = timeout(PATIENCE, rig.ended).await.unwrap().unwrap();
+        let ended = timeout(TIMEOUT, rig.ended).await.unwrap().unwrap();
         assert!(matches!(ended, Err(ServerError::Log(_))), "{ended:?}");
     });
 }
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);

@@ -60,7 +60,6 @@ impl Waiting {
         Some(request)
     }
 
-    /// How many wait.
     pub(super) fn len(&self) -> usize {
         self.slots.len() - self.free.len()
     }

@@ -1,11 +1,13 @@
-//! Opens connections to peers: where their addresses say so, or where nothing is said and this node has a
-//! certificate for its peers, within TLS.
+//! Opens connections to peers. Uses TLS if the URL requires it, or if the URL has no scheme and this node
+//! has a peer certificate.
 
 use synod_base::address::{self, Scheme, host_and_port};
-use synod_client::tls::{Tls, reason_of_io, server_name};
+use synod_client::tls::{Tls, server_name};
 use synod_net::tls::Stream;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+
+use super::error::DialError;
 
 /// How this node reaches its peers. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -35,26 +37,25 @@ impl Dialer {
         PeerAddress { host_and_port: host_and_port(url).to_owned(), is_tls }
     }
 
-    /// Connects; who is there has not said yet which node it is.
-    pub(super) async fn dial(&self, address: &PeerAddress) -> Result<Stream, String> {
+    /// Connects without the peer handshake, so the remote node's identity is still unknown.
+    pub(super) async fn dial(&self, address: &PeerAddress) -> Result<Stream, DialError> {
         let PeerAddress { host_and_port, is_tls } = address;
-        let text = |error: std::io::Error| error.to_string();
         let tls = match (&self.tls, is_tls) {
             (_, false) => None,
             (Some(tls), true) => Some(tls.clone()),
             (None, true) => {
-                return Err("the peer uses TLS, but this node has no peer certificate".into());
+                return Err(DialError::NoCertificate);
             }
         };
-        let stream = TcpStream::connect(host_and_port).await.map_err(text)?;
-        stream.set_nodelay(true).map_err(text)?;
+        let stream = TcpStream::connect(host_and_port).await?;
+        stream.set_nodelay(true)?;
         let Some(tls) = tls else { return Ok(Stream::Plain(stream)) };
-        let name = server_name(host_and_port).map_err(|error| error.to_string())?;
+        let name = server_name(host_and_port).map_err(DialError::ServerName)?;
         // It looks at files, which may take a while.
         let config = tokio::task::spawn_blocking(move || tls.config(&[])).await;
-        let connector = TlsConnector::from(config.map_err(|error| error.to_string())?);
+        let connector = TlsConnector::from(config?);
         let stream = connector.connect(name, stream).await;
-        let stream = stream.map_err(|error| reason_of_io(&error).unwrap_or_else(|| text(error)))?;
+        let stream = stream.map_err(DialError::Tls)?;
         Ok(Stream::Tls(Box::new(stream.into())))
     }
 }

@@ -41,6 +41,14 @@ struct State {
     lost: BTreeMap<NodeId, (Instant, LogLimit)>,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum RecordError {
+    #[error(transparent)]
+    Store(#[from] FolderError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
+}
+
 impl Directories {
     /// Reads the IDs. A first start gets a new one, and so does a directory of a released version.
     pub(crate) fn open(folder: &Path, is_first_start: bool) -> Result<Self, FolderError> {
@@ -145,7 +153,7 @@ impl Directories {
         }
     }
 
-    async fn record_pending(&self, folder: &Path) -> Result<(), String> {
+    async fn record_pending(&self, folder: &Path) -> Result<(), RecordError> {
         let ids = {
             let State { recorded, pending, .. } = &*self.state();
             let Some(mut ids) = recorded.clone().filter(|_| !pending.is_empty()) else {
@@ -156,7 +164,7 @@ impl Directories {
         };
         let folder = folder.to_owned();
         let stored = tokio::task::spawn_blocking(move || ids.store(&folder).map(|()| ids)).await;
-        let ids = stored.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        let ids = stored??;
         let mut state = self.state();
         state.pending.retain(|peer, _| !ids.peers.contains_key(peer));
         state.recorded = Some(ids);

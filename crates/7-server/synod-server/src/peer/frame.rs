@@ -18,21 +18,12 @@ const MIN_READ_BYTES: usize = 4 * 1024;
 /// Why a connection's bytes are not frames.
 #[derive(Debug, Error)]
 pub(super) enum FrameReadError {
-    /// More than a frame may have.
     #[error("frame size of {declared} bytes exceeds the limit of {allowed}")]
-    TooLong {
-        /// What the header says.
-        declared: usize,
-        /// The limit.
-        allowed: usize,
-    },
-    /// The body is not what was sent.
+    TooLong { declared: usize, allowed: usize },
     #[error("frame checksum mismatch")]
     Checksum,
-    /// The connection ended inside a frame.
     #[error("the connection closed in the middle of a frame")]
     Torn,
-    /// The connection broke.
     #[error("the connection failed: {0}")]
     Io(#[from] std::io::Error),
 }

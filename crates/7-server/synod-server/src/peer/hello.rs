@@ -1,4 +1,4 @@
-//! The first exchange on a peer connection: who dials whom, and whether that fits.
+//! The handshake of a peer connection, which identifies and validates both ends.
 
 use bytes::Bytes;
 use synod_base::{ClusterId, DecodeError, Decoder, Encoder, NodeId};
@@ -10,13 +10,11 @@ use crate::data_folder::DirectoryId;
 /// A node as its peer connections present it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Local {
-    /// Its cluster.
     pub(crate) cluster: ClusterId,
-    /// Its id.
     pub(crate) node: NodeId,
 }
 
-/// What notes are about; the number is the kind of their hello.
+/// The subject of a gossip connection. The number is the kind byte of its hello.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Topic {
     /// See `faces/alerts`.
@@ -33,16 +31,13 @@ pub(super) struct ExpectedDirectories {
     pub(super) to: Option<DirectoryId>,
 }
 
-/// What the dialler says first.
+/// The first message of the dialing node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Hello {
     /// A peer that will send frames.
     Peer {
-        /// Its cluster.
         cluster: ClusterId,
-        /// Who it is.
         from: NodeId,
-        /// Whom it means to reach.
         to: NodeId,
         /// Where it can be dialled.
         peer_url: String,
@@ -51,17 +46,8 @@ pub(super) enum Hello {
     },
     /// A new member that asks for the cluster's id and members.
     Join,
-    /// A peer that comes for this node's note (`notes.rs`).
-    Notes {
-        /// Which.
-        topic: Topic,
-        /// Its cluster.
-        cluster: ClusterId,
-        /// Who it is.
-        from: NodeId,
-        /// Whom it means to reach.
-        to: NodeId,
-    },
+    /// A peer that will exchange gossip (`gossip.rs`).
+    Gossip { topic: Topic, cluster: ClusterId, from: NodeId, to: NodeId },
 }
 
 /// What the dialled node answers.
@@ -69,22 +55,20 @@ pub(super) enum Hello {
 pub(super) enum HelloAnswer {
     /// Frames may come.
     Welcome,
-    /// Who is there.
+    /// The response to `Hello::Join`.
     Members(JoinAnswer),
-    /// Go away.
     Refused(HelloRefusal),
 }
 
 /// The answer to a member that joins.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct JoinAnswer {
-    /// The cluster.
     pub(crate) cluster: ClusterId,
     /// Its members, as the node that was asked knows them.
     pub(crate) members: Vec<Member>,
 }
 
-/// Why a dialler is turned away.
+/// Why a handshake is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub(super) enum HelloRefusal {
     /// Another program, or another version of this one.
@@ -104,7 +88,6 @@ pub(super) enum HelloRefusal {
     /// Not a hello at all.
     #[error("the peer could not parse the handshake")]
     Malformed,
-    /// Too many connections.
     #[error("the peer has too many peer connections")]
     TooMany,
     /// There is no node yet.
@@ -128,7 +111,7 @@ impl Hello {
                     out.u64(from.0).u64(to.map_or(0, |id| id.0));
                 }
             }
-            Hello::Notes { topic, cluster, from, to } => {
+            Hello::Gossip { topic, cluster, from, to } => {
                 out.u8(*topic as u8).u64(cluster.0).u64(from.0).u64(to.0);
             }
             Hello::Join => {
@@ -163,7 +146,7 @@ impl Hello {
                 },
             },
             1 => Hello::Join,
-            kind @ (2 | 3) => Hello::Notes {
+            kind @ (2 | 3) => Hello::Gossip {
                 topic: if kind == 2 { Topic::Alerts } else { Topic::Redis },
                 cluster: ClusterId(input.u64("cluster")?),
                 from: NodeId(input.u64("from")?),
@@ -178,12 +161,12 @@ impl Hello {
     /// Whether a peer's hello fits the node it reached.
     pub(super) fn check(&self, local: &Local) -> Result<(), HelloRefusal> {
         match self {
-            Hello::Peer { cluster, .. } | Hello::Notes { cluster, .. }
+            Hello::Peer { cluster, .. } | Hello::Gossip { cluster, .. }
                 if *cluster != local.cluster =>
             {
                 Err(HelloRefusal::OtherCluster(local.cluster))
             }
-            Hello::Peer { to, from, .. } | Hello::Notes { to, from, .. }
+            Hello::Peer { to, from, .. } | Hello::Gossip { to, from, .. }
                 if *to != local.node || *from == local.node =>
             {
                 Err(HelloRefusal::OtherNode(local.node))

@@ -1,4 +1,4 @@
-//! The peer port: accepts, greets, and reads frames until the connection ends or misbehaves.
+//! The peer port: accepts connections, runs the handshake, and reads frames until an error or the end.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,9 +17,10 @@ use tokio::time::timeout;
 
 use super::PeerEvent;
 use super::directories::Directories;
+use super::error::ServeError;
 use super::frame::{FrameReadError, FrameReader, put_frame};
+use super::gossip::Gossip;
 use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Topic};
-use super::notes::Notes;
 
 /// An accepted connection, as the node's loop knows it.
 #[derive(Debug)]
@@ -46,25 +47,24 @@ struct Shared {
     local: Local,
     directories: Arc<Directories>,
     events: mpsc::Sender<PeerEvent>,
-    /// The newest connection from each peer. A peer that lost its old one without a farewell must
-    /// not leave it here for ever.
+    /// The newest connection from each peer. It replaces an older one, which may be half-open.
     newest: Mutex<BTreeMap<NodeId, Arc<Connection>>>,
     slots: Arc<Semaphore>,
-    alert_notes: Arc<Notes>,
-    redis_notes: Arc<Notes>,
-    complaints: Mutex<LogLimit>,
+    alert_gossip: Arc<Gossip>,
+    redis_gossip: Arc<Gossip>,
+    warnings: Mutex<LogLimit>,
     hello_timeout: Duration,
 }
 
 /// What follows a hello.
-enum Greeted {
+enum Session {
     Done,
-    ForNotes(Topic),
+    Gossip(Topic),
     Peer(Arc<Connection>),
 }
 
 impl Listener {
-    /// Greets in the name of `local`, and sends what comes to `events`.
+    /// Answers handshakes as `local`, and sends incoming frames to `events`.
     pub(crate) fn new(
         local: Local,
         directories: Arc<Directories>,
@@ -73,7 +73,7 @@ impl Listener {
         Self::with_hello_timeout(local, directories, events, HELLO_TIMEOUT)
     }
 
-    /// As [`Listener::new`], with another patience for a dialler's greeting.
+    /// Like [`Listener::new`], with a custom handshake timeout.
     pub(super) fn with_hello_timeout(
         local: Local,
         directories: Arc<Directories>,
@@ -86,35 +86,35 @@ impl Listener {
                 directories,
                 events,
                 newest: Mutex::default(),
-                alert_notes: Arc::default(),
-                redis_notes: Arc::default(),
+                alert_gossip: Arc::default(),
+                redis_gossip: Arc::default(),
                 slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
-                complaints: Mutex::new(LogLimit::new()),
+                warnings: Mutex::new(LogLimit::new()),
                 hello_timeout,
             }),
         }
     }
 
-    /// What peers read and leave here, past the node.
-    pub(crate) fn notes(&self, topic: Topic) -> Arc<Notes> {
-        self.shared.notes(topic).clone()
+    /// The gossip state of a topic, which bypasses the node.
+    pub(crate) fn gossip(&self, topic: Topic) -> Arc<Gossip> {
+        self.shared.gossip(topic).clone()
     }
 
-    /// Accepts for ever; the runtime ends it with itself. If somebody greets the peers they speak TLS.
+    /// Accepts connections until the runtime shuts down, over TLS if there is an acceptor.
     pub(crate) async fn run(self, socket: TcpListener, acceptor: Option<Acceptor>) {
         let shared = self.shared;
         let on_refused = |refused| match refused {
             AcceptError::CannotAccept(error) => {
-                shared.complain(&format!("cannot accept a connection: {error}"))
+                shared.warn(&format!("cannot accept a connection: {error}"))
             }
-            AcceptError::TooMany => shared.complain("too many peer connections"),
+            AcceptError::TooMany => shared.warn("too many peer connections"),
         };
         let serve = |stream: TcpStream| {
             let (shared, acceptor) = (shared.clone(), acceptor.clone());
             async move {
                 let from = stream.peer_addr().map(|a| a.to_string()).unwrap_or_default();
-                if let Err(why) = shared.greet_and_serve(stream, acceptor).await {
-                    shared.complain(&format!("connection from {from}: {why}"));
+                if let Err(why) = shared.accept_and_serve(stream, acceptor).await {
+                    shared.warn(&format!("connection from {from}: {why}"));
                 }
             }
         };
@@ -123,36 +123,36 @@ impl Listener {
 }
 
 impl Shared {
-    fn notes(&self, topic: Topic) -> &Arc<Notes> {
+    fn gossip(&self, topic: Topic) -> &Arc<Gossip> {
         match topic {
-            Topic::Alerts => &self.alert_notes,
-            Topic::Redis => &self.redis_notes,
+            Topic::Alerts => &self.alert_gossip,
+            Topic::Redis => &self.redis_gossip,
         }
     }
 
-    async fn greet_and_serve(
+    async fn accept_and_serve(
         &self,
         stream: TcpStream,
         acceptor: Option<Acceptor>,
-    ) -> Result<(), String> {
-        stream.set_nodelay(true).map_err(|e| e.to_string())?;
+    ) -> Result<(), ServeError> {
+        stream.set_nodelay(true)?;
         let Some(acceptor) = acceptor else { return self.serve(Stream::Plain(stream)).await };
         match acceptor.accept(stream).await {
             Ok(peer) => self.serve(peer.stream).await,
-            Err(error) if error.should_log() => Err(error.to_string()),
+            Err(error) if error.should_log() => Err(ServeError::Tls(error)),
             Err(_) => Ok(()),
         }
     }
 
-    async fn serve(&self, stream: Stream) -> Result<(), String> {
+    async fn serve(&self, stream: Stream) -> Result<(), ServeError> {
         let mut reader = FrameReader::new(stream, MAX_HELLO_BYTES);
-        let greeted = timeout(self.hello_timeout, self.greet(&mut reader)).await;
-        let connection = match greeted {
-            Err(_) => return Err("timed out waiting for the handshake".into()),
+        let session = timeout(self.hello_timeout, self.handshake(&mut reader)).await;
+        let connection = match session {
+            Err(_) => return Err(ServeError::HandshakeTimeout),
             Ok(Err(why)) => return Err(why),
-            Ok(Ok(Greeted::Done)) => return Ok(()),
-            Ok(Ok(Greeted::ForNotes(topic))) => return self.notes(topic).serve(reader).await,
-            Ok(Ok(Greeted::Peer(connection))) => connection,
+            Ok(Ok(Session::Done)) => return Ok(()),
+            Ok(Ok(Session::Gossip(topic))) => return Ok(self.gossip(topic).serve(reader).await?),
+            Ok(Ok(Session::Peer(connection))) => connection,
         };
         if let Some(older) = self.newest().insert(connection.from, connection.clone()) {
             older.close();
@@ -165,16 +165,16 @@ impl Shared {
         }
         drop(newest);
         match ended {
-            // A peer that went away says so to its own log.
+            // A disconnect is logged by the dialing side.
             Ok(()) | Err(FrameReadError::Io(_) | FrameReadError::Torn) => Ok(()),
-            Err(bad) => Err(bad.to_string()),
+            Err(bad) => Err(bad.into()),
         }
     }
 
     /// Answers the hello.
-    async fn greet(&self, reader: &mut FrameReader<Stream>) -> Result<Greeted, String> {
-        let Some(body) = reader.next().await.map_err(|e| e.to_string())? else {
-            return Ok(Greeted::Done);
+    async fn handshake(&self, reader: &mut FrameReader<Stream>) -> Result<Session, ServeError> {
+        let Some(body) = reader.next().await? else {
+            return Ok(Session::Done);
         };
         let hello = Hello::decode(body).and_then(|hello| {
             hello.check(&self.local)?;
@@ -185,25 +185,24 @@ impl Shared {
         });
         match hello {
             Err(refusal) => {
-                let why = describe(&refusal);
-                answer(reader, &HelloAnswer::Refused(refusal)).await?;
-                Err(why.to_owned())
+                answer(reader, &HelloAnswer::Refused(refusal.clone())).await?;
+                Err(ServeError::Refused(refusal))
             }
             Ok(Hello::Join) => {
                 let (sender, members) = oneshot::channel();
-                self.tell(PeerEvent::Join(sender)).await?;
-                let members = members.await.map_err(|_| "the node stopped".to_owned())?;
+                self.send_event(PeerEvent::Join(sender)).await?;
+                let members = members.await.map_err(|_| ServeError::NodeStopped)?;
                 answer(reader, &HelloAnswer::Members(members)).await?;
-                Ok(Greeted::Done)
+                Ok(Session::Done)
             }
-            Ok(Hello::Notes { topic, .. }) => {
+            Ok(Hello::Gossip { topic, .. }) => {
                 answer(reader, &HelloAnswer::Welcome).await?;
-                Ok(Greeted::ForNotes(topic))
+                Ok(Session::Gossip(topic))
             }
             Ok(Hello::Peer { from, peer_url, .. }) => {
                 answer(reader, &HelloAnswer::Welcome).await?;
-                self.tell(PeerEvent::Greeted { from, peer_url }).await?;
-                Ok(Greeted::Peer(Arc::new(Connection { from, closed: Notify::new() })))
+                self.send_event(PeerEvent::Connected { from, peer_url }).await?;
+                Ok(Session::Peer(Arc::new(Connection { from, closed: Notify::new() })))
             }
         }
     }
@@ -224,33 +223,33 @@ impl Shared {
             };
             let bytes = u32::try_from(body.len().max(MIN_FRAME_COST_BYTES))
                 .expect("a frame is within its limit");
-            let room = tokio::select! {
+            let permit = tokio::select! {
                 () = connection.closed.notified() => return Ok(()),
-                room = window.clone().acquire_many_owned(bytes) => room,
+                permit = window.clone().acquire_many_owned(bytes) => permit,
             };
-            let Ok(room) = room else { return Ok(()) };
+            let Ok(permit) = permit else { return Ok(()) };
             let event = PeerEvent::Frame {
                 from: connection.from,
                 body,
                 connection: connection.clone(),
-                room,
+                permit,
             };
-            if self.tell(event).await.is_err() {
+            if self.send_event(event).await.is_err() {
                 return Ok(());
             }
         }
     }
 
-    async fn tell(&self, event: PeerEvent) -> Result<(), String> {
-        self.events.send(event).await.map_err(|_| "the node stopped".to_owned())
+    async fn send_event(&self, event: PeerEvent) -> Result<(), ServeError> {
+        self.events.send(event).await.map_err(|_| ServeError::NodeStopped)
     }
 
     fn newest(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Arc<Connection>>> {
         self.newest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn complain(&self, what: &str) {
-        let passed = self.complaints.lock().unwrap_or_else(PoisonError::into_inner).pass();
+    fn warn(&self, what: &str) {
+        let passed = self.warnings.lock().unwrap_or_else(PoisonError::into_inner).pass();
         if let Some(suppressed) = passed {
             tracing::warn!(suppressed, "peer port: {what}");
         }
@@ -258,7 +257,7 @@ impl Shared {
 }
 
 /// The same refusals, seen from the side that refuses.
-fn describe(refusal: &HelloRefusal) -> &'static str {
+pub(super) fn describe(refusal: &HelloRefusal) -> &'static str {
     match refusal {
         HelloRefusal::Version(_) => "the sender uses a different version of the peer protocol",
         HelloRefusal::OtherCluster(_) => {
@@ -272,14 +271,14 @@ fn describe(refusal: &HelloRefusal) -> &'static str {
     }
 }
 
-async fn answer(reader: &mut FrameReader<Stream>, answer: &HelloAnswer) -> Result<(), String> {
+async fn answer(reader: &mut FrameReader<Stream>, answer: &HelloAnswer) -> std::io::Result<()> {
     let mut out = BytesMut::new();
     put_frame(&mut out, &answer.encode());
-    reader.stream_mut().write_all(&out).await.map_err(|e| e.to_string())?;
-    reader.stream_mut().flush().await.map_err(|e| e.to_string())
+    reader.stream_mut().write_all(&out).await?;
+    reader.stream_mut().flush().await
 }
 
-/// A dialler says who it is within this time, or is gone.
+/// A connection that sends no hello within this time is closed.
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Accepted connections at once. A cluster has a handful of members with a few connections each.

@@ -1,17 +1,16 @@
-//! A first start asks the others. A new member asks who it is: `member add` gave it an id in the running
-//! cluster; it finds itself there by its peer address. And every first start asks whether it really is
-//! one: a member that has run before and lost its folder may have voted, and acknowledged entries that it
-//! no longer has, so under its old id it must never take part again.
+//! What a node asks its peers at its first start. A joining member finds the ID that `member add` gave it
+//! by its peer URL. Every member also checks that it has not run before: one that lost its data directory
+//! may have voted or acknowledged entries, and must never take part under its old ID again.
 //!
-//! What proves that a member has run: the others list addresses for its clients, which a member publishes
-//! only after its first start has come to its end. What this cannot see: a folder lost before that was
-//! replicated, and one lost while nobody who knows better answers.
+//! A member has run if the others list its client URLs, which it publishes only after its first start
+//! completes. This misses a directory lost before they were replicated, or while no peer that knows
+//! responds.
 //!
-//! If only members that lag answer, a new member may take an id that was removed before it ever ran. That
-//! cannot hurt the cluster: the old id has never voted nor acknowledged anything, so a quorum without it
-//! holds the removal, and whoever stands for election among members that have not heard of it needs the
-//! vote of one of that quorum, who refuses. The node itself waits for a leader in vain, because members that
-//! know drop what a removed one says: empty its folder and start it again.
+//! If only lagging members respond, a new member may take an ID that was removed before it ever ran. That
+//! is safe: the ID has never voted or acknowledged anything, so a quorum without it holds the removal,
+//! and a candidate that lacks the removal needs a vote from that quorum and is refused. The node itself
+//! never finds a leader, because members drop a removed member's messages: empty its directory and
+//! restart it.
 
 use std::time::Duration;
 
@@ -22,6 +21,7 @@ use synod_node::member::host_and_port;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::dialer::Dialer;
+use super::error::DialError;
 use super::hello::{Hello, HelloAnswer, JoinAnswer};
 use super::link::exchange;
 use crate::error::JoinError;
@@ -33,15 +33,15 @@ pub(crate) async fn join_cluster(
     own_urls: &[String],
     others: &[String],
     dialer: &Dialer,
-    patience: Duration,
+    time_limit: Duration,
 ) -> Result<(JoinAnswer, Member), JoinError> {
     if others.is_empty() {
         return Err(JoinError::NobodyToAsk);
     }
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + time_limit;
     // Kept from round to round: the last one may have too little time for an answer.
     let mut ran_before = None;
-    let mut heard = String::new();
+    let mut last_error = String::new();
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let answers = ask_all(others, dialer, left.min(ASK_TIMEOUT)).await;
@@ -61,8 +61,8 @@ pub(crate) async fn join_cluster(
                 Err(why) => (last, all_list_it) = (format!("{other}: {why}"), false),
             }
         }
-        if heard.is_empty() || !last.ends_with(SILENT) {
-            heard = last;
+        if last_error.is_empty() || !last.ends_with(&DialError::JoinTimeout.to_string()) {
+            last_error = last;
         }
         fresh.retain(|(_, member)| ran.iter().all(|(_, id)| *id != member.id));
         // Ids are never given twice; should lagging members list two, the others' answers tell in time.
@@ -77,10 +77,10 @@ pub(crate) async fn join_cluster(
         let is_certain = all_list_it && !ran.is_empty() && agree;
         if is_certain || Instant::now() >= deadline {
             let not_found =
-                || JoinError::NotFound { urls: own_urls.join(", "), last: heard.clone() };
+                || JoinError::NotFound { urls: own_urls.join(", "), last: last_error.clone() };
             return Err(ran_before.unwrap_or_else(not_found));
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
@@ -111,24 +111,24 @@ pub(crate) async fn check_founder(
     Ok(())
 }
 
-/// What each says, in their order.
+/// Queries all peers concurrently. The results are in the order of `others`.
 async fn ask_all(
     others: &[String],
     dialer: &Dialer,
-    patience: Duration,
-) -> Vec<Result<JoinAnswer, String>> {
+    time_limit: Duration,
+) -> Vec<Result<JoinAnswer, DialError>> {
     let ask_one = async |other: &String| {
-        timeout(patience, ask(dialer, other)).await.unwrap_or_else(|_| Err(SILENT.to_owned()))
+        timeout(time_limit, ask(dialer, other)).await.unwrap_or(Err(DialError::JoinTimeout))
     };
     join_all(others.iter().map(ask_one)).await
 }
 
-async fn ask(dialer: &Dialer, url: &str) -> Result<JoinAnswer, String> {
+async fn ask(dialer: &Dialer, url: &str) -> Result<JoinAnswer, DialError> {
     let mut stream = dialer.dial(&dialer.address(url)).await?;
     match exchange(&mut stream, &Hello::Join).await? {
         HelloAnswer::Members(answer) => Ok(answer),
-        HelloAnswer::Refused(refusal) => Err(format!("refused: {refusal}")),
-        HelloAnswer::Welcome => Err("unexpected response to the join request".into()),
+        HelloAnswer::Refused(refusal) => Err(DialError::Refused(refusal)),
+        HelloAnswer::Welcome => Err(DialError::UnexpectedResponse { request: "join request" }),
     }
 }
 
@@ -141,15 +141,12 @@ fn has_run(member: &Member) -> bool {
     !member.client_urls.is_empty()
 }
 
-/// Why there is no answer, if nothing else is known.
-const SILENT: &str = "timed out waiting for a response";
-
 /// How long one member may take to answer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same for a founder: where nobody listens yet it is told at once, so this is only spent on a
-/// machine that is away, or a process that is just being started.
+/// The same for an initial member. A closed port fails immediately, so only an unreachable host or a
+/// starting process takes this long.
 const FOUNDER_ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Between rounds.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,12 +1,12 @@
-//! The way to one peer: a bounded buffer of frames, and a task that keeps a connection for it.
+//! The outgoing link to one peer: a bounded frame buffer, and a task that maintains its connection.
 //!
-//! The node's loop writes to the socket itself as far as the socket takes it, so that frames are on
-//! their way before the loop waits for its own disk. The task connects, writes the rest when the
-//! socket has room again, and notices when the connection ends. Frames are lost when there is no
-//! connection or the buffer is full; consensus expects that and is told.
+//! The node's loop writes directly to the socket without blocking, so that frames leave before the loop
+//! waits for its disk. The task connects, writes the remainder when the socket is writable, and detects
+//! disconnects. Frames are dropped if there is no connection or the buffer is full. Consensus tolerates
+//! that, and is notified.
 //!
-//! Two may know where the peer is: the member table, and the peer itself, whose greeting says so. The
-//! one behind may be either of them, so while there is no connection both addresses are tried in turn.
+//! Both the member table and the peer's hello give its address. Either can be stale, so reconnects
+//! alternate between them.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,14 +26,15 @@ use tokio::time::timeout;
 use super::PeerEvent;
 use super::dialer::{Dialer, PeerAddress};
 use super::directories::Directories;
+use super::error::DialError;
 use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::hello::{
     ExpectedDirectories, Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_ANSWER_BYTES,
 };
 use super::incoming::HELLO_TIMEOUT;
-use super::wire::{Heard, Wire};
+use super::wire::{ReadState, Wire};
 
-/// The way to one peer.
+/// Shared by the node's loop and the connection task.
 #[derive(Debug)]
 pub(super) struct Link {
     peer: NodeId,
@@ -43,16 +44,16 @@ pub(super) struct Link {
     /// There is something to write that the socket did not take.
     stalled: Notify,
     /// An address changed: do not wait out the pause.
-    readdress: Notify,
+    address_changed: Notify,
     /// Our own address changed: greet the peer again.
-    regreet: Notify,
+    own_url_changed: Notify,
 }
 
 #[derive(Debug)]
 struct LinkState {
     address: PeerAddress,
     /// Where the peer said it is, if that is another address.
-    greeted_from: Option<PeerAddress>,
+    advertised: Option<PeerAddress>,
     /// Where we can be dialled.
     own_url: String,
     wire: Option<Wire>,
@@ -65,14 +66,13 @@ struct LinkState {
 /// What became of a frame.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Queued {
-    /// It is on its way.
     Yes,
     /// There was no room.
     Dropped,
 }
 
 impl Link {
-    /// A way to `peer`, not yet connected.
+    /// The link connects once [`Link::run`] is spawned.
     pub(super) fn new(
         peer: NodeId,
         url: &str,
@@ -84,15 +84,15 @@ impl Link {
             peer,
             state: Mutex::new(LinkState {
                 address: dialer.address(url),
-                greeted_from: None,
+                advertised: None,
                 own_url: own_url.to_owned(),
                 wire: None,
                 since: None,
                 unsent: BytesMut::new(),
             }),
             stalled: Notify::new(),
-            readdress: Notify::new(),
-            regreet: Notify::new(),
+            address_changed: Notify::new(),
+            own_url_changed: Notify::new(),
             dialer,
             directories,
         })
@@ -105,18 +105,18 @@ impl Link {
         if state.address != address {
             state.address = address;
             drop(state);
-            self.readdress.notify_one();
+            self.address_changed.notify_one();
         }
     }
 
     /// Where else to try as long as there is no connection.
-    pub(super) fn set_greeted_from(&self, url: &str) {
+    pub(super) fn set_advertised(&self, url: &str) {
         let mut state = self.state();
         let address = self.dialer.address(url);
-        if state.address != address && state.greeted_from.as_ref() != Some(&address) {
-            state.greeted_from = Some(address);
+        if state.address != address && state.advertised.as_ref() != Some(&address) {
+            state.advertised = Some(address);
             drop(state);
-            self.readdress.notify_one();
+            self.address_changed.notify_one();
         }
     }
 
@@ -126,7 +126,7 @@ impl Link {
         if state.own_url != url {
             url.clone_into(&mut state.own_url);
             drop(state);
-            self.regreet.notify_one();
+            self.own_url_changed.notify_one();
         }
     }
 
@@ -172,24 +172,24 @@ impl Link {
 
     /// Keeps a connection for ever; ended by aborting its task.
     pub(super) async fn run(self: Arc<Self>, local: Local, events: mpsc::Sender<PeerEvent>) {
-        let mut pause = MIN_PAUSE;
-        let mut complaints = LogLimit::new();
+        let mut backoff = MIN_BACKOFF;
+        let mut warnings = LogLimit::new();
         let mut failures = 0;
         for attempt in 0_u64.. {
             let address = self.state().address_at(attempt);
             let why = match timeout(CONNECT_TIMEOUT, self.connect(&address, local)).await {
                 Err(_) => "connection timed out".to_owned(),
-                Ok(Err(why)) => why,
+                Ok(Err(error)) => error.to_string(),
                 Ok(Ok(wire)) => {
                     tracing::info!(peer = %self.peer, %address, "connected to peer");
                     let socket = wire.socket();
                     self.attach(wire);
                     let since = tokio::time::Instant::now();
-                    let ended = self.keep(&socket).await;
-                    // One that breaks again and again is no better than one that cannot be made.
-                    if since.elapsed() >= STEADY {
-                        pause = MIN_PAUSE;
-                        complaints.reset();
+                    let ended = self.drive_connection(&socket).await;
+                    // A flapping connection does not reset the backoff.
+                    if since.elapsed() >= STABLE_AFTER {
+                        backoff = MIN_BACKOFF;
+                        warnings.reset();
                         failures = 0;
                     }
                     ended.err().map_or_else(
@@ -200,23 +200,23 @@ impl Link {
             };
             self.detach();
             failures += 1;
-            if failures < WORTH_A_WARNING {
+            if failures < WARN_AFTER_FAILURES {
                 tracing::info!(peer = %self.peer, %address, "no connection to peer yet: {why}");
-            } else if let Some(suppressed) = complaints.pass() {
+            } else if let Some(suppressed) = warnings.pass() {
                 tracing::warn!(peer = %self.peer, %address, suppressed, "no connection to peer: {why}");
             }
             if events.send(PeerEvent::Unreachable(self.peer)).await.is_err() {
                 return;
             }
             tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                () = self.readdress.notified() => {}
+                () = tokio::time::sleep(backoff) => {}
+                () = self.address_changed.notified() => {}
             }
-            pause = (pause * 2).min(MAX_PAUSE);
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
     }
 
-    async fn connect(&self, address: &PeerAddress, local: Local) -> Result<Wire, String> {
+    async fn connect(&self, address: &PeerAddress, local: Local) -> Result<Wire, DialError> {
         let (stream, answer) =
             match self.handshake(address, local, self.directories.expected(self.peer)).await? {
                 // A released version does not know the hello with directory IDs.
@@ -226,14 +226,14 @@ impl Link {
                 answered => answered,
             };
         match answer {
-            HelloAnswer::Welcome => Wire::new(stream).map_err(|e| e.to_string()),
+            HelloAnswer::Welcome => Ok(Wire::new(stream)?),
             HelloAnswer::Refused(refusal) => {
                 if let HelloRefusal::LostData(member) = refusal {
                     self.directories.report_lost(member);
                 }
-                Err(format!("refused: {refusal}"))
+                Err(DialError::Refused(refusal))
             }
-            HelloAnswer::Members(_) => Err("unexpected response to the handshake".into()),
+            HelloAnswer::Members(_) => Err(DialError::UnexpectedResponse { request: "handshake" }),
         }
     }
 
@@ -242,9 +242,9 @@ impl Link {
         address: &PeerAddress,
         local: Local,
         directories: Option<ExpectedDirectories>,
-    ) -> Result<(Stream, HelloAnswer), String> {
+    ) -> Result<(Stream, HelloAnswer), DialError> {
         let mut stream = self.dialer.dial(address).await?;
-        set_user_timeout(stream.socket()).map_err(|e| e.to_string())?;
+        set_user_timeout(stream.socket())?;
         let peer_url = self.state().own_url.clone();
         let Local { cluster, node: from } = local;
         let hello = Hello::Peer { cluster, from, to: self.peer, peer_url, directories };
@@ -253,7 +253,7 @@ impl Link {
     }
 
     /// Writes what the loop could not, until the connection ends.
-    async fn keep(&self, socket: &TcpStream) -> io::Result<()> {
+    async fn drive_connection(&self, socket: &TcpStream) -> io::Result<()> {
         self.flush();
         loop {
             tokio::select! {
@@ -264,14 +264,14 @@ impl Link {
                     socket.writable().await?;
                     self.flush();
                 }
-                () = self.regreet.notified() => {
+                () = self.own_url_changed.notified() => {
                     return Err(io::Error::other("this node's own address has changed"));
                 }
                 readable = socket.readable() => {
                     readable?;
-                    let heard = self.state().wire.as_mut().map_or(Ok(Heard::End), Wire::hear);
-                    // The peer says nothing here; what can be read is its farewell.
-                    if heard? == Heard::End {
+                    let read_state = self.state().wire.as_mut().map_or(Ok(ReadState::Closed), Wire::check_closed);
+                    // The peer sends no data here, so reading only detects the close.
+                    if read_state? == ReadState::Closed {
                         return Ok(());
                     }
                 }
@@ -300,37 +300,37 @@ impl Link {
 impl LinkState {
     /// Where to dial at this attempt.
     fn address_at(&self, attempt: u64) -> PeerAddress {
-        match &self.greeted_from {
-            Some(greeted_from) if attempt % 2 == 1 => greeted_from.clone(),
+        match &self.advertised {
+            Some(advertised) if attempt % 2 == 1 => advertised.clone(),
             _ => self.address.clone(),
         }
     }
 }
 
 /// Says hello and reads the answer. The dialled node sends nothing beyond it.
-pub(super) async fn exchange<S>(stream: &mut S, hello: &Hello) -> Result<HelloAnswer, String>
+pub(super) async fn exchange<S>(stream: &mut S, hello: &Hello) -> Result<HelloAnswer, DialError>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let mut out = BytesMut::new();
     put_frame(&mut out, &hello.encode());
-    stream.write_all(&out).await.map_err(|e| e.to_string())?;
-    stream.flush().await.map_err(|e| e.to_string())?;
+    stream.write_all(&out).await?;
+    stream.flush().await?;
     let mut reader = FrameReader::new(&mut *stream, MAX_HELLO_ANSWER_BYTES);
     let body = timeout(HELLO_TIMEOUT, reader.next())
         .await
-        .map_err(|_| "timed out waiting for the handshake response".to_owned())?
-        .map_err(describe)?
-        .ok_or("the peer closed the connection during the handshake")?;
-    reader.into_stream().map_err(|e| e.to_string())?;
-    HelloAnswer::decode(body).map_err(|e| format!("not a Synod peer port: {e}"))
+        .map_err(|_| DialError::HandshakeTimeout)?
+        .map_err(classify_read_error)?
+        .ok_or(DialError::Closed)?;
+    reader.into_stream()?;
+    HelloAnswer::decode(body).map_err(DialError::Malformed)
 }
 
-/// Who is refused for its certificate hears so only now.
-fn describe(error: FrameReadError) -> String {
-    match &error {
-        FrameReadError::Io(cause) => reason_of_io(cause).unwrap_or_else(|| error.to_string()),
-        _ => error.to_string(),
+/// A rejected client certificate is reported only by the first read.
+fn classify_read_error(error: FrameReadError) -> DialError {
+    match error {
+        FrameReadError::Io(cause) if reason_of_io(&cause).is_some() => DialError::Tls(cause),
+        other => DialError::Frame(other),
     }
 }
 
@@ -351,14 +351,14 @@ const MAX_EARLY_BYTES: usize = 256 * 1024;
 /// A larger buffer is given back when it is empty.
 const IDLE_BUFFER_BYTES: usize = 1024 * 1024;
 
-/// A connection that lasted so long was a good one.
-const STEADY: Duration = Duration::from_secs(1);
+/// A connection that lasted this long resets the backoff.
+const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const UNACKNOWLEDGED_TIMEOUT: Duration = Duration::from_secs(3);
-const MIN_PAUSE: Duration = Duration::from_millis(20);
-const MAX_PAUSE: Duration = Duration::from_secs(1);
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Failed attempts in a row before the log gets a warning: peers that start together, or anew, miss
 /// each other once or twice.
-const WORTH_A_WARNING: u32 = 3;
+const WARN_AFTER_FAILURES: u32 = 3;

@@ -15,22 +15,23 @@
 
 mod dialer;
 mod directories;
+mod error;
 mod frame;
+mod gossip;
 mod hello;
 mod incoming;
 mod join;
 mod link;
-mod notes;
 mod starting;
 mod transport;
 mod wire;
 
 pub(crate) use dialer::Dialer;
 pub(crate) use directories::Directories;
+pub(crate) use gossip::{Gossip, GossipClient};
 pub(crate) use hello::{JoinAnswer, Local, Topic};
 pub(crate) use incoming::{Connection, HELLO_TIMEOUT, Listener};
 pub(crate) use join::{check_founder, join_cluster};
-pub(crate) use notes::{Caller, Notes};
 pub(crate) use starting::refuse_all;
 pub(crate) use transport::Transport;
 
@@ -43,10 +44,10 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 /// What the peer port has for the node's loop.
 #[derive(Debug)]
 pub(crate) enum PeerEvent {
-    /// A frame arrived. `room` frees its connection's window when it is dropped.
-    Frame { from: NodeId, body: Bytes, connection: Arc<Connection>, room: OwnedSemaphorePermit },
+    /// A frame arrived. `permit` frees its connection's window when it is dropped.
+    Frame { from: NodeId, body: Bytes, connection: Arc<Connection>, permit: OwnedSemaphorePermit },
     /// A peer said hello and where it can be reached.
-    Greeted { from: NodeId, peer_url: String },
+    Connected { from: NodeId, peer_url: String },
     /// Frames to this peer were lost, or cannot be sent.
     Unreachable(NodeId),
     /// A member that joins asks who is there.

@@ -1,5 +1,5 @@
-//! The peer port before there is a node behind it: whoever asks is told so at once. Without an answer,
-//! members that start for the first time together would wait for each other.
+//! The peer port before the node exists: rejects every handshake immediately. Without a response, members
+//! that start for the first time together would wait for each other.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::frame::{FrameReader, put_frame};
 use super::hello::{HelloAnswer, HelloRefusal, MAX_HELLO_BYTES};
 
-/// Answers everybody until it is dropped; where somebody greets, within TLS.
+/// Rejects handshakes until it is dropped, over TLS on the sockets that have an acceptor.
 pub(crate) async fn refuse_all(sockets: Vec<(TcpListener, Option<Acceptor>)>) -> Infallible {
     let slots = Arc::new(Semaphore::new(MAX_ANSWERING));
     let answer = |(socket, acceptor): (TcpListener, Option<Acceptor>)| {
@@ -25,7 +25,7 @@ pub(crate) async fn refuse_all(sockets: Vec<(TcpListener, Option<Acceptor>)>) ->
             let acceptor = acceptor.clone();
             async move { drop(timeout(ANSWER_TIMEOUT, refuse(stream, acceptor)).await) }
         };
-        // Who is one too many is closed without an answer.
+        // Connections over the limit are closed without a response.
         accept(socket, slots.clone(), std::future::pending(), drop, serve)
     };
     select_all(sockets.into_iter().map(|socket| Box::pin(answer(socket)))).await.0
@@ -36,12 +36,12 @@ async fn refuse(stream: TcpStream, acceptor: Option<Acceptor>) {
         None => Stream::Plain(stream),
         Some(acceptor) => match acceptor.accept(stream).await {
             Ok(peer) => peer.stream,
-            // It tries again when there is a node, which says why not.
+            // The peer retries, and the running node then logs the reason.
             Err(_) => return,
         },
     };
     let mut reader = FrameReader::new(stream, MAX_HELLO_BYTES);
-    // Whatever it says; read, so that closing is no reset that takes the answer with it.
+    // Read the hello first. Closing with unread data would reset the connection and lose the response.
     if let Ok(Some(_)) = reader.next().await {
         let mut out = BytesMut::new();
         put_frame(&mut out, &HelloAnswer::Refused(HelloRefusal::Starting).encode());

@@ -17,7 +17,7 @@ use super::*;
 use crate::error::JoinError;
 
 const OWN_URL: &str = "http://127.0.0.1:1";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Port {
     address: String,
@@ -39,7 +39,7 @@ async fn open_port(node: u64) -> Port {
 
 impl Port {
     async fn event(&mut self) -> PeerEvent {
-        timeout(PATIENCE, self.events.recv()).await.expect("an event in time").unwrap()
+        timeout(TIMEOUT, self.events.recv()).await.expect("an event in time").unwrap()
     }
 
     async fn expect_frames(&mut self, bodies: &[&[u8]]) {
@@ -61,14 +61,14 @@ fn hello(cluster: u64, from: u64, to: u64) -> Hello {
     }
 }
 
-async fn greet(stream: &mut TcpStream, hello: &Hello) -> HelloAnswer {
-    timeout(PATIENCE, link::exchange(stream, hello)).await.unwrap().unwrap()
+async fn handshake(stream: &mut TcpStream, hello: &Hello) -> HelloAnswer {
+    timeout(TIMEOUT, link::exchange(stream, hello)).await.unwrap().unwrap()
 }
 
 /// The other side closes without another word.
 async fn closes(stream: &mut TcpStream) -> bool {
     let mut rest = Vec::new();
-    let ended = timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("closed in time");
+    let ended = timeout(TIMEOUT, stream.read_to_end(&mut rest)).await.expect("closed in time");
     // With bytes of ours unread the close is a reset.
     ended.is_err() || rest.is_empty()
 }
@@ -82,7 +82,7 @@ async fn a_node_of_another_cluster_or_for_another_node_is_turned_away_and_told_w
         (hello(1, 2, 2), HelloRefusal::OtherNode(NodeId(2))),
     ] {
         let mut stream = TcpStream::connect(&port.address).await.unwrap();
-        assert_eq!(greet(&mut stream, &hello).await, HelloAnswer::Refused(refusal));
+        assert_eq!(handshake(&mut stream, &hello).await, HelloAnswer::Refused(refusal));
         assert!(closes(&mut stream).await);
     }
 }
@@ -98,12 +98,12 @@ async fn bytes_that_are_no_greeting_end_the_connection_and_nothing_else() {
         let mut stream = TcpStream::connect(&port.address).await.unwrap();
         stream.write_all(&bytes).await.unwrap();
         let mut rest = Vec::new();
-        drop(timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("closed in time"));
+        drop(timeout(TIMEOUT, stream.read_to_end(&mut rest)).await.expect("closed in time"));
     }
     // It still serves.
     let mut stream = TcpStream::connect(&port.address).await.unwrap();
-    assert_eq!(greet(&mut stream, &hello(1, 1, 2)).await, HelloAnswer::Welcome);
-    assert!(matches!(port.event().await, PeerEvent::Greeted { from: NodeId(1), .. }));
+    assert_eq!(handshake(&mut stream, &hello(1, 1, 2)).await, HelloAnswer::Welcome);
+    assert!(matches!(port.event().await, PeerEvent::Connected { from: NodeId(1), .. }));
 }
 
 #[tokio::test(flavor = "current_thread")]
@@ -132,8 +132,8 @@ async fn a_frame_that_is_too_long_or_damaged_ends_its_connection() {
     damaged[8] ^= 1;
     for bytes in [long, damaged.to_vec()] {
         let mut stream = TcpStream::connect(&port.address).await.unwrap();
-        assert_eq!(greet(&mut stream, &hello(1, 1, 2)).await, HelloAnswer::Welcome);
-        assert!(matches!(port.event().await, PeerEvent::Greeted { .. }));
+        assert_eq!(handshake(&mut stream, &hello(1, 1, 2)).await, HelloAnswer::Welcome);
+        assert!(matches!(port.event().await, PeerEvent::Connected { .. }));
         stream.write_all(&bytes).await.unwrap();
         assert!(closes(&mut stream).await);
     }
@@ -143,8 +143,8 @@ async fn a_frame_that_is_too_long_or_damaged_ends_its_connection() {
 async fn the_loop_can_close_a_connection_whose_frame_it_could_not_read() {
     let mut port = open_port(2).await;
     let mut stream = TcpStream::connect(&port.address).await.unwrap();
-    greet(&mut stream, &hello(1, 1, 2)).await;
-    assert!(matches!(port.event().await, PeerEvent::Greeted { .. }));
+    handshake(&mut stream, &hello(1, 1, 2)).await;
+    assert!(matches!(port.event().await, PeerEvent::Connected { .. }));
     let mut bytes = BytesMut::new();
     put_frame(&mut bytes, b"nonsense to the node");
     stream.write_all(&bytes).await.unwrap();
@@ -158,9 +158,9 @@ async fn the_loop_can_close_a_connection_whose_frame_it_could_not_read() {
 async fn a_newer_connection_of_a_peer_replaces_the_older() {
     let port = open_port(2).await;
     let mut first = TcpStream::connect(&port.address).await.unwrap();
-    greet(&mut first, &hello(1, 1, 2)).await;
+    handshake(&mut first, &hello(1, 1, 2)).await;
     let mut second = TcpStream::connect(&port.address).await.unwrap();
-    greet(&mut second, &hello(1, 1, 2)).await;
+    handshake(&mut second, &hello(1, 1, 2)).await;
     assert!(closes(&mut first).await);
 }
 
@@ -174,7 +174,7 @@ async fn frames_sent_before_and_after_connecting_arrive_in_order() {
     assert_eq!(transport.send([frame("nowhere")].into_iter()), [NodeId(2)]);
     transport.learn(NodeId(2), &port.address);
     assert!(transport.send([frame("one"), frame("two")].into_iter()).is_empty());
-    assert!(matches!(port.event().await, PeerEvent::Greeted { from: NodeId(1), .. }));
+    assert!(matches!(port.event().await, PeerEvent::Connected { from: NodeId(1), .. }));
     port.expect_frames(&[b"one", b"two"]).await;
     let large = Bytes::from(vec![5; MAX_PEER_FRAME_BYTES]);
     assert!(transport.send([(NodeId(2), large.clone()), frame("end")].into_iter()).is_empty());
@@ -190,7 +190,7 @@ async fn a_peer_that_is_gone_is_reported_and_dialled_again() {
         Transport::new(local(1), OWN_URL.into(), Dialer::default(), Default::default(), sender);
     // Nobody listens at the discard port; then the member table says where the peer is.
     transport.learn(NodeId(2), "127.0.0.1:9");
-    let event = timeout(PATIENCE, events.recv()).await.unwrap().unwrap();
+    let event = timeout(TIMEOUT, events.recv()).await.unwrap().unwrap();
     assert!(matches!(event, PeerEvent::Unreachable(NodeId(2))));
     let member = Member {
         id: NodeId(2),
@@ -198,7 +198,7 @@ async fn a_peer_that_is_gone_is_reported_and_dialled_again() {
         ..Member::default()
     };
     transport.add_members(std::slice::from_ref(&member));
-    assert!(matches!(port.event().await, PeerEvent::Greeted { .. }));
+    assert!(matches!(port.event().await, PeerEvent::Connected { .. }));
     // A removed member is not dialled any more, and frames to it are lost.
     transport.drop_removed(&[]);
     assert_eq!(transport.send([(NodeId(2), Bytes::new())].into_iter()), [NodeId(2)]);
@@ -221,7 +221,7 @@ async fn a_peer_that_does_not_read_costs_a_bounded_buffer() {
     let large = Bytes::from(vec![0; MAX_PEER_FRAME_BYTES]);
     let mut taken = 0;
     // While not connected such a frame is too large to keep; then the buffer takes some.
-    timeout(PATIENCE, async {
+    timeout(TIMEOUT, async {
         loop {
             let lost = transport.send([(NodeId(2), large.clone())].into_iter());
             taken += usize::from(lost.is_empty());
@@ -241,7 +241,7 @@ async fn a_member_that_joins_finds_itself_by_its_address() {
     let mut port = open_port(2).await;
     let asked = vec!["http://127.0.0.1:9".to_owned(), port.address.clone()];
     let joining = tokio::spawn(async move {
-        join_cluster(&["http://h:5".into()], &asked, &Dialer::default(), PATIENCE).await
+        join_cluster(&["http://h:5".into()], &asked, &Dialer::default(), TIMEOUT).await
     });
     let member = |id: u64, url: &str| Member {
         id: NodeId(id),
@@ -318,7 +318,7 @@ async fn a_member_that_is_added_anew_at_its_old_address_joins_although_one_still
     let knows = port_listing(vec![member(2, Some("c")), at_3(9, None)]).await;
     for others in [[lags.clone(), knows.clone()], [knows.clone(), lags.clone()]] {
         let (_, joined) =
-            join_cluster(&["h:3".into()], &others, &Dialer::default(), PATIENCE).await.unwrap();
+            join_cluster(&["h:3".into()], &others, &Dialer::default(), TIMEOUT).await.unwrap();
         assert_eq!(joined.id, NodeId(9));
     }
     // While the one that knows is away, it waits for it.
@@ -332,7 +332,7 @@ async fn a_member_that_is_added_anew_at_its_old_address_joins_although_one_still
     };
     let own = ["h:3".to_owned()];
     let dialer = Dialer::default();
-    let (joined, ()) = tokio::join!(join_cluster(&own, &others, &dialer, PATIENCE), comes_back);
+    let (joined, ()) = tokio::join!(join_cluster(&own, &others, &dialer, TIMEOUT), comes_back);
     assert_eq!(joined.unwrap().1.id, NodeId(9));
 }
 
@@ -356,7 +356,7 @@ async fn a_port_without_a_node_behind_it_says_so_at_once() {
     tokio::spawn(refuse_all(vec![(socket, None)]));
     for hello in [Hello::Join, hello(1, 1, 2)] {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        let answer = greet(&mut stream, &hello).await;
+        let answer = handshake(&mut stream, &hello).await;
         assert_eq!(answer, HelloAnswer::Refused(HelloRefusal::Starting));
         assert!(closes(&mut stream).await);
     }
@@ -377,9 +377,9 @@ async fn a_member_that_has_moved_is_found_where_it_says_it_is() {
         transport.learn(NodeId(2), &greeting);
         // The table is read again at every change in it.
         transport.add_members(&[moved]);
-        assert!(matches!(port.event().await, PeerEvent::Greeted { from: NodeId(1), .. }));
+        assert!(matches!(port.event().await, PeerEvent::Connected { from: NodeId(1), .. }));
         drop(transport);
-        while timeout(PATIENCE, events.recv()).await.expect("its task ends").is_some() {}
+        while timeout(TIMEOUT, events.recv()).await.expect("its task ends").is_some() {}
     }
 }
 
@@ -391,7 +391,7 @@ async fn a_node_that_has_moved_says_so_to_those_it_is_connected_to() {
         Transport::new(local(1), OWN_URL.into(), Dialer::default(), Default::default(), sender);
     transport.learn(NodeId(2), &port.address);
     let greeted_with = async |port: &mut Port| match port.event().await {
-        PeerEvent::Greeted { from: NodeId(1), peer_url } => peer_url,
+        PeerEvent::Connected { from: NodeId(1), peer_url } => peer_url,
         other => panic!("{other:?}"),
     };
     assert_eq!(greeted_with(&mut port).await, OWN_URL);

@@ -15,7 +15,7 @@ use super::directories::Directories;
 use super::hello::Local;
 use super::link::{Link, Queued};
 
-/// The ways to all peers.
+/// The outgoing links to all peers.
 #[derive(Debug)]
 pub(crate) struct Transport {
     local: Local,
@@ -39,7 +39,6 @@ struct Peer {
 }
 
 impl Transport {
-    /// No peers yet.
     pub(crate) fn new(
         local: Local,
         own_url: String,
@@ -86,7 +85,7 @@ impl Transport {
     /// other, may be behind with it.
     pub(crate) fn learn(&mut self, peer: NodeId, peer_url: &str) {
         match self.peers.get(&peer) {
-            Some(known) if known.is_member => known.link.set_greeted_from(peer_url),
+            Some(known) if known.is_member => known.link.set_advertised(peer_url),
             None if self.peers.len() >= MAX_PEERS => {}
             _ => self.add(peer, peer_url, false),
         }

@@ -8,24 +8,22 @@ use rustls::ClientConnection;
 use synod_net::tls::Stream;
 use tokio::net::TcpStream;
 
-/// A connection to a peer on which only this side speaks.
+/// A send-only connection to a peer.
 #[derive(Debug)]
 pub(super) struct Wire {
     socket: Arc<TcpStream>,
     tls: Option<Box<ClientConnection>>,
 }
 
-/// What there was to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Heard {
-    /// Nothing that is meant for us.
-    Nothing,
-    /// The peer's farewell.
-    End,
+pub(super) enum ReadState {
+    /// No application data was read.
+    Open,
+    Closed,
 }
 
 impl Wire {
-    /// That of a connection which was dialled, and on which the peer has said all that it will say.
+    /// Takes over an outgoing connection whose handshake is complete.
     pub(super) fn new(stream: Stream) -> io::Result<Wire> {
         match stream {
             Stream::Plain(socket) => Ok(Wire { socket: Arc::new(socket), tls: None }),
@@ -41,7 +39,7 @@ impl Wire {
         }
     }
 
-    /// To wait for.
+    /// The socket, to await its readiness.
     pub(super) fn socket(&self) -> Arc<TcpStream> {
         self.socket.clone()
     }
@@ -68,25 +66,25 @@ impl Wire {
         }
     }
 
-    /// Reads what has come, when something has.
-    pub(super) fn hear(&mut self) -> io::Result<Heard> {
+    /// Checks without blocking whether the peer has closed the connection. Application data is an error.
+    pub(super) fn check_closed(&mut self) -> io::Result<ReadState> {
         let unasked = || io::Error::other("the peer sent unexpected data");
         let read = match &mut self.tls {
             None => self.socket.try_read(&mut [0; 64]),
             Some(tls) => tls.read_tls(&mut Socket(&self.socket)),
         };
         match (read, &mut self.tls) {
-            (Ok(0), _) => Ok(Heard::End),
+            (Ok(0), _) => Ok(ReadState::Closed),
             (Ok(_), None) => Err(unasked()),
             (Ok(_), Some(tls)) => {
                 let state = tls.process_new_packets().map_err(io::Error::other)?;
                 match state.plaintext_bytes_to_read() {
-                    0 if state.peer_has_closed() => Ok(Heard::End),
-                    0 => Ok(Heard::Nothing),
+                    0 if state.peer_has_closed() => Ok(ReadState::Closed),
+                    0 => Ok(ReadState::Open),
                     _ => Err(unasked()),
                 }
             }
-            (Err(error), _) if error.kind() == io::ErrorKind::WouldBlock => Ok(Heard::Nothing),
+            (Err(error), _) if error.kind() == io::ErrorKind::WouldBlock => Ok(ReadState::Open),
             (Err(error), _) => Err(error),
         }
     }

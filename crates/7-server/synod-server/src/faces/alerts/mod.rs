@@ -31,7 +31,7 @@ use synod_state::auth::{Access, AuthRefusal, Permission};
 use tokio::sync::watch;
 
 use super::{Context, Face, JSON, respond};
-use crate::peer::{Dialer, Local, Notes};
+use crate::peer::{Dialer, Gossip, Local};
 
 pub(super) fn face(context: &Context<'_>) -> Option<Face> {
     let logins = Logins::new(context.passwords.clone());
@@ -48,12 +48,12 @@ pub(crate) struct Lookout {
     board: watch::Sender<Board>,
     local: Local,
     dialer: Dialer,
-    notes: Arc<Notes>,
+    notes: Arc<Gossip>,
 }
 
 impl Lookout {
     /// Of this node, which so reaches its peers and is reached by them.
-    pub(crate) fn new(node: &NodeHandle, local: Local, dialer: Dialer, notes: Arc<Notes>) -> Self {
+    pub(crate) fn new(node: &NodeHandle, local: Local, dialer: Dialer, notes: Arc<Gossip>) -> Self {
         let settings = Mirror::start(&Embedded::new(node.clone()), keys::all());
         Lookout { settings, board: watch::Sender::default(), local, dialer, notes }
     }

@@ -186,7 +186,7 @@ impl Patrol {
     }
 
     fn keep_and_show(&mut self) {
-        self.lookout.notes.show(json(&self.sentry.report()).into());
+        self.lookout.notes.publish(json(&self.sentry.report()).into());
         let (settings, members) = (self.settings.clone(), self.members.clone());
         let kept = Kept { settings, members, ledger: self.sentry.ledger().clone() };
         self.lookout.notes.while_busy(|| self.keeper.keep(kept));

@@ -10,7 +10,7 @@ use synod_base::NodeId;
 use tokio::time::timeout;
 
 use super::Lookout;
-use crate::peer::{Caller, Dialer, Local, Topic};
+use crate::peer::{Dialer, GossipClient, Local, Topic};
 
 /// A member, as far as alerts need it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -23,7 +23,7 @@ pub(super) struct Peer {
 pub(super) struct Peers {
     local: Local,
     dialer: Dialer,
-    open: BTreeMap<NodeId, Caller>,
+    open: BTreeMap<NodeId, GossipClient>,
 }
 
 impl Peers {
@@ -46,7 +46,8 @@ impl Peers {
                 {
                     return Some((id, answer));
                 }
-                let caller = Caller::dial(dialer, local, id, &peer.url, Topic::Alerts).await?;
+                let caller =
+                    GossipClient::dial(dialer, local, id, &peer.url, Topic::Alerts).await?;
                 Some((id, caller.call(note).await?))
             }));
         }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::Parts;
 use crate::faces::Context;
-use crate::peer::{Caller, Dialer, Local, Topic};
+use crate::peer::{Dialer, GossipClient, Local, Topic};
 
 pub(super) struct Addresses {
     own: Address,
@@ -47,7 +47,7 @@ impl Addresses {
         });
         own.is_cluster_mode = parts.mode == RedisMode::Cluster;
         let scheme = if own.is_cluster_mode { CLUSTER_SCHEME } else { "" };
-        parts.notes.show(format!("{scheme}{}:{}", own.host, own.port).into());
+        parts.notes.publish(format!("{scheme}{}:{}", own.host, own.port).into());
         Arc::new(Addresses {
             own,
             node: context.node.clone(),
@@ -80,7 +80,8 @@ impl Addresses {
 
     async fn ask(&self, member: &Member) -> Option<()> {
         let url = member.peer_urls.first()?;
-        let caller = Caller::dial(&self.dialer, self.local, member.id, url, Topic::Redis).await?;
+        let caller =
+            GossipClient::dial(&self.dialer, self.local, member.id, url, Topic::Redis).await?;
         let (_, note) = caller.call(&[]).await?;
         match parse(member.id, &String::from_utf8_lossy(&note)) {
             Some(address) => self.others().insert(member.id, address),

@@ -31,7 +31,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Context, Objects};
-use crate::peer::{Dialer, Local, Notes};
+use crate::peer::{Dialer, Gossip, Local};
 use addresses::Addresses;
 use guest::Guest;
 
@@ -47,7 +47,7 @@ pub(crate) struct Parts {
     pub local: Local,
     pub dialer: Dialer,
     /// Where peers read this node's address.
-    pub notes: Arc<Notes>,
+    pub notes: Arc<Gossip>,
 }
 
 /// Serves the sockets in `tasks`, if there are any.

@@ -1,5 +1,5 @@
-//! Answers whose values are read beside the loop: one after the other, so that one of two cores is always
-//! left to the loop, and none for a client that has gone.
+//! Runs the node's deferred reads outside its loop. They run one at a time, so that one of two cores is
+//! always left to the loop, and are skipped if the client has disconnected.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,25 +11,23 @@ use tokio::sync::{Semaphore, mpsc};
 use super::waiting::WaitingRequest;
 use crate::metrics::Metrics;
 
-/// All readings of one node.
 #[derive(Debug)]
-pub(super) struct Readings {
+pub(super) struct DeferredReads {
     turns: Arc<Semaphore>,
     metrics: Arc<Metrics>,
     on_failure: mpsc::UnboundedSender<EngineError>,
     failures: mpsc::UnboundedReceiver<EngineError>,
 }
 
-impl Readings {
-    /// None yet.
+impl DeferredReads {
     pub(super) fn new(metrics: Arc<Metrics>) -> Self {
         // The first failure ends the loop, so few ever wait.
         let (on_failure, failures) = mpsc::unbounded_channel();
-        Readings { turns: Arc::new(Semaphore::new(1)), metrics, on_failure, failures }
+        DeferredReads { turns: Arc::new(Semaphore::new(1)), metrics, on_failure, failures }
     }
 
     /// Reads, and answers the request.
-    pub(super) fn start(&self, reading: DeferredRead, request: WaitingRequest) {
+    pub(super) fn start(&self, read: DeferredRead, request: WaitingRequest) {
         let (turns, metrics) = (self.turns.clone(), self.metrics.clone());
         let on_failure = self.on_failure.clone();
         tokio::spawn(async move {
@@ -37,7 +35,7 @@ impl Readings {
             if request.reply.is_closed() {
                 return;
             }
-            let reply = match tokio::task::spawn_blocking(|| reading.read()).await {
+            let reply = match tokio::task::spawn_blocking(|| read.read()).await {
                 Ok(Ok(reply)) => reply,
                 Ok(Err(error)) => {
                     // The loop may have ended meanwhile.

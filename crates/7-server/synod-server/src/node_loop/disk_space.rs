@@ -1,9 +1,9 @@
-//! Whether there is room to write. Full is: the log found none, the store found none, or less than the
-//! reserve is free. Room again is: the log has written what waited, and a quarter more than the
-//! reserve is free, so that the answer does not flicker.
+//! Decides whether the disk is full: the WAL has run out of space, or less than the reserve is free. It
+//! stops being full when the WAL has written its backlog and 1.25 times the reserve is free. The
+//! hysteresis prevents flapping. An engine sync that ran out of space is retried at each check.
 //!
-//! Space that accepted writes will still take does not count as free: that of data which the node
-//! holds in memory, and that of the engine's next compactions. A reserve of 0 turns all this off.
+//! Space that accepted writes will still take does not count as free: that of data which the node holds
+//! in memory, and that of the engine's next compactions. A reserve of 0 turns all this off.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,45 +13,43 @@ use synod_storage::engine::{Engine, MAX_WORKING_BYTES};
 
 use crate::data_folder::{DataFolder, wal_path};
 
-/// What is known of the room on the data folder's file system.
+/// Monitors the free space of the data directory's file system.
 #[derive(Debug)]
-pub(super) struct DiskRoom {
+pub(super) struct DiskMonitor {
     data: PathBuf,
     reserve_bytes: u64,
     next_check: Instant,
     /// After this many more bytes in the log, a check is due before its time.
     log_bytes_to_check: u64,
     log_full: bool,
-    reserve_touched: bool,
-    /// Free beyond the reserve when last looked at, where the system tells.
-    room_bytes: Option<u64>,
+    below_reserve: bool,
+    /// Free space above the reserve at the last successful check.
+    available_bytes: Option<u64>,
     persist_retry: Option<u64>,
-    /// As last told to the node.
+    /// As last reported to the node.
     full: bool,
 }
 
-impl DiskRoom {
-    /// Room, until looked at; due at once.
+impl DiskMonitor {
+    /// Assumes free space until the first check, which is due immediately.
     pub(super) fn new(data: PathBuf, reserve_bytes: u64, now: Instant) -> Self {
-        DiskRoom {
+        DiskMonitor {
             data,
             reserve_bytes,
             next_check: now,
             log_bytes_to_check: u64::MAX,
             log_full: false,
-            reserve_touched: false,
-            room_bytes: None,
+            below_reserve: false,
+            available_bytes: None,
             persist_retry: None,
             full: false,
         }
     }
 
-    /// When to look again.
     pub(super) fn next_check(&self) -> Instant {
         self.next_check
     }
 
-    /// Whether it is time to look.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         now >= self.next_check
     }
@@ -62,8 +60,8 @@ impl DiskRoom {
     }
 
     /// How much may be written before the reserve is touched, as last looked at.
-    pub(super) fn room_bytes(&self) -> Option<u64> {
-        self.room_bytes
+    pub(super) fn available_bytes(&self) -> Option<u64> {
+        self.available_bytes
     }
 
     /// The log was written, or found no room. True if `is_full` changed.
@@ -94,9 +92,9 @@ impl DiskRoom {
         if self.is_due(now) {
             self.next_check = now + if self.log_full { RETRY } else { INTERVAL };
         }
-        // Where the system does not tell, a failing write will.
+        // If the free space is unknown, a failed write still detects a full disk.
         if let Ok(free) = free {
-            let wanted = if self.reserve_touched {
+            let wanted = if self.below_reserve {
                 self.reserve_bytes.saturating_add(self.reserve_bytes / 4)
             } else {
                 self.reserve_bytes
@@ -108,11 +106,11 @@ impl DiskRoom {
             // The WAL may be on a disk of its own.
             let wal_free = DataFolder::free_bytes(&wal_path(&self.data)).unwrap_or(free);
             let room = room.saturating_sub(working).min(wal_free.saturating_sub(wanted));
-            self.reserve_touched = self.reserve_bytes > 0 && room == 0;
+            self.below_reserve = self.reserve_bytes > 0 && room == 0;
             if room > 0 {
                 self.log_bytes_to_check = (room / CHECKS_PER_ROOM).max(MIN_CHECK_BYTES);
             }
-            self.room_bytes = Some(free.saturating_sub(self.reserve_bytes));
+            self.available_bytes = Some(free.saturating_sub(self.reserve_bytes));
         }
         self.changed()
     }
@@ -128,12 +126,12 @@ impl DiskRoom {
     }
 
     fn changed(&mut self) -> bool {
-        let full = self.log_full || self.reserve_touched;
+        let full = self.log_full || self.below_reserve;
         std::mem::replace(&mut self.full, full) != full
     }
 }
 
-/// Between looks.
+/// Between periodic checks.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The engine may hold a value this many times: in its journal, a table and a compaction's output.
@@ -156,7 +154,7 @@ mod tests {
     #[test]
     fn a_full_log_is_retried_soon_and_room_is_told_once() {
         let now = Instant::ZERO;
-        let mut room = DiskRoom::new(std::env::temp_dir(), 0, now);
+        let mut room = DiskMonitor::new(std::env::temp_dir(), 0, now);
         assert!(room.is_due(now) && !room.check(now, &MemoryEngine::new(), 0));
         assert!(!room.is_due(now + RETRY));
         assert!(room.on_log(true, now) && room.is_full());
@@ -167,20 +165,20 @@ mod tests {
 
     #[test]
     fn less_than_the_reserve_is_full() {
-        let mut room = DiskRoom::new(std::env::temp_dir(), u64::MAX, Instant::ZERO);
+        let mut room = DiskMonitor::new(std::env::temp_dir(), u64::MAX, Instant::ZERO);
         assert!(room.check(Instant::ZERO, &MemoryEngine::new(), 0) && room.is_full());
-        assert_eq!(room.room_bytes(), Some(0));
+        assert_eq!(room.available_bytes(), Some(0));
         room.reserve_bytes = 0;
         assert!(room.check(Instant::ZERO, &MemoryEngine::new(), 0) && !room.is_full());
-        assert!(room.room_bytes() > Some(0));
+        assert!(room.available_bytes() > Some(0));
     }
 
     #[test]
     fn data_that_the_engine_has_yet_to_get_is_not_free_space() {
         let (mut room, engine) =
-            (DiskRoom::new(std::env::temp_dir(), 1, Instant::ZERO), MemoryEngine::new());
+            (DiskMonitor::new(std::env::temp_dir(), 1, Instant::ZERO), MemoryEngine::new());
         assert!(!room.check(Instant::ZERO, &engine, 0));
-        let free = room.room_bytes().unwrap();
+        let free = room.available_bytes().unwrap();
         assert!(!room.on_logged(1000) && room.on_logged(free / 8));
         assert!(room.check(Instant::ZERO, &engine, free / 2) && room.is_full());
     }

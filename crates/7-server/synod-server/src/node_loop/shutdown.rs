@@ -1,5 +1,5 @@
-//! A leader that is told to stop hands leadership over first: its cluster goes on at once, instead of
-//! waiting for an election timeout.
+//! A leader transfers leadership before it shuts down, so that the cluster need not wait for an election
+//! timeout.
 
 use std::time::Duration;
 
@@ -13,20 +13,20 @@ use super::NodeLoop;
 use crate::error::ServerError;
 
 impl NodeLoop {
-    /// Goes on as ever until another leads, or it takes too long.
-    pub(super) async fn hand_over(&mut self) -> Result<(), ServerError> {
+    /// Keeps serving until another node leads, or the transfer times out.
+    pub(super) async fn transfer_leadership(&mut self) -> Result<(), ServerError> {
         self.leave_groups().await?;
-        let Some(heir) = self.heir() else { return Ok(()) };
-        tracing::info!(%heir, "transferring leadership");
+        let Some(transferee) = self.transferee() else { return Ok(()) };
+        tracing::info!(%transferee, "transferring leadership");
         let (reply, mut moved) = oneshot::channel();
-        self.on_inbound(Inbound::Request(Request::MoveLeader { to: heir }, reply));
-        let patience = Instant::now() + HAND_OVER_TIMEOUT;
+        self.on_inbound(Inbound::Request(Request::MoveLeader { to: transferee }, reply));
+        let timeout_at = Instant::now() + TRANSFER_TIMEOUT;
         loop {
-            let deadline = self.settle().await.map(|next| self.clock.at(next))?;
+            let deadline = self.run_turns().await.map(|next| self.clock.at(next))?;
             tokio::select! {
                 biased;
                 _ = &mut moved => return Ok(()),
-                () = sleep_until(patience) => return Ok(()),
+                () = sleep_until(timeout_at) => return Ok(()),
                 Some(event) = self.peer_events.recv() => self.on_peer(event),
                 Some(inbound) = self.inbox.recv() => self.on_inbound(inbound),
                 () = sleep_until(deadline) => {}
@@ -34,30 +34,30 @@ impl NodeLoop {
         }
     }
 
-    /// The same for the partitions that it leads. Peers hear meanwhile that they are to call no more.
+    /// Transfers the leadership of partitions. Peers are notified meanwhile to send no more calls.
     async fn leave_groups(&mut self) -> Result<(), ServerError> {
-        let patience = Instant::now() + 4 * HAND_OVER_TIMEOUT;
-        while Instant::now() < patience && self.node.leave_groups() {
-            let next_look = Instant::now() + LOOK_AGAIN_AFTER;
-            while Instant::now() < next_look {
-                self.take_waiting()?;
-                let deadline = self.settle().await.map(|next| self.clock.at(next))?;
+        let timeout_at = Instant::now() + 4 * TRANSFER_TIMEOUT;
+        while Instant::now() < timeout_at && self.node.leave_groups() {
+            let next_poll = Instant::now() + POLL_INTERVAL;
+            while Instant::now() < next_poll {
+                self.drain_inputs()?;
+                let deadline = self.run_turns().await.map(|next| self.clock.at(next))?;
                 tokio::select! {
                     Some(event) = self.peer_events.recv() => self.on_peer(event),
                     Some(inbound) = self.inbox.recv() => self.on_inbound(inbound),
                     job = self.tasks.next() => {
                         self.tasks.finish(&mut self.node, self.clock.now(), job);
                     }
-                    () = sleep_until(next_look.min(deadline)) => {}
+                    () = sleep_until(next_poll.min(deadline)) => {}
                 }
             }
-            self.settle().await?;
+            self.run_turns().await?;
         }
         Ok(())
     }
 
     /// Another voter that can be reached, if this node leads.
-    fn heir(&self) -> Option<NodeId> {
+    fn transferee(&self) -> Option<NodeId> {
         let own = self.node.header().member;
         if self.node.status().leader != own {
             return None;
@@ -68,7 +68,7 @@ impl NodeLoop {
     }
 }
 
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A transfer takes a round trip or two.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
