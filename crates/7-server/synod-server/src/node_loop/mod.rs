@@ -3,7 +3,8 @@
 //! ```text
 //! wait      for a request, a peer's frame, a timer, a finished task or persist
 //! take      everything else that is waiting, up to a bound
-//! turn      turn the node; start partition tasks; send; answer; append and sync, right here; tell it; send; until quiet
+//! turn      turn the node; start partition tasks; send; answer;
+//!           append and sync, right here; tell it; send; until quiet
 //! ```
 //!
 //! Requests that arrive while the disk syncs gather in the inbox and become the next batch: that is all
