@@ -1,9 +1,8 @@
 //! The output folder: created before any work, published at the end, removed if the job fails.
 //!
-//! Attempts write under `_temporary/`. Publishing renames the winners' part files and writes `_SUCCESS` last;
-//! it holds the manifest. A reader that sees `_SUCCESS` sees everything, so from then on the job has
-//! succeeded: that `_temporary` goes afterwards is tidying, and what stays of it is no failure. Every step
-//! may be repeated: a part that was renamed already is left alone.
+//! Attempts write under `_temporary/`. Publishing renames the winners' part files and writes the manifest
+//! `_SUCCESS` last. That is the commit point: a reader that sees `_SUCCESS` sees everything, and a failure
+//! to remove `_temporary` afterwards does not fail the job. Every step is idempotent.
 
 use crate::error::JobError;
 use crate::input::codec::Codec;
@@ -17,16 +16,19 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-pub use crate::manifest::{Account, Cut, Manifest, Part};
+pub use crate::manifest::{Cut, JobStats, Manifest, Part};
+
+#[doc(hidden)]
+pub use crate::deprecated::commit::*;
 
 /// Name of the folder for everything that is not published.
 pub const TEMPORARY: &str = "_temporary";
 /// Name of the marker and manifest.
 pub const SUCCESS: &str = "_SUCCESS";
 
-/// What is to be published of one task.
+/// The files of one task that are to be published.
 #[derive(Debug, Clone)]
-pub struct Publish<'a> {
+pub struct TaskFiles<'a> {
     /// The part file and where it is; none for a map task of a job with reduce tasks.
     pub part: Option<(&'a ReduceOutput, PathBuf)>,
     /// The files beside it and the folder they are in.
@@ -43,7 +45,7 @@ pub struct Naming {
 }
 
 impl Naming {
-    /// As a spec says.
+    /// The naming that a spec asks for.
     pub fn of(spec: &JobSpec) -> Naming {
         Naming { codec: spec.output_codec, lazy: spec.lazy_output }
     }
@@ -57,13 +59,14 @@ impl Naming {
     }
 }
 
-/// An output folder that this job has created; dropped without [`OutputFolder::publish`] it goes.
+/// An output folder that this job has created. It is removed on drop unless [`OutputFolder::publish`]
+/// succeeded.
 #[derive(Debug)]
 pub struct OutputFolder {
     path: PathBuf,
     /// Where `_SUCCESS` is written before it is renamed.
     drafts: PathBuf,
-    /// Which job it is of, for the manifest.
+    /// The job ID for the manifest.
     id: Option<String>,
     published: bool,
 }
@@ -81,7 +84,7 @@ impl OutputFolder {
 
     fn create_with(path: &Path, builder: &DirBuilder) -> Result<OutputFolder, JobError> {
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            make_above(path, parent)?;
+            create_parents(path, parent)?;
         }
         builder.create(path).map_err(|error| JobError::output(path, error))?;
         let temporary = path.join(TEMPORARY);
@@ -91,8 +94,8 @@ impl OutputFolder {
         Ok(folder)
     }
 
-    /// The output folder of a job that several processes work on: it stays, whatever happens here. `_SUCCESS`
-    /// is written in `drafts`, so that without that folder nobody can publish, and names the job.
+    /// Opens an output folder that several processes share; it is never removed on drop. `_SUCCESS` names
+    /// the job and is first written in `drafts`, so removing that folder prevents publishing.
     pub fn adopt(path: &Path, drafts: &Path, id: String) -> OutputFolder {
         let (path, drafts) = (path.to_owned(), drafts.to_owned());
         OutputFolder { path, drafts, id: Some(id), published: true }
@@ -108,21 +111,21 @@ impl OutputFolder {
         self.path.join(TEMPORARY)
     }
 
-    /// Makes the output visible: what tasks have won with, in the order of their partitions. It can be
-    /// cancelled until `_SUCCESS` is there, and notes each file as a move.
+    /// Publishes the winners' files in partition order, reporting progress for each. It can be cancelled
+    /// until `_SUCCESS` exists.
     pub fn publish(
         &mut self,
         job: &str,
         naming: Naming,
-        tasks: &[Publish<'_>],
-        account: &Account,
+        tasks: &[TaskFiles<'_>],
+        account: &JobStats,
         sync: bool,
         progress: &Progress,
     ) -> Result<Manifest, JobError> {
-        // An earlier try may have come so far: then readers see the output, and it is brought to its end.
+        // If an earlier try wrote `_SUCCESS`, the output is visible and the commit must be completed.
         let is_visible = self.path.join(SUCCESS).exists();
         let go_on = || {
-            progress.note_move();
+            progress.report_progress();
             if is_visible { Ok(()) } else { progress.check_cancelled() }
         };
         let mut parts = Vec::with_capacity(tasks.len());
@@ -135,7 +138,7 @@ impl OutputFolder {
                 return Err(JobError::Task { message, permanent: true, bad_record: None });
             }
         }
-        for Publish { part, side: (files, folder) } in tasks {
+        for TaskFiles { part, side: (files, folder) } in tasks {
             go_on()?;
             if let Some((output, file)) = part
                 && !(naming.lazy && output.records == 0)
@@ -156,7 +159,7 @@ impl OutputFolder {
             }
         }
         let (job, id) = (job.to_owned(), self.id.clone());
-        let Account { counters, given_up } = account.clone();
+        let JobStats { counters, given_up } = account.clone();
         let cut = Cut::default();
         let manifest = Manifest { job, id, parts, side_files, counters, given_up, cut };
         go_on()?;
@@ -180,8 +183,8 @@ impl OutputFolder {
         self.draft(manifest, sync)?.show(&self.path, sync)
     }
 
-    /// Writes `_SUCCESS` where nobody looks for it. Who publishes the same job beside this one has another
-    /// draft, so what is shown is always whole. One that nobody shows goes with the folder of drafts.
+    /// Writes `_SUCCESS` under a temporary name. Concurrent commits of the same job use different names, so
+    /// the published file is always complete. Unused drafts are removed with their folder.
     fn draft(&self, manifest: &Manifest, sync: bool) -> Result<Draft, JobError> {
         let text = serde_json::to_vec_pretty(manifest).expect("a manifest has only string keys");
         let name = format!("{SUCCESS}-{:016x}", fastrand::u64(..));
@@ -194,17 +197,15 @@ impl OutputFolder {
         Ok(draft)
     }
 
-    /// After [`OutputFolder::publish`]: removes what is not published. The job has succeeded whatever comes
-    /// of it.
-    pub fn tidy(&self) -> Result<(), JobError> {
+    /// Removes the temporary files after [`OutputFolder::publish`]. A failure does not fail the job.
+    pub fn remove_temporary(&self) -> Result<(), JobError> {
         let temporary = self.temporary();
         fs::remove_dir_all(&temporary).map_err(|error| JobError::io("remove", &temporary, error))
     }
 }
 
 impl OutputFolder {
-    /// Removes what a job puts there: files, and what is not published. Another folder within is the output
-    /// of somebody else.
+    /// Removes the job's files and its temporary folder. Any other subfolder is another job's output.
     fn remove(&self) -> io::Result<()> {
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
@@ -237,7 +238,7 @@ impl Draft {
 
 impl Drop for Draft {
     fn drop(&mut self) {
-        // Shown, it is here no more; what cannot be removed goes with the folder around it.
+        // A published draft no longer exists here. On other errors it is removed with its folder.
         let _ = fs::remove_file(&self.path);
     }
 }
@@ -251,10 +252,10 @@ impl Drop for OutputFolder {
     }
 }
 
-/// Makes the folder that an output is to be in, and those above it.
-pub(crate) fn make_above(output: &Path, parent: &Path) -> Result<(), JobError> {
+/// Creates the parent folders of an output.
+pub(crate) fn create_parents(output: &Path, parent: &Path) -> Result<(), JobError> {
     match fs::create_dir_all(parent) {
-        // A file of that name: the output is not there.
+        // A parent is a file, which must not be reported as an existing output.
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             let source = io::ErrorKind::NotADirectory.into();
             Err(JobError::OutputNotMade { path: output.to_owned(), source })
@@ -276,7 +277,7 @@ fn sync_file(path: &Path) -> Result<(), JobError> {
         .map_err(|error| JobError::io("sync", path, error))
 }
 
-/// Makes sure that the names in an output folder stay, and its own.
+/// Makes the entries of an output folder durable, and the folder's own entry.
 pub(crate) fn sync_names(output: &Path) -> Result<(), JobError> {
     sync_folder(output)?;
     let parent = output.parent().filter(|parent| !parent.as_os_str().is_empty());
@@ -296,15 +297,19 @@ mod tests {
 
     #[test]
     fn another_place_is_advised_only_where_it_would_help() {
-        for (errno, said) in [
+        for (errno, error_text) in [
             (Errno::ACCESS, "choose a location"),
             (Errno::ROFS, "choose a location"),
             (Errno::MFILE, "ulimit -n"),
             (Errno::IO, "cannot create"),
         ] {
             let error = JobError::output(Path::new("out"), errno.into()).to_string();
-            assert!(error.contains(said), "{error}");
-            assert_eq!(error.contains("choose a location"), said == "choose a location", "{error}");
+            assert!(error.contains(error_text), "{error}");
+            assert_eq!(
+                error.contains("choose a location"),
+                error_text == "choose a location",
+                "{error}"
+            );
         }
     }
 

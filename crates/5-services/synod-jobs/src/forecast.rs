@@ -1,20 +1,23 @@
-//! How fast a job moves and how long its present phase will take, from looks at its progress.
+//! Estimates a job's throughput and the remaining time of its current phase from progress samples.
 //!
-//! There is no clock here: whoever looks says when. What is not known is not said: no rate before
-//! there was time to see one, no time left before there is a rate or a first finished task.
+//! The caller supplies the time. There is no rate until the samples span enough time, and no remaining time
+//! until there is a rate or a finished task.
 
 use crate::progress::{Phase, Snapshot};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A rate needs looks at least this far apart.
-const SHORTEST: Duration = Duration::from_secs(1);
-/// Looks that are kept; of more frequent ones only some.
-const MAX_LOOKS: u32 = 64;
+#[doc(hidden)]
+pub use crate::deprecated::forecast::*;
 
-/// What can be said of a running job.
+/// The shortest interval over which a rate is computed.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// More frequent samples are thinned out to stay within this number.
+const MAX_SAMPLES: u32 = 64;
+
+/// The estimated progress of a running job.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Pace {
+pub struct Estimate {
     /// How much of the phase is done, 0 to 1.
     pub fraction: f64,
     /// Bytes per second over the last seconds: read while it maps, written while it reduces.
@@ -23,7 +26,7 @@ pub struct Pace {
     pub left: Option<Duration>,
 }
 
-/// The looks at one job.
+/// The recent progress samples of one job.
 #[derive(Debug, Clone)]
 pub struct Forecast {
     window: Duration,
@@ -31,26 +34,26 @@ pub struct Forecast {
     /// When the phase was seen first.
     since: Duration,
     /// Moments and bytes, oldest first.
-    looks: VecDeque<(Duration, u64)>,
-    /// How many tasks of the phase were done, and when it became so many.
+    samples: VecDeque<(Duration, u64)>,
+    /// The number of finished tasks in this phase, and when it last changed.
     tasks: (u64, Duration),
 }
 
 impl Forecast {
-    /// Rates are over the last `window`. It must be longer than the pauses between two changes of the
-    /// progress: a cluster tells every few seconds only.
+    /// Computes rates over the last `window`, which must be longer than the interval between progress
+    /// updates: a few seconds on a cluster.
     pub fn over(window: Duration) -> Forecast {
         Forecast {
             window,
             phase: Phase::Planning,
             since: Duration::ZERO,
-            looks: VecDeque::new(),
+            samples: VecDeque::new(),
             tasks: (0, Duration::ZERO),
         }
     }
 
-    /// The job is like this at `now`, by a clock that only moves forward.
-    pub fn look(&mut self, now: Duration, seen: &Snapshot) -> Pace {
+    /// Adds a sample taken at the monotonic time `now`, and returns the new estimate.
+    pub fn observe(&mut self, now: Duration, seen: &Snapshot) -> Estimate {
         if self.phase != seen.phase {
             *self = Forecast { phase: seen.phase, since: now, ..Forecast::over(self.window) };
         }
@@ -58,7 +61,7 @@ impl Forecast {
             Phase::Map => seen.bytes_read,
             _ => seen.bytes_written,
         };
-        self.remember(now, bytes);
+        self.add_sample(now, bytes);
         let (done, total) = (seen.reduces_over(), seen.reduces_total);
         if self.phase == Phase::Reduce && self.tasks.0 != done {
             self.tasks = (done, now);
@@ -69,51 +72,51 @@ impl Forecast {
             Phase::Reduce => self.time_for_tasks(now, total),
             _ => None,
         };
-        Pace { fraction: fraction(seen), rate, left }
+        Estimate { fraction: fraction(seen), rate, left }
     }
 
-    fn remember(&mut self, now: Duration, bytes: u64) {
-        if self.looks.back().is_some_and(|(_, last)| *last > bytes) {
-            // A failed attempt has taken back what it had read: what was seen before is no measure.
-            self.looks.clear();
+    fn add_sample(&mut self, now: Duration, bytes: u64) {
+        if self.samples.back().is_some_and(|(_, last)| *last > bytes) {
+            // A failed attempt's progress was rolled back, which invalidates the earlier samples.
+            self.samples.clear();
         }
-        let pause = self.window / MAX_LOOKS;
-        match self.looks.iter().rev().nth(1) {
-            // The last look but one is recent enough: this one takes the last one's place.
+        let pause = self.window / MAX_SAMPLES;
+        match self.samples.iter().rev().nth(1) {
+            // The second to last sample is recent enough, so replace the last one.
             Some((before, _)) if now.saturating_sub(*before) < pause => {
-                self.looks.pop_back();
+                self.samples.pop_back();
             }
             _ => {}
         }
-        self.looks.push_back((now, bytes));
-        // One look that is older than the window stays, to cover it.
-        while self.looks.get(1).is_some_and(|(at, _)| *at + self.window <= now) {
-            self.looks.pop_front();
+        self.samples.push_back((now, bytes));
+        // Keep one sample older than the window, so that the window is covered.
+        while self.samples.get(1).is_some_and(|(at, _)| *at + self.window <= now) {
+            self.samples.pop_front();
         }
     }
 
     fn rate(&self) -> Option<f64> {
-        let (&(from, before), &(to, now)) = (self.looks.front()?, self.looks.back()?);
+        let (&(from, before), &(to, now)) = (self.samples.front()?, self.samples.back()?);
         let span = to.saturating_sub(from);
-        // Nothing has moved: that is a fact only once it has lasted.
-        let known = if now == before { span >= self.window } else { span >= SHORTEST };
+        // Report a rate of zero only after the stall has lasted a while.
+        let known = if now == before { span >= self.window } else { span >= MIN_INTERVAL };
         known.then(|| now.saturating_sub(before) as f64 / span.as_secs_f64())
     }
 
-    /// Tasks are taken to go on as they have until the last one that was done.
+    /// Extrapolates from the rate at which tasks have finished so far.
     fn time_for_tasks(&self, now: Duration, total: u64) -> Option<Duration> {
         let (done, at) = self.tasks;
         if done == 0 || total <= done {
             return None;
         }
         let all = at.saturating_sub(self.since).mul_f64(total as f64 / done as f64);
-        // When it should have been over but is not, there is nothing to go by.
+        // There is no estimate for a phase that is overdue.
         (self.since + all).checked_sub(now).filter(|left| !left.is_zero())
     }
 }
 
 fn time_for(total: u64, done: u64, rate: f64) -> Option<Duration> {
-    // All is read, and still it goes on: there is nothing to go by.
+    // There is no estimate once all input is read.
     let left = total.checked_sub(done).filter(|left| *left > 0)?;
     Duration::try_from_secs_f64(left as f64 / rate).ok()
 }
@@ -151,57 +154,58 @@ mod tests {
     #[test]
     fn nothing_is_said_of_the_rate_before_a_second_has_passed() {
         let mut forecast = Forecast::over(at(5.0));
-        for look in 0..10 {
-            let pace = forecast.look(at(0.1 * f64::from(look)), &mapping(10 * look as u64));
-            assert_eq!((pace.rate, pace.left), (None, None), "{look}");
+        for observe in 0..10 {
+            let pace =
+                forecast.observe(at(0.1 * f64::from(observe)), &mapping(10 * observe as u64));
+            assert_eq!((pace.rate, pace.left), (None, None), "{observe}");
         }
-        let pace = forecast.look(at(1.0), &mapping(100));
-        assert_eq!(pace, Pace { fraction: 0.1, rate: Some(100.0), left: Some(at(9.0)) });
+        let pace = forecast.observe(at(1.0), &mapping(100));
+        assert_eq!(pace, Estimate { fraction: 0.1, rate: Some(100.0), left: Some(at(9.0)) });
     }
 
     #[test]
     fn the_rate_is_that_of_the_last_seconds_and_not_of_the_whole_time() {
         let mut forecast = Forecast::over(at(5.0));
-        let mut pace = Pace::default();
+        let mut pace = Estimate::default();
         for tenth in 0..=200_u64 {
             // Fast for ten seconds, then at a tenth of that.
             let read = if tenth < 100 { tenth * 5 } else { 500 + (tenth - 100) / 2 };
-            pace = forecast.look(at(tenth as f64 / 10.0), &mapping(read));
+            pace = forecast.observe(at(tenth as f64 / 10.0), &mapping(read));
         }
         let rate = pace.rate.unwrap();
         assert!((4.9..=5.2).contains(&rate), "{rate}");
-        assert!(forecast.looks.len() <= MAX_LOOKS as usize + 3, "{}", forecast.looks.len());
+        assert!(forecast.samples.len() <= MAX_SAMPLES as usize + 3, "{}", forecast.samples.len());
     }
 
     #[test]
     fn progress_that_comes_in_steps_is_no_standstill_until_the_window_is_over() {
         let mut forecast = Forecast::over(at(5.0));
-        forecast.look(at(0.0), &mapping(0));
-        assert_eq!(forecast.look(at(4.0), &mapping(0)).rate, None);
-        let still = forecast.look(at(5.0), &mapping(0));
+        forecast.observe(at(0.0), &mapping(0));
+        assert_eq!(forecast.observe(at(4.0), &mapping(0)).rate, None);
+        let still = forecast.observe(at(5.0), &mapping(0));
         assert_eq!((still.rate, still.left), (Some(0.0), None));
-        assert_eq!(forecast.look(at(10.0), &mapping(300)).rate, Some(60.0));
+        assert_eq!(forecast.observe(at(10.0), &mapping(300)).rate, Some(60.0));
         // A failed attempt is taken back.
-        assert_eq!(forecast.look(at(11.0), &mapping(0)).rate, None);
+        assert_eq!(forecast.observe(at(11.0), &mapping(0)).rate, None);
     }
 
     #[test]
     fn the_time_left_of_reduces_is_worked_out_from_those_that_are_done() {
         let mut forecast = Forecast::over(at(5.0));
-        forecast.look(at(10.0), &mapping(1_000));
-        assert_eq!(forecast.look(at(20.0), &reducing(0, 0)).left, None);
-        assert_eq!(forecast.look(at(30.0), &reducing(2, 50)).left, Some(at(10.0)));
-        let later = forecast.look(at(34.0), &reducing(2, 90));
+        forecast.observe(at(10.0), &mapping(1_000));
+        assert_eq!(forecast.observe(at(20.0), &reducing(0, 0)).left, None);
+        assert_eq!(forecast.observe(at(30.0), &reducing(2, 50)).left, Some(at(10.0)));
+        let later = forecast.observe(at(34.0), &reducing(2, 90));
         assert_eq!((later.fraction, later.left), (0.5, Some(at(6.0))));
-        assert_eq!(forecast.look(at(40.0), &reducing(2, 90)).left, None);
-        assert_eq!(forecast.look(at(41.0), &reducing(4, 90)).left, None);
+        assert_eq!(forecast.observe(at(40.0), &reducing(2, 90)).left, None);
+        assert_eq!(forecast.observe(at(41.0), &reducing(4, 90)).left, None);
     }
 
     #[test]
     fn more_read_than_there_was_is_no_more_than_all() {
         let mut forecast = Forecast::over(at(5.0));
-        assert_eq!(forecast.look(at(0.0), &mapping(3_000)).fraction, 1.0);
+        assert_eq!(forecast.observe(at(0.0), &mapping(3_000)).fraction, 1.0);
         let empty = Snapshot { bytes_total: 0, ..mapping(0) };
-        assert_eq!(forecast.look(at(0.0), &empty).fraction, 0.0);
+        assert_eq!(forecast.observe(at(0.0), &empty).fraction, 0.0);
     }
 }

@@ -1,13 +1,12 @@
 //! MapReduce: plan, split, map, combine, spill, shuffle, merge, reduce, commit.
 //!
-//! One engine for every transport. [`plan::plan`] freezes the inputs; [`map_task`] and
-//! [`reduce_task`] are plain functions that any scheduler can call; [`run_local`] drives them with
-//! threads of this process, [`cluster`] decides how the nodes of a cluster do. A reducer reads runs
-//! through [`RunSource`], so where a map output lies is no concern of the engine.
+//! One engine serves local and cluster runs. [`plan::plan`] freezes the inputs. [`map_task`] and
+//! [`reduce_task`] are plain functions that any scheduler can call: [`run_local`] runs them on threads, and
+//! [`cluster`] schedules them across nodes. Reducers read through [`RunSource`], so the engine does not
+//! depend on where map outputs are stored.
 //!
-//! A job of one's own implements [`Job`]; [`run_local`] runs it as it is. With a name and a way to be
-//! built from settings ([`NamedJob`]) it goes into a value of [`Jobs`], which the workers of a cluster
-//! and whoever submits are given.
+//! A user-defined job implements [`Job`], which is enough for [`run_local`]. To run on a cluster it also
+//! implements [`NamedJob`] and is registered in the [`Jobs`] of the workers and the submitter.
 
 pub mod builtin;
 pub mod cluster;
@@ -23,10 +22,10 @@ pub mod given_up;
 pub mod hash;
 pub mod ids;
 pub mod input;
+pub mod input_warnings;
 pub mod job;
 pub mod job_plan;
 pub mod jobs;
-pub mod left_out;
 pub mod local;
 pub mod manifest;
 pub mod map_input;
@@ -61,6 +60,7 @@ pub mod wasm;
 mod bad_records;
 mod buffer;
 mod csv;
+mod deprecated;
 mod fan_in;
 mod lock;
 mod map_buffers;
@@ -72,7 +72,7 @@ pub use combine::PairSink;
 pub use counters::Counters;
 pub use emit::Emitter;
 pub use error::JobError;
-pub use forecast::{Forecast, Pace};
+pub use forecast::{Estimate, Forecast};
 pub use framing::{Framing, InputFormat, LongRecords};
 pub use job::Job;
 pub use jobs::{Jobs, PlannedJob, only_pass, run_built_in, run_built_in_with, run_passes};
@@ -91,10 +91,5 @@ pub use spec::JobSpec;
 pub use stores::Stores;
 pub use task::{Attempts, NoLog, TaskContext, TaskKind, TaskLog};
 
-/// As programs written for earlier releases call it.
 #[doc(hidden)]
-pub mod outlook {
-    pub use crate::forecast::{Forecast as Outlook, Pace};
-}
-#[doc(hidden)]
-pub use forecast::Forecast as Outlook;
+pub use crate::deprecated::root::*;

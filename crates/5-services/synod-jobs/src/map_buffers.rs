@@ -1,4 +1,4 @@
-//! What a map task holds in memory of its pairs, and the runs that it becomes.
+//! The output buffers of a map task, and the runs made from them.
 //!
 //! Buffers are sorted when they are full, and combined then if the job combines whole runs (`combine.rs`).
 
@@ -18,11 +18,11 @@ use std::mem::take;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Pairs that a table must have seen before it is judged.
+/// The number of pairs after which the combine table's hit rate is evaluated.
 const BYPASS_AFTER_PAIRS: u64 = 1 << 16;
 
-/// So many runs are worth another pass of the combiner, as in Hadoop (`combine.minspills`).
-const AGAIN_FROM_RUNS: usize = 3;
+/// The minimum number of runs for another combiner pass, like Hadoop's `combine.minspills`.
+const MIN_RUNS_TO_RECOMBINE: usize = 3;
 
 /// The pairs of one map task.
 pub(crate) struct MapBuffers<'t> {
@@ -61,7 +61,7 @@ impl Partitions<'_> {
 }
 
 impl<'t> MapBuffers<'t> {
-    /// For an attempt that has so much memory for them; runs go to `store`.
+    /// Creates buffers within the given memory limit; runs go to `store`.
     pub fn new<J: Job>(
         job: &J,
         plan: &'t JobPlan,
@@ -132,7 +132,7 @@ impl<'t> MapBuffers<'t> {
         fan_in: usize,
     ) -> Result<(), JobError> {
         let pairs_out = self.pairs_in_runs();
-        if self.runs.len() < AGAIN_FROM_RUNS || pairs_out * 5 > counters.map_pairs_out * 4 {
+        if self.runs.len() < MIN_RUNS_TO_RECOMBINE || pairs_out * 5 > counters.map_pairs_out * 4 {
             return Ok(());
         }
         let mut runs = take(&mut self.runs).into_iter();

@@ -1,15 +1,14 @@
 //! The records of one split, as a map task gets them.
 //!
-//! It counts what it hands out, tells the job's progress, and knows which records are to be left out: those
-//! go to the quarantine.
-//! The task reads it on one thread, which need not be the one that emits.
+//! The input counts the records that it returns, reports progress, and writes skipped records to the
+//! quarantine file. It is read on one thread, which need not be the one that emits.
 
 use crate::counters::Counters;
 use crate::error::JobError;
 use crate::framing::{Framing, LongRecords};
 use crate::input::InputFile;
 use crate::job_plan::JobPlan;
-use crate::quarantine::{Bad, LeftOut, Quarantine};
+use crate::quarantine::{Quarantine, SkipList, SkippedRecord};
 use crate::reader::SplitReader;
 use crate::record::Block;
 use crate::stores::Stores;
@@ -36,7 +35,7 @@ pub struct MapInput<'a> {
     plan: &'a JobPlan,
     file: &'a InputFile,
     split: usize,
-    skips: Option<&'a LeftOut>,
+    skips: Option<&'a SkipList>,
     quarantine: Quarantine<'a>,
     task: &'a TaskContext<'a>,
     next_number: u64,
@@ -50,7 +49,7 @@ impl<'a> MapInput<'a> {
         plan: &'a JobPlan,
         stores: &'a Stores,
         split: usize,
-        skips: Option<&'a LeftOut>,
+        skips: Option<&'a SkipList>,
         task: &'a TaskContext<'a>,
     ) -> Result<MapInput<'a>, JobError> {
         let range = plan.splits[split];
@@ -111,7 +110,8 @@ impl<'a> MapInput<'a> {
         self.counters.map_records_in += records;
         self.counters.map_bytes_in += length;
         if let Some(skips) = self.skips.filter(|skips| skips.range(within).next().is_some()) {
-            self.counters.bad_records_skipped += keep_bad(&mut self.quarantine, &block, skips)?;
+            self.counters.bad_records_skipped +=
+                quarantine_skipped(&mut self.quarantine, &block, skips)?;
         }
         if let Some((LongRecords::Skip, _)) = block.long {
             let kept = Block { skips: None, ..block }.records().count() as u64;
@@ -122,7 +122,7 @@ impl<'a> MapInput<'a> {
     }
 
     /// The records that are to be left out.
-    pub(crate) fn skips(&self) -> Option<&'a LeftOut> {
+    pub(crate) fn skips(&self) -> Option<&'a SkipList> {
         self.skips
     }
 
@@ -136,17 +136,17 @@ impl<'a> MapInput<'a> {
         self.counters.map_records_in = self.counters.map_records_in.saturating_sub(lines);
     }
 
-    /// What was counted, and how many stored bytes the job's progress was told of.
+    /// Returns the counters and the number of stored bytes reported as progress.
     pub(crate) fn finish(self) -> (Counters, u64) {
         (self.counters, self.stored_bytes)
     }
 }
 
-/// Keeps what is left out of a block; how many records that are.
-fn keep_bad(
+/// Quarantines the skipped records of a block and returns their number.
+fn quarantine_skipped(
     quarantine: &mut Quarantine<'_>,
     block: &Block<'_>,
-    skips: &LeftOut,
+    skips: &SkipList,
 ) -> Result<u64, JobError> {
     let mut kept = 0;
     for record in (Block { skips: None, ..*block }).records() {
@@ -154,7 +154,7 @@ fn keep_bad(
         let (file, place, all) =
             (Some(record.file), record.offset, [record.key, b"\t", record.bytes]);
         let bytes = if record.key.is_empty() { &all[2..] } else { &all[..] };
-        quarantine.keep(&Bad { file, place, error, bytes })?;
+        quarantine.keep(&SkippedRecord { file, place, error, bytes })?;
         kept += 1;
     }
     Ok(kept)

@@ -8,13 +8,13 @@
 use crate::bad_records::BadRecords;
 use crate::counters::Counters;
 use crate::emit::Emitter;
-use crate::error::{JobError, PanickedRecord, panic_message, panicked_aside, without_panic};
+use crate::error::{JobError, PanickedRecord, catch_task_panic, panic_message, task_panic_error};
 use crate::input::codec::Codec;
 use crate::job::Job;
-use crate::job_plan::{JobPlan, lacks_its_packing};
+use crate::job_plan::{JobPlan, is_empty_compressed};
 use crate::map_buffers::MapBuffers;
 use crate::map_input::MapInput;
-use crate::quarantine::LeftOut;
+use crate::quarantine::SkipList;
 use crate::reduce_task::{ReduceOutput, part_of};
 use crate::run::store::{Run, RunStore, limit_fan_in, write_run_file};
 use crate::run::writer::RunIndex;
@@ -28,13 +28,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Records to leave out, per split. A split that is here has failed on one of its records: it is mapped
-/// record by record, even if none is known to be bad, because of a block nobody knows which it was.
-pub type Skips = BTreeMap<usize, LeftOut>;
+/// The records to skip, per split. A split with an entry has failed before and is mapped record by record
+/// even if the entry is empty, because a failure in a block does not identify the record.
+pub type Skips = BTreeMap<usize, SkipList>;
 
 /// What a map task needs beside its splits.
 pub struct MapContext<'a, J> {
-    /// The functions.
     pub job: &'a J,
     /// The plan of the job.
     pub plan: &'a JobPlan,
@@ -48,7 +47,6 @@ pub struct MapContext<'a, J> {
     pub skips: &'a Skips,
     /// How many records the job may leave out; 0: an attempt ends at the first that it fails on.
     pub may_leave_out: u64,
-    /// The attempt.
     pub task: &'a TaskContext<'a>,
 }
 
@@ -63,14 +61,13 @@ pub struct MapRuns {
     pub side_files: Vec<SideFile>,
 }
 
-/// The counter of inputs that have no bytes though by their names they are compressed; as a command of
-/// streaming jobs would name it.
+/// The counter of empty inputs whose names imply compression, in the `group,name` form of streaming
+/// counters.
 pub const EMPTY_PACKED: &str = "Warnings,compressed inputs of 0 bytes";
 
 /// A finished map output in one file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MapOutput {
-    /// The file.
     pub path: PathBuf,
     /// Where each partition lies in it.
     pub index: RunIndex,
@@ -92,8 +89,7 @@ pub fn run_map_task<J: Job>(
     map_to_runs(context, next_split, None)
 }
 
-/// With `again`, a combiner that runs over whole runs does so over several of them, too, as many as that at
-/// most.
+/// `again` enables a second combiner pass and limits how many runs it merges at a time.
 fn map_to_runs<J: Job>(
     context: &MapContext<'_, J>,
     next_split: &mut dyn FnMut() -> Option<usize>,
@@ -103,9 +99,9 @@ fn map_to_runs<J: Job>(
     let (job, plan) = (context.job, context.plan);
     let buffers = MapBuffers::new(job, plan, limit_bytes, context.task, context.store);
     let mut emitter = Emitter::new(job, buffers);
-    let mut told = Told::default();
-    let result = without_panic(|| {
-        map_splits(context, next_split, &mut emitter, &mut told)?;
+    let mut reported = ReportedProgress::default();
+    let result = catch_task_panic(|| {
+        map_splits(context, next_split, &mut emitter, &mut reported)?;
         if let Some(fan_in) = again {
             emitter.combine_again(fan_in);
         }
@@ -113,7 +109,7 @@ fn map_to_runs<J: Job>(
         Ok(MapRuns { runs, counters, side_files: side_files(context.task.side_path())? })
     });
     if result.is_err() {
-        told.take_back(context.task);
+        reported.roll_back(context.task);
     }
     result
 }
@@ -128,10 +124,10 @@ pub fn run_map_only_task<J: Job>(
 ) -> Result<ReduceOutput, JobError> {
     let sink = Sink::create(output, codec)?;
     let mut emitter = Emitter::writing(context.job, sink, context.task.progress);
-    let mut told = Told::default();
+    let mut reported = ReportedProgress::default();
     let mut once = Some(split);
-    let result = without_panic(|| {
-        map_splits(context, &mut || once.take(), &mut emitter, &mut told)?;
+    let result = catch_task_panic(|| {
+        map_splits(context, &mut || once.take(), &mut emitter, &mut reported)?;
         let (sink, mut counters) = emitter.into_sink();
         let sink = sink.expect("it was made with one");
         let (written, counted) = sink.finish(sync)?;
@@ -139,21 +135,21 @@ pub fn run_map_only_task<J: Job>(
         part_of(context.task, split as u32, written, counters)
     });
     if result.is_err() {
-        told.take_back(context.task);
+        reported.roll_back(context.task);
     }
     result
 }
 
-/// What the job's progress was told of an attempt.
+/// The progress that an attempt has reported.
 #[derive(Default)]
-struct Told {
+struct ReportedProgress {
     bytes_read: u64,
     splits_mapped: u64,
 }
 
-impl Told {
-    /// What a failed attempt has mapped will be mapped again.
-    fn take_back(&self, task: &TaskContext<'_>) {
+impl ReportedProgress {
+    /// Rolls back a failed attempt's progress, because its input will be mapped again.
+    fn roll_back(&self, task: &TaskContext<'_>) {
         task.progress.maps_done.fetch_sub(self.splits_mapped, Relaxed);
         task.progress.bytes_read.fetch_sub(self.bytes_read, Relaxed);
     }
@@ -163,11 +159,11 @@ fn map_splits<J: Job>(
     context: &MapContext<'_, J>,
     next_split: &mut dyn FnMut() -> Option<usize>,
     emitter: &mut Emitter<'_, J>,
-    told: &mut Told,
+    reported: &mut ReportedProgress,
 ) -> Result<(), JobError> {
     while let Some(split) = next_split() {
-        map_split(context, split, emitter, told)?;
-        told.splits_mapped += 1;
+        map_split(context, split, emitter, reported)?;
+        reported.splits_mapped += 1;
         context.task.progress.maps_done.fetch_add(1, Relaxed);
     }
     Ok(())
@@ -189,7 +185,7 @@ pub fn run_map_task_to_file<J: Job>(
         let sources = runs.iter().map(|run| run.source(partition)).collect();
         limit_fan_in(context.job, sources, fan_in, context.store, progress)
     };
-    let index = without_panic(|| {
+    let index = catch_task_panic(|| {
         write_run_file(context.job, output, context.plan.reduces, progress, sources)
     })?;
     counters.combined_pairs_out = index.sections.iter().map(|section| section.pairs).sum();
@@ -200,7 +196,7 @@ fn map_split<J: Job>(
     context: &MapContext<'_, J>,
     split: usize,
     emitter: &mut Emitter<'_, J>,
-    told: &mut Told,
+    reported: &mut ReportedProgress,
 ) -> Result<(), JobError> {
     let skips = context.skips.get(&split);
     let task = context.task;
@@ -208,15 +204,15 @@ fn map_split<J: Job>(
     emitter.expect(input.range().bytes);
     let looks_on = skips.is_some() && context.may_leave_out > 0;
     emitter.bad_records = looks_on.then(|| BadRecords::up_to(context.may_leave_out));
-    warn_of_what_is_missing(context, split, emitter);
+    warn_if_empty_compressed(context, split, emitter);
     let mapped =
         catch_unwind(AssertUnwindSafe(|| context.job.map_split(task, &mut input, emitter)));
     let (counters, stored_bytes) = input.finish();
-    told.bytes_read += stored_bytes;
+    reported.bytes_read += stored_bytes;
     match mapped {
         Ok(result) => result?,
-        // The record at hand has only filled the buffer.
-        Err(payload) if emitter.is_sealing() => return Err(panicked_aside(&*payload)),
+        // The current record only triggered the spill.
+        Err(payload) if emitter.is_sealing() => return Err(task_panic_error(&*payload)),
         Err(payload) => {
             let (offset, record) = emitter.position;
             let bad = PanickedRecord { offset, record, message: panic_message(&*payload) };
@@ -242,15 +238,15 @@ fn panicked(
     JobError::MapPanicked { path, split, offset, record, message, others }
 }
 
-/// An input that is empty where it should be compressed is no error, but nobody should overlook it.
-fn warn_of_what_is_missing<J: Job>(
+/// An empty file with a compressed file's name is not an error, but deserves a warning.
+fn warn_if_empty_compressed<J: Job>(
     context: &MapContext<'_, J>,
     split: usize,
     emitter: &mut Emitter<'_, J>,
 ) {
     let plan = context.plan;
     let input = &plan.inputs[plan.splits[split].input];
-    if lacks_its_packing(input, &plan.format) {
+    if is_empty_compressed(input, &plan.format) {
         let what = "has a compressed file extension but is 0 bytes long: treated as a file with no \
                     records";
         context.task.log.line(format!("[{} {what}]", input.path.display()).as_bytes());

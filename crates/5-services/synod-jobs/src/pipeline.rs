@@ -1,8 +1,8 @@
 //! Several jobs, one after the other: a job may read what earlier ones have written.
 //!
-//! A pipeline is plain data. What it says is checked as a whole before its first job runs. Outputs that
-//! are only steps on the way are marked, and removed when the last job is done; if a job fails they
-//! stay, so that it can be seen why. Who runs the jobs, here or on a cluster, is the caller's matter.
+//! A pipeline is plain data and is validated as a whole before its first job runs. Outputs marked as
+//! temporary are removed after the last job, but kept for debugging if a job fails. The caller runs the
+//! jobs, locally or on a cluster.
 
 use crate::error::JobError;
 use crate::framing::InputFormat;
@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pipeline {
-    /// The jobs.
     #[serde(rename = "job")]
     pub stages: Vec<Stage>,
 }
@@ -39,14 +38,14 @@ pub struct Stage {
     pub reduces: Option<u32>,
     /// Memory in bytes.
     pub memory_bytes: Option<u64>,
-    /// Of a hundred map tasks, how many the job goes on without if they have failed for good.
+    /// The percentage of map tasks that may fail permanently.
     #[serde(default)]
     pub allow_failed_maps: u32,
     /// The same for reduce tasks.
     #[serde(default)]
     pub allow_failed_reduces: u32,
     /// On a cluster: whether its tasks are taken before or after those of other jobs.
-    #[serde(default, deserialize_with = "said_priority")]
+    #[serde(default, deserialize_with = "deserialize_priority")]
     pub priority: Option<Priority>,
     /// Options of the job.
     #[serde(default)]
@@ -77,7 +76,7 @@ impl Pipeline {
                 }
             }
             let mut spec = JobSpec::new(&stage.job, &stage.inputs, &stage.output);
-            // What people save is text; what a job has written is read as it was written.
+            // External inputs are read as text; the output of an earlier stage is read exactly as written.
             let is_written = |input: &PathBuf| {
                 self.stages[..number].iter().any(|writer| input.starts_with(&writer.output))
             };
@@ -101,27 +100,27 @@ impl Pipeline {
         Ok(specs)
     }
 
-    /// The outputs that were only steps on the way: of no use once the last job is done.
+    /// The intermediate outputs, which can be removed after the last job.
     pub fn temporary_outputs(&self) -> impl Iterator<Item = &Path> {
         self.stages.iter().filter(|stage| stage.temporary).map(|stage| stage.output.as_path())
     }
 }
 
 /// A priority by its name or its number, as `--priority` takes it.
-fn said_priority<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Priority>, D::Error> {
+fn deserialize_priority<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Priority>, D::Error> {
     #[derive(Deserialize)]
     #[serde(untagged)]
-    enum Said {
+    enum RawPriority {
         Name(String),
         Number(u64),
         Other(IgnoredAny),
     }
-    let said = match Said::deserialize(from)? {
-        Said::Name(name) => name,
-        Said::Number(number) => number.to_string(),
-        Said::Other(_) => String::new(),
+    let raw = match RawPriority::deserialize(from)? {
+        RawPriority::Name(name) => name,
+        RawPriority::Number(number) => number.to_string(),
+        RawPriority::Other(_) => String::new(),
     };
-    said.parse().map(Some).map_err(D::Error::custom)
+    raw.parse().map(Some).map_err(D::Error::custom)
 }
 
 #[cfg(test)]
@@ -173,23 +172,23 @@ mod tests {
         }
     }
 
-    fn read(said: &str) -> Result<Pipeline, serde_json::Error> {
+    fn read(raw: &str) -> Result<Pipeline, serde_json::Error> {
         let job = r#"{"job": "sort", "inputs": ["in"], "output": "out""#;
-        serde_json::from_str(&format!(r#"{{"job": [{job}{said}}}]}}"#))
+        serde_json::from_str(&format!(r#"{{"job": [{job}{raw}}}]}}"#))
     }
 
     #[test]
     fn a_stage_says_how_many_of_its_tasks_may_fail_and_when_they_are_taken() {
-        let said = r#", "allow_failed_maps": 7, "allow_failed_reduces": 100, "priority": "high""#;
-        let spec = read(said).unwrap().specs().unwrap().remove(0);
+        let raw = r#", "allow_failed_maps": 7, "allow_failed_reduces": 100, "priority": "high""#;
+        let spec = read(raw).unwrap().specs().unwrap().remove(0);
         assert_eq!((spec.failed_maps_percent, spec.failed_reduces_percent), (7, 100));
         assert_eq!(spec.priority, Priority::High);
         let plain = read("").unwrap().specs().unwrap().remove(0);
         let mut expected = JobSpec::new("sort", ["in"], "out");
         expected.format = InputFormat::text();
         assert_eq!(plain, expected);
-        for (said, priority) in [("\"VERY_LOW\"", Priority::VeryLow), ("5", Priority::VeryHigh)] {
-            let stages = read(&format!(r#", "priority": {said}"#)).unwrap().stages;
+        for (raw, priority) in [("\"VERY_LOW\"", Priority::VeryLow), ("5", Priority::VeryHigh)] {
+            let stages = read(&format!(r#", "priority": {raw}"#)).unwrap().stages;
             assert_eq!(stages[0].priority, Some(priority));
         }
     }

@@ -10,7 +10,7 @@ use crate::input::codec::Codec;
 use crate::input::source::Source;
 use crate::input::{InputFile, check_name};
 use crate::job::Job;
-use crate::job_plan::{is_seekable, lacks_its_packing};
+use crate::job_plan::{is_empty_compressed, is_seekable};
 use crate::progress::Progress;
 use crate::reader::SplitReader;
 use crate::sample::{Sampled, cut_points};
@@ -20,16 +20,16 @@ use crate::stores::Stores;
 
 pub use crate::job_plan::{JobPlan, Split};
 
-/// Splits of a job with a combiner that runs in one process are no larger, unless it says how large they are.
+/// The default maximum split size for a local job with a combiner.
 const COMBINED_SPLIT_BYTES: u64 = 32 << 20;
-/// A rest up to this part of a split's size is no split of its own.
-const SLOP: u64 = 10;
-const MOST_AUTO_REDUCES: u64 = 2_000;
-/// Files whose first block is unpacked for a plan: each takes a twentieth of a second. If another one holds
-/// UTF-16 the task that begins it says so.
-const MOST_LOOKED_INTO: usize = 200;
+/// A remainder up to this fraction of the split size joins the last split, like Hadoop's `SPLIT_SLOP`.
+const SPLIT_SLOP: u64 = 10;
+const MAX_AUTO_REDUCES: u64 = 2_000;
+/// How many files have their first block decompressed during planning, at about 50 ms each. If a later file
+/// holds UTF-16, its first task reports that.
+const MAX_SNIFFED_FILES: usize = 200;
 
-/// Plans a job for a number of slots. It can be cancelled, and notes what it looks at as moves.
+/// Plans a job for a number of slots. It reports progress and can be cancelled.
 pub fn plan<J: Job>(
     job: &J,
     spec: &JobSpec,
@@ -40,8 +40,8 @@ pub fn plan<J: Job>(
     plan_with(job, spec, (slots, DEFAULT_SPLIT_BYTES), stores, progress, |_| Ok(()))
 }
 
-/// The same for one process, in which a task takes one split after the other into one table if the job has a
-/// combiner: a split costs next to nothing there, and with small ones the slots come to their ends together.
+/// Plans a local job. With a combiner, one task maps many splits into one table, so splits are nearly free
+/// and small ones balance the load.
 pub(crate) fn plan_for_process<J: Job>(
     job: &J,
     spec: &JobSpec,
@@ -56,7 +56,7 @@ pub(crate) fn plan_for_process<J: Job>(
     plan_with(job, spec, (slots, usual_bytes), stores, progress, |_| Ok(()))
 }
 
-/// The same for the records of a cluster, which hold text: every file must have a name that is UTF-8.
+/// Plans a cluster job. Records are JSON, so every file name must be valid UTF-8.
 pub(crate) fn plan_for_records<J: Job>(
     job: &J,
     spec: &JobSpec,
@@ -90,7 +90,7 @@ fn plan_with<J: Job>(
     let by_bounds = || spec.split_bounds.size(total, spec.reduces, slots);
     let split_bytes = spec.split_bytes.unwrap_or_else(by_bounds);
     let max_record_bytes = spec.max_record();
-    look_into_blocks(&mut inputs, &format, split_bytes, stores, progress)?;
+    sniff_bzip2_files(&mut inputs, &format, split_bytes, stores, progress)?;
     let splits = match format.lines_per_split {
         Some(records) => {
             let bounds = (records, max_record_bytes);
@@ -117,9 +117,9 @@ fn plan_with<J: Job>(
     Ok(JobPlan { inputs, splits, format, reduces, cuts, max_record_bytes, table_seed })
 }
 
-/// Finds out which files that would be cut at their blocks hold text in UTF-16: each of them is one split.
-/// The others are told by their first bytes, when they are listed.
-fn look_into_blocks(
+/// Finds the bzip2 files that hold UTF-16 text, which are unsplittable. Other files are detected when they
+/// are listed.
+fn sniff_bzip2_files(
     inputs: &mut [InputFile],
     format: &InputFormat,
     split_bytes: u64,
@@ -132,17 +132,18 @@ fn look_into_blocks(
     if !format.decodes() {
         return Ok(());
     }
-    for input in inputs.iter_mut().filter(|input| is_cut(input)).take(MOST_LOOKED_INTO) {
+    for input in inputs.iter_mut().filter(|input| is_cut(input)).take(MAX_SNIFFED_FILES) {
         progress.step()?;
-        input.whole = Source::hides_utf16(stores.of(&input.path)?, input, format)?;
+        input.whole = Source::contains_utf16(stores.of(&input.path)?, input, format)?;
     }
     Ok(())
 }
 
-/// Reduce tasks for so much input in so many splits: what each map leaves for each reduce must be found.
+/// The default number of reduces for this input size, limited because every map output has one section per
+/// reduce.
 fn auto_reduces(total: u64, splits: u64) -> u32 {
     let by_sections = MAX_SECTIONS / splits.max(1);
-    let reduces = total.div_ceil(BYTES_PER_REDUCE).min(MOST_AUTO_REDUCES).min(by_sections).max(1);
+    let reduces = total.div_ceil(BYTES_PER_REDUCE).min(MAX_AUTO_REDUCES).min(by_sections).max(1);
     u32::try_from(reduces).unwrap_or(1)
 }
 
@@ -159,21 +160,25 @@ fn cut(inputs: &[InputFile], format: &InputFormat, split_bytes: u64) -> Vec<Spli
     let mut splits = Vec::new();
     for (index, input) in inputs.iter().enumerate() {
         let size = if is_splittable(input, format) { split_bytes } else { u64::MAX };
-        // Those of fixed length begin at a record.
+        // With fixed-length records, splits start at a record boundary.
         let size = match format.framing {
             Framing::Fixed(length) if size < u64::MAX => {
                 size.next_multiple_of(u64::from(length.max(1)))
             }
             _ => size,
         };
-        if input.bytes == 0 && (format.tasks_for_empty_files || lacks_its_packing(input, format)) {
+        if input.bytes == 0 && (format.tasks_for_empty_files || is_empty_compressed(input, format))
+        {
             splits.push(Split { input: index, start: 0, end: 0 });
         }
         let mut start = 0;
         while start < input.bytes {
             let left = input.bytes - start;
-            let end =
-                if left <= size.saturating_add(size / SLOP) { input.bytes } else { start + size };
+            let end = if left <= size.saturating_add(size / SPLIT_SLOP) {
+                input.bytes
+            } else {
+                start + size
+            };
             splits.push(Split { input: index, start, end });
             start = end;
         }
@@ -191,7 +196,7 @@ fn cut_by_records(
 ) -> Result<Vec<Split>, JobError> {
     let mut splits = Vec::new();
     for (index, input) in inputs.iter().enumerate() {
-        if !is_seekable(input, format) || lacks_its_packing(input, format) {
+        if !is_seekable(input, format) || is_empty_compressed(input, format) {
             splits.extend(
                 cut(std::slice::from_ref(input), format, u64::MAX)
                     .into_iter()

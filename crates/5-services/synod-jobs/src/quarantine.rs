@@ -1,9 +1,8 @@
-//! What a job goes on without, kept beside its output: records that its map function fails on, groups that
-//! its reduce function fails on, and what a command of a streaming job fails on.
+//! Saves skipped records and groups next to the output, like Hadoop's skip output directory.
 //!
-//! A task that leaves something out writes a side file, `.skipped-m-000003` (the number of the split) or
-//! `.skipped-r-000003` (of the partition); like all side files it is published with the attempt that wins.
-//! Each line is one thing, in fields with tabs between them:
+//! A task that skips anything writes the side file `.skipped-m-000003` (the split number) or
+//! `.skipped-r-000003` (the partition), which is published if the attempt wins. Each line describes one
+//! record or group in tab-separated fields:
 //!
 //! 1. the input file; `-` for a group,
 //! 2. the number of the split, or of the partition,
@@ -22,9 +21,11 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-/// What a task must leave out, with the error of each: records of a split by their offsets, groups of a
-/// partition by their numbers.
-pub type LeftOut = BTreeMap<u64, String>;
+#[doc(hidden)]
+pub use crate::deprecated::quarantine::*;
+
+/// What a task must skip, with the error of each: records by offset, or groups by number.
+pub type SkipList = BTreeMap<u64, String>;
 
 /// The counter of groups that were left out.
 pub(crate) const BAD_GROUPS: &str = "bad_groups_skipped";
@@ -32,24 +33,23 @@ pub(crate) const BAD_GROUPS: &str = "bad_groups_skipped";
 /// Longest error that is kept of each, in characters.
 const MAX_ERROR_CHARS: usize = 500;
 
-/// An error as it is kept.
+/// Truncates an error message for the file.
 pub(crate) fn reason(error: &str) -> String {
     error.chars().take(MAX_ERROR_CHARS).collect()
 }
 
-/// Something that is left out.
-pub(crate) struct Bad<'r> {
+/// A skipped record or group.
+pub(crate) struct SkippedRecord<'r> {
     /// The input file, if it is a record of one.
     pub file: Option<&'r Path>,
     /// Its offset, or its number.
     pub place: u64,
-    /// Why.
     pub error: &'r str,
     /// The record, or the key of the group, in pieces.
     pub bytes: &'r [&'r [u8]],
 }
 
-/// The file of one split or partition; made when there is something to keep.
+/// The quarantine file of one split or partition, created on first use.
 pub(crate) struct Quarantine<'t> {
     task: &'t TaskContext<'t>,
     number: u32,
@@ -57,13 +57,13 @@ pub(crate) struct Quarantine<'t> {
 }
 
 impl<'t> Quarantine<'t> {
-    /// Of this split or partition, written by an attempt that may have others, too.
+    /// `number` is the split or partition; one attempt may process several.
     pub fn new(task: &'t TaskContext<'t>, number: u32) -> Quarantine<'t> {
         Quarantine { task, number, file: None }
     }
 
-    /// Keeps something. It is with the operating system on return.
-    pub fn keep(&mut self, bad: &Bad<'_>) -> Result<(), JobError> {
+    /// Appends an entry and flushes it to the OS.
+    pub fn keep(&mut self, bad: &SkippedRecord<'_>) -> Result<(), JobError> {
         if self.file.is_none() {
             let letter = match self.task.kind {
                 TaskKind::Map => 'm',
@@ -82,7 +82,7 @@ impl<'t> Quarantine<'t> {
     }
 }
 
-fn write_line(out: &mut impl Write, number: u32, bad: &Bad<'_>) -> io::Result<()> {
+fn write_line(out: &mut impl Write, number: u32, bad: &SkippedRecord<'_>) -> io::Result<()> {
     let file = bad.file.map_or(&b"-"[..], |file| file.as_os_str().as_bytes());
     escaped(out, file, true)?;
     write!(out, "\t{number}\t{}\t", bad.place)?;
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn a_line_has_five_fields_whatever_bytes_are_in_them() {
         let mut line = Vec::new();
-        let bad = Bad {
+        let bad = SkippedRecord {
             file: Some(Path::new("/in/a\tb\nc\\n")),
             place: 70,
             error: "it\tfailed\nbadly",

@@ -10,7 +10,7 @@
 
 use crate::error::JobError;
 use crate::framing::{Found, Framing, InputFormat, LongRecords};
-use crate::input::content::LOOK_BYTES;
+use crate::input::content::SNIFF_BYTES;
 use crate::input::source::Source;
 use crate::input::{InputFile, InputStore};
 use crate::reserve::reserve;
@@ -30,7 +30,7 @@ pub struct SplitReader<'a> {
     start: u64,
     end: u64,
     /// The end is not before this, whatever the boundary says.
-    least_end: u64,
+    min_end: u64,
     max_record: usize,
     buffer: Vec<u8>,
     /// Bytes of the buffer that hold data.
@@ -46,7 +46,7 @@ pub struct SplitReader<'a> {
     /// Where the split's last record ends, once it is known.
     limit: Option<u64>,
     started: bool,
-    /// Whether its first bytes have told that it is packed or in UTF-16.
+    /// Whether the first bytes revealed compression or UTF-16.
     is_one_stream: bool,
     /// The rest of a long record is being passed over.
     discarding: bool,
@@ -99,9 +99,9 @@ impl<'a> SplitReader<'a> {
             source,
             start,
             end,
-            least_end: 0,
+            min_end: 0,
             max_record: usize::try_from(max_record).unwrap_or(usize::MAX),
-            buffer: vec![0; chunk.clamp(LOOK_BYTES, CHUNK_BYTES)],
+            buffer: vec![0; chunk.clamp(SNIFF_BYTES, CHUNK_BYTES)],
             filled: 0,
             consumed: 0,
             without_returns: 0,
@@ -138,7 +138,7 @@ impl<'a> SplitReader<'a> {
         loop {
             if self.discarding {
                 searched = 0;
-                if !self.pass_over()? {
+                if !self.discard_rest()? {
                     continue;
                 }
             }
@@ -174,7 +174,7 @@ impl<'a> SplitReader<'a> {
         }
     }
 
-    /// Whether the input can only be read from its beginning, though nobody knew that before its first block.
+    /// Whether the first block revealed that the input is unsplittable.
     pub(crate) fn is_one_stream(&self) -> bool {
         self.is_one_stream
     }
@@ -189,13 +189,13 @@ impl<'a> SplitReader<'a> {
     }
 
     fn next_record(&self, at: usize) -> Result<Option<Found>, JobError> {
-        self.next_behind(at, at)
+        self.next_from(at, at)
     }
 
     /// The record at `at`, which does not end before `searched`.
-    fn next_behind(&self, at: usize, searched: usize) -> Result<Option<Found>, JobError> {
+    fn next_from(&self, at: usize, searched: usize) -> Result<Option<Found>, JobError> {
         let bytes = &self.buffer[..self.filled];
-        let found = self.format.framing.next_behind(bytes, at, searched, self.at_eof);
+        let found = self.format.framing.next_from(bytes, at, searched, self.at_eof);
         found.map_err(|what| JobError::Malformed {
             path: self.input.path.clone(),
             offset: self.base + at as u64,
@@ -236,10 +236,10 @@ impl<'a> SplitReader<'a> {
     }
 
     /// Reads the first bytes until they need no further unpacking or decoding.
-    fn look(&mut self) -> Result<(), JobError> {
+    fn sniff(&mut self) -> Result<(), JobError> {
         loop {
-            self.fill_to(LOOK_BYTES)?;
-            if !self.source.look(&self.buffer[..self.filled])? {
+            self.fill_to(SNIFF_BYTES)?;
+            if !self.source.sniff(&self.buffer[..self.filled])? {
                 return Ok(());
             }
             self.is_one_stream = true;
@@ -248,26 +248,27 @@ impl<'a> SplitReader<'a> {
         }
     }
 
-    /// Reads the first bytes of the content, which say how the others are read, and passes over a mark.
+    /// Detects the content's format and skips a byte order mark.
     fn begin(&mut self) -> Result<(), JobError> {
         self.fill()?;
         if self.format.is_text() || self.format.decodes() {
-            self.look()?;
+            self.sniff()?;
         }
         if self.format.strip_bom {
             self.fill_to(BYTE_ORDER_MARK.len())?;
             if self.buffer[..self.filled].starts_with(BYTE_ORDER_MARK) {
                 self.consumed = BYTE_ORDER_MARK.len();
-                // The record behind it is this split's, wherever within the mark the split ends:
-                // no other one would find its beginning.
-                self.least_end = BYTE_ORDER_MARK.len() as u64 + 1;
-                self.end = self.end.max(self.least_end);
+                // The first record belongs to this split even if the split ends inside the mark, because no
+                // other split would find its start.
+                self.min_end = BYTE_ORDER_MARK.len() as u64 + 1;
+                self.end = self.end.max(self.min_end);
             }
         }
         Ok(())
     }
 
-    /// Reads until there are so many bytes, no more than the smallest buffer has, or no more.
+    /// Reads until this many bytes are buffered or the input ends. The count must fit in the smallest
+    /// buffer.
     fn fill_to(&mut self, least: usize) -> Result<(), JobError> {
         while self.filled < least && !self.at_eof {
             self.fill()?;
@@ -289,7 +290,7 @@ impl<'a> SplitReader<'a> {
     }
 
     /// Passes over the rest of a long record. Returns whether its end was found.
-    fn pass_over(&mut self) -> Result<bool, JobError> {
+    fn discard_rest(&mut self) -> Result<bool, JobError> {
         if self.filled > 0
             && let Some(found) = self.next_record(0)?
         {
@@ -337,7 +338,7 @@ impl<'a> SplitReader<'a> {
         let mut at = 0;
         let mut has_long = false;
         while at < self.filled && self.base + (at as u64) < self.end {
-            let Some(found) = self.next_behind(at, from)? else { break };
+            let Some(found) = self.next_from(at, from)? else { break };
             if found.content.len() > self.max_record {
                 has_long = true;
                 if self.format.long_records == LongRecords::Fail || !self.is_delimited() {
@@ -419,7 +420,7 @@ impl<'a> SplitReader<'a> {
         if last + 1 < self.filled || bytes[last] == b'\n' {
             return Some(last + 1);
         }
-        // Whether a line feed follows it nobody knows yet.
+        // It is not yet known whether a line feed follows.
         memchr::memrchr2(b'\n', b'\r', &bytes[from..last]).map(|at| from + at + 1)
     }
 
@@ -490,9 +491,9 @@ impl<'a> SplitReader<'a> {
         };
         self.filled += read;
         if let Some(bytes) = self.source.bytes_of_split() {
-            // The next split begins in the middle of a record, for all it knows, and passes over it: one
-            // that begins just there is this split's.
-            self.end = (self.start + bytes + 1).max(self.least_end);
+            // The next split always skips its first, possibly partial, record, so a record that starts
+            // exactly at the boundary belongs to this split.
+            self.end = (self.start + bytes + 1).max(self.min_end);
         }
         if !length_known {
             self.at_eof = read == 0 && room > 0;

@@ -4,10 +4,10 @@
 //! reduce function is in `reduce_input.rs`.
 
 use crate::counters::Counters;
-use crate::error::{JobError, panic_message, without_panic};
+use crate::error::{JobError, catch_task_panic, panic_message};
 use crate::input::codec::Codec;
 use crate::job::Job;
-use crate::quarantine::LeftOut;
+use crate::quarantine::SkipList;
 use crate::reduce_input::ReduceInput;
 use crate::run::RunSource;
 use crate::run::store::{RunStore, limit_fan_in};
@@ -25,7 +25,6 @@ const SHOWN_KEY_BYTES: usize = 64;
 
 /// What a reduce task needs beside its sources.
 pub struct ReduceContext<'a, J> {
-    /// The functions.
     pub job: &'a J,
     /// Where runs go that are merged before the final merge.
     pub store: &'a RunStore,
@@ -36,8 +35,7 @@ pub struct ReduceContext<'a, J> {
     /// How the part file is compressed.
     pub codec: Option<Codec>,
     /// Groups to leave out.
-    pub skips: &'a LeftOut,
-    /// The attempt.
+    pub skips: &'a SkipList,
     pub task: &'a TaskContext<'a>,
 }
 
@@ -50,9 +48,9 @@ pub fn run_reduce_task<J: Job>(
     output: &Path,
 ) -> Result<ReduceOutput, JobError> {
     let &ReduceContext { job, store, fan_in, task, .. } = context;
-    let sources = without_panic(|| limit_fan_in(job, sources, fan_in, store, task.progress))?;
+    let sources = catch_task_panic(|| limit_fan_in(job, sources, fan_in, store, task.progress))?;
     let mut input = ReduceInput::new(context.job, task.progress, sources)?;
-    input.leave_out(task, context.skips);
+    input.skip_bad(task, context.skips);
     let mut sink = Sink::create(output, context.codec)?;
     let reduced = catch_unwind(AssertUnwindSafe(|| {
         context.job.reduce_partition(task, &mut input, &mut sink)
@@ -77,7 +75,7 @@ pub fn run_reduce_task<J: Job>(
     Ok(output)
 }
 
-/// What a task says of the part file that it has written.
+/// Describes the part file that a task has written.
 pub(crate) fn part_of(
     task: &TaskContext<'_>,
     partition: u32,

@@ -1,13 +1,13 @@
 //! How a running job is shown: a bar on a terminal, a line now and then elsewhere; both on stderr.
 //!
-//! What is not known is left out: no rate and no time left before there was time to see one.
+//! The rate and the remaining time are omitted until there are enough samples.
 
 use std::io::IsTerminal;
 use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
-use synod::jobs::{Forecast, Pace, Phase, Snapshot};
+use synod::jobs::{Estimate, Forecast, Phase, Snapshot};
 
 use super::output;
 
@@ -64,12 +64,12 @@ impl View {
 
     /// The job is like this now.
     pub fn show(&mut self, now: &Snapshot) {
-        self.show_saying(now, "");
+        self.show_with_status(now, "");
     }
 
     /// The same, and on a terminal what one of its tasks has said last of how it does.
-    pub fn show_saying(&mut self, now: &Snapshot, status: &str) {
-        let pace = self.forecast.look(self.began.elapsed(), now);
+    pub fn show_with_status(&mut self, now: &Snapshot, status: &str) {
+        let pace = self.forecast.observe(self.began.elapsed(), now);
         match &mut self.kind {
             Kind::Nothing => {}
             Kind::Bar(bar) => {
@@ -87,11 +87,11 @@ impl View {
         }
     }
 
-    /// For whoever prints on stderr while the job is shown.
-    pub fn beside(&self) -> Beside {
+    /// A handle for printing on stderr without corrupting the bar.
+    pub fn printer(&self) -> StderrPrinter {
         match &self.kind {
-            Kind::Bar(bar) => Beside(Some(bar.clone())),
-            Kind::Nothing | Kind::Lines { .. } => Beside(None),
+            Kind::Bar(bar) => StderrPrinter(Some(bar.clone())),
+            Kind::Nothing | Kind::Lines { .. } => StderrPrinter(None),
         }
     }
 
@@ -105,9 +105,9 @@ impl View {
 
 /// Lets others print on stderr: the bar, if there is one, makes room for what they print.
 #[derive(Clone, Default)]
-pub struct Beside(Option<ProgressBar>);
+pub struct StderrPrinter(Option<ProgressBar>);
 
-impl Beside {
+impl StderrPrinter {
     /// Has something printed.
     pub fn print(&self, print: impl FnOnce()) {
         match &self.0 {
@@ -125,7 +125,7 @@ fn columns() -> usize {
 }
 
 /// Name, bar and text, last what a task says; the bar takes what the text leaves.
-fn line(now: &Snapshot, pace: &Pace, status: &str, columns: usize) -> String {
+fn line(now: &Snapshot, pace: &Estimate, status: &str, columns: usize) -> String {
     let (name, mut text) = (phase_name(now.phase), what(now, pace));
     if !status.is_empty() {
         text = format!("{text}  {}", output::plain(status));
@@ -155,7 +155,7 @@ pub fn phase_name(phase: Phase) -> &'static str {
 }
 
 /// The most important first: what does not fit into a narrow window is cut off by it.
-fn what(now: &Snapshot, pace: &Pace) -> String {
+fn what(now: &Snapshot, pace: &Estimate) -> String {
     let mut parts = Vec::new();
     let percent = || format!("{:.0} %", (pace.fraction * 100.0).floor());
     let rate = || pace.rate.map(|rate| format!("{}/s", output::size(rate as u64)));
@@ -216,20 +216,23 @@ mod tests {
     #[test]
     fn the_bar_takes_what_the_text_leaves_of_the_terminal() {
         let (rate, left) = (Some(1e9), Some(Duration::from_secs(250)));
-        let pace = Pace { fraction: 0.5, rate, left };
+        let pace = Estimate { fraction: 0.5, rate, left };
         for columns in [65, 70, 80, 85] {
             assert_eq!(line(&at(Phase::Map), &pace, "", columns).len(), columns, "{columns}");
         }
         assert_eq!(line(&at(Phase::Map), &pace, "", 500).len(), 87);
         let narrow = line(&at(Phase::Map), &pace, "", 40);
         assert!(narrow.contains("[====>   ] 50 %  4 min 10 s left  "), "{narrow}");
-        let saying = line(&at(Phase::Map), &pace, "read \u{1b}[2J7", 85);
-        assert!(saying.ends_with("/s  read \\u{1b}[2J7") && saying.len() == 85, "{saying}");
+        let with_status = line(&at(Phase::Map), &pace, "read \u{1b}[2J7", 85);
+        assert!(
+            with_status.ends_with("/s  read \\u{1b}[2J7") && with_status.len() == 85,
+            "{with_status}"
+        );
     }
 
     #[test]
     fn a_rate_and_the_time_left_are_shown_when_they_are_known() {
-        let mut pace = Pace { fraction: 1.0 / 3.0, rate: None, left: None };
+        let mut pace = Estimate { fraction: 1.0 / 3.0, rate: None, left: None };
         assert_eq!(what(&at(Phase::Map), &pace), "33 %  1.0 of 3.0 GiB");
         pace.rate = Some(512.0 * 1024.0 * 1024.0);
         pace.left = Some(Duration::from_millis(3_100));

@@ -8,7 +8,7 @@ use serde_json::json;
 use synod::jobs::cluster::{JobId, JobReport};
 use synod::jobs::commit::Manifest;
 use synod::jobs::given_up::warning;
-use synod::jobs::left_out;
+use synod::jobs::input_warnings;
 use synod::jobs::{Counters, JobSummary};
 
 use super::output::{self, count, duration, plain, size};
@@ -88,7 +88,7 @@ impl Done<'_> {
             "seconds": self.took.map(|took| took.as_secs_f64()),
             "splits": splits,
             "input_bytes": input_bytes,
-            "warnings": left_out::warnings(&manifest.counters),
+            "warnings": input_warnings::warnings(&manifest.counters),
             "manifest": manifest,
             "report": report,
         });
@@ -122,11 +122,11 @@ pub fn facts(counted: &Counters, report: &JobReport, files: u64) -> Vec<(&'stati
     let written = size(counted.reduce_bytes_out);
     let records = count(counted.reduce_records_out);
     facts.push(("output", format!("{records} records, {written} in {files} files")));
-    let trouble = trouble(counted, report);
-    if !trouble.is_empty() {
-        facts.push(("trouble", trouble.join(", ")));
+    let warnings = warnings(counted, report);
+    if !warnings.is_empty() {
+        facts.push(("trouble", warnings.join(", ")));
     }
-    facts.extend(left_out::warnings(counted).into_iter().map(|warning| ("warning", warning)));
+    facts.extend(input_warnings::warnings(counted).into_iter().map(|warning| ("warning", warning)));
     facts
 }
 
@@ -141,7 +141,7 @@ fn mapped(counted: &Counters) -> String {
 }
 
 /// What did not go well although the job is done.
-fn trouble(counted: &Counters, report: &JobReport) -> Vec<String> {
+fn warnings(counted: &Counters, report: &JobReport) -> Vec<String> {
     let all = [
         (counted.maps_given_up, "maps given up"),
         (counted.reduces_given_up, "reduces given up"),
@@ -176,7 +176,7 @@ pub fn warn_of_given_up(manifest: &Manifest) {
 
 /// Says on stderr what a job has left out of its input; for those who do not see a summary.
 pub fn warn_of_left_out(manifest: &Manifest) {
-    for warning in left_out::warnings(&manifest.counters) {
+    for warning in input_warnings::warnings(&manifest.counters) {
         eprintln!("synod: warning: {warning}");
     }
 }

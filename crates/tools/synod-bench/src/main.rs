@@ -8,6 +8,7 @@ use clap::Parser;
 mod apart;
 mod bench;
 mod coordination;
+mod isolation;
 mod kills;
 mod kv;
 mod mapreduce;
@@ -19,7 +20,7 @@ mod services;
 mod statistics;
 mod table;
 mod targets;
-mod workplace;
+mod work_dir;
 
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask")]

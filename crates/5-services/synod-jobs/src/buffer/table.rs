@@ -12,23 +12,23 @@ use crate::reserve::reserve;
 use crate::run::memory::MemoryRun;
 use crate::run::record;
 
-/// Values no longer are kept in the slot.
+/// Values up to this length are stored in the slot.
 const INLINE_VALUE_BYTES: usize = 8;
 /// Marks a slot without a key.
 const EMPTY: u32 = u32::MAX;
 const FIRST_SLOTS: usize = 1 << 12;
 /// Slots that are fetched at once when they are read in sorted order.
-const AHEAD_SLOTS: usize = 32;
+const PREFETCH_SLOTS: usize = 32;
 /// What sealing takes for each slot of a full table: five slots in eight have an entry of the sort
 /// and a pair of some 26 bytes, beside what lies in the arena.
 const SEAL_BYTES_PER_SLOT: usize = (size_of::<Entry>() + 26) * 5 / 8;
 
-/// Keys of one buffer that are looked for together.
+/// The number of keys that are looked up together.
 const BATCH: usize = 64;
 
-/// A key that is looked for: its head, its length, and the slot where the search begins.
+/// A pending lookup: the key's head, its length and the first slot to probe.
 #[derive(Clone, Copy)]
-struct Wanted {
+struct Lookup {
     head: Head,
     len: u32,
     home: u32,
@@ -51,15 +51,14 @@ const EMPTY_SLOT: Slot =
 impl Slot {
     /// Whether it holds this key, which is no longer than a head.
     #[inline]
-    fn is(&self, wanted: &Wanted) -> bool {
+    fn is(&self, wanted: &Lookup) -> bool {
         let head = words(&self.head);
-        // One comparison, so that the processor has less to guess.
+        // A single comparison, to reduce branch mispredictions.
         let differs = (head[0] ^ wanted.head[0]) | (head[1] ^ wanted.head[1]);
         differs | u64::from(self.len ^ wanted.len) == 0
     }
 }
 
-/// What became of a pair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Upsert {
     /// Combined into the value that was there, or inserted as a new key.
@@ -116,7 +115,7 @@ impl CombineTable {
         combine: impl Fn(&mut [u8], &[u8]),
     ) -> usize {
         let key_at = |&[start, end]: &[u32; 2]| (start as usize, end as usize);
-        let mut batch = [Wanted { head: Head::default(), len: 0, home: 0 }; BATCH];
+        let mut batch = [Lookup { head: Head::default(), len: 0, home: 0 }; BATCH];
         for (number, keys) in keys.chunks(BATCH).enumerate() {
             for (wanted, key) in batch.iter_mut().zip(keys) {
                 let (start, end) = key_at(key);
@@ -127,7 +126,7 @@ impl CombineTable {
                     self.hash.hash(head, &buffer[start..end])
                 };
                 let home = home(hash, self.slots.len()) as u32;
-                *wanted = Wanted { head, len: (end - start) as u32, home };
+                *wanted = Lookup { head, len: (end - start) as u32, home };
             }
             let batch = &batch[..keys.len()];
             let slots = batch.iter().map(|wanted| self.slots[wanted.home as usize].len);
@@ -142,7 +141,7 @@ impl CombineTable {
                 }
                 let (start, end) = key_at(&keys[at]);
                 let (home, key) = (wanted.home as usize, &buffer[start..end]);
-                // New keys move no other ones.
+                // Inserting a key never moves another.
                 if self.upsert_from(home, wanted.head, key, value, &combine) == Upsert::Full {
                     return number * BATCH + at;
                 }
@@ -153,7 +152,7 @@ impl CombineTable {
 
     /// The slot of a key that is no longer than a head, if it is there.
     #[inline]
-    fn find_short(&mut self, wanted: &Wanted) -> Option<&mut Slot> {
+    fn find_short(&mut self, wanted: &Lookup) -> Option<&mut Slot> {
         let slots = &mut self.slots[..];
         let mask = slots.len() - 1;
         let mut index = wanted.home as usize;
@@ -250,8 +249,7 @@ impl CombineTable {
             self.arena.capacity()
         };
         let slot_bytes = size_of::<Slot>();
-        // While it moves, a larger array stands beside the old one; when it is sealed, what it
-        // becomes stands beside the table.
+        // The peak includes both arrays during a rehash, and the table plus its run during sealing.
         let moving = if more_slots { self.slots.len() * slot_bytes } else { 0 };
         let beside = moving.max(slots * SEAL_BYTES_PER_SLOT + arena);
         let within = slots * slot_bytes + arena + beside <= limit_bytes;
@@ -313,8 +311,8 @@ impl CombineTable {
             let entry = Entry { word: word_at(key, 0), at: at as u32, len: slot.len };
             let list = &mut entries[partition(key) as usize];
             if list.len() == list.capacity() {
-                // It doubles, as any list does.
-                reserve(list, (list.len() * 2).max(AHEAD_SLOTS))?;
+                // The vector grows by doubling.
+                reserve(list, (list.len() * 2).max(PREFETCH_SLOTS))?;
             }
             list.push(entry);
             bytes += record::encoded_len(key.len(), self.value_len);
@@ -324,7 +322,7 @@ impl CombineTable {
         let mut ends = Vec::with_capacity(entries.len());
         for mut list in entries {
             sort_entries(&mut list, self);
-            for some in list.chunks(AHEAD_SLOTS) {
+            for some in list.chunks(PREFETCH_SLOTS) {
                 // Each is a cache miss; together they take hardly longer than one.
                 let slots = some.iter().map(|entry| self.slots[entry.at as usize].len);
                 std::hint::black_box(slots.fold(0, |sum, len| sum ^ len));
@@ -348,7 +346,7 @@ impl Keys for CombineTable {
     }
 }
 
-/// Where a key of this hash belongs, or behind it.
+/// The first slot to probe for this hash.
 #[inline]
 fn home(hash: u64, slots: usize) -> usize {
     hash as usize & (slots - 1)

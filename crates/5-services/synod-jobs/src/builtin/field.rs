@@ -11,13 +11,13 @@
 use crate::builtin::quoted::{Fields, Value};
 use crate::emit::Emitter;
 use crate::error::JobError;
+use crate::input_warnings::FieldAnomalies;
 use crate::job::Job;
-use crate::left_out::Noticed;
 use crate::named_job::{JobOption, Options};
 use memchr::memmem::Finder;
 use std::ops::Range;
 
-pub use crate::left_out::warning;
+pub use crate::input_warnings::warning;
 
 /// Which field of a line.
 #[derive(Debug, Clone)]
@@ -41,7 +41,7 @@ pub(crate) const SEPARATOR: JobOption =
     JobOption::new("separator", "BYTES", "field separator; default: spaces and tabs");
 
 impl Field {
-    /// The field that the option `name` tells.
+    /// The field selected by the option `name`.
     pub(crate) fn from_options(
         options: &Options<'_>,
         name: &str,
@@ -60,7 +60,7 @@ impl Field {
         Ok(Field { before: number - 1, separator })
     }
 
-    /// The field that the option `name` tells, if it is given.
+    /// The field selected by the option `name`, if it is set.
     pub(crate) fn if_given(options: &Options<'_>, name: &str) -> Result<Option<Field>, JobError> {
         let field = Field::from_options(options, name, 1)?;
         Ok(options.text(name).is_some().then_some(field))
@@ -79,18 +79,18 @@ impl Field {
         self.before == 0 && matches!(self.separator, Separator::Blanks)
     }
 
-    /// Its value in a line without its line feed. What there is to say of the line is noticed.
+    /// The field's value in a line without its line feed. Anomalies are counted.
     #[inline]
-    pub(crate) fn read(&self, line: &[u8], noticed: &mut Noticed) -> Option<Value> {
+    pub(crate) fn read(&self, line: &[u8], anomalies: &mut FieldAnomalies) -> Option<Value> {
         if let Separator::Bytes(separator) = &self.separator
             && memchr::memchr(b'"', line).is_some()
         {
-            return self.read_quoted(line, separator, noticed);
+            return self.read_quoted(line, separator, anomalies);
         }
         let found = self.find(line);
         match &found {
-            None => noticed.without_field += 1,
-            Some(at) => noticed.without_separator += u64::from(self.is_whole(line, at.end)),
+            None => anomalies.without_field += 1,
+            Some(at) => anomalies.without_separator += u64::from(self.is_whole(line, at.end)),
         }
         found.map(Value::At)
     }
@@ -100,28 +100,28 @@ impl Field {
         &self,
         line: &[u8],
         separator: &Finder<'static>,
-        noticed: &mut Noticed,
+        anomalies: &mut FieldAnomalies,
     ) -> Option<Value> {
         let mut fields = Fields::of(line, separator);
         let value = fields.nth(self.before);
-        noticed.without_field += u64::from(value.is_none());
-        noticed.without_separator += u64::from(self.before == 0 && fields.is_at_end());
+        anomalies.without_field += u64::from(value.is_none());
+        anomalies.without_separator += u64::from(self.before == 0 && fields.is_at_end());
         // An unterminated quote is reported whichever field it is in.
         while !fields.are_plain() && fields.next().is_some() {}
-        noticed.open_quotes += u64::from(fields.has_open_quote);
+        anomalies.open_quotes += u64::from(fields.has_open_quote);
         value
     }
 
     /// Emits a pair of its value in this line, if the line has it.
     #[inline]
     pub(crate) fn emit<J: Job>(&self, line: &[u8], value: &[u8], out: &mut Emitter<'_, J>) {
-        let mut noticed = Noticed::default();
-        match self.read(line, &mut noticed) {
+        let mut anomalies = FieldAnomalies::default();
+        match self.read(line, &mut anomalies) {
             Some(Value::At(range)) => out.emit_within(line, range, value),
-            Some(Value::Apart(key)) => out.emit(&key, value),
+            Some(Value::Unescaped(key)) => out.emit(&key, value),
             None => {}
         }
-        noticed.count(out);
+        anomalies.count(out);
     }
 
     /// Whether a value that ends there is the whole line, where a separator should have ended it.
@@ -160,7 +160,7 @@ impl Field {
     }
 }
 
-/// What the option says separates fields; `None` is blanks.
+/// The separator from the options; `None` means blanks.
 pub(crate) fn separator(options: &Options<'_>) -> Result<Option<Vec<u8>>, JobError> {
     match options.bytes(SEPARATOR.name)? {
         Some(bytes) if bytes.contains(&b'\n') => {
@@ -257,10 +257,12 @@ mod tests {
                         .map(|_| alphabet[random.usize(..alphabet.len())])
                         .collect();
                     let found =
-                        field.read(&line, &mut Noticed::default()).map(|value| match value {
-                            Value::At(range) => line[range].to_vec(),
-                            Value::Apart(value) => value,
-                        });
+                        field.read(&line, &mut FieldAnomalies::default()).map(
+                            |value| match value {
+                                Value::At(range) => line[range].to_vec(),
+                                Value::Unescaped(value) => value,
+                            },
+                        );
                     assert_eq!(
                         found,
                         naive(&line, number, separator),

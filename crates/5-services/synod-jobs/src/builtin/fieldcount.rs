@@ -1,26 +1,26 @@
 //! Counts lines per value of a field: requests per address, users per shell.
 //!
-//! An output line is `value<TAB>count`. What a field is, `field.rs` says; lines without the field
-//! are not in the output but in the counter `lines_without_field`.
+//! An output line is `value<TAB>count`. Fields are defined in `field.rs`. Lines without the field are
+//! counted in `lines_without_field` and produce no output.
 //!
-//! The first field between blanks is found by its end within the sixteen bytes where a line
-//! begins. Fields are found for many lines before they are emitted: two short loops, one after the
-//! other, surprise the processor less often than one long one.
+//! Fast path: the end of the first blank-separated field is searched for in the first sixteen bytes of the
+//! line. Fields are located for a batch of lines before they are emitted, because two short loops cause
+//! fewer branch mispredictions than one long loop.
 
 use crate::builtin::field::{Field, SEPARATOR, WINDOW, first_small};
 use crate::builtin::quoted::Value;
 use crate::builtin::sums::{self, ONE, number};
 use crate::emit::Emitter;
 use crate::error::JobError;
+use crate::input_warnings::FieldAnomalies;
 use crate::job::Job;
-use crate::left_out::Noticed;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::record::{Block, Record};
 use crate::reduce_input::Values;
 use crate::sink::Sink;
 use std::ops::Range;
 
-/// The job.
+/// Counts the lines for each value of a field.
 #[derive(Debug, Clone)]
 pub struct FieldCount {
     field: Field,
@@ -49,16 +49,16 @@ impl Job for FieldCount {
     }
 
     fn map_block(&self, block: Block<'_>, out: &mut Emitter<'_, Self>) {
-        let read = |line: Range<usize>, noticed: &mut Noticed| {
+        let read = |line: Range<usize>, anomalies: &mut FieldAnomalies| {
             let start = line.start;
-            Some(match self.field.read(&block.bytes[line], noticed)? {
+            Some(match self.field.read(&block.bytes[line], anomalies)? {
                 Value::At(range) => Value::At(start + range.start..start + range.end),
                 apart => apart,
             })
         };
         if self.field.is_first_between_blanks() {
-            emit_fields(block.bytes, out, |line, noticed| {
-                first_word(block.bytes, &line).map(Value::At).or_else(|| read(line, noticed))
+            emit_fields(block.bytes, out, |line, anomalies| {
+                first_word(block.bytes, &line).map(Value::At).or_else(|| read(line, anomalies))
             });
         } else {
             emit_fields(block.bytes, out, read);
@@ -96,26 +96,26 @@ const BATCH: usize = 128;
 fn emit_fields(
     bytes: &[u8],
     out: &mut Emitter<'_, FieldCount>,
-    read: impl Fn(Range<usize>, &mut Noticed) -> Option<Value>,
+    read: impl Fn(Range<usize>, &mut FieldAnomalies) -> Option<Value>,
 ) {
     let mut found = [[0; 2]; BATCH];
     let mut ends = memchr::memchr_iter(b'\n', bytes);
-    let (mut start, mut noticed) = (0, Noticed::default());
+    let (mut start, mut anomalies) = (0, FieldAnomalies::default());
     while start < bytes.len() {
         let mut count = 0;
         while count < BATCH && start < bytes.len() {
             let end = ends.next().unwrap_or(bytes.len());
-            match read(start..end, &mut noticed) {
+            match read(start..end, &mut anomalies) {
                 Some(Value::At(range)) => {
                     found[count] = [range.start as u32, range.end as u32];
                     count += 1;
                 }
-                Some(Value::Apart(value)) => out.emit(&value, &ONE),
+                Some(Value::Unescaped(value)) => out.emit(&value, &ONE),
                 None => {}
             }
             start = end + 1;
         }
         out.emit_each(bytes, &found[..count], &ONE);
     }
-    noticed.count(out);
+    anomalies.count(out);
 }

@@ -10,20 +10,20 @@
 use crate::builtin::access_log::{LogLine, LogTime};
 use crate::emit::Emitter;
 use crate::error::JobError;
+use crate::input_warnings;
 use crate::job::Job;
-use crate::left_out;
 use crate::named_job::{NamedJob, Options};
 use crate::record::Record;
 use crate::reduce_input::Values;
 use crate::sink::Sink;
 
-/// The job.
+/// Summarizes an access log per client address.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LogAnalysis;
 
 impl LogAnalysis {
     /// The counter of lines that are not of the format.
-    pub const MALFORMED: &'static str = left_out::MALFORMED;
+    pub const MALFORMED: &'static str = input_warnings::MALFORMED;
 }
 
 impl NamedJob for LogAnalysis {
@@ -36,7 +36,7 @@ impl NamedJob for LogAnalysis {
     }
 }
 
-/// What travels beside a key.
+/// The intermediate value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Totals {
     requests: u64,

@@ -1,9 +1,8 @@
-//! The built-in jobs, each one a model of the [`Job`](crate::Job) trait.
+//! The built-in jobs, which also serve as examples of the [`Job`](crate::Job) trait.
 //!
-//! A job is one file and one line in `registry.rs`; its name, the line about it and its options are
-//! declared beside the job, as [`NamedJob`](crate::NamedJob). What a program knows beside them is in
-//! `jobs.rs`. Some jobs take several passes over the input or over what a pass before has written:
-//! `passes.rs`.
+//! Each job is one file and one line in `registry.rs`. It declares its name, description and options by
+//! implementing [`NamedJob`](crate::NamedJob). User-defined jobs are registered in `jobs.rs`, and
+//! multi-pass jobs are driven by `passes.rs`.
 
 mod access_log;
 mod client;
@@ -24,14 +23,5 @@ pub mod wordcount;
 
 pub use registry::{BUILT_IN, is_planned_with_its_files, with_job};
 
-/// As programs written for earlier releases call them.
 #[doc(hidden)]
-pub use crate::{
-    jobs::{run_built_in, run_built_in_with},
-    named_job::{self as options, JobVisitor},
-};
-#[doc(hidden)]
-pub mod passes {
-    pub use crate::jobs::{only_pass, run_passes};
-    pub use crate::passes::*;
-}
+pub use crate::deprecated::builtin::*;

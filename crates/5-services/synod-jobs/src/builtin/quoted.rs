@@ -15,10 +15,10 @@ use std::ops::Range;
 /// The value of a field.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Value {
-    /// So it stands in the line.
+    /// A range of the line.
     At(Range<usize>),
-    /// Quotes within were doubled.
-    Apart(Vec<u8>),
+    /// An unescaped copy, because the field contains doubled quotes.
+    Unescaped(Vec<u8>),
 }
 
 /// The fields of a line.
@@ -27,7 +27,7 @@ pub(crate) struct Fields<'l> {
     separator: &'l Finder<'static>,
     /// Where the next field begins, unless the line has ended.
     next: Option<usize>,
-    /// Found once: to search the rest of a wide line for each of its fields would take for ever.
+    /// Cached, because searching the rest of the line for each field would be quadratic.
     last_quote: Option<usize>,
     /// Whether a field began with a quote that does not end it.
     pub has_open_quote: bool,
@@ -39,7 +39,7 @@ impl<'l> Fields<'l> {
         Fields { line, separator, next: Some(0), last_quote, has_open_quote: false }
     }
 
-    /// Whether there is none behind those that were given.
+    /// Whether all fields have been returned.
     pub(crate) fn is_at_end(&self) -> bool {
         self.next.is_none()
     }
@@ -101,7 +101,7 @@ fn unquoted(line: &[u8], within: Range<usize>) -> Value {
         quote = next;
     }
     value.extend_from_slice(rest);
-    Value::Apart(value)
+    Value::Unescaped(value)
 }
 
 #[cfg(test)]
@@ -113,7 +113,7 @@ mod tests {
         let mut fields = Fields::of(line.as_bytes(), &separator);
         let text = |value| match value {
             Value::At(range) => line[range].to_owned(),
-            Value::Apart(value) => String::from_utf8(value).unwrap(),
+            Value::Unescaped(value) => String::from_utf8(value).unwrap(),
         };
         (fields.by_ref().map(text).collect(), fields.has_open_quote)
     }

@@ -12,9 +12,9 @@ use crate::builtin::field::{Field, SEPARATOR};
 use crate::builtin::sums::{self, ONE, number};
 use crate::emit::Emitter;
 use crate::error::JobError;
+use crate::input_warnings::WITHOUT_FIELD;
+use crate::input_warnings::carry_over_counters;
 use crate::job::{Job, map_blocks};
-use crate::left_out::WITHOUT_FIELD;
-use crate::left_out::count_as_before;
 use crate::map_input::MapInput;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::passes::{Pass, PassDone, Passes};
@@ -124,8 +124,7 @@ fn write(out: &mut Sink, value: &[u8], count: u64) {
     out.end_record();
 }
 
-/// The best of what was offered; the worst of them is on top of the heap. A smaller value is better
-/// than a larger one of the same count.
+/// The `k` best values so far, with the worst on top of the heap. For equal counts the smaller value wins.
 struct Top {
     k: usize,
     heap: BinaryHeap<Reverse<(u64, Reverse<Vec<u8>>)>>,
@@ -164,7 +163,7 @@ impl NamedJob for TopKMerge {
 }
 
 impl Job for TopKMerge {
-    /// The key is the count, so that larger ones are smaller, and the value.
+    /// The key is the inverted count, so that large counts sort first, followed by the value.
     fn map(&self, record: Record<'_>, out: &mut Emitter<'_, Self>) {
         let end = memchr::memrchr(b'\t', record.bytes).expect("the first pass writes a tab");
         let digits = std::str::from_utf8(&record.bytes[end + 1..]).ok();
@@ -178,7 +177,7 @@ impl Job for TopKMerge {
         input: &mut MapInput<'_>,
         out: &mut Emitter<'_, Self>,
     ) -> Result<(), JobError> {
-        count_as_before(input, out)?;
+        carry_over_counters(input, out)?;
         map_blocks(self, input, out)
     }
 

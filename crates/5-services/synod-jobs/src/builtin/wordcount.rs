@@ -16,7 +16,7 @@ use crate::record::{Block, Record};
 use crate::reduce_input::Values;
 use crate::sink::Sink;
 
-/// The job.
+/// Counts the occurrences of each word.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct WordCount;
 
@@ -62,13 +62,13 @@ impl Job for WordCount {
     }
 }
 
-/// Bytes whose words are cut before any of them is counted: two short loops, one after the other,
-/// surprise the processor less often than one long one.
+/// Bytes that are tokenized before any word is counted: two short loops cause fewer branch mispredictions
+/// than one long loop.
 const PIECE: usize = 4 << 10;
-/// The same for a single line: room for the places in a piece has to be cleared first.
+/// Smaller for a single line, because the array of positions must be zeroed first.
 const SHORT_PIECE: usize = 128;
-/// A word may have begun in the piece before, and places are written some at a time.
-const SLACK: usize = 1 + AT_ONCE;
+/// Spare positions: a word may continue from the previous piece, and positions are written in batches.
+const SLACK: usize = 1 + POSITION_BATCH;
 
 /// Calls `take` with the starts and ends of all words, some at a time. `ROOM` is the length of a piece, a
 /// multiple of 64, and [`SLACK`].
@@ -90,7 +90,7 @@ fn for_words<const ROOM: usize>(bytes: &[u8], mut take: impl FnMut(&[[u32; 2]]))
             let blank = whitespace_mask(chunk);
             let changes = blank ^ (blank << 1 | before);
             before = blank >> 63;
-            put_places(changes, (base + index * 64) as u32, &mut places, &mut found);
+            put_positions(changes, (base + index * 64) as u32, &mut places, &mut found);
         }
         let (words, begun) = places[..found].as_chunks::<2>();
         take(words);
@@ -105,11 +105,11 @@ fn for_words<const ROOM: usize>(bytes: &[u8], mut take: impl FnMut(&[[u32; 2]]))
 }
 
 /// Places that are written together.
-const AT_ONCE: usize = 8;
+const POSITION_BATCH: usize = 8;
 
 /// Appends the position of every set bit.
 #[inline]
-fn put_places<const ROOM: usize>(
+fn put_positions<const ROOM: usize>(
     mut bits: u64,
     base: u32,
     places: &mut [u32; ROOM],
@@ -118,13 +118,14 @@ fn put_places<const ROOM: usize>(
     let end = *found + bits.count_ones() as usize;
     let mut at = *found;
     while at < end {
-        // Whether there are as many or not: a branch less for most of them.
-        let room = places[at..].first_chunk_mut::<AT_ONCE>().expect("a piece has as many places");
+        // Always write a full batch, which saves a branch for most positions.
+        let room =
+            places[at..].first_chunk_mut::<POSITION_BATCH>().expect("a piece has as many places");
         for place in room {
             *place = base + bits.trailing_zeros();
             bits &= bits.wrapping_sub(1);
         }
-        at += AT_ONCE;
+        at += POSITION_BATCH;
     }
     *found = end;
 }

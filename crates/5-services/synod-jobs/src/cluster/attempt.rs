@@ -9,8 +9,8 @@ use crate::cluster::fetch_failure::Unreadable;
 use crate::cluster::names::{JobId, TaskId, TaskKind};
 use crate::cluster::output;
 use crate::cluster::records::{AttemptFailure, BadRecord, Span, TaskOutput, shortened};
-use crate::cluster::shuffle::{Collected, Fetch, MapLocation, Shuffle, map_file_name};
-use crate::cluster::worker::{Held, Identity};
+use crate::cluster::shuffle::{Fetch, MapLocation, Shuffle, ShuffleSources, map_file_name};
+use crate::cluster::worker::{ClaimedTask, WorkerIdentity};
 use crate::commit::Naming;
 use crate::error::JobError;
 use crate::fan_in::fan_in;
@@ -19,7 +19,7 @@ use crate::map_task::{MapContext, Skips, run_map_only_task, run_map_task_to_file
 use crate::named_job::JobVisitor;
 use crate::plan::JobPlan;
 use crate::progress::Progress;
-use crate::quarantine::LeftOut;
+use crate::quarantine::SkipList;
 use crate::reduce_task::{ReduceContext, run_reduce_task};
 use crate::run::store::{MemoryBudget, RunStore};
 use crate::spec::JobSpec;
@@ -32,17 +32,12 @@ use std::sync::Arc;
 pub use crate::cluster::fetch_failure::AttemptError;
 pub use crate::cluster::work_meter::WorkMeter;
 
-/// What an attempt needs to know.
+/// The inputs of one task attempt.
 pub struct Attempt<'a> {
-    /// Of which job.
     pub job: &'a JobId,
-    /// Which task.
     pub task: TaskId,
-    /// Its number.
     pub number: u32,
-    /// What to run.
     pub spec: &'a JobSpec,
-    /// On what.
     pub plan: &'a JobPlan,
     /// The worker's own folder for this job; it exists.
     pub folder: &'a Path,
@@ -50,26 +45,24 @@ pub struct Attempt<'a> {
     pub slots: u32,
     /// Records or groups to leave out.
     pub skips: &'a [BadRecord],
-    /// Whether another attempt has failed on a record: then a map goes record by record, see [`Skips`].
+    /// Whether an earlier attempt failed on a record. If so, a map runs record by record; see [`Skips`].
     pub has_failed_before: bool,
     /// For a reduce: where the map outputs are, in the order of the map tasks.
     pub maps: &'a [MapLocation],
     /// Where inputs are read from.
     pub stores: &'a Stores,
-    /// Where the lines go that the task says.
     pub log: &'a dyn TaskLog,
-    /// Told how far it is, asked whether it was cancelled.
+    /// Receives progress and signals cancellation.
     pub progress: &'a Progress,
-    /// Told how much of its work is done.
     pub work: &'a Arc<WorkMeter>,
 }
 
-/// The failure as a record keeps it. A group that a reduce function failed on is named only if the job may
-/// leave it out: otherwise it is a failure like others, and another node may do better.
+/// Converts an error to its stored form. The group that a reduce failed on is recorded only if the job may
+/// skip it; otherwise this is an ordinary failure, and another node may succeed.
 pub fn failure_of(
     error: &JobError,
-    held: &Held,
-    me: &Identity,
+    held: &ClaimedTask,
+    me: &WorkerIdentity,
     span: Span,
     skips_allowed: bool,
 ) -> AttemptFailure {
@@ -87,23 +80,23 @@ pub fn failure_of(
         message: shortened(&error.to_string()),
         bad_record,
         permanent: error.is_permanent(),
-        whole_job: error.is_of_whole_job(),
+        whole_job: error.affects_whole_job(),
         others: within_text(error.each_panic().into_iter().skip(1).map(as_text)),
     }
 }
 
-/// Removes what a finished attempt has written: it did not win. `folder` is the worker's own for the
-/// job, `output` the job's.
+/// Removes the output of an attempt that finished but did not win. `folder` is the worker's local folder
+/// for the job, and `output` is the job's output folder.
 pub fn remove_output(job: &JobId, task: TaskId, attempt: u32, folder: &Path, output: &Path) {
     if task.kind == TaskKind::Map {
-        // It goes with the folder otherwise.
+        // On failure the file is removed later with the folder.
         let _ = fs::remove_file(folder.join(map_file_name(task, attempt)));
     }
     output::remove_attempt(output, job, task, attempt);
 }
 
 impl Attempt<'_> {
-    /// Removes what it has written: it has no result.
+    /// Removes the partial output of a failed attempt.
     pub(crate) fn remove_output(&self) {
         let output = self.spec.working_folder(self.job);
         remove_output(self.job, self.task, self.number, self.folder, &output);
@@ -113,7 +106,7 @@ impl Attempt<'_> {
         self.folder.join(map_file_name(self.task, self.number))
     }
 
-    /// Where it writes its part file; the folder is made.
+    /// Creates the attempt's folder and returns the path of its part file.
     fn part_file(&self, partition: u32) -> Result<PathBuf, JobError> {
         let output = self.spec.working_folder(self.job);
         let folder = output::create_attempt(&output, self.job, self.task, self.number)?;
@@ -134,7 +127,7 @@ impl Attempt<'_> {
         task
     }
 
-    /// Begins the names of all files that do not outlive the attempt.
+    /// The name prefix of the attempt's temporary files.
     fn prefix(&self) -> String {
         format!("tmp-{}-{}", self.task, self.number)
     }
@@ -144,7 +137,7 @@ impl Attempt<'_> {
         (self.spec.data_bytes() / 2 / u64::from(self.slots.max(1))).max(MIN_BUFFER_BYTES)
     }
 
-    fn left_out(&self) -> LeftOut {
+    fn left_out(&self) -> SkipList {
         self.skips.iter().map(|bad| (bad.place, bad.error.clone())).collect()
     }
 
@@ -191,11 +184,11 @@ impl Attempt<'_> {
             folder: self.folder,
             prefix: self.prefix(),
             maps: self.maps,
-            room_bytes: self.share_bytes(),
+            buffer_bytes: self.share_bytes(),
             progress: self.progress,
             work: self.work,
         };
-        let Collected { sources, fault } = shuffle.collect(fetch)?;
+        let ShuffleSources { sources, fault } = shuffle.collect(fetch)?;
         let store = RunStore::new(self.folder, self.prefix(), MemoryBudget::new(0));
         let id = self.job.to_string();
         let task = self.context(job, &id);
@@ -210,13 +203,13 @@ impl Attempt<'_> {
             task: &task,
         };
         let reduced = run_reduce_task(&context, partition, sources, &file);
-        // Damage that only the merge has found is the map output's fault, too.
+        // Corruption that is first detected in the merge also counts as a fetch failure.
         match (reduced, fault.take()) {
             (Ok(output), _) => Ok(TaskOutput::Reduce(output)),
             (Err(_), Some(Unreadable::Output(map, report))) => {
                 Err(AttemptError::Unreadable(map, report))
             }
-            (Err(_), Some(Unreadable::Ahead(from))) => {
+            (Err(_), Some(Unreadable::Prefetched(from))) => {
                 fetch.forget(self.job, &from);
                 Err(AttemptError::AheadUnreadable(from.map))
             }

@@ -1,13 +1,13 @@
-//! Which task a worker takes next, and how it claims it.
+//! Task scheduling: which task a worker takes next, and how it claims it.
 //!
-//! A claim and the task's next attempt number are written in one transaction, guarded by the job's
-//! record, the task's record and the absence of a claim on that slot. The claim hangs on the worker's
-//! lease: if the worker is lost its tasks wait again without anybody's doing.
+//! The claim and the task's next attempt number are written in one transaction, guarded by the job's
+//! record, the task's record and the absence of a claim on that slot. The claim is attached to the worker's
+//! lease, so the tasks of a lost worker become pending automatically.
 //!
-//! The job with the highest priority goes first, of several the oldest; maps before reduces. Each worker
-//! begins with the reduces of its own share of the partitions, of which it has fetched much already. Those
-//! of others it leaves to them for a moment, unless it holds most of their input itself. What the
-//! coordinator has found to be slow is run a second time when nothing waits.
+//! Jobs are ordered by priority, then by age, and maps run before reduces. A worker starts with the reduces
+//! of its own share of the partitions, whose input it has largely prefetched. It takes other reduces only
+//! after a short delay (delay scheduling), unless it holds most of their input. When no task is pending, it
+//! runs backup attempts of the stragglers that the coordinator has marked.
 
 use crate::cluster::attempt_slot::AttemptSlot;
 use crate::cluster::capacity::Capacity;
@@ -17,75 +17,74 @@ use crate::cluster::records::{
     ClaimRecord, JobRecord, JobState, TaskOutput, TaskRecord, WorkerRecord, encode,
 };
 use crate::cluster::shares::Shares;
-use crate::cluster::view::{JobView, Stamped, View};
-use crate::cluster::worker::Identity;
+use crate::cluster::view::{JobView, Versioned, View};
+use crate::cluster::worker::WorkerIdentity;
 use crate::task::MAX_ATTEMPTS;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_base::Revision;
 
-/// How long a worker that has no reduces of its own share leaves those of others to them.
-const LOCALITY_PATIENCE: Duration = Duration::from_secs(1);
-/// How long a worker leaves a task to others, after each failure anew: who has room by the records may take
-/// nothing all the same.
-const LEFT_PATIENCE: Duration = Duration::from_mins(2);
-/// Reduces of others' shares that are looked at for one that may be taken.
-const NEAR_LOOKS: usize = 32;
+#[doc(hidden)]
+pub use crate::deprecated::cluster_claim::*;
+
+/// How long a worker with no reduces left in its own share waits before it takes those of other workers.
+const LOCALITY_DELAY: Duration = Duration::from_secs(1);
+/// How long a worker defers a task to other workers, restarted after each failure. The limit is needed
+/// because a worker that appears to have a free slot may never claim it.
+const MAX_DEFERRAL: Duration = Duration::from_mins(2);
+/// How many reduces of other workers' shares are examined for a candidate.
+const MAX_STEAL_CANDIDATES: usize = 32;
 
 /// A task that the worker may try to claim.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Claim {
-    /// Of which job.
     pub job: JobId,
-    /// Which.
     pub task: TaskId,
-    /// On which slot.
     pub slot: AttemptSlot,
     /// The task as it will be once claimed.
     pub record: TaskRecord,
     /// When, by the worker's clock.
     pub started_ms: u64,
-    /// The claim itself.
+    /// The transaction that makes the claim.
     pub change: Change,
 }
 
-/// Who asks for a task.
+/// The state of a worker that requests a task.
 #[derive(Debug, Clone, Copy)]
-pub struct Asking<'a> {
-    /// The worker.
-    pub me: &'a Identity,
-    /// What it has registered.
+pub struct ClaimRequest<'a> {
+    pub me: &'a WorkerIdentity,
+    /// The worker's registration.
     pub mine: &'a WorkerRecord,
-    /// Tasks that this process still works on, whatever the records say.
+    /// Tasks that this process is still running, even if the records disagree.
     pub busy: &'a BTreeSet<(JobId, TaskId)>,
-    /// How many run here now. That they are fewer than its slots is the caller's to see.
+    /// The number of running attempts. The caller must check that a slot is free.
     pub running: u32,
-    /// Time that only goes forward.
+    /// Monotonic time.
     pub now: Duration,
     /// The worker's clock, milliseconds since 1970: it goes into the claim.
     pub unix_ms: u64,
 }
 
-/// Chooses for one worker. It remembers since when no reduce of its share of a job is to be claimed, and
-/// since when a task is left to others.
+/// Selects tasks for one worker. It tracks the two scheduling delays: per job, since when the worker's own
+/// share has had no pending reduce, and per task, since when it has been deferred to other workers.
 #[derive(Debug, Clone, Default)]
-pub struct Chooser {
-    without_own_since: BTreeMap<JobId, Duration>,
-    /// And after how many failures.
-    left_since: BTreeMap<(JobId, TaskId), (usize, Duration)>,
+pub struct TaskSelector {
+    share_empty_since: BTreeMap<JobId, Duration>,
+    /// Also holds the task's failure count at that time.
+    deferred_since: BTreeMap<(JobId, TaskId), (usize, Duration)>,
 }
 
-impl Chooser {
+impl TaskSelector {
     /// The next task to claim.
-    pub fn next(&mut self, view: &View, ask: Asking<'_>) -> Option<Claim> {
-        let Chooser { without_own_since, left_since } = self;
-        without_own_since.retain(|id, _| view.jobs.contains_key(id));
-        left_since.retain(|(id, _), _| view.jobs.contains_key(id));
-        for Open { id, job_view, job, room } in open_to(view, ask) {
+    pub fn next(&mut self, view: &View, ask: ClaimRequest<'_>) -> Option<Claim> {
+        let TaskSelector { share_empty_since, deferred_since } = self;
+        share_empty_since.retain(|id, _| view.jobs.contains_key(id));
+        deferred_since.retain(|(id, _), _| view.jobs.contains_key(id));
+        for EligibleJob { id, job_view, job, free_slots } in eligible_jobs(view, ask) {
             let kind = if job_view.waiting(TaskKind::Map).next().is_some() {
                 TaskKind::Map
-            } else if job_view.maps_are_there(&view.workers) {
+            } else if job_view.map_outputs_available(&view.workers) {
                 TaskKind::Reduce
             } else {
                 continue;
@@ -94,11 +93,12 @@ impl Chooser {
                 !ask.busy.contains(&(id.clone(), *task))
                     && may_succeed(job_view, *task, &job.record)
             };
-            // Nothing is left to those that are busy, for who knows how long.
-            let others: Vec<_> = room.workers().filter(|other| **other != ask.me.id).collect();
+            // Do not defer to busy workers, which may stay busy indefinitely.
+            let others: Vec<_> =
+                free_slots.workers().filter(|other| **other != ask.me.id).collect();
             let mut is_left = |task: &TaskId| {
-                is_better_made_elsewhere(view, job_view, *task, ask.me, &others)
-                    && leaves(left_since, id, job_view, *task, ask.now)
+                should_defer(view, job_view, *task, ask.me, &others)
+                    && is_deferred(deferred_since, id, job_view, *task, ask.now)
             };
             let mut first = |queue: Vec<TaskId>| {
                 let suiting = queue.into_iter().filter(|task| free(task) && !is_left(task));
@@ -107,20 +107,22 @@ impl Chooser {
             let task = match kind {
                 TaskKind::Map => first(queue_of_maps(view, job_view, ask.me)),
                 TaskKind::Reduce => {
-                    let shares = room.shares(job_view);
+                    let shares = free_slots.shares(job_view);
                     let share = shares.of(&ask.me.id);
                     let waiting = job_view.waiting(TaskKind::Reduce);
                     let (own, others) = waiting.partition(|task| share.contains(&task.number));
                     let own = first(own);
                     if own.is_some() {
-                        without_own_since.remove(id);
+                        share_empty_since.remove(id);
                     }
                     own.or_else(|| {
-                        let since = *without_own_since.entry(id.clone()).or_insert(ask.now);
+                        let since = *share_empty_since.entry(id.clone()).or_insert(ask.now);
                         let waited = ask.now.saturating_sub(since);
-                        let others = from_the_back(others, share.start);
-                        match waited < LOCALITY_PATIENCE {
-                            true => first(not_left(view, job_view, &room, &shares, others, ask)),
+                        let others = steal_order(others, share.start);
+                        match waited < LOCALITY_DELAY {
+                            true => {
+                                first(stealable(view, job_view, &free_slots, &shares, others, ask))
+                            }
                             false => first(others),
                         }
                     })
@@ -130,16 +132,16 @@ impl Chooser {
                 return claim(id, job, job_view, task, AttemptSlot::First, ask);
             }
         }
-        open_to(view, ask).find_map(|Open { id, job_view, job, .. }| {
+        eligible_jobs(view, ask).find_map(|EligibleJob { id, job_view, job, .. }| {
             let (task, slot) = slow_task(view, id, job_view, ask)?;
             claim(id, job, job_view, task, slot, ask)
         })
     }
 }
 
-/// Whether it is not too long ago that the task was left to others for the first time.
-fn leaves(
-    left_since: &mut BTreeMap<(JobId, TaskId), (usize, Duration)>,
+/// Whether the task is still within its deferral period.
+fn is_deferred(
+    deferred_since: &mut BTreeMap<(JobId, TaskId), (usize, Duration)>,
     id: &JobId,
     job: &JobView,
     task: TaskId,
@@ -147,34 +149,37 @@ fn leaves(
 ) -> bool {
     let record = job.tasks.get(&task).map(|task| &task.record);
     let failures = record.map_or(0, |record| record.failures.len() + record.lost_at.len());
-    let since = left_since.entry((id.clone(), task)).or_insert((failures, now));
+    let since = deferred_since.entry((id.clone(), task)).or_insert((failures, now));
     if since.0 != failures {
         *since = (failures, now);
     }
-    now.saturating_sub(since.1) < LEFT_PATIENCE
+    now.saturating_sub(since.1) < MAX_DEFERRAL
 }
 
 /// A job that a worker may take tasks of.
-struct Open<'v> {
+struct EligibleJob<'v> {
     id: &'v JobId,
     job_view: &'v JobView,
-    job: &'v Stamped<JobRecord>,
-    room: Capacity<'v>,
+    job: &'v Versioned<JobRecord>,
+    free_slots: Capacity<'v>,
 }
 
 /// Jobs whose tasks this worker may claim, those of a higher priority first, of one priority the oldest.
-fn open_to<'v>(view: &'v View, ask: Asking<'_>) -> impl Iterator<Item = Open<'v>> {
+fn eligible_jobs<'v>(
+    view: &'v View,
+    ask: ClaimRequest<'_>,
+) -> impl Iterator<Item = EligibleJob<'v>> {
     let running = view.active().filter(|(_, job_view, job)| {
         job.record.state == JobState::Running && !job_view.cancel && ask.mine.may_run(&job.record)
     });
     let mut open: Vec<_> = running.collect();
-    // They come by age, and stay so among their equals.
+    // Jobs are listed by age, and the sort is stable.
     open.sort_by_key(|(.., job)| Reverse(job.record.spec.priority));
     let open = open.into_iter().map(|(id, job_view, job)| {
-        let room = Capacity::of(view, job_view);
-        Open { id, job_view, job, room }
+        let free_slots = Capacity::of(view, job_view);
+        EligibleJob { id, job_view, job, free_slots }
     });
-    open.filter(move |open| open.room.is_left_to(&ask.me.id, ask.running))
+    open.filter(move |open| open.free_slots.is_within_share(&ask.me.id, ask.running))
 }
 
 /// Whether the failures of a task leave it another attempt. If not, the coordinator is about to end the job.
@@ -185,7 +190,7 @@ fn may_succeed(view: &JobView, task: TaskId, job: &JobRecord) -> bool {
 }
 
 /// The maps that wait. Workers start at different places of the queue, so they seldom want the same one.
-fn queue_of_maps(view: &View, job: &JobView, me: &Identity) -> Vec<TaskId> {
+fn queue_of_maps(view: &View, job: &JobView, me: &WorkerIdentity) -> Vec<TaskId> {
     let mut queue: Vec<TaskId> = job.waiting(TaskKind::Map).collect();
     let rank = view.workers.keys().position(|worker| *worker == me.id).unwrap_or(0);
     let start = rank * queue.len() / view.workers.len().max(1);
@@ -193,38 +198,37 @@ fn queue_of_maps(view: &View, job: &JobView, me: &Identity) -> Vec<TaskId> {
     queue
 }
 
-/// Reduces of others in the order in which a worker whose share begins here tries them: of the share before
-/// its own the last one first, as its owner comes to that last, and so on around. So everybody begins
-/// elsewhere.
-fn from_the_back(mut others: Vec<TaskId>, share_begins: u32) -> Vec<TaskId> {
+/// The order in which a worker steals reduces: backwards from the start of its own share, wrapping around.
+/// Each owner reaches the end of its share last, and every worker starts at a different partition.
+fn steal_order(mut others: Vec<TaskId>, share_begins: u32) -> Vec<TaskId> {
     let before = others.partition_point(|task| task.number < share_begins);
     others[..before].reverse();
     others[before..].reverse();
     others
 }
 
-/// Of the first of these reduces those that need not be left to their owners: these do something else, or
-/// this worker holds most of their input.
-fn not_left(
+/// Filters the first few reduces to those that can be taken without delay: the owner is busy with other
+/// work, or this worker holds most of the input.
+fn stealable(
     view: &View,
     job: &JobView,
-    room: &Capacity<'_>,
+    free_slots: &Capacity<'_>,
     shares: &Shares<'_>,
     others: Vec<TaskId>,
-    ask: Asking<'_>,
+    ask: ClaimRequest<'_>,
 ) -> Vec<TaskId> {
-    let Some(whereabouts) = Whereabouts::of(view, job, &ask.mine.host) else { return others };
-    let reducing = room.reducing(job);
+    let Some(locality) = OutputLocality::of(view, job, &ask.mine.host) else { return others };
+    let reducing = free_slots.reducing(job);
     let is_left = |partition| shares.owner(partition).is_some_and(|owner| reducing.contains(owner));
-    let is_open = |task: &TaskId| !is_left(task.number) || whereabouts.has_most_of(task.number);
-    others.into_iter().take(NEAR_LOOKS).filter(is_open).collect()
+    let is_open = |task: &TaskId| !is_left(task.number) || locality.has_most_of(task.number);
+    others.into_iter().take(MAX_STEAL_CANDIDATES).filter(is_open).collect()
 }
 
-/// What every worker has failed comes last.
+/// Tasks that have failed on every worker come last.
 fn first_not_failed(
     job: &JobView,
     mut queue: impl Iterator<Item = TaskId>,
-    me: &Identity,
+    me: &WorkerIdentity,
 ) -> Option<TaskId> {
     let first = queue.next()?;
     if !has_failed_at(job, first, &me.id) {
@@ -238,15 +242,15 @@ fn has_failed_at(job: &JobView, task: TaskId, worker: &WorkerId) -> bool {
     task.failures.iter().any(|failed| failed.worker == *worker) || task.lost_at.contains(worker)
 }
 
-/// Whether a task should be left to another worker. One with room for it is asked before this one makes an
-/// output anew that could not be read, or tries once more what it has failed; and half the attempts are kept
-/// for workers that have not tried, also while they are busy: what this machine lacks, a right, say, it would
-/// lack each time, and end the job.
-fn is_better_made_elsewhere(
+/// Whether to defer a task to another worker. A worker with a free slot is preferred if this one has failed
+/// the task or produced an unreadable output. Half the attempts are also reserved for workers that have not
+/// tried yet, even busy ones: a local problem such as a missing permission would otherwise use up all
+/// attempts and fail the job.
+fn should_defer(
     view: &View,
     job: &JobView,
     task: TaskId,
-    me: &Identity,
+    me: &WorkerIdentity,
     with_room: &[&WorkerId],
 ) -> bool {
     let Some(record) = job.tasks.get(&task).map(|task| &task.record) else { return false };
@@ -264,15 +268,15 @@ fn is_better_made_elsewhere(
         || record.failures.len() as u32 >= attempts / 2 && view.eligible(job).iter().any(is_untried)
 }
 
-/// A task that may be run a second time, here.
+/// A straggler that this worker may back up.
 fn slow_task(
     view: &View,
     id: &JobId,
     job: &JobView,
-    ask: Asking<'_>,
+    ask: ClaimRequest<'_>,
 ) -> Option<(TaskId, AttemptSlot)> {
-    // One of a reduce that began while a map output is lost would go without it, and might win.
-    let all_is_there = job.maps_are_there(&view.workers);
+    // A backup reduce that starts while a map output is lost would miss that input, and might win.
+    let all_is_there = job.map_outputs_available(&view.workers);
     let slow = job.slow().filter(|task| task.kind == TaskKind::Map || all_is_there);
     slow.into_iter().find_map(|task| {
         let (slot, running) = job.lone_attempt(task)?;
@@ -282,7 +286,7 @@ fn slow_task(
     })
 }
 
-/// Whether a worker may run a task beside another one that is slow: it is no worse itself.
+/// Whether a worker may run a backup attempt: another worker that has not failed the task and is not slow.
 pub(super) fn may_back_up(
     job: &JobView,
     task: TaskId,
@@ -313,14 +317,14 @@ fn is_slow_worker(job: &JobView, kind: TaskKind, worker: &WorkerId) -> bool {
 }
 
 /// Where the map outputs of a job are.
-struct Whereabouts<'v> {
+struct OutputLocality<'v> {
     /// Of each output whether it is on this worker's machine.
     outputs: Vec<(bool, &'v TaskOutput)>,
 }
 
-impl<'v> Whereabouts<'v> {
+impl<'v> OutputLocality<'v> {
     /// `None` if all outputs are on one machine, or the worker does not know where it is.
-    fn of(view: &'v View, job: &'v JobView, host: &str) -> Option<Whereabouts<'v>> {
+    fn of(view: &'v View, job: &'v JobView, host: &str) -> Option<OutputLocality<'v>> {
         if host.is_empty() {
             return None;
         }
@@ -332,10 +336,10 @@ impl<'v> Whereabouts<'v> {
             let done = maps.iter().filter_map(|map| job.tasks.get(map)?.record.done.as_ref());
             outputs.extend(done.map(|done| (its_host == host, &done.output)));
         }
-        (hosts.len() > 1).then_some(Whereabouts { outputs })
+        (hosts.len() > 1).then_some(OutputLocality { outputs })
     }
 
-    /// Whether so much of a partition is on this machine that it need not matter who has fetched the rest.
+    /// Whether enough of a partition's input is on this machine to outweigh another worker's prefetching.
     fn has_most_of(&self, partition: u32) -> bool {
         let (mut mine, mut all) = (0, 0);
         for (is_mine, output) in &self.outputs {
@@ -349,11 +353,11 @@ impl<'v> Whereabouts<'v> {
 
 fn claim(
     id: &JobId,
-    job: &Stamped<JobRecord>,
+    job: &Versioned<JobRecord>,
     job_view: &JobView,
     task: TaskId,
     slot: AttemptSlot,
-    ask: Asking<'_>,
+    ask: ClaimRequest<'_>,
 ) -> Option<Claim> {
     let found = job_view.tasks.get(&task)?;
     let mut record =
@@ -372,7 +376,7 @@ fn claim(
         status: String::new(),
     };
     let (task_key, claim_key) = (id.key(JobKey::Task(task)), id.key(slot.key(task)));
-    // The other slot needs no guard: who takes it writes the task's record, too.
+    // The other slot needs no guard, because claiming it also writes the task's record.
     let change = Change::new()
         .if_unchanged(id.key(JobKey::Record), job.modified)
         .if_unchanged(task_key.clone(), found.modified)

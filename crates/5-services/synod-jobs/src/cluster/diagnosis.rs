@@ -1,38 +1,38 @@
-//! Why a job cannot succeed, read off its records and put into words.
+//! Determines from a job's records whether it must fail, and words the reason.
 
 use crate::cluster::failures::sentence;
 use crate::cluster::names::{JobId, TaskId, TaskKind};
 use crate::cluster::records::{JobRecord, JobState, TaskRecord, WorkerRecord};
-use crate::cluster::view::{JobView, Stamped, View};
-use crate::given_up::may_go_on;
+use crate::cluster::view::{JobView, Versioned, View};
+use crate::given_up::is_within_failure_limit;
 use crate::output_store::are_nested;
 use crate::task::MAX_ATTEMPTS;
 
-/// Attempts of one task that may begin for each that may fail, beside one for each lost output: a task that
-/// takes its worker down with it leaves no failure behind.
-const BEGUN_PER_ATTEMPT: u32 = 3;
+/// How many attempts may start per allowed failure, plus one per lost output. This bounds a task that
+/// crashes its worker, which records no failure.
+const STARTS_PER_ATTEMPT: u32 = 3;
 /// Outputs of one map task that may be lost.
 const MAX_LOSSES: u32 = 8;
 
 /// What has to be done about a job whose tasks fail.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Diagnosis {
-    /// It cannot succeed, for this reason.
-    Ends(String),
-    /// It goes on without this task, which has failed for this reason.
-    Without(TaskId, String),
+    /// The job fails with this message.
+    FailJob(String),
+    /// The job gives up this task, which failed with this message.
+    GiveUpTask(TaskId, String),
 }
 
-/// What the records of a job's tasks say about it; `None`: nothing is to be done.
+/// Examines the task records; `None` if no action is needed.
 pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
     let limit = job.spec.skip_bad_records;
     let mut skipped = 0;
-    for (id, task) in view.troubled().filter(|(_, task)| task.record.given_up.is_none()) {
+    for (id, task) in view.retried().filter(|(_, task)| task.record.given_up.is_none()) {
         let task = &task.record;
         if let Some(failure) = task.fatal_failure(job.attempts_of(id.kind)) {
             let why = sentence(id, failure);
             if failure.whole_job {
-                return Some(Diagnosis::Ends(why));
+                return Some(Diagnosis::FailJob(why));
             }
             if let Some(diagnose) = without(view, job, (id, task), why) {
                 return Some(diagnose);
@@ -42,10 +42,10 @@ pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
         if skipped > limit {
             let last = task.skips.last().map_or("", |bad| &bad.error);
             let why = format!("more than {limit} bad records: the last one was {last} (task {id})");
-            return Some(Diagnosis::Ends(why));
+            return Some(Diagnosis::FailJob(why));
         }
         let is_lost = task.done.is_none()
-            && task.attempts >= most_begun(job.attempts_of(id.kind)) + explained(task)
+            && task.attempts >= max_starts(job.attempts_of(id.kind)) + explained(task)
             && !view.is_claimed(id);
         let why = if task.losses > MAX_LOSSES {
             format!("the output of task {id} was lost {} times", task.losses)
@@ -62,8 +62,8 @@ pub(super) fn diagnose(view: &JobView, job: &JobRecord) -> Option<Diagnosis> {
     None
 }
 
-/// A task has failed for good. The job goes on if it may go on without so many, and if what it makes is then
-/// the same as if the task had never been. Another attempt that still runs, or has won, may save the task.
+/// Handles a permanently failed task. The job continues if it is within its failure limit and its output
+/// will be as if the task had never run. An attempt that is still running or has won may yet save the task.
 fn without(
     view: &JobView,
     job: &JobRecord,
@@ -72,7 +72,7 @@ fn without(
 ) -> Option<Diagnosis> {
     let percent = job.spec.failed_percent(id.kind);
     if percent == 0 {
-        return Some(Diagnosis::Ends(why));
+        return Some(Diagnosis::FailJob(why));
     }
     if task.done.is_some() || view.is_claimed(id) {
         return None;
@@ -82,38 +82,38 @@ fn without(
         TaskKind::Reduce => job.totals.reduces,
     };
     let failed = view.given_up(id.kind) + 1;
-    if !may_go_on(percent, failed.into(), total.into()) {
+    if !is_within_failure_limit(percent, failed.into(), total.into()) {
         let kind = id.kind.name();
-        return Some(Diagnosis::Ends(format!(
+        return Some(Diagnosis::FailJob(format!(
             "{failed} of {total} {kind} tasks have failed, which exceeds the limit of {percent} \
              percent; the last failure: {why}"
         )));
     }
     if task.losses > 0 && id.kind == TaskKind::Map && may_have_read(view) {
-        return Some(Diagnosis::Ends(format!(
+        return Some(Diagnosis::FailJob(format!(
             "{why}; its earlier output may already have been read, so continuing without it would \
              leave its records in some part files but not in others"
         )));
     }
-    Some(Diagnosis::Without(id, why))
+    Some(Diagnosis::GiveUpTask(id, why))
 }
 
-/// Whether a reduce has, or may have, what earlier attempts of maps have made.
+/// Whether a reduce may have read the output of earlier map attempts.
 fn may_have_read(view: &JobView) -> bool {
     let mut running = view.attempts();
     view.done(TaskKind::Reduce) > 0 || running.any(|(task, ..)| task.kind == TaskKind::Reduce)
 }
 
-/// Attempts of a task of which the records know what became of them, beside failures.
+/// The number of attempts with a recorded outcome other than failure.
 fn explained(task: &TaskRecord) -> u32 {
     task.losses + task.given_back + task.backups.len() as u32 + task.forgiven
 }
 
-fn most_begun(attempts: u32) -> u32 {
-    attempts.max(MAX_ATTEMPTS).saturating_mul(BEGUN_PER_ATTEMPT)
+fn max_starts(attempts: u32) -> u32 {
+    attempts.max(MAX_ATTEMPTS).saturating_mul(STARTS_PER_ATTEMPT)
 }
 
-/// Why there is nobody who could run a job's tasks.
+/// The error message for a job that has no eligible worker.
 pub(super) fn no_worker(view: &View, job: &JobRecord) -> String {
     if view.workers.is_empty() {
         return "no workers are available: start nodes that accept jobs".to_owned();
@@ -132,20 +132,19 @@ pub(super) fn no_worker(view: &View, job: &JobRecord) -> String {
     format!("no worker can run the job: {}", each.collect::<Vec<_>>().join(", "))
 }
 
-/// What the jobs that must be done first mean for this one.
+/// The state of the jobs that a job depends on.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Precedence {
+pub(super) enum Dependencies {
     /// All of them are done.
     Done,
-    /// Some are not at their end.
     Pending,
     /// One will never be done.
     Never(String),
 }
 
 /// How far the jobs are that must be done before this one.
-pub(super) fn precedence(view: &View, job: &JobRecord) -> Precedence {
-    let mut all = Precedence::Done;
+pub(super) fn dependencies(view: &View, job: &JobRecord) -> Dependencies {
+    let mut all = Dependencies::Done;
     for first in &job.spec.after {
         let record = view.jobs.get(first).and_then(|job| job.job.as_ref());
         let why = match record.map(|job| &job.record.state) {
@@ -153,19 +152,19 @@ pub(super) fn precedence(view: &View, job: &JobRecord) -> Precedence {
             Some(JobState::Failed(why)) => format!("failed: {why}"),
             Some(JobState::Cancelled) => "was cancelled".to_owned(),
             Some(_) => {
-                all = Precedence::Pending;
+                all = Dependencies::Pending;
                 continue;
             }
             None => "was not found: it was never submitted, or its record was removed".to_owned(),
         };
-        return Precedence::Never(format!("job {first}, which this job depends on, {why}"));
+        return Dependencies::Never(format!("job {first}, which this job depends on, {why}"));
     }
     all
 }
 
-/// Why a job may not write its output: another one writes there, above it or within it. Of two that are
-/// found out only when both prepare, the one that was submitted first goes on.
-pub(super) fn output_in_use(view: &View, id: &JobId, job: &Stamped<JobRecord>) -> Option<String> {
+/// The error message if another job writes to the same, an enclosing or a nested output. If both jobs are
+/// already preparing, the one submitted first continues.
+pub(super) fn output_in_use(view: &View, id: &JobId, job: &Versioned<JobRecord>) -> Option<String> {
     let ours = &job.record.spec.output;
     let preparing = job.record.state == JobState::Preparing;
     let (other, theirs) = view.active().find_map(|(other, _, record)| {

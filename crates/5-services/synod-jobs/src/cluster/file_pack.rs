@@ -1,36 +1,35 @@
-//! The files that come with a job, on their way to the nodes: packed by whoever submits it, unpacked by each
-//! node that works on it.
+//! Ships a job's files to the workers, like Hadoop's distributed cache.
 //!
-//! A pack is a tar: `files/NAME` is a file or a folder, `archives/NAME/FILE` an archive as it was, under the
-//! file name that tells its kind. NAME is what a task sees. The pack lies in the store in pieces, beside
-//! the records (`names.rs`); the spec has its length and its SHA-256. So all nodes run the same bytes,
-//! whatever becomes of the originals, and no node but the submitter's needs to see them. Every file is
-//! read-only there and everybody may run it.
+//! The submitter builds a tar file, the pack: `files/NAME` is a file or folder, and `archives/NAME/FILE` is
+//! an unmodified archive whose file name gives its format. NAME is the name that tasks see. The pack is
+//! stored in chunks next to the job's records (`names.rs`), and the spec holds its length and SHA-256. All
+//! nodes thus run the same bytes even if the originals change, and only the submitter needs access to them.
+//! Unpacked files are read-only and executable by everyone.
 
 use crate::error::JobError;
-use crate::streaming::child::archive::{self, Limits};
+use crate::streaming::child::archive::{self, UnpackLimits};
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-pub use crate::own_files::{Check, FilePack, OwnFile, PIECE_BYTES};
+pub use crate::own_files::{CacheFile, FilePack, PIECE_BYTES, PackVerifier};
 
-/// As programs written for earlier releases call it.
 #[doc(hidden)]
-pub use FilePack as Sent;
+pub use crate::deprecated::cluster_file_pack::*;
 
 /// Longest pack. It passes through the store's log and is copied to each of its nodes.
 pub const MAX_PACK_BYTES: u64 = 64 << 20;
-/// Folders within folders; a link that leads in a circle is found by it. The system follows forty links.
+/// The nesting limit for folders, which also detects symbolic link cycles. The OS follows up to forty
+/// links.
 const MAX_DEPTH: u32 = 32;
 
-/// Reads these files as they are now.
-pub fn pack(files: &[OwnFile]) -> Result<Vec<u8>, JobError> {
+/// Builds a pack from the current contents of these files.
+pub fn pack(files: &[CacheFile]) -> Result<Vec<u8>, JobError> {
     let mut packer = Packer { tar: tar::Builder::new(Vec::new()) };
-    for OwnFile { name, path, is_archive } in files {
-        let found = look(path)?;
+    for CacheFile { name, path, is_archive } in files {
+        let found = stat(path)?;
         match (is_archive, path.file_name().and_then(|name| name.to_str())) {
             (true, Some(file)) if found.is_file() => {
                 packer.file(&format!("archives/{name}/{file}"), path, &found)?;
@@ -48,7 +47,7 @@ fn bad<T>(path: &Path, what: &str) -> Result<T, JobError> {
     Err(JobError::BadSpec { what: format!("job file {} {what}", path.display()) })
 }
 
-fn look(path: &Path) -> Result<Metadata, JobError> {
+fn stat(path: &Path) -> Result<Metadata, JobError> {
     match fs::metadata(path) {
         Ok(found) => Ok(found),
         Err(error) if error.kind() == io::ErrorKind::NotFound => bad(path, "does not exist"),
@@ -87,7 +86,7 @@ impl Packer {
             let Some(own) = path.file_name().and_then(|name| name.to_str()) else {
                 return bad(&path, "has a name that is not valid UTF-8");
             };
-            self.any(&format!("{name}/{own}"), &path, &look(&path)?, depth + 1)?;
+            self.any(&format!("{name}/{own}"), &path, &stat(&path)?, depth + 1)?;
         }
         Ok(())
     }
@@ -122,7 +121,7 @@ impl Packer {
         header.set_size(content.len() as u64);
         let added = self.tar.append_data(&mut header, name, content);
         added.map_err(|error| JobError::io("archive", path, error))?;
-        // Two blocks more end it.
+        // A tar file ends with two more blocks.
         if self.tar.get_ref().len() as u64 + 1024 > MAX_PACK_BYTES {
             return Err(too_large(path));
         }
@@ -142,11 +141,11 @@ fn too_large(path: &Path) -> JobError {
     }
 }
 
-/// Unpacks the pack in the file `tar`, which was checked, to the folder `place`, which is empty. Gives the
-/// names that tasks see and where they lead.
+/// Extracts the verified pack `tar` into the empty folder `place`. Returns the path for each name that
+/// tasks see.
 pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, JobError> {
-    // The bytes are right, so it is this machine's fault.
-    archive::unpack(tar, place, &Limits::default()).map_err(|error| JobError::Task {
+    // The checksum was verified, so the error is local to this machine.
+    archive::unpack(tar, place, &UnpackLimits::default()).map_err(|error| JobError::Task {
         message: error.to_string(),
         permanent: false,
         bad_record: None,
@@ -154,7 +153,7 @@ pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, Job
     let mut found = BTreeMap::new();
     for path in entries_of(&place.join("files"))? {
         if !path.is_dir() {
-            // As a script needs no mode of its own, and no task can spoil it for others.
+            // Scripts then need no execute bit, and no task can modify a file that others use.
             let set = fs::set_permissions(&path, PermissionsExt::from_mode(0o555));
             set.map_err(|error| JobError::io("set permissions on", &path, error))?;
         }
@@ -166,7 +165,7 @@ pub fn unpack(tar: &Path, place: &Path) -> Result<BTreeMap<String, PathBuf>, Job
         let made = fs::create_dir_all(&unpacked);
         made.map_err(|error| JobError::io("create", &unpacked, error))?;
         for packed in entries_of(&folder)? {
-            archive::unpack(&packed, &unpacked, &Limits::default())?;
+            archive::unpack(&packed, &unpacked, &UnpackLimits::default())?;
             fs::remove_file(&packed).map_err(|error| JobError::io("remove", &packed, error))?;
         }
         found.insert(name, unpacked);
@@ -193,8 +192,8 @@ mod tests {
     use super::*;
     use std::os::unix::fs::symlink;
 
-    fn own(path: &Path, name: &str, is_archive: bool) -> OwnFile {
-        OwnFile { name: name.to_owned(), path: path.to_owned(), is_archive }
+    fn own(path: &Path, name: &str, is_archive: bool) -> CacheFile {
+        CacheFile { name: name.to_owned(), path: path.to_owned(), is_archive }
     }
 
     fn mode(path: &Path) -> u32 {
@@ -237,7 +236,7 @@ mod tests {
     fn what_cannot_be_sent_is_refused_by_its_name() {
         let place = tempfile::tempdir().unwrap();
         let path = |name: &str| place.path().join(name);
-        let refused = |file: OwnFile| {
+        let refused = |file: CacheFile| {
             let error = pack(std::slice::from_ref(&file)).unwrap_err();
             assert!(error.is_permanent(), "{error}");
             error.to_string()
@@ -265,7 +264,7 @@ mod tests {
         assert_eq!((sent.pieces, sent.bytes), (2, PIECE_BYTES as u64 + 1));
         assert_eq!(sent.key(1), "synod/job-files/0f-1/000001");
         let check = |pieces: &[&[u8]]| {
-            let mut check = Check::default();
+            let mut check = PackVerifier::default();
             pieces.iter().for_each(|piece| check.add(piece));
             check.is(&sent)
         };

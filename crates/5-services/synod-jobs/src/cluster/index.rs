@@ -1,12 +1,11 @@
-//! What is asked of a job's records all the time, kept up to date with every change: which tasks wait,
-//! which are done and where, and what they add up to. Without it each look at a job of ten thousand tasks
-//! would be a walk over all of them.
+//! An incrementally maintained index of a job's task records: pending tasks, output locations and totals.
+//! Without it, every scheduling decision would scan all the tasks of a job.
 
 use crate::cluster::names::{TaskId, TaskKind, WorkerId};
 use crate::cluster::records::{TaskDone, TaskOutput, TaskRecord};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Attempts from which on a task is worth a look.
+/// A task with this many attempts is examined by the coordinator.
 const MANY_ATTEMPTS: u32 = 4;
 
 /// The index of one job.
@@ -14,23 +13,23 @@ const MANY_ATTEMPTS: u32 = 4;
 pub(super) struct Index {
     /// Tasks that are neither over nor claimed.
     pub waiting: BTreeSet<TaskId>,
-    /// Tasks that have failed, lost, skipped or begun anything more than once.
-    pub troubled: BTreeSet<TaskId>,
-    /// Tasks that may be run beside a slow attempt.
+    /// Tasks with failures, lost outputs, skipped records or many attempts.
+    pub retried: BTreeSet<TaskId>,
+    /// Tasks that are marked for a backup attempt.
     pub slow: BTreeSet<TaskId>,
     /// Finished maps by the worker that keeps their output.
     pub outputs: BTreeMap<WorkerId, BTreeSet<TaskId>>,
     /// Sums over the winning attempts.
     pub sums: Sums,
-    maps: Tally,
-    reduces: Tally,
+    maps: TaskCounts,
+    reduces: TaskCounts,
     /// What a task has added to the sums.
     added: BTreeMap<TaskId, (WorkerId, Sums)>,
 }
 
 /// Tasks of one kind.
 #[derive(Debug, Clone, Copy, Default)]
-struct Tally {
+struct TaskCounts {
     all: u32,
     done: u32,
     given_up: u32,
@@ -45,7 +44,7 @@ pub(super) struct Sums {
 }
 
 impl Index {
-    /// Takes in how a task was and is: `None` for a task without a record. `claimed` is what it is now.
+    /// Applies a change of a task's record; `None` means no record. `claimed` is the new state.
     pub fn update(
         &mut self,
         id: TaskId,
@@ -53,26 +52,26 @@ impl Index {
         now: Option<&TaskRecord>,
         claimed: bool,
     ) {
-        let tally = self.tally(id.kind);
-        tally.all = tally.all + u32::from(now.is_some()) - u32::from(before.is_some());
+        let counts_of = self.counts_of(id.kind);
+        counts_of.all = counts_of.all + u32::from(now.is_some()) - u32::from(before.is_some());
         let is_done = |task: Option<&TaskRecord>| task.is_some_and(|task| task.done.is_some());
-        tally.done = tally.done + u32::from(is_done(now)) - u32::from(is_done(before));
+        counts_of.done = counts_of.done + u32::from(is_done(now)) - u32::from(is_done(before));
         let is_given_up =
             |task: Option<&TaskRecord>| task.is_some_and(|task| task.given_up.is_some());
-        tally.given_up =
-            tally.given_up + u32::from(is_given_up(now)) - u32::from(is_given_up(before));
+        counts_of.given_up =
+            counts_of.given_up + u32::from(is_given_up(now)) - u32::from(is_given_up(before));
         let done = now.and_then(|task| task.done.as_ref());
         self.account(id, done);
         set(&mut self.waiting, id, now.is_some_and(|task| !task.is_over()) && !claimed);
         set(&mut self.slow, id, now.is_some_and(|task| task.slow.is_some() && !task.is_over()));
-        let is_troubled = |task: &TaskRecord| {
+        let has_retries = |task: &TaskRecord| {
             !task.failures.is_empty()
                 || !task.skips.is_empty()
                 || task.losses > 0
                 || task.given_up.is_some()
                 || task.attempts >= MANY_ATTEMPTS
         };
-        set(&mut self.troubled, id, now.is_some_and(is_troubled));
+        set(&mut self.retried, id, now.is_some_and(has_retries));
     }
 
     /// Tasks of a kind that have their winner.
@@ -87,7 +86,7 @@ impl Index {
 
     /// Whether every task of a kind has its winner, or was given up.
     pub fn are_over(&self, kind: TaskKind) -> bool {
-        let Tally { all, done, given_up } = self.of(kind);
+        let TaskCounts { all, done, given_up } = self.of(kind);
         done + given_up == all
     }
 
@@ -97,14 +96,14 @@ impl Index {
         self.waiting.range(first..=last).copied()
     }
 
-    fn of(&self, kind: TaskKind) -> Tally {
+    fn of(&self, kind: TaskKind) -> TaskCounts {
         match kind {
             TaskKind::Map => self.maps,
             TaskKind::Reduce => self.reduces,
         }
     }
 
-    fn tally(&mut self, kind: TaskKind) -> &mut Tally {
+    fn counts_of(&mut self, kind: TaskKind) -> &mut TaskCounts {
         match kind {
             TaskKind::Map => &mut self.maps,
             TaskKind::Reduce => &mut self.reduces,

@@ -1,9 +1,9 @@
-//! A job on a cluster: records in the replicated store, and what coordinator and workers decide from them.
+//! Jobs on a cluster: their records in the replicated store, and the logic of the coordinator and workers.
 //!
-//! Everything here is data and plain functions. [`View`] is a node's copy of all records, fed by a
-//! watch; [`Coordinator`] and [`worker`] look at it and answer with a [`Change`], a transaction
-//! guarded by what they have seen; [`attempt`] runs one task on the caller's thread; [`output`]
-//! works on the output folder. Sockets, threads and clocks that drive them are in `synod-server`.
+//! This module contains only data and plain functions. [`View`] is a node's copy of all records, updated by
+//! a watch. [`Coordinator`] and [`worker`] read it and return a [`Change`], a transaction guarded by the
+//! revisions they read. [`attempt`] runs one task on the caller's thread, and [`output`] manages the output
+//! folder. The sockets, threads and clocks that drive them are in `synod-worker`.
 
 pub mod attempt;
 pub mod attempt_slot;
@@ -19,8 +19,8 @@ pub mod output;
 pub mod records;
 pub mod report;
 pub mod shares;
-pub mod shown;
 pub mod shuffle;
+pub mod status;
 pub mod view;
 pub mod winners;
 pub mod worker;
@@ -34,18 +34,15 @@ mod work_meter;
 
 pub use attempt_slot::AttemptSlot;
 pub use change::Change;
-pub use claim::Chooser;
-pub use coordinator::{Coordinator, Elected, Limits, Planner, Program, Step, Work};
+pub use claim::TaskSelector;
+pub use coordinator::{Coordinator, LeaderKey, Limits, Planner, Program, Step, Work};
 pub use names::{JobId, TaskId, TaskKind, WorkerId};
 pub use records::{JobRecord, JobState, TaskRecord, WorkerRecord};
 pub use report::JobReport;
-pub use view::{JobView, Stamped, View};
+pub use view::{JobView, Versioned, View};
 
-/// As programs written for earlier releases call them.
 #[doc(hidden)]
-pub use {attempt_slot as seat, capacity as room, file_pack as sent};
-#[doc(hidden)]
-pub use {attempt_slot::AttemptSlot as Seat, coordinator::Elected as Office};
+pub use crate::deprecated::cluster::*;
 
 #[cfg(test)]
 mod tests;

@@ -1,11 +1,10 @@
-//! How a reduce comes by its partition of every map output, in the order of the map tasks.
+//! The shuffle: a reduce collects its partition of every map output, in map task order.
 //!
-//! Outputs of this worker, and of others on the same machine whose files it can open, are read where they
-//! are. Of the others the worker may have fetched a part ahead of the reduce, which is waited for if it is on
-//! its way; what is left is fetched first, into memory or, beyond the attempt's share, into local files: so
-//! connections are short, and an output that cannot be read is found early. How bytes come from another
-//! machine is behind [`Fetch`]. Whatever is read, each block's checksum is verified before it is used; whose
-//! fault it is if it cannot be read is in `fetch_failure.rs`.
+//! Outputs of this worker, and readable outputs of other workers on the same machine, are read in place.
+//! Remote outputs may have been prefetched; a prefetch in progress is awaited. The rest are fetched before
+//! the merge, into memory or, beyond the attempt's budget, into local files. This keeps connections short
+//! and detects unreadable outputs early. The transport is behind [`Fetch`]. Every block's checksum is
+//! verified before use, and `fetch_failure.rs` attributes read errors.
 
 use crate::cluster::fetch_failure::{AttemptError, FirstFault, ReadFrom};
 use crate::cluster::work_meter::WorkMeter;
@@ -34,8 +33,8 @@ pub trait Fetch: Sync {
         into: &mut dyn Write,
     ) -> Result<(), FetchError>;
 
-    /// A local file that has the section already, and where in it; waits for one that is on its way, as long
-    /// as the attempt goes on. `None`: it is to be fetched.
+    /// The local file and position of a prefetched section. Waits for a prefetch in progress unless the
+    /// attempt is cancelled. `None` means that the section must be fetched.
     fn ahead(
         &self,
         job: &JobId,
@@ -47,46 +46,46 @@ pub trait Fetch: Sync {
         None
     }
 
-    /// What [`ahead`](Self::ahead) has given of this output cannot be read: it gives no more of it.
+    /// Discards the copy of this output that [`ahead`](Self::ahead) returned, because it is unreadable.
     fn forget(&self, job: &JobId, from: &MapLocation) {
         let _ = (job, from);
     }
 }
 
-/// Why a section could not be had.
+/// Why a section could not be fetched.
 #[derive(Debug)]
 pub enum FetchError {
-    /// It cannot be read there.
+    /// The remote output cannot be read.
     Unreadable(String),
-    /// It cannot be written here, or this process lacks what it takes to ask for it.
+    /// The local copy cannot be written, or this process is out of resources.
     Local(std::io::Error),
 }
 
 /// The sources of one reduce.
-pub(super) struct Collected {
+pub(super) struct ShuffleSources {
     pub sources: Vec<Box<dyn RunSource>>,
     pub fault: FirstFault,
 }
 
-/// What collecting needs to know of the attempt.
+/// The shuffle of one reduce attempt.
 pub(super) struct Shuffle<'a> {
     pub job: &'a JobId,
     pub partition: u32,
     /// The worker's own folder for the job.
     pub folder: &'a Path,
-    /// Begins the names of files of this attempt alone.
+    /// The name prefix of the attempt's temporary files.
     pub prefix: String,
     pub maps: &'a [MapLocation],
     /// Memory for what is fetched.
-    pub room_bytes: u64,
+    pub buffer_bytes: u64,
     pub progress: &'a Progress,
     pub work: &'a Arc<WorkMeter>,
 }
 
 impl Shuffle<'_> {
     /// The partition's part of every map output that has any, in order.
-    pub(super) fn collect(&self, fetch: &dyn Fetch) -> Result<Collected, AttemptError> {
-        let mut room = self.room_bytes;
+    pub(super) fn collect(&self, fetch: &dyn Fetch) -> Result<ShuffleSources, AttemptError> {
+        let mut room = self.buffer_bytes;
         let mut sources: Vec<Box<dyn RunSource>> = Vec::new();
         let fault = FirstFault::default();
         let wanted = || self.maps.iter().filter(|from| from.section.pairs > 0);
@@ -102,7 +101,7 @@ impl Shuffle<'_> {
             } else if let Some((path, section)) =
                 fetch.ahead(self.job, self.partition, from, self.progress)
             {
-                read_from = ReadFrom::Ahead;
+                read_from = ReadFrom::Prefetched;
                 self.work.add(bytes);
                 Box::new(self.lazy(path, section, false))
             } else if let Some(mut fetched) = memory_for(bytes, room) {
@@ -117,7 +116,7 @@ impl Shuffle<'_> {
             };
             sources.push(Box::new(fault.source(inner, from, read_from)));
         }
-        Ok(Collected { sources, fault })
+        Ok(ShuffleSources { sources, fault })
     }
 
     /// The file of an output that can be read where it is.
@@ -125,7 +124,7 @@ impl Shuffle<'_> {
         if from.address.is_none() {
             return Some(self.folder.join(map_file_name(from.map, from.attempt)));
         }
-        // Another worker's: whatever is wrong with it there, asking that worker says what.
+        // If another worker's file looks wrong, fetch it instead: that worker reports the exact error.
         from.file.clone().filter(|path| is_run_file(path, from.index_crc32c).is_ok_and(|is| is))
     }
 
@@ -139,7 +138,7 @@ impl Shuffle<'_> {
         from: &MapLocation,
     ) -> Result<LazySection, AttemptError> {
         let path = self.folder.join(format!("{}-from-{}.run", self.prefix, from.map));
-        // The guard stands before the file, so a failure half way leaves nothing behind.
+        // Create the guard before the file, so that a failure leaves nothing behind.
         let section = Section { offset: 0, ..from.section };
         let source = self.lazy(path.clone(), section, true);
         let file = File::create(&path).map_err(|error| JobError::io("create", &path, error))?;
@@ -156,9 +155,10 @@ impl Shuffle<'_> {
         path: &Path,
         into: &mut dyn Write,
     ) -> Result<(), AttemptError> {
-        let mut arriving = Arriving { into, progress: self.progress, work: self.work, untold: 0 };
-        let fetched = fetch.fetch(self.job, self.partition, from, &mut arriving);
-        arriving.tell();
+        let mut writer =
+            FetchWriter { into, progress: self.progress, work: self.work, unreported_bytes: 0 };
+        let fetched = fetch.fetch(self.job, self.partition, from, &mut writer);
+        writer.report_work();
         fetched.map_err(|error| match error {
             FetchError::Local(error) => JobError::io("fetch into", path, error).into(),
             FetchError::Unreadable(message) => {
@@ -168,39 +168,38 @@ impl Shuffle<'_> {
     }
 }
 
-/// Where so many bytes are fetched to, if they fit into the room and the system has it.
+/// A buffer for a section, if it fits in the budget and can be allocated.
 fn memory_for(bytes: u64, room: u64) -> Option<Vec<u8>> {
     let mut buffer = Vec::new();
     let bytes = usize::try_from(bytes).ok().filter(|_| bytes <= room)?;
     reserve(&mut buffer, bytes).is_ok().then_some(buffer)
 }
 
-/// Bytes of a fetch that are a move of the task. Who sends less within the time that a task may stand still
-/// sends as good as nothing.
-const MOVE_BYTES: u64 = 64 << 10;
+/// Fetched bytes per progress report. A peer that sends less within the task timeout counts as stalled.
+const PROGRESS_BYTES: u64 = 64 << 10;
 
-/// What is being fetched, on its way into memory or a file. It breaks off when the attempt is cancelled.
-struct Arriving<'a> {
+/// Writes fetched bytes to memory or a file and reports progress. Fails once the attempt is cancelled.
+struct FetchWriter<'a> {
     into: &'a mut dyn Write,
     progress: &'a Progress,
     work: &'a WorkMeter,
-    /// Bytes that are not yet told as work that is done.
-    untold: u64,
+    /// Bytes not yet added to the work meter.
+    unreported_bytes: u64,
 }
 
-impl Arriving<'_> {
-    fn tell(&mut self) {
-        self.work.add(std::mem::take(&mut self.untold));
+impl FetchWriter<'_> {
+    fn report_work(&mut self) {
+        self.work.add(std::mem::take(&mut self.unreported_bytes));
     }
 }
 
-impl Write for Arriving<'_> {
+impl Write for FetchWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.progress.check_cancelled().map_err(JobError::into_io)?;
         let written = self.into.write(bytes)?;
-        self.untold += written as u64;
-        if self.untold >= MOVE_BYTES {
-            self.tell();
+        self.unreported_bytes += written as u64;
+        if self.unreported_bytes >= PROGRESS_BYTES {
+            self.report_work();
         }
         Ok(written)
     }
@@ -210,7 +209,7 @@ impl Write for Arriving<'_> {
     }
 }
 
-/// A reader whose bytes are work that is done.
+/// A reader that adds the bytes it reads to the work meter.
 struct Metered<R> {
     inner: R,
     work: Arc<WorkMeter>,
@@ -230,7 +229,7 @@ struct LazySection {
     path: PathBuf,
     section: Section,
     open: Option<SectionSource<Metered<SectionFile>>>,
-    /// The file goes with the source.
+    /// Whether the file is removed on drop.
     own: bool,
     work: Arc<WorkMeter>,
 }
@@ -246,7 +245,7 @@ impl LazySection {
         Ok(SectionSource::new(reader, self.section.bytes, origin))
     }
 
-    /// What was fetched had its length: a file that is shorter has lost some of it here.
+    /// The fetch had the right length, so a shorter file was truncated locally.
     fn check_length(&self) -> Result<(), JobError> {
         let failed = |error| JobError::io("read", &self.path, error);
         let (found, wanted) = (fs::metadata(&self.path).map_err(failed)?.len(), self.section.bytes);
@@ -273,7 +272,7 @@ impl RunSource for LazySection {
 impl Drop for LazySection {
     fn drop(&mut self) {
         if self.own {
-            // It goes with the folder otherwise.
+            // On failure the file is removed later with the folder.
             let _ = fs::remove_file(&self.path);
         }
     }

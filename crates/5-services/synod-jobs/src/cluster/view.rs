@@ -1,7 +1,7 @@
 //! A node's copy of all job records, fed by a watch in the order of revisions.
 //!
-//! It may be behind the store, never torn: changes are guarded by the revisions it saw. A record
-//! that does not parse is left out; a newer program wrote it and knows what it means.
+//! The view may lag behind the store but is always consistent, and changes are guarded by the revisions in
+//! it. A record that does not parse is ignored, on the assumption that a newer version wrote it.
 
 use crate::cluster::index::{Index, Sums};
 use crate::cluster::names::{JobId, JobKey, Key, TaskId, TaskKind, WorkerId};
@@ -17,13 +17,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_base::Revision;
 use synod_request::kv::{Event, EventKind, KeyValue};
 
-/// Failures of different tasks after which a worker gets no more of the job.
+#[doc(hidden)]
+pub use crate::deprecated::cluster_view::*;
+
+/// A worker that has failed this many different tasks is excluded from the job.
 const FAILED_TASKS_PER_WORKER: usize = 3;
 
-/// A record and the revisions that vouch for it.
+/// A record with its create and mod revisions.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stamped<T> {
-    /// The record.
+pub struct Versioned<T> {
     pub record: T,
     /// When its key was created.
     pub created: Revision,
@@ -31,11 +33,11 @@ pub struct Stamped<T> {
     pub modified: Revision,
 }
 
-/// All records.
+/// The records of all jobs and workers at one revision.
 #[derive(Debug, Clone, Default)]
 pub struct View {
     /// Workers that are alive.
-    pub workers: BTreeMap<WorkerId, Stamped<WorkerRecord>>,
+    pub workers: BTreeMap<WorkerId, Versioned<WorkerRecord>>,
     /// Jobs, oldest first.
     pub jobs: BTreeMap<JobId, JobView>,
     revision: Revision,
@@ -45,19 +47,19 @@ pub struct View {
 #[derive(Debug, Clone, Default)]
 pub struct JobView {
     /// Spec and state; absent for a moment when keys come in the order of their names.
-    pub job: Option<Stamped<JobRecord>>,
-    /// Somebody wants it to end.
+    pub job: Option<Versioned<JobRecord>>,
+    /// Whether cancellation was requested.
     pub cancel: bool,
     /// Pieces of the plan.
     pub plan: BTreeMap<u32, Bytes>,
     /// Tasks, maps first.
-    pub tasks: BTreeMap<TaskId, Stamped<TaskRecord>>,
+    pub tasks: BTreeMap<TaskId, Versioned<TaskRecord>>,
     /// Tasks that are running.
-    pub claims: BTreeMap<TaskId, Stamped<ClaimRecord>>,
-    /// Tasks that run a second time, beside a slow attempt.
-    pub backups: BTreeMap<TaskId, Stamped<ClaimRecord>>,
+    pub claims: BTreeMap<TaskId, Versioned<ClaimRecord>>,
+    /// Claims on the second attempt slot.
+    pub backups: BTreeMap<TaskId, Versioned<ClaimRecord>>,
     /// Reports about map outputs.
-    pub unreadable: BTreeMap<TaskId, Stamped<UnreadableRecord>>,
+    pub unreadable: BTreeMap<TaskId, Versioned<UnreadableRecord>>,
     /// The report of a job that has ended, as stored; see [`JobView::report`].
     pub stored_report: Option<Bytes>,
     /// Last revision that changed anything of it.
@@ -66,7 +68,7 @@ pub struct JobView {
 }
 
 impl View {
-    /// Everything that a range over the prefix gave, as of `revision`.
+    /// Builds the view from a range read of the prefix at `revision`.
     pub fn load(keys: &[KeyValue], revision: Revision) -> View {
         let mut view = View::default();
         for kv in keys {
@@ -81,7 +83,7 @@ impl View {
         self.revision
     }
 
-    /// Takes in one change.
+    /// Applies one watch event.
     pub fn apply(&mut self, event: &Event) {
         match event.kind {
             EventKind::Put => self.put(&event.kv),
@@ -94,7 +96,7 @@ impl View {
         match Key::parse(&kv.key) {
             None => {}
             Some(Key::Worker(worker)) => {
-                if let Some(record) = stamped(kv) {
+                if let Some(record) = versioned(kv) {
                     self.workers.insert(worker, record);
                 }
             }
@@ -123,8 +125,8 @@ impl View {
         }
     }
 
-    /// Jobs that are not at their end.
-    pub fn active(&self) -> impl Iterator<Item = (&JobId, &JobView, &Stamped<JobRecord>)> {
+    /// Jobs that are not in a final state.
+    pub fn active(&self) -> impl Iterator<Item = (&JobId, &JobView, &Versioned<JobRecord>)> {
         self.jobs.iter().filter_map(|(id, view)| {
             let job = view.job.as_ref()?;
             (!job.record.state.is_final()).then_some((id, view, job))
@@ -145,9 +147,9 @@ impl View {
         load
     }
 
-    /// Workers that may take tasks of a job: the same program, not about to leave, and allowed to run what
-    /// the job needs. Those that fail all the time are left out while there are others; what fails
-    /// everywhere is the tasks' fault, and each of them fails so often only.
+    /// The workers that may take a job's tasks: they have the same build, are not draining, and may run
+    /// what the job needs. Workers that keep failing are excluded while others remain. If tasks fail
+    /// everywhere, the tasks are at fault and their attempt limit applies.
     pub fn eligible(&self, job: &JobView) -> BTreeSet<&WorkerId> {
         let Some(record) = job.job.as_ref().map(|job| &job.record) else { return BTreeSet::new() };
         let fit = self.workers.iter().filter(|(_, worker)| worker.record.may_run(record));
@@ -165,13 +167,13 @@ impl JobView {
         match key {
             // The previous record is not kept: no change guarded by its revision could succeed, and
             // the job would hold its output and its place in the queue for ever.
-            JobKey::Record => self.job = stamped(kv),
+            JobKey::Record => self.job = versioned(kv),
             JobKey::Cancel => self.cancel = true,
             JobKey::Plan(piece) => {
                 self.plan.insert(piece, kv.value.clone());
             }
             JobKey::Task(task) => {
-                if let Some(found) = stamped(kv) {
+                if let Some(found) = versioned(kv) {
                     self.set_task(task, Some(found));
                 }
             }
@@ -207,7 +209,7 @@ impl JobView {
         }
     }
 
-    fn set_task(&mut self, id: TaskId, now: Option<Stamped<TaskRecord>>) {
+    fn set_task(&mut self, id: TaskId, now: Option<Versioned<TaskRecord>>) {
         let claimed = self.is_claimed(id);
         let before = match now.clone() {
             Some(now) => self.tasks.insert(id, now),
@@ -240,20 +242,23 @@ impl JobView {
             && self.stored_report.is_none()
     }
 
-    /// What is kept of the tasks of a job that has ended.
+    /// The final report of a job that has ended.
     pub fn report(&self) -> Option<JobReport> {
         let mut report: JobReport = decode(self.stored_report.as_ref()?)?;
         if let Some(JobState::Done(manifest)) = self.job.as_ref().map(|job| &job.record.state)
             && report.counters.user.is_empty()
         {
-            // They are kept once, see `bounds.rs`.
+            // User counters are stored only once; see `bounds.rs`.
             report.counters.user.clone_from(&manifest.counters.user);
         }
         Some(report)
     }
 
     /// Tasks of a kind, by number.
-    pub fn tasks_of(&self, kind: TaskKind) -> impl Iterator<Item = (TaskId, &Stamped<TaskRecord>)> {
+    pub fn tasks_of(
+        &self,
+        kind: TaskKind,
+    ) -> impl Iterator<Item = (TaskId, &Versioned<TaskRecord>)> {
         let first = TaskId { kind, number: 0 };
         let last = TaskId { kind, number: u32::MAX };
         self.tasks.range(first..=last).map(|(id, task)| (*id, task))
@@ -271,10 +276,10 @@ impl JobView {
 
     /// The tasks that the job goes on without, as a manifest and a report keep them.
     pub fn tasks_given_up(&self) -> Vec<GivenUp> {
-        let given_up = |(id, task): (TaskId, &'_ Stamped<TaskRecord>)| {
+        let given_up = |(id, task): (TaskId, &'_ Versioned<TaskRecord>)| {
             task.record.given_up.clone().map(|why| (id, why))
         };
-        let all: Vec<(TaskId, String)> = self.troubled().filter_map(given_up).collect();
+        let all: Vec<(TaskId, String)> = self.retried().filter_map(given_up).collect();
         kept(all.iter().map(|(id, why)| (*id, why.as_str())))
     }
 
@@ -288,14 +293,14 @@ impl JobView {
         self.index.waiting_of(kind)
     }
 
-    /// Running tasks of which the coordinator has found that a second attempt may begin.
+    /// Running tasks that the coordinator has marked as stragglers.
     pub fn slow(&self) -> impl Iterator<Item = TaskId> {
         self.index.slow.iter().copied()
     }
 
-    /// Tasks that have failed, lost or skipped anything, or were begun unusually often.
-    pub fn troubled(&self) -> impl Iterator<Item = (TaskId, &Stamped<TaskRecord>)> {
-        self.index.troubled.iter().filter_map(|id| Some((*id, self.tasks.get(id)?)))
+    /// Tasks with failures, lost outputs, skipped records or unusually many attempts.
+    pub fn retried(&self) -> impl Iterator<Item = (TaskId, &Versioned<TaskRecord>)> {
+        self.index.retried.iter().filter_map(|id| Some((*id, self.tasks.get(id)?)))
     }
 
     /// Finished maps by the worker that keeps their output.
@@ -303,13 +308,16 @@ impl JobView {
         &self.index.outputs
     }
 
-    /// Whether map outputs that reduces may still ask for are a worker's.
+    /// Whether a worker holds map outputs that reduces may still need.
     pub fn has_outputs_of(&self, worker: &WorkerId) -> bool {
         self.index.outputs.contains_key(worker) && !self.index.are_over(TaskKind::Reduce)
     }
 
-    /// Whether every map output can be had: each map is done, and its worker alive; or it was given up.
-    pub fn maps_are_there(&self, workers: &BTreeMap<WorkerId, Stamped<WorkerRecord>>) -> bool {
+    /// Whether every map is either done on a live worker or given up.
+    pub fn map_outputs_available(
+        &self,
+        workers: &BTreeMap<WorkerId, Versioned<WorkerRecord>>,
+    ) -> bool {
         self.unreadable.is_empty()
             && self.index.are_over(TaskKind::Map)
             && self.index.outputs.keys().all(|worker| workers.contains_key(worker))
@@ -329,14 +337,14 @@ impl JobView {
         Some(outputs)
     }
 
-    /// Workers that have failed many tasks of this job. A failure that is about a record which may be left
-    /// out does not count, nor one of a task that the same worker has done since. Where tasks may fail for
-    /// good, only those count that another worker has done: the others may be what nobody can do.
+    /// Workers that have failed many tasks of this job. Failures on skippable records do not count, nor do
+    /// those of a task that the same worker later completed. If the job may give up tasks, only tasks that
+    /// another worker completed count, because the rest may be impossible.
     fn failing(&self) -> BTreeSet<&WorkerId> {
         let spec = self.job.as_ref().map(|job| &job.record.spec);
         let leaves_out = spec.is_some_and(|spec| spec.skip_bad_records > 0);
         let mut failed: BTreeMap<&WorkerId, BTreeSet<TaskId>> = BTreeMap::new();
-        for (id, task) in self.troubled() {
+        for (id, task) in self.retried() {
             let done_by = task.record.done.as_ref().map(|done| &done.worker);
             let may_fail = spec.is_some_and(|spec| spec.failed_percent(id.kind) > 0);
             let failures = task.record.failures.iter();
@@ -386,13 +394,17 @@ impl JobView {
     }
 }
 
-fn insert<T: DeserializeOwned>(map: &mut BTreeMap<TaskId, Stamped<T>>, id: TaskId, kv: &KeyValue) {
-    if let Some(record) = stamped(kv) {
+fn insert<T: DeserializeOwned>(
+    map: &mut BTreeMap<TaskId, Versioned<T>>,
+    id: TaskId,
+    kv: &KeyValue,
+) {
+    if let Some(record) = versioned(kv) {
         map.insert(id, record);
     }
 }
 
-fn stamped<T: DeserializeOwned>(kv: &KeyValue) -> Option<Stamped<T>> {
+fn versioned<T: DeserializeOwned>(kv: &KeyValue) -> Option<Versioned<T>> {
     let record = decode(&kv.value)?;
-    Some(Stamped { record, created: kv.create_revision, modified: kv.mod_revision })
+    Some(Versioned { record, created: kv.create_revision, modified: kv.mod_revision })
 }

@@ -1,22 +1,21 @@
-//! What there is to publish of a job, and to tell about it, read off its records: the winning attempt of each
-//! task that has one, what all of them counted, and which tasks the job went on without.
+//! Collects from a job's records what its commit needs: the winning attempts, their counters, and the tasks
+//! that were given up.
 
 use crate::cluster::output::Winner;
 use crate::cluster::records::TaskOutput;
 use crate::cluster::view::JobView;
-use crate::commit::Account;
+use crate::commit::JobStats;
 
 /// What is to be committed.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Winners {
     /// Winning attempts that have left files, maps first. A task that was given up is not among them.
     pub outputs: Vec<Winner>,
-    /// What the manifest says beside its files.
-    pub account: Account,
+    pub account: JobStats,
 }
 
 impl Winners {
-    /// Those of a job as its records are now.
+    /// Collects the winners from the job's current records.
     pub fn of(job: &JobView) -> Winners {
         let mut winners = Winners::default();
         winners.account.given_up = job.tasks_given_up();

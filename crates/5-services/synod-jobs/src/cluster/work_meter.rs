@@ -8,23 +8,23 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 pub struct WorkMeter {
     total: AtomicU64,
     done: AtomicU64,
-    moves: AtomicU64,
+    activity: AtomicU64,
 }
 
 impl WorkMeter {
-    /// All of it; 0 before it is known.
+    /// The total work in bytes; 0 until it is known.
     pub fn total(&self) -> u64 {
         self.total.load(Relaxed)
     }
 
-    /// What is done. A map counts that in its [`Progress`] instead.
+    /// The completed work in bytes. A map counts it in its [`Progress`] instead.
     pub fn done(&self) -> u64 {
         self.done.load(Relaxed)
     }
 
-    /// A number that changes when the attempt moves.
-    pub fn moves(&self) -> u64 {
-        self.moves.load(Relaxed)
+    /// A number that changes whenever the attempt makes progress.
+    pub fn activity(&self) -> u64 {
+        self.activity.load(Relaxed)
     }
 
     pub(super) fn set_total(&self, bytes: u64) {
@@ -33,6 +33,6 @@ impl WorkMeter {
 
     pub(super) fn add(&self, bytes: u64) {
         self.done.fetch_add(bytes, Relaxed);
-        self.moves.fetch_add(1, Relaxed);
+        self.activity.fetch_add(1, Relaxed);
     }
 }

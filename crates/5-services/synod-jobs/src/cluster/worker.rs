@@ -1,9 +1,9 @@
-//! What a worker does with the records of an attempt that it runs: says how far it is, and how it ended.
+//! The transactions with which a worker reports the progress and the outcome of an attempt.
 //!
-//! The end of an attempt is guarded by its claim's create revision, so each attempt ends once, and by the
-//! task's record as the worker has seen it last. The first attempt that commits takes both claims of the
-//! task away: there is one winner, and whoever ran beside it finds its claim gone, stops, and removes what
-//! it has written. How tasks are claimed is in `claim.rs`.
+//! The outcome is guarded by the claim's create revision, so each attempt ends once, and by the task's
+//! record as the worker last saw it. The first attempt to commit deletes both claims of the task, so there
+//! is one winner. The other attempt finds its claim gone, stops and removes its output. Claiming is in
+//! `claim.rs`.
 
 use crate::cluster::attempt_slot::AttemptSlot;
 use crate::cluster::bounds::{MAX_TASK_BYTES, bytes_of};
@@ -12,29 +12,27 @@ use crate::cluster::names::{JobId, JobKey, TaskId, WorkerId};
 use crate::cluster::records::{
     AttemptFailure, ClaimRecord, Span, TaskDone, TaskOutput, TaskRecord, UnreadableRecord, encode,
 };
-use crate::cluster::view::{JobView, Stamped, View};
+use crate::cluster::view::{JobView, Versioned, View};
 use std::collections::BTreeSet;
 use synod_base::{LeaseId, Revision};
 
+#[doc(hidden)]
+pub use crate::deprecated::cluster_worker::*;
+
 /// A registered worker.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Identity {
-    /// Its name.
+pub struct WorkerIdentity {
     pub id: WorkerId,
-    /// Its lease.
     pub lease: LeaseId,
     /// Name of its node.
     pub node: String,
 }
 
-/// A claimed task.
+/// A task that this worker has claimed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Held {
-    /// Of which job.
+pub struct ClaimedTask {
     pub job: JobId,
-    /// Which.
     pub task: TaskId,
-    /// On which slot.
     pub slot: AttemptSlot,
     /// The task as claimed.
     pub record: TaskRecord,
@@ -44,7 +42,7 @@ pub struct Held {
     pub started_ms: u64,
 }
 
-impl Held {
+impl ClaimedTask {
     /// The attempt's number.
     pub fn attempt(&self) -> u32 {
         self.record.attempts - 1
@@ -59,21 +57,20 @@ impl Held {
     }
 }
 
-/// What an attempt without failure has made, and how long it took.
+/// The result of a successful attempt.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Made {
-    /// The output.
+pub struct AttemptOutput {
     pub output: TaskOutput,
     /// When it ended by the worker's clock, milliseconds since 1970.
     pub ended_ms: u64,
-    /// The work that it was, see [`TaskDone::work`].
+    /// See [`TaskDone::work`].
     pub work: u64,
 }
 
-/// How far a running attempt is.
+/// The progress that a running attempt reports in its claim.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Pace {
-    /// Raised whenever it moves.
+pub struct AttemptProgress {
+    /// Increases whenever the attempt makes progress.
     pub activity: u64,
     /// Bytes of input read.
     pub bytes_read: u64,
@@ -85,17 +82,22 @@ pub struct Pace {
     pub status: String,
 }
 
-/// The attempt won, if nobody was faster. `now` is the task as the worker sees it. What does not fit the
-/// task's record is a failure that another attempt could not avoid.
-pub fn done(held: &Held, me: &Identity, now: &Stamped<TaskRecord>, made: Made) -> Change {
-    let Made { output, ended_ms, work } = made;
+/// Commits the attempt, unless another has won. `now` is the task in the worker's view. A result that does
+/// not fit in the task's record becomes a permanent failure.
+pub fn done(
+    held: &ClaimedTask,
+    me: &WorkerIdentity,
+    now: &Versioned<TaskRecord>,
+    made: AttemptOutput,
+) -> Change {
+    let AttemptOutput { output, ended_ms, work } = made;
     let span = Span { started_ms: held.started_ms, ended_ms };
     let (worker, node) = (me.id.clone(), me.node.clone());
     let done = TaskDone { attempt: held.attempt(), worker, node, span, output, work };
     let record = TaskRecord { done: Some(done), lost: None, slow: None, ..now.record.clone() };
     let bytes = bytes_of(&record);
     if bytes > MAX_TASK_BYTES {
-        return failed(held, now, too_much(held, me, &record, bytes), false);
+        return failed(held, now, result_too_large(held, me, &record, bytes), false);
     }
     let beside = match held.slot {
         AttemptSlot::First => AttemptSlot::Second,
@@ -107,7 +109,12 @@ pub fn done(held: &Held, me: &Identity, now: &Stamped<TaskRecord>, made: Made) -
         .put(held.task_key(), stored(&record))
 }
 
-fn too_much(held: &Held, me: &Identity, record: &TaskRecord, bytes: usize) -> AttemptFailure {
+fn result_too_large(
+    held: &ClaimedTask,
+    me: &WorkerIdentity,
+    record: &TaskRecord,
+    bytes: usize,
+) -> AttemptFailure {
     let output = record.done.as_ref().map(|done| &done.output);
     let names = output.map_or(0, |output| output.counters().user.len());
     let files = output.map_or(0, |output| output.side_files().len());
@@ -122,7 +129,7 @@ fn too_much(held: &Held, me: &Identity, record: &TaskRecord, bytes: usize) -> At
         ),
         bad_record: None,
         permanent: true,
-        // A program that tells so much does so in each of its tasks.
+        // A program that reports this much will do so in every task.
         whole_job: true,
         others: Vec::new(),
     }
@@ -130,8 +137,8 @@ fn too_much(held: &Held, me: &Identity, record: &TaskRecord, bytes: usize) -> At
 
 /// The attempt failed. `now` is the task as the worker sees it.
 pub fn failed(
-    held: &Held,
-    now: &Stamped<TaskRecord>,
+    held: &ClaimedTask,
+    now: &Versioned<TaskRecord>,
     failure: AttemptFailure,
     skips_allowed: bool,
 ) -> Change {
@@ -142,8 +149,8 @@ pub fn failed(
 /// The attempt could not read the output of a map task: no failure of its own. `now` is the task as the
 /// worker sees it.
 pub fn unreadable(
-    held: &Held,
-    now: &Stamped<TaskRecord>,
+    held: &ClaimedTask,
+    now: &Versioned<TaskRecord>,
     map: TaskId,
     report: &UnreadableRecord,
 ) -> Change {
@@ -152,14 +159,14 @@ pub fn unreadable(
 
 /// The attempt ends without a result: the task waits for another one. `now` is the task as the worker sees
 /// it.
-pub fn given_back(held: &Held, now: &Stamped<TaskRecord>) -> Change {
+pub fn given_back(held: &ClaimedTask, now: &Versioned<TaskRecord>) -> Change {
     let times = now.record.given_back.saturating_add(1);
     let record = TaskRecord { given_back: times, ..now.record.clone() };
     ended(held).if_unchanged(held.task_key(), now.modified).put(held.task_key(), stored(&record))
 }
 
-/// The attempt is alive and moves.
-pub fn refreshed(held: &Held, me: &Identity, pace: Pace) -> Change {
+/// The heartbeat: writes the attempt's progress to its claim.
+pub fn refreshed(held: &ClaimedTask, me: &WorkerIdentity, pace: AttemptProgress) -> Change {
     let claim = ClaimRecord {
         worker: me.id.clone(),
         attempt: held.attempt(),
@@ -175,16 +182,16 @@ pub fn refreshed(held: &Held, me: &Identity, pace: Pace) -> Change {
     change.put_leased(key, stored(&claim), me.lease)
 }
 
-/// Whether the claim still stands.
-pub fn still_held(job: Option<&JobView>, held: &Held) -> bool {
+/// Whether the claim still exists.
+pub fn holds_claim(job: Option<&JobView>, held: &ClaimedTask) -> bool {
     let claim = job.and_then(|job| held.slot.claims(job).get(&held.task));
     claim.is_some_and(|claim| claim.created == held.revision)
 }
 
-/// A claim of this worker that nobody here knows about: its transaction had an unknown outcome.
+/// Deletes a claim of this worker that it is not running, left by a transaction with an unknown outcome.
 pub fn stray_claim(
     view: &View,
-    me: &Identity,
+    me: &WorkerIdentity,
     known: &BTreeSet<(JobId, TaskId)>,
 ) -> Option<Change> {
     for (id, job) in &view.jobs {
@@ -198,8 +205,8 @@ pub fn stray_claim(
     None
 }
 
-/// Begins every end of an attempt: the claim must stand, and goes.
-fn ended(held: &Held) -> Change {
+/// The common part of every outcome: requires that the claim exists, and deletes it.
+fn ended(held: &ClaimedTask) -> Change {
     let claim = held.claim_key();
     Change::new().if_created_at(claim.clone(), held.revision).delete(claim)
 }

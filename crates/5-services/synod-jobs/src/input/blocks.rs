@@ -1,14 +1,14 @@
-//! The part of a bzip2 file that belongs to one split: the blocks that begin in it, as Hadoop cuts them.
+//! Reads one split of a bzip2 file: as in Hadoop, the blocks that start in it.
 //!
-//! A block begins with 48 bits, at any bit of a byte. The first block of a split is searched by them; a
-//! place that only looks like a block does not unpack, or is not followed by a block or the end of a
-//! stream, and the search goes on. From there on each block tells where the next one is. The first
-//! block of a stream begins at the stream's header, so no split can begin between the two. Every
-//! block is a stream of its own to the decoder, so its checksum is always verified; that of a stream is
-//! by the split that reads all of it.
+//! A block starts with a 48-bit magic number at any bit offset. The split's first block is found by
+//! searching for it. A false match fails to decompress or is not followed by a block or an end-of-stream
+//! marker, and the search continues. After that, each block leads to the next. The first block of a stream
+//! is taken to start at the stream header, so no split can separate the two. Each block is decoded as a
+//! stream of its own, so its checksum is always verified; the stream's checksum is verified only by a split
+//! that reads the whole stream.
 //!
-//! Bytes of blocks behind the split follow without a break, for the record that begins in it and ends
-//! there; [`Boundary`] tells where they begin. Which records a split has is in `reader.rs`.
+//! The blocks after the split follow seamlessly, to complete its last record; [`Boundary`] gives their
+//! start. `reader.rs` assigns records to splits.
 
 use bzip2::Decompress;
 use std::io::{self, ErrorKind, Read};
@@ -20,7 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 const BLOCK: u64 = 0x3141_5926_5359;
 /// Stands behind the last block of a stream, before its checksum.
 const END: u64 = 0x1772_4538_5090;
-const MARK_BITS: u64 = 48;
+const MAGIC_BITS: u64 = 48;
 const CRC_BITS: u64 = 32;
 const HEADER_BYTES: u64 = 4;
 /// A header for a block of any size.
@@ -30,12 +30,11 @@ const LOOK_AHEAD_BITS: u64 = 64;
 /// Packed bytes that are read, and handed to the decoder, at once.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Unpacked bytes before the first block that belongs to another split, as soon as that is reached.
+/// The decompressed length of the split, known once the first block of the next split is reached.
 #[derive(Debug, Clone)]
 pub(crate) struct Boundary(Arc<AtomicU64>);
 
 impl Boundary {
-    /// How many they are.
     pub(crate) fn known(&self) -> Option<u64> {
         Some(self.0.load(Relaxed)).filter(|&bytes| bytes != u64::MAX)
     }
@@ -47,25 +46,27 @@ pub(crate) struct SplitBlocks {
     /// The split, in packed bytes.
     split: Range<u64>,
     next: Next,
-    /// A block that is being given.
+    /// The decoder of the current block.
     decoder: Option<Decompress>,
     given: u64,
     boundary: Boundary,
-    /// Packed bytes of the split that are behind us.
+    /// Compressed bytes of the split that have been consumed.
     taken: Arc<AtomicU64>,
     /// The checksum of the current stream's blocks, if none of them was left out.
     stream_crc: Option<u32>,
 }
 
-/// What comes after the block that is being given.
+/// What follows the current block.
 enum Next {
     /// The first block of the split, wherever it is.
     Search,
     /// A block at this bit, which belongs to the split that has this byte.
-    Block { bit: u64, place: u64 },
+    Block {
+        bit: u64,
+        place: u64,
+    },
     /// A stream at this byte, or the end of the file.
     Stream(u64),
-    /// Nothing.
     End,
 }
 
@@ -127,8 +128,8 @@ impl SplitBlocks {
                         self.stream_crc = after_header.then_some(0);
                         return self.begin(decoder, bit, end);
                     }
-                    // It only looked like one. If it is one, but damaged, whoever reads the block before
-                    // it reads on into this one.
+                    // A false match. If it is a corrupt block instead, the reader of the previous block
+                    // runs into it.
                     Err(error)
                         if matches!(
                             error.kind(),
@@ -145,9 +146,9 @@ impl SplitBlocks {
         Ok(())
     }
 
-    /// Begins to give the block at `bit`, which ends at `end`.
+    /// Starts returning the block that spans `bit` to `end`.
     fn begin(&mut self, decoder: Decompress, bit: u64, end: u64) -> io::Result<()> {
-        let crc = self.window.bits(bit + MARK_BITS, CRC_BITS)?.unwrap_or_default() as u32;
+        let crc = self.window.bits(bit + MAGIC_BITS, CRC_BITS)?.unwrap_or_default() as u32;
         self.stream_crc = self.stream_crc.map(|stream| stream.rotate_left(1) ^ crc);
         self.decoder = Some(decoder);
         self.go_to(end, end / 8)
@@ -172,19 +173,19 @@ impl SplitBlocks {
         self.go_to(after, byte)
     }
 
-    /// What comes next is at `bit`; if it is a block, `place` decides whose it is.
+    /// Continues at `bit`. If a block starts there, `place` determines its split.
     fn go_to(&mut self, bit: u64, place: u64) -> io::Result<()> {
-        self.next = match self.window.bits(bit, MARK_BITS)? {
+        self.next = match self.window.bits(bit, MAGIC_BITS)? {
             Some(BLOCK) => Next::Block { bit, place },
             Some(END) => {
-                let crc = self.window.bits(bit + MARK_BITS, CRC_BITS)?.ok_or_else(cut_off)?;
+                let crc = self.window.bits(bit + MAGIC_BITS, CRC_BITS)?.ok_or_else(cut_off)?;
                 if self.stream_crc.is_some_and(|stream| u64::from(stream) != crc) {
                     return Err(io::Error::new(
                         ErrorKind::InvalidData,
                         "bzip2 stream checksum mismatch",
                     ));
                 }
-                Next::Stream((bit + MARK_BITS + CRC_BITS).div_ceil(8))
+                Next::Stream((bit + MAGIC_BITS + CRC_BITS).div_ceil(8))
             }
             Some(_) => {
                 return Err(io::Error::new(ErrorKind::InvalidData, "expected a bzip2 block"));
@@ -211,7 +212,8 @@ impl Read for SplitBlocks {
         loop {
             if let Some(decoder) = &mut self.decoder {
                 let before = decoder.total_out();
-                // It has all of the block, so it gives as much as there is and then verifies.
+                // The decoder has the whole block, so it returns all the data and then verifies the
+                // checksum.
                 decoder.decompress(&[], into).map_err(damaged)?;
                 let given = (decoder.total_out() - before) as usize;
                 if given < into.len() {
@@ -230,7 +232,7 @@ impl Read for SplitBlocks {
     }
 }
 
-/// Packed bytes around the place where we are.
+/// A sliding window over the compressed bytes.
 struct Window {
     packed: Box<dyn Read + Send>,
     bytes: Vec<u8>,
@@ -240,7 +242,7 @@ struct Window {
 }
 
 impl Window {
-    /// Reads until all bytes before `end` are here. Whether there are so many.
+    /// Reads up to `end`. Returns `false` if the file is shorter.
     fn reach(&mut self, end: u64) -> io::Result<bool> {
         while self.end() < end && !self.ended {
             let filled = self.bytes.len();
@@ -309,7 +311,7 @@ impl Window {
     fn find_block(&mut self, bits: Range<u64>) -> io::Result<Option<u64>> {
         let mut at = bits.start / 8;
         let mut word = 0u64;
-        while at < bits.end.div_ceil(8) + MARK_BITS / 8 && self.reach(at + 1)? {
+        while at < bits.end.div_ceil(8) + MAGIC_BITS / 8 && self.reach(at + 1)? {
             word = word << 8 | u64::from(self.bytes[(at - self.start) as usize]);
             at += 1;
             if at.is_multiple_of(CHUNK_BYTES as u64) {
@@ -317,8 +319,8 @@ impl Window {
                 self.forget(at.saturating_sub(16));
             }
             for left in (0..8).rev() {
-                let found = (word >> left) & ((1 << MARK_BITS) - 1) == BLOCK;
-                let Some(bit) = (at * 8).checked_sub(left + MARK_BITS) else { continue };
+                let found = (word >> left) & ((1 << MAGIC_BITS) - 1) == BLOCK;
+                let Some(bit) = (at * 8).checked_sub(left + MAGIC_BITS) else { continue };
                 if found && bits.contains(&bit) {
                     return Ok(Some(bit));
                 }
@@ -362,7 +364,7 @@ impl Window {
         }
         let last = at * 8 + shift;
         for end in (last.saturating_sub(LOOK_AHEAD_BITS).max(bit + 1)..=last).rev() {
-            if matches!(self.bits(end, MARK_BITS)?, Some(BLOCK | END)) {
+            if matches!(self.bits(end, MAGIC_BITS)?, Some(BLOCK | END)) {
                 return Ok((decoder, end));
             }
         }

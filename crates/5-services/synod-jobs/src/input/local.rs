@@ -1,11 +1,11 @@
 //! Inputs in the file system of this machine.
 //!
-//! A file is the frozen one if it has its length and its modification time, and no other file was put in
-//! its place: `cp -p` and `rsync -t` keep both. Another file has another inode, and a time of change that
-//! nobody can set. Each of them alone says too little: some file systems (FAT, FUSE without numbers of its
-//! own) number a file anew when they have forgotten it, and a new hard link, as backups make them, or new
-//! rights change a file's time and not its bytes. Numbers of devices and inodes mean something to processes
-//! of one boot with the same mounts only, so on other machines length and modification time decide alone.
+//! A file is unchanged since planning if it has the same length and modification time and has not been
+//! replaced: `cp -p` and `rsync -t` preserve both. A replacement has a different inode and a different
+//! ctime. Neither suffices alone: some file systems (FAT, FUSE without stable inode numbers) renumber
+//! evicted files, and a new hard link or new permissions change the ctime but not the content. Device and
+//! inode numbers are comparable only within one boot and mount namespace, so other machines compare just
+//! the length and modification time.
 
 use crate::error::JobError;
 use crate::framing::InputFormat;
@@ -41,7 +41,7 @@ impl InputStore for LocalFiles {
     fn open(&self, input: &InputFile, range: Range<u64>) -> Result<Box<dyn Read + Send>, JobError> {
         let (file, metadata) = open_regular(&input.path).map_err(|error| match error {
             JobError::InputMissing { path } => gone(&path),
-            // It was a file when the job was planned: no other worker finds another thing there.
+            // It was a regular file at planning time, so the input has changed for every worker.
             JobError::InputIsFolder { path } | JobError::InputNotRegular { path } => {
                 JobError::InputChanged { path, what: "it is no longer a regular file".to_owned() }
             }
@@ -60,7 +60,7 @@ impl InputStore for LocalFiles {
     }
 }
 
-/// A file that is read from a place on, without a position that others share.
+/// Reads a file with positional reads, without a shared cursor.
 struct Positioned {
     file: File,
     at: u64,
@@ -74,7 +74,7 @@ impl Read for Positioned {
     }
 }
 
-/// Looks at one file and freezes what it sees.
+/// Records the current metadata of a file.
 fn freeze(path: &Path, format: &InputFormat) -> Result<InputFile, JobError> {
     let (file, metadata) = open_regular(path)?;
     let mut first = [0; FIRST_BYTES];
@@ -117,44 +117,44 @@ fn compare(input: &InputFile, metadata: &Metadata) -> Result<(), JobError> {
 
 /// Which file it is, for processes that see the same mounts.
 #[derive(Debug, PartialEq, Eq)]
-struct Identity<'m> {
+struct FileIdentity<'m> {
     mounts: &'m str,
     file: (u64, u64),
     changed: (i64, i64),
 }
 
-impl fmt::Display for Identity<'_> {
+impl fmt::Display for FileIdentity<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Identity { mounts, file: (device, inode), changed: (seconds, nanos) } = self;
+        let FileIdentity { mounts, file: (device, inode), changed: (seconds, nanos) } = self;
         write!(f, "{mounts} {device} {inode} {seconds} {nanos}")
     }
 }
 
-impl<'m> Identity<'m> {
-    /// What was shown before.
-    fn parse(text: &'m str) -> Option<Identity<'m>> {
+impl<'m> FileIdentity<'m> {
+    /// Parses the `Display` form.
+    fn parse(text: &'m str) -> Option<FileIdentity<'m>> {
         let mut words = text.split(' ');
         let mounts = words.next()?;
         let file = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
         let changed = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-        Some(Identity { mounts, file, changed })
+        Some(FileIdentity { mounts, file, changed })
     }
 
     /// Whether both were seen by the same mounts, and are two files.
-    fn differs(&self, other: &Identity<'_>) -> bool {
+    fn differs(&self, other: &FileIdentity<'_>) -> bool {
         self.mounts == other.mounts && self.file != other.file && self.changed != other.changed
     }
 }
 
 /// `None` where processes cannot tell whether they see the same mounts.
-fn identity(metadata: &Metadata) -> Option<Identity<'static>> {
+fn identity(metadata: &Metadata) -> Option<FileIdentity<'static>> {
     let file = (metadata.dev(), metadata.ino());
     let changed = (metadata.ctime(), metadata.ctime_nsec());
-    Some(Identity { mounts: mounts()?, file, changed })
+    Some(FileIdentity { mounts: mounts()?, file, changed })
 }
 
 fn is_another(input: &InputFile, metadata: &Metadata) -> bool {
-    let frozen = input.version.as_deref().and_then(Identity::parse);
+    let frozen = input.version.as_deref().and_then(FileIdentity::parse);
     frozen.zip(identity(metadata)).is_some_and(|(frozen, found)| frozen.differs(&found))
 }
 
@@ -247,9 +247,9 @@ mod tests {
     fn another_machine_a_renumbered_file_and_an_older_plan_go_by_length_and_time() {
         let (folder, frozen) = frozen();
         let version = frozen.version.clone().unwrap();
-        let seen = Identity::parse(&version).unwrap();
-        let elsewhere = Identity { mounts: "elsewhere-1", ..seen };
-        let renumbered = Identity { file: (seen.file.0, seen.file.1 + 1), ..seen };
+        let seen = FileIdentity::parse(&version).unwrap();
+        let elsewhere = FileIdentity { mounts: "elsewhere-1", ..seen };
+        let renumbered = FileIdentity { file: (seen.file.0, seen.file.1 + 1), ..seen };
         assert!(!renumbered.differs(&seen) && !seen.differs(&seen));
         replace(folder.path(), &frozen);
         for version in [Some(elsewhere.to_string()), None, Some("17".to_owned())] {

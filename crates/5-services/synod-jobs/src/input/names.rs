@@ -1,10 +1,9 @@
-//! What the names of inputs stand for: files, folders and patterns of this machine.
+//! Expands local input names (files, folders and glob patterns) to files.
 //!
-//! A name that exists is that file or folder, whatever letters it has. Otherwise it may be a pattern; how
-//! those are written is in `pattern.rs`. Of a folder and of a pattern's matches, names that begin with `_` or
-//! `.` are left out, as Hadoop does: they are not data.
+//! A name that exists is taken literally. Otherwise it may be a pattern (`pattern.rs`). As in Hadoop,
+//! folder entries and matches that start with `_` or `.` are ignored.
 
-use super::pattern::{Pattern, is_pattern, unfold};
+use super::pattern::{Pattern, PatternError, expand_braces, is_pattern};
 use crate::error::JobError;
 use crate::progress::Progress;
 use std::ffi::OsString;
@@ -29,7 +28,7 @@ pub(super) fn files_of(
     if found.is_empty() {
         return Err(JobError::NothingMatches { pattern: name.to_owned() });
     }
-    // A folder that fits, and what lies in it, may give the same files.
+    // A matching folder and its matching entries may yield the same files.
     found.sort();
     found.dedup();
     Ok(found)
@@ -44,7 +43,7 @@ fn add(
 ) -> Result<(), JobError> {
     let metadata = std::fs::metadata(path).map_err(|error| JobError::input(path, error))?;
     if !metadata.is_dir() {
-        // Of what a pattern matches, pipes and sockets are not meant.
+        // Ignore pipes and sockets that a pattern matches.
         if named || metadata.is_file() {
             found.push(path.to_owned());
         }
@@ -67,7 +66,7 @@ fn add(
         } else if !recursive {
             return Err(JobError::InputIsFolder { path: entry });
         } else if entry.is_symlink() {
-            // A link to a folder above would never end.
+            // A link to an ancestor would recurse forever.
             return Err(JobError::InputIsLinkToFolder { path: entry });
         } else {
             add(&entry, (recursive, false), progress, found)?;
@@ -82,9 +81,9 @@ fn matches(pattern: &Path, progress: &Progress) -> Result<Vec<PathBuf>, JobError
     };
     let text = pattern.to_str().ok_or_else(|| bad("it is not valid UTF-8".to_owned()))?;
     let mut found = Vec::new();
-    for alternative in unfold(text).map_err(&bad)? {
-        let parts = parts_of(&alternative).map_err(&bad)?;
-        found.extend(fitting(&alternative, &parts, progress)?);
+    for alternative in expand_braces(text).map_err(|error| bad(error.to_string()))? {
+        let parts = parts_of(&alternative).map_err(|error| bad(error.to_string()))?;
+        found.extend(matching(&alternative, &parts, progress)?);
     }
     found.retain(|path| !is_hidden(path));
     found.sort();
@@ -92,19 +91,19 @@ fn matches(pattern: &Path, progress: &Progress) -> Result<Vec<PathBuf>, JobError
     Ok(found)
 }
 
-/// All that is there and fits a pattern without braces, in the order of its paths, also what is hidden.
+/// All paths that match a pattern without braces, sorted, including hidden ones.
 pub fn paths_of(pattern: &str) -> Result<Vec<PathBuf>, JobError> {
     let bad = |why| JobError::BadSpec { what: format!("pattern {pattern}: {why}") };
-    fitting(pattern, &parts_of(pattern).map_err(bad)?, &Progress::new())
+    matching(pattern, &parts_of(pattern).map_err(bad)?, &Progress::new())
 }
 
-fn parts_of(pattern: &str) -> Result<Vec<Pattern>, String> {
-    pattern.split('/').filter(|part| !matches!(*part, "" | ".")).map(Pattern::new).collect()
+fn parts_of(pattern: &str) -> Result<Vec<Pattern>, PatternError> {
+    pattern.split('/').filter(|part| !matches!(*part, "" | ".")).map(Pattern::parse).collect()
 }
 
-/// What a pattern fits, part by part of its path. Bytes of a name that are no text fit what any letter does:
-/// no file is left out for how it is called.
-fn fitting(
+/// Matches a pattern component by component. Invalid UTF-8 in a name matches wildcards, so no file is
+/// skipped because of its name.
+fn matching(
     pattern: &str,
     parts: &[Pattern],
     progress: &Progress,
@@ -121,7 +120,7 @@ fn fitting(
                 next.extend(is_there.then_some(path));
             } else {
                 let names = entries(&folder, progress)?;
-                let names = names.iter().filter(|name| part.fits(&name.to_string_lossy()));
+                let names = names.iter().filter(|name| part.matches(&name.to_string_lossy()));
                 next.extend(names.map(|name| folder.join(name)));
             }
         }
@@ -141,8 +140,8 @@ fn fitting(
     Ok(folders)
 }
 
-/// What is at a path; `None` if there is nothing. What cannot be looked at is an error: nothing is left out
-/// for want of a right.
+/// The metadata of a path, or `None` if it does not exist. Other errors are returned, so that missing
+/// permissions never skip input silently.
 fn seen(path: &Path, looked: io::Result<Metadata>) -> Result<Option<Metadata>, JobError> {
     match looked {
         Ok(metadata) => Ok(Some(metadata)),
@@ -153,7 +152,7 @@ fn seen(path: &Path, looked: io::Result<Metadata>) -> Result<Option<Metadata>, J
     }
 }
 
-/// Adds a folder and all below it, but for hidden ones and links: one to a folder above would never end.
+/// Adds a folder and its descendants, except hidden folders and links, which could form a cycle.
 fn add_folders(
     folder: PathBuf,
     progress: &Progress,
@@ -172,7 +171,7 @@ fn add_folders(
     Ok(())
 }
 
-/// The names in a folder; none in what is no folder.
+/// The names in a folder; empty if the path is not a folder.
 fn entries(folder: &Path, progress: &Progress) -> Result<Vec<OsString>, JobError> {
     let here = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
     if !seen(here, here.metadata())?.is_some_and(|here| here.is_dir()) {
@@ -258,7 +257,7 @@ mod tests {
         let names: [&[u8]; 5] =
             [b"report [1].txt", b"report 1.txt", b"part*", b"part1", b"a\\b/{x}"];
         let folder = with_files(&names);
-        for (pattern, fitting) in [
+        for (pattern, matching) in [
             (r"report \[1\].txt", 0),
             ("report [1].txt", 0),
             ("report [12].txt", 1),
@@ -268,7 +267,7 @@ mod tests {
             (r"a\\b/\{x\}", 4),
             (r"a?b/\{*", 4),
         ] {
-            assert_eq!(found(folder.path(), pattern), [names[fitting]], "{pattern}");
+            assert_eq!(found(folder.path(), pattern), [names[matching]], "{pattern}");
         }
     }
 

@@ -1,45 +1,47 @@
-//! Patterns of names, as whoever names files, objects or a join's side may write them.
+//! Glob patterns for files, objects and the sides of a join.
 //!
-//! `*` fits any letters, `?` one, `[a-c]` one of these, `[!a-c]` and `[^a-c]` one of the others; `**` as a
-//! whole part of a path fits any folders, and `{a,b}` stands for two patterns ([`unfold`]). A backslash takes
-//! the special meaning from the letter behind it, as Hadoop's `FileSystem.globStatus` has it. Where the files
-//! are that fit is in `names.rs`, and whoever looks for them tries the name itself first.
+//! `*` matches any characters, `?` one character, `[a-c]` one in the set, and `[!a-c]` or `[^a-c]` one
+//! outside it. `**` as a whole path component matches any folders, and `{a,b}` expands to two patterns
+//! ([`expand_braces`]). A backslash escapes the next character, as in Hadoop's `FileSystem.globStatus`.
+//! `names.rs` searches the file system; callers try the literal name first.
 
-/// Alternatives that braces in one pattern may unfold to.
+#[doc(hidden)]
+pub use crate::deprecated::input_pattern::*;
+
+/// The maximum number of patterns that brace expansion may produce.
 const MAX_ALTERNATIVES: usize = 10_000;
 const SPECIAL: [char; 5] = ['*', '?', '[', '{', '\\'];
 
-/// Whether a name that is not there as it is written may be meant as a pattern.
+/// Whether a name contains glob syntax.
 pub fn is_pattern(name: &str) -> bool {
     name.contains(SPECIAL)
 }
 
-/// The pattern that fits this name alone.
+/// The pattern that matches exactly this name.
 pub fn escaped(name: &str) -> String {
     let mut pattern = String::with_capacity(name.len());
-    for letter in name.chars() {
-        if SPECIAL.contains(&letter) {
+    for ch in name.chars() {
+        if SPECIAL.contains(&ch) {
             pattern.push('\\');
         }
-        pattern.push(letter);
+        pattern.push(ch);
     }
     pattern
 }
 
-/// The parts of a pattern's path before the first that may fit several names, as names; never the last part.
-/// All that it fits lies beneath them.
+/// The leading literal components of a pattern, never including the last one. All matches lie below them.
 pub fn fixed_folders(pattern: &str) -> Vec<String> {
     let parts: Vec<&str> = pattern.trim_end_matches('/').split('/').collect();
-    let name = |part: &&str| Pattern::new(part).ok().filter(|_| !has_braces(part))?.name();
+    let name = |part: &&str| Pattern::parse(part).ok().filter(|_| !has_braces(part))?.name();
     parts[..parts.len() - 1].iter().map_while(name).collect()
 }
 
 fn has_braces(pattern: &str) -> bool {
-    special_letters(pattern).any(|(_, letter)| letter == '{')
+    unescaped_chars(pattern).any(|(_, ch)| ch == '{')
 }
 
-/// The letters that no backslash stands before, and their places.
-fn special_letters(pattern: &str) -> impl Iterator<Item = (usize, char)> {
+/// The unescaped characters and their positions.
+fn unescaped_chars(pattern: &str) -> impl Iterator<Item = (usize, char)> {
     let mut letters = pattern.char_indices();
     std::iter::from_fn(move || {
         loop {
@@ -51,11 +53,11 @@ fn special_letters(pattern: &str) -> impl Iterator<Item = (usize, char)> {
     })
 }
 
-/// The patterns that one with `{a,b}` stands for; why it stands for none.
-pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
+/// Expands `{a,b}` into one pattern per alternative.
+pub fn expand_braces(pattern: &str) -> Result<Vec<String>, PatternError> {
     let (mut depth, mut start, mut choices, mut braces) = (0, 0, Vec::new(), None);
-    for (at, letter) in special_letters(pattern) {
-        match letter {
+    for (at, ch) in unescaped_chars(pattern) {
+        match ch {
             '{' if depth == 0 => (depth, start, braces) = (1, at + 1, Some((at, None))),
             '{' => depth += 1,
             ',' if depth == 1 => {
@@ -72,12 +74,12 @@ pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
         }
     }
     let Some((open, end)) = braces else { return Ok(vec![pattern.to_owned()]) };
-    let end: usize = end.ok_or("unclosed {: missing }")?;
+    let end: usize = end.ok_or(PatternError::UnclosedBrace)?;
     let mut all = Vec::new();
     for choice in choices {
-        all.extend(unfold(&format!("{}{choice}{}", &pattern[..open], &pattern[end..]))?);
+        all.extend(expand_braces(&format!("{}{choice}{}", &pattern[..open], &pattern[end..]))?);
         if all.len() > MAX_ALTERNATIVES {
-            return Err(format!("its braces expand to more than {MAX_ALTERNATIVES} patterns"));
+            return Err(PatternError::TooManyAlternatives);
         }
     }
     Ok(all)
@@ -87,150 +89,148 @@ pub fn unfold(pattern: &str) -> Result<Vec<String>, String> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern {
     text: String,
-    pieces: Vec<Piece>,
+    tokens: Vec<Token>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Piece {
-    /// This letter.
-    Letter(char),
-    /// Any one letter.
+enum Token {
+    Literal(char),
+    /// `?`
     One,
-    /// One of these, or one that is none of them.
-    OneOf { ranges: Vec<(char, char)>, negated: bool },
-    /// Any letters.
+    /// `[a-c]` or `[!a-c]`
+    Class {
+        ranges: Vec<(char, char)>,
+        negated: bool,
+    },
+    /// `*`
     Any,
-    /// Any folders, with the slash behind each.
+    /// `**/`
     Folders,
-    /// All that is left, whatever it is.
+    /// A trailing `**`.
     Rest,
 }
 
 impl Pattern {
-    /// Reads it; says what is wrong with it. Braces are letters like others, see [`unfold`].
-    pub fn new(text: &str) -> Result<Pattern, String> {
-        let mut pieces = Vec::new();
+    /// Parses a pattern. Braces are literal here; see [`expand_braces`].
+    pub fn parse(text: &str) -> Result<Pattern, PatternError> {
+        let mut tokens = Vec::new();
         let mut rest = text.chars().peekable();
-        while let Some(letter) = rest.next() {
-            let piece = match letter {
-                '\\' => Piece::Letter(rest.next().ok_or("it ends with an unescaped backslash")?),
-                '?' => Piece::One,
-                '[' => one_of(&mut rest)?,
-                '*' if rest.next_if_eq(&'*').is_none() => Piece::Any,
+        while let Some(ch) = rest.next() {
+            let token = match ch {
+                '\\' => Token::Literal(rest.next().ok_or(PatternError::TrailingBackslash)?),
+                '?' => Token::One,
+                '[' => parse_class(&mut rest)?,
+                '*' if rest.next_if_eq(&'*').is_none() => Token::Any,
                 '*' => {
-                    let before = pieces.last();
-                    let begins = matches!(before, None | Some(Piece::Letter('/') | Piece::Folders));
+                    let before = tokens.last();
+                    let begins =
+                        matches!(before, None | Some(Token::Literal('/') | Token::Folders));
                     match rest.next() {
-                        None if begins => Piece::Rest,
-                        Some('/') if begins => Piece::Folders,
-                        _ => {
-                            return Err(
-                                "** must be a whole path component, between slashes".to_owned()
-                            );
-                        }
+                        None if begins => Token::Rest,
+                        Some('/') if begins => Token::Folders,
+                        _ => return Err(PatternError::MisplacedGlobstar),
                     }
                 }
-                letter => Piece::Letter(letter),
+                ch => Token::Literal(ch),
             };
-            // A second one fits no more than the first.
-            if piece != Piece::Folders || pieces.last() != Some(&Piece::Folders) {
-                pieces.push(piece);
+            // A repeated `**/` is redundant.
+            if token != Token::Folders || tokens.last() != Some(&Token::Folders) {
+                tokens.push(token);
             }
         }
-        Ok(Pattern { text: text.to_owned(), pieces })
+        Ok(Pattern { text: text.to_owned(), tokens })
     }
 
-    /// As it was written.
+    /// The source text of the pattern.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// The only name that it fits, if nothing in it is special.
+    /// The literal name, if the pattern has no wildcards.
     pub fn name(&self) -> Option<String> {
-        let letter = |piece: &Piece| match piece {
-            Piece::Letter(letter) => Some(*letter),
+        let ch = |token: &Token| match token {
+            Token::Literal(ch) => Some(*ch),
             _ => None,
         };
-        self.pieces.iter().map(letter).collect()
+        self.tokens.iter().map(ch).collect()
     }
 
-    /// Whether it fits a text, where slashes are letters like others.
-    pub fn fits(&self, text: &str) -> bool {
-        self.fits_with(text, |_| true)
+    /// Whether it matches a text in which slashes are ordinary characters.
+    pub fn matches(&self, text: &str) -> bool {
+        self.matches_with(text, |_| true)
     }
 
-    /// Whether it fits a path: of what is special only `**` fits slashes.
-    pub fn fits_path(&self, path: &str) -> bool {
-        self.fits_with(path, |letter| letter != '/')
+    /// Whether it matches a path: `**` is the only wildcard that matches slashes.
+    pub fn matches_path(&self, path: &str) -> bool {
+        self.matches_with(path, |ch| ch != '/')
     }
 
-    /// `may` says which letters `*`, `?` and `[..]` fit.
-    fn fits_with(&self, text: &str, may: impl Fn(char) -> bool) -> bool {
-        // Where to go on if it does not fit so: the last `*` takes a letter more, or the last `**` a folder
-        // more. Earlier ones need not be tried again: what follows them fits as early as it can.
+    /// `may` selects the characters that `*`, `?` and `[..]` can match.
+    fn matches_with(&self, text: &str, may: impl Fn(char) -> bool) -> bool {
+        // Backtracking points: the last `*` consumes one more character, or the last `**` one more folder.
+        // Earlier wildcards need no retry, because what follows them already matches as early as possible.
         let (mut star, mut folders) = (None, None);
-        let (mut piece, mut rest) = (0, text.chars());
+        let (mut token, mut rest) = (0, text.chars());
         loop {
             let here = rest.clone();
-            let fits = match self.pieces.get(piece) {
-                Some(Piece::Rest) => return true,
-                Some(Piece::Any) => {
-                    star = Some((piece + 1, here.clone()));
+            let matches = match self.tokens.get(token) {
+                Some(Token::Rest) => return true,
+                Some(Token::Any) => {
+                    star = Some((token + 1, here.clone()));
                     true
                 }
-                Some(Piece::Folders) => {
-                    (star, folders) = (None, Some((piece + 1, here.clone())));
+                Some(Token::Folders) => {
+                    (star, folders) = (None, Some((token + 1, here.clone())));
                     true
                 }
-                Some(one) => rest.next().is_some_and(|letter| match one {
-                    Piece::Letter(wanted) => letter == *wanted,
-                    Piece::OneOf { ranges, negated } => {
-                        let within = |&(first, last)| (first..=last).contains(&letter);
-                        may(letter) && ranges.iter().any(within) != *negated
+                Some(one) => rest.next().is_some_and(|ch| match one {
+                    Token::Literal(wanted) => ch == *wanted,
+                    Token::Class { ranges, negated } => {
+                        let within = |&(first, last)| (first..=last).contains(&ch);
+                        may(ch) && ranges.iter().any(within) != *negated
                     }
-                    _ => may(letter),
+                    _ => may(ch),
                 }),
                 None if here.as_str().is_empty() => return true,
                 None => false,
             };
-            if fits {
-                piece += 1;
+            if matches {
+                token += 1;
                 continue;
             }
             let longer = star.take().and_then(|(behind, mut from)| {
-                from.next().filter(|letter| may(*letter)).map(|_| (behind, from))
+                from.next().filter(|ch| may(*ch)).map(|_| (behind, from))
             });
             if let Some((behind, from)) = longer {
-                (piece, rest) = (behind, from.clone());
+                (token, rest) = (behind, from.clone());
                 star = Some((behind, from));
                 continue;
             }
             let Some((behind, mut from)) = folders.take() else { return false };
-            if !from.any(|letter| letter == '/') {
+            if !from.any(|ch| ch == '/') {
                 return false;
             }
-            (piece, rest) = (behind, from.clone());
+            (token, rest) = (behind, from.clone());
             folders = Some((behind, from));
         }
     }
 }
 
-/// Reads what stands behind a `[`, with the `]`. One that is the first letter is one of those meant.
-fn one_of(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Piece, String> {
-    let unclosed = || "unclosed [: missing ]".to_owned();
-    let negated = rest.next_if(|letter| matches!(letter, '!' | '^')).is_some();
+/// Parses a character class after its `[`. A `]` in first position is literal.
+fn parse_class(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Token, PatternError> {
+    let negated = rest.next_if(|ch| matches!(ch, '!' | '^')).is_some();
     let mut ranges = Vec::new();
     loop {
-        let first = match rest.next().ok_or_else(unclosed)? {
-            ']' if !ranges.is_empty() => return Ok(Piece::OneOf { ranges, negated }),
-            '\\' => rest.next().ok_or_else(unclosed)?,
-            letter => letter,
+        let first = match rest.next().ok_or(PatternError::UnclosedBracket)? {
+            ']' if !ranges.is_empty() => return Ok(Token::Class { ranges, negated }),
+            '\\' => rest.next().ok_or(PatternError::UnclosedBracket)?,
+            ch => ch,
         };
         let mut behind = rest.clone();
         let last = match (behind.next(), behind.next()) {
             (Some('-'), Some(last)) if last != ']' => {
                 *rest = behind;
-                if last == '\\' { rest.next().ok_or_else(unclosed)? } else { last }
+                if last == '\\' { rest.next().ok_or(PatternError::UnclosedBracket)? } else { last }
             }
             _ => first,
         };
@@ -238,17 +238,32 @@ fn one_of(rest: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Piece, 
     }
 }
 
+/// Why a glob pattern is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("unclosed {{: missing }}")]
+    UnclosedBrace,
+    #[error("unclosed [: missing ]")]
+    UnclosedBracket,
+    #[error("its braces expand to more than {MAX_ALTERNATIVES} patterns")]
+    TooManyAlternatives,
+    #[error("it ends with an unescaped backslash")]
+    TrailingBackslash,
+    #[error("** must be a whole path component, between slashes")]
+    MisplacedGlobstar,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn fits(pattern: &str, name: &str) -> bool {
-        Pattern::new(pattern).unwrap().fits_path(name)
+    fn matches(pattern: &str, name: &str) -> bool {
+        Pattern::parse(pattern).unwrap().matches_path(name)
     }
 
     #[test]
     fn a_backslash_takes_the_special_meaning_from_the_letter_behind_it() {
-        for (pattern, fitting, other) in [
+        for (pattern, matching, other) in [
             (r"report \[1\].txt", "report [1].txt", "report 1.txt"),
             (r"part\*", "part*", "part1"),
             (r"a\?", "a?", "ab"),
@@ -260,17 +275,17 @@ mod tests {
             (r"[a\-c]", "-", "b"),
             (r"[\a-\c]", "b", "-"),
         ] {
-            assert!(fits(pattern, fitting), "{pattern} {fitting}");
-            assert!(!fits(pattern, other), "{pattern} {other}");
-            assert!(fits(&escaped(fitting), fitting), "{fitting}");
-            assert_eq!(Pattern::new(&escaped(fitting)).unwrap().name().unwrap(), fitting);
+            assert!(matches(pattern, matching), "{pattern} {matching}");
+            assert!(!matches(pattern, other), "{pattern} {other}");
+            assert!(matches(&escaped(matching), matching), "{matching}");
+            assert_eq!(Pattern::parse(&escaped(matching)).unwrap().name().unwrap(), matching);
         }
-        assert!(Pattern::new("a\\").is_err());
+        assert!(Pattern::parse("a\\").is_err());
     }
 
     #[test]
     fn letters_in_brackets_are_ranges_and_may_be_negated_in_both_ways() {
-        for (pattern, fitting, other) in [
+        for (pattern, matching, other) in [
             ("[a-c]", "b", "d"),
             ("[!a-c]", "d", "b"),
             ("[^a-c]", "^", "c"),
@@ -280,16 +295,16 @@ mod tests {
             ("[a^!]", "^", "b"),
             ("[?*[]", "[", "a"),
         ] {
-            assert!(fits(pattern, fitting) && !fits(pattern, other), "{pattern}");
+            assert!(matches(pattern, matching) && !matches(pattern, other), "{pattern}");
         }
         for wrong in ["[a", "[]", "[!]", "[", "a**", "**a", "***", "a/**b"] {
-            assert!(Pattern::new(wrong).is_err(), "{wrong}");
+            assert!(Pattern::parse(wrong).is_err(), "{wrong}");
         }
     }
 
     /// Tries every way in which a pattern of these letters might fit.
     fn naive(pattern: &str, path: &str, begins: bool) -> bool {
-        let (Some(first), letter) = (pattern.chars().next(), path.chars().next()) else {
+        let (Some(first), ch) = (pattern.chars().next(), path.chars().next()) else {
             return path.is_empty();
         };
         let behind = |text: &str| text.chars().skip(1).collect::<String>();
@@ -297,14 +312,12 @@ mod tests {
             let mut folders = path.match_indices('/').map(|(at, _)| &path[at + 1..]);
             return naive(rest, path, true) || folders.any(|path| naive(rest, path, true));
         }
-        match (first, letter) {
+        match (first, ch) {
             _ if pattern == "**" && begins => true,
-            ('*', Some(letter)) if letter != '/' && naive(pattern, &behind(path), false) => true,
+            ('*', Some(ch)) if ch != '/' && naive(pattern, &behind(path), false) => true,
             ('*', _) => naive(&pattern[1..], path, false),
-            ('?', Some(letter)) => letter != '/' && naive(&pattern[1..], &behind(path), false),
-            (_, Some(letter)) => {
-                first == letter && naive(&behind(pattern), &behind(path), letter == '/')
-            }
+            ('?', Some(ch)) => ch != '/' && naive(&pattern[1..], &behind(path), false),
+            (_, Some(ch)) => first == ch && naive(&behind(pattern), &behind(path), ch == '/'),
             (_, None) => false,
         }
     }
@@ -314,27 +327,27 @@ mod tests {
         let mut random = fastrand::Rng::with_seed(11);
         let mut found = 0;
         for _ in 0..50_000 {
-            let mut text = |pieces: &[&str], most: usize| {
-                (0..random.usize(..=most)).map(|_| pieces[random.usize(..pieces.len())]).collect()
+            let mut text = |tokens: &[&str], most: usize| {
+                (0..random.usize(..=most)).map(|_| tokens[random.usize(..tokens.len())]).collect()
             };
             let pattern: String = text(&["a", "b", "/", "*", "?", "/**/"], 7);
             let path: String = text(&["a", "b", "/", "é"], 8);
-            let Ok(compiled) = Pattern::new(&pattern) else { continue };
+            let Ok(compiled) = Pattern::parse(&pattern) else { continue };
             let expected = naive(&pattern, &path, true);
             found += u32::from(expected);
-            assert_eq!(compiled.fits_path(&path), expected, "{pattern} {path}");
+            assert_eq!(compiled.matches_path(&path), expected, "{pattern} {path}");
         }
         assert!(found > 1_000, "{found}");
         // Nor does it take long if there are many ways.
-        assert!(!fits(&("*a".repeat(30) + "b"), &"a".repeat(3_000)));
+        assert!(!matches(&("*a".repeat(30) + "b"), &"a".repeat(3_000)));
     }
 
     #[test]
     fn a_text_is_fitted_across_its_slashes_and_a_path_is_not() {
-        let pattern = Pattern::new("left*").unwrap();
-        assert!(pattern.fits("left/part-0") && !pattern.fits_path("left/part-0"));
-        let any = Pattern::new("a/**").unwrap();
-        assert!(any.fits_path("a/b/c") && !any.fits_path("a"));
+        let pattern = Pattern::parse("left*").unwrap();
+        assert!(pattern.matches("left/part-0") && !pattern.matches_path("left/part-0"));
+        let any = Pattern::parse("a/**").unwrap();
+        assert!(any.matches_path("a/b/c") && !any.matches_path("a"));
     }
 
     #[test]
@@ -350,9 +363,9 @@ mod tests {
             (r"{a\}", Err(())),
         ] {
             let expected = expected.map(|all| all.into_iter().map(str::to_owned).collect());
-            assert_eq!(unfold(pattern).map_err(drop), expected, "{pattern}");
+            assert_eq!(expand_braces(pattern).map_err(drop), expected, "{pattern}");
         }
-        assert!(unfold(&"{a,b}".repeat(20)).is_err());
+        assert!(expand_braces(&"{a,b}".repeat(20)).is_err());
     }
 
     #[test]

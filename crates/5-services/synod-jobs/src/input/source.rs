@@ -1,12 +1,12 @@
-//! The content of an input, from a place on: unpacked, and as UTF-8 where its text is UTF-16.
+//! The content of an input from a given offset: decompressed, and converted from UTF-16 to UTF-8.
 //!
-//! What a plan knows of an input is how its name says that it is packed, and whether it can be cut at all.
-//! The rest is told by the content itself, whose first bytes whoever reads it shows to [`Source::look`]: also
-//! what was unpacked may be something else than text. Which records there are is in `reader.rs`.
+//! The plan knows only the codec that the name implies and whether the input is splittable. The rest is
+//! detected when the reader passes the first bytes to [`Source::sniff`]; decompressed content is checked
+//! again, because it may not be text either. `reader.rs` finds the records.
 
 use super::blocks::{Boundary, SplitBlocks};
-use super::codec::{self, Codec, Counted, not_unpacked};
-use super::content::{Content, LOOK_BYTES};
+use super::codec::{self, Codec, Counted, unsupported_format};
+use super::content::{Content, SNIFF_BYTES};
 use super::utf16::FromUtf16;
 use super::{InputFile, InputStore};
 use crate::error::JobError;
@@ -16,8 +16,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// No bzip2 block takes more.
-const MOST_BLOCK_BYTES: u64 = 1 << 20;
+/// An upper bound on the size of a bzip2 block.
+const MAX_BLOCK_BYTES: u64 = 1 << 20;
 
 /// A stream of content.
 pub(crate) struct Source<'a> {
@@ -26,7 +26,7 @@ pub(crate) struct Source<'a> {
     stream: Box<dyn Read + Send>,
     /// How the stream was packed.
     codec: Option<Codec>,
-    /// Stored bytes that were read, if the content is not these, and how many of them were told.
+    /// For decoded content: the stored bytes read, and how many of them have been reported.
     taken: Option<(Arc<AtomicU64>, u64)>,
     /// Of a split of a bzip2 file: where its blocks end.
     boundary: Option<Boundary>,
@@ -64,23 +64,23 @@ impl<'a> Source<'a> {
         Ok(source)
     }
 
-    /// Whether a file that could be cut at its blocks has to be read from its beginning for its text.
-    pub(crate) fn hides_utf16(
+    /// Whether a bzip2 file holds UTF-16 text, which makes it unsplittable.
+    pub(crate) fn contains_utf16(
         store: &dyn InputStore,
         input: &InputFile,
         format: &InputFormat,
     ) -> Result<bool, JobError> {
-        let first = 0..input.bytes.min(MOST_BLOCK_BYTES);
+        let first = 0..input.bytes.min(MAX_BLOCK_BYTES);
         let source = Source::open(store, input, format, 0..input.bytes, first)?;
         let mut text = Vec::new();
-        match source.take(LOOK_BYTES as u64).read_to_end(&mut text) {
+        match source.take(SNIFF_BYTES as u64).read_to_end(&mut text) {
             Ok(_) => Ok(matches!(Content::of(&text), Content::Utf16(_))),
             // The task that reads it will say what is wrong.
             Err(_) => Ok(false),
         }
     }
 
-    /// Whether it has as many bytes as the input; else it ends where it ends.
+    /// Whether the content has the same length as the stored input.
     pub(crate) fn length_is_known(&self) -> bool {
         self.taken.is_none() && !self.input.whole
     }
@@ -94,16 +94,16 @@ impl<'a> Source<'a> {
     pub(crate) fn stored_bytes(&mut self, content: usize) -> u64 {
         match &mut self.taken {
             None => content as u64,
-            Some((taken, told)) => {
+            Some((taken, reported)) => {
                 let taken = taken.load(Relaxed);
-                taken - std::mem::replace(told, taken)
+                taken - std::mem::replace(reported, taken)
             }
         }
     }
 
-    /// Says what the content is that begins with these bytes, all that were read so far. If it has to be
-    /// read in another way it begins anew, and is to be looked at again.
-    pub(crate) fn look(&mut self, first: &[u8]) -> Result<bool, JobError> {
+    /// Detects the format from all the bytes read so far. If another decoder is needed, the stream restarts
+    /// and the caller must call this again.
+    pub(crate) fn sniff(&mut self, first: &[u8]) -> Result<bool, JobError> {
         let (format, path) = (self.format, &self.input.path);
         let is_text = format.is_text() && !format.keep_compressed;
         let malformed = |what| Err(JobError::Malformed { path: path.clone(), offset: 0, what });
@@ -111,9 +111,9 @@ impl<'a> Source<'a> {
         match content {
             Content::Packed(codec) if is_text && self.codec.is_some() => {
                 let way = format!("{} inside a compressed file", codec.extension());
-                return Err(not_unpacked(path, &way));
+                return Err(unsupported_format(path, &way));
             }
-            Content::Foreign(way) if is_text => return Err(not_unpacked(path, way)),
+            Content::Unsupported(way) if is_text => return Err(unsupported_format(path, way)),
             Content::Utf32 if format.decodes() => {
                 return malformed(
                     "the byte order mark indicates UTF-32, which is not supported: save the file \
@@ -151,7 +151,7 @@ impl<'a> Source<'a> {
         Ok(true)
     }
 
-    /// The stream, to be read through another one that takes its place.
+    /// Takes the stream in order to wrap it.
     fn take_stream(&mut self) -> Box<dyn Read + Send> {
         std::mem::replace(&mut self.stream, Box::new(io::empty()))
     }
@@ -172,7 +172,7 @@ impl<'a> Source<'a> {
         taken
     }
 
-    /// What it means that the content cannot be read behind so many of its bytes.
+    /// The error for a read failure at this offset of the content.
     pub(crate) fn unreadable(&self, at: u64, error: io::Error) -> JobError {
         use io::ErrorKind::{InvalidData, InvalidInput, Other, UnexpectedEof};
         let of_store = error.get_ref().is_some_and(|inner| inner.is::<JobError>());

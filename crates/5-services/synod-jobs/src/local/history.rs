@@ -1,9 +1,8 @@
-//! What happened to the tasks of a local run, and when: its report is made of this.
+//! The task history of a local run, from which its report is built.
 //!
-//! The clock here is for people. Nothing is decided by it, and it moves forward with the time that
-//! passes even if somebody sets the machine's clock meanwhile.
+//! Timestamps are only displayed. They advance monotonically even if the system clock is changed.
 
-use crate::commit::Account;
+use crate::commit::JobStats;
 use crate::counters::Counters;
 use crate::error::JobError;
 use crate::failure::{AttemptFailure, Span, shortened};
@@ -21,11 +20,10 @@ const NODE: &str = "this process";
 /// The only worker.
 const WORKER: &str = "local";
 
-/// The notes of one run.
 pub(super) struct TaskHistory {
     begun: Instant,
     begun_ms: u64,
-    pages: Mutex<Rows>,
+    log: Mutex<Rows>,
 }
 
 #[derive(Default)]
@@ -36,19 +34,18 @@ struct Rows {
 
 /// An attempt that runs.
 #[derive(Clone, Copy)]
-pub(super) struct Begun {
-    /// The task.
+pub(super) struct RunningAttempt {
     pub task: TaskId,
     attempt: u32,
     started_ms: u64,
 }
 
 impl TaskHistory {
-    /// Of a run that begins now.
+    /// Starts the history at the current time.
     pub fn begin() -> TaskHistory {
         let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let begun_ms = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-        TaskHistory { begun: Instant::now(), begun_ms, pages: Mutex::default() }
+        TaskHistory { begun: Instant::now(), begun_ms, log: Mutex::default() }
     }
 
     /// Now, milliseconds since 1970.
@@ -58,13 +55,13 @@ impl TaskHistory {
     }
 
     /// An attempt begins.
-    pub fn begins(&self, task: TaskId, attempt: u32) -> Begun {
-        Begun { task, attempt, started_ms: self.now_ms() }
+    pub fn begins(&self, task: TaskId, attempt: u32) -> RunningAttempt {
+        RunningAttempt { task, attempt, started_ms: self.now_ms() }
     }
 
-    /// An attempt has mapped these splits, one after the other. What it has left for the reduces is
-    /// told of the last one: they shared its table, and then it was emptied.
-    pub fn mapped(&self, splits: &[Begun], plan: &JobPlan, counters: &Counters) {
+    /// Records an attempt that mapped these splits. They shared one combine table, so the output is
+    /// attributed to the last one.
+    pub fn mapped(&self, splits: &[RunningAttempt], plan: &JobPlan, counters: &Counters) {
         let ends = splits.iter().skip(1).map(|next| next.started_ms).chain([self.now_ms()]);
         let rows = splits.iter().zip(ends).enumerate().map(|(index, (split, ended_ms))| {
             let range = plan.splits[split.task.number as usize];
@@ -72,17 +69,17 @@ impl TaskHistory {
             let pairs = if is_last { counters.combined_pairs_out } else { 0 };
             split.row(ended_ms, range.end - range.start, pairs)
         });
-        lock(&self.pages).tasks.extend(rows);
+        lock(&self.log).tasks.extend(rows);
     }
 
     /// An attempt has reduced its partition.
-    pub fn reduced(&self, begun: Begun, output: &ReduceOutput) {
+    pub fn reduced(&self, begun: RunningAttempt, output: &ReduceOutput) {
         let row = begun.row(self.now_ms(), output.bytes, output.counters.reduce_pairs_in);
-        lock(&self.pages).tasks.push(row);
+        lock(&self.log).tasks.push(row);
     }
 
     /// An attempt has failed, on this record if that is known.
-    pub fn failed(&self, begun: Begun, error: &JobError, bad_record: Option<u64>) {
+    pub fn failed(&self, begun: RunningAttempt, error: &JobError, bad_record: Option<u64>) {
         let span = Span { started_ms: begun.started_ms, ended_ms: self.now_ms() };
         let failure = AttemptFailure {
             attempt: begun.attempt,
@@ -92,21 +89,21 @@ impl TaskHistory {
             message: shortened(&error.to_string()),
             bad_record,
             permanent: error.is_permanent(),
-            whole_job: error.is_of_whole_job(),
+            whole_job: error.affects_whole_job(),
             others: Vec::new(),
         };
-        lock(&self.pages).failures.push(FailureRow { task: begun.task, failure });
+        lock(&self.log).failures.push(FailureRow { task: begun.task, failure });
     }
 
-    /// A record or a group is left out from now on: the failures on it do not count.
-    pub fn forgive(&self, task: TaskId, bad: u64) {
+    /// Removes the failures on a record or group that is now skipped.
+    pub fn discount_failures(&self, task: TaskId, bad: u64) {
         let counts = |row: &FailureRow| row.task != task || row.failure.bad_record != Some(bad);
-        lock(&self.pages).failures.retain(counts);
+        lock(&self.log).failures.retain(counts);
     }
 
-    /// The report of a run of which this is the account.
-    pub fn report(&self, account: &Account) -> JobReport {
-        let Rows { mut tasks, mut failures } = std::mem::take(&mut *lock(&self.pages));
+    /// Builds the final report.
+    pub fn report(&self, account: &JobStats) -> JobReport {
+        let Rows { mut tasks, mut failures } = std::mem::take(&mut *lock(&self.log));
         tasks.sort_by_key(|row| row.task);
         failures.sort_by_key(|row| (row.task, row.failure.attempt));
         let of_map = |row: &&FailureRow| row.task.kind == TaskKind::Map;
@@ -124,14 +121,14 @@ impl TaskHistory {
     }
 }
 
-impl Begun {
-    /// The same attempt, seen as one of another task that it has taken on.
-    pub fn of(self, task: TaskId) -> Begun {
-        Begun { task, ..self }
+impl RunningAttempt {
+    /// The same attempt, attributed to another task that it also ran.
+    pub fn of(self, task: TaskId) -> RunningAttempt {
+        RunningAttempt { task, ..self }
     }
 
     fn row(self, ended_ms: u64, bytes: u64, pairs: u64) -> TaskRow {
-        let Begun { task, attempt, started_ms } = self;
+        let RunningAttempt { task, attempt, started_ms } = self;
         TaskRow { task, attempt, backup: false, node: 0, started_ms, ended_ms, bytes, pairs }
     }
 }

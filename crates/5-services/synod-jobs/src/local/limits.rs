@@ -1,8 +1,7 @@
-//! How many records and groups a job may still leave out, over all its tasks; and how many tasks of a kind it
-//! may go on without.
+//! The job-wide limits on skipped records and groups, and on failed tasks.
 
 use crate::error::JobError;
-use crate::given_up::may_go_on;
+use crate::given_up::is_within_failure_limit;
 use crate::ids::TaskId;
 use crate::lock::lock;
 use crate::task::TaskKind;
@@ -10,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// What the spec allows, and what of that is left.
+/// The number of records that may still be skipped.
 pub(super) struct SkipLimit {
     limit: u64,
     left: AtomicU64,
@@ -31,7 +30,7 @@ impl SkipLimit {
         self.left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 
-    /// The error of a job in which this is one too many.
+    /// The error for the failure that exceeds the limit.
     pub fn exceeded(&self, last: JobError) -> JobError {
         match self.limit {
             0 => last,
@@ -49,14 +48,14 @@ pub(super) struct FailureLimit {
 }
 
 impl FailureLimit {
-    /// Of so many tasks so many of a hundred may fail.
+    /// Allows `percent` percent of the tasks to fail.
     pub fn new(kind: TaskKind, percent: u32, total: u64) -> FailureLimit {
         FailureLimit { kind, percent, total, given_up: Mutex::default() }
     }
 
-    /// Whether the job could go on without a task that fails like this. What is wrong with this process or
-    /// its disk is no matter of one task, and there is no other machine to try it on.
-    pub fn cover(&self, error: &JobError) -> bool {
+    /// Whether a task with this error may be given up. A problem of this process or its disk affects all
+    /// tasks, and there is no other machine to retry on.
+    pub fn may_give_up(&self, error: &JobError) -> bool {
         let of_machine = matches!(
             error,
             JobError::Io { .. }
@@ -64,18 +63,18 @@ impl FailureLimit {
                 | JobError::NoMemory { .. }
                 | JobError::DamagedRun { .. }
         );
-        self.percent > 0 && !of_machine && !error.is_of_whole_job()
+        self.percent > 0 && !of_machine && !error.affects_whole_job()
     }
 
     /// Goes on without a task that has failed for good, or fails itself if there are too many.
     pub fn give_up(&self, number: u32, error: JobError) -> Result<(), JobError> {
-        if !self.cover(&error) {
+        if !self.may_give_up(&error) {
             return Err(error);
         }
         let FailureLimit { kind, percent, total, .. } = *self;
         let mut given_up = lock(&self.given_up);
         let failed = given_up.len() as u64 + 1;
-        if !may_go_on(percent, failed, total) {
+        if !is_within_failure_limit(percent, failed, total) {
             let last = Box::new(error);
             return Err(JobError::TooManyFailedTasks { kind, failed, total, percent, last });
         }

@@ -15,7 +15,7 @@ mod process;
 mod reduces;
 mod target;
 
-use crate::commit::{Manifest, Naming, OutputFolder, Publish, private};
+use crate::commit::{Manifest, Naming, OutputFolder, TaskFiles, private};
 use crate::error::JobError;
 use crate::job::Job;
 use crate::plan::{JobPlan, plan_for_process};
@@ -28,7 +28,7 @@ use crate::task::{NoLog, TaskKind};
 use history::TaskHistory;
 use limits::{FailureLimit, SkipLimit};
 use map_queue::MapDone;
-use process::Local;
+use process::LocalRun;
 use reduces::Reduced;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
@@ -42,7 +42,6 @@ pub use options::LocalOptions;
 pub struct JobSummary {
     /// Content of `_SUCCESS`.
     pub manifest: Manifest,
-    /// Number of splits.
     pub splits: usize,
     /// Bytes of input.
     pub input_bytes: u64,
@@ -60,8 +59,7 @@ pub fn run_local<J: Job>(
     run_local_with(spec, job, progress, &options)
 }
 
-/// The seed of the combine tables that was asked for, or a new one: an input whose keys were chosen to
-/// collide does not know it.
+/// The configured seed of the combine tables, or a random one to prevent hash flooding.
 fn seed(asked: u64) -> u64 {
     if asked == 0 { fastrand::u64(1..) } else { asked }
 }
@@ -92,7 +90,7 @@ pub fn run_local_with<J: Job>(
     progress.check_cancelled()?;
     let (claimed, mut output) = target.claim(spec)?;
     let spill = SpillFolder::new(spec, &output)?;
-    let local = Local {
+    let local = LocalRun {
         spec,
         job,
         plan: &plan,
@@ -103,8 +101,8 @@ pub fn run_local_with<J: Job>(
         spill: spill.path.clone(),
         budget: MemoryBudget::new(spec.data_bytes() / 2),
         skip_limit: SkipLimit::new(spec.skip_bad_records),
-        of_maps: FailureLimit::new(TaskKind::Map, spec.failed_maps_percent, maps.len() as u64),
-        of_reduces: FailureLimit::new(
+        failed_maps: FailureLimit::new(TaskKind::Map, spec.failed_maps_percent, maps.len() as u64),
+        failed_reduces: FailureLimit::new(
             TaskKind::Reduce,
             spec.failed_reduces_percent,
             plan.reduces.into(),
@@ -127,18 +125,18 @@ pub fn run_local_with<J: Job>(
     for MapDone { part, side: (side, folder), counters: counted, .. } in &mapped {
         counters.add(counted);
         let part = part.as_ref().map(|(output, file)| (output, file.clone()));
-        tasks.push(Publish { part, side: (side, folder.clone()) });
+        tasks.push(TaskFiles { part, side: (side, folder.clone()) });
     }
     for Reduced { output, file, side } in &reduced {
         counters.add(&output.counters);
         let part = Some((output, file.clone()));
-        tasks.push(Publish { part, side: (&output.side_files, side.clone()) });
+        tasks.push(TaskFiles { part, side: (&output.side_files, side.clone()) });
     }
     let report = local.history.report(&account);
     let sync = spec.sync_output;
     let naming = Naming::of(spec);
     let manifest = output.publish(&spec.job, naming, &tasks, &account, sync, progress)?;
-    if let Err(left) = output.tidy() {
+    if let Err(left) = output.remove_temporary() {
         options.log.line(format!("the output is complete, but cleanup failed: {left}").as_bytes());
     }
     claimed.publish(&manifest, progress)?;

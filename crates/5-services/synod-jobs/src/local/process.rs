@@ -1,4 +1,4 @@
-//! What the tasks of a job share that runs in this process.
+//! The state shared by the tasks of a local run.
 
 use super::history::TaskHistory;
 use super::limits::{FailureLimit, SkipLimit};
@@ -7,7 +7,7 @@ use crate::counters::Counters;
 use crate::given_up::kept;
 use crate::job::Job;
 use crate::job_plan::JobPlan;
-use crate::manifest::Account;
+use crate::manifest::JobStats;
 use crate::progress::Progress;
 use crate::run::store::MemoryBudget;
 use crate::spec::JobSpec;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::thread::{self, Scope};
 
 /// A job that runs in this process.
-pub(super) struct Local<'a, J> {
+pub(super) struct LocalRun<'a, J> {
     pub spec: &'a JobSpec,
     pub job: &'a J,
     pub plan: &'a JobPlan,
@@ -27,23 +27,20 @@ pub(super) struct Local<'a, J> {
     pub work: PathBuf,
     pub spill: PathBuf,
     pub budget: Arc<MemoryBudget>,
-    /// What may still be left out.
     pub skip_limit: SkipLimit,
-    /// The map tasks that the job goes on without.
-    pub of_maps: FailureLimit,
-    /// And the reduce tasks.
-    pub of_reduces: FailureLimit,
+    pub failed_maps: FailureLimit,
+    pub failed_reduces: FailureLimit,
     pub history: TaskHistory,
 }
 
-impl<J: Job> Local<'_, J> {
+impl<J: Job> LocalRun<'_, J> {
     /// The tasks that the job has gone on without, and their number.
-    pub fn given_up(&self) -> Account {
-        let tasks = [self.of_maps.take(), self.of_reduces.take()].concat();
+    pub fn given_up(&self) -> JobStats {
+        let tasks = [self.failed_maps.take(), self.failed_reduces.take()].concat();
         let mut counters = Counters::default();
         tasks.iter().for_each(|(task, _)| counters.count_given_up(task.kind));
         let given_up = kept(tasks.iter().map(|(task, error)| (*task, error.as_str())));
-        Account { counters, given_up }
+        JobStats { counters, given_up }
     }
 
     /// One attempt of a task.
@@ -58,9 +55,9 @@ impl<J: Job> Local<'_, J> {
     }
 }
 
-/// Has threads do the same as the one that asks. There are fewer where the system gives no more: the others
-/// do their part.
-pub(super) fn spawn_some<'scope>(
+/// Spawns threads that run the same work as the caller. If the OS refuses a thread, the others take its
+/// share.
+pub(super) fn spawn_up_to<'scope>(
     scope: &'scope Scope<'scope, '_>,
     numbers: impl Iterator,
     work: impl FnOnce() + Copy + Send + 'scope,

@@ -14,8 +14,8 @@ pub(super) struct Target<'a> {
     store: Option<&'a dyn OutputStore>,
 }
 
-/// The output of a running job; dropped before it is published it goes.
-pub(super) struct Claimed<'a> {
+/// The output of a running job. It is removed on drop unless it was published.
+pub(super) struct ClaimedOutput<'a> {
     output: &'a Path,
     /// The store, its mark, and the staging folder.
     store: Option<(&'a dyn OutputStore, String, PathBuf)>,
@@ -40,20 +40,23 @@ impl<'a> Target<'a> {
     }
 
     /// Claims it, and makes the folder that tasks write to.
-    pub(super) fn claim(self, spec: &JobSpec) -> Result<(Claimed<'a>, OutputFolder), JobError> {
+    pub(super) fn claim(
+        self,
+        spec: &JobSpec,
+    ) -> Result<(ClaimedOutput<'a>, OutputFolder), JobError> {
         let output = self.output;
         let Some(store) = self.store else {
             let folder = OutputFolder::create(output)?;
-            return Ok((Claimed { output, store: None, published: false }, folder));
+            return Ok((ClaimedOutput { output, store: None, published: false }, folder));
         };
         let folder = make_staging_folder(spec)?;
         let mark = store.claim(output, None)?;
         let store = Some((store, mark, folder.path().to_owned()));
-        Ok((Claimed { output, store, published: false }, folder))
+        Ok((ClaimedOutput { output, store, published: false }, folder))
     }
 }
 
-impl Claimed<'_> {
+impl ClaimedOutput<'_> {
     /// After the folder was published.
     pub(super) fn publish(
         mut self,
@@ -69,7 +72,7 @@ impl Claimed<'_> {
     }
 }
 
-impl Drop for Claimed<'_> {
+impl Drop for ClaimedOutput<'_> {
     fn drop(&mut self) {
         let Some((store, mark, folder)) = &self.store else { return };
         if !self.published {
@@ -80,8 +83,8 @@ impl Drop for Claimed<'_> {
     }
 }
 
-/// The first free name in the staging folder, in the folder for spilled data, or where temporary files are.
-/// Nobody else on this machine may look into it: what is there is not published.
+/// Creates a uniquely named folder in the staging, spill or system temporary folder. Only this user can
+/// read it, because its contents are unpublished.
 fn make_staging_folder(spec: &JobSpec) -> Result<OutputFolder, JobError> {
     let parent = spec.staging_folder.clone().or_else(|| spec.spill_folder.clone());
     let parent = parent.unwrap_or_else(std::env::temp_dir);

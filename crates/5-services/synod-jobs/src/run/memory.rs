@@ -5,7 +5,7 @@ use crate::run::{BLOCK_BYTES, RunSource, record};
 use std::sync::Arc;
 
 /// Pairs that are fetched at once: about as many cache misses as a processor has under way.
-const AHEAD_PAIRS: usize = 32;
+const PREFETCH_PAIRS: usize = 32;
 
 /// Sorted pairs of all partitions of one buffer.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl MemoryRun {
         MemoryRun { arena, order: Order::Positions(positions) }
     }
 
-    /// Memory it occupies. What was set aside and never written to is not counted: it is not there.
+    /// The resident size in bytes. Capacity that was never written is not counted.
     pub fn bytes(&self) -> u64 {
         let order = match &self.order {
             Order::InPlace(ends) => size_of_val(ends.as_slice()),
@@ -91,8 +91,8 @@ impl RunSource for MemorySource {
             Order::Positions(lists) => {
                 let list = &lists[self.partition];
                 while self.next < list.len() && block.len() < BLOCK_BYTES {
-                    let ahead = &list[self.next..list.len().min(self.next + AHEAD_PAIRS)];
-                    load(&run.arena, ahead.iter().map(|&at| at as usize));
+                    let ahead = &list[self.next..list.len().min(self.next + PREFETCH_PAIRS)];
+                    prefetch(&run.arena, ahead.iter().map(|&at| at as usize));
                     for &at in ahead {
                         let at = at as usize;
                         block.extend_from_slice(&run.arena[at..pair_end(&run.arena, at)]);
@@ -108,10 +108,9 @@ impl RunSource for MemorySource {
     }
 }
 
-/// Has the processor fetch these places of a large memory at once. Pairs that are read one by one in sorted
-/// order are a cache miss each, and what is done with one of them is too long for the next miss to
-/// begin meanwhile.
-fn load(arena: &[u8], places: impl Iterator<Item = usize>) {
+/// Prefetches these positions together. In sorted order every pair is a cache miss, and processing one
+/// takes too long for the CPU to overlap it with the next miss.
+fn prefetch(arena: &[u8], places: impl Iterator<Item = usize>) {
     std::hint::black_box(places.fold(0, |sum, at| sum ^ arena[at]));
 }
 

@@ -14,6 +14,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
+#[doc(hidden)]
+pub use crate::deprecated::run_store::*;
+
 /// Memory that finished runs of one job may occupy together.
 #[derive(Debug)]
 pub struct MemoryBudget {
@@ -23,7 +26,7 @@ pub struct MemoryBudget {
 
 /// Part of a budget, given back when dropped.
 #[derive(Debug)]
-pub struct Grant {
+pub struct Reservation {
     budget: Arc<MemoryBudget>,
     bytes: u64,
 }
@@ -35,14 +38,14 @@ impl MemoryBudget {
     }
 
     /// Takes `bytes` if they are free.
-    pub fn try_take(self: &Arc<Self>, bytes: u64) -> Option<Grant> {
+    pub fn try_take(self: &Arc<Self>, bytes: u64) -> Option<Reservation> {
         let fits = |used: u64| used.checked_add(bytes).filter(|&sum| sum <= self.limit_bytes);
         self.used_bytes.fetch_update(Relaxed, Relaxed, fits).ok()?;
-        Some(Grant { budget: Arc::clone(self), bytes })
+        Some(Reservation { budget: Arc::clone(self), bytes })
     }
 }
 
-impl Drop for Grant {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.budget.used_bytes.fetch_sub(self.bytes, Relaxed);
     }
@@ -66,7 +69,7 @@ impl Drop for DiskRun {
 #[derive(Debug, Clone)]
 pub enum Run {
     /// In this process, with the part of the budget that it holds.
-    Memory(Arc<MemoryRun>, Arc<Grant>),
+    Memory(Arc<MemoryRun>, Arc<Reservation>),
     /// In a local file.
     Disk(Arc<DiskRun>),
 }
@@ -122,7 +125,7 @@ impl RunSource for DiskSource {
 #[derive(Debug)]
 pub struct RunStore {
     folder: PathBuf,
-    /// Begins the name of every file; different for every attempt in the folder.
+    /// The file name prefix, unique per attempt in the folder.
     prefix: String,
     budget: Arc<MemoryBudget>,
     next_file: AtomicU64,
@@ -171,7 +174,7 @@ impl RunStore {
             .map_err(|error| JobError::io("create", &self.folder, error))?;
         let number = self.next_file.fetch_add(1, Relaxed);
         let path = self.folder.join(format!("{}-{number}.run", self.prefix));
-        // The guard stands before the file, so a failure half way leaves nothing behind.
+        // Create the guard before the file, so that a failure leaves nothing behind.
         let mut run = DiskRun { path: path.clone(), index: RunIndex::default() };
         run.index = write_run_file(combine, &path, partitions, progress, sources)?;
         Ok(Run::Disk(Arc::new(run)))

@@ -1,4 +1,4 @@
-//! The environment of a command: who it is, and every property of its job.
+//! The environment variables of a command: its task IDs and all job properties.
 //!
 //! Names have every character that is no letter or digit turned into `_`, values their `${name}`s
 //! replaced. Old names are exported beside present ones, because scripts ask for either. Of Synod's
@@ -14,6 +14,9 @@ use crate::task::{TaskContext, TaskKind};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
+
+#[doc(hidden)]
+pub use crate::deprecated::streaming_environment::*;
 
 /// Variables of Synod's own environment that commands get; a `*` at the end stands for any rest.
 pub const ALWAYS_INHERITED: &[&str] = &[
@@ -33,9 +36,9 @@ pub const ALWAYS_INHERITED: &[&str] = &[
 /// The identifier of a job if its properties have none.
 pub const UNNAMED_JOB: &str = "job_0_0001";
 
-/// Who an attempt is, in Hadoop's form: scripts take these names apart.
+/// The job, task and attempt IDs in Hadoop's format, which scripts parse.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Identity {
+pub struct AttemptIds {
     /// `job_1700000000000_0001`
     pub job: String,
     /// `task_1700000000000_0001_m_000003`
@@ -44,9 +47,9 @@ pub struct Identity {
     pub attempt: String,
 }
 
-impl Identity {
-    /// Of an attempt of the job with these properties.
-    pub fn of(properties: &Properties, kind: TaskKind, number: u32, attempt: u32) -> Identity {
+impl AttemptIds {
+    /// The IDs of an attempt of the job with these properties.
+    pub fn of(properties: &Properties, kind: TaskKind, number: u32, attempt: u32) -> AttemptIds {
         let job = properties.get_or("mapreduce.job.id", UNNAMED_JOB);
         let digits = job.strip_prefix("job_").unwrap_or(&job);
         let letter = match kind {
@@ -54,13 +57,16 @@ impl Identity {
             TaskKind::Reduce => 'r',
         };
         let task = format!("{digits}_{letter}_{number:06}");
-        Identity { attempt: format!("attempt_{task}_{attempt}"), task: format!("task_{task}"), job }
+        AttemptIds {
+            attempt: format!("attempt_{task}_{attempt}"),
+            task: format!("task_{task}"),
+            job,
+        }
     }
 }
 
-/// What a command is told beside the job's properties.
-pub struct Place<'a> {
-    /// The attempt.
+/// The per-attempt values in a command's environment.
+pub struct CommandContext<'a> {
     pub task: &'a TaskContext<'a>,
     /// What a map task reads.
     pub range: Option<InputRange<'a>>,
@@ -72,25 +78,25 @@ pub struct Place<'a> {
     pub temporary: &'a Path,
 }
 
-/// The whole environment. `outer` is Synod's own. The second half is what was cut off: the names of
-/// variables over the limit.
+/// Builds the environment; `outer` is that of this process. Also returns the names of the variables that
+/// were truncated.
 pub fn build(
     properties: &Properties,
     settings: &Settings,
-    place: &Place<'_>,
+    place: &CommandContext<'_>,
     outer: impl Iterator<Item = (OsString, OsString)>,
 ) -> (BTreeMap<OsString, OsString>, Vec<String>) {
     let mut environment = inherited(properties, outer);
-    let mut told = of_task(properties, settings, place);
+    let mut exported = of_task(properties, settings, place);
     for (name, _) in properties.iter() {
         if !name.starts_with(super::settings::OWN_PREFIX)
             && let Some(value) = properties.get(name)
         {
-            told.set_if_missing(name, value);
+            exported.set_if_missing(name, value);
         }
     }
     let mut truncated = Vec::new();
-    for (name, value) in told.iter() {
+    for (name, value) in exported.iter() {
         for name in variables_of(name) {
             let value = match settings.truncate_limit {
                 Some(limit) if value.encode_utf16().count() > limit => {
@@ -133,28 +139,28 @@ fn inherited(
 }
 
 /// The properties that differ from task to task.
-fn of_task(properties: &Properties, settings: &Settings, place: &Place<'_>) -> Properties {
+fn of_task(properties: &Properties, settings: &Settings, place: &CommandContext<'_>) -> Properties {
     let task = place.task;
-    let identity = Identity::of(properties, task.kind, task.number, task.attempt);
-    let mut told = Properties::new();
-    told.set("mapreduce.job.id", identity.job);
-    told.set("mapreduce.task.id", identity.task);
-    told.set("mapreduce.task.attempt.id", identity.attempt);
-    told.set("mapreduce.task.ismap", (task.kind == TaskKind::Map).to_string());
-    told.set("mapreduce.task.partition", task.number.to_string());
-    told.set("mapreduce.job.maps", task.maps.to_string());
-    told.set("mapreduce.job.reduces", task.reduces.to_string());
+    let identity = AttemptIds::of(properties, task.kind, task.number, task.attempt);
+    let mut exported = Properties::new();
+    exported.set("mapreduce.job.id", identity.job);
+    exported.set("mapreduce.task.id", identity.task);
+    exported.set("mapreduce.task.attempt.id", identity.attempt);
+    exported.set("mapreduce.task.ismap", (task.kind == TaskKind::Map).to_string());
+    exported.set("mapreduce.task.partition", task.number.to_string());
+    exported.set("mapreduce.job.maps", task.maps.to_string());
+    exported.set("mapreduce.job.reduces", task.reduces.to_string());
     // Also where no property says so.
-    told.set("mapreduce.map.maxattempts", task.attempts.map.to_string());
-    told.set("mapreduce.reduce.maxattempts", task.attempts.reduce.to_string());
-    told.set("mapreduce.task.output.dir", place.output.display().to_string());
+    exported.set("mapreduce.map.maxattempts", task.attempts.map.to_string());
+    exported.set("mapreduce.reduce.maxattempts", task.attempts.reduce.to_string());
+    exported.set("mapreduce.task.output.dir", place.output.display().to_string());
     let folder = place.folder.display().to_string();
-    told.set("mapreduce.job.local.dir", folder.clone());
-    told.set("mapreduce.cluster.local.dir", folder);
+    exported.set("mapreduce.job.local.dir", folder.clone());
+    exported.set("mapreduce.cluster.local.dir", folder);
     if let Some(range) = &place.range {
-        told.set("mapreduce.map.input.file", file_uri(range.file));
-        told.set("mapreduce.map.input.start", range.start.to_string());
-        told.set("mapreduce.map.input.length", range.bytes.to_string());
+        exported.set("mapreduce.map.input.file", file_uri(range.file));
+        exported.set("mapreduce.map.input.start", range.start.to_string());
+        exported.set("mapreduce.map.input.length", range.bytes.to_string());
     }
     for (property, files, local) in [
         ("mapreduce.job.cache.files", &settings.files, "mapreduce.job.cache.local.files"),
@@ -162,18 +168,18 @@ fn of_task(properties: &Properties, settings: &Settings, place: &Place<'_>) -> P
     ] {
         if properties.raw(property).is_some() {
             let here = |file: &JobFile| place.folder.join(&file.name).display().to_string();
-            told.set(local, files.iter().map(here).collect::<Vec<_>>().join(","));
+            exported.set(local, files.iter().map(here).collect::<Vec<_>>().join(","));
         }
     }
     for (name, value) in defaults() {
         if properties.raw(name).is_none() {
-            told.set(name, value);
+            exported.set(name, value);
         }
     }
-    told
+    exported
 }
 
-/// What `-cmdenv` and its kin set, later ones over earlier ones.
+/// The variables set by `-cmdenv` and related properties; later ones override earlier ones.
 pub fn of_options(properties: &Properties, kind: TaskKind) -> Vec<(String, String)> {
     let mut variables = Vec::new();
     let mut add = |pair: &str| {
@@ -199,7 +205,7 @@ pub fn of_options(properties: &Properties, kind: TaskKind) -> Vec<(String, Strin
     variables
 }
 
-/// The variables that a property is told in: by its present name and by its old ones.
+/// The variable names for a property's current and deprecated names.
 pub fn variables_of(name: &str) -> impl Iterator<Item = String> {
     std::iter::once(safe_name(name)).chain(old_names(name).map(safe_name))
 }

@@ -2,7 +2,7 @@
 
 use super::locations::Locations;
 use crate::error::JobError;
-use crate::input::codec::{FIRST_BYTES, packing_of, unpack};
+use crate::input::codec::{FIRST_BYTES, detect_codec, unpack};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{Read, Seek};
@@ -13,7 +13,6 @@ use std::sync::atomic::AtomicU64;
 /// A file or archive of a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JobFile {
-    /// Where it is.
     pub path: PathBuf,
     /// Its name in the working folder, without slashes.
     pub name: String,
@@ -57,7 +56,7 @@ impl JobFile {
         parts.filter(|part| !part.is_empty()).map(|part| JobFile::parse(part, &here)).collect()
     }
 
-    /// As a property holds it.
+    /// The `path#name` form that is stored in a property.
     pub fn uri(&self) -> String {
         format!("{}#{}", super::locations::file_uri(&self.path), self.name)
     }
@@ -91,13 +90,13 @@ pub fn open_text(path: &Path) -> Result<Box<dyn Read + Send>, JobError> {
     file.by_ref().take(FIRST_BYTES as u64).read_to_end(&mut first).map_err(bad)?;
     file.rewind().map_err(bad)?;
     let file: Box<dyn Read + Send> = Box::new(file);
-    match packing_of(path, &first)? {
+    match detect_codec(path, &first)? {
         Some(codec) => unpack(codec, file, Arc::new(AtomicU64::new(0))).map_err(bad),
         None => Ok(file),
     }
 }
 
-/// Names that begin so are the engine's.
+/// Names with this prefix are reserved for the engine.
 const RESERVED_PREFIX: &str = ".synod-";
 
 #[cfg(test)]

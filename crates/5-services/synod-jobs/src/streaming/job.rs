@@ -11,7 +11,7 @@ use super::files::JobFile;
 use super::locations::HDFS_ROOT;
 use super::partition;
 use super::properties::Properties;
-use super::settings::{Settings, Worker};
+use super::settings::{Settings, TaskFunction};
 use super::wire::output::LineWriter;
 use super::wire::writer::PairWriter;
 use super::wire::{Kind, key_number};
@@ -20,7 +20,7 @@ use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::job::Job;
 use crate::named_job::{NamedJob, Options};
-use crate::own_files::OwnFile;
+use crate::own_files::CacheFile;
 use crate::spec::JobSpec;
 use crate::task::TaskContext;
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl Streaming {
     ) -> Result<Streaming, JobError> {
         let settings = Settings::read(&properties)?;
         let combines_to = match &settings.combiner {
-            Some(Worker::Command(_)) => settings.reduce.output.kinds(),
+            Some(TaskFunction::Command(_)) => settings.reduce.output.kinds(),
             _ => settings.map_kinds(),
         };
         if combines_to != settings.map_kinds() {
@@ -134,15 +134,15 @@ impl Streaming {
     }
 }
 
-/// Gives a mapper's or combiner's pairs the form that the engine orders.
+/// Encodes the pairs of a mapper or combiner in the form that the engine sorts.
 #[derive(Debug, Default)]
-pub(super) struct Former {
+pub(super) struct PairEncoder {
     key: Vec<u8>,
     value: Vec<u8>,
     lengths: Vec<usize>,
 }
 
-impl Former {
+impl PairEncoder {
     /// Emits a pair of a mapper.
     #[inline]
     pub(super) fn emit(
@@ -164,12 +164,12 @@ impl Former {
         out.emit(&self.key, &self.value);
     }
 
-    /// Keeps a pair of a combiner, in the partition whose pairs it was given: `stands` is the key of
-    /// one of them.
+    /// Adds a combiner's pair to the partition that it is combining; `partition_key` is a key of that
+    /// partition.
     pub(super) fn push(
         &mut self,
         job: &Streaming,
-        stands: &[u8],
+        partition_key: &[u8],
         (key, value): (&[u8], &[u8]),
         out: &mut PairSink<'_>,
     ) -> Result<(), JobError> {
@@ -178,7 +178,7 @@ impl Former {
         }
         self.key.clear();
         if !job.total_order() {
-            self.key.extend_from_slice(&stands[..PARTITION_BYTES.min(stands.len())]);
+            self.key.extend_from_slice(&partition_key[..PARTITION_BYTES.min(partition_key.len())]);
         }
         self.form(job, key, value);
         out.push(&self.key, &self.value)
@@ -195,7 +195,7 @@ impl Former {
 }
 
 impl Streaming {
-    /// The real pair of an engine's pair.
+    /// Decodes an engine pair to the original key and value.
     #[inline]
     pub(super) fn real<'p>(&self, key: &'p [u8], value: &'p [u8]) -> (&'p [u8], &'p [u8]) {
         if !self.orders_by_sort_key() {
@@ -221,10 +221,10 @@ impl NamedJob for Streaming {
         Ok(Streaming { at_hand: spec.at_hand.clone(), ..job })
     }
 
-    fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
+    fn own_files(spec: &JobSpec) -> Result<Vec<CacheFile>, JobError> {
         let properties = Properties::of_options(&spec.options);
         let settings = Settings::read(&properties)?;
-        // What stands in the place of HDFS is seen by all nodes, as HDFS is.
+        // Like HDFS itself, the folder that replaces it is shared by all nodes.
         let root = properties.get(HDFS_ROOT).map(PathBuf::from);
         let everywhere = |file: &JobFile| {
             settings.files_in_place || root.as_ref().is_some_and(|root| file.path.starts_with(root))
@@ -232,7 +232,7 @@ impl NamedJob for Streaming {
         let files = settings.files.iter().map(|file| (file, false));
         let archives = settings.archives.iter().map(|file| (file, true));
         let own = files.chain(archives).filter(|(file, _)| !everywhere(file));
-        let own = own.map(|(JobFile { name, path }, is_archive)| OwnFile {
+        let own = own.map(|(JobFile { name, path }, is_archive)| CacheFile {
             name: name.clone(),
             path: path.clone(),
             is_archive,
@@ -241,7 +241,7 @@ impl NamedJob for Streaming {
     }
 }
 
-/// Who an attempt is, for its log and its errors.
+/// The attempt ID for logs and errors.
 pub(super) fn attempt_name(properties: &Properties, task: &TaskContext<'_>) -> String {
-    environment::Identity::of(properties, task.kind, task.number, task.attempt).attempt
+    environment::AttemptIds::of(properties, task.kind, task.number, task.attempt).attempt
 }

@@ -1,10 +1,10 @@
 //! Reduce tasks and combiners: a partition in its order goes through the reducer.
 
-use super::aggregate::Aggregator;
-use super::child::Fed;
+use super::aggregate::{AggregateError, Aggregator};
+use super::child::FeedResult;
 use super::child::pump::TakePair;
-use super::job::{Former, Streaming};
-use super::settings::Worker;
+use super::job::{PairEncoder, Streaming};
+use super::settings::TaskFunction;
 use super::skip;
 use super::stage::Stage;
 use crate::combine::PairSink;
@@ -15,7 +15,7 @@ use crate::task::TaskContext;
 
 /// Formatted pairs are handed over in pieces of this size.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Pairs between two looks at the sink.
+/// The number of pairs between checks for write errors.
 const PAIRS_PER_CHECK: u64 = 1 << 10;
 
 /// Reduces a partition.
@@ -26,13 +26,13 @@ pub fn run(
     out: &mut Sink,
 ) -> Result<(), JobError> {
     match &job.settings.reducer {
-        Worker::Identity => pass_on(job, input, out),
-        Worker::Aggregate => aggregate(job, input, &mut |key, _, aggregator| {
+        TaskFunction::Identity => pass_on(job, input, out),
+        TaskFunction::Aggregate => aggregate(job, input, &mut |key, _, aggregator| {
             let report = aggregator.report();
             job.reduce_lines.write(key, report.as_bytes(), out);
             out.check()
         }),
-        Worker::Command(arguments) => {
+        TaskFunction::Command(arguments) => {
             let command = ("reducer", arguments.as_slice(), &job.settings.reduce);
             let mut stage = Stage::new(job, task, command, None)?;
             let skipping = job.settings.skipping.filter(|skipping| {
@@ -116,11 +116,11 @@ fn feed_pairs(
             }
             if chunk.len() >= CHUNK_BYTES || pair.is_none() {
                 offered += chunk.len() as u64;
-                if command.feed(&chunk, take)? == Fed::Closed {
+                if command.feed(&chunk, take)? == FeedResult::Closed {
                     closed = true;
                 }
                 chunk.clear();
-                // Nobody reads the rest; how much it is decides whether that is a failure.
+                // The command has stopped reading. The amount left decides whether that is a failure.
                 let known = offered > super::stage::HADOOP_BUFFER_BYTES;
                 if pair.is_none() || (closed && known && job.settings.unread_is_failure) {
                     return Ok(());
@@ -130,7 +130,7 @@ fn feed_pairs(
     })();
     let ended = fed.and_then(|()| command.finish(take));
     let outcome = ended.map_err(|error| stage.located(error))?;
-    stage.judge(outcome, closed, offered)
+    stage.check_outcome(outcome, closed, offered)
 }
 
 /// Combines one partition of a run.
@@ -140,30 +140,33 @@ pub fn combine(
     input: &mut ReduceInput<'_, Streaming>,
     out: &mut PairSink<'_>,
 ) -> Result<(), JobError> {
-    let mut former = Former::default();
+    let mut encoder = PairEncoder::default();
     match &job.settings.combiner {
-        Some(Worker::Command(arguments)) => {
+        Some(TaskFunction::Command(arguments)) => {
             let command = ("combiner", arguments.as_slice(), &job.settings.reduce);
             let mut stage = Stage::new(job, task, command, None)?;
-            let Some((stands, value)) = input.next_pair()? else { return Ok(()) };
-            let stands = stands.to_vec();
-            let (key, value) = job.real(&stands, value);
+            let Some((partition_key, value)) = input.next_pair()? else { return Ok(()) };
+            let partition_key = partition_key.to_vec();
+            let (key, value) = job.real(&partition_key, value);
             let first = Some((key.to_vec(), value.to_vec()));
-            let mut take = |key: &[u8], value: &[u8]| former.push(job, &stands, (key, value), out);
+            let mut take =
+                |key: &[u8], value: &[u8]| encoder.push(job, &partition_key, (key, value), out);
             feed_pairs(job, &mut stage, first, input, &mut take)?;
             stage.count(&mut |name, amount| out.count(name, amount));
             Ok(())
         }
-        Some(Worker::Aggregate) => aggregate(job, input, &mut |_, (stands, key), aggregator| {
-            let mut pushed = Ok(());
-            aggregator.combined(&mut |value| {
-                if pushed.is_ok() {
-                    pushed = former.push(job, stands, (key, value), out);
-                }
-            });
-            pushed
-        }),
-        Some(Worker::Identity) | None => {
+        Some(TaskFunction::Aggregate) => {
+            aggregate(job, input, &mut |_, (partition_key, key), aggregator| {
+                let mut pushed = Ok(());
+                aggregator.combined(&mut |value| {
+                    if pushed.is_ok() {
+                        pushed = encoder.push(job, partition_key, (key, value), out);
+                    }
+                });
+                pushed
+            })
+        }
+        Some(TaskFunction::Identity) | None => {
             while let Some((key, value)) = input.next_pair()? {
                 out.push(key, value)?;
             }
@@ -182,33 +185,34 @@ fn aggregate(
     input: &mut ReduceInput<'_, Streaming>,
     take: &mut TakeGroup<'_>,
 ) -> Result<(), JobError> {
-    let bad = |message: String| JobError::Task {
-        message: format!("-reducer aggregate: {message}"),
+    let bad = |error: AggregateError| JobError::Task {
+        message: format!("-reducer aggregate: {error}"),
         permanent: true,
         bad_record: None,
     };
-    let (mut stands, mut group) = (Vec::new(), Vec::new());
+    let (mut partition_key, mut group) = (Vec::new(), Vec::new());
     let mut current: Option<Aggregator> = None;
     while let Some((engine_key, engine_value)) = input.next_pair()? {
         let (key, value) = job.real(engine_key, engine_value);
         // A comparator may call keys equal that are not; each has an aggregate of its own.
         if current.is_none() || key != group {
             if let Some(aggregator) = current.take() {
-                take(name_of(&group), (&stands, &group), &aggregator)?;
+                take(name_of(&group), (&partition_key, &group), &aggregator)?;
             }
-            let (aggregator, _) = Aggregator::of_key(key, job.settings.most_unique).map_err(bad)?;
+            let (aggregator, _) =
+                Aggregator::for_key(key, job.settings.most_unique).map_err(bad)?;
             current = Some(aggregator);
-            stands.clear();
-            stands.extend_from_slice(engine_key);
+            partition_key.clear();
+            partition_key.extend_from_slice(engine_key);
             group.clear();
             group.extend_from_slice(key);
         }
         if let Some(aggregator) = &mut current {
-            aggregator.add(value).map_err(bad)?;
+            aggregator.add_value(value).map_err(bad)?;
         }
     }
     match current {
-        Some(aggregator) => take(name_of(&group), (&stands, &group), &aggregator),
+        Some(aggregator) => take(name_of(&group), (&partition_key, &group), &aggregator),
         None => Ok(()),
     }
 }

@@ -1,12 +1,15 @@
-//! What a command says on stderr: counters and status for the job, all else for the log.
+//! Parses a command's stderr into counters, status updates and log lines.
 //!
-//! A line `reporter:counter:<group>,<name>,<amount>` counts, `reporter:status:<text>` says how the
-//! task does; the prefix may be another one. Whatever else it prints is a line of the task's log,
-//! of which only so much per second is kept: a command that floods its stderr slows nobody down.
+//! `reporter:counter:<group>,<name>,<amount>` adds to a counter, and `reporter:status:<text>` sets the
+//! task's status; the prefix is configurable. All other lines go to the task's log, which is rate-limited
+//! so that a command flooding stderr slows nothing down.
 
 use super::java_text::{decode, parse_long};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
+
+#[doc(hidden)]
+pub use crate::deprecated::streaming_report::*;
 
 /// Different counters of one task.
 const MAX_COUNTERS: usize = 10_000;
@@ -16,12 +19,12 @@ const MAX_NAME_BYTES: usize = 1_024;
 pub const MAX_STATUS_CHARS: usize = 200;
 /// Bytes of one line; the rest of a longer line is dropped.
 const MAX_LINE_BYTES: usize = 64 << 10;
-/// Lines that an error shows of a command's last words, and bytes of each.
+/// How many final lines of stderr an error shows, and how many bytes of each.
 const TAIL_LINES: usize = 8;
 const TAIL_LINE_BYTES: usize = 400;
-/// Bytes of log that may come at once..
+/// The burst size of the log's rate limit.
 const LOG_BURST_BYTES: u64 = 1 << 20;
-/// ..and per second after that.
+/// The sustained rate of the log.
 const LOG_BYTES_PER_SECOND: u64 = 128 << 10;
 
 /// The stderr of one command.
@@ -46,7 +49,7 @@ pub struct Reports {
 }
 
 /// Amounts by group and name.
-pub type CountersOf = BTreeMap<(String, String), i64>;
+pub type CounterGroups = BTreeMap<(String, String), i64>;
 
 impl Reports {
     /// Reports begin with `prefix`, which is `reporter:` as a rule.
@@ -95,7 +98,7 @@ impl Reports {
         }
     }
 
-    /// Nothing more will come. Says how many lines were dropped.
+    /// Handles the end of stderr and logs how many lines were dropped.
     pub fn end(&mut self, log: &mut dyn FnMut(&[u8])) {
         if !self.line.is_empty() {
             self.end_line(log);
@@ -108,7 +111,7 @@ impl Reports {
     }
 
     /// What was counted since the last call.
-    pub fn take_counters(&mut self) -> CountersOf {
+    pub fn take_counters(&mut self) -> CounterGroups {
         std::mem::take(&mut self.counters)
     }
 
@@ -118,7 +121,7 @@ impl Reports {
     }
 
     /// The last lines that it printed, one after the other; empty if there are none.
-    pub fn last_words(&self) -> String {
+    pub fn stderr_tail(&self) -> String {
         let lines: Vec<String> = self.tail.iter().map(|line| decode(line)).collect();
         lines.join(" | ")
     }
@@ -151,7 +154,7 @@ impl Reports {
             self.status = Some(shown(&decode(trim(status))));
             return self.reuse(line);
         } else {
-            Some("this reporter line is neither a counter nor a status")
+            Some(ReporterError::UnknownKind)
         };
         if !trim(&line).is_empty() {
             if self.tail.len() == TAIL_LINES {
@@ -182,17 +185,17 @@ impl Reports {
     }
 
     /// Exactly three fields, as Java splits them: empty ones at the end do not count.
-    fn count(&mut self, text: &[u8]) -> Result<(), &'static str> {
+    fn count(&mut self, text: &[u8]) -> Result<(), ReporterError> {
         let mut fields: Vec<&[u8]> = trim(text).split(|&byte| byte == b',').collect();
         while fields.last().is_some_and(|field| field.is_empty()) {
             fields.pop();
         }
         let [group, name, amount] = fields[..] else {
-            return Err("invalid counter: expected group,name,amount");
+            return Err(ReporterError::FieldCount);
         };
-        let amount = parse_long(amount).ok_or("the counter amount is not a number")?;
+        let amount = parse_long(amount).ok_or(ReporterError::InvalidAmount)?;
         if group.len() > MAX_NAME_BYTES || name.len() > MAX_NAME_BYTES {
-            return Err("the counter name is too long");
+            return Err(ReporterError::NameTooLong);
         }
         let key = (decode(group), decode(name));
         if let Some(value) = self.counters.get_mut(&key) {
@@ -200,14 +203,14 @@ impl Reports {
         } else if self.counters.len() < MAX_COUNTERS {
             self.counters.insert(key, amount);
         } else if !std::mem::replace(&mut self.counters_full, true) {
-            return Err("too many counters; this one and any further new ones are dropped");
+            return Err(ReporterError::TooManyCounters);
         }
         Ok(())
     }
 }
 
-/// A status as it is shown: on a terminal, on a page, in a record of the cluster. Nothing in it is a command
-/// to any of them, nor turns the direction of writing.
+/// Sanitizes a status for terminals, web pages and records by removing control and bidirectional formatting
+/// characters.
 fn shown(status: &str) -> String {
     let acts = |c: char| {
         let turns = ['\u{200e}'..='\u{200f}', '\u{202a}'..='\u{202e}', '\u{2066}'..='\u{2069}'];
@@ -222,6 +225,21 @@ fn trim(bytes: &[u8]) -> &[u8] {
     let start = bytes.iter().position(is_content).unwrap_or(bytes.len());
     let end = bytes.iter().rposition(is_content).map_or(start, |last| last + 1);
     &bytes[start..end]
+}
+
+/// Why a reporter line is logged instead of applied.
+#[derive(Debug, thiserror::Error)]
+enum ReporterError {
+    #[error("this reporter line is neither a counter nor a status")]
+    UnknownKind,
+    #[error("invalid counter: expected group,name,amount")]
+    FieldCount,
+    #[error("the counter amount is not a number")]
+    InvalidAmount,
+    #[error("the counter name is too long")]
+    NameTooLong,
+    #[error("too many counters; this one and any further new ones are dropped")]
+    TooManyCounters,
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What the properties of a streaming job come to: read and checked once, before anything runs.
+//! The typed settings of a streaming job, parsed and validated once before it runs.
 //!
 //! Properties are Hadoop's names and texts; [`Settings`] is what the tasks work with. Wrong values
 //! are refused here with the property's name. What is Synod's own begins with [`OWN_PREFIX`].
@@ -13,6 +13,9 @@ use super::wire::{Kind, Kinds, Wire};
 use crate::error::JobError;
 use crate::task::Attempts;
 use std::time::Duration;
+
+#[doc(hidden)]
+pub use crate::deprecated::streaming_settings::*;
 
 /// Properties that Hadoop does not have begin with it.
 pub const OWN_PREFIX: &str = "synod.";
@@ -40,9 +43,9 @@ const DEFAULT_TIMEOUT_MILLIS: u64 = 600_000;
 pub(super) const DEFAULT_ATTEMPTS: u32 = 2;
 const DEFAULT_SKIP_LIMIT: u64 = 100;
 
-/// What maps or reduces.
+/// The implementation of a mapper, combiner or reducer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Worker {
+pub enum TaskFunction {
     /// A program and its arguments.
     Command(Vec<String>),
     /// Pairs pass as they are.
@@ -91,12 +94,10 @@ pub struct Skipping {
 /// A streaming job as its tasks see it.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// What maps.
-    pub mapper: Worker,
+    pub mapper: TaskFunction,
     /// What combines, if anything does.
-    pub combiner: Option<Worker>,
-    /// What reduces.
-    pub reducer: Worker,
+    pub combiner: Option<TaskFunction>,
+    pub reducer: TaskFunction,
     /// What the records of the input are.
     pub input: InputClass,
     /// Between key and value of an input line.
@@ -161,7 +162,8 @@ impl Settings {
             None if properties.raw("stream.recordreader.class").is_some() => InputClass::Marked,
             None => InputClass::Text,
         };
-        let mapper = worker(properties, "stream.map.streamprocessor")?.unwrap_or(Worker::Identity);
+        let mapper =
+            worker(properties, "stream.map.streamprocessor")?.unwrap_or(TaskFunction::Identity);
         let (reducer, combiner) = reducer_and_combiner(properties)?;
         let map = pipes(properties, "map")?;
         let reduce = pipes(properties, "reduce")?;
@@ -216,7 +218,7 @@ impl Settings {
         settings.check()
     }
 
-    /// How often tasks are tried; so often where the job does not say.
+    /// The attempt limits, with a default for those that the job does not set.
     pub fn attempts_or(&self, usual: u32) -> Attempts {
         let (map, reduce) = self.attempts;
         Attempts { map: map.unwrap_or(usual), reduce: reduce.unwrap_or(usual) }
@@ -227,7 +229,7 @@ impl Settings {
         if !self.sort_keys.is_plain() && self.map_kinds().key != Kind::Text {
             return bad("KeyFieldBasedComparator compares text: the mapper's output must be text");
         }
-        if self.reducer == Worker::Aggregate && self.map_kinds() != Wire::Text.kinds() {
+        if self.reducer == TaskFunction::Aggregate && self.map_kinds() != Wire::Text.kinds() {
             return bad("-reducer aggregate only supports text: the mapper's output must be text");
         }
         Ok(self)
@@ -245,23 +247,23 @@ impl Settings {
     /// What a mapper gives.
     pub fn map_kinds(&self) -> Kinds {
         match self.mapper {
-            Worker::Command(_) => self.map.output.kinds(),
-            Worker::Identity | Worker::Aggregate => self.input_kinds(),
+            TaskFunction::Command(_) => self.map.output.kinds(),
+            TaskFunction::Identity | TaskFunction::Aggregate => self.input_kinds(),
         }
     }
 
     /// What a reducer gives.
     pub fn reduce_kinds(&self) -> Kinds {
         match self.reducer {
-            Worker::Command(_) => self.reduce.output.kinds(),
-            Worker::Identity => self.map_kinds(),
-            Worker::Aggregate => Wire::Text.kinds(),
+            TaskFunction::Command(_) => self.reduce.output.kinds(),
+            TaskFunction::Identity => self.map_kinds(),
+            TaskFunction::Aggregate => Wire::Text.kinds(),
         }
     }
 
     /// Whether a program of the user runs somewhere in the job.
     pub fn runs_commands(&self) -> bool {
-        let is_command = |worker: &Worker| matches!(worker, Worker::Command(_));
+        let is_command = |worker: &TaskFunction| matches!(worker, TaskFunction::Command(_));
         is_command(&self.mapper)
             || is_command(&self.reducer)
             || self.combiner.as_ref().is_some_and(is_command)
@@ -269,7 +271,7 @@ impl Settings {
 }
 
 /// The command that a property holds, split into arguments.
-fn worker(properties: &Properties, name: &str) -> Result<Option<Worker>, JobError> {
+fn worker(properties: &Properties, name: &str) -> Result<Option<TaskFunction>, JobError> {
     let Some(text) = properties.raw(name) else { return Ok(None) };
     let bad = |what: String| JobError::BadSpec { what };
     let line = command::decode(text)
@@ -281,16 +283,18 @@ fn worker(properties: &Properties, name: &str) -> Result<Option<Worker>, JobErro
     if arguments.iter().any(|argument| argument.contains('\0')) {
         return Err(bad(format!("property {name}: arguments must not contain a NUL byte")));
     }
-    Ok(Some(Worker::Command(arguments)))
+    Ok(Some(TaskFunction::Command(arguments)))
 }
 
-fn reducer_and_combiner(properties: &Properties) -> Result<(Worker, Option<Worker>), JobError> {
+fn reducer_and_combiner(
+    properties: &Properties,
+) -> Result<(TaskFunction, Option<TaskFunction>), JobError> {
     let combiner = worker(properties, "stream.combine.streamprocessor")?;
     if properties.raw("mapred.reducer.class") == Some(AGGREGATE_CLASS) {
-        return Ok((Worker::Aggregate, Some(Worker::Aggregate)));
+        return Ok((TaskFunction::Aggregate, Some(TaskFunction::Aggregate)));
     }
     let reducer = worker(properties, "stream.reduce.streamprocessor")?;
-    Ok((reducer.unwrap_or(Worker::Identity), combiner))
+    Ok((reducer.unwrap_or(TaskFunction::Identity), combiner))
 }
 
 /// What `mapred.reducer.class` is for `-reducer aggregate`.
@@ -376,7 +380,7 @@ fn sort_keys(properties: &Properties) -> Result<SortKeys, JobError> {
 }
 
 fn attempts(properties: &Properties) -> Result<(Option<u32>, Option<u32>), JobError> {
-    // At least once, whatever is said.
+    // There is always at least one attempt.
     let of = |name| Ok(properties.number(name)?.map(|attempts: u32| attempts.max(1)));
     Ok((of("mapreduce.map.maxattempts")?, of("mapreduce.reduce.maxattempts")?))
 }
@@ -415,7 +419,7 @@ mod tests {
         let settings = read(&[]).unwrap();
         assert_eq!(
             (settings.mapper.clone(), settings.reducer.clone()),
-            (Worker::Identity, Worker::Identity)
+            (TaskFunction::Identity, TaskFunction::Identity)
         );
         assert!(settings.combiner.is_none() && !settings.runs_commands() && settings.compatible);
         assert_eq!(settings.timeout, Some(Duration::from_secs(600)));
@@ -434,7 +438,7 @@ mod tests {
         ])
         .unwrap();
         let command = ["awk", "{ print }"].map(str::to_owned).to_vec();
-        assert_eq!(settings.mapper, Worker::Command(command));
+        assert_eq!(settings.mapper, TaskFunction::Command(command));
         assert!(settings.runs_commands());
         assert_eq!((settings.map.key_fields, settings.reduce.key_fields), (2, 3));
         assert_eq!(settings.timeout, None);
@@ -444,13 +448,13 @@ mod tests {
     #[test]
     fn maps_and_reduces_are_tried_as_often_as_is_said_of_each() {
         let (map, reduce) = ("mapreduce.map.maxattempts", "mapred.reduce.max.attempts");
-        for (said, expected) in [
+        for (configured, expected) in [
             (&[(map, "1")][..], (1, 4)),
             (&[(reduce, "7")], (4, 7)),
             (&[(map, "9"), (reduce, "0")], (9, 1)),
         ] {
-            let Attempts { map, reduce } = read(said).unwrap().attempts_or(4);
-            assert_eq!((map, reduce), expected, "{said:?}");
+            let Attempts { map, reduce } = read(configured).unwrap().attempts_or(4);
+            assert_eq!((map, reduce), expected, "{configured:?}");
         }
     }
 

@@ -1,26 +1,27 @@
-//! Finding and leaving out the records that a command fails on.
+//! Skipping mode: finds and skips the records that a command fails on.
 //!
-//! Pipes hide how far a command had come when it failed. So an attempt that follows a failed one works
-//! in windows: a fresh process per window, what it prints held back until it has ended well. A window
-//! that fails is cut in two and each half tried, down to single records. A second half whose first half has
-//! passed is taken to fail and cut at once; one whose first half has failed is tried with all that follows.
-//! So a bad record costs about one process for each time that its window can be halved. A program that
-//! counts what it has processed, in Hadoop's group `SkippingTaskCounters`, tells the place at once. Whatever
-//! was taken to be: what is printed comes from processes that ended well, and what is left out has failed in
-//! one that had nothing more than may go with it. It is kept beside the output (`quarantine.rs`; of a group
-//! the first pair), and there is a limit.
+//! Pipe buffering hides how far a failed command got. A retry therefore processes the input in windows,
+//! with a new process for each, and buffers the output until the process succeeds. A failed window is
+//! bisected down to single records. If the first half passes, the second is assumed to fail and is split at
+//! once; if the first half fails, the second is tried together with all that follows. A bad record thus
+//! costs about one process per halving. A command that counts processed records in Hadoop's
+//! `SkippingTaskCounters` group locates it directly.
+//!
+//! Regardless of these assumptions, all output comes from processes that succeeded, and every skipped range
+//! has failed on its own and is within the allowed size. Skipped records, or the first pair of a skipped
+//! group, are saved by `quarantine.rs`, and their number is limited.
 
-use super::child::Fed;
+use super::child::FeedResult;
 use super::child::pump::TakePair;
 use super::feeder::{Feeder, complete};
-use super::job::{Former, Streaming};
-use super::report::CountersOf;
+use super::job::{PairEncoder, Streaming};
+use super::report::CounterGroups;
 use super::settings::Skipping;
 use super::stage::Stage;
 use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::map_input::MapInput;
-use crate::quarantine::{BAD_GROUPS, Bad, Quarantine, reason};
+use crate::quarantine::{BAD_GROUPS, Quarantine, SkippedRecord, reason};
 use crate::reduce_input::ReduceInput;
 use crate::sink::Sink;
 use crate::task::TaskContext;
@@ -62,13 +63,13 @@ impl Window {
 
 /// Pairs that were printed and not yet handed on.
 #[derive(Default)]
-struct Held {
+struct BufferedPairs {
     bytes: Vec<u8>,
     /// Ends of key and value in turn.
     ends: Vec<usize>,
 }
 
-impl Held {
+impl BufferedPairs {
     fn push(&mut self, key: &[u8], value: &[u8]) -> Result<(), JobError> {
         self.bytes.extend_from_slice(key);
         self.ends.push(self.bytes.len());
@@ -87,7 +88,7 @@ impl Held {
         Ok(())
     }
 
-    fn hand_on(&mut self, take: &mut TakePair<'_>) -> Result<(), JobError> {
+    fn forward(&mut self, take: &mut TakePair<'_>) -> Result<(), JobError> {
         let mut start = 0;
         for ends in self.ends.chunks_exact(2) {
             take(&self.bytes[start..ends[0]], &self.bytes[ends[0]..ends[1]])?;
@@ -109,7 +110,7 @@ struct Part {
     to: usize,
     /// Whether it is the first half of a part that has failed, and the second one is what comes next.
     is_first: bool,
-    /// Whether nothing else of a part that has failed is left to have made it fail.
+    /// Whether the rest of a failed part has passed, so that this part must contain the cause.
     must_fail: bool,
 }
 
@@ -122,7 +123,7 @@ impl Part {
         self.to - self.from
     }
 
-    /// The second half and the first, which is to be done before.
+    /// The second half, then the first: the order in which they are pushed on the stack.
     fn halves(&self) -> [Part; 2] {
         let middle = self.from + self.len() / 2;
         let first = Part { is_first: true, ..Part::new(self.from, middle) };
@@ -137,8 +138,7 @@ impl Part {
     }
 }
 
-/// A first half has failed by itself: of the second one no more is known than of what follows it, so they are
-/// tried as one.
+/// After a first half has failed, nothing is known about the second, so it is merged with what follows.
 fn join_rest(parts: &mut Vec<Part>) {
     if let [.., next, second] = &mut parts[..]
         && !next.must_fail
@@ -153,11 +153,11 @@ struct Search<'s, 'a> {
     stage: &'s mut Stage<'a>,
     task: &'s TaskContext<'s>,
     counted_by: &'static str,
-    /// Records that may go with a bad one.
-    most_around: u64,
+    /// How many records may be skipped together with a bad one.
+    max_skip_range: u64,
     limit: u64,
     skipped: u64,
-    counters: CountersOf,
+    counters: CounterGroups,
     /// The input, if there is one.
     file: Option<&'s Path>,
     quarantine: Quarantine<'s>,
@@ -177,7 +177,7 @@ pub fn map(
         Search::new(stage, task, "MapProcessedRecords", &skipping, skipping.most_records);
     search.file = Some(file);
     let mut feeder = Feeder::new(&job.settings);
-    let mut former = Former::default();
+    let mut encoder = PairEncoder::default();
     let mut window = Window::default();
     while let Some(block) = input.next_block()? {
         window.clear();
@@ -187,7 +187,7 @@ pub fn map(
             feeder.bytes_of(record, &mut window.bytes);
         }
         let mut take = |key: &[u8], value: &[u8]| {
-            former.emit(job, task.reduces, (key, value), out);
+            encoder.emit(job, task.reduces, (key, value), out);
             Ok(())
         };
         search.work(&window, &mut take)?;
@@ -254,7 +254,7 @@ pub fn reduce(
     Ok(())
 }
 
-fn count(counters: &CountersOf, count: &mut dyn FnMut(&str, u64)) {
+fn count(counters: &CounterGroups, count: &mut dyn FnMut(&str, u64)) {
     for ((group, name), amount) in counters {
         let sign = if *amount < 0 { ",-" } else { "" };
         count(&format!("{group},{name}{sign}"), amount.unsigned_abs());
@@ -267,16 +267,16 @@ impl<'s, 'a> Search<'s, 'a> {
         task: &'s TaskContext<'s>,
         counted_by: &'static str,
         skipping: &Skipping,
-        most_around: u64,
+        max_skip_range: u64,
     ) -> Search<'s, 'a> {
         Search {
             stage,
             task,
             counted_by,
-            most_around,
+            max_skip_range,
             limit: skipping.limit,
             skipped: 0,
-            counters: CountersOf::new(),
+            counters: CounterGroups::new(),
             file: None,
             quarantine: Quarantine::new(task, task.number),
         }
@@ -292,29 +292,29 @@ impl<'s, 'a> Search<'s, 'a> {
                 parts.extend(part.halves());
                 continue;
             }
-            let mut held = Held::default();
+            let mut held = BufferedPairs::default();
             let ran = match part.len() {
-                0 => Ok(CountersOf::new()),
+                0 => Ok(CounterGroups::new()),
                 _ => self.run(window.range(part.from, part.to), &mut held),
             };
             match ran {
                 Ok(counters) => {
-                    held.hand_on(take)?;
+                    held.forward(take)?;
                     self.add(counters);
-                    // What it was cut from has failed, so the rest of that should.
+                    // The enclosing part failed, so its remainder should fail.
                     if let Some(rest) = parts.last_mut().filter(|_| part.is_first) {
                         rest.must_fail = true;
                     }
                 }
                 Err((failure, _)) if failure.is_permanent() => return Err(failure),
-                // No record has done that.
+                // This failure was not caused by a record.
                 Err((failure @ JobError::NotStarted { .. }, _)) => return Err(failure),
                 Err((failure, counters)) => {
                     if part.is_first {
                         join_rest(&mut parts);
                     }
                     if self.is_small(&part) {
-                        self.leave_out(window, (part.from, part.to), &failure)?;
+                        self.skip_bad(window, (part.from, part.to), &failure)?;
                         continue;
                     }
                     match self.processed(&counters, &part) {
@@ -329,10 +329,10 @@ impl<'s, 'a> Search<'s, 'a> {
 
     /// Whether a part is left out as it is if it fails.
     fn is_small(&self, part: &Part) -> bool {
-        part.len() as u64 <= self.most_around.max(1)
+        part.len() as u64 <= self.max_skip_range.max(1)
     }
 
-    fn add(&mut self, counters: CountersOf) {
+    fn add(&mut self, counters: CounterGroups) {
         for (name, amount) in counters {
             let sum = self.counters.entry(name).or_insert(0);
             *sum = sum.saturating_add(amount);
@@ -340,22 +340,26 @@ impl<'s, 'a> Search<'s, 'a> {
     }
 
     /// How many records of a part a program says that it has processed before it failed.
-    fn processed(&self, counters: &CountersOf, part: &Part) -> Option<usize> {
+    fn processed(&self, counters: &CounterGroups, part: &Part) -> Option<usize> {
         let processed = counters.get(&(GROUP.to_owned(), self.counted_by.to_owned()))?;
         usize::try_from(*processed).ok().filter(|&count| count < part.len())
     }
 
     /// Runs a fresh process over some records. What it counted is for the caller, in either case.
-    fn run(&mut self, bytes: &[u8], held: &mut Held) -> Result<CountersOf, (JobError, CountersOf)> {
+    fn run(
+        &mut self,
+        bytes: &[u8],
+        held: &mut BufferedPairs,
+    ) -> Result<CounterGroups, (JobError, CounterGroups)> {
         let mut closed = false;
         let mut take = |key: &[u8], value: &[u8]| held.push(key, value);
         let ended = self.stage.start().and_then(|mut command| {
-            closed = command.feed(bytes, &mut take)? == Fed::Closed;
+            closed = command.feed(bytes, &mut take)? == FeedResult::Closed;
             command.finish(&mut take)
         });
         let judged = ended
             .map_err(|error| self.stage.located(error))
-            .and_then(|outcome| self.stage.judge(outcome, closed, bytes.len() as u64));
+            .and_then(|outcome| self.stage.check_outcome(outcome, closed, bytes.len() as u64));
         let counters = self.stage.reports.take_counters();
         match judged {
             Ok(()) => Ok(counters),
@@ -363,7 +367,7 @@ impl<'s, 'a> Search<'s, 'a> {
         }
     }
 
-    fn leave_out(
+    fn skip_bad(
         &mut self,
         window: &Window,
         (from, to): (usize, usize),
@@ -386,7 +390,7 @@ impl<'s, 'a> Search<'s, 'a> {
             let line = window.range(record, record + 1);
             let first = line.split(|&byte| byte == b'\n').next().unwrap_or(line);
             let (file, place) = (self.file, window.offsets[record]);
-            self.quarantine.keep(&Bad { file, place, error: &error, bytes: &[first] })?;
+            self.quarantine.keep(&SkippedRecord { file, place, error: &error, bytes: &[first] })?;
         }
         Ok(())
     }

@@ -1,9 +1,9 @@
-//! One attempt's command: where it runs, what it is told, and what is made of its end.
+//! The command of one attempt: its folder, its environment and the interpretation of its exit.
 
 use super::child::folder::AttemptFolder;
 use super::child::launch::Launch;
-use super::child::{Command, Outcome, Patience};
-use super::environment::{self, Place};
+use super::child::{Command, Outcome, Timeouts};
+use super::environment::{self, CommandContext};
 use super::job::{Streaming, attempt_name};
 use super::report::Reports;
 use super::settings::Pipes;
@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 /// not noticed there, whatever it was given before: `head -1` fails on a large input only.
 pub const HADOOP_BUFFER_BYTES: u64 = 128 << 10;
 
-/// How long the children of a command that has failed may take for their last words.
-const LAST_WORDS: Duration = Duration::from_millis(250);
+/// How long the children of a failed command may keep writing.
+const FAILURE_GRACE: Duration = Duration::from_millis(250);
 
 /// A command of an attempt that may be started, once or, to find bad records, many times.
 pub struct Stage<'a> {
@@ -28,7 +28,7 @@ pub struct Stage<'a> {
     pipes: &'a Pipes,
     /// Command, input and attempt, for errors.
     label: String,
-    /// What it says on stderr.
+    /// The parser of its stderr.
     pub reports: Reports,
 }
 
@@ -50,10 +50,11 @@ impl<'a> Stage<'a> {
             }
             None => format!("partition {}", task.number),
         };
-        let told = Place { task, range, folder: &work, output: &output, temporary: &temporary };
+        let context =
+            CommandContext { task, range, folder: &work, output: &output, temporary: &temporary };
         let (settings, properties) = (&job.settings, &job.properties);
         let (environment, truncated) =
-            environment::build(properties, settings, &told, std::env::vars_os());
+            environment::build(properties, settings, &context, std::env::vars_os());
         for name in truncated {
             task.log.line(format!("[environment variable {name} was truncated]").as_bytes());
         }
@@ -78,24 +79,29 @@ impl<'a> Stage<'a> {
             self.job.max_record_bytes,
         );
         let fails = settings.exit_is_failure;
-        let patience = Patience {
+        let timeouts = Timeouts {
             timeout: settings.timeout,
             for_children: settings.join_delay,
-            // Nobody wants its output then.
-            after_failure: if fails { Some(LAST_WORDS) } else { settings.join_delay },
+            // The output of a failed command is discarded anyway.
+            after_failure: if fails { Some(FAILURE_GRACE) } else { settings.join_delay },
         };
-        Command::start(&self.launch, reader, &mut self.reports, self.task, patience)
+        Command::start(&self.launch, reader, &mut self.reports, self.task, timeouts)
             .map_err(|error| located(&self.label, error))
     }
 
     /// Whether the attempt has failed: by the command's code, or because it did not read `offered`
     /// bytes of input.
-    pub fn judge(&self, outcome: Outcome, closed: bool, offered: u64) -> Result<(), JobError> {
+    pub fn check_outcome(
+        &self,
+        outcome: Outcome,
+        closed: bool,
+        offered: u64,
+    ) -> Result<(), JobError> {
         let settings = &self.job.settings;
         if outcome.code != 0 {
-            let words = self.reports.last_words();
-            let said = if words.is_empty() { String::new() } else { format!(": {words}") };
-            let message = format!("it failed with exit code {}{said}", outcome.code);
+            let words = self.reports.stderr_tail();
+            let detail = if words.is_empty() { String::new() } else { format!(": {words}") };
+            let message = format!("it failed with exit code {}{detail}", outcome.code);
             if settings.exit_is_failure {
                 return Err(self.failed(&message));
             }
@@ -115,7 +121,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// The error for a command that has done wrong.
+    /// The error for a failed command.
     pub fn failed(&self, message: &str) -> JobError {
         let error =
             JobError::Task { message: message.to_owned(), permanent: false, bad_record: None };
@@ -127,8 +133,7 @@ impl<'a> Stage<'a> {
         located(&self.label, error)
     }
 
-    /// What was counted, as the engine names it: `group,name`; what was taken off beside it, under
-    /// `group,name,-`.
+    /// Reports counters as `group,name`, and negative amounts separately as `group,name,-`.
     pub fn count(&mut self, count: &mut dyn FnMut(&str, u64)) {
         for ((group, name), amount) in self.reports.take_counters() {
             let sign = if amount < 0 { ",-" } else { "" };

@@ -1,4 +1,4 @@
-//! What the engine and a module say to each other: records, groups and pairs, each behind its lengths.
+//! The encoding of the length-prefixed records, groups and pairs that the engine and a module exchange.
 //!
 //! Integers are little-endian; nothing is aligned. The layouts are drawn in `docs/formats/wasm.md`.
 //! What a module gives is read with every length checked against what is left.
@@ -13,7 +13,7 @@ const GROUP_HEADER: usize = 12;
 /// The group began in the batch before.
 const BEGAN_BEFORE: u32 = 1;
 /// The group goes on in the next batch.
-const GOES_ON: u32 = 2;
+const CONTINUES: u32 = 2;
 /// A batch that was larger than this does not keep its memory.
 const KEPT_BYTES: usize = 4 * BATCH_BYTES;
 
@@ -24,7 +24,7 @@ pub(super) struct RecordBatch {
     /// Offset of its first record.
     pub first: u64,
     records: u64,
-    /// Which of its records have another number than one more than the one before, and which number.
+    /// The index and number of each record that does not directly follow its predecessor.
     jumps: Vec<(u64, u64)>,
 }
 
@@ -132,7 +132,7 @@ impl GroupBatch {
         let last = self.groups.last().copied();
         self.end();
         if let Some(last) = last.filter(|_| goes_on) {
-            self.bytes[last + 4] |= GOES_ON as u8;
+            self.bytes[last + 4] |= CONTINUES as u8;
         }
     }
 

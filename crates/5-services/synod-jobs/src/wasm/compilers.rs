@@ -1,11 +1,11 @@
-//! The threads that compile modules, a few for the whole process.
+//! A small process-wide pool of threads that compile modules.
 //!
-//! A compiler cannot be stopped. Nobody waits for one longer than a limit, but the thread goes on, and what
-//! it comes to is kept like that of any other: whoever asks again waits for the same one, or finds it done.
-//! What is wrong with a module is known for good; that the machine had no thread, or no time, says nothing
-//! about the module and is never kept. Threads that nobody waits for count among the few: a module that
-//! takes for ever keeps one of them, not one for each task. Whoever waits and is told to end does so at once.
+//! Compilation cannot be interrupted. Callers wait only until a timeout or their cancellation, but the
+//! thread continues and its result is cached, so a later caller joins it or finds it done. Errors in a
+//! module are cached too; a timeout or a failure to start a thread is not. Abandoned threads count towards
+//! the pool size, so a module that never finishes occupies one thread and not one per task.
 
+use super::error::ModuleError;
 use crate::progress::Progress;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -13,18 +13,17 @@ use std::time::Duration;
 /// Stack of a thread.
 const STACK_BYTES: usize = 8 << 20;
 
-/// How often whoever waits looks whether it was told to end.
-const LOOK: Duration = Duration::from_millis(20);
+/// How often a waiting caller checks for cancellation.
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const NO_THREAD: &str = "cannot start the compiler thread";
 
 /// Why a module was not compiled.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Fault {
-    /// It never will be, wherever it is tried.
-    Module(String),
-    /// This machine could not, now.
+pub(super) enum CompileError {
+    /// The module is invalid on every machine.
+    Module(ModuleError),
+    /// A transient problem of this machine.
     Host(String),
-    /// Whoever wanted it was told to end.
     Cancelled,
 }
 
@@ -37,7 +36,7 @@ pub(super) struct Compilers {
     stack_bytes: usize,
 }
 
-/// What is made of one module.
+/// The compilation state of one module.
 pub(super) struct Slot<T> {
     state: Mutex<State<T>>,
     changed: Condvar,
@@ -46,7 +45,7 @@ pub(super) struct Slot<T> {
 enum State<T> {
     Idle,
     Busy,
-    Done(Result<T, String>),
+    Done(Result<T, ModuleError>),
 }
 
 impl<T> Default for Slot<T> {
@@ -56,17 +55,20 @@ impl<T> Default for Slot<T> {
 }
 
 impl<T: Clone> Slot<T> {
-    /// What was made, if its compiler has ended; nothing if nobody is about to make it any more.
-    fn wait(&self, patience: &mut Patience<'_>) -> Result<Option<Result<T, Fault>>, Fault> {
+    /// Waits for the result. Returns `None` if the module is no longer being compiled.
+    fn wait(
+        &self,
+        budget: &mut WaitBudget<'_>,
+    ) -> Result<Option<Result<T, CompileError>>, CompileError> {
         let is_busy = |state: &mut State<T>| matches!(state, State::Busy);
-        let state = patience.wait(&self.changed, self.lock(), is_busy)?;
+        let state = budget.wait(&self.changed, self.lock(), is_busy)?;
         match &*state {
-            State::Done(done) => Ok(Some(done.clone().map_err(Fault::Module))),
+            State::Done(done) => Ok(Some(done.clone().map_err(CompileError::Module))),
             State::Idle => Ok(None),
-            State::Busy => Err(Fault::Host(format!(
+            State::Busy => Err(CompileError::Host(format!(
                 "compilation did not finish within {} s: this machine is slow or busy, or the \
                  module needs smaller functions with fewer loops",
-                patience.limit.as_secs()
+                budget.limit.as_secs()
             ))),
         }
     }
@@ -93,29 +95,29 @@ impl<T> Slot<T> {
     }
 }
 
-/// How long somebody goes on waiting.
-struct Patience<'p> {
+/// The remaining time of a cancellable wait.
+struct WaitBudget<'p> {
     limit: Duration,
     left: Duration,
     progress: &'p Progress,
 }
 
-impl Patience<'_> {
-    fn new(limit: Duration, progress: &Progress) -> Patience<'_> {
-        Patience { limit, left: limit, progress }
+impl WaitBudget<'_> {
+    fn new(limit: Duration, progress: &Progress) -> WaitBudget<'_> {
+        WaitBudget { limit, left: limit, progress }
     }
 
-    /// Waits while `is_so`, or until there is no patience left: the caller looks which.
+    /// Waits while `condition` holds, or until the timeout. The caller checks which one happened.
     fn wait<'g, S>(
         &mut self,
         changed: &Condvar,
         mut guard: MutexGuard<'g, S>,
-        mut is_so: impl FnMut(&mut S) -> bool,
-    ) -> Result<MutexGuard<'g, S>, Fault> {
+        mut condition: impl FnMut(&mut S) -> bool,
+    ) -> Result<MutexGuard<'g, S>, CompileError> {
         loop {
-            self.progress.check_cancelled().map_err(|_| Fault::Cancelled)?;
-            let look = LOOK.min(self.left);
-            let waited = changed.wait_timeout_while(guard, look, &mut is_so);
+            self.progress.check_cancelled().map_err(|_| CompileError::Cancelled)?;
+            let look = CANCEL_POLL_INTERVAL.min(self.left);
+            let waited = changed.wait_timeout_while(guard, look, &mut condition);
             let (after, waited) = waited.unwrap_or_else(PoisonError::into_inner);
             guard = after;
             if waited.timed_out() {
@@ -128,17 +130,17 @@ impl Patience<'_> {
     }
 }
 
-/// The slots of the modules used last.
-pub(super) struct Kept<T> {
+/// An LRU cache of compilation slots.
+pub(super) struct SlotCache<T> {
     /// By the SHA-256 of the module; the one used last at the end.
     slots: Vec<([u8; 32], Arc<Slot<T>>)>,
     most: usize,
 }
 
-impl<T> Kept<T> {
-    /// So many, and beside them those that somebody waits for or that are being compiled.
-    pub(super) const fn new(most: usize) -> Kept<T> {
-        Kept { slots: Vec::new(), most }
+impl<T> SlotCache<T> {
+    /// Slots that are awaited or being compiled are kept beyond this capacity.
+    pub(super) const fn new(most: usize) -> SlotCache<T> {
+        SlotCache { slots: Vec::new(), most }
     }
 
     /// The slot of a module.
@@ -147,7 +149,7 @@ impl<T> Kept<T> {
             Some(at) => self.slots.remove(at),
             None => (hash, Arc::default()),
         };
-        // Whoever forgot one that is being compiled would have it compiled a second time beside the first.
+        // Evicting a module that is being compiled would let it be compiled twice concurrently.
         while self.slots.len() >= self.most
             && let Some(oldest) =
                 self.slots.iter().position(|(_, slot)| Arc::strong_count(slot) == 1)
@@ -161,64 +163,65 @@ impl<T> Kept<T> {
 }
 
 impl Compilers {
-    /// At most so many at a time, and nobody waits longer than this: once for a thread, once for its work.
+    /// Sets the pool size and the timeout, which applies once to getting a thread and once to compiling.
     pub(super) const fn new(most: usize, limit: Duration) -> Compilers {
         let (busy, freed) = (Mutex::new(0), Condvar::new());
         Compilers { busy, freed, most, limit, stack_bytes: STACK_BYTES }
     }
 
-    /// What is in the slot, or comes of `compile`. Ends soon after `progress` is cancelled; a thread that
-    /// has begun goes on.
+    /// Returns the cached result or runs `compile`. Returns soon after `progress` is cancelled, but a
+    /// started thread continues.
     pub(super) fn get<T: Clone + Send + 'static>(
         &'static self,
         slot: &Arc<Slot<T>>,
         progress: &Progress,
-        compile: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<T, Fault> {
-        let mut patience = Patience::new(self.limit, progress);
+        compile: impl FnOnce() -> Result<T, ModuleError> + Send + 'static,
+    ) -> Result<T, CompileError> {
+        let mut budget = WaitBudget::new(self.limit, progress);
         loop {
             if slot.claim() {
                 self.start(slot, progress, compile)?;
-                let done = slot.wait(&mut patience)?;
-                // Nobody but its own thread ends what has a thread.
-                return done.unwrap_or_else(|| Err(Fault::Host(NO_THREAD.to_owned())));
+                let done = slot.wait(&mut budget)?;
+                // Once a thread has started, only that thread completes the slot.
+                return done.unwrap_or_else(|| Err(CompileError::Host(NO_THREAD.to_owned())));
             }
-            // Whoever was first may have been told to end before there was a thread: the next one is first.
-            if let Some(done) = slot.wait(&mut patience)? {
+            // The first caller may have been cancelled before it got a thread; the next one then takes
+            // over.
+            if let Some(done) = slot.wait(&mut budget)? {
                 return done;
             }
         }
     }
 
-    /// Without success the slot is idle again, and may be busy with somebody else's compiler already.
+    /// On failure the slot is released, and another caller may already have claimed it.
     fn start<T: Send + 'static>(
         &'static self,
         slot: &Arc<Slot<T>>,
         progress: &Progress,
-        compile: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<(), Fault> {
-        let mut patience = Patience::new(self.limit, progress);
-        let waited = patience.wait(&self.freed, self.lock(), |busy| *busy >= self.most);
+        compile: impl FnOnce() -> Result<T, ModuleError> + Send + 'static,
+    ) -> Result<(), CompileError> {
+        let mut budget = WaitBudget::new(self.limit, progress);
+        let waited = budget.wait(&self.freed, self.lock(), |busy| *busy >= self.most);
         let mut busy = waited.inspect_err(|_| slot.set(State::Idle))?;
         if *busy >= self.most {
             slot.set(State::Idle);
             let most = self.most;
-            return Err(Fault::Host(format!(
+            return Err(CompileError::Host(format!(
                 "timed out waiting for one of {most} other modules to finish compiling"
             )));
         }
         *busy += 1;
         drop(busy);
-        let place = Place { compilers: self, slot: Arc::clone(slot), began: false, made: None };
+        let permit = Permit { compilers: self, slot: Arc::clone(slot), began: false, made: None };
         let work = move || {
-            let mut place = place;
-            place.began = true;
-            place.made = Some(compile());
+            let mut permit = permit;
+            permit.began = true;
+            permit.made = Some(compile());
         };
         let thread = std::thread::Builder::new().name("wasm-compiler".to_owned());
-        // Without a thread the place is dropped with the work.
+        // If spawning fails, the permit is dropped with the closure.
         let started = thread.stack_size(self.stack_bytes).spawn(work);
-        started.map(drop).map_err(|error| Fault::Host(format!("{NO_THREAD}: {error}")))
+        started.map(drop).map_err(|error| CompileError::Host(format!("{NO_THREAD}: {error}")))
     }
 
     fn lock(&self) -> MutexGuard<'_, usize> {
@@ -226,20 +229,20 @@ impl Compilers {
     }
 }
 
-/// A thread's place among the few; given back however it ends.
-struct Place<T> {
+/// A permit for one compiler thread, released on drop.
+struct Permit<T> {
     compilers: &'static Compilers,
     slot: Arc<Slot<T>>,
-    /// There was a thread: what becomes of it from then on is the module's doing.
+    /// Whether the thread has started. Any later failure is attributed to the module.
     began: bool,
-    made: Option<Result<T, String>>,
+    made: Option<Result<T, ModuleError>>,
 }
 
-impl<T> Drop for Place<T> {
+impl<T> Drop for Permit<T> {
     fn drop(&mut self) {
         self.slot.set(match (self.made.take(), self.began) {
             (Some(made), _) => State::Done(made),
-            (None, true) => State::Done(Err("the compiler panicked".to_owned())),
+            (None, true) => State::Done(Err(ModuleError::CompilerPanicked)),
             (None, false) => State::Idle,
         });
         *self.compilers.lock() -= 1;
@@ -256,9 +259,9 @@ mod tests {
     /// Nothing takes this long on the slowest machine.
     const LONG: Duration = Duration::from_secs(60);
 
-    fn until(what: &str, is_so: impl Fn() -> bool) {
+    fn until(what: &str, condition: impl Fn() -> bool) {
         let began = std::time::Instant::now();
-        while !is_so() {
+        while !condition() {
             assert!(began.elapsed() < LONG, "waited in vain until {what}");
             std::thread::yield_now();
         }
@@ -274,7 +277,7 @@ mod tests {
     }
 
     /// A compiler that goes on until it is told to end, or nobody can tell it any more.
-    fn slow() -> (Sender<()>, impl FnOnce() -> Result<u32, String> + Send + 'static) {
+    fn slow() -> (Sender<()>, impl FnOnce() -> Result<u32, ModuleError> + Send + 'static) {
         let (end, ended): (Sender<()>, Receiver<()>) = channel();
         (end, move || {
             let _ended = ended.recv();
@@ -282,9 +285,9 @@ mod tests {
         })
     }
 
-    fn host_fault(got: Result<u32, Fault>) -> String {
+    fn host_fault(got: Result<u32, CompileError>) -> String {
         match got {
-            Err(Fault::Host(why)) => why,
+            Err(CompileError::Host(why)) => why,
             other => panic!("{other:?}"),
         }
     }
@@ -296,7 +299,7 @@ mod tests {
         let (end, compile) = slow();
         let why = host_fault(compilers.get(&slot, &idle(), compile));
         assert!(why.contains("did not finish within"), "{why}");
-        let again = || -> Result<u32, String> { panic!("it is being made") };
+        let again = || -> Result<u32, ModuleError> { panic!("it is being made") };
         let why = host_fault(compilers.get(&slot, &idle(), again));
         assert!(why.contains("did not finish within"), "{why}");
         end.send(()).unwrap();
@@ -347,7 +350,7 @@ mod tests {
         let slot = Arc::new(Slot::<u32>::default());
         slot.set(State::Busy);
         *without.lock() += 1;
-        drop(Place { compilers: without, slot: Arc::clone(&slot), began: false, made: None });
+        drop(Permit { compilers: without, slot: Arc::clone(&slot), began: false, made: None });
         assert!(matches!(*slot.lock(), State::Idle));
     }
 
@@ -355,7 +358,7 @@ mod tests {
     fn of_all_modules_those_used_last_are_kept_and_those_that_are_being_compiled() {
         let compilers = compilers(1, SHORT);
         let hash = |number: u8| [number; 32];
-        let mut kept = Kept::new(2);
+        let mut kept = SlotCache::new(2);
         let (end, compile) = slow();
         let slot = kept.slot(hash(0));
         let first = Arc::downgrade(&slot);
@@ -365,7 +368,7 @@ mod tests {
             kept.slot(hash(number));
         }
         assert_eq!(kept.slots.len(), 2);
-        let again = || -> Result<u32, String> { panic!("it is being made") };
+        let again = || -> Result<u32, ModuleError> { panic!("it is being made") };
         let why = host_fault(compilers.get(&kept.slot(hash(0)), &idle(), again));
         assert!(why.contains("did not finish within"), "{why}");
         end.send(()).unwrap();
@@ -390,13 +393,13 @@ mod tests {
         let compilers = compilers(1, LONG);
         let slot = Arc::new(Slot::<u32>::default());
         for _ in 0..2 {
-            let got = compilers.get(&slot, &idle(), || Err("it is bad".to_owned()));
-            assert_eq!(got, Err(Fault::Module("it is bad".to_owned())));
+            let got = compilers.get(&slot, &idle(), || Err(ModuleError::MissingMemory));
+            assert_eq!(got, Err(CompileError::Module(ModuleError::MissingMemory)));
         }
         let slot = Arc::new(Slot::<u32>::default());
         for _ in 0..2 {
             let got = compilers.get(&slot, &idle(), || panic!("as a compiler may"));
-            assert_eq!(got, Err(Fault::Module("the compiler panicked".to_owned())));
+            assert_eq!(got, Err(CompileError::Module(ModuleError::CompilerPanicked)));
         }
         assert_eq!(compilers.get(&Arc::new(Slot::default()), &idle(), || Ok(1)), Ok(1));
     }
@@ -411,7 +414,7 @@ mod tests {
         std::thread::scope(|scope| {
             let first = scope.spawn(|| compilers.get(&slot, &idle(), compile));
             until("it is being made", || *compilers.lock() == 1);
-            let told =
+            let waiter =
                 scope.spawn(|| compilers.get(&slot, &waiting, || panic!("it is being made")));
             // There is no thread for this one; the next one wants the same.
             let queued = scope.spawn(|| compilers.get(&other, &starting, || panic!("cancelled")));
@@ -419,8 +422,8 @@ mod tests {
             let next = scope.spawn(|| compilers.get(&other, &idle(), || Ok(8)));
             waiting.cancel();
             starting.cancel();
-            assert_eq!(told.join().unwrap(), Err(Fault::Cancelled));
-            assert_eq!(queued.join().unwrap(), Err(Fault::Cancelled));
+            assert_eq!(waiter.join().unwrap(), Err(CompileError::Cancelled));
+            assert_eq!(queued.join().unwrap(), Err(CompileError::Cancelled));
             assert_eq!(*compilers.lock(), 1, "the first one goes on");
             end.send(()).unwrap();
             assert_eq!(first.join().unwrap(), Ok(7));

@@ -1,14 +1,11 @@
-//! What a module asks of the compiler, found out before the compiler sees it.
+//! Estimates the cost of compiling a module, and rejects expensive ones beforehand.
 //!
-//! A compiler cannot be stopped, and few bytes can keep it busy for hours or make it take all the memory
-//! that there is: loops, branches, local variables and long signatures cost far more than they are long. All
-//! that its work grows with is counted here in one walk over the module, which takes milliseconds for a MiB.
-//! A module that has too much of something is refused by the limit that it breaks and the function that does
-//! so, by its index as tools show it: imports first. What the costliest module takes that is let through is
-//! in `docs/formats/wasm.md`.
+//! Compilation cannot be interrupted, and a small module can take hours or exhaust memory: loops, branches,
+//! locals and long signatures cost far more than their size suggests. One pass over the module counts them,
+//! in milliseconds per MiB. The error names the limit and the function index (imports first, as tools show
+//! it). `docs/formats/wasm.md` gives the cost of the most expensive accepted module.
 //!
-//! Whether a module is valid is not decided here: the engine looks at that, and where this walk cannot go on
-//! the engine has the word.
+//! Validation is left to the engine, which also provides the error if this pass cannot parse the module.
 
 use wasmparser::{
     BinaryReaderError, BlockType, ElementItems, FunctionBody, Operator, Parser, Payload, TypeRef,
@@ -33,7 +30,7 @@ const LOCALS: u64 = 10_000;
 /// Loops of a function: the compiler's time grows with their square.
 const LOOPS: u64 = 1_000;
 /// Blocks and targets of branches of a function.
-const WAYS: u64 = 20_000;
+const EDGES: u64 = 20_000;
 /// Units of work of one function: what the compiler needs memory for at a time, about a KiB for each.
 const FUNCTION_WORK: u64 = 400_000;
 /// Units of work of a module, of about 5 us each.
@@ -43,8 +40,8 @@ const WORK: u64 = 8_000_000;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
     /// It breaks a limit.
-    Limit(String),
-    /// The walk could not go on.
+    Limit { what: String, count: u64, limit: u64 },
+    /// The module could not be parsed.
     Malformed(String),
 }
 
@@ -90,9 +87,7 @@ impl Signature {
 
 fn limit(what: &str, has: u64, most: u64) -> Result<(), Refusal> {
     match has > most {
-        true => {
-            Err(Refusal::Limit(format!("it has {has} {what}, which exceeds the limit of {most}")))
-        }
+        true => Err(Refusal::Limit { what: what.to_owned(), count: has, limit: most }),
         false => Ok(()),
     }
 }
@@ -188,7 +183,7 @@ impl Module {
             function.operator(self, &operator)?;
         }
         has("loops", function.loops, LOOPS)?;
-        has("blocks and branch targets", function.ways, WAYS)?;
+        has("blocks and branch targets", function.edges, EDGES)?;
         has("units of compiler work", function.work(), FUNCTION_WORK)?;
         self.work += function.work() + function.time();
         let most = format!("units of compiler work in functions 0 to {index}");
@@ -203,11 +198,11 @@ fn weight(opcode: u8) -> u64 {
         0x11 => 40,
         // `table.get`, `table.set`.
         0x25 | 0x26 => 10,
-        // Arithmetic of floating point: of a NaN one pattern is made.
+        // Floating-point arithmetic, with NaN canonicalization.
         0x8b..=0xa6 => 6,
         // Conversions.
         0xa8..=0xbf => 3,
-        // Saturating conversions, and what works on much memory.
+        // Saturating conversions and bulk memory operations.
         0xfc => 6,
         // Vectors.
         0xfd => 4,
@@ -222,7 +217,7 @@ struct Function {
     labels: Vec<u32>,
     locals: u64,
     loops: u64,
-    ways: u64,
+    edges: u64,
     /// Assignments to local variables where control may come from elsewhere.
     assignments: u64,
     /// Operators by their weight, and values that they move.
@@ -244,7 +239,7 @@ impl Function {
                 self.open(signature, signature.parameters);
                 self.loops += 1;
             }
-            Operator::Else => self.ways += 1,
+            Operator::Else => self.edges += 1,
             Operator::End => drop(self.labels.pop()),
             Operator::Br { relative_depth } | Operator::BrIf { relative_depth } => {
                 self.branch(relative_depth);
@@ -253,7 +248,7 @@ impl Function {
                 let mut labels = targets.targets().collect::<Result<Vec<u32>, _>>()?;
                 labels.push(targets.default());
                 self.operators += labels.len() as u64 / 8;
-                // A label that is there many times is one way.
+                // A repeated label counts as one edge.
                 labels.sort_unstable();
                 labels.dedup();
                 labels.into_iter().for_each(|label| self.branch(label));
@@ -275,26 +270,26 @@ impl Function {
 
     fn open(&mut self, signature: Signature, label: u32) {
         self.labels.push(label);
-        self.ways += 1;
+        self.edges += 1;
         self.operators += signature.values();
     }
 
     fn branch(&mut self, depth: u32) {
         let label = self.labels.len().checked_sub(1 + depth as usize);
-        self.ways += 1;
+        self.edges += 1;
         self.operators += label.map_or(0, |label| u64::from(self.labels[label]));
     }
 
-    /// What takes memory, and time with it: a variable may be another one behind each way.
+    /// The cost in both memory and time: each variable may have a different value on each edge.
     fn work(&self) -> u64 {
-        let crossings = self.locals * (self.ways + self.loops);
-        Self::FIXED + self.operators + self.locals / 64 + self.ways + crossings / 8
+        let crossings = self.locals * (self.edges + self.loops);
+        Self::FIXED + self.operators + self.locals / 64 + self.edges + crossings / 8
     }
 
-    /// What takes time beside that: the compiler compares loops with loops, and each value that comes from
-    /// several places with all others there.
+    /// The additional cost in time, which is quadratic in the loops and in the values that merge at one
+    /// point.
     fn time(&self) -> u64 {
         let loops = self.loops * self.loops / 32;
-        loops + self.assignments.saturating_mul(self.locals * self.ways) / 2_500
+        loops + self.assignments.saturating_mul(self.locals * self.edges) / 2_500
     }
 }

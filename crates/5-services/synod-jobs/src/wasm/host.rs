@@ -23,9 +23,7 @@ const MAX_LOG_BYTES: usize = 64 << 10;
 
 /// What the host keeps for an instance.
 pub(super) struct Host {
-    /// What it may have.
     pub limits: InstanceLimits,
-    /// What it may read.
     pub settings: Arc<BTreeMap<String, String>>,
     /// What it counted since the host last looked.
     pub counters: Counters,
@@ -34,12 +32,11 @@ pub(super) struct Host {
     /// When its call began, in ticks, and how many it may take.
     pub began: u64,
     pub left: u64,
-    /// Turned when nobody wants to know any more.
     pub cancelled: Arc<AtomicBool>,
 }
 
 impl Host {
-    /// Whether nobody wants to know any more.
+    /// Whether the task was cancelled.
     pub fn is_cancelled(&self) -> bool {
         self.cancelled.load(Relaxed)
     }
@@ -85,13 +82,13 @@ pub(super) fn linker(engine: &Engine) -> wasmtime::Result<Linker<Host>> {
     Ok(linker)
 }
 
-/// Ends the call of a module that asked for what it cannot have.
+/// The trap for an invalid host call.
 fn refused(what: String) -> wasmtime::Error {
     wasmtime::Error::msg(what)
 }
 
 /// Bytes of the caller's memory, and the host's part of the store.
-fn lent<'c>(
+fn caller_memory<'c>(
     caller: &'c mut Caller<'_, Host>,
     (start, length): (u32, u32),
     function: &str,
@@ -115,7 +112,7 @@ fn count(
     length: u32,
     amount: i64,
 ) -> wasmtime::Result<()> {
-    let (name, bytes, host) = lent(&mut caller, (name, length), "count")?;
+    let (name, bytes, host) = caller_memory(&mut caller, (name, length), "count")?;
     if name.len() > MAX_NAME_BYTES {
         return Err(refused(format!(
             "a counter name of {length} bytes exceeds the limit of {MAX_NAME_BYTES} bytes"
@@ -136,7 +133,7 @@ fn count(
 }
 
 fn log(mut caller: Caller<'_, Host>, line: u32, length: u32) -> wasmtime::Result<()> {
-    let (line, bytes, host) = lent(&mut caller, (line, length), "log")?;
+    let (line, bytes, host) = caller_memory(&mut caller, (line, length), "log")?;
     host.log.add(&bytes[line]);
     Ok(())
 }
@@ -149,7 +146,7 @@ fn config(
     into: u32,
     room: u32,
 ) -> wasmtime::Result<i32> {
-    let (name, bytes, host) = lent(&mut caller, (name, length), "config")?;
+    let (name, bytes, host) = caller_memory(&mut caller, (name, length), "config")?;
     let Some(into) = range(into, room, bytes.len()) else {
         return Err(refused(format!(
             "config was called with a buffer of {room} bytes at {into}, outside the module's \

@@ -4,7 +4,7 @@ use super::limits::Limits;
 use super::module::{self, Compiled};
 use crate::error::JobError;
 use crate::named_job::{JobOption, NamedJob, Options};
-use crate::own_files::OwnFile;
+use crate::own_files::CacheFile;
 use crate::progress::Progress;
 use crate::spec::JobSpec;
 use std::collections::BTreeMap;
@@ -50,8 +50,8 @@ impl<const ADDS: bool> NamedJob for Wasm<ADDS> {
         Wasm::load(options, &Progress::new())
     }
 
-    fn own_files(spec: &JobSpec) -> Result<Vec<OwnFile>, JobError> {
-        let module = spec.options.get(MODULE).map(|path| OwnFile {
+    fn own_files(spec: &JobSpec) -> Result<Vec<CacheFile>, JobError> {
+        let module = spec.options.get(MODULE).map(|path| CacheFile {
             name: MODULE.to_owned(),
             path: PathBuf::from(path),
             is_archive: false,
@@ -61,8 +61,7 @@ impl<const ADDS: bool> NamedJob for Wasm<ADDS> {
 }
 
 impl<const ADDS: bool> Wasm<ADDS> {
-    /// The job as these options want it. A module that is being compiled is waited for until `progress` is
-    /// cancelled.
+    /// Builds the job from its options. Waits for the module to compile unless `progress` is cancelled.
     pub(super) fn load(options: &Options<'_>, progress: &Progress) -> Result<Self, JobError> {
         let mut arguments = BTreeMap::new();
         for (name, value) in &options.spec().options {
@@ -89,8 +88,8 @@ impl<const ADDS: bool> Wasm<ADDS> {
             );
             return Err(JobError::BadSpec { what });
         }
-        let (memory_bytes, given_bytes) = (memory_mb << 20, given_mb << 20);
-        let limits = Limits { memory_bytes, timeout_ms, given_bytes };
+        let (memory_bytes, output_bytes) = (memory_mb << 20, given_mb << 20);
+        let limits = Limits { memory_bytes, timeout_ms, output_bytes };
         Ok(Wasm { module, path, limits, arguments, bare })
     }
 }

@@ -17,12 +17,12 @@ use std::time::{Duration, Instant};
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::NodeId;
+use synod_net::log_limit::LogLimit;
 use tokio::sync::{Notify, watch};
 
 use super::hello::{ExpectedDirectories, HelloRefusal};
 use crate::data_folder::{DirectoryId, DirectoryIds};
 use crate::error::FolderError;
-use crate::log_limit::LogLimit;
 use crate::metrics::Metrics;
 
 /// What a node knows about data directories. The default has no ID, and checks nothing.
@@ -39,6 +39,14 @@ struct State {
     pending: BTreeMap<NodeId, DirectoryId>,
     /// Members that have lost their data, and when a handshake last showed it.
     lost: BTreeMap<NodeId, (Instant, LogLimit)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum RecordError {
+    #[error(transparent)]
+    Store(#[from] FolderError),
+    #[error(transparent)]
+    Task(#[from] tokio::task::JoinError),
 }
 
 impl Directories {
@@ -145,7 +153,7 @@ impl Directories {
         }
     }
 
-    async fn record_pending(&self, folder: &Path) -> Result<(), String> {
+    async fn record_pending(&self, folder: &Path) -> Result<(), RecordError> {
         let ids = {
             let State { recorded, pending, .. } = &*self.state();
             let Some(mut ids) = recorded.clone().filter(|_| !pending.is_empty()) else {
@@ -156,7 +164,7 @@ impl Directories {
         };
         let folder = folder.to_owned();
         let stored = tokio::task::spawn_blocking(move || ids.store(&folder).map(|()| ids)).await;
-        let ids = stored.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        let ids = stored??;
         let mut state = self.state();
         state.pending.retain(|peer, _| !ids.peers.contains_key(peer));
         state.recorded = Some(ids);

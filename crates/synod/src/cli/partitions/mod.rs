@@ -1,4 +1,4 @@
-//! The commands that show where partitions lie and make them move, and the words that they share.
+//! The commands that show and change the placement of partitions, and their shared formatting.
 
 mod locate;
 mod members;
@@ -14,7 +14,7 @@ pub use ring::RingCommand;
 use synod::NodeId;
 use synod::client::{ClientError, Consistency, Kv, Remote};
 use synod::kv::{KeyRange, RangeRequest};
-use synod::tables::{CATALOG_PREFIX, Overview, Partition, Scheme, Standing, Table};
+use synod::tables::{CATALOG_PREFIX, GroupStatus, Overview, Partition, Scheme, Table};
 
 use super::failure::Failure;
 use super::output::{count, plain};
@@ -28,16 +28,16 @@ pub async fn has_tables(remote: &Remote) -> Result<bool, ClientError> {
 }
 
 /// Who has a partition; if no replica says so, who should.
-pub fn voters<'a>(partition: &'a Partition, standing: Option<&Standing<'a>>) -> &'a [NodeId] {
+pub fn voters<'a>(partition: &'a Partition, standing: Option<&GroupStatus<'a>>) -> &'a [NodeId] {
     standing.map_or(&partition.nodes, |standing| &standing.report.voters)
 }
 
 /// The partitions of which this holds, each as `users/3`.
-pub fn those(
+pub fn matching_partitions(
     overview: &Overview,
-    holds: impl Fn(&Partition, Option<&Standing<'_>>) -> bool,
+    holds: impl Fn(&Partition, Option<&GroupStatus<'_>>) -> bool,
 ) -> Vec<String> {
-    let (standings, mut found) = (overview.standings(), Vec::new());
+    let (standings, mut found) = (overview.group_statuses(), Vec::new());
     for table in &overview.catalog.tables {
         for (place, partition) in table.partitions.iter().enumerate() {
             if holds(partition, standings.get(&partition.group)) {
@@ -50,8 +50,8 @@ pub fn those(
 
 /// How many partitions, and the first of them.
 pub fn listed(partitions: &[String]) -> String {
-    let first = partitions[..partitions.len().min(MOST_NAMED)].join(", ");
-    let more = if partitions.len() > MOST_NAMED { ", …" } else { "" };
+    let first = partitions[..partitions.len().min(MAX_NAMED)].join(", ");
+    let more = if partitions.len() > MAX_NAMED { ", …" } else { "" };
     format!("{} ({first}{more})", counted(partitions.len(), "partition"))
 }
 
@@ -107,4 +107,4 @@ fn member_called(overview: &Overview, name: &str) -> Result<NodeId, Failure> {
     found.map(|member| member.id).ok_or_else(none)
 }
 
-const MOST_NAMED: usize = 5;
+const MAX_NAMED: usize = 5;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synod::jobs::input::paths_of;
-use synod::jobs::input::pattern::{escaped, fixed_folders, is_pattern, unfold};
+use synod::jobs::input::pattern::{escaped, expand_braces, fixed_folders, is_pattern};
 use synod::jobs::streaming::locations::Locations;
 
 use crate::cli::dates::Date;
@@ -63,7 +63,7 @@ impl Item {
     }
 
     /// The line of `-ls`.
-    pub fn line(&self, look: &Look) -> io::Result<String> {
+    pub fn line(&self, look: &ListOptions) -> io::Result<String> {
         if look.only_names {
             return Ok(self.shown.clone());
         }
@@ -85,7 +85,7 @@ impl Item {
 
 /// How things are listed: `-ls` and its options.
 #[derive(Debug, Default)]
-pub struct Look {
+pub struct ListOptions {
     /// Nothing but names.
     pub only_names: bool,
     /// Sizes as in `1.5 K`.
@@ -100,7 +100,7 @@ pub struct Look {
     pub reversed: bool,
 }
 
-impl Look {
+impl ListOptions {
     /// Seconds and nanoseconds.
     fn time(&self, of: &Metadata) -> (i64, i64) {
         match self.access_time {
@@ -173,7 +173,7 @@ pub fn named(word: &str, locations: &Locations) -> Result<Vec<Item>, String> {
     let root = locations.hdfs_root.as_deref().map(|root| escaped(&root.to_string_lossy()));
     let locations = Locations { hdfs_root: root.map(PathBuf::from) };
     let mut items = Vec::new();
-    for pattern in unfold(word).map_err(|why| format!("`{word}`: {why}"))? {
+    for pattern in expand_braces(word).map_err(|why| format!("`{word}`: {why}"))? {
         let path = locations.resolve(&pattern).map_err(|error| error.to_string())?;
         let text = path.to_str().ok_or("the pattern is not valid UTF-8")?;
         for path in paths_of(text).map_err(|error| error.to_string())? {
@@ -250,6 +250,6 @@ mod tests {
         let folder = &named("hdfs:///d", &locations).unwrap()[0];
         assert_eq!(folder.bytes().unwrap(), 5);
         assert_eq!(folder.children().unwrap()[0].shown, "hdfs:///d/e");
-        assert!(folder.line(&Look::default()).unwrap().starts_with('d'));
+        assert!(folder.line(&ListOptions::default()).unwrap().starts_with('d'));
     }
 }

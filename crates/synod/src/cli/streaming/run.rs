@@ -9,9 +9,9 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use synod::jobs::given_up::warning;
 use synod::jobs::streaming::arguments::lint::lint;
-use synod::jobs::streaming::arguments::lint::scripts::{LOOKED_AT_BYTES, Shipped};
+use synod::jobs::streaming::arguments::lint::scripts::{MAX_SCRIPT_BYTES, ShippedFile};
 use synod::jobs::streaming::arguments::notices::notices;
-use synod::jobs::streaming::arguments::submission::{Outside, Submission};
+use synod::jobs::streaming::arguments::submission::{Submission, SubmitContext};
 use synod::jobs::streaming::arguments::{Arguments, usage};
 use synod::jobs::streaming::child::folder::is_readable;
 use synod::jobs::streaming::locations::{HDFS_ROOT_VARIABLE, Locations};
@@ -24,7 +24,9 @@ use super::on::{HandOver, refuse_what_was_meant_for_another};
 use crate::cli::Outcome;
 use crate::cli::failure::Failure;
 use crate::cli::output::plain;
-use crate::cli::running_job::{AtStop, CLUSTER_RATE_WINDOW, Here, RATE_WINDOW, run_here};
+use crate::cli::running_job::{
+    CLUSTER_RATE_WINDOW, LocalContext, OnInterrupt, RATE_WINDOW, run_locally,
+};
 use crate::cli::signals::INTERRUPTED;
 use crate::cli::summary::Done;
 
@@ -41,7 +43,6 @@ pub enum Style {
 pub enum Stop {
     /// The job was refused or failed.
     Job(JobError),
-    /// Something else.
     Other(Failure),
 }
 
@@ -53,7 +54,7 @@ impl<F: Into<Failure>> From<F> for Stop {
 
 /// Does what the arguments say.
 pub fn streaming(words: &[String], style: Style) -> Outcome {
-    let outcome = here_or_elsewhere(words, style);
+    let outcome = dispatch(words, style);
     outcome.map_err(|stop| match (style, stop) {
         (_, Stop::Job(JobError::Cancelled)) => Failure::Code(INTERRUPTED),
         (Style::Hadoop, stop) => as_hadoop(stop),
@@ -62,7 +63,7 @@ pub fn streaming(words: &[String], style: Style) -> Outcome {
     })
 }
 
-fn here_or_elsewhere(words: &[String], style: Style) -> Result<(), Stop> {
+fn dispatch(words: &[String], style: Style) -> Result<(), Stop> {
     refuse_what_was_meant_for_another()?;
     if let Some(wanted) = HandOver::wanted(words) {
         return wanted.run();
@@ -82,7 +83,7 @@ fn with_arguments(arguments: &Arguments, style: Style) -> Result<(), Stop> {
         return check(arguments, &submission);
     }
     for notice in notices(arguments, &submission.properties) {
-        say(style, "WARN", &notice);
+        print_message(style, "WARN", &notice);
     }
     if arguments.has("verbose") {
         let mut out = std::io::stdout().lock();
@@ -108,15 +109,15 @@ fn check(arguments: &Arguments, submission: &Submission) -> Result<(), Stop> {
 }
 
 /// The beginning of a shipped file, for the lint.
-fn shipped(path: &Path) -> std::io::Result<Shipped> {
+fn shipped(path: &Path) -> std::io::Result<ShippedFile> {
     let file = File::open(path)?;
     let mode = file.metadata()?.permissions().mode();
     let mut first = Vec::new();
-    file.take(LOOKED_AT_BYTES).read_to_end(&mut first)?;
-    Ok(Shipped { first, may_execute: mode & 0o111 != 0 })
+    file.take(MAX_SCRIPT_BYTES).read_to_end(&mut first)?;
+    Ok(ShippedFile { first, may_execute: mode & 0o111 != 0 })
 }
 
-fn say(style: Style, level: &str, text: &str) {
+fn print_message(style: Style, level: &str, text: &str) {
     match style {
         Style::Synod => eprintln!("synod: {text}"),
         Style::Hadoop => log::line(level, "streaming.StreamJob", text),
@@ -132,7 +133,7 @@ pub fn submission(arguments: &Arguments) -> Result<Submission, Stop> {
         None if name == "java.io.tmpdir" => Some(std::env::temp_dir().display().to_string()),
         None => None,
     };
-    let outside = Outside {
+    let outside = SubmitContext {
         read: &|path: &Path| std::fs::read_to_string(path),
         look: &is_readable,
         variable: &variable,
@@ -193,10 +194,10 @@ fn run(submission: &Submission, arguments: &Arguments, style: Style) -> Result<(
         }
         Some(endpoints) => submit(spec, endpoints, &progress, view),
         None => {
-            let log = CommandLog { as_log: style == Style::Hadoop, beside: view.beside() };
+            let log = CommandLog { as_log: style == Style::Hadoop, printer: view.printer() };
             let only_maps = submission.only_maps.clone();
-            let here = Here { stores: stores(arguments)?, only_maps, log };
-            run_here(spec.clone(), here, &progress, view, AtStop::CancelAndWait)
+            let here = LocalContext { stores: stores(arguments)?, only_maps, log };
+            run_locally(spec.clone(), here, &progress, view, OnInterrupt::CancelAndWait)
                 .map_err(Stop::Other)
                 .and_then(|result| result.map_err(Stop::Job))
         }
@@ -206,7 +207,7 @@ fn run(submission: &Submission, arguments: &Arguments, style: Style) -> Result<(
     }
     let summary = result?;
     if let Some(lost) = warning(&summary.manifest.counters, &summary.manifest.given_up) {
-        say(style, "WARN", &plain(&lost));
+        print_message(style, "WARN", &plain(&lost));
     }
     let combines = Settings::read(&submission.properties).map_err(Stop::Job)?.combiner.is_some();
     let counted = log::counters(&summary, combines);

@@ -1,5 +1,6 @@
 //! A cluster of one system: processes of this machine, on fresh folders, until dropped.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -11,8 +12,8 @@ use super::certificate::Certificate;
 use super::generator::probe;
 use super::grpc::{Endpoint, Transport};
 use super::requests::Requests;
-use crate::process::Process;
-use crate::workplace::Workplace;
+use crate::process::{Process, Thread};
+use crate::work_dir::WorkDir;
 
 /// Who is compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
@@ -27,7 +28,7 @@ pub enum System {
 }
 
 impl System {
-    /// Its name.
+    /// The label in the report, and the name of the data directory.
     pub fn name(self) -> &'static str {
         match self {
             System::Synod => "synod",
@@ -69,19 +70,19 @@ impl Cluster {
         program: &Path,
         count: usize,
         transport: Transport,
-        work: &Workplace,
+        work: &WorkDir,
     ) -> Result<Self> {
         Cluster::start_with(system, program, count, transport, work, &[])
     }
 
-    /// The same, with more arguments for the first node.
+    /// Like [`Cluster::start`]; node `i` also gets `extra_flags[i]`, if that exists.
     pub fn start_with(
         system: System,
         program: &Path,
         count: usize,
         transport: Transport,
-        work: &Workplace,
-        of_first: &[String],
+        work: &WorkDir,
+        extra_flags: &[&[String]],
     ) -> Result<Self> {
         let folder = work.fresh(system.name())?;
         let addresses = free_addresses(2 * count)?;
@@ -102,7 +103,7 @@ impl Cluster {
                 arguments.extend(Certificate::make(&folder)?.flags(flags));
                 arguments.push("--peer-auto-tls".to_owned());
             }
-            arguments.extend_from_slice(if number == 0 { of_first } else { &[] });
+            arguments.extend_from_slice(extra_flags.get(number).copied().unwrap_or_default());
             let log = folder.join(format!("{}.log", name(number)));
             starts.push(Start { program: program.to_owned(), arguments, log });
         }
@@ -148,8 +149,8 @@ impl Cluster {
     }
 
     /// From now on [`Cluster::max_resident_bytes`] is the most since now.
-    pub fn forget_max_resident_bytes(&self) {
-        self.nodes.iter().for_each(Process::forget_max_resident_bytes);
+    pub fn reset_max_resident_bytes(&self) {
+        self.nodes.iter().for_each(Process::reset_max_resident_bytes);
     }
 
     /// Waits until each node has answered a linearizable get.
@@ -162,7 +163,7 @@ impl Cluster {
                     break;
                 }
                 if node.has_ended() || Instant::now() > deadline {
-                    let words = node.last_words();
+                    let words = node.log_tail();
                     bail!("a node does not serve: {answer:?}; it said: {words}");
                 }
                 tokio::time::sleep(PROBE_PAUSE).await;
@@ -174,6 +175,11 @@ impl Cluster {
     /// Processor time of each node.
     pub fn cpu(&self) -> Vec<Duration> {
         self.nodes.iter().map(Process::cpu).collect()
+    }
+
+    /// The running threads of all nodes, by thread ID.
+    pub fn threads(&self) -> BTreeMap<u32, Thread> {
+        self.nodes.iter().flat_map(Process::threads).collect()
     }
 
     /// Memory of each node now.
@@ -190,7 +196,7 @@ impl Cluster {
     pub fn check(&mut self) -> Result<()> {
         for node in &mut self.nodes {
             if node.has_ended() {
-                bail!("a node has ended; it said: {}", node.last_words());
+                bail!("a node has ended; it said: {}", node.log_tail());
             }
         }
         Ok(())

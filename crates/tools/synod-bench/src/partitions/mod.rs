@@ -2,11 +2,12 @@
 //!
 //! Each part has clusters of its own. All runs on one thread, so nothing may block while clients put.
 
+mod idle;
 mod load;
 mod moving;
 mod puts;
-mod reshaping;
-mod resting;
+mod splits;
+pub mod threads;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -20,7 +21,7 @@ use tokio::time::sleep;
 
 use super::kv::cluster::{Cluster, System};
 use super::kv::grpc::Transport;
-use super::workplace::Workplace;
+use super::work_dir::WorkDir;
 
 /// What is measured of tables.
 #[derive(clap::Args)]
@@ -43,16 +44,16 @@ enum Part {
 }
 
 /// Measures, prints each part as it ends, and returns the figures.
-pub fn run(options: &PartitionOptions, synod: &Path, work: &Workplace) -> Result<Value> {
+pub fn run(options: &PartitionOptions, synod: &Path, work: &WorkDir) -> Result<Value> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (bench, mut figures) = (Bench { synod, work }, Map::new());
+    let (bench, mut figures) = (Bench { synod, work, flags: &[] }, Map::new());
     for part in &options.parts {
         let name = format!("{part:?}").to_lowercase();
         let measured = match part {
             Part::Moves => runtime.block_on(moving::measure(bench)),
-            Part::Rest => runtime.block_on(resting::measure(bench)),
+            Part::Rest => runtime.block_on(idle::measure(bench)),
             Part::Puts => runtime.block_on(puts::measure(bench)),
-            Part::Splits => runtime.block_on(reshaping::measure(bench)),
+            Part::Splits => runtime.block_on(splits::measure(bench)),
         };
         figures.insert(name.clone(), measured.context(name)?);
     }
@@ -62,7 +63,9 @@ pub fn run(options: &PartitionOptions, synod: &Path, work: &Workplace) -> Result
 #[derive(Clone, Copy)]
 struct Bench<'a> {
     synod: &'a Path,
-    work: &'a Workplace,
+    work: &'a WorkDir,
+    /// Added to the command line of every initial node.
+    flags: &'a [String],
 }
 
 impl Bench<'_> {
@@ -73,8 +76,14 @@ impl Bench<'_> {
         scheme: Option<Scheme>,
         work: impl AsyncFnOnce(&mut Cluster, &[Remote]) -> Result<T>,
     ) -> Result<T> {
-        let mut cluster =
-            Cluster::start(System::Synod, self.synod, nodes, Transport::Plain, self.work)?;
+        let mut cluster = Cluster::start_with(
+            System::Synod,
+            self.synod,
+            nodes,
+            Transport::Plain,
+            self.work,
+            &vec![self.flags; nodes],
+        )?;
         let done = Box::pin(async {
             let mut clients = Vec::new();
             for node in &cluster.endpoints {
@@ -94,12 +103,13 @@ impl Bench<'_> {
 }
 
 /// Waits until so many nodes take replicas, and all replicas and leaders are only where they belong.
-async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
+pub async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
     let look = async || {
         let seen = client.overview().await?;
         let there = seen.catalog.hosts(&seen.members).len();
         ensure!(there == hosts, "{there} nodes take replicas, not {hosts}");
-        let (claims, moves, standings) = (seen.catalog.claims(), seen.moves(), seen.standings());
+        let (claims, moves, standings) =
+            (seen.catalog.claims(), seen.moves(), seen.group_statuses());
         ensure!(claims.is_empty() || seen.surveys.len() == seen.members.len(), "a node is silent");
         ensure!(moves.is_empty(), "{} have yet to move, first {:?}", moves.len(), moves[0]);
         let wanted: usize = claims.iter().map(|claim| claim.nodes.len()).sum();
@@ -111,23 +121,23 @@ async fn settled(client: &Remote, hosts: usize) -> Result<Overview> {
         }
         Ok(seen)
     };
-    patiently(look).await.context("the partitions do not settle")
+    retry(look).await.context("the partitions do not settle")
 }
 
 /// Tries until it works; the last error if that takes too long.
-async fn patiently<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+pub async fn retry<T>(attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         match attempt().await {
-            Err(_) if began.elapsed() < PATIENCE => sleep(Duration::from_millis(100)).await,
+            Err(_) if began.elapsed() < TIMEOUT => sleep(Duration::from_millis(100)).await,
             outcome => return outcome,
         }
     }
 }
 
-fn print_target(target: &str, found: &str, is_met: bool) {
+pub fn print_target(target: &str, found: &str, is_met: bool) {
     println!("{target}: {} ({found})", if is_met { "met" } else { "NOT MET" });
 }
 
 const TABLE: &str = "bench";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);

@@ -10,10 +10,10 @@
 //! A file is on the left if the pattern `left` fits its path or the end of it from a name on
 //! (`*`, `?`, `[..]` and backslashes as in a shell); all others are on the right.
 //!
-//! The key in between is the field, escaped so that it ends, and the side, grouped by all but the
-//! side: lines of the left side reach the reducer first. They are the only ones that it keeps, one key
-//! at a time, a few in memory and more on disk (`left_lines.rs`); lines of the right side stream by. So
-//! the side with fewer lines per key belongs on the left.
+//! The intermediate key is the escaped, terminated field followed by the side. Grouping ignores the side,
+//! so left lines reach the reducer first (a secondary sort). The reducer buffers only the left lines of the
+//! current key (`left_lines.rs`) and streams the right lines. The input with fewer lines per key should
+//! therefore be on the left.
 
 mod left_lines;
 
@@ -23,8 +23,8 @@ use crate::emit::Emitter;
 use crate::error::JobError;
 use crate::input::InputFile;
 use crate::input::pattern::Pattern;
+use crate::input_warnings::{FieldAnomalies, JOINED_KEYS, LEFT_LINES, RIGHT_LINES};
 use crate::job::Job;
-use crate::left_out::{JOINED_KEYS, LEFT_LINES, Noticed, RIGHT_LINES};
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::record::Record;
 use crate::reduce_input::ReduceInput;
@@ -33,7 +33,7 @@ use crate::task::TaskContext;
 use left_lines::LeftLines;
 use std::path::Path;
 
-/// The job.
+/// A reduce-side join of two inputs on a key field.
 #[derive(Debug, Clone)]
 pub struct Join {
     left: Pattern,
@@ -62,7 +62,7 @@ impl NamedJob for Join {
     fn from_options(options: &Options<'_>) -> Result<Self, JobError> {
         let wanted = "a pattern that matches the files of the left side";
         let text = options.text("left").ok_or_else(|| options.bad("left", wanted))?;
-        let left = Pattern::new(text).map_err(|_| options.bad("left", wanted))?;
+        let left = Pattern::parse(text).map_err(|_| options.bad("left", wanted))?;
         let kinds = [
             ("inner", (false, false)),
             ("left", (true, false)),
@@ -93,14 +93,14 @@ impl Job for Join {
         } else {
             (&self.right_field, RIGHT, RIGHT_LINES)
         };
-        let mut noticed = Noticed::default();
-        let value = field.read(record.bytes, &mut noticed);
+        let mut anomalies = FieldAnomalies::default();
+        let value = field.read(record.bytes, &mut anomalies);
         out.count(if value.is_some() { with } else { without }, 1);
-        noticed.count(out);
+        anomalies.count(out);
         let Some(value) = value else { return };
         let field = match &value {
             Value::At(range) => &record.bytes[range.clone()],
-            Value::Apart(value) => value,
+            Value::Unescaped(value) => value,
         };
         let mut key = Vec::with_capacity(field.len() + 3);
         escape(field, &mut key);
@@ -140,7 +140,7 @@ impl Job for Join {
     ) -> Result<(), JobError> {
         let left = LeftLines::new(task);
         let mut both =
-            BothSides { join: self, key: Vec::new(), left, any_right: false, keys: [0; 2] };
+            JoinGroup { join: self, key: Vec::new(), left, any_right: false, keys: [0; 2] };
         let mut group: Option<Vec<u8>> = None;
         while let Some((key, line)) = input.next_pair()? {
             if group.as_deref() != Some(self.group(key)) {
@@ -162,7 +162,7 @@ impl Job for Join {
 }
 
 /// The lines of one key: those on the left, then one after the other those on the right.
-struct BothSides<'t> {
+struct JoinGroup<'t> {
     join: &'t Join,
     key: Vec<u8>,
     left: LeftLines<'t>,
@@ -171,7 +171,7 @@ struct BothSides<'t> {
     keys: [u64; 2],
 }
 
-impl BothSides<'_> {
+impl JoinGroup<'_> {
     fn begin(&mut self, group: &[u8]) {
         self.key = unescape(group);
         self.any_right = false;
@@ -183,11 +183,11 @@ impl BothSides<'_> {
             write(out, &self.key, b"", right);
         }
         self.left.each(|left| write(out, &self.key, left, right))?;
-        // Behind a full disk there may be very many lines.
+        // Stop early if the disk is full: many lines may follow.
         out.check()
     }
 
-    /// Also asked when none has begun.
+    /// Also called before the first key.
     fn end(&mut self, out: &mut Sink) -> Result<(), JobError> {
         match (!self.left.is_empty(), self.any_right) {
             (true, true) => self.keys[0] += 1,
@@ -220,7 +220,7 @@ fn write(out: &mut Sink, key: &[u8], left: &[u8], right: &[u8]) {
 fn is_on_left(pattern: &Pattern, file: &Path) -> bool {
     let path = file.to_string_lossy();
     let starts = path.match_indices('/').map(|(at, _)| at + 1);
-    std::iter::once(0).chain(starts).any(|start| pattern.fits(&path[start..]))
+    std::iter::once(0).chain(starts).any(|start| pattern.matches(&path[start..]))
 }
 
 /// Appends bytes so that no key is the beginning of another and their order stays: a NUL becomes
@@ -286,7 +286,7 @@ mod tests {
             (r"users \[1\].txt", "/data/users [1].txt", true),
             (r"users \[1\].txt", "/data/users 1.txt", false),
         ] {
-            let pattern = Pattern::new(pattern).unwrap();
+            let pattern = Pattern::parse(pattern).unwrap();
             assert_eq!(is_on_left(&pattern, Path::new(path)), fits, "{pattern:?} {path}");
         }
     }

@@ -5,8 +5,8 @@ use super::options::{K, SEED, SEPARATOR};
 use super::point::text;
 use crate::emit::Emitter;
 use crate::error::JobError;
+use crate::input_warnings::MalformedLines;
 use crate::job::Job;
-use crate::left_out::Malformed;
 use crate::map_input::MapInput;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::reduce_input::ReduceInput;
@@ -23,7 +23,7 @@ pub struct KMeansStart {
     columns: Columns,
 }
 
-/// More cannot be centres: each has a number at least.
+/// Each centre has at least one coordinate, so the limit on coordinates also bounds `k`.
 pub(super) const MAX_K: usize = 20_000;
 
 impl NamedJob for KMeansStart {
@@ -49,7 +49,7 @@ impl Job for KMeansStart {
     ) -> Result<(), JobError> {
         let mut drawn = BTreeSet::new();
         let mut point = Vec::new();
-        let mut malformed = Malformed::default();
+        let mut malformed = MalformedLines::default();
         while let Some(block) = input.next_block()? {
             for record in block.records() {
                 if !self.columns.read(record.bytes, &mut point) {
@@ -95,7 +95,7 @@ impl Job for KMeansStart {
     }
 }
 
-/// FNV-1a over the numbers, stirred at the end so that all bits count.
+/// FNV-1a over the coordinates, with a final mixing step.
 fn hash(seed: u64, point: &[f64]) -> u64 {
     let bytes = [seed].into_iter().chain(point.iter().map(|number| number.to_bits()));
     let hash = bytes.flat_map(u64::to_le_bytes).fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {

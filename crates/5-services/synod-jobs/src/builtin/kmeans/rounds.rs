@@ -1,4 +1,4 @@
-//! The passes of k-means, one after the other, and when it is enough.
+//! Sequences the passes of k-means and detects convergence.
 
 use super::columns::Columns;
 use super::first::MAX_K;
@@ -7,7 +7,7 @@ use super::point::{Centres, read};
 use super::{KMeans, KMeansAssign, KMeansCentres, KMeansStart};
 use crate::builtin::field::separator;
 use crate::error::JobError;
-use crate::left_out::MALFORMED;
+use crate::input_warnings::MALFORMED;
 use crate::named_job::{JobOption, NamedJob, Options};
 use crate::passes::{Pass, PassDone, Passes};
 use crate::spec::JobSpec;
@@ -26,10 +26,10 @@ pub(super) struct Rounds {
 }
 
 enum State {
-    Begun,
-    Drawing,
-    /// A pass with these centres runs, the so manieth.
-    Moving(Centres, u64),
+    Initial,
+    Seeding,
+    /// An iteration is running: its centres and its number.
+    Iterating(Centres, u64),
 }
 
 impl Rounds {
@@ -56,7 +56,7 @@ impl Rounds {
             iterations: iterations.unwrap_or(DEFAULT_ITERATIONS),
             epsilon: options.number("epsilon", 0.0..=f64::MAX)?.unwrap_or(0.0),
             assign: options.flag("assign")?,
-            state: given.map_or(State::Begun, |centres| State::Moving(centres, 0)),
+            state: given.map_or(State::Initial, |centres| State::Iterating(centres, 0)),
         })
     }
 
@@ -80,7 +80,7 @@ impl Rounds {
     /// The pass with these centres.
     fn move_from(&mut self, centres: Centres, number: u64) -> Pass {
         let pass = self.pass(KMeans::NAME, &[(CENTRES.name, centres.text())], Some(1));
-        self.state = State::Moving(centres, number);
+        self.state = State::Iterating(centres, number);
         Pass::More(pass)
     }
 
@@ -123,7 +123,7 @@ fn centres_of<'l>(lines: impl Iterator<Item = &'l [u8]>) -> Result<Centres, JobE
         let text = std::str::from_utf8(line).ok();
         points.push(text.and_then(read).expect("the pass before writes points"));
     }
-    Centres::new(&points).map_err(|what| JobError::BadSpec { what })
+    Centres::new(&points)
 }
 
 /// The centres in the output of a pass, in the order of their clusters.
@@ -137,17 +137,17 @@ fn moved_to(lines: &[Vec<u8>]) -> Result<Centres, JobError> {
 
 impl Passes for Rounds {
     fn next(&mut self, before: Option<&PassDone>) -> Result<Pass, JobError> {
-        match (std::mem::replace(&mut self.state, State::Begun), before) {
-            (State::Begun, _) => {
-                self.state = State::Drawing;
+        match (std::mem::replace(&mut self.state, State::Initial), before) {
+            (State::Initial, _) => {
+                self.state = State::Seeding;
                 Ok(Pass::More(self.draw()))
             }
-            (State::Drawing, Some(before)) => {
+            (State::Seeding, Some(before)) => {
                 let centres = self.drawn(before)?;
                 Ok(self.move_from(centres, 1))
             }
-            (State::Moving(centres, 0), _) => Ok(self.move_from(centres, 1)),
-            (State::Moving(centres, number), Some(before)) => {
+            (State::Iterating(centres, 0), _) => Ok(self.move_from(centres, 1)),
+            (State::Iterating(centres, number), Some(before)) => {
                 let lines = before.lines()?;
                 // Without any input there was no task to write them.
                 let later = if lines.is_empty() { centres.clone() } else { moved_to(&lines)? };
@@ -157,7 +157,7 @@ impl Passes for Rounds {
                 }
                 Ok(self.move_from(later, number + 1))
             }
-            (State::Drawing | State::Moving(..), None) => {
+            (State::Seeding | State::Iterating(..), None) => {
                 unreachable!("a pass that was run is told")
             }
         }

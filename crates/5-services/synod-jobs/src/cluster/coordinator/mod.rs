@@ -1,29 +1,28 @@
-//! What the coordinator does next with a job: a change of records, or work on files.
+//! The coordinator (the MapReduce paper's master): decides the next transaction or file operation of a job.
 //!
-//! Any node may be elected. All it needs is in the records, so a new one goes on where the last one
-//! stopped. Every change is guarded by the coordinator's own election key: once that is gone, or
-//! was created anew, nothing of the old one's takes effect. Its revision is the epoch.
+//! Any node may be elected. All state is in the records, so a new coordinator continues where the previous
+//! one stopped. Every change is guarded by the coordinator's election key, which fences it off once that
+//! key is deleted or recreated. The key's create revision is the epoch.
 //!
-//! Tasks are not handed out here: workers claim them (`claim.rs`). The coordinator moves the job on,
-//! stores its plan (`planning.rs`), sends lost work back and gives up tasks that the job may do without
-//! (`losses.rs`), lets slow tasks run a second time (`slowness.rs`), and ends what cannot succeed. Every
-//! state has a time limit.
+//! The coordinator does not assign tasks: workers claim them (`claim.rs`). It advances the job's state,
+//! stores the plan (`planning.rs`), reschedules lost work and gives up optional tasks (`losses.rs`), marks
+//! stragglers (`speculation.rs`), and fails jobs that cannot succeed. Every state has a timeout.
 
 mod losses;
 mod planning;
-mod slowness;
+mod speculation;
 
-pub use self::planning::Planner;
-use self::slowness::Paces;
-use crate::cluster::bounds::{MAX_END_BYTES, end_within};
+pub use self::planning::{PlanError, Planner};
+use self::speculation::Speculator;
+use crate::cluster::bounds::{MAX_END_BYTES, final_records};
 use crate::cluster::change::Change;
 use crate::cluster::diagnosis::{
-    Diagnosis, Precedence, diagnose, no_worker, output_in_use, precedence,
+    Dependencies, Diagnosis, dependencies, diagnose, no_worker, output_in_use,
 };
 use crate::cluster::names::{JobId, JobKey, TaskId, TaskKind};
 use crate::cluster::records::{Ended, JobRecord, JobState, TaskRecord, Totals, encode};
 use crate::cluster::report::JobReport;
-use crate::cluster::view::{JobView, Stamped, View};
+use crate::cluster::view::{JobView, Versioned, View};
 use crate::commit::Manifest;
 use crate::task::Attempts;
 use bytes::Bytes;
@@ -31,18 +30,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use synod_base::Revision;
 
-/// As programs written for earlier releases call it.
 #[doc(hidden)]
-pub use Elected as Office;
+pub use crate::deprecated::cluster_coordinator::*;
 
-/// How long to wait for what.
+/// The coordinator's timeouts and retention limit.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    /// For a worker that can take the job's tasks.
+    /// How long a job may have no eligible worker.
     pub no_worker: Duration,
-    /// For a running attempt to move, and for a job to change in any way.
+    /// How long an attempt or a job may make no progress.
     pub stall: Duration,
-    /// Before an attempt may be found slow.
+    /// The minimum age of an attempt before it can be marked as a straggler.
     pub slow_after: Duration,
     /// Records of finished jobs that are kept.
     pub finished_kept: usize,
@@ -59,16 +57,16 @@ impl Default for Limits {
     }
 }
 
-/// What shows that a coordinator is the elected one.
+/// The proof of leadership that guards the coordinator's transactions, like etcd's `LeaderKey`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Elected {
+pub struct LeaderKey {
     /// Its election key.
     pub key: Bytes,
     /// The key's create revision.
     pub epoch: Revision,
 }
 
-/// What planning has found out about the program of a job.
+/// The properties of a job's code, determined during planning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Program<'a> {
     /// The build that planned it: only workers with the same one take its tasks.
@@ -82,62 +80,60 @@ pub struct Program<'a> {
 /// What to do next with a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// Write this.
     Change(Change),
     /// Work on files, on a thread.
     Work(Work),
 }
 
-/// Work on files that takes time.
+/// A blocking file operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Work {
-    /// See that the output does not exist.
+    /// Check that the output does not exist.
     Check,
     /// Freeze and split the inputs, find cut points, make the output folder.
     Plan,
-    /// Publish the winners' part files. If the job is to be cancelled, only what readers can see already
-    /// is brought to its end.
+    /// Publish the winners' part files. A cancelled job is completed only if its output is already visible.
     Commit,
-    /// Remove what a job without success has left.
+    /// Remove the partial output of a failed or cancelled job.
     Clean,
 }
 
-/// The elected coordinator. Beside the records it remembers only since when things stand still.
+/// The elected coordinator. Its only state outside the records is what it needs to detect stalls.
 #[derive(Debug)]
 pub struct Coordinator {
-    elected: Elected,
+    leader_key: LeaderKey,
     limits: Limits,
     unix_ms: u64,
-    /// Bytes that the end of a job may take.
-    room: usize,
+    /// The size limit of a job's final transaction, in bytes.
+    max_end_bytes: usize,
     without_worker: BTreeMap<JobId, Duration>,
-    still_jobs: BTreeMap<JobId, (Revision, Duration)>,
-    paces: Paces,
+    unchanged_since: BTreeMap<JobId, (Revision, Duration)>,
+    speculator: Speculator,
 }
 
 impl Coordinator {
-    /// Elected like this.
-    pub fn new(elected: Elected, limits: Limits) -> Coordinator {
+    /// A coordinator that has just won the election.
+    pub fn new(leader_key: LeaderKey, limits: Limits) -> Coordinator {
         Coordinator {
-            elected,
+            leader_key,
             limits,
             unix_ms: 0,
-            room: MAX_END_BYTES,
+            max_end_bytes: MAX_END_BYTES,
             without_worker: BTreeMap::new(),
-            still_jobs: BTreeMap::new(),
-            paces: Paces::default(),
+            unchanged_since: BTreeMap::new(),
+            speculator: Speculator::default(),
         }
     }
 
-    /// Tells it what the clock says, milliseconds since 1970. It goes into records, nothing else.
-    pub fn tell_time(&mut self, unix_ms: u64) {
+    /// Sets the wall-clock time in milliseconds since 1970. It is only written to records.
+    pub fn set_wall_clock(&mut self, unix_ms: u64) {
         self.unix_ms = unix_ms;
     }
 
-    /// Tells it that the store has refused a change for its size: it takes less than others do. What is kept
-    /// of a job at its end is cut to half of what it was.
-    pub fn told_too_large(&mut self) {
-        self.room /= 2;
+    /// Halves the size limit of final job records. Call it when the store has rejected a change as too
+    /// large, which means that its request limit is below the default.
+    pub fn on_change_too_large(&mut self) {
+        self.max_end_bytes /= 2;
     }
 
     /// The next step of an active job; `None`: wait until something changes, or time passes.
@@ -153,7 +149,7 @@ impl Coordinator {
             }
             JobState::Preparing if job_view.cancel => self.end(id, job, Ended::Cancelled),
             JobState::Preparing => match output_in_use(view, id, job) {
-                // Both were looked at before either was known to write.
+                // Both jobs passed the check before either was known to write there.
                 Some(why) => self.end(id, job, Ended::Failed(why)),
                 None => Step::Work(Work::Plan),
             },
@@ -166,16 +162,16 @@ impl Coordinator {
     }
 
     /// A job that has touched nothing yet.
-    fn next_of_new(&self, view: &View, id: &JobId, job: &Stamped<JobRecord>) -> Option<Step> {
+    fn next_of_new(&self, view: &View, id: &JobId, job: &Versioned<JobRecord>) -> Option<Step> {
         let fail = |why| Some(self.end_now(id, view, job, JobState::Failed(why)));
-        match precedence(view, &job.record) {
-            Precedence::Never(why) => return fail(why),
-            Precedence::Pending if job.record.state == JobState::Waiting => return None,
-            // So that whoever submitted it sees that somebody has.
-            Precedence::Pending => {
-                return Some(Step::Change(self.moved(id, job, JobState::Waiting)));
+        match dependencies(view, &job.record) {
+            Dependencies::Never(why) => return fail(why),
+            Dependencies::Pending if job.record.state == JobState::Waiting => return None,
+            // Show the submitter that a coordinator has seen the job.
+            Dependencies::Pending => {
+                return Some(Step::Change(self.transition(id, job, JobState::Waiting)));
             }
-            Precedence::Done => {}
+            Dependencies::Done => {}
         }
         if let Some(why) = output_in_use(view, id, job) {
             return fail(why);
@@ -183,9 +179,9 @@ impl Coordinator {
         Some(Step::Work(Work::Check))
     }
 
-    /// Shows whoever has submitted a job that somebody looks after it, though nothing has come of that yet.
-    pub fn noticed(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
-        self.moved(id, job, JobState::Waiting)
+    /// Moves the job to `Waiting` to show the submitter that a coordinator is working on it.
+    pub fn acknowledge(&self, id: &JobId, job: &Versioned<JobRecord>) -> Change {
+        self.transition(id, job, JobState::Waiting)
     }
 
     fn next_of_running(
@@ -193,15 +189,15 @@ impl Coordinator {
         view: &View,
         id: &JobId,
         job_view: &JobView,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         now: Duration,
     ) -> Option<Step> {
         if job_view.cancel {
             return Some(self.end(id, job, Ended::Cancelled));
         }
         match diagnose(job_view, &job.record) {
-            Some(Diagnosis::Ends(why)) => return Some(self.end(id, job, Ended::Failed(why))),
-            Some(Diagnosis::Without(task, why)) => {
+            Some(Diagnosis::FailJob(why)) => return Some(self.end(id, job, Ended::Failed(why))),
+            Some(Diagnosis::GiveUpTask(task, why)) => {
                 return self.give_up(id, (job_view, job), task, why);
             }
             None => {}
@@ -213,40 +209,41 @@ impl Coordinator {
         if job_view.done(last) + job_view.given_up(last) == count {
             return Some(Step::Change(self.committing(id, job)));
         }
-        self.paces.look(id, job_view, now);
-        if let Some(change) = self.send_back(view, id, job_view, now) {
+        self.speculator.observe(id, job_view, now);
+        if let Some(change) = self.reschedule(view, id, job_view, now) {
             return Some(Step::Change(change));
         }
         if let Some(change) = self.back_up(view, id, job_view, job, now) {
             return Some(Step::Change(change));
         }
-        let why = self.standstill(view, id, job_view, job, now)?;
+        let why = self.stall_error(view, id, job_view, job, now)?;
         Some(self.end(id, job, Ended::Failed(why)))
     }
 
-    /// Marks the slowest attempt, if there is one that should have company.
+    /// Marks the worst straggler for a backup attempt, if there is one.
     fn back_up(
         &self,
         view: &View,
         id: &JobId,
         job_view: &JobView,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         now: Duration,
     ) -> Option<Change> {
         let job = (job_view, &job.record);
-        let (task, attempt) = self.paces.slowest(view, id, job, now, self.limits.slow_after)?;
+        let (task, attempt) =
+            self.speculator.slowest(view, id, job, now, self.limits.slow_after)?;
         let found = job_view.tasks.get(&task)?;
         let record = TaskRecord { slow: Some(attempt), ..found.record.clone() };
         Some(put_task(self.guarded(), id, task, found, &record))
     }
 
-    /// Why a job that nothing happens to must end.
-    fn standstill(
+    /// The reason to fail a job that has made no progress for too long.
+    fn stall_error(
         &mut self,
         view: &View,
         id: &JobId,
         job_view: &JobView,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         now: Duration,
     ) -> Option<String> {
         if view.eligible(job_view).is_empty() {
@@ -257,14 +254,14 @@ impl Coordinator {
         } else {
             self.without_worker.remove(id);
         }
-        let still = self.still_jobs.entry(id.clone()).or_insert((job_view.changed, now));
+        let still = self.unchanged_since.entry(id.clone()).or_insert((job_view.changed, now));
         if still.0 != job_view.changed {
             *still = (job_view.changed, now);
         }
         let limit = self.limits.stall * 2;
         if now.saturating_sub(still.1) >= limit / 2 && !view.has_room_for(job_view) {
-            // It waits behind other jobs, for however long they take. When they are done there is time to
-            // take its tasks.
+            // The job is queued behind others, which has no time limit. Its timeout starts when they
+            // finish.
             still.1 = now;
         }
         (now.saturating_sub(still.1) >= limit).then(|| {
@@ -273,16 +270,16 @@ impl Coordinator {
     }
 
     /// After [`Work::Check`]: the job is being prepared, or failed.
-    pub fn checked(&self, id: &JobId, job: &Stamped<JobRecord>, why: Option<String>) -> Change {
+    pub fn checked(&self, id: &JobId, job: &Versioned<JobRecord>, why: Option<String>) -> Change {
         match why {
-            None => self.moved(id, job, JobState::Preparing),
-            Some(why) => self.moved(id, job, JobState::Failed(why)),
+            None => self.transition(id, job, JobState::Preparing),
+            Some(why) => self.transition(id, job, JobState::Failed(why)),
         }
     }
 
-    /// After [`Work::Plan`] without success: what it may have left must go.
-    pub fn not_planned(&self, id: &JobId, job: &Stamped<JobRecord>, why: String) -> Change {
-        self.moved(id, job, JobState::Ending(Ended::Failed(why)))
+    /// After [`Work::Plan`] has failed: ends the job and has its partial output removed.
+    pub fn planning_failed(&self, id: &JobId, job: &Versioned<JobRecord>, why: String) -> Change {
+        self.transition(id, job, JobState::Ending(Ended::Failed(why)))
     }
 
     /// After [`Work::Commit`]: the job is done. Its tasks are forgotten, but for its report.
@@ -290,19 +287,20 @@ impl Coordinator {
         &self,
         id: &JobId,
         view: &View,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         manifest: Manifest,
     ) -> Change {
         self.finished(id, view, job, JobState::Done(manifest))
     }
 
-    /// After [`Work::Commit`] that was cancelled by wish before readers could see the output.
-    pub fn commit_cancelled(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
-        self.moved(id, job, JobState::Ending(Ended::Cancelled))
+    /// After [`Work::Commit`] was cancelled by the user before the output became visible.
+    pub fn commit_cancelled(&self, id: &JobId, job: &Versioned<JobRecord>) -> Change {
+        self.transition(id, job, JobState::Ending(Ended::Cancelled))
     }
 
-    /// After [`Work::Commit`] that does not even end when told to: nobody may touch the output.
-    pub fn commit_unanswered(&self, id: &JobId, view: &View, job: &Stamped<JobRecord>) -> Change {
+    /// After [`Work::Commit`] has ignored its cancellation. It may still be running, so the output is left
+    /// alone.
+    pub fn commit_hung(&self, id: &JobId, view: &View, job: &Versioned<JobRecord>) -> Change {
         let output = job.record.spec.output.display();
         let why = format!(
             "publishing the output has stalled and may still be running: check {output} and remove \
@@ -311,17 +309,17 @@ impl Coordinator {
         self.finished(id, view, job, JobState::Failed(why))
     }
 
-    /// After [`Work::Commit`] that fails time and again.
-    pub fn not_committed(&self, id: &JobId, job: &Stamped<JobRecord>, why: String) -> Change {
-        self.moved(id, job, JobState::Ending(Ended::Failed(why)))
+    /// After [`Work::Commit`] has failed repeatedly.
+    pub fn commit_failed(&self, id: &JobId, job: &Versioned<JobRecord>, why: String) -> Change {
+        self.transition(id, job, JobState::Ending(Ended::Failed(why)))
     }
 
-    /// After [`Work::Clean`]: the job is at its end. `left` says what could not be removed.
+    /// After [`Work::Clean`]: the job reaches its final state. `left` describes what could not be removed.
     pub fn cleaned(
         &self,
         id: &JobId,
         view: &View,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         left: Option<String>,
     ) -> Change {
         let left = left.map(|left| format!("; its output could not be removed: {left}"));
@@ -339,10 +337,10 @@ impl Coordinator {
     pub fn prune(&mut self, view: &View) -> Option<Change> {
         let is_active = |id: &JobId| view.active().any(|(active, ..)| active == id);
         self.without_worker.retain(|id, _| is_active(id));
-        self.still_jobs.retain(|id, _| is_active(id));
-        self.paces.retain_jobs(is_active);
+        self.unchanged_since.retain(|id, _| is_active(id));
+        self.speculator.retain_jobs(is_active);
         let is_final = |job: &JobView| job.job.as_ref().is_some_and(|j| j.record.state.is_final());
-        // Whoever waits for a job wants to know how it ended.
+        // Keep a job that another one depends on, which needs its outcome.
         let wanted: BTreeSet<&JobId> =
             view.active().flat_map(|(_, _, job)| &job.record.spec.after).collect();
         let finished: Vec<&JobId> = view
@@ -363,25 +361,25 @@ impl Coordinator {
     }
 
     fn guarded(&self) -> Change {
-        Change::new().if_created_at(self.elected.key.clone(), self.elected.epoch)
+        Change::new().if_created_at(self.leader_key.key.clone(), self.leader_key.epoch)
     }
 
-    fn signed(&self, job: &Stamped<JobRecord>) -> JobRecord {
-        JobRecord { epoch: self.elected.epoch.0, ..job.record.clone() }
+    fn with_epoch(&self, job: &Versioned<JobRecord>) -> JobRecord {
+        JobRecord { epoch: self.leader_key.epoch.0, ..job.record.clone() }
     }
 
-    fn moved(&self, id: &JobId, job: &Stamped<JobRecord>, state: JobState) -> Change {
+    fn transition(&self, id: &JobId, job: &Versioned<JobRecord>, state: JobState) -> Change {
         let key = id.key(JobKey::Record);
-        let state = state.in_short();
+        let state = state.truncated();
         let ended_ms = if state.is_final() { self.unix_ms } else { 0 };
-        let record = JobRecord { state, ended_ms, ..self.signed(job) };
+        let record = JobRecord { state, ended_ms, ..self.with_epoch(job) };
         self.guarded().if_unchanged(key.clone(), job.modified).put(key, stored(&record))
     }
 
-    /// With this the winners are settled: no attempt that still runs, be it a map that is made again, can end
-    /// any more, and none begins.
-    fn committing(&self, id: &JobId, job: &Stamped<JobRecord>) -> Change {
-        let change = self.moved(id, job, JobState::Committing);
+    /// Fixes the set of winners: after this change no attempt can start or finish, not even a re-executed
+    /// map.
+    fn committing(&self, id: &JobId, job: &Versioned<JobRecord>) -> Change {
+        let change = self.transition(id, job, JobState::Committing);
         id.claim_prefixes().into_iter().fold(change, Change::delete_prefix)
     }
 
@@ -389,15 +387,16 @@ impl Coordinator {
         &self,
         id: &JobId,
         view: &View,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         state: JobState,
     ) -> Change {
-        // Only what has no output can be tried again with the same files.
+        // Only a job without output can be retried with the same files.
         let has_spare_files = matches!(state, JobState::Done(_)) && job.record.spec.sent.is_some();
         let known = view.jobs.get(id).filter(|job| !job.tasks.is_empty());
         let report = known.map(|job| JobReport::of(job, &view.workers));
-        let (state, report) = end_within(self.room, &self.signed(job), state.in_short(), report);
-        let mut change = self.moved(id, job, state);
+        let (state, report) =
+            final_records(self.max_end_bytes, &self.with_epoch(job), state.truncated(), report);
+        let mut change = self.transition(id, job, state);
         if has_spare_files {
             change = change.delete_prefix(id.files_prefix());
         }
@@ -407,12 +406,18 @@ impl Coordinator {
         id.working_prefixes().into_iter().fold(change, Change::delete_prefix)
     }
 
-    fn end(&self, id: &JobId, job: &Stamped<JobRecord>, ended: Ended) -> Step {
-        Step::Change(self.moved(id, job, JobState::Ending(ended)))
+    fn end(&self, id: &JobId, job: &Versioned<JobRecord>, ended: Ended) -> Step {
+        Step::Change(self.transition(id, job, JobState::Ending(ended)))
     }
 
     /// Ends a job that has touched nothing yet.
-    fn end_now(&self, id: &JobId, view: &View, job: &Stamped<JobRecord>, state: JobState) -> Step {
+    fn end_now(
+        &self,
+        id: &JobId,
+        view: &View,
+        job: &Versioned<JobRecord>,
+        state: JobState,
+    ) -> Step {
         Step::Change(self.finished(id, view, job, state))
     }
 }
@@ -421,14 +426,14 @@ fn put_task(
     change: Change,
     id: &JobId,
     task: TaskId,
-    found: &Stamped<TaskRecord>,
+    found: &Versioned<TaskRecord>,
     record: &TaskRecord,
 ) -> Change {
     let key = id.key(JobKey::Task(task));
     change.if_unchanged(key.clone(), found.modified).put(key, stored(record))
 }
 
-/// A record whose paths came out of a record, as bytes.
+/// Encodes a record. This cannot fail, because its paths were decoded from a record.
 fn stored<T: serde::Serialize>(record: &T) -> Vec<u8> {
     encode(record).expect("what was decoded from text can be encoded as text")
 }

@@ -1,11 +1,11 @@
-//! A plan in the records: its pieces, and a record for each task. And whose program may make it.
+//! Decides which build may plan a job, and stores the plan in chunks with one record per task.
 
 use super::{Coordinator, Program, stored};
 use crate::cluster::change::Change;
 use crate::cluster::diagnosis::no_worker;
 use crate::cluster::names::{JobId, JobKey, TaskId};
 use crate::cluster::records::{Ended, JobRecord, JobState, TaskRecord, Totals, encode};
-use crate::cluster::view::{Stamped, View};
+use crate::cluster::view::{Versioned, View};
 use crate::plan::JobPlan;
 use crate::split_size::MAX_SECTIONS;
 use crate::task::Attempts;
@@ -17,14 +17,13 @@ const PIECE_BYTES: usize = 256 << 10;
 /// Bytes of a stored plan.
 const MAX_PLAN_BYTES: usize = 64 << 20;
 
-/// Whose program may plan a job.
+/// Which process has the build that can plan a job.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Planner {
-    /// The coordinator's.
     This,
-    /// That of a living worker: it must be elected.
+    /// A live worker, which must become the coordinator.
     Another,
-    /// No living worker's. With the change that ends the job, if that has been so for long enough.
+    /// No live worker. Holds the change that fails the job once the timeout has passed.
     Nobody(Option<Change>),
 }
 
@@ -44,7 +43,7 @@ impl Coordinator {
                 let is_over = now.saturating_sub(since) >= self.limits.no_worker;
                 let end = || {
                     let why = no_worker(view, &job.record);
-                    self.moved(id, job, JobState::Ending(Ended::Failed(why)))
+                    self.transition(id, job, JobState::Ending(Ended::Failed(why)))
                 };
                 return Planner::Nobody(is_over.then(end));
             }
@@ -54,33 +53,25 @@ impl Coordinator {
     }
 
     /// After [`Work::Plan`]: the changes that store the plan and its tasks, then let them run.
-    pub fn planned(
+    pub fn store_plan(
         &self,
         id: &JobId,
-        job: &Stamped<JobRecord>,
+        job: &Versioned<JobRecord>,
         plan: &JobPlan,
         program: Program<'_>,
-    ) -> Result<Vec<Change>, String> {
+    ) -> Result<Vec<Change>, PlanError> {
         let maps = plan.splits.len() as u64;
         if maps * u64::from(plan.reduces) > MAX_SECTIONS {
-            let reduces = plan.reduces;
-            return Err(format!(
-                "{maps} splits times {reduces} reduce tasks exceeds the limit of {MAX_SECTIONS} \
-                 map output sections on a cluster: use larger splits or fewer reduce tasks"
-            ));
+            return Err(PlanError::TooManySections { maps, reduces: plan.reduces });
         }
-        let text = encode(plan).map_err(|error| format!("the plan cannot be stored: {error}"))?;
+        let text = encode(plan).map_err(PlanError::Encode)?;
         if text.len() > MAX_PLAN_BYTES {
-            let bytes = text.len();
-            return Err(format!(
-                "the job plan of {bytes} bytes exceeds the limit of {MAX_PLAN_BYTES} bytes: \
-                 specify fewer inputs, or use larger splits"
-            ));
+            return Err(PlanError::TooLarge { bytes: text.len() });
         }
         let text = Bytes::from(text);
         let guarded = || self.guarded().if_unchanged(id.key(JobKey::Record), job.modified);
         let [_, working @ ..] = id.working_prefixes();
-        // What another coordinator has begun to write may be longer than this.
+        // A previous coordinator may have left part of a longer plan.
         let mut changes = vec![working.into_iter().fold(guarded(), Change::delete_prefix)];
         let mut plan_pieces = 0;
         for start in (0..text.len()).step_by(PIECE_BYTES) {
@@ -112,9 +103,26 @@ impl Coordinator {
             reduce_attempts: (reduce != map).then_some(reduce),
             totals,
             started_ms: self.unix_ms,
-            ..self.signed(job)
+            ..self.with_epoch(job)
         };
         changes.push(change.put(id.key(JobKey::Record), stored(&running)));
         Ok(changes)
     }
+}
+
+/// Why a plan cannot be stored on a cluster.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    #[error(
+        "{maps} splits times {reduces} reduce tasks exceeds the limit of {MAX_SECTIONS} \
+         map output sections on a cluster: use larger splits or fewer reduce tasks"
+    )]
+    TooManySections { maps: u64, reduces: u32 },
+    #[error("the plan cannot be stored: {0}")]
+    Encode(serde_json::Error),
+    #[error(
+        "the job plan of {bytes} bytes exceeds the limit of {MAX_PLAN_BYTES} bytes: \
+         specify fewer inputs, or use larger splits"
+    )]
+    TooLarge { bytes: usize },
 }

@@ -1,4 +1,4 @@
-//! Tests of jobs on a cluster, and the desk they work at: a store of a few lines, a coordinator, workers.
+//! Tests of jobs on a cluster, and their fixture: a minimal store, a coordinator and workers.
 
 mod attempts;
 mod bounds;
@@ -7,21 +7,21 @@ mod decisions;
 mod failures;
 mod files;
 mod given_up;
-mod own_trouble;
+mod local_disk_errors;
 mod publishing;
 mod queue;
-mod shown;
-mod slowness;
+mod speculation;
+mod status;
 mod winners;
 
 use super::change::Change;
-use super::claim::{Asking, Chooser, Claim};
-use super::coordinator::{Coordinator, Elected, Limits, Program, Step, Work};
+use super::claim::{Claim, ClaimRequest, TaskSelector};
+use super::coordinator::{Coordinator, LeaderKey, Limits, Program, Step, Work};
 use super::names::{JobId, JobKey, PREFIX, TaskId, TaskKind};
 use super::records::*;
 use super::report::JobReport;
-use super::view::{JobView, Stamped, View};
-use super::worker::{self, Held, Identity, Made};
+use super::view::{JobView, Versioned, View};
+use super::worker::{self, AttemptOutput, ClaimedTask, WorkerIdentity};
 use crate::counters::Counters;
 use crate::framing::InputFormat;
 use crate::input::InputFile;
@@ -128,14 +128,14 @@ impl Store {
 }
 
 /// A store with a coordinator, workers and one job.
-struct Desk {
+struct TestCluster {
     store: Store,
     coordinator: Coordinator,
     id: JobId,
     now: Duration,
     /// What every clock says.
     unix_ms: u64,
-    choosers: BTreeMap<i64, Chooser>,
+    selectors: BTreeMap<i64, TaskSelector>,
 }
 
 fn limits() -> Limits {
@@ -148,29 +148,34 @@ fn limits() -> Limits {
     }
 }
 
-fn election(store: &mut Store, lease: i64) -> Elected {
+fn election(store: &mut Store, lease: i64) -> LeaderKey {
     let key = Bytes::from(format!("{PREFIX}coordinator/{lease}"));
     assert!(store.apply(Change::new().put_leased(key.clone(), "", LeaseId(lease))));
-    Elected { key, epoch: Revision(store.revision) }
+    LeaderKey { key, epoch: Revision(store.revision) }
 }
 
-impl Desk {
-    fn new(spec: JobSpec) -> Desk {
+impl TestCluster {
+    fn new(spec: JobSpec) -> TestCluster {
         let mut store = Store::default();
         let coordinator = Coordinator::new(election(&mut store, 100), limits());
         let id: JobId = "01".parse().unwrap();
         submit(&mut store, &id, spec);
-        let choosers = BTreeMap::new();
-        Desk { store, coordinator, id, now: Duration::ZERO, unix_ms: 2_000, choosers }
+        let selectors = BTreeMap::new();
+        TestCluster { store, coordinator, id, now: Duration::ZERO, unix_ms: 2_000, selectors }
     }
 
     /// A job with this many tasks that may be claimed by these many workers.
-    fn running(maps: usize, reduces: u32, workers: i64) -> Desk {
-        Desk::running_spec(JobSpec::new("wordcount", ["/in"], "/out"), maps, reduces, workers)
+    fn running(maps: usize, reduces: u32, workers: i64) -> TestCluster {
+        TestCluster::running_spec(
+            JobSpec::new("wordcount", ["/in"], "/out"),
+            maps,
+            reduces,
+            workers,
+        )
     }
 
-    fn running_spec(spec: JobSpec, maps: usize, reduces: u32, workers: i64) -> Desk {
-        Desk::running_program(spec, maps, reduces, workers, PROGRAM)
+    fn running_spec(spec: JobSpec, maps: usize, reduces: u32, workers: i64) -> TestCluster {
+        TestCluster::running_program(spec, maps, reduces, workers, PROGRAM)
     }
 
     fn running_program(
@@ -179,28 +184,36 @@ impl Desk {
         reduces: u32,
         workers: i64,
         program: Program<'_>,
-    ) -> Desk {
-        let mut desk = Desk::new(spec);
+    ) -> TestCluster {
+        let mut cluster = TestCluster::new(spec);
         for number in 1..=workers {
-            desk.register(number, BUILD);
+            cluster.register(number, BUILD);
         }
-        assert_eq!(desk.next(), Some(Step::Work(Work::Check)));
-        assert!(desk.store.apply(desk.coordinator.checked(&desk.id, desk.record(), None)));
-        assert_eq!(desk.next(), Some(Step::Work(Work::Plan)));
-        let changes =
-            desk.coordinator.planned(&desk.id, desk.record(), &a_plan(maps, reduces), program);
+        assert_eq!(cluster.next(), Some(Step::Work(Work::Check)));
+        assert!(cluster.store.apply(cluster.coordinator.checked(
+            &cluster.id,
+            cluster.record(),
+            None
+        )));
+        assert_eq!(cluster.next(), Some(Step::Work(Work::Plan)));
+        let changes = cluster.coordinator.store_plan(
+            &cluster.id,
+            cluster.record(),
+            &a_plan(maps, reduces),
+            program,
+        );
         for change in changes.unwrap() {
-            assert!(desk.store.apply(change));
+            assert!(cluster.store.apply(change));
         }
-        assert_eq!(desk.record().record.state, JobState::Running);
-        desk
+        assert_eq!(cluster.record().record.state, JobState::Running);
+        cluster
     }
 
-    fn register(&mut self, number: i64, build: &str) -> Identity {
+    fn register(&mut self, number: i64, build: &str) -> WorkerIdentity {
         self.register_as(number, registration(number, build))
     }
 
-    fn register_as(&mut self, number: i64, record: WorkerRecord) -> Identity {
+    fn register_as(&mut self, number: i64, record: WorkerRecord) -> WorkerIdentity {
         let me = identity(number);
         let change = Change::new().put_leased(me.id.key(), encode(&record).unwrap(), me.lease);
         assert!(self.store.apply(change));
@@ -211,7 +224,7 @@ impl Desk {
         &self.store.view.jobs[&self.id]
     }
 
-    fn record(&self) -> &Stamped<JobRecord> {
+    fn record(&self) -> &Versioned<JobRecord> {
         self.job().job.as_ref().unwrap()
     }
 
@@ -220,7 +233,7 @@ impl Desk {
     }
 
     fn next(&mut self) -> Option<Step> {
-        self.coordinator.tell_time(self.unix_ms);
+        self.coordinator.set_wall_clock(self.unix_ms);
         self.coordinator.next(&self.store.view, &self.id, self.now)
     }
 
@@ -235,20 +248,20 @@ impl Desk {
         }
     }
 
-    fn claim(&mut self, number: i64) -> Option<Held> {
+    fn claim(&mut self, number: i64) -> Option<ClaimedTask> {
         let me = identity(number);
         let mine = self.store.view.workers.get(&me.id)?.record.clone();
         let (now, unix_ms, busy) = (self.now, self.unix_ms, BTreeSet::new());
         let running = self.store.view.running_on().get(&me.id).copied().unwrap_or(0);
-        let ask = Asking { me: &me, mine: &mine, busy: &busy, running, now, unix_ms };
-        let claim = self.choosers.entry(number).or_default().next(&self.store.view, ask)?;
+        let ask = ClaimRequest { me: &me, mine: &mine, busy: &busy, running, now, unix_ms };
+        let claim = self.selectors.entry(number).or_default().next(&self.store.view, ask)?;
         assert!(self.store.apply(claim.change));
         let revision = Revision(self.store.revision);
         let Claim { job, task, slot, record, started_ms, .. } = claim;
-        Some(Held { job, task, slot, record, revision, started_ms })
+        Some(ClaimedTask { job, task, slot, record, revision, started_ms })
     }
 
-    fn finish(&mut self, number: i64, held: &Held) -> bool {
+    fn finish(&mut self, number: i64, held: &ClaimedTask) -> bool {
         let output = match held.task.kind {
             TaskKind::Map => TaskOutput::Map {
                 sections: vec![(10, 1); 2],
@@ -267,7 +280,7 @@ impl Desk {
         };
         let job = self.store.view.jobs.get(&held.job);
         let Some(now) = job.and_then(|job| job.tasks.get(&held.task)) else { return false };
-        let made = Made { output, ended_ms: self.unix_ms, work: 100 };
+        let made = AttemptOutput { output, ended_ms: self.unix_ms, work: 100 };
         let change = worker::done(held, &identity(number), now, made);
         self.store.apply(change)
     }
@@ -279,11 +292,17 @@ impl Desk {
         }
     }
 
-    fn fail(&mut self, number: i64, held: &Held, bad_record: Option<u64>) {
-        self.fail_saying(number, held, bad_record, "it broke".to_owned());
+    fn fail(&mut self, number: i64, held: &ClaimedTask, bad_record: Option<u64>) {
+        self.fail_with_message(number, held, bad_record, "it broke".to_owned());
     }
 
-    fn fail_saying(&mut self, number: i64, held: &Held, bad_record: Option<u64>, message: String) {
+    fn fail_with_message(
+        &mut self,
+        number: i64,
+        held: &ClaimedTask,
+        bad_record: Option<u64>,
+        message: String,
+    ) {
         let failure = AttemptFailure {
             attempt: held.attempt(),
             worker: identity(number).id,
@@ -309,12 +328,12 @@ impl Desk {
 }
 
 /// Takes a slot of a worker for another job.
-fn occupy(desk: &mut Desk, number: i64) {
-    occupy_with(desk, number, number as u32);
+fn occupy(cluster: &mut TestCluster, number: i64) {
+    occupy_with(cluster, number, number as u32);
 }
 
 /// By one of the other job's map tasks.
-fn occupy_with(desk: &mut Desk, number: i64, task: u32) {
+fn occupy_with(cluster: &mut TestCluster, number: i64, task: u32) {
     let me = identity(number);
     let other: JobId = "00".parse().unwrap();
     let claim = ClaimRecord {
@@ -329,7 +348,7 @@ fn occupy_with(desk: &mut Desk, number: i64, task: u32) {
     };
     let key = other.key(JobKey::Claim(TaskId::map(task)));
     let change = Change::new().put_leased(key, encode(&claim).unwrap(), me.lease);
-    assert!(desk.store.apply(change));
+    assert!(cluster.store.apply(change));
 }
 
 fn map_output(sections: Vec<(u64, u64)>) -> TaskOutput {
@@ -337,9 +356,9 @@ fn map_output(sections: Vec<(u64, u64)>) -> TaskOutput {
     TaskOutput::Map { sections, index_crc32c: 0, counters, side_files: Vec::new() }
 }
 
-fn identity(number: i64) -> Identity {
+fn identity(number: i64) -> WorkerIdentity {
     let (id, node) = (format!("w{number}").parse().unwrap(), format!("n{number}"));
-    Identity { id, lease: LeaseId(number), node }
+    WorkerIdentity { id, lease: LeaseId(number), node }
 }
 
 fn registration(number: i64, build: &str) -> WorkerRecord {

@@ -1,5 +1,4 @@
-//! What whoever submits a job is told once, before it runs: what of their arguments is old, and what
-//! is accepted and does nothing.
+//! Notices printed once at submission, about deprecated arguments and those that have no effect.
 
 use super::Arguments;
 use super::options::OPTIONS;
@@ -7,16 +6,16 @@ use crate::streaming::properties::Properties;
 use crate::streaming::properties::known::{not_interpreted, without_effect};
 
 /// Names in one notice. A file of a whole cluster's properties has hundreds.
-const MOST_NAMES: usize = 20;
+const MAX_NAMES: usize = 20;
 
-/// Options that are taken and do nothing, wherever the job runs.
-const IDLE_OPTIONS: &[&str] = &["debug", "dfs", "fs", "jt", "tokenCacheFile"];
+/// Options that are accepted and always ignored.
+const IGNORED_OPTIONS: &[&str] = &["debug", "dfs", "fs", "jt", "tokenCacheFile"];
 
-/// Where a script is named that Hadoop would run after the last attempt of a task has failed.
+/// Options that name a debug script, which Hadoop runs after a task's last attempt has failed.
 const DEBUG_OPTIONS: &[&str] = &["mapdebug", "reducedebug"];
 const DEBUG_PROPERTIES: &[&str] = &["mapreduce.map.debug.script", "mapreduce.reduce.debug.script"];
 
-/// Of a job in this process there are no others that it could be before or after.
+/// Priority has no effect on a local job.
 const PRIORITY: &str = "mapreduce.job.priority";
 
 /// The notices, a sentence each.
@@ -25,7 +24,7 @@ pub fn notices(arguments: &Arguments, properties: &Properties) -> Vec<String> {
     let mut idle: Vec<&str> = OPTIONS
         .iter()
         .map(|option| option.name)
-        .filter(|name| IDLE_OPTIONS.contains(name) && arguments.has(name))
+        .filter(|name| IGNORED_OPTIONS.contains(name) && arguments.has(name))
         .collect();
     // On a cluster the job goes on without its submitter; here it is part of this process.
     if arguments.has("background") && !arguments.has("endpoints") {
@@ -58,7 +57,7 @@ pub fn notices(arguments: &Arguments, properties: &Properties) -> Vec<String> {
     notices
 }
 
-/// A task's stdout, stderr and syslog, which such a script reads, are no files here.
+/// Debug scripts read a task's stdout, stderr and syslog files, which do not exist here.
 fn about_debug_scripts(arguments: &Arguments, properties: &Properties) -> Option<String> {
     let options = DEBUG_OPTIONS.iter().filter(|name| arguments.has(name));
     let asked = options.map(|name| format!("-{name}"));
@@ -80,8 +79,8 @@ fn about_debug_scripts(arguments: &Arguments, properties: &Properties) -> Option
 
 /// The first of the names, and how many more there are.
 fn listed(names: &[&str]) -> String {
-    let first = names.iter().take(MOST_NAMES).copied().collect::<Vec<_>>().join(", ");
-    match names.len().checked_sub(MOST_NAMES) {
+    let first = names.iter().take(MAX_NAMES).copied().collect::<Vec<_>>().join(", ");
+    match names.len().checked_sub(MAX_NAMES) {
         None | Some(0) => first,
         Some(more) => format!("{first} and {more} more"),
     }
@@ -134,10 +133,13 @@ mod tests {
     #[test]
     fn debug_scripts_are_said_not_to_run_however_they_are_named() {
         let pairs = [("mapred.reduce.task.debug.script", "./d.sh")];
-        let said = of("--endpoints a:1 -mapdebug a -reducedebug b", &pairs);
-        assert_eq!(said.len(), 1, "{said:?}");
+        let message = of("--endpoints a:1 -mapdebug a -reducedebug b", &pairs);
+        assert_eq!(message.len(), 1, "{message:?}");
         let names = "(-mapdebug, -reducedebug, mapreduce.reduce.debug.script)";
-        assert!(said[0].contains(names) && said[0].contains("`synod jobs logs`"), "{said:?}");
+        assert!(
+            message[0].contains(names) && message[0].contains("`synod jobs logs`"),
+            "{message:?}"
+        );
     }
 
     #[test]

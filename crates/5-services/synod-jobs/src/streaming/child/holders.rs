@@ -1,11 +1,12 @@
-//! Who has a pipe open, for the error of a command that has ended and left its output to somebody.
+//! Finds the processes that hold a pipe open, for the error about a command that exited without its output
+//! being closed.
 
 use std::fs;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
-/// So many are named.
-const MOST_NAMED: usize = 3;
+/// The maximum number of processes in the message.
+const MAX_NAMED: usize = 3;
 
 /// The processes other than this one that have one of the pipes open, as far as this user may see them.
 pub fn holders<'p>(pipes: impl Iterator<Item = BorrowedFd<'p>>) -> String {
@@ -17,7 +18,7 @@ pub fn holders<'p>(pipes: impl Iterator<Item = BorrowedFd<'p>>) -> String {
         let holds = process != std::process::id() && has_open(&entry.path(), &links);
         holds.then(|| named(process, &entry.path()))
     });
-    let named: Vec<String> = processes.take(MOST_NAMED).collect();
+    let named: Vec<String> = processes.take(MAX_NAMED).collect();
     if named.is_empty() { "a process that it started".to_owned() } else { named.join(" and ") }
 }
 

@@ -1,8 +1,8 @@
 //! Starts a command: finds the program, sets up its group, folder, environment and pipes.
 
-use super::end::Group;
-use super::guard;
-use crate::error::is_lack;
+use super::end::ProcessGroup;
+use super::watchdog;
+use crate::error::is_resource_exhausted;
 use rustix::event::poll;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -16,12 +16,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// What a wide pipe holds.
+/// The capacity of an enlarged pipe.
 pub const WIDE_PIPE_BYTES: usize = 1 << 20;
-/// What a pipe holds that is left as it is.
+/// The default capacity of a pipe.
 pub const PIPE_BYTES: usize = 64 << 10;
-/// A file that was just copied may be open for writing in another thread's child for a moment, and what the
-/// system lacks may be there when another child has ended.
+/// Spawning is retried: another thread's child may briefly hold a newly copied file open for writing, and
+/// exhausted resources may be freed when another child exits.
 const BUSY_RETRIES: u32 = 50;
 const BUSY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -38,7 +38,7 @@ pub struct Launch {
 
 impl Launch {
     /// Starts it. The pipes on our side do not block.
-    pub fn start(&self) -> Result<Group, LaunchError> {
+    pub fn start(&self) -> Result<ProcessGroup, LaunchError> {
         let name = self.arguments.first().map(String::as_str).unwrap_or_default();
         let program = self.program(name)?;
         let mut command = Command::new(&program);
@@ -51,20 +51,20 @@ impl Launch {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .process_group(0);
-        guard::prepare();
+        watchdog::prepare();
         let mut tries = 0;
         let child = loop {
             match command.spawn() {
                 Ok(child) => break child,
-                Err(error) if may_pass(&error) && tries < BUSY_RETRIES => {
+                Err(error) if is_transient(&error) && tries < BUSY_RETRIES => {
                     tries += 1;
                     let _ = poll(&mut [], Some(&super::end::timespec(BUSY_PAUSE)));
                 }
                 Err(source) => return Err(LaunchError::NotStarted { program, source }),
             }
         };
-        // From here on it is ended in any case.
-        let mut group = Group::new(child);
+        // From here on, dropping the group terminates the child.
+        let mut group = ProcessGroup::new(child);
         let child = group.leader();
         let pipes = [
             child.stdin.as_ref().map(AsFd::as_fd),
@@ -78,7 +78,7 @@ impl Launch {
                 program: program.clone(),
                 source: error.into(),
             })?;
-            // Little goes through stderr; and what a wide stdin needs, `pump.rs` says.
+            // stderr carries little data, and `pump.rs` decides when to enlarge stdin.
             if at == 1 {
                 widen(pipe);
             }
@@ -108,7 +108,7 @@ impl Launch {
     }
 }
 
-/// Makes a pipe wide, if the system allows it. A smaller one works as well.
+/// Enlarges a pipe if the OS allows it. This is only an optimization.
 pub fn widen(pipe: impl AsFd) -> bool {
     #[cfg(target_os = "linux")]
     return rustix::pipe::fcntl_setpipe_size(pipe, WIDE_PIPE_BYTES).is_ok();
@@ -119,7 +119,7 @@ pub fn widen(pipe: impl AsFd) -> bool {
     }
 }
 
-/// Only if it is not yet; a file that is not ours stays as it is.
+/// Best effort: a file that is already executable or has another owner is left unchanged.
 fn make_executable(file: &Path) {
     if let Ok(metadata) = file.metadata() {
         let mode = metadata.permissions().mode();
@@ -143,12 +143,7 @@ pub enum LaunchError {
     },
     /// The system does not start it.
     #[error("{} cannot be started: {source}{}", .program.display(), advice(.source))]
-    NotStarted {
-        /// Its file.
-        program: PathBuf,
-        /// What the system said.
-        source: io::Error,
-    },
+    NotStarted { program: PathBuf, source: io::Error },
 }
 
 fn advice(error: &io::Error) -> &'static str {
@@ -162,14 +157,14 @@ fn advice(error: &io::Error) -> &'static str {
         io::ErrorKind::PermissionDenied => {
             "; check that it is executable and that its file system allows execution"
         }
-        _ if is_no_program(error) => "; a script needs a first line like #!/bin/sh",
+        _ if is_exec_format_error(error) => "; a script needs a first line like #!/bin/sh",
         _ => "",
     }
 }
 
 impl LaunchError {
-    /// Whether every other attempt fails as well. What is not here, or may not be run here, may be on
-    /// another machine of a cluster; what the system lacks, or a disk that answers with errors, may pass.
+    /// Whether every retry would fail too. A program that is missing or forbidden here may work on another
+    /// machine, and resource or disk errors may be transient.
     pub fn is_permanent(&self, on_cluster: bool) -> bool {
         use io::ErrorKind::{ArgumentListTooLong, InvalidInput, NotFound, PermissionDenied};
         let source = match self {
@@ -179,20 +174,20 @@ impl LaunchError {
         match source.kind() {
             ArgumentListTooLong | InvalidInput => true,
             NotFound | PermissionDenied => !on_cluster,
-            _ => is_no_program(source),
+            _ => is_exec_format_error(source),
         }
     }
 }
 
-/// Whether the system knows no way to run such a file.
-fn is_no_program(error: &io::Error) -> bool {
+/// Whether the file is not in an executable format.
+fn is_exec_format_error(error: &io::Error) -> bool {
     error.raw_os_error() == Some(Errno::NOEXEC.raw_os_error())
 }
 
-/// Whether starting it may go well in a moment.
-fn may_pass(error: &io::Error) -> bool {
+/// Whether the error may be transient.
+fn is_transient(error: &io::Error) -> bool {
     let kinds = [io::ErrorKind::ExecutableFileBusy, io::ErrorKind::WouldBlock];
-    kinds.contains(&error.kind()) || is_lack(error)
+    kinds.contains(&error.kind()) || is_resource_exhausted(error)
 }
 
 #[cfg(test)]
@@ -215,7 +210,7 @@ mod tests {
         }
         let passing = [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::AGAIN, Errno::TXTBSY];
         for errno in passing {
-            assert!(may_pass(&errno.into()), "{errno} is waited for");
+            assert!(is_transient(&errno.into()), "{errno} is waited for");
             assert_eq!(is_permanent(errno.into()), [false, false], "{errno}");
         }
         for errno in [Errno::IO, Errno::STALE, Errno::NOTDIR] {

@@ -9,14 +9,13 @@ pub mod conf_file;
 pub mod known;
 pub mod table;
 
-/// As programs written for earlier releases call it.
-#[doc(hidden)]
-pub use table as aliases;
-
 use self::table::present_name;
 use crate::error::JobError;
 use std::collections::BTreeMap;
 use std::str::FromStr;
+
+#[doc(hidden)]
+pub use crate::deprecated::streaming_properties::*;
 
 /// Replacements in one value; Hadoop's own limit. It ends values that name each other in a circle.
 const MAX_REPLACEMENTS: usize = 20;
@@ -28,7 +27,7 @@ pub struct Properties {
 }
 
 impl Properties {
-    /// No property.
+    /// An empty set of properties.
     pub fn new() -> Properties {
         Properties::default()
     }
@@ -73,7 +72,7 @@ impl Properties {
         self.raw(name).map(|value| self.expand(value))
     }
 
-    /// The value, or this one.
+    /// The expanded value, or the given default.
     pub fn get_or(&self, name: &str, default: &str) -> String {
         self.get(name).unwrap_or_else(|| default.to_owned())
     }

@@ -17,7 +17,13 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use synod_client::NodeHandle;
-use synod_redis::{Ends, Front, RedisMode};
+use synod_net::accept::{AcceptError, accept};
+use synod_net::auth::logins::Logins;
+use synod_net::auth::{AuthSnapshot, Passwords};
+use synod_net::listen::{Bound, TokioBound};
+use synod_net::log_limit::LogLimit;
+use synod_net::tls::{Acceptor, Stream};
+use synod_redis::{ConnectionAddrs, RedisMode, RedisService};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
@@ -25,13 +31,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Context, Objects};
-use crate::accept::{Refused, accept};
-use crate::auth::logins::Logins;
-use crate::auth::{Known, Passwords};
-use crate::listeners::{Bound, TokioBound};
-use crate::log_limit::LogLimit;
-use crate::peer::{Dialer, Local, Notes};
-use crate::tls::{Greeter, Stream};
+use crate::peer::{Dialer, Gossip, Local};
 use addresses::Addresses;
 use guest::Guest;
 
@@ -40,14 +40,14 @@ pub(crate) struct Parts {
     pub sockets: Vec<TokioBound>,
     pub mode: RedisMode,
     /// The client port's.
-    pub greeter: Option<Greeter>,
-    pub users: watch::Receiver<Known>,
+    pub acceptor: Option<Acceptor>,
+    pub users: watch::Receiver<AuthSnapshot>,
     /// Whether the node has caught up since its start.
     pub is_ready: watch::Receiver<bool>,
     pub local: Local,
     pub dialer: Dialer,
     /// Where peers read this node's address.
-    pub notes: Arc<Notes>,
+    pub notes: Arc<Gossip>,
 }
 
 /// Serves the sockets in `tasks`, if there are any.
@@ -58,7 +58,7 @@ pub(crate) fn start(
 ) -> io::Result<()> {
     let Some(first) = parts.sockets.first() else { return Ok(()) };
     let most = context.options.max_client_connections;
-    let front = Front::new(context.tables.clone(), parts.local.node, most);
+    let front = RedisService::new(context.tables.clone(), parts.local.node, most);
     context.metrics.with(|registry| metrics::register(registry, &front));
     let slots = most.saturating_add(TURNED_AWAY_AT_ONCE).min(Semaphore::MAX_PERMITS);
     let door = Arc::new(Door {
@@ -72,7 +72,7 @@ pub(crate) fn start(
         logins: Logins::new(context.passwords.clone()),
         users: parts.users,
         is_ready: parts.is_ready,
-        greeter: parts.greeter,
+        acceptor: parts.acceptor,
         slots: Arc::new(Semaphore::new(slots)),
         started: Instant::now(),
         complaints: Mutex::new(LogLimit::new()),
@@ -85,7 +85,7 @@ pub(crate) fn start(
 
 /// What the connections share.
 struct Door {
-    front: Arc<Front>,
+    front: Arc<RedisService>,
     mode: RedisMode,
     addresses: Arc<Addresses>,
     node: NodeHandle,
@@ -93,9 +93,9 @@ struct Door {
     objects: Objects,
     passwords: Arc<Passwords>,
     logins: Logins,
-    users: watch::Receiver<Known>,
+    users: watch::Receiver<AuthSnapshot>,
     is_ready: watch::Receiver<bool>,
-    greeter: Option<Greeter>,
+    acceptor: Option<Acceptor>,
     slots: Arc<Semaphore>,
     started: Instant,
     complaints: Mutex<LogLimit>,
@@ -108,10 +108,10 @@ impl Door {
         stop: watch::Receiver<bool>,
     ) {
         let on_refused = |refused| match refused {
-            Refused::CannotAccept(error) => {
+            AcceptError::CannotAccept(error) => {
                 self.complain(&format!("cannot accept a connection: {error}"))
             }
-            Refused::TooMany => self.complain("too many connections"),
+            AcceptError::TooMany => self.complain("too many connections"),
         };
         let serve = |socket| self.clone().serve(socket, is_tls);
         let goodbye = async {
@@ -129,12 +129,12 @@ impl Door {
     async fn serve(self: Arc<Self>, socket: TcpStream, is_tls: bool) {
         // It fails if the client is gone already.
         let Ok((ends, port)) = prepare(&socket) else { return };
-        let (mut stream, certified) = match self.greeter.as_ref().filter(|_| is_tls) {
+        let (mut stream, certified) = match self.acceptor.as_ref().filter(|_| is_tls) {
             None => (Stream::Plain(socket), None),
             // Boxed, so that connections without TLS do not carry its room.
-            Some(greeter) => match Box::pin(greeter.greet(socket)).await {
+            Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
                 Ok(client) => (client.stream, client.common_name),
-                Err(error) if error.is_worth_a_word() => {
+                Err(error) if error.should_log() => {
                     return self.complain(&format!("{} is not served: {error}", ends.remote));
                 }
                 Err(_) => return,
@@ -170,14 +170,14 @@ async fn turned_true(flag: &watch::Receiver<bool>) -> bool {
 }
 
 /// Its ends, and the port on this side.
-fn prepare(socket: &TcpStream) -> io::Result<(Ends, u16)> {
+fn prepare(socket: &TcpStream) -> io::Result<(ConnectionAddrs, u16)> {
     socket.set_nodelay(true)?;
     sockopt::set_socket_keepalive(socket, true)?;
     sockopt::set_tcp_keepidle(socket, KEEP_ALIVE)?;
     sockopt::set_tcp_keepintvl(socket, KEEP_ALIVE / KEEP_ALIVE_PROBES)?;
     sockopt::set_tcp_keepcnt(socket, KEEP_ALIVE_PROBES)?;
     let (remote, local) = (socket.peer_addr()?, socket.local_addr()?);
-    Ok((Ends { remote: remote.to_string(), local: local.to_string() }, local.port()))
+    Ok((ConnectionAddrs { remote: remote.to_string(), local: local.to_string() }, local.port()))
 }
 
 /// A client that has vanished is noticed after twice this time.

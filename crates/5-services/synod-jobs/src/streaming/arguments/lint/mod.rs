@@ -1,13 +1,15 @@
-//! What of a job would not work the same way elsewhere: `--check`.
+//! `--check`: finds what might make a job behave differently elsewhere.
 //!
-//! Not errors. The job runs here; on another Hadoop, or on this engine with another setting, one of
-//! these would be the first thing to look at. Nothing is run: arguments, properties and the text of
-//! shipped scripts ([`scripts`]) are all there is to see. docs/hadoop.md has the list.
+//! Findings are warnings: the job runs here, but they are the first suspects on Hadoop or with other
+//! settings. Nothing is executed; only the arguments, the properties and the text of shipped scripts
+//! ([`scripts`]) are examined. docs/hadoop.md lists the checks.
 
 pub mod scripts;
 mod shell;
 
-use self::scripts::{Beside, EVERYWHERE, Look, Place, lint_script, locale_warning};
+use self::scripts::{
+    LintContext, ReadShipped, STANDARD_PROGRAMS, ScriptRole, lint_script, locale_warning,
+};
 use super::Arguments;
 use super::submission::Submission;
 use crate::error::JobError;
@@ -16,19 +18,18 @@ use crate::streaming::files::JobFile;
 use crate::streaming::locations::HDFS_ROOT;
 use crate::streaming::properties::Properties;
 use crate::streaming::properties::known::not_interpreted;
-use crate::streaming::settings::{CMDENV_PREFIX, OWN_PREFIX, Pipes, Settings, Worker};
+use crate::streaming::settings::{CMDENV_PREFIX, OWN_PREFIX, Pipes, Settings, TaskFunction};
 use crate::streaming::wire::Wire;
 use std::collections::BTreeSet;
 
-/// Words that mean something to a shell and nothing here.
+/// Shell syntax, which has no effect because commands run without a shell.
 const SHELL_WORDS: &[&str] = &["|", "||", "&&", ";", ">", ">>", "<", "<<", "2>", "2>&1", "&"];
 
-/// What to look at, a sentence each. Shipped files are read with `look`; one that cannot be read as a file
-/// is passed over.
+/// Returns one sentence per finding. Shipped files are read with `look`; unreadable ones are ignored.
 pub fn lint(
     arguments: &Arguments,
     submission: &Submission,
-    look: &Look<'_>,
+    look: &ReadShipped<'_>,
 ) -> Result<Vec<String>, JobError> {
     let properties = &submission.properties;
     let settings = Settings::read(properties)?;
@@ -51,8 +52,8 @@ pub fn lint(
             found.push(format!("-cmdenv {pair}: Hadoop truncates the value at the first space"));
         }
     }
-    if settings.mapper == Worker::Identity
-        && matches!(settings.reducer, Worker::Command(_))
+    if settings.mapper == TaskFunction::Identity
+        && matches!(settings.reducer, TaskFunction::Command(_))
         && properties.raw("mapred.input.format.class").is_none()
     {
         found.push(
@@ -72,7 +73,7 @@ pub fn lint(
         .iter()
         .map(|(name, _)| name)
         .filter(|name| name.starts_with(OWN_PREFIX) && !name.starts_with("synod.cmdenv."))
-        // Where there is a real HDFS nothing needs to stand in its place.
+        // A real HDFS needs no substitute folder.
         .filter(|name| *name != HDFS_ROOT)
         .collect();
     if !own.is_empty() {
@@ -83,15 +84,15 @@ pub fn lint(
         found.push(format!("not interpreted by Synod: {}", unknown.join(", ")));
     }
     // Two stages may have one script.
-    let mut said = BTreeSet::new();
-    found.retain(|line| said.insert(line.clone()));
+    let mut seen = BTreeSet::new();
+    found.retain(|line| seen.insert(line.clone()));
     Ok(found)
 }
 
-/// Records that are no lines.
+/// Checks for records that are not lines.
 fn lint_records(settings: &Settings, properties: &Properties, found: &mut Vec<String>) {
     let by_lines =
-        matches!(settings.mapper, Worker::Command(_)) && settings.map.input == Wire::Text;
+        matches!(settings.mapper, TaskFunction::Command(_)) && settings.map.input == Wire::Text;
     let end = match &settings.marks {
         Some(marks) => String::from_utf8_lossy(&marks.end).into_owned(),
         None => properties.get_or("textinputformat.record.delimiter", ""),
@@ -105,11 +106,12 @@ fn lint_records(settings: &Settings, properties: &Properties, found: &mut Vec<St
     }
 }
 
-/// What goes through pipes and is no text, or text that is cut in more than one way.
+/// Checks for binary pipe formats and inconsistent field splitting.
 fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
-    let stages: [(&str, &Worker, &Pipes); 2] =
+    let stages: [(&str, &TaskFunction, &Pipes); 2] =
         [("map", &settings.mapper, &settings.map), ("reduce", &settings.reducer, &settings.reduce)];
-    let commands = stages.into_iter().filter(|(_, worker, _)| matches!(worker, Worker::Command(_)));
+    let commands =
+        stages.into_iter().filter(|(_, worker, _)| matches!(worker, TaskFunction::Command(_)));
     for (stage, _, pipes) in commands {
         for (direction, wire) in [("input", pipes.input), ("output", pipes.output)] {
             if wire != Wire::Text {
@@ -122,8 +124,8 @@ fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
         }
     }
     let Pipes { output, output_separator, key_fields, .. } = &settings.map;
-    let to_command = matches!(settings.reducer, Worker::Command(_));
-    let both = to_command && matches!(settings.mapper, Worker::Command(_));
+    let to_command = matches!(settings.reducer, TaskFunction::Command(_));
+    let both = to_command && matches!(settings.mapper, TaskFunction::Command(_));
     if !both || *output != Wire::Text {
         return;
     }
@@ -141,7 +143,7 @@ fn lint_pipes(settings: &Settings, found: &mut Vec<String>) {
     }
 }
 
-/// What a command does with its input, as far as its words show it.
+/// Checks how a command treats its input, judging by its arguments.
 fn lint_work(option: &str, line: &str, properties: &Properties, found: &mut Vec<String>) {
     let words = command::split(line);
     let Some(program) = words.first().map(|word| last_part(word)) else { return };
@@ -167,36 +169,36 @@ fn lint_work(option: &str, line: &str, properties: &Properties, found: &mut Vec<
     }
 }
 
-/// What the texts of the scripts in a command show.
+/// Checks the shipped scripts that a command names.
 fn lint_shipped(
     line: &str,
     settings: &Settings,
     properties: &Properties,
-    look: &Look<'_>,
+    look: &ReadShipped<'_>,
 ) -> Vec<String> {
     let words = command::split(line);
     let shipped =
         |word: &str| settings.files.iter().find(|file| file.name == word.trim_start_matches("./"));
     let Some((program, arguments)) = words.split_first() else { return Vec::new() };
     let script = match shipped(program) {
-        Some(file) => Some((file, Place::Program)),
+        Some(file) => Some((file, ScriptRole::Program)),
         // What an interpreter runs is its first file; others are what the script reads.
         None if is_interpreter(last_part(program)) => arguments
             .iter()
             .find_map(|word| shipped(word))
-            .map(|file| (file, Place::ArgumentOf(last_part(program)))),
+            .map(|file| (file, ScriptRole::ArgumentOf(last_part(program)))),
         None => None,
     };
     let Some((file, place)) = script else { return Vec::new() };
     let Ok(text) = look(&file.path) else { return Vec::new() };
     let names: Vec<&str> = settings.files.iter().map(|file| file.name.as_str()).collect();
-    let beside = Beside {
+    let context = LintContext {
         names: &names,
         archives: !settings.archives.is_empty(),
         bytewise: is_bytewise(properties),
         hash_seed: variable(properties, "PYTHONHASHSEED").is_some(),
     };
-    lint_script(&file.name, place, &text, &beside)
+    lint_script(&file.name, place, &text, &context)
 }
 
 fn last_part(program: &str) -> &str {
@@ -247,7 +249,7 @@ fn lint_command(option: &str, line: &str, files: &[JobFile], found: &mut Vec<Str
     let plain = program.trim_start_matches("./");
     if program.starts_with('/') {
         found.push(format!("-{option}: {program} must exist on every machine"));
-    } else if !shipped(plain) && !EVERYWHERE.contains(&plain) && !plain.contains('/') {
+    } else if !shipped(plain) && !STANDARD_PROGRAMS.contains(&plain) && !plain.contains('/') {
         found.push(format!(
             "-{option}: {program} is not shipped by -files; check that it is installed on every \
              machine"

@@ -3,22 +3,22 @@
 /// Programs that run such text.
 pub const SHELLS: &[&str] = &["sh", "bash", "dash", "ksh", "zsh"];
 
-/// They order by the locale.
+/// Commands whose sort order depends on the locale.
 const BY_LOCALE: &[&str] = &["sort", "join", "comm"];
 
-/// They read nothing..
+/// Commands that read no input.
 const WITHOUT_INPUT: &[&str] = &[
     "cd", "date", "echo", "exit", "export", "false", "hostname", "ls", "printf", "pwd", "seq",
     "set", "sleep", "true", "uname", "whoami", "yes",
 ];
-/// ..or stop when they have enough.
-const EARLY: &[&str] = &["head"];
+/// Commands that may stop reading early.
+const STOP_EARLY: &[&str] = &["head"];
 
 /// Words that a command follows.
 const KEYWORDS: &[&str] =
     &["!", "{", "do", "elif", "else", "exec", "if", "then", "time", "until", "while"];
 
-/// The words where a command begins: first, and behind what parts commands.
+/// The words in command position: the first, and those after a command separator.
 pub fn commands(text: &str) -> Vec<&str> {
     let mut found = Vec::new();
     for line in text.lines() {
@@ -42,7 +42,7 @@ fn is_before_command(word: &str) -> bool {
 
 /// A command that does not read all its input, if none of them does.
 pub fn without_input<'t>(commands: &[&'t str]) -> Option<&'t str> {
-    let reads_less = |word: &str| WITHOUT_INPUT.contains(&word) || EARLY.contains(&word);
+    let reads_less = |word: &str| WITHOUT_INPUT.contains(&word) || STOP_EARLY.contains(&word);
     let all = !commands.is_empty() && commands.iter().all(|word| reads_less(word));
     all.then(|| commands[0])
 }

@@ -1,0 +1,225 @@
+//! Executes the operations recorded in the catalog: table creation, splits, merges and group removal.
+//!
+//! Every step is idempotent and may run on any node at any time. The reconciler therefore needs no lock,
+//! and a request that finds a stuck handover completes it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use synod_base::{GroupId, NodeId};
+use synod_request::groups::{Call, CallError, ConsensusProtocol, PartitionKind};
+use synod_request::rows::{Answer, Command, Cursor, Key, MAX_PAGE_ROWS, Query, Span, Step};
+use tokio::time::{sleep, timeout};
+
+use super::{RetryContext, Router};
+use crate::catalog::Catalog;
+use crate::error::TableError;
+use crate::table::{Handover, Partition, Scheme, Settings};
+
+impl Router {
+    pub(super) async fn create(&self, name: &str, settings: Settings) -> Result<(), TableError> {
+        let roster = self.roster().await?;
+        // Validate with a dry run first, because the survey starts group traffic between the nodes.
+        self.read_catalog().await?.1.create(name, settings, &roster.members)?;
+        // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
+        let surveys = self.surveys(&roster.members).await;
+        let highest = surveys.iter().map(|(_, survey)| survey.highest.0).max().unwrap_or(0);
+        let created = self.edit(|catalog, members| {
+            catalog.ledger.last_number = catalog.ledger.last_number.max(highest);
+            catalog.create(name, settings, members)
+        });
+        created.await.map(drop)
+    }
+
+    /// Completes the table's pending creation, split or merge.
+    pub(crate) async fn finish(&self, name: &str) -> Result<(), TableError> {
+        let (_, table) = self.read_table(name).await?;
+        let kind = match table.settings.scheme {
+            Scheme::Slots(_) => PartitionKind::REDIS,
+            Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
+        };
+        if !table.is_founded {
+            self.bootstrap(kind, &table.partitions).await;
+            let own = Command::Own(Span::default());
+            for some in table.partitions.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
+                let context = self.retry_context(name);
+                let calls: Vec<_> = some.iter().map(|one| context.write(one.group, &own)).collect();
+                try_join_all(calls).await?;
+            }
+            return self
+                .update_catalog(|catalog| catalog.mark_bootstrapped(table.partitions[0].group))
+                .await;
+        }
+        let Some(handover) = &table.handover else { return Ok(()) };
+        if handover.is_split() {
+            self.bootstrap(kind, std::slice::from_ref(&handover.taker)).await;
+        }
+        let context = self.retry_context(name);
+        context.transfer(handover).await?;
+        while handover.is_split()
+            && context.with_new_deadline().step(handover, handover.giver, Step::Clear).await?
+                == Answer::Again
+        {}
+        self.update_catalog(|catalog| catalog.complete_handover(handover.number)).await
+    }
+
+    /// Asks every member to delete these groups, and forgets them once all have acknowledged.
+    pub(crate) async fn retire(&self, groups: Vec<GroupId>) -> Result<(), TableError> {
+        let call = Call::Remove(groups.iter().map(|group| (*group, None)).collect());
+        let members = self.roster().await?.members;
+        let started = members.iter().filter(|member| !member.name.is_empty());
+        let calls: Vec<_> = started.map(|member| self.call(member.id, call.clone())).collect();
+        let unreachable =
+            join_all(calls).await.iter().filter(|result| result.is_err()).count() as u32;
+        let groups = BTreeSet::from_iter(groups);
+        let updated = self.update_catalog(|Catalog { ledger, .. }| {
+            ledger
+                .removed
+                .retain(|table| unreachable > table.minority || !groups.contains(&table.group));
+            ledger.retired.retain(|group| unreachable > 0 || !groups.contains(group));
+        });
+        updated.await?;
+        match unreachable {
+            0 => Ok(()),
+            _ => Err(TableError::Unavailable(format!("{unreachable} members are not responding"))),
+        }
+    }
+
+    async fn update_catalog(&self, change: impl Fn(&mut Catalog)) -> Result<(), TableError> {
+        let updated = self.edit(|catalog, _| {
+            change(catalog);
+            Ok(())
+        });
+        updated.await.map(drop)
+    }
+
+    /// Creates the initial replicas. An unreachable node later gets its replica from the leader.
+    async fn bootstrap(&self, kind: PartitionKind, partitions: &[Partition]) {
+        let nodes = BTreeSet::from_iter(partitions.iter().flat_map(|p| &p.nodes));
+        let create_on = |node: NodeId| {
+            let own = partitions.iter().filter(|partition| partition.nodes.contains(&node));
+            let groups = own.map(|own| (own.group, own.nodes.clone())).collect();
+            let call = Call::Create { kind, protocol: ConsensusProtocol::Raft, groups };
+            async move {
+                // Before the first table, hosts have not heard of each other.
+                if self.call(node, call.clone()).await == Err(CallError::Unreachable) {
+                    sleep(STUCK_AFTER).await;
+                    drop(self.call(node, call).await);
+                }
+            }
+        };
+        let calls: Vec<_> = nodes.into_iter().copied().map(create_on).collect();
+        join_all(calls).await;
+    }
+}
+
+impl RetryContext<'_> {
+    /// Handles a partition that does not serve the keys in the cached table. The target of a handover knows
+    /// first that it is complete, so requests need not wait for the catalog update.
+    pub(super) async fn follow_handover(self) -> Result<(), TableError> {
+        self.backoff("it is being created, split or merged").await?;
+        let table = self.router.refresh(self.name).await?;
+        let Some(handover) = &table.handover else { return Ok(()) };
+        let asked = async {
+            match self.started_at.elapsed() > STUCK_AFTER {
+                true => self.transfer(handover).await.map(|()| None),
+                false => self.step_target(handover, Step::Expect(handover.span.clone())).await,
+            }
+        };
+        // The request may be for other keys, and the target may not exist yet.
+        if timeout(STUCK_AFTER + self.started_at.elapsed(), asked).await == Ok(Ok(None))
+            && let Some((_, copy)) = self.router.cache().tables.get_mut(self.name)
+        {
+            Arc::make_mut(copy).apply_handover(handover.number);
+        }
+        Ok(())
+    }
+
+    /// Copies rows until the target serves the span.
+    async fn transfer(self, handover: &Handover) -> Result<(), TableError> {
+        let (number, giver) = (handover.number, handover.giver);
+        let expect = Step::Expect(handover.span.clone());
+        let mut wanted = self.step_target(handover, expect.clone()).await?;
+        self.step(handover, giver, Step::Offer(handover.span.clone())).await?;
+        let mut behind = 0;
+        while let Some(from) = wanted {
+            let context = self.with_new_deadline();
+            behind += u32::from(matches!(from, Cursor::Journal(_)));
+            let Answer::Parcel(parcel) = context.read(giver, &Query::Give { number, from }).await?
+            else {
+                // Somebody else has finished it.
+                let is_over = context.step_target(handover, expect).await?.is_none();
+                return if is_over { Ok(()) } else { Err(TableError::unexpected()) };
+            };
+            let should_seal = parcel.is_caught_up || behind > MAX_JOURNAL_CHUNKS;
+            wanted = context.step_target(handover, Step::Take(parcel)).await?;
+            if should_seal && wanted.is_some() {
+                context.retry_on_lock(giver, || context.step(handover, giver, Step::Seal)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the position that the target needs next, or `None` if it has everything.
+    async fn step_target(
+        self,
+        handover: &Handover,
+        step: Step,
+    ) -> Result<Option<Cursor>, TableError> {
+        match self.step(handover, handover.taker.group, step).await? {
+            Answer::Wants(cursor) => Ok(Some(cursor)),
+            Answer::Done => Ok(None),
+            _ => Err(TableError::unexpected()),
+        }
+    }
+
+    async fn step(
+        self,
+        handover: &Handover,
+        of: GroupId,
+        step: Step,
+    ) -> Result<Answer, TableError> {
+        self.write(of, &Command::Handover { number: handover.number, step }).await
+    }
+
+    /// The first key of a span that is preceded by `bytes` of rows, and by at least one row.
+    pub(crate) async fn key_after(
+        self,
+        group: GroupId,
+        mut span: Span,
+        mut bytes: u64,
+    ) -> Result<Option<Key>, TableError> {
+        loop {
+            let context = self.with_new_deadline();
+            let query = Query::Scan { span: span.clone(), limit: MAX_PAGE_ROWS as u32 };
+            let answer = context.retry_on_lock(group, || context.read(group, &query)).await?;
+            let Answer::Page(page) = answer else { return Ok(None) };
+            for (key, value) in page.rows {
+                if bytes == 0 {
+                    return Ok(Some(key));
+                }
+                bytes = bytes.saturating_sub((key.stored().len() + value.len()) as u64);
+            }
+            let Some(next) = page.next else { return Ok(None) };
+            span.from = next;
+        }
+    }
+
+    /// The key that would divide a partition's requests in two.
+    pub(crate) async fn load_split_key(self, group: GroupId) -> Result<Option<Key>, TableError> {
+        match self.read(group, &Query::HeatMiddle).await? {
+            Answer::Key(key) => Ok(Some(key)),
+            _ => Ok(None),
+        }
+    }
+}
+
+const MAX_CONCURRENT_ASSIGNMENTS: usize = 128;
+
+/// A source that changes faster than it is copied is sealed after this many journal chunks.
+const MAX_JOURNAL_CHUNKS: u32 = 1000;
+
+/// The final steps of a handover take less than this, unless the node that drives it has failed.
+const STUCK_AFTER: Duration = Duration::from_millis(200);

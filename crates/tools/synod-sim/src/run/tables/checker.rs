@@ -1,0 +1,130 @@
+//! The checker of tables. Rows are accounts; each write names itself and counts the row's version up.
+//!
+//! - `stale-row`: a read gives less than was acknowledged, or read, before it began.
+//! - `row-forked`: two writes have made the same version of a row.
+//! - `refused-write`: a write is read of which its client was told that it did not happen.
+//! - `atomic`: all accounts, read in one transaction, do not add up to 0.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use synod_base::{Wire, wire};
+
+use super::redis::{Observations, Registers};
+use crate::history::Violation;
+
+/// A table, and an account in it.
+pub(super) type Place = (&'static str, u64);
+
+/// A row's value; one that is not there is the default.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Account {
+    pub version: u64,
+    pub writer: u64,
+    /// Wraps around.
+    pub balance: u64,
+}
+
+wire!(struct Account { version, writer, balance });
+
+impl Account {
+    pub fn of(value: Option<&Bytes>) -> Self {
+        let read = |value: &Bytes| Account::from_bytes(value.clone()).expect("it is an account");
+        value.map(read).unwrap_or_default()
+    }
+}
+
+/// What all clients of a run have seen.
+#[derive(Debug, Default)]
+pub(super) struct TableChecker {
+    pub is_healed: bool,
+    /// Clients are to stop.
+    pub is_closed: bool,
+    /// What the last convergence check found.
+    pub problems: Option<Vec<String>>,
+    pub counts: BTreeMap<&'static str, u64>,
+    /// The highest version that any client has observed.
+    pub newest: BTreeMap<Place, u64>,
+    pub refused: BTreeSet<u64>,
+    /// What Redis's clients have beside accounts.
+    pub registers: Registers,
+    pub observations: Observations,
+    writers: BTreeMap<(Place, u64), u64>,
+    numbers: u64,
+    violations: Vec<Violation>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Shared(Arc<Mutex<TableChecker>>);
+
+impl Shared {
+    pub fn open(&self) -> MutexGuard<'_, TableChecker> {
+        // Connections sign off here while a panic unwinds.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl TableChecker {
+    pub fn number(&mut self) -> u64 {
+        self.numbers += 1;
+        self.numbers
+    }
+
+    pub fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+
+    pub fn require(&mut self, holds: bool, promise: &'static str, what: impl FnOnce() -> String) {
+        if !holds {
+            self.violations.push(Violation::new(promise, what()));
+        }
+    }
+
+    /// Records a read of the row that began when `before` was the newest version.
+    pub fn see(&mut self, before: &BTreeMap<Place, u64>, place: Place, seen: Account) {
+        let least = before.get(&place).copied().unwrap_or(0);
+        self.require(seen.version >= least, "stale-row", || {
+            format!("{place:?}: {seen:?} < {least}")
+        });
+        let first = *self.writers.entry((place, seen.version)).or_insert(seen.writer);
+        self.require(first == seen.writer, "row-forked", || {
+            format!("{place:?}: {seen:?}, {first}")
+        });
+        let newest = self.newest.entry(place).or_default();
+        *newest = seen.version.max(*newest);
+    }
+
+    pub fn audit(&mut self, all: &[Account]) {
+        let sum = all.iter().fold(0, |sum: u64, account| sum.wrapping_add(account.balance));
+        self.require(sum == 0, "atomic", || format!("{all:?}"));
+        self.count("audits");
+    }
+
+    pub fn close(&mut self) -> Vec<Violation> {
+        for ((place, _), writer) in std::mem::take(&mut self.writers) {
+            let was_refused = self.refused.contains(&writer);
+            self.require(!was_refused, "refused-write", || format!("{writer} is in {place:?}"));
+        }
+        self.violations.extend(self.registers.check());
+        std::mem::take(&mut self.violations)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_bad_history_breaks_its_promise() {
+        let (mut checker, place) = (TableChecker::default(), ("t", 1));
+        let written = Account { version: 1, writer: 7, balance: 5 };
+        checker.see(&BTreeMap::new(), place, written);
+        checker.see(&checker.newest.clone(), place, Account::default());
+        checker.see(&BTreeMap::new(), place, Account { writer: 8, ..written });
+        checker.audit(&[written, Account::default()]);
+        checker.refused.insert(7);
+        let broken: Vec<_> = checker.close().iter().map(|violation| violation.promise).collect();
+        assert_eq!(broken, ["stale-row", "row-forked", "atomic", "refused-write"]);
+    }
+}
