@@ -16,14 +16,27 @@
 //!    the host calls [`Core::on_applied`]. All that before it takes the next output.
 //! 5. `reads` may be answered once the host has applied up to their index.
 //!
-//! A failed or impossible step of the protocol is a typed error or a panic inside the raft crate; the
+//! Hosts rely on these guarantees, which every protocol must give. `src/tests` checks them for each.
+//!
+//! - A term (in Paxos, a ballot) has at most one leader, and a replica's term never decreases.
+//! - Term and vote are all the durable state beside the log and the membership.
+//! - The log has no gaps. An entry keeps its index and term forever, and the two identify it. So a proposal
+//!   has certainly failed once an entry of a later term is committed before it or in its place.
+//! - A leader has all committed entries, and commits only by counting entries of its own term.
+//! - Membership changes take effect when they are applied, one at a time.
+//! - Only leaders send heartbeats and snapshots. Safety never depends on ticks, so a host may pause them.
+//!
+//! A failed or impossible step of the protocol is a typed error or a failed assertion; the
 //! host treats a panic as "this replica stops".
 
 use bytes::Bytes;
 use synod_base::{
-    DecodeError, Decoder, Encoder, Entry, HardState, LogIndex, LogStart, NodeId, Term,
+    ConsensusProtocol, DecodeError, Decoder, Encoder, Entry, HardState, LogIndex, LogStart, NodeId,
+    Term, Wire,
 };
 use thiserror::Error;
+
+use crate::epoch::Epoch;
 
 /// The members of a group. A joint configuration needs both majorities (Raft dissertation, section 4.3).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -38,6 +51,8 @@ pub struct Membership {
     pub learners_next: Vec<NodeId>,
     /// Leave the joint configuration as soon as it is committed.
     pub auto_leave: bool,
+    /// The protocol that the members run.
+    pub epoch: Epoch,
 }
 
 impl Membership {
@@ -47,6 +62,12 @@ impl Membership {
         voters.sort_unstable();
         voters.dedup();
         Membership { voters, ..Self::default() }
+    }
+
+    /// The same members, as a new group that runs this protocol.
+    #[must_use]
+    pub fn with_protocol(self, protocol: ConsensusProtocol) -> Self {
+        Membership { epoch: Epoch { number: 0, protocol }, ..self }
     }
 
     /// Whether this node is a voter or a learner.
@@ -71,7 +92,7 @@ impl Membership {
         all
     }
 
-    /// Appends the five fields.
+    /// Appends the lists, a byte of flags, and the epoch unless it is the original one.
     pub fn encode(&self, out: &mut Encoder) {
         for list in [&self.voters, &self.voters_outgoing, &self.learners, &self.learners_next] {
             out.var(list.len() as u64);
@@ -79,7 +100,12 @@ impl Membership {
                 out.u64(node.0);
             }
         }
-        out.bool(self.auto_leave);
+        let flags = if self.auto_leave { AUTO_LEAVE } else { 0 };
+        if self.epoch.is_original() {
+            out.u8(flags);
+        } else {
+            self.epoch.put(out.u8(flags | HAS_EPOCH));
+        }
     }
 
     /// Reads what [`Membership::encode`] wrote.
@@ -91,10 +117,18 @@ impl Membership {
             }
         }
         let [voters, voters_outgoing, learners, learners_next] = lists;
-        let auto_leave = input.bool("auto leave")?;
-        Ok(Membership { voters, voters_outgoing, learners, learners_next, auto_leave })
+        let flags = input.u8("membership flags")?;
+        if flags & !(AUTO_LEAVE | HAS_EPOCH) != 0 {
+            return Err(DecodeError::Invalid { what: "membership flags", value: u64::from(flags) });
+        }
+        let auto_leave = flags & AUTO_LEAVE != 0;
+        let epoch = if flags & HAS_EPOCH != 0 { Epoch::take(input)? } else { Epoch::default() };
+        Ok(Membership { voters, voters_outgoing, learners, learners_next, auto_leave, epoch })
     }
 }
+
+const AUTO_LEAVE: u8 = 1;
+const HAS_EPOCH: u8 = 2;
 
 /// One step of a membership change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,6 +138,9 @@ pub enum MemberChange {
     /// A new learner, or a voter demoted.
     AddLearner(NodeId),
     Remove(NodeId),
+    /// Starts a new epoch with this protocol. It must be the only step of its change, and the host must
+    /// first make sure that every member's version can decode it.
+    SetProtocol(ConsensusProtocol),
 }
 
 /// A membership change as it is proposed and as it stands in an entry's payload. Several changes go
@@ -157,9 +194,9 @@ pub struct ReadContext {
 pub enum Role {
     /// Follows a leader, or looks for one.
     Follower,
-    /// Asks whether it could win before it disturbs anybody (Raft dissertation, section 9.6).
+    /// Asks whether it could win before it raises the term: a pre-vote in Raft, a probe in Paxos.
     PreCandidate,
-    /// Asks for votes.
+    /// Asks for votes. In Paxos, a proposer that collects promises and adopts a log.
     Candidate,
     /// Leads its term.
     Leader,
@@ -193,7 +230,7 @@ pub struct Progress {
 }
 
 /// What must reach the log.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Write {
     /// Never decreases. The host passes it to [`Core::on_persisted`].
     pub number: u64,
@@ -216,7 +253,7 @@ impl Write {
 }
 
 /// What one call of [`Core::take_output`] asks of the host.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Output {
     /// Send now.
     pub messages: Vec<Message>,
@@ -230,6 +267,16 @@ pub struct Output {
     pub reads: Vec<(ReadContext, LogIndex)>,
 }
 
+impl Output {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.write.is_empty()
+            && self.messages.is_empty()
+            && self.messages_after_write.is_empty()
+            && self.committed.is_empty()
+            && self.reads.is_empty()
+    }
+}
+
 /// Why a proposal was not taken. In every case it was *not* appended anywhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum ProposeError {
@@ -239,7 +286,7 @@ pub enum ProposeError {
     /// Too much is uncommitted already.
     #[error("too many proposals are waiting to be committed")]
     Overloaded,
-    /// Leadership is being handed over.
+    /// Leadership is being handed over, or the protocol is being switched. Try again in a later turn.
     #[error("leadership is being transferred")]
     Transferring,
 }
@@ -344,10 +391,10 @@ pub enum CoreStartError {
         /// The last entry's term.
         last_term: Term,
     },
-    /// A group starts above 0 (see `RaftCore::new`), and its membership is one a group can have.
+    /// A group starts above 0 (see [`new_core`](crate::new_core)), and its membership is one a group can have.
     #[error("invalid membership: {0}")]
     Membership(&'static str),
-    /// The raft crate refused the settings.
+    /// The node ID or the timing is invalid.
     #[error("invalid consensus settings: {0}")]
     Settings(String),
 }
@@ -428,6 +475,9 @@ pub trait Core {
 
     /// The term of an entry that is still in the log (or of its start).
     fn term_at(&self, index: LogIndex) -> Option<Term>;
+
+    /// The protocol that runs now. During a change it may differ from that of the applied membership.
+    fn protocol(&self) -> ConsensusProtocol;
 
     /// Its view of the group.
     fn status(&self) -> CoreStatus;

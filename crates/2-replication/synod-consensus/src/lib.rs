@@ -1,12 +1,30 @@
-//! Consensus: the `Core` trait, and Raft behind it.
+//! Consensus: the [`Core`] trait, implemented by Raft and by Multi-Paxos.
 //!
-//! A core is a pure state machine. It knows no disk, no socket, no clock: ticks, messages, requests
-//! and completed writes go in, [`Output`] comes out. No type of the `raft` crate leaves this crate.
+//! A core is a pure state machine without a disk, socket or clock. Ticks, messages, requests and completed
+//! writes go in, and [`Output`] comes out. Hosts call [`new_core`], and depend on neither protocol: they
+//! store the [`Membership`], which names it, and inspect messages only with [`heartbeat`] and [`describe`].
 
 pub mod core;
+mod describe;
+mod epoch;
+mod in_flight;
+mod limits;
+mod log;
 pub mod membership;
-pub mod raft;
+mod paxos;
+mod quorum;
+mod raft;
+mod removal;
+mod start;
+mod switch;
+
+pub use synod_base::ConsensusProtocol;
 
 pub use crate::core::*;
+pub use crate::describe::{Description, Heartbeat, describe, heartbeat};
+pub use crate::epoch::Epoch;
 pub use crate::membership::MembershipError;
-pub use crate::raft::RaftCore;
+pub use crate::switch::new_core;
+
+#[cfg(test)]
+mod tests;

@@ -1,11 +1,12 @@
-//! Validation of a membership, and the encoding of a membership change.
+//! Validation of a membership, and the effect and encoding of a membership change.
 //!
 //! The rules are those of joint consensus (Raft dissertation, section 4.3).
 
-use synod_base::{DecodeError, Decoder, Encoder, NodeId, wire};
+use synod_base::{ConsensusProtocol, DecodeError, Decoder, Encoder, NodeId, Wire};
 use thiserror::Error;
 
 use crate::core::{MemberChange, Membership, MembershipChange};
+use crate::epoch::Epoch;
 
 /// Why a membership cannot be that of any group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
@@ -69,6 +70,40 @@ impl Membership {
         Ok(())
     }
 
+    /// The membership after a change, or `None` if the change does not apply to this one.
+    pub(crate) fn after(&self, change: &MembershipChange) -> Option<Membership> {
+        if self.is_joint() != change.changes.is_empty() {
+            return None;
+        }
+        let mut next = self.clone();
+        if let Some(protocol) = change.protocol() {
+            next.epoch = Epoch { number: self.epoch.number.checked_add(1)?, protocol };
+            return Some(next);
+        }
+        next.auto_leave = change.changes.len() > 1;
+        next.voters_outgoing = if next.auto_leave { self.voters.clone() } else { Vec::new() };
+        next.learners.append(&mut next.learners_next);
+        for step in &change.changes {
+            use MemberChange::{AddLearner, AddVoter, Remove};
+            let (AddVoter(node) | AddLearner(node) | Remove(node)) = *step else { return None };
+            for list in [&mut next.voters, &mut next.learners, &mut next.learners_next] {
+                list.retain(|member| *member != node);
+            }
+            match step {
+                AddVoter(_) => next.voters.push(node),
+                AddLearner(_) if next.voters_outgoing.contains(&node) => {
+                    next.learners_next.push(node)
+                }
+                AddLearner(_) => next.learners.push(node),
+                _ => {}
+            }
+        }
+        for list in [&mut next.voters, &mut next.learners, &mut next.learners_next] {
+            list.sort_unstable();
+        }
+        next.validate().is_ok().then_some(next)
+    }
+
     /// Whether two majorities are needed: a change of several members is under way.
     #[must_use]
     pub fn is_joint(&self) -> bool {
@@ -76,13 +111,29 @@ impl Membership {
     }
 }
 
-wire!(struct Membership { voters, voters_outgoing, learners, learners_next, auto_leave });
+impl Wire for Membership {
+    fn put(&self, out: &mut Encoder) {
+        self.encode(out);
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        Self::decode(input)
+    }
+}
 
 impl MembershipChange {
     /// A change without a context of the host.
     #[must_use]
     pub fn of(changes: Vec<MemberChange>) -> Self {
         MembershipChange { changes, ..Self::default() }
+    }
+
+    /// The new protocol, if that is what changes.
+    pub(crate) fn protocol(&self) -> Option<ConsensusProtocol> {
+        match self.changes[..] {
+            [MemberChange::SetProtocol(protocol)] => Some(protocol),
+            _ => None,
+        }
     }
 
     /// Appends the changes and the host's context.
@@ -93,6 +144,10 @@ impl MembershipChange {
                 MemberChange::AddVoter(node) => (ADD_VOTER, node),
                 MemberChange::AddLearner(node) => (ADD_LEARNER, node),
                 MemberChange::Remove(node) => (REMOVE, node),
+                MemberChange::SetProtocol(protocol) => {
+                    protocol.put(out.u8(SET_PROTOCOL));
+                    continue;
+                }
             };
             out.u8(tag).u64(node.0);
         }
@@ -105,6 +160,10 @@ impl MembershipChange {
         let mut changes = Vec::new();
         for _ in 0..count {
             let tag = input.u8("membership change")?;
+            if tag == SET_PROTOCOL {
+                changes.push(MemberChange::SetProtocol(Wire::take(input)?));
+                continue;
+            }
             let node = NodeId(input.u64("member id")?);
             if node == NodeId::NONE {
                 return Err(DecodeError::Invalid { what: "member id", value: 0 });
@@ -142,6 +201,7 @@ impl MembershipChange {
 const ADD_VOTER: u8 = 1;
 const ADD_LEARNER: u8 = 2;
 const REMOVE: u8 = 3;
+const SET_PROTOCOL: u8 = 4;
 
 #[cfg(test)]
 mod tests {
@@ -193,6 +253,7 @@ mod tests {
             learners: ids(&[5]),
             learners_next: ids(&[4]),
             auto_leave: true,
+            epoch: Epoch::default(),
         };
         assert_eq!(joint.validate(), Ok(()));
         assert_eq!(Membership::default().validate(), Err(MembershipError::NoVoter));

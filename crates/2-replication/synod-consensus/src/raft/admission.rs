@@ -75,9 +75,9 @@ pub(super) fn may_campaign(node: &RawNode<MemoryLog>) -> bool {
     let log = &node.raft.raft_log;
     node.raft.promotable()
         && log.unstable_snapshot().is_none()
-        && log.applied >= node.store().start().index.0
+        && log.applied >= node.store().entries.start().index.0
         && (log.persisted == log.last_index() || !is_quorum_alone(node))
-        && !node.store().changes_members(LogIndex(log.applied), LogIndex(log.committed))
+        && !node.store().entries.changes_members(LogIndex(log.applied), LogIndex(log.committed))
 }
 
 fn is_quorum_alone(node: &RawNode<MemoryLog>) -> bool {

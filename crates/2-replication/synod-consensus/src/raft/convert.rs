@@ -6,12 +6,11 @@
 
 use bytes::Bytes;
 use raft::eraftpb::{self as pb, ConfChangeType, ConfChangeV2, ConfState, EntryType, Snapshot};
-use synod_base::{Entry, EntryKind, HardState, LogIndex, LogStart, NodeId, Term};
+use synod_base::{Entry, EntryKind, HardState, LogIndex, LogStart, NodeId, Term, Wire};
 
 use crate::core::{MemberChange, Membership, MembershipChange, Role};
-
-/// What an entry counts for beyond its payload when messages are filled up to a size.
-pub(super) const ENTRY_OVERHEAD_BYTES: usize = 16;
+use crate::epoch::Epoch;
+use crate::limits::ENTRY_OVERHEAD_BYTES;
 
 /// What an entry counts for in a message.
 pub(super) fn entry_bytes(entry: &pb::Entry) -> usize {
@@ -61,7 +60,7 @@ pub(super) fn membership_to_raft(membership: &Membership) -> ConfState {
 }
 
 /// Sorted, because the raft crate keeps its lists in hash sets.
-pub(super) fn membership_from_raft(state: &ConfState) -> Membership {
+pub(super) fn membership_from_raft(state: &ConfState, epoch: Epoch) -> Membership {
     let sorted = |nodes: &[u64]| {
         let mut nodes: Vec<NodeId> = nodes.iter().copied().map(NodeId).collect();
         nodes.sort_unstable();
@@ -73,6 +72,7 @@ pub(super) fn membership_from_raft(state: &ConfState) -> Membership {
         learners: sorted(state.get_learners()),
         learners_next: sorted(state.get_learners_next()),
         auto_leave: state.auto_leave,
+        epoch,
     }
 }
 
@@ -84,6 +84,7 @@ pub(super) fn change_to_raft(change: &MembershipChange) -> ConfChangeV2 {
             MemberChange::AddVoter(node) => (ConfChangeType::AddNode, node),
             MemberChange::AddLearner(node) => (ConfChangeType::AddLearnerNode, node),
             MemberChange::Remove(node) => (ConfChangeType::RemoveNode, node),
+            MemberChange::SetProtocol(_) => continue,
         };
         let mut single = pb::ConfChangeSingle::default();
         single.set_change_type(kind);
@@ -94,7 +95,8 @@ pub(super) fn change_to_raft(change: &MembershipChange) -> ConfChangeV2 {
 }
 
 pub(super) fn snapshot_to_raft(at: LogStart, membership: &Membership) -> Snapshot {
-    let mut out = Snapshot::default();
+    // The raft crate carries the data along without reading it.
+    let mut out = Snapshot { data: membership.epoch.to_bytes(), ..Snapshot::default() };
     let metadata = out.mut_metadata();
     metadata.index = at.index.0;
     metadata.term = at.term.0;
@@ -105,7 +107,8 @@ pub(super) fn snapshot_to_raft(at: LogStart, membership: &Membership) -> Snapsho
 pub(super) fn snapshot_from_raft(snapshot: &Snapshot) -> (LogStart, Membership) {
     let metadata = snapshot.get_metadata();
     let at = LogStart { index: LogIndex(metadata.index), term: Term(metadata.term) };
-    (at, membership_from_raft(metadata.get_conf_state()))
+    let epoch = Epoch::from_bytes(snapshot.data.clone()).unwrap_or_default();
+    (at, membership_from_raft(metadata.get_conf_state(), epoch))
 }
 
 pub(super) fn role_from_raft(role: raft::StateRole) -> Role {

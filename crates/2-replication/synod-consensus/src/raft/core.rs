@@ -13,30 +13,38 @@
 //!
 //! The host must call `on_persisted` before (or in the same turn as) it sends the messages that waited.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 use raft::eraftpb::{self as pb, MessageType};
 use raft::{RawNode, SnapshotStatus, StateRole};
-use synod_base::{Entry, EntryKind, HardState, LogIndex, LogStart, NodeId, Term};
+use synod_base::{
+    ConsensusProtocol, Entry, EntryKind, HardState, LogIndex, LogStart, NodeId, Term,
+};
 
 use super::admission::{self, Admission};
-use super::committed::Committed;
-use super::in_flight::{WriteRecord, WritesInFlight};
 use super::log::MemoryLog;
-use super::start::{MAX_UNCOMMITTED_BYTES, MAX_UNSYNCED_BYTES};
 use super::timeout::ElectionTimeout;
 use super::{convert, membership, outgoing, start, wire};
 use crate::core::{
     Core, CoreStart, CoreStartError, CoreStatus, Membership, MembershipChange, Message, Output,
     Progress, ProposeError, ReadContext, ReadRefused, StepError, Write,
 };
+use crate::epoch::Epoch;
+use crate::in_flight::{WriteRecord, WritesInFlight};
+use crate::limits::{MAX_UNCOMMITTED_BYTES, MAX_UNSYNCED_BYTES};
+use crate::removal::PeerCommits;
+use crate::switch::{Protocol, ProtocolState};
 
 /// One replica's Raft. See [`Core`] for the order of calls.
-pub struct RaftCore {
+pub(crate) struct RaftCore {
+    epoch: Epoch,
     node: RawNode<MemoryLog>,
     timeout: ElectionTimeout,
     writes: WritesInFlight,
     /// Not handed out yet.
-    committed: Committed,
+    committed: VecDeque<Entry>,
+    peer_commits: PeerCommits,
     /// As last handed out to be written.
     hard_state: HardState,
     /// How far the engine is: by applied entries or by a snapshot.
@@ -50,20 +58,17 @@ pub struct RaftCore {
 }
 
 impl RaftCore {
-    /// Starts a replica from its stored log and state.
-    ///
-    /// A new group: each first member starts with the same voters, an empty log and a `start` above 0
-    /// (index and term of an agreed first snapshot). A newcomer to a group starts with everything at 0
-    /// and no members; it learns them from its first snapshot.
-    pub fn new(start: CoreStart) -> Result<Self, CoreStartError> {
+    pub(crate) fn new(start: CoreStart, epoch: Epoch) -> Result<Self, CoreStartError> {
         let (seed, election_ticks) = (start.seed, start.ticks.election as usize);
         let (applied, membership) = (start.applied, start.membership.clone());
         let (node, hard_state) = start::node_from(start)?;
         let mut core = RaftCore {
+            epoch,
+            peer_commits: PeerCommits::new(NodeId(node.raft.id)),
             node,
             timeout: ElectionTimeout::new(seed, election_ticks),
             writes: WritesInFlight::default(),
-            committed: Committed::default(),
+            committed: VecDeque::new(),
             hard_state,
             applied,
             handed_out: applied,
@@ -74,10 +79,12 @@ impl RaftCore {
         Ok(core)
     }
 
-    /// The membership as of the last applied change.
-    #[must_use]
-    pub fn membership(&self) -> &Membership {
-        &self.membership
+    /// Whether the next committed entry may be handed out.
+    fn has_due_entry(&self) -> bool {
+        self.committed.front().is_some_and(|next| {
+            next.index <= self.applied
+                || !self.peer_commits.must_delay(next, &self.membership, &self.node.store().entries)
+        })
     }
 
     fn is_leader(&self) -> bool {
@@ -130,7 +137,9 @@ impl RaftCore {
     /// depend on it. Of those that the engine holds, changes of members must still reach the raft crate.
     fn take_committed(&mut self) -> Vec<Entry> {
         let mut out = Vec::new();
-        while let Some(entry) = self.committed.next_due(&self.node, self.applied) {
+        while self.has_due_entry()
+            && let Some(entry) = self.committed.pop_front()
+        {
             self.handed_out = entry.index;
             let changes_members = entry.kind == EntryKind::Membership;
             if entry.index > self.applied {
@@ -141,7 +150,7 @@ impl RaftCore {
             } else if changes_members
                 && let Ok(change) = MembershipChange::from_payload(entry.payload)
             {
-                self.membership = membership::apply(&mut self.node, &change);
+                self.membership = membership::apply(&mut self.node, &self.membership, &change);
             }
         }
         self.advance_applied();
@@ -151,7 +160,7 @@ impl RaftCore {
     /// What a far-behind follower is sent: the engine's position with the membership of that position.
     fn refresh_snapshot(&mut self) {
         let index = LogIndex(self.node.raft.raft_log.applied);
-        let Some(term) = self.node.store().term_of(index) else { return };
+        let Some(term) = self.node.store().entries.term_of(index) else { return };
         let snapshot = (LogStart { index, term }, self.membership.clone());
         self.node.mut_store().set_snapshot(Some(snapshot));
     }
@@ -184,7 +193,7 @@ impl RaftCore {
         let snapshot =
             (!ready.snapshot().is_empty()).then(|| convert::snapshot_from_raft(ready.snapshot()));
         if let Some((at, membership)) = &snapshot {
-            self.node.mut_store().reset(*at);
+            self.node.mut_store().entries.reset(*at);
             self.committed.clear();
             self.membership = membership.clone();
             self.handed_out = at.index;
@@ -192,7 +201,7 @@ impl RaftCore {
         }
         let entries: Vec<Entry> =
             ready.take_entries().iter().map(convert::entry_from_raft).collect();
-        let replaces = self.node.mut_store().append(&entries) || snapshot.is_some();
+        let replaces = self.node.mut_store().entries.append(&entries) || snapshot.is_some();
         let hard_state =
             ready.hs().map(convert::hard_state_from_raft).filter(|state| *state != self.hard_state);
         self.hard_state = hard_state.unwrap_or(self.hard_state);
@@ -200,9 +209,9 @@ impl RaftCore {
         let (empty, has_hard_state) = (write.is_empty(), write.hard_state.is_some());
         let bytes = write.entries.iter().map(|entry| entry.payload.len()).sum();
 
-        let at_once = outgoing::encode_all(ready.take_messages());
-        let after_write = outgoing::encode_all(ready.take_persisted_messages());
-        self.committed.extend(&ready.take_committed_entries());
+        let at_once = outgoing::encode_all(ready.take_messages(), self.epoch);
+        let after_write = outgoing::encode_all(ready.take_persisted_messages(), self.epoch);
+        self.committed.extend(ready.take_committed_entries().iter().map(convert::entry_from_raft));
         let reads = ready.take_read_states();
         self.node.advance_append_async(ready);
 
@@ -254,7 +263,7 @@ impl Core for RaftCore {
         if admission == Admission::Drop || (appends && self.writes.bytes() >= MAX_UNSYNCED_BYTES) {
             return Ok(());
         }
-        self.committed.record_peer_commit(&self.node, &message);
+        self.peer_commits.record(from, LogIndex(message.commit), &self.membership);
         if message.get_msg_type() == MessageType::MsgSnapshot {
             self.step_snapshot(message);
         } else {
@@ -287,7 +296,7 @@ impl Core for RaftCore {
 
     fn propose_change(&mut self, change: &MembershipChange) -> Result<(), ProposeError> {
         self.may_propose()?;
-        membership::propose(&mut self.node, change);
+        membership::propose(&mut self.node, &self.membership, change);
         Ok(())
     }
 
@@ -336,13 +345,8 @@ impl Core for RaftCore {
         if !self.is_leader() {
             return None;
         }
-        let mut message = pb::Message::default();
-        message.set_msg_type(MessageType::MsgSnapshot);
-        message.to = to.0;
-        message.from = self.node.raft.id;
-        message.term = self.node.raft.term;
-        message.set_snapshot(convert::snapshot_to_raft(at, membership));
-        Some(wire::encode(&message))
+        let (from, term) = (NodeId(self.node.raft.id), Term(self.node.raft.term));
+        Some(wire::encode(&snapshot_message(from, to, term, at, membership), self.epoch))
     }
 
     fn on_persisted(&mut self, number: u64) {
@@ -361,7 +365,7 @@ impl Core for RaftCore {
 
     fn apply_change(&mut self, change: &MembershipChange) -> Membership {
         self.node.mut_store().set_snapshot(None);
-        self.membership = membership::apply(&mut self.node, change);
+        self.membership = membership::apply(&mut self.node, &self.membership, change);
         self.timeout.apply_to(&mut self.node);
         self.membership.clone()
     }
@@ -371,11 +375,11 @@ impl Core for RaftCore {
             self.step_raft(message);
             self.timeout.apply_to(&mut self.node);
         }
-        membership::leave_joint_if_due(&mut self.node);
-        while self.node.has_ready() || self.committed.is_due(&self.node, self.applied) {
+        membership::leave_joint_if_due(&mut self.node, &self.membership);
+        while self.node.has_ready() || self.has_due_entry() {
             let output = self.turn();
             self.timeout.apply_to(&mut self.node);
-            if !is_empty_output(&output) {
+            if !output.is_empty() {
                 return Some(output);
             }
         }
@@ -384,11 +388,11 @@ impl Core for RaftCore {
 
     fn compact(&mut self, upto: LogIndex) -> Option<LogStart> {
         let upto = upto.min(LogIndex(self.node.raft.raft_log.applied));
-        if upto <= self.node.store().start().index {
+        if upto <= self.node.store().entries.start().index {
             return None;
         }
-        self.node.mut_store().compact(upto);
-        Some(self.node.store().start())
+        self.node.mut_store().entries.compact(upto);
+        Some(self.node.store().entries.start())
     }
 
     fn tell_commits_lazily(&mut self) {
@@ -396,7 +400,7 @@ impl Core for RaftCore {
     }
 
     fn log_bytes(&self) -> usize {
-        self.node.store().payload_bytes()
+        self.node.store().entries.payload_bytes()
     }
 
     fn term_at(&self, index: LogIndex) -> Option<Term> {
@@ -405,6 +409,10 @@ impl Core for RaftCore {
             return None;
         }
         log.term(index.0).ok().map(Term)
+    }
+
+    fn protocol(&self) -> ConsensusProtocol {
+        ConsensusProtocol::Raft
     }
 
     fn status(&self) -> CoreStatus {
@@ -442,7 +450,7 @@ impl Core for RaftCore {
     fn check(&self) {
         let raft = &self.node.raft;
         let log = &raft.raft_log;
-        let (store, start) = (self.node.store(), self.node.store().start());
+        let (store, start) = (self.node.store(), self.node.store().entries.start());
         store.check();
         self.writes.check();
         assert!(log.applied <= log.committed, "applied before it was committed");
@@ -460,19 +468,56 @@ impl Core for RaftCore {
     }
 }
 
+impl Protocol for RaftCore {
+    fn export(&self) -> Option<ProtocolState> {
+        let log = &self.node.store().entries;
+        self.writes.is_empty().then(|| ProtocolState {
+            hard_state: self.hard_state,
+            start: log.start(),
+            entries: log.to_vec(),
+            membership: self.membership.clone(),
+            transferee: self.node.raft.lead_transferee.map(NodeId),
+        })
+    }
+
+    fn resume(&mut self, leader: NodeId) {
+        let raft = &mut self.node.raft;
+        raft.leader_id = leader.0;
+        if leader.0 == raft.id {
+            // This is `become_leader` without its empty entry, which could split a batch of the host.
+            raft.state = StateRole::Leader;
+            raft.pending_conf_index = raft.raft_log.last_index();
+            raft.mut_prs().get_mut(leader.0).expect("a leader is a voter").become_replicate();
+            raft.bcast_append();
+        }
+        self.timeout.apply_to(&mut self.node);
+    }
+
+    fn install_snapshot(&mut self, from: NodeId, term: Term, at: LogStart, membership: Membership) {
+        let to = NodeId(self.node.raft.id);
+        self.step_snapshot(snapshot_message(from, to, term, at, &membership));
+        self.timeout.apply_to(&mut self.node);
+    }
+}
+
+fn snapshot_message(
+    from: NodeId,
+    to: NodeId,
+    term: Term,
+    at: LogStart,
+    membership: &Membership,
+) -> pb::Message {
+    let mut message = pb::Message::default();
+    message.set_msg_type(MessageType::MsgSnapshot);
+    (message.from, message.to, message.term) = (from.0, to.0, term.0);
+    message.set_snapshot(convert::snapshot_to_raft(at, membership));
+    message
+}
+
 /// Reads are matched by their bytes alone: those that are not this node's are not answered here.
 fn own_read(node: u64) -> impl Fn(raft::ReadState) -> Option<(ReadContext, LogIndex)> {
     move |state| {
         let context = ReadContext::from_bytes(&Bytes::from(state.request_ctx)).ok()?;
         (context.node.0 == node).then_some((context, LogIndex(state.index)))
     }
-}
-
-/// Nothing for the host to do; a bare number is acknowledged with the writes before it.
-fn is_empty_output(output: &Output) -> bool {
-    output.write.is_empty()
-        && output.messages.is_empty()
-        && output.messages_after_write.is_empty()
-        && output.committed.is_empty()
-        && output.reads.is_empty()
 }

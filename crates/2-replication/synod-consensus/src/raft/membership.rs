@@ -6,7 +6,7 @@
 //! applied. As in the crate, a refused change becomes an empty normal entry.
 
 use raft::eraftpb::{self as pb, EntryType};
-use raft::{Changer, RawNode, StateRole};
+use raft::{RawNode, StateRole};
 use synod_base::LogIndex;
 
 use super::convert;
@@ -15,11 +15,15 @@ use crate::core::{Membership, MembershipChange};
 
 /// Appends the change, or an empty entry in its place, and sends it on. Only on a leader that is not
 /// handing over.
-pub(super) fn propose(node: &mut RawNode<MemoryLog>, change: &MembershipChange) {
+pub(super) fn propose(
+    node: &mut RawNode<MemoryLog>,
+    current: &Membership,
+    change: &MembershipChange,
+) {
     let raft = &mut node.raft;
     assert_eq!(raft.state, StateRole::Leader, "only a leader proposes");
     let mut entry = pb::Entry::default();
-    if !raft.has_pending_conf() && after(node, change).is_some() {
+    if !raft.has_pending_conf() && current.after(change).is_some() {
         entry.set_entry_type(EntryType::EntryConfChangeV2);
         entry.context = change.to_payload();
         let raft = &mut node.raft;
@@ -30,47 +34,38 @@ pub(super) fn propose(node: &mut RawNode<MemoryLog>, change: &MembershipChange) 
     raft.bcast_append();
 }
 
-/// Who takes part after a change; `None` if it cannot be applied to the membership as it is now.
-pub(super) fn after(node: &RawNode<MemoryLog>, change: &MembershipChange) -> Option<Membership> {
-    let change = convert::change_to_raft(change);
-    let mut changer = Changer::new(node.raft.prs());
-    let result = if change.leave_joint() {
-        changer.leave_joint()
-    } else if let Some(auto_leave) = change.enter_joint() {
-        changer.enter_joint(auto_leave, change.get_changes())
-    } else {
-        changer.simple(change.get_changes())
-    };
-    let (configuration, _) = result.ok()?;
-    Some(convert::membership_from_raft(&configuration.to_conf_state()))
-}
-
 /// Applies a committed change. One that cannot be applied changes nothing, on every replica alike.
-pub(super) fn apply(node: &mut RawNode<MemoryLog>, change: &MembershipChange) -> Membership {
-    let change = convert::change_to_raft(change);
-    let state = match node.apply_conf_change(&change) {
-        Ok(state) => state,
-        Err(_) => node.raft.prs().conf().to_conf_state(),
-    };
+pub(super) fn apply(
+    node: &mut RawNode<MemoryLog>,
+    current: &Membership,
+    change: &MembershipChange,
+) -> Membership {
+    let Some(after) = current.after(change) else { return current.clone() };
+    if change.protocol().is_some() {
+        return after;
+    }
+    let state = node.apply_conf_change(&convert::change_to_raft(change)).ok();
+    let in_raft = state.map(|state| convert::membership_from_raft(&state, after.epoch));
+    debug_assert_eq!(in_raft.as_ref(), Some(&after), "the raft crate has another membership");
     let raft = &mut node.raft;
     if raft.state == StateRole::Leader && !raft.promotable() {
         // The raft crate lets a leader that was removed go on, and panics at its next commit.
         let term = raft.term;
         raft.become_follower(term, raft::INVALID_ID);
     }
-    convert::membership_from_raft(&state)
+    after
 }
 
 /// Proposes to leave a joint configuration if no change is pending. The raft crate can lose its own
 /// proposal when the leader changes.
-pub(super) fn leave_joint_if_due(node: &mut RawNode<MemoryLog>) {
+pub(super) fn leave_joint_if_due(node: &mut RawNode<MemoryLog>, current: &Membership) {
     let raft = &node.raft;
     let due = raft.state == StateRole::Leader
         && *raft.prs().conf().auto_leave()
         && !raft.has_pending_conf()
         && raft.lead_transferee.is_none();
     if due {
-        propose(node, &MembershipChange::default());
+        propose(node, current, &MembershipChange::default());
     }
 }
 

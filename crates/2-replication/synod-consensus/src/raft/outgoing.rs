@@ -11,6 +11,7 @@ use raft::eraftpb::{self as pb, MessageType};
 
 use super::{convert, wire};
 use crate::core::Message;
+use crate::epoch::Epoch;
 
 /// Appends are not merged beyond this; a single larger entry still goes, alone.
 const MAX_APPEND_BYTES: usize = 4 * 1024 * 1024;
@@ -20,8 +21,8 @@ const _: () = assert!(
         < synod_base::limits::MAX_PEER_FRAME_BYTES
 );
 
-pub(super) fn encode_all(messages: Vec<pb::Message>) -> Vec<Message> {
-    merge_appends(messages).iter().map(wire::encode).collect()
+pub(super) fn encode_all(messages: Vec<pb::Message>, epoch: Epoch) -> Vec<Message> {
+    merge_appends(messages).iter().map(|message| wire::encode(message, epoch)).collect()
 }
 
 /// The order is kept but for appends that move up to the one they continue.
@@ -112,7 +113,7 @@ mod tests {
         let merged = merge_appends((11..31).map(large).collect());
         assert_eq!(merged.iter().map(|m| m.entries.len()).sum::<usize>(), 20);
         for message in &merged {
-            assert!(wire::encode(message).body.len() <= MAX_APPEND_BYTES);
+            assert!(wire::encode(message, Epoch::default()).body.len() <= MAX_APPEND_BYTES);
         }
     }
 }

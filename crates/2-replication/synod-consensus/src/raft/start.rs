@@ -1,36 +1,22 @@
-//! Validates the stored state of a replica, and configures the raft crate.
+//! Configures the raft crate, and starts it from the stored state.
 
 use raft::eraftpb as pb;
 use raft::{Config, RawNode, ReadOnlyOption};
-use synod_base::{EntryKind, HardState, LogIndex, LogStart, NodeId, Term};
+use synod_base::{EntryKind, HardState, LogIndex, LogStart};
 
 use super::convert;
 use super::log::MemoryLog;
 use crate::core::{CoreStart, CoreStartError};
-
-/// Entries in one append message, in bytes; one entry may be larger. 0, the default, means one each.
-const MAX_APPEND_TARGET_BYTES: u64 = 1024 * 1024;
-
-/// Append messages to one follower that may be unanswered.
-const MAX_APPENDS_IN_FLIGHT: usize = 256;
-
-/// Payload bytes a leader holds uncommitted; proposals beyond are refused as overload.
-pub(super) const MAX_UNCOMMITTED_BYTES: u64 = 64 * 1024 * 1024;
-
-/// Unsynced payload bytes above which a follower drops appends, for example while its disk is full. The
-/// leader resends them. On a leader, unsynced entries count as uncommitted.
-pub(super) const MAX_UNSYNCED_BYTES: usize = 64 * 1024 * 1024;
-
-/// Committed bytes in one output; else a restart would hand out the whole log at once.
-const MAX_COMMITTED_BYTES_PER_OUTPUT: u64 = 16 * 1024 * 1024;
-
-const _: () = assert!(MAX_UNCOMMITTED_BYTES >= MAX_APPEND_TARGET_BYTES);
+use crate::limits::{
+    MAX_APPEND_TARGET_BYTES, MAX_APPENDS_IN_FLIGHT, MAX_COMMITTED_BYTES_PER_OUTPUT,
+    MAX_UNCOMMITTED_BYTES,
+};
 
 /// Builds the raft crate's node over our log. Returns also the hard state it stands at.
 pub(super) fn node_from(
     start: CoreStart,
 ) -> Result<(RawNode<MemoryLog>, HardState), CoreStartError> {
-    let hard_state = check(&start)?;
+    let hard_state = crate::start::check(&start)?;
     let initial = pb::HardState {
         term: hard_state.term.0,
         vote: hard_state.voted_for.0,
@@ -40,8 +26,8 @@ pub(super) fn node_from(
     };
     let conf_state = convert::membership_to_raft(&start.membership);
     let mut log = MemoryLog::new(start.start, (initial, conf_state));
-    log.append(&start.entries);
-    let term = log.term_of(start.applied).expect("applied lies in the log: it was checked");
+    log.entries.append(&start.entries);
+    let term = log.entries.term_of(start.applied).expect("applied lies in the log: it was checked");
     let applied_at = LogStart { index: start.applied, term };
     log.set_snapshot(Some((applied_at, start.membership.clone())));
     let logger = slog::Logger::root(slog::Discard, slog::o!());
@@ -84,60 +70,4 @@ fn settings(start: &CoreStart) -> Config {
         max_committed_size_per_ready: MAX_COMMITTED_BYTES_PER_OUTPUT,
         ..Config::default()
     }
-}
-
-/// Whether log and engine fit together. The raft crate would panic on most of this.
-fn check(start: &CoreStart) -> Result<HardState, CoreStartError> {
-    if start.node == NodeId::NONE {
-        return Err(CoreStartError::Settings("the node ID must not be 0".to_owned()));
-    }
-    let (mut last, mut last_term) = (start.start.index, start.start.term);
-    if (last.0 == 0) != (last_term == Term(0)) {
-        return Err(CoreStartError::LogDamaged { index: last });
-    }
-    for entry in &start.entries {
-        if entry.index != last.next() || entry.term < last_term || entry.term == Term(0) {
-            return Err(CoreStartError::LogDamaged { index: entry.index });
-        }
-        (last, last_term) = (entry.index, entry.term);
-    }
-    if start.applied > last {
-        return Err(CoreStartError::LogLost { applied: start.applied, last });
-    }
-    if let Some(committed) = start.committed.filter(|committed| *committed > last) {
-        return Err(CoreStartError::CommitLost { committed, last });
-    }
-    if start.applied < start.start.index {
-        let start_index = start.start.index;
-        return Err(CoreStartError::StateLost { start: start_index, applied: start.applied });
-    }
-    check_membership(start)?;
-    let mut hard_state = start.hard_state;
-    if hard_state.term < last_term {
-        if !start.entries.is_empty() {
-            return Err(CoreStartError::VoteLost { term: hard_state.term, last_term });
-        }
-        // A new group: it begins in the term of its start, where nobody has voted.
-        hard_state = HardState { term: last_term, voted_for: NodeId::NONE };
-    }
-    Ok(hard_state)
-}
-
-fn check_membership(start: &CoreStart) -> Result<(), CoreStartError> {
-    let membership = &start.membership;
-    if membership.all().is_empty() {
-        return Ok(());
-    }
-    if membership.validate().is_err() {
-        return Err(CoreStartError::Membership(
-            "the voters and learners do not form a valid Raft configuration",
-        ));
-    }
-    if start.start.index.0 == 0 {
-        // Newcomers would get the log from its first entry on and so never hear of the first voters.
-        return Err(CoreStartError::Membership(
-            "a Raft log that starts at index 0 must have an empty membership",
-        ));
-    }
-    Ok(())
 }

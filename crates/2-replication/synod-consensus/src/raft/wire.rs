@@ -12,31 +12,51 @@ use synod_base::{DecodeError, Decoder, Encoder, Entry, LogIndex, LogStart, NodeI
 
 use super::convert;
 use crate::core::{Membership, Message, MessageKind, ReadContext, StepError};
+use crate::describe::{Description, Heartbeat};
+use crate::epoch::Epoch;
+use crate::limits::MAX_POSITION;
 
-/// Terms and positions above this are refused: the raft crate adds to them without looking.
-const MAX_POSITION: u64 = u64::MAX >> 1;
-
-/// The two messages of a heartbeat round trip.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Heartbeat {
-    /// Sent by the leader.
-    Beat,
-    /// Its answer, which waits for no disk.
-    Answer,
-}
-
-/// Whether an encoded message is a heartbeat, or the answer to one.
-#[must_use]
-pub fn heartbeat(body: &[u8]) -> Option<Heartbeat> {
-    match *body.first()? {
+pub(crate) fn heartbeat(tag: u8) -> Option<Heartbeat> {
+    match tag {
         kind if kind == MessageType::MsgHeartbeat as u8 => Some(Heartbeat::Beat),
         kind if kind == MessageType::MsgHeartbeatResponse as u8 => Some(Heartbeat::Answer),
         _ => None,
     }
 }
 
+pub(crate) fn describe(body: Bytes) -> Result<Description, StepError> {
+    use MessageType as M;
+    let message = decode(body)?;
+    let (term, is_rejection) = (Term(message.term), message.reject);
+    let (index, commit) = (Some(LogIndex(message.index)), Some(LogIndex(message.commit)));
+    let log_term = Some(Term(message.log_term));
+    let plain = |name| Description { name, term, is_rejection, ..Description::default() };
+    Ok(match message.get_msg_type() {
+        M::MsgRequestPreVote => Description { index, log_term, ..plain("PreVote") },
+        M::MsgRequestPreVoteResponse => plain("PreVoteResponse"),
+        M::MsgRequestVote => Description { index, log_term, ..plain("RequestVote") },
+        M::MsgRequestVoteResponse => plain("RequestVoteResponse"),
+        M::MsgAppend => {
+            let entries = message.entries.iter().map(convert::entry_from_raft).collect();
+            Description { index, log_term, commit, entries, ..plain("AppendEntries") }
+        }
+        M::MsgAppendResponse => Description { index, commit, ..plain("AppendEntriesResponse") },
+        M::MsgHeartbeat => Description { commit, ..plain("Heartbeat") },
+        M::MsgHeartbeatResponse => Description { commit, ..plain("HeartbeatResponse") },
+        M::MsgReadIndex => plain("ReadIndex"),
+        M::MsgReadIndexResp => Description { index, ..plain("ReadIndexResponse") },
+        M::MsgSnapshot => {
+            let (at, membership) = convert::snapshot_from_raft(message.get_snapshot());
+            let (index, log_term, membership) = (Some(at.index), Some(at.term), Some(membership));
+            Description { index, log_term, membership, ..plain("InstallSnapshot") }
+        }
+        M::MsgTimeoutNow => plain("TimeoutNow"),
+        kind => unreachable!("{kind:?} does not decode"),
+    })
+}
+
 /// Encodes a message of the raft crate.
-pub(super) fn encode(message: &pb::Message) -> Message {
+pub(super) fn encode(message: &pb::Message, epoch: Epoch) -> Message {
     let kind = match message.get_msg_type() {
         MessageType::MsgSnapshot => {
             let (at, _) = convert::snapshot_from_raft(message.get_snapshot());
@@ -45,7 +65,7 @@ pub(super) fn encode(message: &pb::Message) -> Message {
         _ => MessageKind::Ordinary,
     };
     let payloads: usize = message.entries.iter().map(convert::entry_bytes).sum();
-    let mut body = Encoder::with_capacity(64 + payloads);
+    let mut body = epoch.start_message(64 + payloads);
     body.u8(message.get_msg_type() as u8).u64(message.to).u64(message.from).var(message.term);
     encode_rest(message, &mut body);
     Message { to: NodeId(message.to), kind, body: body.into_bytes() }

@@ -5,10 +5,11 @@ use proptest::prelude::*;
 use raft::eraftpb::{self as pb, MessageType};
 use synod_base::{LogIndex, LogStart, NodeId, Term};
 
-use super::cluster::Cluster;
-use super::host::{Disk, Host};
+use crate::ConsensusProtocol::Raft;
 use crate::core::*;
 use crate::raft::{convert, wire};
+use crate::tests::cluster::Cluster;
+use crate::tests::host::{Disk, Host};
 
 /// A message of this kind as a peer would send it.
 pub(super) fn encoded(
@@ -18,7 +19,7 @@ pub(super) fn encoded(
     term: u64,
     fill: impl FnOnce(&mut pb::Message),
 ) -> Bytes {
-    wire::encode(&message(kind, from, to, term, fill)).body
+    wire::encode(&message(kind, from, to, term, fill), crate::Epoch::default()).body
 }
 
 fn message(
@@ -96,14 +97,14 @@ fn every_kind() -> Vec<pb::Message> {
 }
 
 fn body_of(message: &pb::Message) -> Bytes {
-    let encoded = wire::encode(message);
+    let encoded = wire::encode(message, crate::Epoch::default());
     assert_eq!(encoded.to, NodeId(message.to));
     encoded.body
 }
 
 /// A follower in term 5 whose log is 11..=12 after a start at 10.
 fn follower() -> Host {
-    let mut cluster = Cluster::new(1, &[1, 2, 3]);
+    let mut cluster = Cluster::new(Raft, 1, &[1, 2, 3]);
     let append = encoded(MessageType::MsgAppend, 2, 1, 5, |m| {
         (m.index, m.log_term, m.commit) = (10, 1, 11);
         m.set_entries(vec![entry(11, 2, b"a"), entry(12, 2, b"b")].into());
@@ -259,7 +260,7 @@ fn a_heartbeat_past_the_end_of_the_log_tells_the_host_that_entries_were_lost() {
 
 #[test]
 fn an_acknowledgement_of_what_was_never_sent_is_refused() {
-    let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
+    let mut cluster = Cluster::led_by(Raft, 3, &[1, 2, 3], 1);
     let (term, last) = (cluster.status(1).term, cluster.status(1).last_index);
     let ack = encoded(MessageType::MsgAppendResponse, 2, 1, term.0, |m| m.index = last.0 + 1);
     let refused = cluster.host(1).core.step(NodeId(2), ack);

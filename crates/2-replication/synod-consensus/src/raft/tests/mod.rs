@@ -1,11 +1,5 @@
-//! Scenario tests on a small deterministic network.
+//! Tests that depend on Raft's messages. The conformance suite is in `crate::tests`.
 
-mod cluster;
-mod crashes;
-mod elections;
-mod host;
-mod membership;
 mod messages;
 mod outputs;
-mod reads;
-mod replication;
+mod rules;

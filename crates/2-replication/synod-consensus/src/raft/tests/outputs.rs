@@ -4,11 +4,12 @@ use bytes::Bytes;
 use raft::eraftpb::MessageType;
 use synod_base::{LogStart, NodeId, Term};
 
-use super::cluster::Cluster;
-use super::host::{Host, first_disk};
 use super::messages::encoded;
+use crate::ConsensusProtocol::Raft;
 use crate::core::*;
 use crate::raft::wire;
+use crate::tests::cluster::Cluster;
+use crate::tests::host::{Host, first_disk};
 
 fn kinds(messages: &[Message]) -> Vec<MessageType> {
     messages.iter().map(|m| wire::decode(m.body.clone()).unwrap().get_msg_type()).collect()
@@ -16,7 +17,7 @@ fn kinds(messages: &[Message]) -> Vec<MessageType> {
 
 #[test]
 fn a_vote_leaves_only_after_the_write_that_holds_it() {
-    let mut host = Host::new(NodeId(1), 1, first_disk(&[1, 2, 3]));
+    let mut host = Host::new(NodeId(1), 1, first_disk(Raft, &[1, 2, 3]));
     let vote = encoded(MessageType::MsgRequestVote, 2, 1, 4, |m| (m.index, m.log_term) = (10, 1));
     host.core.step(NodeId(2), vote).unwrap();
     let output = host.core.take_output().unwrap();
@@ -28,7 +29,7 @@ fn a_vote_leaves_only_after_the_write_that_holds_it() {
 
 #[test]
 fn an_acknowledgement_leaves_only_after_the_write_that_holds_the_entries() {
-    let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
+    let mut cluster = Cluster::led_by(Raft, 3, &[1, 2, 3], 1);
     cluster.propose(1, "x").unwrap();
     cluster.host(1).process_outputs();
     let delivery = cluster.host(1).outbox.remove(0);
@@ -49,7 +50,7 @@ fn an_acknowledgement_leaves_only_after_the_write_that_holds_the_entries() {
 
 #[test]
 fn a_leader_sends_entries_while_it_writes_them_itself() {
-    let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
+    let mut cluster = Cluster::led_by(Raft, 3, &[1, 2, 3], 1);
     cluster.propose(1, "x").unwrap();
     let output = cluster.host(1).core.take_output().unwrap();
     assert_eq!(kinds(&output.messages), [MessageType::MsgAppend; 2]);
@@ -60,7 +61,7 @@ fn a_leader_sends_entries_while_it_writes_them_itself() {
 /// The raft crate would send at once: after a crash the same term could begin again, differently.
 #[test]
 fn a_lone_voter_sends_nothing_to_learners_before_its_term_is_durable() {
-    let mut disk = first_disk(&[1]);
+    let mut disk = first_disk(Raft, &[1]);
     disk.engine.membership.learners = vec![NodeId(2)];
     let mut host = Host::new(NodeId(1), 1, disk);
     host.core.campaign();
@@ -78,7 +79,7 @@ fn a_lone_voter_sends_nothing_to_learners_before_its_term_is_durable() {
 
 #[test]
 fn a_load_of_reads_needs_no_write_and_no_acknowledgement() {
-    let mut cluster = Cluster::led_by(3, &[1, 2, 3], 1);
+    let mut cluster = Cluster::led_by(Raft, 3, &[1, 2, 3], 1);
     for _ in 0..100 {
         cluster.read(1).unwrap();
         while let Some(output) = cluster.host(1).core.take_output() {
@@ -86,7 +87,7 @@ fn a_load_of_reads_needs_no_write_and_no_acknowledgement() {
             assert!(output.messages_after_write.is_empty());
             let from = NodeId(1);
             cluster.network.extend(
-                output.messages.into_iter().map(|message| super::host::Delivery {
+                output.messages.into_iter().map(|message| crate::tests::host::Delivery {
                     from,
                     message,
                     engine: None,
@@ -109,7 +110,7 @@ fn a_load_of_reads_needs_no_write_and_no_acknowledgement() {
 
 #[test]
 fn a_late_acknowledgement_does_not_count_for_entries_that_replaced_its_own() {
-    let mut host = Host::new(NodeId(1), 1, first_disk(&[1, 2, 3]));
+    let mut host = Host::new(NodeId(1), 1, first_disk(Raft, &[1, 2, 3]));
     host.auto_sync = false;
     let append = |from: u64, term: u64, entry_term: u64, commit: u64| {
         encoded(MessageType::MsgAppend, from, 1, term, |m| {
@@ -137,7 +138,7 @@ fn a_late_acknowledgement_does_not_count_for_entries_that_replaced_its_own() {
 
 #[test]
 fn no_election_starts_while_a_snapshot_is_not_durable() {
-    let mut host = Host::new(NodeId(1), 1, first_disk(&[1, 2, 3]));
+    let mut host = Host::new(NodeId(1), 1, first_disk(Raft, &[1, 2, 3]));
     host.auto_sync = false;
     let at = LogStart { index: synod_base::LogIndex(50), term: Term(3) };
     let membership = host.engine.membership.clone();

@@ -4,33 +4,48 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use synod_base::{Entry, LogIndex, NodeId, Term};
+use synod_base::{ConsensusProtocol, Entry, LogIndex, NodeId, Term};
 
 use super::host::{Delivery, Disk, Host, first_disk};
 use crate::core::*;
 
-pub(super) struct Cluster {
-    pub(super) hosts: BTreeMap<NodeId, Host>,
-    pub(super) rng: fastrand::Rng,
-    pub(super) network: Vec<Delivery>,
+/// The output of a failed test names the protocol.
+pub(crate) fn for_each_protocol(scenario: impl Fn(ConsensusProtocol)) {
+    for protocol in ConsensusProtocol::ALL {
+        eprintln!("running over {protocol}");
+        scenario(protocol);
+    }
+}
+
+pub(crate) struct Cluster {
+    /// If set, only the links to and from this node work.
+    pub(crate) hub: Option<NodeId>,
+    /// How many messages have been sent.
+    pub(crate) message_count: usize,
+    pub(crate) hosts: BTreeMap<NodeId, Host>,
+    pub(crate) rng: fastrand::Rng,
+    pub(crate) network: Vec<Delivery>,
     /// Nodes that nobody reaches.
-    pub(super) isolated: BTreeSet<NodeId>,
+    pub(crate) isolated: BTreeSet<NodeId>,
     /// What was done, for comparing two runs.
-    pub(super) trace: Vec<String>,
+    pub(crate) trace: Vec<String>,
     seed: u64,
     leaders: BTreeMap<Term, NodeId>,
+    committed: BTreeMap<LogIndex, Term>,
     chosen: BTreeMap<LogIndex, Entry>,
     reads: BTreeMap<ReadContext, LogIndex>,
 }
 
 impl Cluster {
-    pub(super) fn new(seed: u64, voters: &[u64]) -> Self {
-        let disk = first_disk(voters);
+    pub(crate) fn new(protocol: ConsensusProtocol, seed: u64, voters: &[u64]) -> Self {
+        let disk = first_disk(protocol, voters);
         let hosts = voters
             .iter()
             .map(|&id| (NodeId(id), Host::new(NodeId(id), seed, disk.clone())))
             .collect();
         Cluster {
+            hub: None,
+            message_count: 0,
             hosts,
             rng: fastrand::Rng::with_seed(seed),
             network: Vec::new(),
@@ -38,40 +53,46 @@ impl Cluster {
             trace: Vec::new(),
             seed,
             leaders: BTreeMap::new(),
+            committed: BTreeMap::new(),
             chosen: BTreeMap::new(),
             reads: BTreeMap::new(),
         }
     }
 
     /// A cluster in which `leader` leads and has committed in its term.
-    pub(super) fn led_by(seed: u64, voters: &[u64], leader: u64) -> Self {
-        let mut cluster = Cluster::new(seed, voters);
+    pub(crate) fn led_by(
+        protocol: ConsensusProtocol,
+        seed: u64,
+        voters: &[u64],
+        leader: u64,
+    ) -> Self {
+        let mut cluster = Cluster::new(protocol, seed, voters);
         cluster.elect(leader);
         assert!(cluster.status(leader).committed_in_term);
         cluster
     }
 
-    pub(super) fn host(&mut self, id: u64) -> &mut Host {
+    pub(crate) fn host(&mut self, id: u64) -> &mut Host {
         self.hosts.get_mut(&NodeId(id)).unwrap()
     }
 
-    pub(super) fn status(&self, id: u64) -> CoreStatus {
+    pub(crate) fn status(&self, id: u64) -> CoreStatus {
         self.hosts[&NodeId(id)].core.status()
     }
 
-    pub(super) fn add_empty_node(&mut self, id: u64) {
+    pub(crate) fn add_empty_node(&mut self, id: u64) {
         let host = Host::new(NodeId(id), self.seed, Disk::default());
         self.hosts.insert(NodeId(id), host);
     }
 
-    pub(super) fn elect(&mut self, id: u64) {
+    pub(crate) fn elect(&mut self, id: u64) {
         self.host(id).core.campaign();
         self.settle();
         assert_eq!(self.status(id).role, Role::Leader);
     }
 
     /// The leader of the highest term.
-    pub(super) fn leader(&self) -> Option<NodeId> {
+    pub(crate) fn leader(&self) -> Option<NodeId> {
         self.hosts
             .values()
             .filter(|h| h.core.status().role == Role::Leader)
@@ -79,11 +100,11 @@ impl Cluster {
             .map(|h| h.id)
     }
 
-    pub(super) fn propose(&mut self, id: u64, payload: &str) -> Result<(), ProposeError> {
+    pub(crate) fn propose(&mut self, id: u64, payload: &str) -> Result<(), ProposeError> {
         self.host(id).core.propose(vec![Bytes::copy_from_slice(payload.as_bytes())])
     }
 
-    pub(super) fn change(&mut self, id: u64, changes: &[MemberChange]) -> Membership {
+    pub(crate) fn change(&mut self, id: u64, changes: &[MemberChange]) -> Membership {
         let change = MembershipChange::of(changes.to_vec());
         self.host(id).core.propose_change(&change).unwrap();
         self.settle();
@@ -91,21 +112,21 @@ impl Cluster {
         self.host(id).engine.membership.clone()
     }
 
-    pub(super) fn read(&mut self, id: u64) -> Result<ReadContext, ReadRefused> {
+    pub(crate) fn read(&mut self, id: u64) -> Result<ReadContext, ReadRefused> {
         let must_see = self.chosen.keys().last().copied().unwrap_or_default();
         let context = self.host(id).read()?;
         self.reads.insert(context, must_see);
         Ok(context)
     }
 
-    pub(super) fn crash(&mut self, id: u64, kept: usize) {
+    pub(crate) fn crash(&mut self, id: u64, kept: usize) {
         let host = self.hosts.remove(&NodeId(id)).unwrap();
         let seed = self.rng.u64(..);
         self.hosts.insert(NodeId(id), host.crash(seed, kept));
     }
 
     /// Lets everything that is under way arrive, in order, without any time passing.
-    pub(super) fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         loop {
             self.process_all();
             if self.network.is_empty() {
@@ -117,7 +138,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn run_ticks(&mut self, count: usize) {
+    pub(crate) fn run_ticks(&mut self, count: usize) {
         for _ in 0..count {
             for host in self.hosts.values_mut() {
                 host.core.tick();
@@ -126,18 +147,21 @@ impl Cluster {
         }
     }
 
-    pub(super) fn process_all(&mut self) {
+    pub(crate) fn process_all(&mut self) {
         for host in self.hosts.values_mut() {
             host.process_outputs();
+            self.message_count += host.outbox.len();
             self.network.append(&mut host.outbox);
         }
         self.check_safety();
     }
 
-    pub(super) fn deliver(&mut self, delivery: Delivery) {
+    pub(crate) fn deliver(&mut self, delivery: Delivery) {
         let (from, to) = (delivery.from, delivery.message.to);
         let snapshot = delivery.engine.is_some();
-        let cut = self.isolated.contains(&from) || self.isolated.contains(&to);
+        let cut = self.isolated.contains(&from)
+            || self.isolated.contains(&to)
+            || self.hub.is_some_and(|hub| hub != from && hub != to);
         let delivered = !cut
             && self.hosts.get_mut(&to).is_some_and(|host| {
                 host.receive(delivery).unwrap();
@@ -153,7 +177,7 @@ impl Cluster {
     }
 
     /// Random deliveries, ticks, syncs, requests and faults.
-    pub(super) fn run_random_steps(&mut self, count: usize) {
+    pub(crate) fn run_random_steps(&mut self, count: usize) {
         for host in self.hosts.values_mut() {
             host.auto_sync = false;
         }
@@ -207,8 +231,9 @@ impl Cluster {
     }
 
     /// All faults end; then every member must reach the same state with everything ever applied in it.
-    pub(super) fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.isolated.clear();
+        self.hub = None;
         for host in self.hosts.values_mut() {
             host.auto_sync = true;
         }
@@ -229,7 +254,8 @@ impl Cluster {
         for host in self.hosts.values_mut() {
             host.core.check();
             let status = host.core.status();
-            if status.role == Role::Leader {
+            // A sole voter leads before its term is durable, but nobody can observe that.
+            if status.role == Role::Leader && host.disk.hard_state.term == status.term {
                 let leader = *self.leaders.entry(status.term).or_insert(host.id);
                 assert_eq!(leader, host.id, "two leaders in term {}", status.term);
             }
@@ -238,6 +264,9 @@ impl Cluster {
                 let chosen = self.chosen.entry(*index).or_insert_with(|| entry.clone());
                 assert_eq!(chosen, entry, "two entries at one position");
             }
+            let entry_term = host.core.term_at(status.commit_index).unwrap();
+            let first_seen = *self.committed.entry(status.commit_index).or_insert(entry_term);
+            assert_eq!(first_seen, entry_term, "two entries were committed at one position");
             for (context, index) in &host.reads {
                 let must_see = self.reads[context];
                 assert!(*index >= must_see, "a read at {index} misses what was applied");

@@ -8,19 +8,19 @@ use std::collections::VecDeque;
 
 /// What must be remembered of a write until it is durable.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct WriteRecord {
-    pub(super) number: u64,
+pub(crate) struct WriteRecord {
+    pub(crate) number: u64,
     /// Of its entries' payloads.
-    pub(super) bytes: usize,
-    pub(super) empty: bool,
-    pub(super) hard_state: bool,
+    pub(crate) bytes: usize,
+    pub(crate) empty: bool,
+    pub(crate) hard_state: bool,
     /// It replaces entries, or the whole log by a snapshot.
-    pub(super) replaces: bool,
+    pub(crate) replaces: bool,
 }
 
 /// The writes under way. Invariant: numbers ascend; those up to `durable` are durable but held back.
 #[derive(Default, Debug)]
-pub(super) struct WritesInFlight {
+pub(crate) struct WritesInFlight {
     records: VecDeque<WriteRecord>,
     durable: u64,
     last_number: u64,
@@ -28,14 +28,14 @@ pub(super) struct WritesInFlight {
 
 impl WritesInFlight {
     /// A write was handed out.
-    pub(super) fn push(&mut self, record: WriteRecord) {
+    pub(crate) fn push(&mut self, record: WriteRecord) {
         assert!(record.number > self.last_number, "write numbers ascend");
         self.last_number = record.number;
         self.records.push_back(record);
     }
 
     /// This write and all before it are durable. Returns up to where the raft crate may be told so.
-    pub(super) fn acknowledge(&mut self, number: u64) -> Option<u64> {
+    pub(crate) fn acknowledge(&mut self, number: u64) -> Option<u64> {
         assert!(number <= self.last_number, "write {number} was never handed out");
         self.durable = self.durable.max(number);
         for record in &self.records {
@@ -55,21 +55,21 @@ impl WritesInFlight {
     }
 
     /// Whether every write handed out is durable.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
 
     /// Whether a term or a vote is not durable yet.
-    pub(super) fn has_hard_state(&self) -> bool {
+    pub(crate) fn has_hard_state(&self) -> bool {
         self.records.iter().any(|r| r.hard_state && r.number > self.durable)
     }
 
     /// Payload bytes that were handed out and are not durable.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.records.iter().filter(|r| r.number > self.durable).map(|r| r.bytes).sum()
     }
 
-    pub(super) fn check(&self) {
+    pub(crate) fn check(&self) {
         assert!(self.records.iter().is_sorted_by(|a, b| a.number < b.number));
         assert!(self.durable <= self.last_number);
     }

@@ -7,28 +7,28 @@ use bytes::Bytes;
 use synod_base::{Entry, EntryKind, HardState, LogIndex, LogStart, NodeId, Term};
 
 use crate::core::*;
-use crate::raft::RaftCore;
+use crate::{ConsensusProtocol, new_core};
 
-pub(super) const TICKS: CoreTicks = CoreTicks { heartbeat: 2, election: 10 };
-pub(super) const FIRST: LogStart = LogStart { index: LogIndex(10), term: Term(1) };
+pub(crate) const TICKS: CoreTicks = CoreTicks { heartbeat: 2, election: 10 };
+pub(crate) const FIRST: LogStart = LogStart { index: LogIndex(10), term: Term(1) };
 
 /// What was applied, and how far.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Engine {
-    pub(super) at: LogStart,
-    pub(super) membership: Membership,
-    pub(super) history: BTreeMap<LogIndex, Entry>,
+pub(crate) struct Engine {
+    pub(crate) at: LogStart,
+    pub(crate) membership: Membership,
+    pub(crate) history: BTreeMap<LogIndex, Entry>,
 }
 
 /// What a power cut leaves.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Disk {
-    pub(super) hard_state: HardState,
-    pub(super) start: LogStart,
-    pub(super) entries: Vec<Entry>,
-    pub(super) engine: Engine,
+pub(crate) struct Disk {
+    pub(crate) hard_state: HardState,
+    pub(crate) start: LogStart,
+    pub(crate) entries: Vec<Entry>,
+    pub(crate) engine: Engine,
     /// Where a snapshot last took the engine.
-    pub(super) installed: LogStart,
+    pub(crate) installed: LogStart,
 }
 
 impl Disk {
@@ -53,29 +53,29 @@ impl Disk {
 
 /// A message on its way; a snapshot travels with the engine's state.
 #[derive(Clone, Debug)]
-pub(super) struct Delivery {
-    pub(super) from: NodeId,
-    pub(super) message: Message,
-    pub(super) engine: Option<Engine>,
+pub(crate) struct Delivery {
+    pub(crate) from: NodeId,
+    pub(crate) message: Message,
+    pub(crate) engine: Option<Engine>,
 }
 
-pub(super) struct Host {
-    pub(super) id: NodeId,
-    pub(super) core: RaftCore,
-    pub(super) disk: Disk,
-    pub(super) engine: Engine,
+pub(crate) struct Host {
+    pub(crate) id: NodeId,
+    pub(crate) core: Box<dyn Core + Send>,
+    pub(crate) disk: Disk,
+    pub(crate) engine: Engine,
     /// Writes that are not durable, each with the messages that wait for it.
-    pub(super) unsynced: VecDeque<(Write, Vec<Message>)>,
+    pub(crate) unsynced: VecDeque<(Write, Vec<Message>)>,
     /// Sync by itself at once.
-    pub(super) auto_sync: bool,
-    pub(super) outbox: Vec<Delivery>,
-    pub(super) reads: Vec<(ReadContext, LogIndex)>,
+    pub(crate) auto_sync: bool,
+    pub(crate) outbox: Vec<Delivery>,
+    pub(crate) reads: Vec<(ReadContext, LogIndex)>,
     next_read: u64,
     start_number: u32,
 }
 
 impl Host {
-    pub(super) fn new(id: NodeId, seed: u64, disk: Disk) -> Self {
+    pub(crate) fn new(id: NodeId, seed: u64, disk: Disk) -> Self {
         Self::restarted(id, seed, disk, 1)
     }
 
@@ -87,7 +87,7 @@ impl Host {
             disk.entries.clear();
             start = core_start(id, seed, &disk);
         }
-        let core = RaftCore::new(start).unwrap();
+        let core = new_core(start).unwrap();
         Host {
             id,
             core,
@@ -103,7 +103,7 @@ impl Host {
     }
 
     /// A power cut after the first `kept` of the un-synced writes.
-    pub(super) fn crash(self, seed: u64, kept: usize) -> Self {
+    pub(crate) fn crash(self, seed: u64, kept: usize) -> Self {
         let mut disk = self.disk;
         for (write, _) in self.unsynced.iter().take(kept) {
             disk.write(write);
@@ -114,7 +114,7 @@ impl Host {
     }
 
     /// One turn: obeys every output.
-    pub(super) fn process_outputs(&mut self) {
+    pub(crate) fn process_outputs(&mut self) {
         loop {
             while let Some(output) = self.core.take_output() {
                 self.core.check();
@@ -135,7 +135,7 @@ impl Host {
     }
 
     /// Makes the first `count` writes durable.
-    pub(super) fn sync(&mut self, count: usize) {
+    pub(crate) fn sync(&mut self, count: usize) {
         for _ in 0..count.min(self.unsynced.len()) {
             let (write, messages) = self.unsynced.pop_front().unwrap();
             self.disk.write(&write);
@@ -176,7 +176,7 @@ impl Host {
     }
 
     /// Steps what arrived, bringing the engine to a snapshot first.
-    pub(super) fn receive(&mut self, delivery: Delivery) -> Result<(), StepError> {
+    pub(crate) fn receive(&mut self, delivery: Delivery) -> Result<(), StepError> {
         if let Some(engine) = delivery.engine
             && engine.at.index > self.engine.at.index
         {
@@ -191,7 +191,7 @@ impl Host {
     }
 
     /// The engine's state becomes durable and the log before it is dropped.
-    pub(super) fn compact(&mut self, upto: LogIndex) {
+    pub(crate) fn compact(&mut self, upto: LogIndex) {
         self.disk.engine = self.engine.clone();
         if let Some(start) = self.core.compact(upto) {
             self.disk.start = start;
@@ -200,14 +200,14 @@ impl Host {
         self.core.check();
     }
 
-    pub(super) fn read(&mut self) -> Result<ReadContext, ReadRefused> {
+    pub(crate) fn read(&mut self) -> Result<ReadContext, ReadRefused> {
         self.next_read += 1;
         let context =
             ReadContext { node: self.id, start_number: self.start_number, counter: self.next_read };
         self.core.read_index(context).map(|()| context)
     }
 
-    pub(super) fn payloads(&self) -> Vec<Bytes> {
+    pub(crate) fn payloads(&self) -> Vec<Bytes> {
         let entries = self.engine.history.values();
         entries
             .filter(|e| e.kind == EntryKind::Normal && !e.payload.is_empty())
@@ -216,7 +216,7 @@ impl Host {
     }
 }
 
-pub(super) fn core_start(id: NodeId, seed: u64, disk: &Disk) -> CoreStart {
+pub(crate) fn core_start(id: NodeId, seed: u64, disk: &Disk) -> CoreStart {
     CoreStart {
         node: id,
         seed: seed ^ id.0,
@@ -231,8 +231,9 @@ pub(super) fn core_start(id: NodeId, seed: u64, disk: &Disk) -> CoreStart {
 }
 
 /// The disk of a first member of a group of these voters.
-pub(super) fn first_disk(voters: &[u64]) -> Disk {
-    let membership = Membership::of_voters(voters.iter().copied().map(NodeId).collect());
+pub(crate) fn first_disk(protocol: ConsensusProtocol, voters: &[u64]) -> Disk {
+    let membership =
+        Membership::of_voters(voters.iter().copied().map(NodeId).collect()).with_protocol(protocol);
     Disk {
         start: FIRST,
         engine: Engine { at: FIRST, membership, ..Engine::default() },

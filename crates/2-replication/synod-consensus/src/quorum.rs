@@ -1,0 +1,31 @@
+//! Majorities of a membership. A joint one needs a majority of both voter sets. Learners never count.
+
+use synod_base::NodeId;
+
+use crate::core::Membership;
+
+impl Membership {
+    pub(crate) fn is_voter(&self, node: NodeId) -> bool {
+        self.voters.contains(&node) || self.voters_outgoing.contains(&node)
+    }
+
+    pub(crate) fn has_quorum(&self, agrees: impl Fn(NodeId) -> bool) -> bool {
+        self.quorum_value(agrees)
+    }
+
+    /// The highest value that a quorum has reached.
+    pub(crate) fn quorum_value<T: Ord + Default>(&self, value: impl Fn(NodeId) -> T) -> T {
+        let incoming = majority_value(&self.voters, &value);
+        match self.is_joint() {
+            true => incoming.min(majority_value(&self.voters_outgoing, &value)),
+            false => incoming,
+        }
+    }
+}
+
+/// Quadratic, but groups are small and this runs for every acknowledgement, so it avoids allocating.
+fn majority_value<T: Ord + Default>(voters: &[NodeId], value: impl Fn(NodeId) -> T) -> T {
+    let values = || voters.iter().map(|voter| value(*voter));
+    let has_majority = |least: &T| values().filter(|v| v >= least).count() > voters.len() / 2;
+    values().filter(has_majority).max().unwrap_or_default()
+}
