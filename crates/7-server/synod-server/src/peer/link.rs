@@ -269,8 +269,8 @@ impl Link {
                 }
                 readable = socket.readable() => {
                     readable?;
-                    let read_state =
-                        self.state().wire.as_mut().map_or(Ok(ReadState::Closed), Wire::check_closed);
+                    let read_state = self.state().wire.as_mut()
+                        .map_or(Ok(ReadState::Closed), Wire::check_closed);
                     // The peer sends no data here, so reading only detects the close.
                     if read_state? == ReadState::Closed {
                         return Ok(());
