@@ -9,16 +9,16 @@ use crate::error::{RdbError, Result, ensure};
 use crate::format::*;
 use crate::input::Input;
 use crate::packed::{self, MALFORMED};
-use crate::stream::Seen;
+use crate::stream::StreamDecoder;
 use crate::template::{self, Names, Templates};
 use crate::{Field, Stream, Value, listpack};
 
 /// The latest time that a field can expire at.
 const MAX_FIELD_TIME: u64 = (1 << 48) - 1;
 
-/// A value is a row of units: elements, or strings that elements are packed in.
+/// Decodes a value as a sequence of units: elements, or strings of packed elements.
 pub struct Decoder {
-    form: u8,
+    rdb_type: u8,
     is_valkey: bool,
     blank: Value,
     units_left: u64,
@@ -26,41 +26,42 @@ pub struct Decoder {
     earliest: u64,
     /// The field names of a hash that has a template, if they are known before its units.
     names: Option<Names>,
-    seen: Seen,
+    seen: StreamDecoder,
 }
 
 impl Decoder {
-    /// Reads what stands before the units. After [`RdbError::Foreign`] the input is behind the whole value.
+    /// Reads what stands before the units. After [`RdbError::Unsupported`] the input is behind the whole
+    /// value.
     pub fn begin(
-        form: u8,
+        rdb_type: u8,
         version: u16,
         templates: &Templates,
         input: &mut Input<impl Read>,
     ) -> Result<Self> {
         let is_valkey = version >= VALKEY_9;
-        if is_valkey && form == VALKEY_PATH_HASH {
-            return skip_path_hash(input).and(Err(RdbError::Foreign("path hash".into())));
-        } else if is_valkey && form > HASH_TTL_EARLY {
-            return Err(RdbError::UnknownType(form));
+        if is_valkey && rdb_type == VALKEY_PATH_HASH {
+            return skip_path_hash(input).and(Err(RdbError::Unsupported("path hash".into())));
+        } else if is_valkey && rdb_type > HASH_TTL_PRE_GA {
+            return Err(RdbError::UnknownType(rdb_type));
         }
-        let names = match form {
+        let names = match rdb_type {
             TEMPLATE_LISTPACK | TEMPLATE_ARRAY => Some(template::own_names(input)?),
             TEMPLATE_ARRAY_REF => Some(templates.get(input.number()?)?),
             _ => None,
         };
-        let has_earliest = matches!(form, HASH_TTL | HASH_TTL_LISTPACK);
+        let has_earliest = matches!(rdb_type, HASH_TTL | HASH_TTL_LISTPACK);
         let earliest = if has_earliest { input.time()?.unwrap_or(0) } else { 0 };
-        let (blank, units_left) = match form {
+        let (blank, units_left) = match rdb_type {
             STRING => (Value::String(Bytes::new()), 1),
-            LIST | LIST_OF_ZIPLISTS | LIST_OF_LISTPACKS => (Value::List(vec![]), input.number()?),
+            LIST | LIST_QUICKLIST | LIST_QUICKLIST_2 => (Value::List(vec![]), input.number()?),
             LIST_ZIPLIST => (Value::List(vec![]), 1),
             SET => (Value::Set(vec![]), input.number()?),
             SET_INTSET | SET_LISTPACK => (Value::Set(vec![]), 1),
-            SORTED | SORTED_AS_TEXT => (Value::SortedSet(vec![]), input.number()?),
-            SORTED_ZIPLIST | SORTED_LISTPACK => (Value::SortedSet(vec![]), 1),
-            HASH | HASH_TTL_EARLY | HASH_TTL => (Value::Hash(vec![]), input.number()?),
+            ZSET_2 | ZSET => (Value::SortedSet(vec![]), input.number()?),
+            ZSET_ZIPLIST | ZSET_LISTPACK => (Value::SortedSet(vec![]), 1),
+            HASH | HASH_TTL_PRE_GA | HASH_TTL => (Value::Hash(vec![]), input.number()?),
             HASH_ZIPMAP | HASH_ZIPLIST | HASH_LISTPACK => (Value::Hash(vec![]), 1),
-            HASH_TTL_LISTPACK_EARLY | HASH_TTL_LISTPACK => (Value::Hash(vec![]), 1),
+            HASH_TTL_LISTPACK_PRE_GA | HASH_TTL_LISTPACK => (Value::Hash(vec![]), 1),
             TEMPLATE_LISTPACK | TEMPLATE_LISTPACK_REF => (Value::Hash(vec![]), 1),
             TEMPLATE_ARRAY | TEMPLATE_ARRAY_REF => {
                 (Value::Hash(vec![]), names.as_ref().map_or(0, |names| names.len() as u64))
@@ -68,26 +69,35 @@ impl Decoder {
             STREAM_1 | STREAM_2 | STREAM_3 | STREAM_4 | STREAM_5 => {
                 (Value::Stream(Stream::default()), input.number()?)
             }
-            MODULE => return Err(RdbError::Foreign(skip_module(input)?)),
-            ARRAY => return skip_array(input).and(Err(RdbError::Foreign("array".into()))),
-            _ => return Err(RdbError::UnknownType(form)),
+            MODULE => return Err(RdbError::Unsupported(skip_module(input)?)),
+            ARRAY => return skip_array(input).and(Err(RdbError::Unsupported("array".into()))),
+            _ => return Err(RdbError::UnknownType(rdb_type)),
         };
-        Ok(Decoder { form, is_valkey, blank, units_left, earliest, names, seen: Seen::default() })
+        Ok(Decoder {
+            rdb_type,
+            is_valkey,
+            blank,
+            units_left,
+            earliest,
+            names,
+            seen: StreamDecoder::default(),
+        })
     }
 
     pub fn is_done(&self) -> bool {
         self.units_left == 0
     }
 
-    /// Units until `enough` more is spent, or the value ends. The piece is valid only if
+    /// Decodes units until `target_bytes` are charged or the value ends. The piece is valid only if
     /// [`Input::take_defect`] then succeeds.
     pub fn piece(
         &mut self,
         templates: &Templates,
         input: &mut Input<impl Read>,
-        enough: u64,
+        target_bytes: u64,
     ) -> Result<Value> {
-        let (mut value, until) = (self.blank.clone(), input.budget.spent.saturating_add(enough));
+        let (mut value, until) =
+            (self.blank.clone(), input.budget.spent.saturating_add(target_bytes));
         while !self.is_done() && input.budget.spent < until {
             self.units_left -= 1;
             match &mut value {
@@ -101,19 +111,19 @@ impl Decoder {
         if let Value::Stream(stream) = &mut value
             && self.is_done()
         {
-            self.seen.tail(self.form, input, stream)?;
+            self.seen.tail(self.rdb_type, input, stream)?;
         }
         input.defer(validate(&value))?;
         Ok(value)
     }
 
     fn items(&self, input: &mut Input<impl Read>, items: &mut Vec<Bytes>) -> Result<()> {
-        match self.form {
+        match self.rdb_type {
             LIST | SET => items.push(input.string()?),
-            LIST_OF_LISTPACKS => match input.number()? {
+            LIST_QUICKLIST_2 => match input.number()? {
                 1 => items.push(input.string()?),
                 2 => items.extend(self.unpack(input)?),
-                _ => return Err(RdbError::Damaged("a list node has an unknown encoding")),
+                _ => return Err(RdbError::Corrupt("a list node has an unknown encoding")),
             },
             _ => items.extend(self.unpack(input)?),
         }
@@ -126,10 +136,10 @@ impl Decoder {
         input: &mut Input<impl Read>,
         fields: &mut Vec<Field>,
     ) -> Result<()> {
-        let (name, value, expires_at) = match self.form {
+        let (name, value, expires_at) = match self.rdb_type {
             HASH => (input.string()?, input.string()?, None),
             // Valkey accepts later times than Redis, whose limit is in the year 10889.
-            HASH_TTL_EARLY if self.is_valkey => {
+            HASH_TTL_PRE_GA if self.is_valkey => {
                 (input.string()?, input.string()?, input.time()?.min(Some(MAX_FIELD_TIME)))
             }
             TEMPLATE_LISTPACK | TEMPLATE_LISTPACK_REF => {
@@ -141,19 +151,21 @@ impl Decoder {
                 let name = names[names.len() - 1 - self.units_left as usize].clone();
                 (input.budget.admit(name)?, input.string()?, None)
             }
-            HASH_TTL_EARLY | HASH_TTL => {
+            HASH_TTL_PRE_GA | HASH_TTL => {
                 let time = match input.number()? {
                     0 => None,
-                    time if self.form == HASH_TTL => Some(self.earliest.saturating_add(time - 1)),
+                    time if self.rdb_type == HASH_TTL => {
+                        Some(self.earliest.saturating_add(time - 1))
+                    }
                     time => Some(time),
                 };
                 (input.string()?, input.string()?, time)
             }
-            form => {
-                let width = if form >= HASH_TTL_LISTPACK_EARLY { 3 } else { 2 };
+            rdb_type => {
+                let width = if rdb_type >= HASH_TTL_LISTPACK_PRE_GA { 3 } else { 2 };
                 for row in self.unpack(input)?.chunks(width) {
                     if row.len() != width {
-                        return input.defer(Err(RdbError::Damaged(MALFORMED)));
+                        return input.defer(Err(RdbError::Corrupt(MALFORMED)));
                     }
                     let time = input.defer(row.get(2).map(|time| parse(time)).transpose())?;
                     let expires_at = time.filter(|time| *time != 0);
@@ -167,13 +179,13 @@ impl Decoder {
     }
 
     fn members(&self, input: &mut Input<impl Read>, members: &mut Vec<(Bytes, f64)>) -> Result<()> {
-        match self.form {
-            SORTED => members.push((input.string()?, f64::from_le_bytes(input.array()?))),
-            SORTED_AS_TEXT => members.push((input.string()?, score_as_text(input)?)),
+        match self.rdb_type {
+            ZSET_2 => members.push((input.string()?, f64::from_le_bytes(input.array()?))),
+            ZSET => members.push((input.string()?, score_as_text(input)?)),
             _ => {
                 for row in self.unpack(input)?.chunks(2) {
                     let [member, score] = row else {
-                        return input.defer(Err(RdbError::Damaged(MALFORMED)));
+                        return input.defer(Err(RdbError::Corrupt(MALFORMED)));
                     };
                     members.push((member.clone(), input.defer(parse(score))?));
                 }
@@ -183,10 +195,10 @@ impl Decoder {
     }
 
     fn unpack(&self, input: &mut Input<impl Read>) -> Result<Vec<Bytes>> {
-        let unpack = match self.form {
+        let unpack = match self.rdb_type {
             HASH_ZIPMAP => packed::zipmap,
             SET_INTSET => packed::intset,
-            LIST_ZIPLIST | LIST_OF_ZIPLISTS | SORTED_ZIPLIST | HASH_ZIPLIST => packed::ziplist,
+            LIST_ZIPLIST | LIST_QUICKLIST | ZSET_ZIPLIST | HASH_ZIPLIST => packed::ziplist,
             _ => listpack::items,
         };
         let items = unpack(input.string()?, &mut input.budget);
@@ -199,8 +211,8 @@ fn validate(value: &Value) -> Result<()> {
     match value {
         Value::Set(members) => distinct(members.iter()),
         Value::Hash(fields) => {
-            let is_sound = fields.iter().all(|field| field.expires_at <= Some(MAX_FIELD_TIME));
-            ensure(is_sound, "a hash field's expiration time is out of range")?;
+            let is_valid = fields.iter().all(|field| field.expires_at <= Some(MAX_FIELD_TIME));
+            ensure(is_valid, "a hash field's expiration time is out of range")?;
             distinct(fields.iter().map(|field| &field.name))
         }
         Value::SortedSet(members) => {
@@ -217,7 +229,7 @@ pub fn payload_type(version: u16, input: &mut Input<impl Read>) -> Result<u8> {
         match input.byte()? {
             NO_EVICT if version < VALKEY_9 => {}
             KEY_METADATA if version < VALKEY_9 => skip_key_metadata(input)?,
-            form => return Ok(form),
+            rdb_type => return Ok(rdb_type),
         }
     }
 }
@@ -236,7 +248,7 @@ fn score_as_text(input: &mut Input<impl Read>) -> Result<f64> {
 
 pub fn parse<T: FromStr>(text: &[u8]) -> Result<T> {
     let number = str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-    number.ok_or(RdbError::Damaged("a score or an expiration time is not a number"))
+    number.ok_or(RdbError::Corrupt("a score or an expiration time is not a number"))
 }
 
 pub fn distinct<'a>(names: impl Iterator<Item = &'a Bytes>) -> Result<()> {
@@ -269,7 +281,7 @@ fn skip_module_values(input: &mut Input<impl Read>) -> Result<()> {
             3 => _ = input.array::<4>()?,
             4 => _ = input.array::<8>()?,
             5 => _ = input.string()?,
-            _ => return Err(RdbError::Damaged("module data has an unknown encoding")),
+            _ => return Err(RdbError::Corrupt("module data has an unknown encoding")),
         }
     }
 }
@@ -295,7 +307,7 @@ fn skip_array(input: &mut Input<impl Read>) -> Result<()> {
         match input.number()? {
             0 | 3 => _ = input.string()?,
             1 | 2 => _ = input.array::<8>()?,
-            _ => return Err(RdbError::Damaged("an array element has an unknown encoding")),
+            _ => return Err(RdbError::Corrupt("an array element has an unknown encoding")),
         }
     }
     Ok(())

@@ -23,7 +23,7 @@ pub fn encode(value: &Value) -> Vec<u8> {
         Value::Set(members) => out.strings(format::SET, members),
         Value::Hash(fields) => out.hash(fields),
         Value::SortedSet(members) => {
-            out.begin(format::SORTED, members.len());
+            out.begin(format::ZSET_2, members.len());
             for (member, score) in members {
                 out.string(member);
                 out.0.extend(score.to_le_bytes());
@@ -37,8 +37,8 @@ pub fn encode(value: &Value) -> Vec<u8> {
 struct Output(Vec<u8>);
 
 impl Output {
-    fn begin(&mut self, form: u8, length: usize) {
-        self.0.push(form);
+    fn begin(&mut self, rdb_type: u8, length: usize) {
+        self.0.push(rdb_type);
         self.length(length);
     }
 
@@ -68,8 +68,8 @@ impl Output {
         self.number(id.seq);
     }
 
-    fn strings(&mut self, form: u8, items: &[Bytes]) {
-        self.begin(form, items.len());
+    fn strings(&mut self, rdb_type: u8, items: &[Bytes]) {
+        self.begin(rdb_type, items.len());
         items.iter().for_each(|item| self.string(item));
     }
 

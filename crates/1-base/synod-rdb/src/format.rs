@@ -20,33 +20,33 @@ pub fn known_version(version: u16) -> Result<u16> {
 pub const STRING: u8 = 0;
 pub const LIST: u8 = 1;
 pub const SET: u8 = 2;
-pub const SORTED_AS_TEXT: u8 = 3;
+pub const ZSET: u8 = 3;
 pub const HASH: u8 = 4;
-pub const SORTED: u8 = 5;
+pub const ZSET_2: u8 = 5;
 pub const MODULE: u8 = 7;
 pub const HASH_ZIPMAP: u8 = 9;
 pub const LIST_ZIPLIST: u8 = 10;
 pub const SET_INTSET: u8 = 11;
-pub const SORTED_ZIPLIST: u8 = 12;
+pub const ZSET_ZIPLIST: u8 = 12;
 pub const HASH_ZIPLIST: u8 = 13;
-pub const LIST_OF_ZIPLISTS: u8 = 14;
+pub const LIST_QUICKLIST: u8 = 14;
 pub const STREAM_1: u8 = 15;
 pub const HASH_LISTPACK: u8 = 16;
-pub const SORTED_LISTPACK: u8 = 17;
-pub const LIST_OF_LISTPACKS: u8 = 18;
+pub const ZSET_LISTPACK: u8 = 17;
+pub const LIST_QUICKLIST_2: u8 = 18;
 /// Adds the counters that a group's lag comes from.
 pub const STREAM_2: u8 = 19;
 pub const SET_LISTPACK: u8 = 20;
 /// Adds when a consumer last got something.
 pub const STREAM_3: u8 = 21;
 /// Of the release candidates of Redis 7.4 and, in another layout, of Valkey.
-pub const HASH_TTL_EARLY: u8 = 22;
-pub const HASH_TTL_LISTPACK_EARLY: u8 = 23;
+pub const HASH_TTL_PRE_GA: u8 = 22;
+pub const HASH_TTL_LISTPACK_PRE_GA: u8 = 23;
 pub const HASH_TTL: u8 = 24;
 pub const HASH_TTL_LISTPACK: u8 = 25;
 /// Adds what idempotent producers have sent.
 pub const STREAM_4: u8 = 26;
-/// Adds pending entries that were given back.
+/// Adds pending entries released by `XNACK`.
 pub const STREAM_5: u8 = 27;
 pub const ARRAY: u8 = 28;
 /// Hashes that take their field names from a template. The `_REF` types refer to it by ID.

@@ -1,4 +1,4 @@
-//! [`Input`]: the numbers and strings that all else is made of, and the [`Budget`] that they are charged to.
+//! [`Input`] reads RDB's numbers and strings, and charges them to a [`Budget`].
 
 use std::io::Read;
 
@@ -12,10 +12,10 @@ use crate::lzf;
 /// What an element costs beside its bytes.
 const ELEMENT_BYTES: u64 = 32;
 
-/// Room is made for so much on the word of a length; beyond it, as the bytes come.
-const TRUSTED_BYTES: u64 = 64 * 1024;
+/// A declared length reserves at most this much. The buffer then grows as bytes arrive.
+const MAX_PREALLOCATED_BYTES: u64 = 64 * 1024;
 
-/// How much has been unpacked, and how much may be.
+/// The decoded bytes so far, and their limit.
 pub struct Budget {
     pub spent: u64,
     limit: u64,
@@ -50,20 +50,20 @@ impl<R: Read> Input<R> {
         Input { source, budget, is_lenient: false, defect: None, digest: CHECKSUM.digest() }
     }
 
-    /// Postpones a `Damaged` error until [`Input::take_defect`]. Only for an error that leaves the
+    /// Postpones a `Corrupt` error until [`Input::take_defect`]. Only for an error that leaves the
     /// position in the input intact.
     pub fn defer<T: Default>(&mut self, result: Result<T>) -> Result<T> {
-        let Err(RdbError::Damaged(why)) = result else { return result };
+        let Err(RdbError::Corrupt(why)) = result else { return result };
         self.defect.get_or_insert(why);
         Ok(T::default())
     }
 
     /// Fails with the first error that was deferred since the last call.
     pub fn take_defect(&mut self) -> Result<()> {
-        self.defect.take().map_or(Ok(()), |why| Err(RdbError::Damaged(why)))
+        self.defect.take().map_or(Ok(()), |why| Err(RdbError::Corrupt(why)))
     }
 
-    /// Of all that was read.
+    /// The checksum of all bytes read so far.
     pub fn checksum(&self) -> u64 {
         self.digest.clone().finalize()
     }
@@ -99,7 +99,7 @@ impl<R: Read> Input<R> {
             0x40..0x80 => u16::from_be_bytes([first & 0x3f, self.byte()?]).into(),
             0x80 => u32::from_be_bytes(self.array()?).into(),
             0x81 => u64::from_be_bytes(self.array()?),
-            _ => return Err(RdbError::Damaged("a length has an unknown encoding")),
+            _ => return Err(RdbError::Corrupt("a length has an unknown encoding")),
         })
     }
 
@@ -113,8 +113,8 @@ impl<R: Read> Input<R> {
                 ensure(packed / 2 <= length, "a compressed string is too long")?;
                 self.budget.charge(length)?;
                 let length = usize::try_from(length).map_err(|_| RdbError::TooLarge)?;
-                let bytes = lzf::expand(&self.bytes(packed)?, length).map(Bytes::from);
-                let damaged = RdbError::Damaged("a compressed string cannot be decompressed");
+                let bytes = lzf::decompress(&self.bytes(packed)?, length).map(Bytes::from);
+                let damaged = RdbError::Corrupt("a compressed string cannot be decompressed");
                 return self.defer(bytes.ok_or(damaged));
             }
             first => {
@@ -127,9 +127,9 @@ impl<R: Read> Input<R> {
     }
 
     pub fn bytes(&mut self, length: u64) -> Result<Vec<u8>> {
-        let mut bytes = Vec::with_capacity(length.min(TRUSTED_BYTES) as usize);
+        let mut bytes = Vec::with_capacity(length.min(MAX_PREALLOCATED_BYTES) as usize);
         if self.source.by_ref().take(length).read_to_end(&mut bytes)? as u64 != length {
-            return Err(RdbError::CutOff);
+            return Err(RdbError::Truncated);
         }
         self.digest.update(&bytes);
         Ok(bytes)

@@ -8,7 +8,7 @@ use crate::packed::{Cursor, END, MALFORMED, UNCOUNTED, digits};
 
 const HEADER_BYTES: usize = 6;
 
-/// All that is in one.
+/// Decodes all items of a listpack.
 pub fn items(bytes: Bytes, budget: &mut Budget) -> Result<Vec<Bytes>> {
     let (mut pack, mut items) = (Listpack::open(bytes)?, Vec::new());
     while pack.has_more()? {
@@ -17,7 +17,7 @@ pub fn items(bytes: Bytes, budget: &mut Budget) -> Result<Vec<Bytes>> {
     Ok(items)
 }
 
-/// One that is being read.
+/// A listpack reader.
 pub struct Listpack {
     rest: Cursor,
     count: usize,
@@ -53,28 +53,30 @@ impl Listpack {
     pub fn number(&mut self) -> Result<i64> {
         match self.item()? {
             Item::Number(number) => Ok(number),
-            Item::String(_) => Err(RdbError::Damaged(MALFORMED)),
+            Item::String(_) => Err(RdbError::Corrupt(MALFORMED)),
         }
     }
 
     fn item(&mut self) -> Result<Item> {
         let rest = &mut self.rest;
-        let (before, form) = (rest.0.len(), rest.byte()?);
-        let item = match form {
-            0x00..0x80 => Item::Number(form.into()),
-            0x80..0xc0 => Item::String(rest.take((form & 0x3f).into())?),
-            0xc0..0xe0 => Item::Number((i16::from_be_bytes([form, rest.byte()?]) << 3 >> 3).into()),
+        let (before, rdb_type) = (rest.0.len(), rest.byte()?);
+        let item = match rdb_type {
+            0x00..0x80 => Item::Number(rdb_type.into()),
+            0x80..0xc0 => Item::String(rest.take((rdb_type & 0x3f).into())?),
+            0xc0..0xe0 => {
+                Item::Number((i16::from_be_bytes([rdb_type, rest.byte()?]) << 3 >> 3).into())
+            }
             0xe0..0xf0 => {
-                let length = u16::from_be_bytes([form & 0x0f, rest.byte()?]);
+                let length = u16::from_be_bytes([rdb_type & 0x0f, rest.byte()?]);
                 Item::String(rest.take(length.into())?)
             }
             0xf0 => Item::String(rest.unsigned(4).and_then(|length| rest.take(length))?),
-            0xf1..=0xf3 => Item::Number(rest.signed(usize::from(form - 0xf1) + 2)?),
+            0xf1..=0xf3 => Item::Number(rest.signed(usize::from(rdb_type - 0xf1) + 2)?),
             0xf4 => Item::Number(rest.signed(8)?),
-            _ => return Err(RdbError::Damaged(MALFORMED)),
+            _ => return Err(RdbError::Corrupt(MALFORMED)),
         };
         let size = before - rest.0.len();
-        // Servers differ in whether they write the leading zero that `trailer` speaks of.
+        // Servers differ in whether they write the leading zero that `backlen` speaks of.
         if rest.0.first() == Some(&0) {
             rest.byte()?;
         }
@@ -88,7 +90,7 @@ impl Listpack {
     }
 }
 
-/// One that is being written.
+/// A listpack writer.
 #[derive(Default)]
 pub struct Builder {
     body: Vec<u8>,
@@ -117,7 +119,7 @@ impl Builder {
     fn push(&mut self, head: &[u8], bytes: &[u8]) {
         self.body.extend_from_slice(head);
         self.body.extend_from_slice(bytes);
-        self.body.extend(trailer(head.len() + bytes.len()));
+        self.body.extend(backlen(head.len() + bytes.len()));
         self.count += 1;
     }
 
@@ -130,7 +132,7 @@ impl Builder {
 
 /// An item's size, seven bits a byte. Redis 7.0 expects a leading zero where two or more bytes are all
 /// ones. Redis 8.8 refuses it, also from 7.0.
-fn trailer(size: usize) -> impl Iterator<Item = u8> {
+fn backlen(size: usize) -> impl Iterator<Item = u8> {
     let top = if size < 0x80 { 0 } else { (size + 1).ilog2() / 7 };
     (0..=top).rev().map(move |at| (size >> (7 * at)) as u8 & 0x7f | u8::from(at < top) << 7)
 }

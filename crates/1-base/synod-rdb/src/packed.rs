@@ -47,7 +47,7 @@ impl Cursor {
     /// A length as ziplists and zipmaps have it.
     fn length(&mut self) -> Result<usize> {
         match self.byte()? {
-            END => Err(RdbError::Damaged(MALFORMED)),
+            END => Err(RdbError::Corrupt(MALFORMED)),
             0xfe => self.unsigned(4),
             short => Ok(short.into()),
         }
@@ -76,16 +76,16 @@ pub fn ziplist(bytes: Bytes, budget: &mut Budget) -> Result<Vec<Bytes>> {
 
 fn ziplist_item(rest: &mut Cursor) -> Result<Bytes> {
     let length = match rest.byte()? {
-        form @ 0x00..0x40 => form.into(),
-        form @ 0x40..0x80 => u16::from_be_bytes([form & 0x3f, rest.byte()?]).into(),
+        rdb_type @ 0x00..0x40 => rdb_type.into(),
+        rdb_type @ 0x40..0x80 => u16::from_be_bytes([rdb_type & 0x3f, rest.byte()?]).into(),
         0x80..0xc0 => rest.take(4)?.get_u32() as usize,
         0xfe => return rest.signed(1).map(digits),
         0xc0 => return rest.signed(2).map(digits),
         0xf0 => return rest.signed(3).map(digits),
         0xd0 => return rest.signed(4).map(digits),
         0xe0 => return rest.signed(8).map(digits),
-        form @ 0xf1..=0xfd => return Ok(digits((form - 0xf1).into())),
-        _ => return Err(RdbError::Damaged(MALFORMED)),
+        rdb_type @ 0xf1..=0xfd => return Ok(digits((rdb_type - 0xf1).into())),
+        _ => return Err(RdbError::Corrupt(MALFORMED)),
     };
     rest.take(length)
 }

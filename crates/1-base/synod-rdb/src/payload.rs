@@ -20,20 +20,20 @@ pub fn dump(value: &Value) -> Vec<u8> {
     payload
 }
 
-/// The value in a payload, if all that [`Value`] promises is true of it.
+/// Decodes a payload and checks the invariants of [`Value`].
 pub fn restore(payload: &[u8]) -> Result<Value> {
     let (body, version) = open(payload)?;
     let mut input = Input::new(body, MAX_RESTORED_BYTES);
-    let (form, templates) = (payload_type(version, &mut input)?, Templates::default());
-    let mut decoder = Decoder::begin(form, version, &templates, &mut input)?;
+    let (rdb_type, templates) = (payload_type(version, &mut input)?, Templates::default());
+    let mut decoder = Decoder::begin(rdb_type, version, &templates, &mut input)?;
     let value = decoder.piece(&templates, &mut input, u64::MAX)?;
     input.take_defect()?;
-    ensure(!value.is_nothing(), "a collection is empty")?;
+    ensure(!value.is_empty_collection(), "a collection is empty")?;
     ensure(input.source.is_empty(), "unexpected trailing bytes after the value")?;
     Ok(value)
 }
 
-/// What stands before a sound footer, and the version.
+/// Verifies the footer, and returns the body and the version.
 pub(crate) fn open(payload: &[u8]) -> Result<(&[u8], u16)> {
     let (summed, sum) = payload.split_last_chunk().ok_or(RdbError::Checksum)?;
     let (body, version) = summed.split_last_chunk().ok_or(RdbError::Checksum)?;

@@ -16,35 +16,35 @@ use crate::{Value, payload};
 /// A piece ends with the element or node that takes it past this.
 const PIECE_BYTES: u64 = 512 * 1024;
 
-/// What is not divided: a string, a node, the groups of a stream, a module's value.
+/// The limit on an indivisible item: a string, a node, the groups of a stream, or a module's value.
 const MAX_RECORD_BYTES: u64 = 4 * 1024 * 1024 * 1024;
 
 const FIRST_VERSION_WITH_CHECKSUM: u16 = 5;
 
 /// From here on a record's first byte is not the type of a value.
-const FIRST_MARK: u8 = 240;
+const FIRST_OPCODE: u8 = 240;
 const HASH_TEMPLATE: u8 = 242;
 /// Valkey's meaning of the opcode that is [`KEY_METADATA`] in Redis.
 const SLOT_IMPORT: u8 = 243;
-const SLOT_SIZES: u8 = 244;
+const SLOT_INFO: u8 = 244;
 const LIBRARY: u8 = 245;
-const MODULE_DATA: u8 = 247;
+const MODULE_AUX: u8 = 247;
 const IDLE_TIME: u8 = 248;
 const FREQUENCY: u8 = 249;
-const PROPERTY: u8 = 250;
-const TABLE_SIZES: u8 = 251;
+const AUX: u8 = 250;
+const RESIZE_DB: u8 = 251;
 const EXPIRY_MS: u8 = 252;
 const EXPIRY_SECONDS: u8 = 253;
-const DATABASE: u8 = 254;
+const SELECT_DB: u8 = 254;
 const END: u8 = 255;
 
-/// What a snapshot is a row of.
+/// One item of an RDB file.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
     /// A value or a part of one. Those of one key follow each other.
     Piece(Piece),
     /// A key that no [`Value`] stands for, such as a module's, and the name of its type.
-    Foreign(Key, String),
+    Unsupported(Key, String),
     /// A key whose value is invalid, and why. Pieces of it that came before must be discarded.
     Invalid(Key, &'static str),
     /// Hash slots that another Valkey node was still migrating to this one. Their keys follow
@@ -52,8 +52,8 @@ pub enum Record {
     ImportingSlots(Vec<RangeInclusive<u64>>),
     /// The code of a library of functions.
     Library(Bytes),
-    /// What the server says of the file, such as `redis-ver`: name and value.
-    Property(Bytes, Bytes),
+    /// The name and value of an auxiliary field, such as `redis-ver`.
+    Aux(Bytes, Bytes),
 }
 
 /// All of a key but its value.
@@ -61,7 +61,6 @@ pub enum Record {
 pub struct Key {
     /// The number that `SELECT` takes.
     pub database: u64,
-    /// Its name.
     pub name: Bytes,
     /// In Unix milliseconds.
     pub expires_at: Option<u64>,
@@ -70,7 +69,6 @@ pub struct Key {
 /// Some elements of a value, in their order. A name that is in two pieces goes unnoticed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Piece {
-    /// Whose they are.
     pub key: Key,
     /// It may be empty: old servers wrote such keys. A stream's counters and groups are in its last piece.
     pub value: Value,
@@ -80,7 +78,8 @@ pub struct Piece {
     pub is_last: bool,
 }
 
-/// Ends after an error. The checksum comes last: only who has met the end knows that all was sound.
+/// An iterator over records that stops after an error. The checksum comes last, so the data is verified
+/// only at the end.
 pub struct Reader<R> {
     input: Input<R>,
     version: u16,
@@ -98,8 +97,8 @@ impl<'a> Reader<&'a [u8]> {
     pub fn of_payload(key: Key, payload: &'a [u8]) -> Result<Self> {
         let (body, version) = payload::open(payload)?;
         let mut reader = Reader::with(Input::new(body, MAX_RECORD_BYTES), version, false);
-        let form = payload_type(version, &mut reader.input)?;
-        let decoder = Decoder::begin(form, version, &reader.templates, &mut reader.input)?;
+        let rdb_type = payload_type(version, &mut reader.input)?;
+        let decoder = Decoder::begin(rdb_type, version, &reader.templates, &mut reader.input)?;
         reader.open = Some((key, decoder, true));
         Ok(reader)
     }
@@ -135,12 +134,12 @@ impl<R: Read> Reader<R> {
             // Whatever is left is about data that was skipped.
             drop(input.take_defect());
             match input.byte()? {
-                PROPERTY => return Ok(Some(Record::Property(input.string()?, input.string()?))),
+                AUX => return Ok(Some(Record::Aux(input.string()?, input.string()?))),
                 LIBRARY => {
                     let code = input.string()?;
                     return input.take_defect().map(|()| Some(Record::Library(code)));
                 }
-                DATABASE => self.database = input.number()?,
+                SELECT_DB => self.database = input.number()?,
                 EXPIRY_MS => {
                     let time = i64::from_le_bytes(input.array()?);
                     expires_at = (time != -1).then(|| time.try_into().unwrap_or(0));
@@ -148,24 +147,24 @@ impl<R: Read> Reader<R> {
                 EXPIRY_SECONDS => {
                     expires_at = Some(1000 * u64::from(u32::from_le_bytes(input.array()?)));
                 }
-                SLOT_SIZES => input.skip_numbers(3)?,
-                TABLE_SIZES => input.skip_numbers(2)?,
+                SLOT_INFO => input.skip_numbers(3)?,
+                RESIZE_DB => input.skip_numbers(2)?,
                 IDLE_TIME => input.skip_numbers(1)?,
                 FREQUENCY => _ = input.byte()?,
-                MODULE_DATA => _ = skip_module(input)?,
+                MODULE_AUX => _ = skip_module(input)?,
                 SLOT_IMPORT if is_valkey => return importing_slots(input).map(Some),
                 KEY_METADATA => skip_key_metadata(input)?,
                 HASH_TEMPLATE if !is_valkey => self.templates.define(input)?,
                 NO_EVICT if !is_valkey => {}
                 END => return self.end().map(|()| None),
-                mark @ FIRST_MARK.. => return Err(RdbError::UnknownType(mark)),
-                form => {
+                mark @ FIRST_OPCODE.. => return Err(RdbError::UnknownType(mark)),
+                rdb_type => {
                     let key = Key { database: self.database, name: input.string()?, expires_at };
                     input.take_defect()?;
                     self.current = Some(key.name.clone());
-                    match Decoder::begin(form, self.version, &self.templates, input) {
-                        Err(RdbError::Foreign(name)) => {
-                            return Ok(Some(Record::Foreign(key, name)));
+                    match Decoder::begin(rdb_type, self.version, &self.templates, input) {
+                        Err(RdbError::Unsupported(name)) => {
+                            return Ok(Some(Record::Unsupported(key, name)));
                         }
                         decoder => self.open = Some((key, decoder?, true)),
                     }
@@ -180,7 +179,7 @@ impl<R: Read> Reader<R> {
         let (input, templates) = (&mut self.input, &self.templates);
         input.budget.spent = 0;
         let (key, value) = (key.clone(), decoder.piece(templates, input, PIECE_BYTES)?);
-        if let Err(RdbError::Damaged(why)) = input.take_defect() {
+        if let Err(RdbError::Corrupt(why)) = input.take_defect() {
             while !decoder.is_done() {
                 input.budget.spent = 0;
                 decoder.piece(templates, input, PIECE_BYTES)?;

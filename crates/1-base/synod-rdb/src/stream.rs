@@ -18,13 +18,13 @@ const BAD_PENDING: &str =
 
 /// What is remembered of the entries so far.
 #[derive(Default)]
-pub struct Seen {
+pub struct StreamDecoder {
     count: u64,
     first: Option<StreamId>,
     last: StreamId,
 }
 
-impl Seen {
+impl StreamDecoder {
     /// Adds the entries of the next node.
     pub fn node(&mut self, input: &mut Input<impl Read>, out: &mut Vec<StreamEntry>) -> Result<()> {
         let (base, packed) = (input.string()?, input.string()?);
@@ -39,7 +39,7 @@ impl Seen {
         budget: &mut Budget,
         out: &mut Vec<StreamEntry>,
     ) -> Result<()> {
-        let base = base.try_into().map_err(|_| RdbError::Damaged(BAD_NODE))?;
+        let base = base.try_into().map_err(|_| RdbError::Corrupt(BAD_NODE))?;
         let mut pack = Listpack::open(packed)?;
         let (stated, mut live, mut deleted) = ((pack.number()?, pack.number()?), 0, 0);
         let names = (0..pack.number()?).map(|_| pack.string(budget)).collect::<Result<Vec<_>>>()?;
@@ -60,10 +60,15 @@ impl Seen {
     }
 
     /// Fills in all that follows the last node.
-    pub fn tail(&self, form: u8, input: &mut Input<impl Read>, stream: &mut Stream) -> Result<()> {
+    pub fn tail(
+        &self,
+        rdb_type: u8,
+        input: &mut Input<impl Read>,
+        stream: &mut Stream,
+    ) -> Result<()> {
         let length = input.number()?;
         (stream.last_id, stream.entries_added) = (id(input)?, length);
-        if form >= STREAM_2 {
+        if rdb_type >= STREAM_2 {
             let _first = id(input)?;
             (stream.max_deleted_id, stream.entries_added) = (id(input)?, input.number()?);
         }
@@ -77,15 +82,15 @@ impl Seen {
         for _ in 0..input.number()? {
             let (name, last_id) = (input.string()?, id(input)?);
             input.budget.charge(size_of::<Group>() as u64)?;
-            let entries_read = match form {
+            let entries_read = match rdb_type {
                 STREAM_2.. => Some(input.number()?).filter(|read| *read <= i64::MAX as u64),
                 _ => self.entries_until(last_id, stream.last_id),
             };
-            let (pending, consumers) = deliveries(form, input)?;
+            let (pending, consumers) = deliveries(rdb_type, input)?;
             stream.groups.push(Group { name, last_id, entries_read, pending, consumers });
         }
         input.defer(distinct(stream.groups.iter().map(|group| &group.name)))?;
-        if form >= STREAM_4 { skip_producers(input) } else { Ok(()) }
+        if rdb_type >= STREAM_4 { skip_producers(input) } else { Ok(()) }
     }
 
     /// Before Redis 7 a group did not count what it read; at the ends of the stream it can be told.
@@ -126,7 +131,7 @@ fn entry(
 }
 
 /// A group's pending entries, each of which exactly one consumer must claim.
-fn deliveries(form: u8, input: &mut Input<impl Read>) -> Result<(Vec<Pending>, Vec<Consumer>)> {
+fn deliveries(rdb_type: u8, input: &mut Input<impl Read>) -> Result<(Vec<Pending>, Vec<Consumer>)> {
     let mut unclaimed = BTreeMap::new();
     for _ in 0..input.number()? {
         input.budget.charge(0)?;
@@ -140,23 +145,23 @@ fn deliveries(form: u8, input: &mut Input<impl Read>) -> Result<(Vec<Pending>, V
         for _ in 0..count {
             let (id, consumer) = (raw_id(input.array()?), input.budget.admit(name.clone())?);
             let (delivered_at, deliveries) =
-                input.defer(unclaimed.remove(&id).ok_or(RdbError::Damaged(BAD_PENDING)))?;
+                input.defer(unclaimed.remove(&id).ok_or(RdbError::Corrupt(BAD_PENDING)))?;
             pending.push(Pending { id, consumer, delivered_at, deliveries });
         }
         Ok(count)
     };
     for _ in 0..input.number()? {
         let (name, seen_at) = (input.string()?, input.time()?.unwrap_or(0));
-        if form >= STREAM_3 {
+        if rdb_type >= STREAM_3 {
             let _active_at = input.time()?;
         }
         claim(input, &name)?;
         consumers.push(Consumer { name, seen_at });
     }
-    // What XNACK gave back is nobody's. XPENDING shows it under the empty name, and so do we.
-    let given_back = if form >= STREAM_5 { claim(input, &Bytes::new())? } else { 0 };
+    // Entries released by XNACK have no owner. Like XPENDING, list them under the empty name.
+    let nacked = if rdb_type >= STREAM_5 { claim(input, &Bytes::new())? } else { 0 };
     input.defer(ensure(unclaimed.is_empty() || input.is_lenient, BAD_PENDING))?;
-    let has_ownerless = given_back > 0 || !unclaimed.is_empty();
+    let has_ownerless = nacked > 0 || !unclaimed.is_empty();
     for (id, (delivered_at, deliveries)) in unclaimed {
         pending.push(Pending { id, consumer: Bytes::new(), delivered_at, deliveries });
     }

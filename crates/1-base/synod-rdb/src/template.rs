@@ -31,7 +31,7 @@ impl Templates {
     }
 
     pub fn get(&self, id: u64) -> Result<Names> {
-        self.0.get(&id).cloned().ok_or(RdbError::Damaged("a hash refers to an unknown template"))
+        self.0.get(&id).cloned().ok_or(RdbError::Corrupt("a hash refers to an unknown template"))
     }
 
     /// Reads a listpack of a template ID and the values. Without `names`, the ID selects them.
@@ -42,7 +42,7 @@ impl Templates {
     ) -> Result<Vec<Field>> {
         let packed = input.string()?;
         let fields = listpack::items(packed, &mut input.budget).and_then(|items| {
-            let (id, values) = items.split_first().ok_or(RdbError::Damaged(MALFORMED))?;
+            let (id, values) = items.split_first().ok_or(RdbError::Corrupt(MALFORMED))?;
             let names = names.cloned().map_or_else(|| self.get(parse(id)?), Ok)?;
             ensure(names.len() == values.len(), "a hash does not match its template")?;
             let field = |(name, value): (&Bytes, &Bytes)| {
@@ -60,7 +60,7 @@ pub fn own_names(input: &mut Input<impl Read>) -> Result<Names> {
     match input.number()? {
         0 => listpack::items(input.string()?, &mut input.budget).map(Names::from),
         1 => strings(input).map(Names::from),
-        _ => Err(RdbError::Damaged("a hash template has an unknown encoding")),
+        _ => Err(RdbError::Corrupt("a hash template has an unknown encoding")),
     }
 }
 

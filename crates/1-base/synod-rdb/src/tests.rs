@@ -99,9 +99,9 @@ fn an_entry_that_was_given_back_stays_pending() {
 #[test]
 fn a_wrong_footer_is_told_from_a_value_that_cannot_be() {
     for payload in [&b""[..], b"\0\x01a\x0a\0checksum", &summed(&[b"\0\x01a\xff\0"])] {
-        assert!(restore(payload).unwrap_err().is_footer());
+        assert!(restore(payload).unwrap_err().is_footer_error());
     }
-    let spoiled = |spoil: fn(&mut Stream)| {
+    let corrupted = |spoil: fn(&mut Stream)| {
         let mut stream = stream(0..3);
         spoil(&mut stream);
         Value::Stream(stream)
@@ -111,12 +111,12 @@ fn a_wrong_footer_is_told_from_a_value_that_cannot_be() {
         Value::Set(vec!["a".into(), "b".into(), "a".into()]),
         Value::Hash(vec![field("a", "1", None), field("a", "2", None)]),
         Value::SortedSet(vec![("a".into(), f64::NAN)]),
-        spoiled(|stream| stream.entries.swap(0, 1)),
-        spoiled(|stream| stream.entries[1].fields.clear()),
-        spoiled(|stream| stream.last_id.ms = 1),
-        spoiled(|stream| stream.groups[0].consumers.clear()),
+        corrupted(|stream| stream.entries.swap(0, 1)),
+        corrupted(|stream| stream.entries[1].fields.clear()),
+        corrupted(|stream| stream.last_id.ms = 1),
+        corrupted(|stream| stream.groups[0].consumers.clear()),
     ] {
-        assert!(matches!(restore(&dump(&value)), Err(RdbError::Damaged(_))), "{value:?}");
+        assert!(matches!(restore(&dump(&value)), Err(RdbError::Corrupt(_))), "{value:?}");
     }
 }
 
@@ -131,12 +131,12 @@ fn a_small_payload_cannot_become_a_huge_value() {
 
 #[test]
 fn whatever_is_accepted_of_changed_bytes_can_be_dumped_and_restored() {
-    let mut dice = fastrand::Rng::with_seed(1);
+    let mut rng = fastrand::Rng::with_seed(1);
     for payload in samples().into_iter().map(|(bytes, _)| bytes).chain([unhex(REDIS_8_STREAM)]) {
         for _ in 0..5_000 {
             let mut bytes = payload[..payload.len() - 8].to_vec();
-            for _ in 0..dice.u8(1..4) {
-                bytes[dice.usize(..payload.len() - 10)] = dice.u8(..) >> dice.u8(..4);
+            for _ in 0..rng.u8(1..4) {
+                bytes[rng.usize(..payload.len() - 10)] = rng.u8(..) >> rng.u8(..4);
             }
             if let Ok(value) = restore(&summed(&[&bytes])) {
                 assert_eq!(restore(&dump(&value)).unwrap(), value);
@@ -147,8 +147,8 @@ fn whatever_is_accepted_of_changed_bytes_can_be_dumped_and_restored() {
 
 fn file_of(value: &Value) -> Vec<u8> {
     let payload = dump(value);
-    let (form, body) = payload[..payload.len() - 10].split_at(1);
-    summed(&[b"REDIS0010\xfe\x03\xfd\x02\0\0\0", form, b"\x01k", body, b"\xff"])
+    let (rdb_type, body) = payload[..payload.len() - 10].split_at(1);
+    summed(&[b"REDIS0010\xfe\x03\xfd\x02\0\0\0", rdb_type, b"\x01k", body, b"\xff"])
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn reading_goes_on_after_a_value_that_cannot_be_used() {
         assert!(matches!(&last, Some(Record::Invalid(key, _)) if key.name == "k"), "{last:?}");
     }
     let path_hash = records("VALKEY081", b"\x17\x01k\x01\x01p\x01\x01f\x01v");
-    assert!(matches!(&path_hash[..], [Record::Foreign(_, kind)] if kind == "path hash"));
+    assert!(matches!(&path_hash[..], [Record::Unsupported(_, kind)] if kind == "path hash"));
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn a_file_that_is_cut_or_changed_anywhere_is_refused() {
     let read = |bytes: &[u8]| Reader::new(bytes)?.collect::<Result<Vec<_>, _>>();
     let file = file_of(&Value::Stream(stream(0..3)));
     for at in 0..file.len() {
-        assert!(matches!(read(&file[..at]), Err(RdbError::CutOff)), "{at}");
+        assert!(matches!(read(&file[..at]), Err(RdbError::Truncated)), "{at}");
         let mut changed = file.clone();
         changed[at] ^= 2;
         assert!(read(&changed).is_err(), "{at}");

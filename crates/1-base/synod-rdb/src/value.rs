@@ -23,7 +23,7 @@ pub enum Value {
 
 impl Value {
     /// Whether it is a collection without elements, which no key holds. Strings and streams may be empty.
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_empty_collection(&self) -> bool {
         !matches!(self, Value::String(_) | Value::Stream(_)) && self.length() == 0
     }
 
@@ -42,9 +42,7 @@ impl Value {
 /// One field of a hash.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// Its name.
     pub name: Bytes,
-    /// Its value.
     pub value: Bytes,
     /// In Unix milliseconds. It may be past: this crate has no clock.
     pub expires_at: Option<u64>,
@@ -53,9 +51,7 @@ pub struct Field {
 /// The id of an entry of a stream, shown as `ms-seq`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId {
-    /// The first half.
     pub ms: u64,
-    /// The second half.
     pub seq: u64,
 }
 
@@ -76,7 +72,7 @@ pub struct Stream {
     pub max_deleted_id: StreamId,
     /// How many entries it ever had.
     pub entries_added: u64,
-    /// No two have one name.
+    /// Names are unique.
     pub groups: Vec<Group>,
 }
 
@@ -92,7 +88,6 @@ pub struct StreamEntry {
 /// A consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
-    /// Its name.
     pub name: Bytes,
     /// The last id delivered.
     pub last_id: StreamId,
@@ -100,14 +95,13 @@ pub struct Group {
     pub entries_read: Option<u64>,
     /// By ascending id. The entry itself may be gone from the stream.
     pub pending: Vec<Pending>,
-    /// No two have one name.
+    /// Names are unique.
     pub consumers: Vec<Consumer>,
 }
 
 /// An entry that was delivered and not acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pending {
-    /// The entry's.
     pub id: StreamId,
     /// The name of one of the group's consumers.
     pub consumer: Bytes,
@@ -120,7 +114,6 @@ pub struct Pending {
 /// A member of a consumer group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Consumer {
-    /// Its name.
     pub name: Bytes,
     /// When it last asked, in Unix milliseconds.
     pub seen_at: u64,

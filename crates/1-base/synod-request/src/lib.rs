@@ -1,7 +1,7 @@
-//! What a node can be asked and what it answers, as plain types: requests, watches, members, errors.
+//! A node's requests and responses as plain types, with watches, members and errors.
 //!
-//! Clients, protocols and the node speak in them, so none of the first two needs the last. No IO, and
-//! nothing that knows a state: how a request is done is in `synod-state` and `synod-node`.
+//! Clients and protocols use them without depending on the node. This crate has no IO and no state:
+//! `synod-state` and `synod-node` execute the requests.
 
 pub mod auth;
 pub mod groups;

@@ -6,7 +6,6 @@ use synod_base::{DecodeError, Decoder, Encoder, NodeId};
 /// One member.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Member {
-    /// Its id.
     pub id: NodeId,
     /// Its name; empty until it has started for the first time.
     pub name: String,

@@ -23,16 +23,13 @@ pub enum Request {
     /// A replicated change. A `LeaseGrant` with id 0 gets an id from the node, and one of a shorter
     /// time than `Timing::min_lease_seconds` gets that.
     Write(Command),
-    /// A read.
     Range {
-        /// What to read.
         request: RangeRequest,
         /// Wait for a read barrier (strictly serializable), or answer at once from this node.
         linearizable: bool,
     },
     /// A read for those who pass the answer on: if it is large, it begins with [`Response::LargeRange`].
     RangeInParts {
-        /// What to read.
         request: RangeRequest,
         /// As for `Range`.
         linearizable: bool,
@@ -41,19 +38,16 @@ pub enum Request {
     RangePart(RangeRest),
     /// A transaction that cannot write ([`TxnRequest::is_read_only`]).
     ReadTxn {
-        /// What to read.
         request: TxnRequest,
         /// As for `Range`.
         linearizable: bool,
     },
     /// Starts the lease's time to live anew.
     LeaseKeepAlive {
-        /// Which.
         id: LeaseId,
     },
     /// How long a lease has left.
     LeaseTimeToLive {
-        /// Which.
         id: LeaseId,
         /// Answer with its keys, too.
         keys: bool,
@@ -62,15 +56,12 @@ pub enum Request {
     LeaseList,
     /// A hash of the key-value state of this node up to a revision (0: the latest).
     HashKv {
-        /// Up to here.
         revision: Revision,
     },
     /// What this node knows of itself; never waits.
     Status,
-    /// The operator has taken note of the quota's alarm: it ends until another write is refused. Answered
-    /// with the status of before.
+    /// Clears the quota alarm until another write is rejected. Returns the previous status.
     DisarmQuota,
-    /// Who takes part.
     MemberList {
         /// As for `Range`.
         linearizable: bool,
@@ -79,40 +70,32 @@ pub enum Request {
     MemberAdd {
         /// Where it will listen for peers: `host:port` or `http://host:port`.
         peer_urls: Vec<String>,
-        /// As a learner.
         learner: bool,
     },
-    /// A member leaves.
     MemberRemove {
-        /// Which.
         id: NodeId,
     },
-    /// A member moves.
     MemberUpdate {
-        /// Which.
         id: NodeId,
         /// Where it listens for peers from now on.
         peer_urls: Vec<String>,
     },
     /// A learner becomes a voter.
     MemberPromote {
-        /// Which.
         id: NodeId,
     },
     /// Leadership goes to another member.
     MoveLeader {
-        /// To whom.
         to: NodeId,
     },
     /// A change of users and roles.
     ChangeAuth(AuthCommand),
-    /// What there is of users and roles (linearizable).
+    /// A linearizable query about users and roles.
     AskAuth(AuthQuestion),
     /// About the groups that hold data. Only the program that holds the node may ask it.
     Groups {
-        /// Who is to do it.
+        /// The node that executes the call.
         node: NodeId,
-        /// What.
         call: Call,
     },
 }
@@ -120,7 +103,6 @@ pub enum Request {
 /// Where an answer comes from (etcdserverpb.ResponseHeader).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Header {
-    /// The cluster.
     pub cluster: ClusterId,
     /// The node that answers.
     pub member: NodeId,
@@ -133,26 +115,21 @@ pub struct Header {
 /// A successful answer.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Response {
-    /// To `Write`.
     Write(CommandResult),
     /// To `Range`, and to `RangeInParts` if it fits into one piece.
     Range(RangeResult),
     /// To `RangeInParts`: its keys are still to be read.
     LargeRange(LargeRange),
-    /// To `RangePart`.
     RangePart(RangePart),
     /// To `ReadTxn`.
     Txn(TxnResult),
     /// To `LeaseKeepAlive`: the full time to live, or 0 if there is no such lease.
     LeaseKeepAlive {
-        /// Seconds.
         ttl_seconds: i64,
     },
-    /// To `LeaseTimeToLive`.
     LeaseTimeToLive(LeaseTimeToLive),
     /// To `LeaseList`, ascending.
     LeaseList(Vec<LeaseId>),
-    /// To `HashKv`.
     HashKv {
         /// CRC32C over the logical state.
         hash: u32,
@@ -161,7 +138,6 @@ pub enum Response {
         /// Hashed up to here.
         hash_revision: Revision,
     },
-    /// To `Status`.
     Status(NodeStatus),
     /// To `MemberList`, and to every change of membership: the members afterwards.
     Members {
@@ -174,7 +150,6 @@ pub enum Response {
     Moved,
     /// To `ChangeAuth` and `AskAuth`.
     Auth(AuthAnswer),
-    /// To `Groups`.
     Groups(CallResult),
 }
 
@@ -183,7 +158,6 @@ pub enum Response {
 pub struct LeaseTimeToLive {
     /// Whole seconds left, rounded down; -1 if there is no such lease.
     pub remaining_seconds: i64,
-    /// As granted.
     pub granted_seconds: i64,
     /// Its keys, if asked for.
     pub keys: Vec<bytes::Bytes>,
@@ -194,7 +168,6 @@ pub struct LeaseTimeToLive {
 pub struct NodeStatus {
     /// The leader it knows, or `NodeId::NONE`.
     pub leader: NodeId,
-    /// Its term.
     pub term: Term,
     /// Highest position known to be committed.
     pub commit_index: LogIndex,
@@ -210,14 +183,13 @@ pub struct NodeStatus {
     pub stored_bytes: u64,
     /// What those may grow to: the quota, or as much as the disk has room for.
     pub quota_bytes: u64,
-    /// They have outgrown it, and a write was refused for that. It stands until one fits again, or until the
-    /// operator has taken note.
+    /// A write was rejected for exceeding the quota. Cleared when a write fits again, or by the operator.
     pub quota_alarm: bool,
     /// Keys alive now.
     pub key_count: u64,
     /// First readable revision.
     pub compact_revision: Revision,
-    /// For want of disk it takes no writes now, but those that make room.
+    /// The disk is full, so only writes that free space are accepted.
     pub disk_full: bool,
 }
 
@@ -236,7 +208,7 @@ pub enum RequestError {
     /// The state refused it. Fix the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// Users and their rights forbid it. Say who you are, or ask for the right.
+    /// Authenticate, or obtain the permission.
     #[error(transparent)]
     Forbidden(#[from] AuthRefusal),
     /// Larger than `MAX_REQUEST_BYTES`. Fix the request.

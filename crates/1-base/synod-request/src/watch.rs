@@ -15,7 +15,6 @@ pub struct StreamId(pub u64);
 pub struct WatchSpec {
     /// The client's own id, unique in its stream; 0: the node picks.
     pub watch_id: i64,
-    /// Which keys.
     pub range: KeyRange,
     /// Events from this revision on; 0: from the next one. May lie in the future.
     pub start_revision: Revision,
@@ -34,43 +33,32 @@ pub struct WatchSpec {
 /// What a stream asks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum WatchRequest {
-    /// Whose stream it is; one that does not say so is nobody's.
+    /// Sets the stream's identity, which is anonymous by default.
     Identify {
-        /// Which stream.
         stream: StreamId,
-        /// Whose.
         who: Identity,
     },
-    /// A new watch.
     Create {
-        /// On which stream.
         stream: StreamId,
-        /// What.
         spec: WatchSpec,
     },
     /// End one watch; answered with `Canceled`.
     Cancel {
-        /// On which stream.
         stream: StreamId,
-        /// Which.
         watch_id: i64,
     },
     /// Say how far the stream is, once all its watches have got everything up to then.
     Progress {
-        /// Which stream.
         stream: StreamId,
     },
     /// The stream is gone, with all its watches. Not answered.
     Close {
-        /// Which stream.
         stream: StreamId,
     },
     /// The client took this many of the delivered bytes ([`WatchDelivery::bytes`]): the node sends
     /// only so much ahead of a slow client.
     Drained {
-        /// Which stream.
         stream: StreamId,
-        /// How many.
         bytes: usize,
     },
 }
@@ -78,7 +66,6 @@ pub enum WatchRequest {
 /// One event, as delivered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchEvent {
-    /// What happened.
     pub event: Event,
     /// The key before, if asked for, there, and not yet compacted.
     pub prev_kv: Option<KeyValue>,
@@ -107,20 +94,17 @@ pub enum WatchKind {
         /// Why; empty when the client asked.
         reason: String,
     },
-    /// The watch is over, or never began: whoever asks may not read there.
+    /// The watch was canceled or rejected for lack of read permission.
     Forbidden(AuthRefusal),
 }
 
 /// One message to a stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchDelivery {
-    /// To which.
     pub stream: StreamId,
     /// From which of its watches; -1 for none.
     pub watch_id: i64,
-    /// Where it comes from.
     pub header: Header,
-    /// What it is.
     pub kind: WatchKind,
     /// Its size as the node counts it; given back with `WatchRequest::Drained`.
     pub bytes: usize,

@@ -4,12 +4,12 @@
 /// more than four million steps beyond the length of the text.
 #[must_use]
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    judge(pattern, text).0
+    matches_with_cost(pattern, text).0
 }
 
-/// The same, and the steps that it took. It goes back only to the last star.
+/// Like [`matches()`], and also returns the number of steps. Backtracks only to the last star.
 #[must_use]
-pub fn judge(pattern: &[u8], text: &[u8]) -> (bool, usize) {
+pub fn matches_with_cost(pattern: &[u8], text: &[u8]) -> (bool, usize) {
     let (mut at, mut read, mut stars, mut steps) = (0, 0, 0, 0);
     let mut last_star = None;
     while read < text.len() && stars <= MAX_STARS && steps <= MAX_STEPS + text.len() {
@@ -18,7 +18,7 @@ pub fn judge(pattern: &[u8], text: &[u8]) -> (bool, usize) {
             last_star = Some((at, read));
             continue;
         }
-        let (holds, length) = one(&pattern[at..], text[read]);
+        let (holds, length) = match_one(&pattern[at..], text[read]);
         steps += length;
         if holds {
             (at, read) = (at + length, read + 1);
@@ -34,7 +34,7 @@ pub fn judge(pattern: &[u8], text: &[u8]) -> (bool, usize) {
 }
 
 /// Whether the pattern's first part matches this byte, and its length.
-fn one(pattern: &[u8], byte: u8) -> (bool, usize) {
+fn match_one(pattern: &[u8], byte: u8) -> (bool, usize) {
     match pattern {
         [] => (false, 1),
         [b'?', ..] => (true, 1),

@@ -1,5 +1,5 @@
-//! Redis's protocol as plain types: requests, replies, the table of commands, and what a client's node and
-//! a partition's leader say to each other.
+//! The Redis protocol as plain types: requests, replies, the command table, and the messages between a
+//! client's node and a partition leader.
 
 pub mod commands;
 pub mod glob;
@@ -9,10 +9,10 @@ pub mod partition;
 mod reply;
 mod request;
 pub mod slot;
-pub mod tally;
+pub mod stats;
 
 pub use reply::{Malformed, Protocol, Reply};
 pub use request::{Parser, ProtocolError, encode_request};
 
-/// The release of Redis that clients are told they speak to.
+/// The Redis version reported to clients.
 pub const REDIS_VERSION: &str = "7.0.15";

@@ -1,4 +1,4 @@
-//! What is refused above which size.
+//! Size limits of the Redis interface.
 
 /// One command, or all of a transaction: it must fit into a frame between nodes.
 pub const MAX_COMMAND_BYTES: usize = 10 * MIB;
@@ -12,15 +12,16 @@ pub const MAX_STRING_BYTES: usize = 512 * MIB;
 /// What one command, script or transaction may change: it is in the memory of every replica at once.
 pub const MAX_CHANGE_BYTES: usize = 128 * MIB;
 
-/// What one of them may read, with some bytes for every element: the node does nothing else meanwhile.
+/// The bytes that one command, script or transaction may read, including an overhead per element. It bounds
+/// how long other commands wait.
 pub const MAX_READ_BYTES: usize = 256 * MIB;
 
-/// All keys of a command over several partitions: they travel.
+/// The total size of the keys that one command transfers between partitions.
 pub const MAX_CROSS_BYTES: usize = 8 * MIB;
 
-/// What is said to more.
+/// The error message for exceeding [`MAX_CROSS_BYTES`].
 #[must_use]
-pub fn too_large_to_cross() -> String {
+pub fn cross_partition_limit_error() -> String {
     let limit =
         format!("keys in different partitions exceed the limit of {} MiB", MAX_CROSS_BYTES / MIB);
     format!("CROSSSLOT {limit} per command; give them a common {{tag}}")

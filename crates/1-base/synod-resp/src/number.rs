@@ -2,7 +2,18 @@
 
 use bytes::Bytes;
 
-/// Only as it would be printed: no sign but `-`, no zeros in front, no spaces.
+/// An invalid timeout argument. It displays as the error reply of Redis.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum TimeoutError {
+    #[error("ERR timeout is not a float or out of range")]
+    NotFloat,
+    #[error("ERR timeout is negative")]
+    Negative,
+    #[error("ERR timeout is out of range")]
+    OutOfRange,
+}
+
+/// Parses a canonical integer: no `+`, leading zeros or spaces.
 #[must_use]
 pub fn int(text: &[u8]) -> Option<i64> {
     let (sign, digits) = match text {
@@ -16,7 +27,7 @@ pub fn int(text: &[u8]) -> Option<i64> {
     })
 }
 
-/// Also `inf`; not `nan`, and nothing too large.
+/// Parses a float. Accepts `inf`, and rejects `nan` and overflow.
 #[must_use]
 pub fn float(text: &[u8]) -> Option<f64> {
     let number: f64 = std::str::from_utf8(text).ok()?.parse().ok()?;
@@ -24,16 +35,16 @@ pub fn float(text: &[u8]) -> Option<f64> {
     (!number.is_nan() && !overflows).then_some(number)
 }
 
-/// The timeout of a pop, seconds with decimals, in milliseconds; or the words of the error.
-pub fn timeout(text: &[u8]) -> Result<u64, &'static str> {
-    match float(text).ok_or("ERR timeout is not a float or out of range")? * 1000.0 {
-        ..0.0 => Err("ERR timeout is negative"),
+/// Parses a timeout in fractional seconds into milliseconds.
+pub fn timeout(text: &[u8]) -> Result<u64, TimeoutError> {
+    match float(text).ok_or(TimeoutError::NotFloat)? * 1000.0 {
+        ..0.0 => Err(TimeoutError::Negative),
         millis @ ..9e18 => Ok(millis.ceil() as u64),
-        _ => Err("ERR timeout is out of range"),
+        _ => Err(TimeoutError::OutOfRange),
     }
 }
 
-/// Its digits.
+/// Formats an integer in decimal.
 #[must_use]
 pub fn int_text(number: i64) -> Bytes {
     Bytes::copy_from_slice(itoa::Buffer::new().format(number).as_bytes())
@@ -41,7 +52,7 @@ pub fn int_text(number: i64) -> Bytes {
 
 /// As C's `%.{digits}g`: scores have 17 digits, Lua's numbers 14.
 #[must_use]
-pub fn general(number: f64, digits: usize) -> String {
+pub fn format_g(number: f64, digits: usize) -> String {
     if !number.is_finite() {
         return number.to_string().to_lowercase();
     }
@@ -99,7 +110,8 @@ mod tests {
             assert_eq!(int(bad.as_bytes()), None, "{bad}");
         }
         assert_eq!(int(b"-9223372036854775808"), Some(i64::MIN));
-        let printed = [0.1, 1e20, f64::INFINITY, 3.0, 1.5e-7, 1e16].map(|score| general(score, 17));
+        let printed =
+            [0.1, 1e20, f64::INFINITY, 3.0, 1.5e-7, 1e16].map(|score| format_g(score, 17));
         let small = "1.4999999999999999e-07";
         assert_eq!(
             printed,

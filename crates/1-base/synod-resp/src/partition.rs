@@ -1,88 +1,82 @@
-//! What a client's node asks a partition's leader, and what that answers.
+//! The messages between a client's node and a partition leader.
 //!
-//! Every ask may be sent again, also to another leader: a [`Batch`] that has changed something leaves a
-//! receipt in the log, and is answered from that.
+//! Every request may be resent, even to another leader: a [`Batch`] that changed something leaves a receipt
+//! in the log, from which a retry is answered.
 
 use bytes::Bytes;
 use synod_base::{NodeId, wire};
 
 use crate::Protocol;
-use crate::commands::{self, EVERYWHERE};
-use crate::tally::Tally;
+use crate::commands::{self, ALL_PARTITIONS};
+use crate::stats::CommandStats;
 
-/// Those that are kept with the data.
+/// The `CONFIG` settings that are replicated with the data.
 pub const SETTINGS: [&str; 4] =
     ["notify-keyspace-events", "stream-node-max-entries", "maxmemory", "min-replicas-to-write"];
-/// In the place of one: `CONFIG RESETSTAT`.
-pub const RESET_COUNTS: &str = "resetstat";
+/// A pseudo-setting that stands for `CONFIG RESETSTAT`.
+pub const RESET_STATS: &str = "resetstat";
 
-/// To a leader.
+/// A request addressed to a partition leader.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Call {
-    /// The partition's place.
-    pub place: u32,
-    /// Among so many.
+    /// The partition's index; less than `partitions`.
+    pub partition: u32,
     pub partitions: u32,
-    /// What.
-    pub ask: Ask,
+    pub request: Request,
 }
 
-/// What a leader is to do.
+/// An operation for a partition leader.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Ask {
+pub enum Request {
     /// Run commands.
     Run(Batch),
-    /// Give the rest of long replies.
+    /// Fetch the next part of long replies.
     More {
-        /// Of which batch.
         ticket: Ticket,
-        /// From this byte on.
+        /// The byte offset in the replies.
         from: u64,
     },
-    /// Say when there are messages for the node.
+    /// Long-poll for the node's pub/sub messages.
     Listen(Listen),
     /// A step of a command over several partitions.
-    Cross(Cross),
-    /// Tell its [`Facts`], after changing these settings.
-    Facts(Vec<(String, String)>),
+    Txn(TxnStep),
+    /// Apply these settings, then report [`PartitionStats`].
+    Stats(Vec<(String, String)>),
     /// Run the batches of several connections, all of [`Mode::Each`].
-    Many(Many),
+    Combined(Combined),
 }
 
-/// Batches, or answers.
+/// Several batches, or their answers, in one message.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Many {
-    /// So many.
+pub struct Combined {
     pub count: u32,
-    /// One behind the other.
+    /// The concatenated encodings of `count` items.
     pub all: Bytes,
 }
 
-/// Names a batch among those of one start of one node.
+/// Identifies a batch within one start of one node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Ticket {
-    /// One connection has it at a time, with one batch for each partition under way.
+    /// Owned by one connection at a time, with at most one batch in flight per partition.
     pub lane: u32,
-    /// Ascends in a lane.
+    /// Increases within a lane.
     pub number: u64,
 }
 
 /// Commands of one connection, in their order.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Batch {
-    /// Its name.
     pub ticket: Ticket,
-    /// Another copy may be on its way: it leaves a receipt even if it changes nothing.
-    pub is_again: bool,
+    /// Another copy may be in flight, so the batch leaves a receipt even if it changes nothing.
+    pub is_retry: bool,
     /// The selected database.
     pub db: u32,
-    /// Of the replies.
+    /// The encoding of the replies.
     pub protocol: Protocol,
     /// `None`: everything is allowed.
-    pub rights: Option<Rights>,
-    /// How.
+    pub permissions: Option<Permissions>,
     pub mode: Mode,
-    /// Each is its words.
+    /// Each command is its name followed by its arguments.
     pub commands: Vec<Vec<Bytes>>,
 }
 
@@ -93,68 +87,66 @@ impl Batch {
         let [words] = &self.commands[..] else { return false };
         self.mode == Mode::Each
             && !words.is_empty()
-            && commands::find(words).is_ok_and(|spec| spec.is(EVERYWHERE) && spec.only_reads())
+            && commands::find(words).is_ok_and(|spec| spec.is(ALL_PARTITIONS) && spec.only_reads())
     }
 }
 
 /// How the commands of a batch run.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub enum Mode {
-    /// One by one, and none waits.
+    /// Independently, without blocking.
     #[default]
     Each,
-    /// As one, unless a watched key was written.
+    /// Atomically, unless a watched key was modified.
     Exec(Vec<Watched>),
-    /// One command, which may wait.
+    /// One command, which may block.
     Wait,
-    /// The same waits no longer.
-    GiveUp,
+    /// Cancel the blocked command that has this ticket.
+    CancelWait,
     /// The one command is `WATCH`.
     Watch,
 }
 
-/// A key, as `WATCH` has found it.
+/// A key registered by `WATCH`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Watched {
-    /// Which.
-    pub key: Named,
-    /// Since when.
-    pub mark: Mark,
+    pub key: DbKey,
+    /// When the watch began.
+    pub mark: TermSeq,
 }
 
-/// A moment of one leader.
+/// A sequence number that is meaningful within one leader's term.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Mark {
-    /// Its term.
-    pub reign: u64,
-    /// Ascends in it.
+pub struct TermSeq {
+    pub term: u64,
+    /// Increases within the term.
     pub count: u64,
 }
 
 /// A database, and a key's name there.
-pub type Named = (u32, Bytes);
+pub type DbKey = (u32, Bytes);
 
-/// Which keys and channels somebody may use.
+/// The keys and channels that a user may access.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Rights {
+pub struct Permissions {
     /// To read, and to subscribe.
-    pub read: Names,
+    pub read: NameRanges,
     /// To change, and to publish.
-    pub write: Names,
+    pub write: NameRanges,
 }
 
-/// Spans of names, each from one on, and before another or to the end.
+/// Half-open ranges of names. An end of `None` is unbounded.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Names(pub Vec<(Bytes, Option<Bytes>)>);
+pub struct NameRanges(pub Vec<(Bytes, Option<Bytes>)>);
 
-impl Names {
-    /// Whether this is one of them.
+impl NameRanges {
+    /// Whether a range contains this name.
     #[must_use]
     pub fn has(&self, name: &[u8]) -> bool {
         self.0.iter().any(|(from, to)| *from <= name && to.as_ref().is_none_or(|to| name < to))
     }
 
-    /// Whether one span has all that begin so.
+    /// Whether a single range contains all names with this prefix.
     #[must_use]
     pub fn has_prefix(&self, prefix: &[u8]) -> bool {
         let is_behind = |to: &Bytes| prefix < to && !to.starts_with(prefix);
@@ -174,7 +166,7 @@ pub enum Topic {
 }
 
 impl Topic {
-    /// Of the channel, or the pattern.
+    /// The channel name or pattern.
     #[must_use]
     pub fn name(&self) -> &Bytes {
         let (Topic::Channel(name) | Topic::Pattern(name) | Topic::Shard(name)) = self;
@@ -182,140 +174,132 @@ impl Topic {
     }
 }
 
-/// A node asks for its messages.
+/// A node's long poll for its pub/sub messages.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Listen {
-    /// Ascends; only the newest counts.
+    /// Increases with each poll; older polls are ignored.
     pub number: u64,
     /// The mailbox, and how many of its messages have arrived. `None` opens one.
-    pub mailbox: Option<(Mark, u64)>,
-    /// The last mailbox was at a leader of this term, and has given all up to this publication.
-    pub was_in: Option<Mark>,
-    /// How many subscribers these have now.
+    pub mailbox: Option<(TermSeq, u64)>,
+    /// The term of the previous mailbox, and the last publication that it delivered.
+    pub resume_after: Option<TermSeq>,
+    /// The changed topics with their current subscriber counts.
     pub topics: Vec<(Topic, u32)>,
 }
 
-/// For the subscribers of one topic.
+/// A message for the subscribers of one topic.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Message {
-    /// Which.
     pub topic: Topic,
     /// Where it was published.
     pub channel: Bytes,
-    /// What.
     pub text: Bytes,
 }
 
-/// Names a command over several partitions.
+/// Identifies a cross-partition transaction.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct CrossId {
-    /// The place of the partition that runs it, and so decides.
+pub struct TxnId {
+    /// The index of the partition that executes and decides it.
     pub home: u32,
-    /// Counted there.
+    /// Unique within the home partition.
     pub number: u64,
 }
 
-/// A key on its way between partitions, with what it holds, if anything.
-pub type Parcel = (Named, Option<Bytes>);
+/// A key and its serialized value, or `None` if absent, in transit between partitions.
+pub type KeyDump = (DbKey, Option<Bytes>);
 
 /// The steps of a command over several partitions.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Cross {
-    /// To its home: name it.
+pub enum TxnStep {
+    /// To the home partition: allocate a transaction ID.
     Begin,
-    /// To the others: lock these keys, and give what they hold.
+    /// To the other partitions: lock these keys and return their values.
     Lend {
-        /// For which.
-        id: CrossId,
-        /// Keys that have come back are not lent again to a late copy of this.
+        id: TxnId,
+        /// Prevents a delayed duplicate from locking keys that were already returned.
         ticket: Ticket,
         /// All are of this partition.
-        keys: Vec<Named>,
+        keys: Vec<DbKey>,
         /// Those of them that must be unchanged.
         watched: Vec<Watched>,
     },
-    /// To its home: run it, and keep what has become of the borrowed keys.
+    /// To the home partition: execute, and record the changes to the borrowed keys.
     Run {
-        /// Which.
-        id: CrossId,
+        id: TxnId,
         /// One command, or one transaction.
         batch: Batch,
-        /// What was lent.
-        borrowed: Vec<Parcel>,
+        borrowed: Vec<KeyDump>,
     },
-    /// To its home: tell what has changed. If it has not run, it never will.
-    Verdict(CrossId),
+    /// To the home partition: return the changed keys, or abort if it has not executed.
+    Resolve(TxnId),
     /// To the others: write these, and unlock.
     Return {
-        /// Of which.
-        id: CrossId,
+        id: TxnId,
         /// All are of this partition.
-        changed: Vec<Parcel>,
+        changed: Vec<KeyDump>,
     },
-    /// To its home: all have their keys back.
-    Forget(CrossId),
+    /// To the home partition: all keys are returned, so drop the record.
+    Forget(TxnId),
 }
 
-/// What a leader says.
+/// A leader's response to a [`Request`].
 #[derive(Clone, PartialEq, Debug)]
 pub enum Answer {
     /// The first commands of a batch have run.
-    Ran(Ran),
-    /// The command waits; ask again, with these words.
-    Waits {
-        /// If they differ: `$` has become an id.
+    Executed(Executed),
+    /// The command is blocked; poll again with the same ticket.
+    Blocked {
+        /// The command to resend, if it was rewritten (`$` becomes an ID).
         words: Option<Vec<Bytes>>,
-        /// For so many milliseconds; 0 is for ever.
+        /// In milliseconds; 0 blocks forever.
         timeout: u64,
     },
     /// Not run: a watched key was written, or the command has given up waiting.
     Nothing,
     /// Not run: it needs this key of another partition.
-    Needs(Named),
-    /// Not run: this must end first.
-    Locked(CrossId),
-    /// It may have run, and its replies are no longer known. Or the mailbox is not.
+    NeedsKey(DbKey),
+    /// Not run: this transaction holds a lock.
+    Locked(TxnId),
+    /// The batch may have run but its replies are lost, or the mailbox is unknown.
     Forgotten,
     /// To `Watch`.
-    Marked(Mark),
+    Watching(TermSeq),
     /// To `Listen`.
-    Mail {
-        /// Its name, and how many messages it has given out with these.
-        mailbox: (Mark, u64),
-        /// With these the node has all up to this publication.
+    Messages {
+        /// The mailbox ID, and the count of messages delivered including these.
+        mailbox: (TermSeq, u64),
+        /// The node now has all messages up to this publication number.
         up_to: u64,
-        /// In their order.
+        /// In publication order.
         messages: Vec<Message>,
     },
     /// To `Begin`.
-    Begun(CrossId),
-    /// To `Lend` and `Verdict`.
-    Parcels(Vec<Parcel>),
-    /// To `Facts`.
-    Facts(Facts),
+    Begun(TxnId),
+    /// To `Lend` and `Resolve`.
+    KeyDumps(Vec<KeyDump>),
+    Stats(PartitionStats),
     /// To `Return` and `Forget`.
     Done,
-    /// Not done; these words are the client's error.
+    /// Not run: the error reply for the client.
     Refused(Bytes),
-    /// To the first batches of `Many`. The others have not run.
-    Many(Many),
+    /// To the first batches of `Combined`. The others have not run.
+    Combined(Combined),
 }
 
-/// Replies.
+/// The replies to the executed prefix of a batch.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Ran {
-    /// To so many commands.
+pub struct Executed {
+    /// The number of commands executed.
     pub count: u32,
-    /// Their bytes, or the first of them.
+    /// Encoded as RESP; only the first part if `has_more`.
     pub replies: Bytes,
     /// `More` has the rest.
     pub has_more: bool,
 }
 
-/// What a partition tells of itself.
+/// A partition's statistics and settings, for `INFO` and `CONFIG`.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Facts {
-    /// Who answers.
+pub struct PartitionStats {
     pub leader: NodeId,
     /// For each database its keys, and how many of them expire.
     pub keys: Vec<(u64, u64)>,
@@ -324,35 +308,36 @@ pub struct Facts {
     /// Numbers of `INFO`, by name, to be added up.
     pub counts: Vec<(String, u64)>,
     /// What scripts have called.
-    pub of_scripts: Tally,
+    pub script_stats: CommandStats,
 }
 
-wire!(struct Call { place, partitions, ask });
-wire!(enum Ask {
-    0 => Run(batch), 1 => More { ticket, from }, 2 => Listen(listen), 3 => Cross(step),
-    4 => Facts(settings), 5 => Many(batches),
+wire!(struct Call { partition, partitions, request });
+wire!(enum Request {
+    0 => Run(batch), 1 => More { ticket, from }, 2 => Listen(listen), 3 => Txn(step),
+    4 => Stats(settings), 5 => Combined(batches),
 });
-wire!(struct Many { count, all });
+wire!(struct Combined { count, all });
 wire!(struct Ticket { lane, number });
-wire!(struct Batch { ticket, is_again, db, protocol, rights, mode, commands });
-wire!(enum Mode { 0 => Each, 1 => Exec(watched), 2 => Wait, 3 => GiveUp, 4 => Watch });
+wire!(struct Batch { ticket, is_retry, db, protocol, permissions, mode, commands });
+wire!(enum Mode { 0 => Each, 1 => Exec(watched), 2 => Wait, 3 => CancelWait, 4 => Watch });
 wire!(struct Watched { key, mark });
-wire!(struct Mark { reign, count });
-wire!(struct Rights { read, write });
-wire!(struct Names { 0 });
+wire!(struct TermSeq { term, count });
+wire!(struct Permissions { read, write });
+wire!(struct NameRanges { 0 });
 wire!(enum Topic { 0 => Channel(name), 1 => Pattern(pattern), 2 => Shard(name) });
-wire!(struct Listen { number, mailbox, was_in, topics });
+wire!(struct Listen { number, mailbox, resume_after, topics });
 wire!(struct Message { topic, channel, text });
-wire!(struct CrossId { home, number });
-wire!(enum Cross {
+wire!(struct TxnId { home, number });
+wire!(enum TxnStep {
     0 => Begin, 1 => Lend { id, ticket, keys, watched }, 2 => Run { id, batch, borrowed },
-    3 => Verdict(id), 4 => Return { id, changed }, 5 => Forget(id),
+    3 => Resolve(id), 4 => Return { id, changed }, 5 => Forget(id),
 });
 wire!(enum Answer {
-    0 => Ran(ran), 1 => Waits { words, timeout }, 2 => Nothing, 3 => Needs(key), 4 => Locked(id),
-    5 => Forgotten, 6 => Marked(mark), 7 => Mail { mailbox, up_to, messages }, 8 => Begun(id),
-    9 => Parcels(parcels), 10 => Facts(facts), 11 => Done, 12 => Refused(words),
-    13 => Many(answers),
+    0 => Executed(executed), 1 => Blocked { words, timeout }, 2 => Nothing,
+    3 => NeedsKey(key), 4 => Locked(id),
+    5 => Forgotten, 6 => Watching(mark), 7 => Messages { mailbox, up_to, messages }, 8 => Begun(id),
+    9 => KeyDumps(dumps), 10 => Stats(reported), 11 => Done, 12 => Refused(words),
+    13 => Combined(answers),
 });
-wire!(struct Ran { count, replies, has_more });
-wire!(struct Facts { leader, keys, settings, counts, of_scripts });
+wire!(struct Executed { count, replies, has_more });
+wire!(struct PartitionStats { leader, keys, settings, counts, script_stats });

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::number;
 
-/// What a connection speaks.
+/// The RESP version of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Protocol {
     /// Until `HELLO 3`.
@@ -16,10 +16,9 @@ pub enum Protocol {
 
 synod_base::wire!(enum Protocol { 2 => Resp2, 3 => Resp3 });
 
-/// By its meaning; RESP2 has fewer forms for them.
+/// A reply in RESP3's types, some of which share an encoding in RESP2.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Reply {
-    /// No value.
     Nil,
     /// None, where an array was due.
     NilArray,
@@ -27,9 +26,7 @@ pub enum Reply {
     Status(Bytes),
     /// A line that begins with its code, such as `ERR`.
     Error(Bytes),
-    /// A number.
     Int(i64),
-    /// Any bytes.
     Bulk(Bytes),
     /// A bulk in RESP2.
     Double(f64),
@@ -39,17 +36,16 @@ pub enum Reply {
     BigNumber(Bytes),
     /// A format such as `txt`, and a text; a bulk in RESP2.
     Verbatim([u8; 3], Bytes),
-    /// A list.
     Array(Vec<Reply>),
     /// An array in RESP2.
     Set(Vec<Reply>),
-    /// What comes unasked; an array in RESP2.
+    /// Out-of-band data; an array in RESP2.
     Push(Vec<Reply>),
     /// A flat array in RESP2.
     Map(Vec<(Reply, Reply)>),
 }
 
-/// These bytes are no reply.
+/// The input is not a valid reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Malformed;
 
@@ -57,29 +53,29 @@ impl Reply {
     /// `+OK`.
     pub const OK: Reply = Reply::status("OK");
 
-    /// A status of these words.
+    /// A simple string.
     #[must_use]
     pub const fn status(words: &'static str) -> Self {
         Reply::Status(Bytes::from_static(words.as_bytes()))
     }
 
-    /// An error of these words, the first of which is its code.
+    /// An error whose first word is its code.
     pub fn error(words: impl Into<Bytes>) -> Self {
         Reply::Error(words.into())
     }
 
-    /// A bulk of a copy.
+    /// A bulk string that copies its contents.
     pub fn bulk(bytes: impl AsRef<[u8]>) -> Self {
         Reply::Bulk(Bytes::copy_from_slice(bytes.as_ref()))
     }
 
-    /// A report for people.
+    /// A verbatim string in the format `txt`.
     #[must_use]
     pub fn text(text: String) -> Self {
         Reply::Verbatim(*b"txt", text.into())
     }
 
-    /// An array of whatever is a reply.
+    /// An array of values that convert to replies.
     pub fn array(items: impl IntoIterator<Item: Into<Reply>>) -> Self {
         Reply::Array(items.into_iter().map(Into::into).collect())
     }
@@ -98,27 +94,27 @@ impl Reply {
         }
     }
 
-    /// Appends what stands before the items of an array.
+    /// Appends an array header.
     pub fn begin_array(length: usize, out: &mut Vec<u8>) {
         head(b'*', length, out);
     }
 
-    /// Appends its bytes.
+    /// Appends the encoded reply.
     pub fn encode(&self, protocol: Protocol, out: &mut Vec<u8>) {
-        let is_new = protocol == Protocol::Resp3;
+        let is_resp3 = protocol == Protocol::Resp3;
         match self {
-            Reply::Nil | Reply::NilArray if is_new => out.extend_from_slice(b"_\r\n"),
+            Reply::Nil | Reply::NilArray if is_resp3 => out.extend_from_slice(b"_\r\n"),
             Reply::Nil => out.extend_from_slice(b"$-1\r\n"),
             Reply::NilArray => out.extend_from_slice(b"*-1\r\n"),
             Reply::Status(text) => line(b'+', text, out),
             Reply::Error(text) => line(b'-', text, out),
             Reply::Int(number) => head(b':', *number, out),
-            Reply::Bool(flag) if is_new => line(b'#', if *flag { b"t" } else { b"f" }, out),
+            Reply::Bool(flag) if is_resp3 => line(b'#', if *flag { b"t" } else { b"f" }, out),
             Reply::Bool(flag) => head(b':', u8::from(*flag), out),
-            Reply::Double(n) if is_new => line(b',', number::general(*n, 17).as_bytes(), out),
-            Reply::Double(n) => blob(b'$', number::general(*n, 17).as_bytes(), out),
-            Reply::BigNumber(digits) if is_new => line(b'(', digits, out),
-            Reply::Verbatim(format, text) if is_new => {
+            Reply::Double(n) if is_resp3 => line(b',', number::format_g(*n, 17).as_bytes(), out),
+            Reply::Double(n) => blob(b'$', number::format_g(*n, 17).as_bytes(), out),
+            Reply::BigNumber(digits) if is_resp3 => line(b'(', digits, out),
+            Reply::Verbatim(format, text) if is_resp3 => {
                 blob(b'=', &[&format[..], b":", text].concat(), out);
             }
             Reply::Bulk(bytes) | Reply::BigNumber(bytes) | Reply::Verbatim(_, bytes) => {
@@ -126,15 +122,15 @@ impl Reply {
             }
             Reply::Array(items) | Reply::Set(items) | Reply::Push(items) => {
                 let mark = match self {
-                    Reply::Set(_) if is_new => b'~',
-                    Reply::Push(_) if is_new => b'>',
+                    Reply::Set(_) if is_resp3 => b'~',
+                    Reply::Push(_) if is_resp3 => b'>',
                     _ => b'*',
                 };
                 head(mark, items.len(), out);
                 items.iter().for_each(|item| item.encode(protocol, out));
             }
             Reply::Map(pairs) => {
-                let (mark, each) = if is_new { (b'%', 1) } else { (b'*', 2) };
+                let (mark, each) = if is_resp3 { (b'%', 1) } else { (b'*', 2) };
                 head(mark, each * pairs.len(), out);
                 for (key, value) in pairs {
                     key.encode(protocol, out);
@@ -196,7 +192,7 @@ fn head(mark: u8, number: impl itoa::Integer, out: &mut Vec<u8>) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Users' words stand in errors, and must not end them.
+/// Errors quote user input, so line breaks are replaced.
 fn line(mark: u8, text: &[u8], out: &mut Vec<u8>) {
     out.push(mark);
     out.extend(text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));

@@ -1,26 +1,26 @@
-//! [`Parser`]: from a connection's bytes to commands, each a list of words. It goes on where it has stopped,
-//! and takes memory as bytes come, not as they are announced.
+//! [`Parser`] turns a connection's bytes into commands. It allocates as bytes arrive, not as lengths are
+//! announced.
 
 use bytes::{Buf, Bytes, BytesMut};
 
 use crate::limits::{MAX_COMMAND_BYTES, MAX_STRING_BYTES};
 use crate::{Reply, number, reply};
 
-/// See the module's text.
+/// An incremental parser of multibulk and inline commands.
 #[derive(Debug, Default)]
 pub struct Parser {
     words: Vec<Bytes>,
     missing: usize,
     bytes: usize,
-    /// Of a word of a command that is too large.
+    /// The remaining bytes of an argument of an oversized command.
     to_skip: usize,
 }
 
-/// Why bytes are no command.
+/// Why the input is not a valid command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProtocolError {
-    /// Nothing behind it can be understood: answer, and close.
-    Broken(String),
+    /// The stream cannot be resynchronized: reply and close.
+    Invalid(String),
     /// It was read and thrown away. The connection goes on, or clients would send it again.
     TooLarge,
 }
@@ -28,7 +28,7 @@ pub enum ProtocolError {
 impl From<ProtocolError> for Reply {
     fn from(error: ProtocolError) -> Self {
         Reply::error(match error {
-            ProtocolError::Broken(why) => format!("ERR Protocol error: {why}"),
+            ProtocolError::Invalid(why) => format!("ERR Protocol error: {why}"),
             ProtocolError::TooLarge => {
                 format!("ERR command or transaction exceeds the limit of {MAX_COMMAND_BYTES} bytes")
             }
@@ -37,14 +37,14 @@ impl From<ProtocolError> for Reply {
 }
 
 impl Parser {
-    /// The next command, if all of it has come. Who has yet to log in may send little.
+    /// The next command, if it is complete. Unauthenticated clients have lower size limits.
     pub fn next(
         &mut self,
         input: &mut BytesMut,
-        is_stranger: bool,
+        is_unauthenticated: bool,
     ) -> Result<Option<Vec<Bytes>>, ProtocolError> {
         while self.missing == 0 && self.to_skip == 0 {
-            if !is_stranger && let Some(words) = short_command(input) {
+            if !is_unauthenticated && let Some(words) = short_command(input) {
                 return Ok(Some(words));
             }
             if input.first() != Some(&b'*') {
@@ -52,14 +52,14 @@ impl Parser {
                 match inline(&input.split_to(end)) {
                     Some(words) if words.is_empty() => continue,
                     Some(words) => return Ok(Some(words)),
-                    None => return Err(broken("unbalanced quotes in request")),
+                    None => return Err(invalid("unbalanced quotes in request")),
                 }
             }
             let Some(end) = line_end(input, "too big mbulk count string")? else { return Ok(None) };
             self.missing = match count(&input[..end]) {
-                None | Some(0x8000_0000..) => return Err(broken("invalid multibulk length")),
-                Some(11..) if is_stranger => {
-                    return Err(broken("unauthenticated multibulk length"));
+                None | Some(0x8000_0000..) => return Err(invalid("invalid multibulk length")),
+                Some(11..) if is_unauthenticated => {
+                    return Err(invalid("unauthenticated multibulk length"));
                 }
                 Some(count) => count.max(0) as usize,
             };
@@ -67,7 +67,7 @@ impl Parser {
             (self.words, self.bytes) = (Vec::with_capacity(self.missing.min(1024)), 0);
         }
         while self.missing > 0 || self.to_skip > 0 {
-            if !self.word(input, is_stranger)? {
+            if !self.word(input, is_unauthenticated)? {
                 return Ok(None);
             }
         }
@@ -75,8 +75,12 @@ impl Parser {
         if self.bytes > MAX_COMMAND_BYTES { Err(ProtocolError::TooLarge) } else { Ok(Some(words)) }
     }
 
-    /// Whether it came further.
-    fn word(&mut self, input: &mut BytesMut, is_stranger: bool) -> Result<bool, ProtocolError> {
+    /// Returns whether it made progress.
+    fn word(
+        &mut self,
+        input: &mut BytesMut,
+        is_unauthenticated: bool,
+    ) -> Result<bool, ProtocolError> {
         if self.to_skip > 0 {
             let skipped = self.to_skip.min(input.len());
             input.advance(skipped);
@@ -85,12 +89,14 @@ impl Parser {
         }
         let Some(end) = line_end(input, "too big bulk count string")? else { return Ok(false) };
         if input[0] != b'$' {
-            return Err(broken(&format!("expected '$', got '{}'", char::from(input[0]))));
+            return Err(invalid(&format!("expected '$', got '{}'", char::from(input[0]))));
         }
         let length = count(&input[..end]).and_then(|length| usize::try_from(length).ok());
         let length = match length.filter(|length| *length <= MAX_STRING_BYTES) {
-            None => return Err(broken("invalid bulk length")),
-            Some(16_385..) if is_stranger => return Err(broken("unauthenticated bulk length")),
+            None => return Err(invalid("invalid bulk length")),
+            Some(16_385..) if is_unauthenticated => {
+                return Err(invalid("unauthenticated bulk length"));
+            }
             Some(length) => length,
         };
         let whole = end + length + 2;
@@ -114,7 +120,7 @@ pub fn encode_request(words: &[impl AsRef<[u8]>], out: &mut Vec<u8>) {
     words.iter().for_each(|word| reply::blob(b'$', word.as_ref(), out));
 }
 
-/// In one pass, one of a few short words that has come whole: most are. Takes nothing of any other.
+/// The fast path for a complete command with few short arguments. Consumes nothing otherwise.
 fn short_command(input: &mut BytesMut) -> Option<Vec<Bytes>> {
     let (count, mut end) = short_count(input, b'*')?;
     let mut spans = [(0, 0); SHORT_WORDS];
@@ -142,7 +148,7 @@ fn short_count(input: &[u8], mark: u8) -> Option<(usize, usize)> {
 
 fn line_end(input: &[u8], too_long: &str) -> Result<Option<usize>, ProtocolError> {
     match input.iter().take(MAX_LINE_BYTES).position(|byte| *byte == b'\n') {
-        None if input.len() >= MAX_LINE_BYTES => Err(broken(too_long)),
+        None if input.len() >= MAX_LINE_BYTES => Err(invalid(too_long)),
         found => Ok(found.map(|at| at + 1)),
     }
 }
@@ -151,7 +157,7 @@ fn count(line: &[u8]) -> Option<i64> {
     number::int(line[1..].strip_suffix(b"\r\n")?)
 }
 
-/// The words of a line as people type it.
+/// Splits an inline command. `None` for unbalanced quotes.
 fn inline(mut line: &[u8]) -> Option<Vec<Bytes>> {
     let mut words = Vec::new();
     loop {
@@ -192,8 +198,8 @@ fn quoted<'a>(mut line: &'a [u8], quote: u8, word: &mut Vec<u8>) -> Option<&'a [
     }
 }
 
-fn broken(why: &str) -> ProtocolError {
-    ProtocolError::Broken(why.into())
+fn invalid(why: &str) -> ProtocolError {
+    ProtocolError::Invalid(why.into())
 }
 
 const SHORT_WORDS: usize = 8;
@@ -209,7 +215,7 @@ mod tests {
             input.extend_from_slice(piece);
             while let Some(next) = parser.next(&mut input, false).transpose() {
                 all.push(next);
-                if matches!(all.last(), Some(Err(ProtocolError::Broken(_)))) {
+                if matches!(all.last(), Some(Err(ProtocolError::Invalid(_)))) {
                     return all;
                 }
             }
@@ -226,11 +232,11 @@ mod tests {
             parse(bytes, 1),
             [words(&["x", "0123456789"]), words(&["a", ""]), words(&["b", "A\n", "c'"])]
         );
-        let mut dice = fastrand::Rng::with_seed(1);
+        let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..5000 {
             let mut changed = bytes.to_vec();
-            changed[dice.usize(..bytes.len())] = bytes[dice.usize(..bytes.len())];
-            assert_eq!(parse(&changed, dice.usize(1..5)), parse(&changed, 100));
+            changed[rng.usize(..bytes.len())] = bytes[rng.usize(..bytes.len())];
+            assert_eq!(parse(&changed, rng.usize(1..5)), parse(&changed, 100));
         }
     }
 

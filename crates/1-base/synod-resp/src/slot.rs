@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-/// How many there are.
+/// The number of hash slots, as in Redis Cluster.
 pub const SLOTS: u32 = 16_384;
 
-/// Above so many bits, a cursor of `SCAN` has a partition's place.
+/// The bits of a `SCAN` cursor above this many hold the partition index.
 pub const CURSOR_BITS: u32 = 40;
 
 /// CRC16-XMODEM of the key, or of what stands between its first `{` and the next `}`.
@@ -17,16 +17,16 @@ pub fn of_key(key: &[u8]) -> u32 {
     u32::from(CRC16.checksum(counted)) % SLOTS
 }
 
-/// The place of the partition that has this key, among so many.
+/// The index of the partition that owns this key.
 #[must_use]
-pub fn place_of(key: &[u8], partitions: u32) -> u32 {
+pub fn partition_of(key: &[u8], partitions: u32) -> u32 {
     if partitions == 1 { 0 } else { of_key(key) * partitions / SLOTS }
 }
 
-/// The slots of the partition at this place.
+/// The slots of the partition with this index.
 #[must_use]
-pub fn span(place: u32, partitions: u32) -> Range<u32> {
-    (place * SLOTS).div_ceil(partitions)..((place + 1) * SLOTS).div_ceil(partitions)
+pub fn span(partition: u32, partitions: u32) -> Range<u32> {
+    (partition * SLOTS).div_ceil(partitions)..((partition + 1) * SLOTS).div_ceil(partitions)
 }
 
 static CRC16: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
@@ -40,7 +40,7 @@ mod tests {
         assert_eq!([&b"foo"[..], b"{foo}bar", b"{}foo"].map(of_key), [12_182, 12_182, 9500]);
         for partitions in [1, 3, 7, 64] {
             for key in (0..40_000_u32).map(u32::to_be_bytes) {
-                assert!(span(place_of(&key, partitions), partitions).contains(&of_key(&key)));
+                assert!(span(partition_of(&key, partitions), partitions).contains(&of_key(&key)));
             }
         }
     }

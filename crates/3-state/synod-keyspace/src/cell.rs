@@ -1,26 +1,26 @@
-//! [`Cell`]: a key and what it holds, side by side in memory. A short one needs no allocation, so finding it
-//! in a map misses the processor's cache once, not three times.
+//! [`Cell`] stores a key and its value contiguously. A short cell needs no allocation, so a map lookup
+//! costs one cache miss instead of three.
 //!
-//! A long value with a short key, such as a page of a tree, lies apart: its cell is found without reading it.
+//! A long value with a short key, such as a tree page, is stored separately, so a lookup does not touch it.
 
 use std::ops::Range;
 
 use crate::patch::Edit;
 
-/// See the module's text.
+/// A storage record in memory, or the knowledge that it is absent.
 pub(crate) enum Cell {
-    Short { key_bytes: u8, end: u8, is_there: bool, bytes: [u8; SHORT_BYTES] },
+    Short { key_bytes: u8, end: u8, exists: bool, bytes: [u8; SHORT_BYTES] },
     ShortKey { key_bytes: u8, key: [u8; SHORT_KEY_BYTES], value: Vec<u8> },
-    Long { key_bytes: u32, is_there: bool, bytes: Vec<u8> },
+    Long { key_bytes: u32, exists: bool, bytes: Vec<u8> },
 }
 
 const SHORT_BYTES: usize = 44;
 const SHORT_KEY_BYTES: usize = 22;
 
 impl Cell {
-    /// Without a value it stands for a cell that is not there.
+    /// A value of `None` records that the cell does not exist.
     pub fn new(key: &[u8], value: Option<&[u8]>) -> Self {
-        let (is_there, value) = (value.is_some(), value.unwrap_or_default());
+        let (exists, value) = (value.is_some(), value.unwrap_or_default());
         let (mut bytes, end) = ([0; SHORT_BYTES], key.len() + value.len());
         if end > SHORT_BYTES && key.len() <= SHORT_KEY_BYTES {
             let mut own = [0; SHORT_KEY_BYTES];
@@ -29,13 +29,13 @@ impl Cell {
         } else if end > SHORT_BYTES {
             return Cell::Long {
                 key_bytes: key.len() as u32,
-                is_there,
+                exists,
                 bytes: [key, value].concat(),
             };
         }
         bytes[..key.len()].copy_from_slice(key);
         bytes[key.len()..end].copy_from_slice(value);
-        Cell::Short { key_bytes: key.len() as u8, end: end as u8, is_there, bytes }
+        Cell::Short { key_bytes: key.len() as u8, end: end as u8, exists, bytes }
     }
 
     #[inline]
@@ -64,17 +64,16 @@ impl Cell {
     #[inline]
     pub fn value(&self) -> Option<&[u8]> {
         match self {
-            Cell::Short { key_bytes, end, is_there, bytes } => {
-                is_there.then(|| &bytes[usize::from(*key_bytes)..usize::from(*end)])
+            Cell::Short { key_bytes, end, exists, bytes } => {
+                exists.then(|| &bytes[usize::from(*key_bytes)..usize::from(*end)])
             }
             Cell::ShortKey { value, .. } => Some(value),
-            Cell::Long { key_bytes, is_there, bytes } => {
-                is_there.then(|| &bytes[*key_bytes as usize..])
+            Cell::Long { key_bytes, exists, bytes } => {
+                exists.then(|| &bytes[*key_bytes as usize..])
             }
         }
     }
 
-    /// What it takes beside itself.
     pub fn heap_bytes(&self) -> usize {
         match self {
             Cell::Short { .. } => 0,
@@ -82,7 +81,7 @@ impl Cell {
         }
     }
 
-    /// `None` if the edit does not fit.
+    /// `None` if a splice is out of bounds or the cell is absent.
     pub fn apply(&mut self, edit: &Edit<'_>) -> Option<()> {
         match (edit, self.value().map(<[u8]>::len)) {
             (Edit::Delete, _) => *self = Cell::new(self.key(), None),
@@ -111,7 +110,7 @@ impl Cell {
             Cell::ShortKey { value: bytes, .. } | Cell::Long { bytes, .. } => {
                 let (before, after) = (bytes.len(), bytes.len() + new_end - old_end);
                 if after > bytes.capacity() {
-                    // Doubled, a page would take twice what it can ever hold.
+                    // Doubling would give a page twice the capacity that it can ever use.
                     bytes.reserve_exact(after - before + after / 4);
                 }
                 if before != after {
@@ -125,7 +124,7 @@ impl Cell {
     }
 }
 
-/// Has the processor fetch the first cache lines of these bytes at once, not one after the other.
+/// Makes the processor load the first cache lines of these bytes in parallel.
 #[inline]
 pub(crate) fn prefetch(bytes: &[u8]) {
     let lines = bytes.as_chunks::<64>().0.iter().take(PREFETCHED_LINES);
@@ -133,7 +132,7 @@ pub(crate) fn prefetch(bytes: &[u8]) {
     std::hint::black_box(lines.fold(first, |sum, line| sum ^ line[63]));
 }
 
-/// As many as a page of a tree has.
+/// Covers one tree page.
 const PREFETCHED_LINES: usize = 16;
 
 #[cfg(test)]
@@ -155,14 +154,14 @@ mod tests {
 
     #[test]
     fn edits_do_the_same_to_short_and_long_cells_as_to_a_vector() {
-        let mut dice = fastrand::Rng::with_seed(1);
+        let mut rng = fastrand::Rng::with_seed(1);
         for key in (1..60).map(|length| vec![7; length]) {
             let (mut cell, mut model) = (Cell::new(&key, None), None::<Vec<u8>>);
             for _ in 0..500 {
-                let new = Vec::from_iter((0..dice.usize(..24)).map(|_| dice.u8(..)));
-                let start = dice.usize(..20);
-                let span = start..start + dice.usize(..20);
-                let (edit, fits) = match (dice.u8(..10), &mut model) {
+                let new = Vec::from_iter((0..rng.usize(..24)).map(|_| rng.u8(..)));
+                let start = rng.usize(..20);
+                let span = start..start + rng.usize(..20);
+                let (edit, fits) = match (rng.u8(..10), &mut model) {
                     (0, model) => {
                         *model = None;
                         (Edit::Delete, true)

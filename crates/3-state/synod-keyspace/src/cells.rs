@@ -1,9 +1,8 @@
-//! [`Cells`]: what every replica does with committed patches. It gathers changed cells for a moment, and
-//! gives them to the engine in order, a few each turn; the log has them meanwhile.
+//! [`Cells`] applies committed patches on every replica. It buffers changed cells and flushes them to the
+//! engine in key order, a few per turn. Until then the log keeps them durable.
 //!
-//! So the engine may hold cells that are newer than the position which is stored with it. Each has the
-//! index as of which it was written, and when the log is applied again, a splice that it has already is
-//! left out.
+//! The engine may therefore hold cells that are newer than its stored log position. Each cell records the
+//! index as of which it was written, so replay skips the splices that it already contains.
 
 use std::sync::Arc;
 
@@ -13,37 +12,38 @@ use synod_base::{LogIndex, LogStart};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use crate::cell::{Cell, prefetch};
-use crate::fail::damaged;
+use crate::error::corruption;
 use crate::hashing::Seed;
-use crate::head::{HEAD, Head};
-use crate::patch::{EARLY_PIECE, Edit, LAST_PIECE};
+use crate::header::{HEADER, Header};
+use crate::patch::{Edit, LAST_FRAGMENT, PARTIAL_FRAGMENT};
 
-/// See the module's text.
+/// A write-back buffer between the committed log and the storage engine.
 pub struct Cells {
     engine: Arc<dyn Engine>,
-    /// Of a patch whose end has yet to come.
-    pieces: Vec<u8>,
+    /// The received part of an incomplete patch.
+    fragments: Vec<u8>,
     seed: Seed,
-    gathered: HashTable<Cell>,
-    gathered_bytes: usize,
-    /// Ticks since the first was gathered, and patches applied by the last tick.
+    buffered: HashTable<Cell>,
+    buffered_bytes: usize,
+    /// Weighted ticks since the first cell was buffered.
     age: u32,
     ticked_patches: u64,
-    /// On their way to the engine, the last first.
-    leaving: Vec<Leaving>,
-    /// Their size when the first of them left.
-    leaving_bytes: usize,
-    /// So many were gathered since some last left.
-    owed: usize,
-    /// How far whole patches are applied, are among those that leave, and are in the engine.
+    /// The cells of the current flush, in descending key order.
+    flushing: Vec<FlushEntry>,
+    /// Their size when the flush began.
+    flushing_bytes: usize,
+    /// Cells buffered since the last `write`, which flushes more to keep pace.
+    flush_debt: usize,
+    /// The last complete patch. `flush_point` is the last in the current flush, `stored` the last in the
+    /// engine.
     applied: Progress,
-    cut: Progress,
+    flush_point: Progress,
     stored: Progress,
     size: (u64, u64),
 }
 
 /// The first bytes of its key, for sorting, and the cell.
-type Leaving = (u128, Cell);
+type FlushEntry = (u128, Cell);
 
 #[derive(Clone, Copy)]
 struct Progress {
@@ -52,51 +52,54 @@ struct Progress {
 }
 
 impl Cells {
-    /// Whether this entry's payload is for cells.
+    /// Whether this log entry is a patch fragment.
     #[must_use]
     pub fn takes(payload: &[u8]) -> bool {
-        matches!(payload.first(), Some(&(LAST_PIECE | EARLY_PIECE)))
+        matches!(payload.first(), Some(&(LAST_FRAGMENT | PARTIAL_FRAGMENT)))
     }
 
-    /// Whether this engine has any.
+    /// Whether this engine holds a keyspace.
     pub fn are_in(engine: &dyn Engine) -> Result<bool, EngineError> {
-        Ok(read(engine, &[HEAD])?.is_some())
+        Ok(read(engine, &[HEADER])?.is_some())
     }
 
-    /// Those of an engine that has all entries up to this position.
+    /// Opens the cells of an engine that has applied all entries up to `at`.
     pub fn load(engine: Arc<dyn Engine>, at: LogStart, seed: u64) -> Result<Self, EngineError> {
-        let head = Head::of_cell(read(&*engine, &[HEAD])?.map(|cell| cell.0).as_deref())?;
+        let header = Header::of_cell(read(&*engine, &[HEADER])?.map(|cell| cell.0).as_deref())?;
         let start = Progress { position: at, patches: 0 };
         Ok(Cells {
             engine,
-            pieces: Vec::new(),
+            fragments: Vec::new(),
             seed: Seed(seed),
-            gathered: HashTable::new(),
-            gathered_bytes: 0,
+            buffered: HashTable::new(),
+            buffered_bytes: 0,
             age: 0,
             ticked_patches: 0,
-            leaving: Vec::new(),
-            leaving_bytes: 0,
-            owed: 0,
+            flushing: Vec::new(),
+            flushing_bytes: 0,
+            flush_debt: 0,
             applied: start,
-            cut: start,
+            flush_point: start,
             stored: start,
-            size: size_in(&head),
+            size: size_in(&header),
         })
     }
 
-    /// Every committed entry comes here. One that is no piece ends a patch whose leader has gone.
+    /// Must get every committed entry. One that is not a fragment discards a former leader's incomplete
+    /// patch.
     pub fn apply(&mut self, position: LogStart, payload: &[u8]) -> Result<(), EngineError> {
-        let mut pieces = std::mem::take(&mut self.pieces);
+        let mut fragments = std::mem::take(&mut self.fragments);
         match payload {
-            [LAST_PIECE, patch @ ..] if pieces.is_empty() => self.patch(position.index, patch)?,
-            [LAST_PIECE, piece @ ..] => {
-                pieces.extend_from_slice(piece);
-                self.patch(position.index, &pieces)?;
+            [LAST_FRAGMENT, patch @ ..] if fragments.is_empty() => {
+                self.patch(position.index, patch)?
             }
-            [EARLY_PIECE, piece @ ..] => {
-                pieces.extend_from_slice(piece);
-                self.pieces = pieces;
+            [LAST_FRAGMENT, fragment @ ..] => {
+                fragments.extend_from_slice(fragment);
+                self.patch(position.index, &fragments)?;
+            }
+            [PARTIAL_FRAGMENT, fragment @ ..] => {
+                fragments.extend_from_slice(fragment);
+                self.fragments = fragments;
                 return Ok(());
             }
             _ => {}
@@ -106,19 +109,19 @@ impl Cells {
     }
 
     fn patch(&mut self, index: LogIndex, mut patch: &[u8]) -> Result<(), EngineError> {
-        self.gathered_bytes += patch.len();
-        let mut edits = Vec::with_capacity(EDITS_AT_ONCE);
+        self.buffered_bytes += patch.len();
+        let mut edits = Vec::with_capacity(EDIT_BATCH);
         while !patch.is_empty() {
-            while !patch.is_empty() && edits.len() < EDITS_AT_ONCE {
-                let (key, edit) = Edit::read(&mut patch).ok_or_else(|| misfit(index))?;
+            while !patch.is_empty() && edits.len() < EDIT_BATCH {
+                let (key, edit) = Edit::read(&mut patch).ok_or_else(|| mismatch(index))?;
                 edits.push((self.seed.hash(key), key, edit));
             }
-            // In a loop that does nothing else, the waits for memory overlap.
-            let found = edits.iter().filter_map(|edit| self.gathered.find(edit.0, |_| true));
+            // A tight loop lets the cache misses overlap.
+            let found = edits.iter().filter_map(|edit| self.buffered.find(edit.0, |_| true));
             std::hint::black_box(found.fold(0, |sum, cell| sum ^ cell.key().first().unwrap_or(&0)));
             let moved = edits.iter().filter_map(|(hash, _, edit)| match edit {
                 Edit::Splice(span, new) if span.len() != new.len() => {
-                    self.gathered.find(*hash, |_| true)?.value()?.get(span.start..)
+                    self.buffered.find(*hash, |_| true)?.value()?.get(span.start..)
                 }
                 _ => None,
             });
@@ -135,43 +138,44 @@ impl Cells {
         key: &[u8],
         edit: Edit<'_>,
     ) -> Result<(), EngineError> {
-        if let ([HEAD], Edit::Put(head)) = (key, &edit) {
-            let head = Head::of_cell(Some(head))?;
-            (self.applied.patches, self.size) = (head.patches, size_in(&head));
+        if let ([HEADER], Edit::Put(header)) = (key, &edit) {
+            let header = Header::of_cell(Some(header))?;
+            (self.applied.patches, self.size) = (header.patches, size_in(&header));
         }
-        if let Some(cell) = self.gathered.find_mut(hash, |cell| cell.has_key(key)) {
-            return cell.apply(&edit).ok_or_else(|| misfit(index));
+        if let Some(cell) = self.buffered.find_mut(hash, |cell| cell.has_key(key)) {
+            return cell.apply(&edit).ok_or_else(|| mismatch(index));
         }
         let cell = match edit {
             Edit::Delete => Cell::new(key, None),
             Edit::Put(value) => Cell::new(key, Some(value)),
             Edit::Splice(..) => {
                 let Some(mut cell) = self.before(index, key)? else { return Ok(()) };
-                self.gathered_bytes += cell.heap_bytes();
-                cell.apply(&edit).ok_or_else(|| misfit(index))?;
+                self.buffered_bytes += cell.heap_bytes();
+                cell.apply(&edit).ok_or_else(|| mismatch(index))?;
                 cell
             }
         };
-        self.gathered.insert_unique(hash, cell, |cell| self.seed.hash(cell.key()));
-        self.owed += 1;
+        self.buffered.insert_unique(hash, cell, |cell| self.seed.hash(cell.key()));
+        self.flush_debt += 1;
         Ok(())
     }
 
     /// A cell as it was before this entry; `None` if the engine is past that.
     fn before(&self, index: LogIndex, key: &[u8]) -> Result<Option<Cell>, EngineError> {
-        let wanted = (beginning(key), key);
-        if let Ok(at) = self.leaving.binary_search_by(|cell| wanted.cmp(&(cell.0, cell.1.key()))) {
-            return Ok(self.leaving[at].1.value().map(|value| Cell::new(key, Some(value))));
+        let wanted = (key_prefix(key), key);
+        if let Ok(at) = self.flushing.binary_search_by(|cell| wanted.cmp(&(cell.0, cell.1.key()))) {
+            return Ok(self.flushing[at].1.value().map(|value| Cell::new(key, Some(value))));
         }
         let stored = read(&*self.engine, key)?.filter(|(_, as_of)| *as_of < index);
         Ok(stored.map(|(value, _)| Cell::new(key, Some(&value))))
     }
 
-    /// Time passes. Whether there is something to write now.
+    /// Advances time by one tick, and returns whether a flush is due.
     pub fn tick(&mut self) -> bool {
         let before = std::mem::replace(&mut self.ticked_patches, self.applied.patches);
-        if !self.gathered.is_empty() {
-            self.age += if self.applied.patches >= before + BUSY_PATCHES { 1 } else { CALM_TICK };
+        if !self.buffered.is_empty() {
+            self.age +=
+                if self.applied.patches >= before + BUSY_PATCHES { 1 } else { IDLE_TICK_WEIGHT };
         }
         self.is_due()
     }
@@ -179,41 +183,41 @@ impl Cells {
     /// Whether there is something to write now.
     #[must_use]
     pub fn is_due(&self) -> bool {
-        !self.leaving.is_empty()
-            || self.age >= GATHER_TICKS
-            || self.gathered.len() >= GATHER_CELLS
-            || self.gathered_bytes >= GATHER_BYTES
+        !self.flushing.is_empty()
+            || self.age >= MAX_BUFFER_TICKS
+            || self.buffered.len() >= MAX_BUFFERED_CELLS
+            || self.buffered_bytes >= MAX_BUFFERED_BYTES
     }
 
-    /// Adds what is due, or all, to a batch that the engine gets before anything further is applied. With it
-    /// the engine has all entries up to the position that comes back.
+    /// Adds the due cells, or all of them, to a batch that must be written before the next `apply`. Returns
+    /// the log position up to which the engine is then complete.
     pub fn write(&mut self, all: bool, batch: &mut WriteBatch) -> LogStart {
-        let owed = std::mem::take(&mut self.owed);
+        let flush_debt = std::mem::take(&mut self.flush_debt);
         if all {
-            self.let_go(usize::MAX, batch);
+            self.flush(usize::MAX, batch);
         }
-        if self.leaving.is_empty() && (all || self.gathered.is_empty() || self.is_due()) {
-            let count = self.gathered.len();
-            self.leaving =
-                self.gathered.drain().map(|cell| (beginning(cell.key()), cell)).collect();
-            self.leaving
+        if self.flushing.is_empty() && (all || self.buffered.is_empty() || self.is_due()) {
+            let count = self.buffered.len();
+            self.flushing =
+                self.buffered.drain().map(|cell| (key_prefix(cell.key()), cell)).collect();
+            self.flushing
                 .sort_unstable_by(|a, b| b.0.cmp(&a.0).then_with(|| b.1.key().cmp(a.1.key())));
-            self.gathered.shrink_to(count, |cell| self.seed.hash(cell.key()));
-            self.leaving_bytes = self.gathered_bytes;
-            (self.cut, self.age, self.gathered_bytes) = (self.applied, 0, 0);
+            self.buffered.shrink_to(count, |cell| self.seed.hash(cell.key()));
+            self.flushing_bytes = self.buffered_bytes;
+            (self.flush_point, self.age, self.buffered_bytes) = (self.applied, 0, 0);
         }
-        self.let_go(if all { usize::MAX } else { CELLS_PER_TURN + 2 * owed }, batch);
+        self.flush(if all { usize::MAX } else { CELLS_PER_TURN + 2 * flush_debt }, batch);
         self.stored.position
     }
 
-    fn let_go(&mut self, most: usize, batch: &mut WriteBatch) {
-        let as_of = self.cut.position.index.0.to_le_bytes();
-        let from = self.leaving.len().saturating_sub(most);
-        let length = |(_, cell): &Leaving| {
+    fn flush(&mut self, max_count: usize, batch: &mut WriteBatch) {
+        let as_of = self.flush_point.position.index.0.to_le_bytes();
+        let from = self.flushing.len().saturating_sub(max_count);
+        let length = |(_, cell): &FlushEntry| {
             cell.key().len() + cell.value().map_or(0, |value| value.len() + as_of.len())
         };
-        let mut all = BytesMut::with_capacity(self.leaving[from..].iter().map(length).sum());
-        for (_, cell) in self.leaving.drain(from..).rev() {
+        let mut all = BytesMut::with_capacity(self.flushing[from..].iter().map(length).sum());
+        for (_, cell) in self.flushing.drain(from..).rev() {
             all.extend_from_slice(cell.key());
             let key = all.split();
             match cell.value() {
@@ -225,18 +229,18 @@ impl Cells {
                 None => batch.delete(Space::Data, key),
             }
         }
-        if self.leaving.is_empty() {
-            (self.stored, self.leaving_bytes) = (self.cut, 0);
+        if self.flushing.is_empty() {
+            (self.stored, self.flushing_bytes) = (self.flush_point, 0);
         }
     }
 
     /// An upper estimate of the size of the cells that the engine has yet to get.
     #[must_use]
     pub fn unwritten_bytes(&self) -> usize {
-        self.gathered_bytes + self.leaving_bytes
+        self.buffered_bytes + self.flushing_bytes
     }
 
-    /// The engine has at least so many patches.
+    /// The number of patches that are completely in the engine.
     #[must_use]
     pub fn stored_patches(&self) -> u64 {
         self.stored.patches
@@ -255,34 +259,34 @@ pub(crate) fn read(
     key: &[u8],
 ) -> Result<Option<(Bytes, LogIndex)>, EngineError> {
     let Some(mut cell) = engine.get(Space::Data, key)? else { return Ok(None) };
-    let as_of = *cell.last_chunk().ok_or_else(|| damaged("a stored record is too short"))?;
+    let as_of = *cell.last_chunk().ok_or_else(|| corruption("a stored record is too short"))?;
     cell.truncate(cell.len() - size_of::<u64>());
     Ok(Some((cell, LogIndex(u64::from_le_bytes(as_of)))))
 }
 
-fn misfit(index: LogIndex) -> EngineError {
-    damaged(format!("log entry {index} does not match the stored records"))
+fn mismatch(index: LogIndex) -> EngineError {
+    corruption(format!("log entry {index} does not match the stored records"))
 }
 
-fn size_in(head: &Head) -> (u64, u64) {
-    (head.databases.0.iter().map(|database| database.keys).sum(), head.bytes)
+fn size_in(header: &Header) -> (u64, u64) {
+    (header.databases.0.iter().map(|database| database.keys).sum(), header.bytes)
 }
 
-fn beginning(key: &[u8]) -> u128 {
+fn key_prefix(key: &[u8]) -> u128 {
     let (mut bytes, length) = ([0; 16], key.len().min(16));
     bytes[..length].copy_from_slice(&key[..length]);
     u128::from_be_bytes(bytes)
 }
 
-/// Cells are gathered until one of these is reached. Less writes a busy key more often; more costs memory,
-/// and time when leadership changes.
-const GATHER_TICKS: u32 = 500;
-const GATHER_CELLS: usize = 110_000;
-const GATHER_BYTES: usize = 32 * 1024 * 1024;
+/// A flush starts at any of these limits. Lower ones rewrite hot keys more often; higher ones cost memory
+/// and failover time.
+const MAX_BUFFER_TICKS: u32 = 500;
+const MAX_BUFFERED_CELLS: usize = 110_000;
+const MAX_BUFFERED_BYTES: usize = 32 * 1024 * 1024;
 
-/// A tick with fewer patches counts so many times: the engine's work is best done between bursts.
+/// A tick with fewer patches counts as `IDLE_TICK_WEIGHT` ticks, so that flushes fall between bursts.
 const BUSY_PATCHES: u64 = 5;
-const CALM_TICK: u32 = 5;
+const IDLE_TICK_WEIGHT: u32 = 5;
 
 const CELLS_PER_TURN: usize = 64;
-const EDITS_AT_ONCE: usize = 128;
+const EDIT_BATCH: usize = 128;

@@ -12,22 +12,22 @@ impl Seed {
     }
 }
 
-/// Stands before the names of keys and members, so that a number says where a scan goes on. With a
-/// partition's place it fits into the 53 bits that JavaScript's clients keep.
-pub(crate) type Order = [u8; ORDER_BYTES];
+/// Prefixes the names of keys and members, so that a numeric cursor can resume a scan. Together with a
+/// partition index it fits in the 53 bits that JavaScript clients preserve.
+pub(crate) type ScanHash = [u8; SCAN_HASH_BYTES];
 
-pub(crate) const ORDER_BYTES: usize = 5;
+pub(crate) const SCAN_HASH_BYTES: usize = 5;
 
-pub(crate) fn order_of(name: &[u8]) -> Order {
-    order_at(xxh3_64_with_seed(name, 0))
+pub(crate) fn scan_hash_of(name: &[u8]) -> ScanHash {
+    scan_hash_at(xxh3_64_with_seed(name, 0))
 }
 
-pub(crate) fn order_at(cursor: u64) -> Order {
+pub(crate) fn scan_hash_at(cursor: u64) -> ScanHash {
     let [_, _, _, order @ ..] = cursor.to_be_bytes();
     order
 }
 
-/// Of bytes that begin with an [`Order`].
+/// Of bytes that begin with an [`ScanHash`].
 pub(crate) fn cursor_of(ordered: &[u8]) -> u64 {
-    ordered[..ORDER_BYTES].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
+    ordered[..SCAN_HASH_BYTES].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }

@@ -1,23 +1,38 @@
-//! The machine behind Redis's commands: one partition's keys of all types, on disk.
+//! The state machine behind Redis commands: the keys of one partition, stored on disk.
 //!
-//! Only a leader runs commands ([`Leader`]). What replicas agree on is their effects: patches to cells, which
-//! are bytes under keys ([`Cells`]). So time, chance and Lua cannot make replicas differ, and a follower does
-//! next to nothing for a command.
+//! Only the leader executes commands ([`Leader`]). The log replicates their effects as patches to cells,
+//! which are the records of the storage engine ([`Cells`]). Time, randomness and Lua therefore cannot make
+//! replicas diverge, and a follower does little work per command.
 //!
-//! From the ground up: `patch`, `cells`; `store`, the cells as the leader sees them; `tree`, collections of
-//! cells; `db`, keys; `commands`; `leader`, batches and who waits.
+//! # Layers
+//!
+//! A module imports only from the rows below its own and from the modules to its left.
+//!
+//! | modules | role |
+//! |---|---|
+//! | `leader` | batches, receipts, blocked clients, cross-partition transactions |
+//! | `commands` | one handler per Redis command |
+//! | `db` | keys with their types, expiry and keyspace events |
+//! | `long_poll`, `pubsub` | subscriptions and undelivered messages |
+//! | `tree`, `system_trees` | collections, as B+trees of cells |
+//! | `store` | the leader's cached view of the cells, with undo |
+//! | `cells` | applying committed patches on every replica |
+//! | `kind`, `error`, `hashing`, `patch`, `cell`, `header` | formats and errors |
 
 mod cell;
 mod cells;
 mod commands;
 mod db;
-mod fail;
+mod error;
 mod hashing;
-mod head;
+mod header;
+mod kind;
 mod leader;
+mod long_poll;
 mod patch;
-mod post;
+mod pubsub;
 mod store;
+mod system_trees;
 #[cfg(test)]
 mod tests;
 mod tree;

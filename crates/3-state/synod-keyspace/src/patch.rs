@@ -1,19 +1,19 @@
-//! A patch is edits of cells, one behind the other: all that a leader has changed in one turn. In the log
-//! it is one entry, or several if it is long (`docs/formats/redis.md`).
+//! A patch is the sequence of cell edits that a leader made in one turn. It is one log entry, or several
+//! fragments if it is long (`docs/formats/redis.md`).
 
 use std::ops::Range;
 
-/// The first byte of an entry that ends a patch, and of one behind which it goes on. No command of another
-/// machine begins so.
-pub(crate) const LAST_PIECE: u8 = 0x80;
-pub(crate) const EARLY_PIECE: u8 = 0x81;
+/// The first byte of a fragment marks whether it ends its patch. No command of another state machine starts
+/// with these values.
+pub(crate) const LAST_FRAGMENT: u8 = 0x80;
+pub(crate) const PARTIAL_FRAGMENT: u8 = 0x81;
 
 /// What happens to one cell.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Edit<'a> {
     Put(&'a [u8]),
     Delete,
-    /// These bytes take the place of those.
+    /// Replaces a byte range.
     Splice(Range<usize>, &'a [u8]),
 }
 
@@ -28,22 +28,22 @@ impl<'a> Edit<'a> {
             }
             Edit::Splice(span, bytes) => {
                 out.push(2);
-                put_number(out, span.start as u64);
-                put_number(out, span.len() as u64);
+                put_varint(out, span.start as u64);
+                put_varint(out, span.len() as u64);
                 put_bytes(out, bytes);
             }
         }
     }
 
-    /// With its cell's key.
+    /// Returns the cell key and the edit.
     pub fn read(input: &mut &'a [u8]) -> Option<(&'a [u8], Self)> {
         let key = take_bytes(input)?;
         let edit = match input.split_off_first()? {
             0 => Edit::Delete,
             1 => Edit::Put(take_bytes(input)?),
             2 => {
-                let start = take_number(input)? as usize;
-                let end = start.checked_add(take_number(input)? as usize)?;
+                let start = take_varint(input)? as usize;
+                let end = start.checked_add(take_varint(input)? as usize)?;
                 Edit::Splice(start..end, take_bytes(input)?)
             }
             _ => return None,
@@ -52,9 +52,8 @@ impl<'a> Edit<'a> {
     }
 }
 
-/// A varint.
 #[inline]
-pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
+pub(crate) fn put_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number as u8 | 0x80);
         number >>= 7;
@@ -64,12 +63,12 @@ pub(crate) fn put_number(out: &mut Vec<u8>, mut number: u64) {
 
 #[inline]
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
-    put_number(out, bytes.len() as u64);
+    put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
 }
 
 #[inline(always)]
-pub(crate) fn take_number(input: &mut &[u8]) -> Option<u64> {
+pub(crate) fn take_varint(input: &mut &[u8]) -> Option<u64> {
     let first = u64::from(*input.split_off_first()?);
     if first < 0x80 {
         return Some(first);
@@ -87,6 +86,6 @@ pub(crate) fn take_number(input: &mut &[u8]) -> Option<u64> {
 
 #[inline(always)]
 pub(crate) fn take_bytes<'a>(input: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let length = take_number(input)? as usize;
+    let length = take_varint(input)? as usize;
     input.split_off(..length)
 }

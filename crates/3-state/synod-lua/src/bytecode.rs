@@ -1,10 +1,10 @@
-//! Compiles source, and amends Lua's bytecode in two ways. Only what the compiler has just made gets here.
+//! Compiles source and rewrites the bytecode in two ways. Only fresh compiler output is ever parsed here.
 //!
-//! The hook counts instructions, but `..`, `<`, `<=` and `...` take time by the size of their operands, even
-//! where they allocate nothing. Each gets a call beside it that pays for that size.
+//! The hook counts instructions, but `..`, `<`, `<=` and `...` take time proportional to their operands,
+//! even without allocating. Each gets an added call that charges for that size.
 //!
-//! A tail call of a library function becomes a plain call. Many of them are Lua here and C in Redis, and
-//! `return redis.call(..)` would lose the frame whose line an error must name.
+//! A tail call of a library function becomes a plain call. Many of these functions are Lua here and C in
+//! Redis, and `return redis.call(..)` would lose the frame whose line an error must report.
 
 use mlua::chunk::ChunkMode;
 use mlua::{Error, Function, Lua, Result, Table};
@@ -13,7 +13,7 @@ use mlua::{Error, Function, Lua, Result, Table};
 const MAX_SOURCE_BYTES: usize = 2 << 20;
 
 /// The globals of `lua/costs.lua` that pay for a compared string, a list of values, and a joined string.
-const SCALES: [&[u8]; 3] = [b"(weigh)\0", b"(count)\0", b"(joined)\0"];
+const COST_FUNCTIONS: [&[u8]; 3] = [b"(weigh)\0", b"(count)\0", b"(joined)\0"];
 
 const HEADER_BYTES: usize = 12;
 const MAX_REGISTERS: u8 = 250;
@@ -43,7 +43,7 @@ const BOOLEAN: u8 = 1;
 const NUMBER: u8 = 3;
 const STRING: u8 = 4;
 
-/// A function of this source, which is never taken for bytecode.
+/// Compiles `source`, which is never interpreted as bytecode.
 pub fn compile(lua: &Lua, source: &[u8], name: &str, globals: &Table) -> Result<Function> {
     if source.len() > MAX_SOURCE_BYTES {
         return Err(Error::runtime("the source exceeds the limit of 2 MiB"));
@@ -52,10 +52,10 @@ pub fn compile(lua: &Lua, source: &[u8], name: &str, globals: &Table) -> Result<
     let source = [b" ", source].concat();
     let plain = lua.load(source).set_name(name).set_mode(ChunkMode::Text).into_function()?;
     let dump = plain.dump(false);
-    let mut copier = Copier { rest: &dump, out: Vec::new() };
-    let copied = copier.copy(HEADER_BYTES).and_then(|_| copier.function());
+    let mut rewriter = Rewriter { rest: &dump, out: Vec::new() };
+    let copied = rewriter.copy(HEADER_BYTES).and_then(|_| rewriter.function());
     copied.ok_or_else(|| Error::runtime("function or expression too complex"))?;
-    let chunk = lua.load(copier.out).set_name(name).set_mode(ChunkMode::Binary);
+    let chunk = lua.load(rewriter.out).set_name(name).set_mode(ChunkMode::Binary);
     chunk.set_environment(globals.clone()).into_function()
 }
 
@@ -64,14 +64,17 @@ fn instruction(operation: u32, a: u32, b: u32, c: u32) -> u32 {
 }
 
 /// The new code, and where each old instruction and the end now begin. Two registers from `spare` on are
-/// free, and the constants from `scales` on are [`SCALES`].
-fn amend(old: &[u32], spare: u32, scales: u32) -> Option<(Vec<u32>, Vec<u32>)> {
+/// free, and the constants from `cost_functions` on are [`COST_FUNCTIONS`].
+fn instrument(old: &[u32], spare: u32, cost_functions: u32) -> Option<(Vec<u32>, Vec<u32>)> {
     let fetch = |scale| instruction(GET_GLOBAL, spare, 0, scale);
     let weigh = |scale, register| {
         [fetch(scale), instruction(MOVE, spare + 1, register, 0), instruction(CALL, spare, 2, 1)]
     };
-    let count =
-        [fetch(scales + 1), instruction(VARARG, spare + 1, 0, 0), instruction(CALL, spare, 0, 1)];
+    let count = [
+        fetch(cost_functions + 1),
+        instruction(VARARG, spare + 1, 0, 0),
+        instruction(CALL, spare, 0, 1),
+    ];
     let (mut code, mut starts, mut jumps) = (Vec::new(), Vec::new(), Vec::new());
     // Scripts define no globals. Branches are ignored: a wrong guess costs a frame or a line number.
     let mut holds_library = [false; 512];
@@ -88,7 +91,9 @@ fn amend(old: &[u32], spare: u32, scales: u32) -> Option<(Vec<u32>, Vec<u32>)> {
             MOVE | GET_TABLE => holds_library[a as usize] = holds_library[b as usize],
             GET_UPVALUE | NEW_TABLE | METHOD | CALL | CLOSURE => holds_library[a as usize] = false,
             TAIL_CALL if holds_library[a as usize] => operation = CALL,
-            LESS | LESS_OR_EQUAL if b.max(c) < FIRST_CONSTANT => code.extend(weigh(scales, b)),
+            LESS | LESS_OR_EQUAL if b.max(c) < FIRST_CONSTANT => {
+                code.extend(weigh(cost_functions, b))
+            }
             VARARG if b == 0 => code.extend(count),
             JUMP | FOR_LOOP | FOR_PREPARE => jumps.push(at),
             SET_LIST => is_operand = c == 0,
@@ -96,7 +101,7 @@ fn amend(old: &[u32], spare: u32, scales: u32) -> Option<(Vec<u32>, Vec<u32>)> {
         }
         code.push(instruction(operation, a, b, c));
         if operation == CONCAT {
-            code.extend(weigh(scales + 2, a));
+            code.extend(weigh(cost_functions + 2, a));
         }
     }
     starts.push(code.len() as u32);
@@ -110,12 +115,12 @@ fn amend(old: &[u32], spare: u32, scales: u32) -> Option<(Vec<u32>, Vec<u32>)> {
 }
 
 /// Walks Lua 5.1's dump format, which is in the machine's own sizes and byte order.
-struct Copier<'a> {
+struct Rewriter<'a> {
     rest: &'a [u8],
     out: Vec<u8>,
 }
 
-impl<'a> Copier<'a> {
+impl<'a> Rewriter<'a> {
     /// The parser nests functions less than 200 deep.
     fn function(&mut self) -> Option<()> {
         self.copy_string()?;
@@ -124,10 +129,12 @@ impl<'a> Copier<'a> {
         let registers = *self.rest.split_off_first()?;
         let old = self.read_words()?;
         let constants = self.read_word()?;
-        if registers > MAX_REGISTERS - 2 || constants + SCALES.len() as u32 > MAX_WIDE_OPERAND {
+        if registers > MAX_REGISTERS - 2
+            || constants + COST_FUNCTIONS.len() as u32 > MAX_WIDE_OPERAND
+        {
             return None;
         }
-        let (code, starts) = amend(&old, registers.into(), constants)?;
+        let (code, starts) = instrument(&old, registers.into(), constants)?;
         self.out.push(registers + 2);
         self.write_word(code.len() as u32);
         code.iter().for_each(|word| self.write_word(*word));
@@ -152,7 +159,7 @@ impl<'a> Copier<'a> {
     }
 
     fn constants(&mut self, count: u32) -> Option<()> {
-        self.write_word(count + SCALES.len() as u32);
+        self.write_word(count + COST_FUNCTIONS.len() as u32);
         for _ in 0..count {
             match self.copy(1)?[0] {
                 BOOLEAN => self.copy(1)?,
@@ -161,7 +168,7 @@ impl<'a> Copier<'a> {
                 _ => continue,
             };
         }
-        for name in SCALES {
+        for name in COST_FUNCTIONS {
             self.out.push(STRING);
             self.out.extend(name.len().to_ne_bytes());
             self.out.extend(name);

@@ -34,14 +34,14 @@ impl Call<'_> {
         if let Value::String(text) = value {
             return Ok(Some(text.as_bytes()));
         }
-        self.meter.spend(FRACTION)?;
+        self.meter.charge(FRACTION)?;
         Ok(self.lua.coerce_string(value.clone())?.map(|text| text.as_bytes()))
     }
 
     pub fn number(&self, at: usize) -> Result<f64> {
         let number = match self.value(at) {
             value @ Value::String(text) => {
-                self.meter.spend(VALUE + text.as_bytes().len() * BYTE)?;
+                self.meter.charge(VALUE + text.as_bytes().len() * BYTE)?;
                 self.lua.coerce_number(value.clone())?
             }
             value => number_of(value),
@@ -54,7 +54,7 @@ impl Call<'_> {
     }
 
     pub fn string(&self, bytes: impl AsRef<[u8]>) -> Result<Value> {
-        self.meter.spend(VALUE)?;
+        self.meter.charge(VALUE)?;
         self.meter.string(self.lua, bytes.as_ref())
     }
 
@@ -62,13 +62,13 @@ impl Call<'_> {
         Error::runtime(format!("{}{why}", failure::prefix(self.lua)))
     }
 
-    pub fn bad(&self, at: usize, why: impl Display) -> Error {
+    pub fn bad_argument(&self, at: usize, why: impl Display) -> Error {
         self.error(format!("bad argument #{at} to '{}' ({why})", self.name))
     }
 
     pub fn expected(&self, at: usize, wanted: &str) -> Error {
         let got = self.args.get(at - 1).map_or("no value", type_of);
-        self.bad(at, format!("{wanted} expected, got {got}"))
+        self.bad_argument(at, format!("{wanted} expected, got {got}"))
     }
 }
 
@@ -99,7 +99,7 @@ impl<'a> Module<'a> {
     ) -> Result<()> {
         let meter = Arc::clone(self.meter);
         let function = self.lua.create_function(move |lua, args: MultiValue| {
-            meter.spend(VALUE + args.len() * ARGUMENT)?;
+            meter.charge(VALUE + args.len() * ARGUMENT)?;
             body(&Call { lua, meter: &meter, args, name })
         })?;
         self.table.raw_set(name, function)
@@ -121,8 +121,8 @@ pub fn digits_of(meter: &Meter, number: f64, digits: u32) -> Result<String> {
     if (whole as f64).to_bits() == number.to_bits() && whole.unsigned_abs() < 10u64.pow(digits) {
         return Ok(whole.to_string());
     }
-    meter.spend(FRACTION)?;
-    Ok(if number.is_nan() { "nan".into() } else { number::general(number, digits as usize) })
+    meter.charge(FRACTION)?;
+    Ok(if number.is_nan() { "nan".into() } else { number::format_g(number, digits as usize) })
 }
 
 /// As Lua's `type`.

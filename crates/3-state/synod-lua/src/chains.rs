@@ -1,7 +1,8 @@
-//! [`Chains`]: what it has cost Lua to look up a long string.
+//! [`HashChains`] estimates the cost of interning long strings.
 //!
-//! Lua 5.1 hashes at most 31 bytes of a string, and compares a new one with all others of its hash. So
-//! documents of one length that differ only in a number take quadratic time, which no hook sees.
+//! Lua 5.1 hashes at most 31 bytes of a string and compares a new one with all others of the same hash.
+//! Documents of equal length that differ only in a number therefore take quadratic time, which no hook
+//! sees.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const LONG_BYTES: usize = 32;
 
 /// So few strings cost little however they collide, and most runs make fewer.
-pub const UNWATCHED_STRINGS: usize = 256;
+pub const UNTRACKED_STRINGS: usize = 256;
 
 /// The steps of keeping this record, and of one link of a chain.
 const RECORD: usize = 200;
@@ -17,17 +18,17 @@ const LINK: usize = 30;
 
 /// The long strings made since the last collection. Their addresses only tell them apart.
 #[derive(Default)]
-pub struct Chains {
+pub struct HashChains {
     seen: usize,
     addresses: BTreeSet<usize>,
     lengths: BTreeMap<usize, usize>,
 }
 
-impl Chains {
-    /// Notes a string, and gives the steps that it took to find its place.
-    pub fn note(&mut self, text: &[u8]) -> usize {
+impl HashChains {
+    /// Records a string and returns the steps that interning it took.
+    pub fn record(&mut self, text: &[u8]) -> usize {
         self.seen += 1;
-        if self.seen <= UNWATCHED_STRINGS {
+        if self.seen <= UNTRACKED_STRINGS {
             return 0;
         }
         let sampled = text.rchunks_exact(text.len() / LONG_BYTES + 1).filter_map(<[u8]>::last);
@@ -39,7 +40,7 @@ impl Chains {
     }
 
     /// After a collection, when addresses may be used again.
-    pub fn forget(&mut self) {
-        *self = Chains { seen: self.seen, ..Chains::default() };
+    pub fn reset(&mut self) {
+        *self = HashChains { seen: self.seen, ..HashChains::default() };
     }
 }

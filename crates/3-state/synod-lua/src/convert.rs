@@ -7,25 +7,26 @@ use synod_resp::{Protocol, Reply, number};
 use crate::call::{digits_of, number_of};
 use crate::meter::{BYTE, Meter, VALUE};
 
-/// What lies deeper in a reply becomes an error in its place. Other nodes must be able to decode it.
+/// Deeper values are replaced with an error, because other nodes must be able to decode the reply.
 const MAX_REPLY_DEPTH: usize = 100;
 
 /// The fields that make a table something else than an array; the first that fits counts.
-pub const MARKS: [&str; 7] = ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"];
+pub const TYPE_FIELDS: [&str; 7] =
+    ["err", "ok", "double", "big_number", "verbatim_string", "map", "set"];
 
 pub struct Converter<'a> {
     pub lua: &'a Lua,
     pub meter: &'a Meter,
-    /// [`MARKS`] as Lua's strings.
-    pub marks: &'a [LuaString],
-    /// What the script has chosen.
+    /// [`TYPE_FIELDS`] as Lua's strings.
+    pub type_fields: &'a [LuaString],
+    /// Selected by the script with `redis.setresp`.
     pub protocol: Protocol,
 }
 
 impl Converter<'_> {
     /// A word of a command; `None` if it cannot be one.
     pub fn word(&self, value: &Value) -> Result<Option<Bytes>> {
-        self.meter.spend(VALUE / 2)?;
+        self.meter.charge(VALUE / 2)?;
         Ok(match (value, number_of(value)) {
             (Value::String(text), _) => Some(self.copy(text)?),
             (_, Some(number)) => Some(digits_of(self.meter, number, 17)?.into()),
@@ -34,22 +35,24 @@ impl Converter<'_> {
     }
 
     pub fn value(&self, reply: &Reply) -> Result<Value> {
-        self.meter.spend(VALUE)?;
+        self.meter.charge(VALUE)?;
         let is_new = self.protocol == Protocol::Resp3;
         match reply {
             Reply::Nil | Reply::NilArray if is_new => Ok(Value::Nil),
             Reply::Nil | Reply::NilArray => Ok(Value::Boolean(false)),
-            Reply::Status(text) => self.marked("ok", self.string(text)?),
-            Reply::Error(text) => self.marked("err", self.string(text)?),
+            Reply::Status(text) => self.typed_table("ok", self.string(text)?),
+            Reply::Error(text) => self.typed_table("err", self.string(text)?),
             Reply::Int(whole) => Ok(Value::Number(*whole as f64)),
             Reply::Bool(flag) if is_new => Ok(Value::Boolean(*flag)),
             Reply::Bool(flag) => Ok(Value::Integer((*flag).into())),
-            Reply::Double(double) if is_new => self.marked("double", *double),
-            Reply::Double(double) => self.string(number::general(*double, 17).as_bytes()),
-            Reply::BigNumber(digits) if is_new => self.marked("big_number", self.string(digits)?),
+            Reply::Double(double) if is_new => self.typed_table("double", *double),
+            Reply::Double(double) => self.string(number::format_g(*double, 17).as_bytes()),
+            Reply::BigNumber(digits) if is_new => {
+                self.typed_table("big_number", self.string(digits)?)
+            }
             Reply::Verbatim(format, text) if is_new => {
                 let fields = [("format", self.string(format)?), ("string", self.string(text)?)];
-                self.marked("verbatim_string", self.lua.create_table_from(fields)?)
+                self.typed_table("verbatim_string", self.lua.create_table_from(fields)?)
             }
             Reply::Bulk(text) | Reply::BigNumber(text) | Reply::Verbatim(_, text) => {
                 self.string(text)
@@ -64,11 +67,11 @@ impl Converter<'_> {
     }
 
     fn string(&self, bytes: &[u8]) -> Result<Value> {
-        self.meter.spend(bytes.len() / 2)?;
+        self.meter.charge(bytes.len() / 2)?;
         self.meter.string(self.lua, bytes)
     }
 
-    fn marked(&self, mark: &str, value: impl IntoLua) -> Result<Value> {
+    fn typed_table(&self, mark: &str, value: impl IntoLua) -> Result<Value> {
         self.lua.create_table_from([(mark, value)]).map(Value::Table)
     }
 
@@ -89,11 +92,11 @@ impl Converter<'_> {
         for (key, value) in pairs {
             table.raw_set(self.value(key)?, self.value(value)?)?;
         }
-        self.marked(mark, table)
+        self.typed_table(mark, table)
     }
 
     pub fn reply(&self, value: &Value, depth: usize) -> Result<Reply> {
-        self.meter.spend(VALUE)?;
+        self.meter.charge(VALUE)?;
         Ok(match value {
             Value::String(text) => Reply::Bulk(self.copy(text)?),
             Value::Boolean(flag) if self.protocol == Protocol::Resp3 => Reply::Bool(*flag),
@@ -110,9 +113,9 @@ impl Converter<'_> {
     }
 
     fn table_reply(&self, table: &Table, depth: usize) -> Result<Reply> {
-        self.meter.spend(MARKS.len() * VALUE)?;
-        for (mark, key) in MARKS.into_iter().zip(self.marks) {
-            if let Some(reply) = self.marked_reply(mark, &table.raw_get(key)?, depth)? {
+        self.meter.charge(TYPE_FIELDS.len() * VALUE)?;
+        for (mark, key) in TYPE_FIELDS.into_iter().zip(self.type_fields) {
+            if let Some(reply) = self.typed_reply(mark, &table.raw_get(key)?, depth)? {
                 return Ok(reply);
             }
         }
@@ -125,7 +128,7 @@ impl Converter<'_> {
         }
     }
 
-    fn marked_reply(&self, mark: &str, value: &Value, depth: usize) -> Result<Option<Reply>> {
+    fn typed_reply(&self, mark: &str, value: &Value, depth: usize) -> Result<Option<Reply>> {
         Ok(match (value, mark) {
             (Value::String(text), "err") => Some(Reply::Error(line(&self.copy(text)?))),
             (Value::String(text), "ok") => Some(Reply::Status(line(&self.copy(text)?))),
@@ -160,12 +163,12 @@ impl Converter<'_> {
 
     fn copy(&self, text: &LuaString) -> Result<Bytes> {
         let bytes = text.as_bytes();
-        self.meter.spend(bytes.len() * BYTE)?;
+        self.meter.charge(bytes.len() * BYTE)?;
         Ok(Bytes::copy_from_slice(&bytes))
     }
 }
 
-/// Up to the first zero, and with no line's end that could forge another reply.
+/// Truncates at the first NUL and removes line breaks, which could forge another reply.
 pub fn line(text: &[u8]) -> Bytes {
     let bytes = text.iter().take_while(|byte| **byte != 0);
     bytes.map(|&byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }).collect()

@@ -11,27 +11,28 @@ use mlua::{
 use synod_resp::{Protocol, Reply};
 
 use crate::call::Module;
-use crate::chains::UNWATCHED_STRINGS;
-use crate::convert::{self, Converter, MARKS};
+use crate::chains::UNTRACKED_STRINGS;
+use crate::convert::{self, Converter, TYPE_FIELDS};
+use crate::error::{LuaError, RegisterError};
 use crate::libraries::{self, json};
 use crate::meter::{self, Meter, locked};
 use crate::{Flags, Function, Halt, Host, bytecode, failure, header};
 
 type Result<T, E = mlua::Error> = std::result::Result<T, E>;
 
-/// Whether it is a check of rights, whether RESP3 was chosen, and the words. Many come in a table, with their
-/// count.
-type Question = (bool, bool, Option<usize>, MultiValue);
+/// Whether it is a permission check, whether RESP3 is selected, and the arguments. A long argument list is
+/// passed as a count and a table.
+type HostRequest = (bool, bool, Option<usize>, MultiValue);
 
 /// A value, and whether it is an error. Neither for `OK`, whose table Lua makes faster.
-type Answer = (Value, Option<bool>);
+type HostResponse = (Value, Option<bool>);
 
-// Who answers during a run. A function of Lua's for each run would cost more than most scripts do.
+// The host of the current run. Creating a Lua function per run would cost more than most scripts.
 scoped_tls_hkt::scoped_thread_local!(
-    static mut ASK: for<'a> &'a mut (dyn FnMut(Question) -> Result<Answer> + 'a)
+    static mut HOST_CALLBACK: for<'a> &'a mut (dyn FnMut(HostRequest) -> Result<HostResponse> + 'a)
 );
 
-/// The meter is read after so many instructions.
+/// The interval at which the hook charges the meter.
 const HOOK_INSTRUCTIONS: u32 = 250;
 
 /// Of the description of a function, and of its name.
@@ -58,7 +59,7 @@ pub struct Engine {
     globals: Table,
     run: mlua::Function,
     register: mlua::Function,
-    marks: Vec<LuaString>,
+    type_fields: Vec<LuaString>,
     json: json::SharedSettings,
     meter: Arc<Meter>,
     lua: Lua,
@@ -84,11 +85,11 @@ impl Engine {
         let json = libraries::install(&inner, seed)?;
         let inner = inner.table;
         inner.set("runs_scripts", kind == Kind::Scripts)?;
-        let ask = |_: &Lua, question| match ASK.is_set() {
-            true => ASK.with(|ask| ask(question)),
+        let host_callback = |_: &Lua, request| match HOST_CALLBACK.is_set() {
+            true => HOST_CALLBACK.with(|host_callback| host_callback(request)),
             false => Err(mlua::Error::runtime("Redis commands cannot be called in this context")),
         };
-        inner.set("ask", lua.create_function(ask)?)?;
+        inner.set("ask", lua.create_function(host_callback)?)?;
         for source in SANDBOX {
             lua.load(source).set_name(failure::SANDBOX).call::<()>(&inner)?;
         }
@@ -103,42 +104,50 @@ impl Engine {
             globals: inner.get("globals")?,
             run: inner.get("run")?,
             register: inner.get("register")?,
-            marks: MARKS.iter().map(|mark| lua.create_string(mark)).collect::<Result<_>>()?,
+            type_fields: TYPE_FIELDS
+                .iter()
+                .map(|mark| lua.create_string(mark))
+                .collect::<Result<_>>()?,
             json,
             meter,
             lua,
         })
     }
 
-    /// A key, since mlua has fewer than 8,000 handles.
-    pub fn compile(&self, source: &[u8]) -> Result<RegistryKey, String> {
+    /// Returns a registry key, because mlua has fewer than 8,000 handles.
+    pub fn compile(&self, source: &[u8]) -> Result<RegistryKey, LuaError> {
         self.meter.start(&self.lua);
         let key = bytecode::compile(&self.lua, source, self.chunk_name, &self.globals)
             .and_then(|function| self.lua.create_registry_value(function));
         self.meter.finish(&self.lua);
-        key.map_err(|error| failure::text(&error))
+        key.map_err(|error| LuaError { message: failure::text(&error) })
     }
 
     /// Runs a library's own code.
-    pub fn register(&self, chunk: &RegistryKey) -> Result<Vec<(Function, RegistryKey)>, String> {
+    pub fn register(
+        &self,
+        chunk: &RegistryKey,
+    ) -> Result<Vec<(Function, RegistryKey)>, RegisterError> {
         let outcome = self.metered(|| match self.register.call(chunk)? {
             Value::Table(list) => Ok(Ok(list
                 .sequence_values()
                 .map(|fields| self.registered(&fields?))
                 .collect::<Result<_>>()?)),
-            message => Ok(Err(message.to_string()?)),
+            message => Ok(Err(RegisterError::Raised(LuaError { message: message.to_string()? }))),
         });
         match outcome {
-            Ok(outcome) => outcome?,
-            Err(halt @ Halt::Exceeded(line)) if halt != meter::OUT_OF_STEPS => Err(line.into()),
-            Err(_) => Err("ERR FUNCTION LOAD timeout".into()),
+            Ok(outcome) => outcome.map_err(RegisterError::Interpreter)?,
+            Err(halt @ Halt::Exceeded(line)) if halt != meter::OUT_OF_STEPS => {
+                Err(RegisterError::LimitExceeded(line))
+            }
+            Err(_) => Err(RegisterError::Timeout),
         }
     }
 
     fn registered(&self, fields: &Table) -> Result<(Function, RegistryKey)> {
         let label = |text: LuaString| {
             let length = text.as_bytes().len();
-            self.meter.spend(meter::VALUE + length * meter::INSTRUCTION)?;
+            self.meter.charge(meter::VALUE + length * meter::INSTRUCTION)?;
             if length > MAX_LABEL_BYTES {
                 return Err(mlua::Error::runtime("a name or description exceeds 64 KiB"));
             }
@@ -170,34 +179,36 @@ impl Engine {
         *locked(&self.json) = json::Settings::default();
         let mut panic = None;
         let outcome = self.metered(|| {
-            let mut ask = |question| {
+            let mut host_callback = |request| {
                 // A broken invariant of the host must not become an error that a script can catch.
-                let answer = catch_unwind(AssertUnwindSafe(|| self.answer(host, question)));
-                answer.unwrap_or_else(|payload| {
+                let response = catch_unwind(AssertUnwindSafe(|| self.call_host(host, request)));
+                response.unwrap_or_else(|payload| {
                     panic = Some(payload);
                     Err(self.meter.halt(Halt::ByHost))
                 })
             };
-            let (is_done, value, detail) = ASK.set(&mut ask, || self.enter(code, keys, args))?;
+            let (is_done, value, detail) =
+                HOST_CALLBACK.set(&mut host_callback, || self.enter(code, keys, args))?;
             if is_done {
                 let is_resp3 = matches!(detail, Value::Boolean(true));
                 return self.converter(is_resp3).reply(&value, 0);
             }
             let message = convert::line(&self.converter(false).word(&value)?.unwrap_or_default());
-            let place = match detail {
-                Value::String(place) => format!(", on @{}.", place.display()),
+            let location = match detail {
+                Value::String(location) => format!(", on @{}.", location.display()),
                 _ => format!(", on {}:?.", self.chunk_name),
             };
-            let parts = [&message[..], b" script: ", name, place.as_bytes()];
+            let parts = [&message[..], b" script: ", name, location.as_bytes()];
             Ok(Reply::Error(convert::line(&parts.concat())))
         });
         if let Some(payload) = panic {
             resume_unwind(payload);
         }
-        Ok(outcome?.unwrap_or_else(|message| Reply::Error(convert::line(message.as_bytes()))))
+        Ok(outcome?
+            .unwrap_or_else(|error| Reply::Error(convert::line(format!("ERR {error}").as_bytes()))))
     }
 
-    /// Few words go loose, since Lua makes tables faster.
+    /// Short argument lists are passed as varargs, because Lua builds the tables faster.
     fn enter(
         &self,
         code: &RegistryKey,
@@ -205,17 +216,17 @@ impl Engine {
         args: &[Bytes],
     ) -> Result<(bool, Value, Value)> {
         let count = keys.len() + args.len();
-        self.meter.spend(count * meter::VALUE)?;
-        if count > UNWATCHED_STRINGS {
+        self.meter.charge(count * meter::VALUE)?;
+        if count > UNTRACKED_STRINGS {
             return self.run.call((code, Value::Nil, self.strings(keys)?, self.strings(args)?));
         }
         let words = Variadic::from_iter(keys.iter().chain(args).map(LuaString::wrap));
         self.run.call((code, keys.len(), words))
     }
 
-    fn answer(&self, host: &mut dyn Host, question: Question) -> Result<Answer> {
-        let (is_check, is_resp3, count, values) = question;
-        self.meter.spend(meter::COMMAND)?;
+    fn call_host(&self, host: &mut dyn Host, request: HostRequest) -> Result<HostResponse> {
+        let (is_check, is_resp3, count, values) = request;
+        self.meter.charge(meter::COMMAND)?;
         let converter = self.converter(is_resp3);
         let words: Result<Option<Vec<Bytes>>> = match (count, values.front()) {
             (Some(count), Some(Value::Table(table))) => {
@@ -228,7 +239,7 @@ impl Engine {
             Some([]) => {
                 Reply::error("ERR Please specify at least one argument for this redis lib call")
             }
-            Some(words) if is_check => match host.may(words) {
+            Some(words) if is_check => match host.is_permitted(words) {
                 Ok(may) => return Ok((Value::Boolean(may), Some(false))),
                 Err(reply) => reply,
             },
@@ -242,15 +253,15 @@ impl Engine {
         Ok((converter.value(&reply)?, Some(matches!(reply, Reply::Error(_)))))
     }
 
-    /// Gives the work a budget. The inner error is a line for the client.
-    fn metered<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<Result<T, String>, Halt> {
+    /// Runs `work` with a fresh budget. The inner error is reported to the client.
+    fn metered<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<Result<T, LuaError>, Halt> {
         self.meter.start(&self.lua);
         let outcome = work().map_err(|error| {
             let text = failure::text(&error);
             if text == failure::NO_MEMORY {
                 self.meter.halt(meter::OUT_OF_MEMORY);
             }
-            format!("ERR {text}")
+            LuaError { message: text }
         });
         self.meter.finish(&self.lua).map_or(Ok(outcome), Err)
     }
@@ -265,6 +276,6 @@ impl Engine {
 
     fn converter(&self, is_resp3: bool) -> Converter<'_> {
         let protocol = if is_resp3 { Protocol::Resp3 } else { Protocol::Resp2 };
-        Converter { lua: &self.lua, meter: &self.meter, marks: &self.marks, protocol }
+        Converter { lua: &self.lua, meter: &self.meter, type_fields: &self.type_fields, protocol }
     }
 }

@@ -34,7 +34,7 @@ pub fn text(error: &Error) -> String {
 }
 
 /// Where the script is, such as `user_script:3`.
-pub fn place(lua: &Lua) -> Option<String> {
+pub fn location(lua: &Lua) -> Option<String> {
     let at = |level| {
         lua.inspect_stack(level, |frame| {
             let line = frame.current_line()?;
@@ -47,25 +47,25 @@ pub fn place(lua: &Lua) -> Option<String> {
 
 /// What stands before the message of an error raised now.
 pub fn prefix(lua: &Lua) -> String {
-    place(lua).map(|place| place + ": ").unwrap_or_default()
+    location(lua).map(|location| location + ": ").unwrap_or_default()
 }
 
-/// Every error that is caught passes here. It fails if the run is halted: that is how nothing escapes.
+/// Every caught error passes through here. It fails if the run is halted, so a script cannot catch a halt.
 pub fn caught(call: &Call) -> Result<Value> {
-    call.meter.spend(ERROR)?;
+    call.meter.charge(ERROR)?;
     let mut message = match call.value(1) {
         Value::Error(error) => {
             let mut frames = MAX_FRAMES;
             while call.lua.inspect_stack(frames, |_| ()).is_some() {
                 frames *= 2;
             }
-            call.meter.spend(TRACEBACK + frames * FRAME)?;
+            call.meter.charge(TRACEBACK + frames * FRAME)?;
             text(error).into_bytes()
         }
         Value::String(message) => message.as_bytes().to_vec(),
         other => return Ok(other.clone()),
     };
-    call.meter.spend(message.len() * BYTE)?;
+    call.meter.charge(message.len() * BYTE)?;
     if message == NO_MEMORY.as_bytes() {
         return Err(call.meter.halt(OUT_OF_MEMORY));
     }

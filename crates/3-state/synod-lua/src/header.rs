@@ -1,6 +1,8 @@
 //! The `#!lua` line of a script or a library, and the [`Flags`] that can be declared.
 
-/// What a script or function says of itself.
+use crate::error::HeaderError;
+
+/// The flags that a script or function declares.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct Flags {
     /// It has a `#!` line or is a function, so that a missing flag means something too.
@@ -47,56 +49,55 @@ impl Flags {
 }
 
 /// A script's flags and its source.
-pub fn of_script(body: &[u8]) -> Result<(Flags, &[u8]), String> {
+pub fn parse_script(body: &[u8]) -> Result<(Flags, &[u8]), HeaderError> {
     if !body.starts_with(b"#!") {
         return Ok((Flags::default(), body));
     }
-    let (line, source) = first_line(body).ok_or("Invalid script shebang")?;
+    let (line, source) = first_line(body).ok_or(HeaderError::InvalidShebang)?;
     let mut words = line.split_ascii_whitespace();
     if let Some(engine) = words.next().filter(|engine| *engine != "#!lua") {
-        return Err(format!("Unexpected engine in script shebang: {engine}"));
+        return Err(HeaderError::UnexpectedEngine(engine.into()));
     }
     let mut flags = Flags::declared();
     for word in words {
         let Some(names) = word.strip_prefix("flags=") else {
-            return Err(format!("Unknown lua shebang option: {word}"));
+            return Err(HeaderError::UnknownOption(word.into()));
         };
         for name in names.split_terminator(',') {
-            flags.set(name).ok_or_else(|| format!("Unexpected flag in script shebang: {name}"))?;
+            flags.set(name).ok_or_else(|| HeaderError::UnexpectedFlag(name.into()))?;
         }
     }
     Ok((flags, source))
 }
 
 /// A library's name and its source.
-pub fn of_library(code: &[u8]) -> Result<(String, &[u8]), String> {
+pub fn parse_library(code: &[u8]) -> Result<(String, &[u8]), HeaderError> {
     if !code.starts_with(b"#!") {
-        return Err("Missing library metadata".into());
+        return Err(HeaderError::MissingMetadata);
     }
-    let (line, source) = first_line(code).ok_or("Invalid library metadata")?;
+    let (line, source) = first_line(code).ok_or(HeaderError::InvalidMetadata)?;
     let mut words = line.split_ascii_whitespace();
     let engine = words.next().and_then(|word| word.strip_prefix("#!")).unwrap_or_default();
     let mut name = None;
     for word in words {
         let named = word.split_once('=').filter(|(key, _)| key.eq_ignore_ascii_case("name"));
-        let (_, value) = named.ok_or_else(|| format!("Invalid metadata value given: {word}"))?;
+        let (_, value) = named.ok_or_else(|| HeaderError::InvalidMetadataValue(word.into()))?;
         if name.replace(value).is_some() {
-            return Err("Invalid metadata value, name argument was given multiple times".into());
+            return Err(HeaderError::DuplicateName);
         }
     }
-    let name = name.ok_or("Library name was not given")?;
+    let name = name.ok_or(HeaderError::MissingName)?;
     check_name(name)?;
     if !engine.eq_ignore_ascii_case("lua") {
-        return Err(format!("Engine '{engine}' not found"));
+        return Err(HeaderError::EngineNotFound(engine.into()));
     }
     Ok((name.to_owned(), source))
 }
 
-/// Of a library or a function: Redis has one text for both.
-pub fn check_name(name: &str) -> Result<(), &'static str> {
+/// Validates a library or function name. Redis uses one message for both.
+pub fn check_name(name: &str) -> Result<(), HeaderError> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') {
-        return Err("Library names can only contain letters, numbers, or underscores(_) \
-                    and must be at least one character long");
+        return Err(HeaderError::InvalidName);
     }
     Ok(())
 }

@@ -1,14 +1,15 @@
-//! Lua scripts and functions as Redis 7.0 runs them, bounded in work and memory.
+//! Lua scripts and functions as Redis 7.0 runs them, with limits on work and memory.
 //!
-//! [`Scripts`] keeps what is compiled, and runs it against a [`Host`]. The interpreter is stock Lua 5.1.
-//! `meter` counts its work without a clock, `bytecode` makes costly instructions pay by size, and the files
-//! in `lua/` build the read-only world that a script sees from Lua's own functions and from `libraries`.
+//! [`Scripts`] caches compiled code and runs it against a [`Host`]. The interpreter is stock Lua 5.1.
+//! `meter` counts work without a clock, `bytecode` charges expensive instructions by operand size, and the
+//! files in `lua/` build the read-only sandbox from Lua's own functions and from `libraries`.
 
 mod bytecode;
 mod call;
 mod chains;
 mod convert;
 mod engine;
+mod error;
 mod failure;
 mod header;
 mod libraries;
@@ -25,13 +26,13 @@ use synod_resp::{Protocol, Reply};
 pub use header::Flags;
 pub use scripts::Scripts;
 
-/// What runs a script's commands. There is always at least one word.
+/// Executes a script's commands. `words` is never empty.
 pub trait Host {
     /// Runs a command. `None` ends the script at once, and it cannot catch that.
     fn call(&mut self, words: &[Bytes], protocol: Protocol) -> Option<Reply>;
 
     /// Whether the user may run this command; an error is raised in the script.
-    fn may(&mut self, words: &[Bytes]) -> Result<bool, Reply>;
+    fn is_permitted(&mut self, words: &[Bytes]) -> Result<bool, Reply>;
 }
 
 /// A script's name: its SHA-1 in lower-case hex.
@@ -50,11 +51,9 @@ pub fn sha1(body: &[u8]) -> Sha {
 /// What a library has registered.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Function {
-    /// As it was registered; it is found in any case.
+    /// As registered. Lookup ignores case.
     pub name: String,
-    /// For people.
     pub description: Option<String>,
-    /// What it declares.
     pub flags: Flags,
 }
 
@@ -63,7 +62,7 @@ pub struct Function {
 pub struct Library {
     /// From its first line.
     pub name: String,
-    /// All of it, with that line.
+    /// The source, including the `#!` line.
     pub code: Bytes,
     /// In the order of their registration.
     pub functions: Vec<Function>,
@@ -81,8 +80,8 @@ pub enum Entry<'a> {
 /// Why a script was cut short. The caller undoes its commands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Halt {
-    /// [`Host::call`] wanted it.
+    /// [`Host::call`] returned `None`.
     ByHost,
-    /// It passed a limit: the whole line of the error.
+    /// A limit was exceeded; holds the error reply.
     Exceeded(&'static str),
 }

@@ -1,14 +1,14 @@
-//! [`Meter`]: what a run may still spend. A step is about a nanosecond of an optimized build.
+//! [`Meter`]: the remaining budget of a run. A step is about a nanosecond in an optimized build.
 //!
-//! Lua's collector never runs by itself, only from here. So memory only grows between two looks, which
-//! makes every allocation visible, and nothing is freed under the parser (CVE-2025-49844).
+//! Lua's garbage collector runs only when called from here. Memory therefore only grows between two checks,
+//! which makes every allocation visible, and nothing is freed while the parser runs (CVE-2025-49844).
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mlua::{Error, Lua, MultiValue, Result, Value};
 
-use crate::chains::{Chains, LONG_BYTES};
+use crate::chains::{HashChains, LONG_BYTES};
 use crate::watchdog::Watchdog;
 use crate::{Halt, failure};
 
@@ -20,7 +20,7 @@ pub const MAX_MEMORY_BYTES: usize = 256 << 20;
 const MIN_GARBAGE_BYTES: usize = 256 << 10;
 /// A larger heap misses the cache and asks the system for pages.
 const WARM_BYTES: usize = 16 << 20;
-/// What is allocated beyond this between two looks is taken for a few large objects, which are cheap.
+/// Allocation beyond this between two checks is assumed to be a few large objects, which are cheap.
 const SMALL_OBJECT_BYTES: usize = 8 << 10;
 /// More slots of the stack than any function uses.
 const FRAME_SLOTS: usize = 256;
@@ -53,9 +53,9 @@ const OUT_OF_STACK: Halt =
 #[derive(Default)]
 pub struct Meter {
     steps_left: AtomicUsize,
-    paid_bytes: AtomicUsize,
+    charged_bytes: AtomicUsize,
     live_bytes: AtomicUsize,
-    chains: Mutex<Chains>,
+    chains: Mutex<HashChains>,
     watchdog: Mutex<Watchdog>,
     halt: Mutex<Option<Halt>>,
 }
@@ -64,16 +64,16 @@ impl Meter {
     /// Gives a new run its whole budget.
     pub fn start(&self, lua: &Lua) {
         self.steps_left.store(MAX_STEPS, Relaxed);
-        self.paid_bytes.store(lua.used_memory(), Relaxed);
+        self.charged_bytes.store(lua.used_memory(), Relaxed);
         *locked(&self.halt) = None;
-        *locked(&self.chains) = Chains::default();
+        *locked(&self.chains) = HashChains::default();
         *locked(&self.watchdog) = Watchdog::default();
     }
 
     /// Ends a run, and tells whether it was halted.
     pub fn finish(&self, lua: &Lua) -> Option<Halt> {
         let halt = *locked(&self.halt);
-        if matches!(halt, Some(Halt::Exceeded(_))) || self.is_littered(lua.used_memory()) {
+        if matches!(halt, Some(Halt::Exceeded(_))) || self.needs_collection(lua.used_memory()) {
             // If it fails, the garbage waits for the next run.
             let _ = self.sweep(lua);
         }
@@ -85,13 +85,13 @@ impl Meter {
         self.live_bytes.load(Relaxed)
     }
 
-    /// Of the last run.
+    /// The steps used by the last run.
     pub fn steps_spent(&self) -> usize {
         MAX_STEPS - self.steps_left.load(Relaxed)
     }
 
     /// Once this has failed it fails for the rest of the run.
-    pub fn spend(&self, steps: usize) -> Result<()> {
+    pub fn charge(&self, steps: usize) -> Result<()> {
         let left = self.steps_left.load(Relaxed).saturating_sub(steps);
         self.steps_left.store(left, Relaxed);
         if left == 0 { Err(self.halt(OUT_OF_STEPS)) } else { Ok(()) }
@@ -99,7 +99,7 @@ impl Meter {
 
     /// Appends to a buffer, and pays first.
     pub fn append(&self, out: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
-        self.spend(bytes.len() * BYTE)?;
+        self.charge(bytes.len() * BYTE)?;
         out.extend_from_slice(bytes);
         Ok(())
     }
@@ -108,36 +108,36 @@ impl Meter {
     pub fn string(&self, lua: &Lua, bytes: &[u8]) -> Result<Value> {
         let text = lua.create_string(bytes)?;
         if bytes.len() >= LONG_BYTES {
-            self.pay_for_long(&text.as_bytes())?;
+            self.charge_long_string(&text.as_bytes())?;
         }
         Ok(Value::String(text))
     }
 
     /// Pays for a long string that Lua has just made; the bytes are Lua's own.
-    pub fn pay_for_long(&self, text: &[u8]) -> Result<()> {
-        self.spend(text.len() / 8 + locked(&self.chains).note(text))
+    pub fn charge_long_string(&self, text: &[u8]) -> Result<()> {
+        self.charge(text.len() / 8 + locked(&self.chains).record(text))
     }
 
-    /// Spends these steps and those of what was allocated since, and collects if that is due.
-    pub fn settle(&self, lua: &Lua, steps: usize) -> Result<()> {
+    /// Charges these steps and any new allocations, and collects garbage if due.
+    pub fn charge_and_collect(&self, lua: &Lua, steps: usize) -> Result<()> {
         let used = lua.used_memory();
-        let grown = used.saturating_sub(self.paid_bytes.swap(used, Relaxed));
+        let grown = used.saturating_sub(self.charged_bytes.swap(used, Relaxed));
         let price = grown.min(SMALL_OBJECT_BYTES) + grown / 8;
-        self.spend(steps.saturating_add(if used > WARM_BYTES { 4 * price } else { price }))?;
-        if self.is_littered(used) { self.collect(lua) } else { Ok(()) }
+        self.charge(steps.saturating_add(if used > WARM_BYTES { 4 * price } else { price }))?;
+        if self.needs_collection(used) { self.collect(lua) } else { Ok(()) }
     }
 
-    /// Lua has run so many instructions.
+    /// Charges for `count` executed instructions.
     pub fn on_instructions(&self, lua: &Lua, count: usize) -> Result<()> {
         if locked(&self.watchdog).is_overdue() {
             return Err(self.halt(OUT_OF_TIME));
         }
-        self.settle(lua, count * INSTRUCTION)
+        self.charge_and_collect(lua, count * INSTRUCTION)
     }
 
     /// Collects at the run's expense.
     pub fn collect(&self, lua: &Lua) -> Result<()> {
-        self.spend(self.live_bytes.load(Relaxed) / 2)?;
+        self.charge(self.live_bytes.load(Relaxed) / 2)?;
         // Inside the hook Lua underrates the interrupted function's frame, and could shrink the stack below
         // it. The padding keeps that much in use.
         let padding = MultiValue::from_vec(vec![Value::Nil; FRAME_SLOTS]);
@@ -156,7 +156,7 @@ impl Meter {
         Error::runtime("halted")
     }
 
-    fn is_littered(&self, used: usize) -> bool {
+    fn needs_collection(&self, used: usize) -> bool {
         let live = self.live_bytes.load(Relaxed);
         used > live + live.min(MAX_MEMORY_BYTES.saturating_sub(live) / 2) + MIN_GARBAGE_BYTES
     }
@@ -165,9 +165,9 @@ impl Meter {
         lua.expire_registry_values();
         let outcome = lua.gc_collect();
         lua.gc_stop();
-        locked(&self.chains).forget();
+        locked(&self.chains).reset();
         self.live_bytes.store(lua.used_memory(), Relaxed);
-        self.paid_bytes.store(lua.used_memory(), Relaxed);
+        self.charged_bytes.store(lua.used_memory(), Relaxed);
         outcome
     }
 }

@@ -12,7 +12,7 @@ use crate::{Entry, Flags, Halt, Host, Library, Sha, failure, header, sha1};
 /// Beyond this much source all compiled scripts are dropped: every collection of garbage walks them.
 const MAX_CACHED_BYTES: usize = 8 << 20;
 
-/// What a script weighs besides its source.
+/// The overhead counted per cached script.
 const BYTES_PER_SCRIPT: usize = 512;
 
 /// Scripts and functions, each kind in an interpreter of its own that is made when first needed.
@@ -35,7 +35,7 @@ struct Compiled {
 }
 
 impl Scripts {
-    /// With a start for `math.random`, whose sequence goes on from script to script. 0 is Redis's.
+    /// Seeds `math.random`, whose sequence continues across scripts. Seed 0 gives Redis's sequence.
     #[must_use]
     pub fn seeded(seed: u64) -> Self {
         Scripts { seed, ..Scripts::default() }
@@ -47,10 +47,10 @@ impl Scripts {
         if self.scripts.contains_key(&sha) {
             return Ok(sha);
         }
-        let (flags, source) = header::of_script(body).map_err(refusal)?;
-        let code = started(&mut self.script_engine, Kind::Scripts, self.seed)?
+        let (flags, source) = header::parse_script(body).map_err(error_reply)?;
+        let code = get_or_start(&mut self.script_engine, Kind::Scripts, self.seed)?
             .compile(source)
-            .map_err(|why| refusal(format!("Error compiling script (new function): {why}")))?;
+            .map_err(|why| error_reply(format!("Error compiling script (new function): {why}")))?;
         if self.cached_bytes > MAX_CACHED_BYTES {
             self.scripts.clear();
             self.cached_bytes = 0;
@@ -66,7 +66,8 @@ impl Scripts {
         self.find(entry).map(|(_, compiled)| compiled.flags)
     }
 
-    /// Runs it. A script's own error is a reply, and the commands before it stand.
+    /// Runs a script or function. An error that it raises is a reply, and its earlier commands keep their
+    /// effect.
     pub fn run(
         &mut self,
         entry: Entry,
@@ -84,7 +85,7 @@ impl Scripts {
         }
     }
 
-    /// What this has taken, if it was the last to run: about a nanosecond each.
+    /// The steps used by this entry, if it ran last. A step is about a nanosecond.
     pub fn steps_spent(&self, entry: Entry) -> usize {
         self.find(entry).map_or(0, |(engine, _)| engine.steps_spent())
     }
@@ -96,17 +97,17 @@ impl Scripts {
 
     /// Loads a library and tells its name. After an error the libraries are as they were.
     pub fn load_library(&mut self, code: &[u8], replace: bool) -> Result<String, Reply> {
-        let (name, source) = header::of_library(code).map_err(refusal)?;
+        let (name, source) = header::parse_library(code).map_err(error_reply)?;
         if !replace && self.libraries.contains_key(&name) {
-            return Err(refusal(format!("Library '{name}' already exists")));
+            return Err(error_reply(format!("Library '{name}' already exists")));
         }
-        let engine = started(&mut self.function_engine, Kind::Functions, self.seed)?;
+        let engine = get_or_start(&mut self.function_engine, Kind::Functions, self.seed)?;
         let chunk = engine
             .compile(source)
-            .map_err(|why| refusal(format!("Error compiling function: {why}")))?;
+            .map_err(|why| error_reply(format!("Error compiling function: {why}")))?;
         let registered = engine
             .register(&chunk)
-            .map_err(|why| refusal(format!("Error registering functions: {why}")))?;
+            .map_err(|why| error_reply(format!("Error registering functions: {why}")))?;
         if registered.is_empty() {
             return Err(Reply::error("ERR No functions registered"));
         }
@@ -114,7 +115,7 @@ impl Scripts {
         for (function, _) in &registered {
             let key = function.name.as_bytes().to_ascii_lowercase();
             if self.functions.get(&key).is_some_and(is_foreign) {
-                return Err(refusal(format!("Function {} already exists", function.name)));
+                return Err(error_reply(format!("Function {} already exists", function.name)));
             }
         }
         self.functions.retain(|_, compiled| is_foreign(compiled));
@@ -144,13 +145,15 @@ impl Scripts {
     }
 }
 
-fn started(slot: &mut Option<Engine>, kind: Kind, seed: u64) -> Result<&Engine, Reply> {
+fn get_or_start(slot: &mut Option<Engine>, kind: Kind, seed: u64) -> Result<&Engine, Reply> {
     match slot {
         Some(engine) => Ok(engine),
-        None => Ok(slot.insert(Engine::new(kind, seed).map_err(|e| refusal(failure::text(&e)))?)),
+        None => {
+            Ok(slot.insert(Engine::new(kind, seed).map_err(|e| error_reply(failure::text(&e)))?))
+        }
     }
 }
 
-fn refusal(why: String) -> Reply {
+fn error_reply(why: impl std::fmt::Display) -> Reply {
     Reply::error(format!("ERR {why}").replace(['\r', '\n'], " "))
 }

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-/// Far more than any script takes for the work that it may do.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Far longer than any script needs for its step budget.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// It counts from when it is made.
 pub struct Watchdog(Instant);
@@ -17,6 +17,6 @@ impl Default for Watchdog {
 
 impl Watchdog {
     pub fn is_overdue(&self) -> bool {
-        self.0.elapsed() > PATIENCE
+        self.0.elapsed() > TIMEOUT
     }
 }

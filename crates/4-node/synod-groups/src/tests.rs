@@ -10,7 +10,7 @@ use synod_request::RequestToken;
 use synod_request::groups::ConsensusProtocol::Raft;
 use synod_request::groups::{Call, CallError, CallResult, LeaderCall, Outcome, PartitionKind};
 use synod_request::rows::{Command, Span, Txn};
-use synod_resp::partition::{self, Answer, Ask, Batch, Ticket};
+use synod_resp::partition::{self, Answer, Batch, Ticket};
 use synod_storage::engine::{Engine, EngineError, MemoryEngine, Space, WriteBatch};
 use synod_storage::wal::{Wal, WalIdentity, WalLimits};
 
@@ -164,10 +164,10 @@ impl Fixture {
     fn increment(&mut self, number: u64) -> Result<Bytes, CallError> {
         let (ticket, commands) =
             (Ticket { lane: 0, number }, vec![vec!["incr".into(), "n".into()]]);
-        let ask = Ask::Run(Batch { ticket, commands, ..Batch::default() });
-        let call = partition::Call { place: 0, partitions: 1, ask };
+        let request = partition::Request::Run(Batch { ticket, commands, ..Batch::default() });
+        let call = partition::Call { partition: 0, partitions: 1, request };
         match Answer::from_bytes(self.ask(LeaderCall::Execute(call.to_bytes()))?) {
-            Ok(Answer::Ran(ran)) => Ok(ran.replies),
+            Ok(Answer::Executed(executed)) => Ok(executed.replies),
             other => panic!("{other:?}"),
         }
     }

@@ -133,7 +133,7 @@ impl Table {
     #[must_use]
     pub fn locate_slot(&self, key: &[u8]) -> Option<(u32, usize)> {
         let Scheme::Slots(count) = self.settings.scheme else { return None };
-        Some((slot::of_key(key), slot::place_of(key, count) as usize))
+        Some((slot::of_key(key), slot::partition_of(key, count) as usize))
     }
 
     pub(crate) fn range_of(&self, key: &Key) -> usize {

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use synod_base::NodeId;
 use synod_resp::Reply;
 use synod_resp::commands::Spec;
-use synod_resp::partition::Rights;
+use synod_resp::partition::Permissions;
 
 use crate::RedisMode;
 
@@ -45,7 +45,7 @@ pub trait Host: Send + Sync {
 pub enum Access {
     /// The client must log in first.
     Unauthenticated,
-    Some(Rights),
+    Some(Permissions),
     All,
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use synod_base::NodeId;
-use synod_resp::tally::Tally;
+use synod_resp::stats::CommandStats;
 use synod_tables::Router;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
@@ -22,7 +22,7 @@ pub struct RedisService {
     pub(crate) max_clients: usize,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) batcher: Batcher,
-    pub(crate) stats: Mutex<Tally>,
+    pub(crate) stats: Mutex<CommandStats>,
     pub(crate) monitors: Mutex<Vec<Arc<Client>>>,
     /// Values given to `CONFIG SET` for settings that have no effect in Synod.
     pub(crate) ignored_settings: Mutex<BTreeMap<String, String>>,

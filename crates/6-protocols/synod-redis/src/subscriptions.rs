@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::GroupId;
-use synod_resp::partition::{Answer, Ask, Listen, Mark, Message, Topic};
+use synod_resp::partition::{Answer, Listen, Message, Request, TermSeq, Topic};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -131,25 +131,28 @@ async fn listen(partition_client: PartitionClient, index: u32) {
         partition_client.table.partitions[index as usize].group,
     );
     let (mut changes, mut last_response) = (subscriptions.changes.subscribe(), Instant::now());
-    let (mut mailbox, mut was_in): (Option<(Mark, u64)>, _) = (None, None);
+    let (mut mailbox, mut resume_after): (Option<(TermSeq, u64)>, _) = (None, None);
     loop {
         changes.mark_unchanged();
         let Some(topics) = locked(&subscriptions.state).pending_updates(group) else { return };
         let number = partition_client.service.next_number();
-        let ask = Ask::Listen(Listen { number, mailbox, was_in, topics: topics.clone() });
+        let request =
+            Request::Listen(Listen { number, mailbox, resume_after, topics: topics.clone() });
         let answer = tokio::select! {
             biased;
-            answer = partition_client.call(index, ask) => answer,
+            answer = partition_client.call(index, request) => answer,
             _ = changes.changed(), if topics.is_empty() => continue,
         };
         match answer {
-            Ok(Answer::Mail { mailbox: now, up_to, messages }) => {
+            Ok(Answer::Messages { mailbox: now, up_to, messages }) => {
                 let mut state = locked(&subscriptions.state);
-                if mailbox.is_none() && was_in.is_some_and(|was: Mark| was.reign == now.0.reign) {
+                if mailbox.is_none()
+                    && resume_after.is_some_and(|was: TermSeq| was.term == now.0.term)
+                {
                     state.disconnect_all();
                 }
                 state.on_messages(group, &topics, &messages);
-                was_in = Some(Mark { reign: now.0.reign, count: up_to });
+                resume_after = Some(TermSeq { term: now.0.term, count: up_to });
                 (mailbox, last_response) = (Some(now), Instant::now());
             }
             Ok(Answer::Forgotten) if mailbox.take().is_some() => {

@@ -1,4 +1,4 @@
-//! A change of keys in the making: guards and writes that go to the store as one transaction.
+//! A builder for transactions that consist of guards and writes.
 
 use bytes::Bytes;
 use synod_base::{LeaseId, Revision};
@@ -11,11 +11,11 @@ use super::{
 /// Writes of one change, at most; the store's own limit is a little higher.
 pub const MAX_WRITES: usize = 100;
 
-/// Bytes of keys and values from which on nothing more is put into a change that could be several: one record
-/// more, however large it may be, fits the store's limit of 1.5 MiB.
+/// The size at which a divisible change counts as full. One more record of any size still fits the store's
+/// limit of 1.5 MiB.
 const FULL_BYTES: usize = 128 << 10;
 
-/// A guarded transaction in the making.
+/// A builder for a guarded transaction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Change {
     guards: Vec<Compare>,
@@ -24,7 +24,7 @@ pub struct Change {
 }
 
 impl Change {
-    /// Nothing yet.
+    /// Creates an empty change.
     #[must_use]
     pub fn new() -> Change {
         Change::default()
@@ -54,7 +54,7 @@ impl Change {
         self.put_leased(key, value, LeaseId::NONE)
     }
 
-    /// Writes a key that goes with a lease.
+    /// Writes a key attached to a lease.
     #[must_use]
     pub fn put_leased(
         mut self,
@@ -68,7 +68,7 @@ impl Change {
         self
     }
 
-    /// Writes a key that is there and keeps its lease. Without it the transaction is refused: key not found.
+    /// Overwrites an existing key and keeps its lease. The transaction fails if the key is absent.
     #[must_use]
     pub fn replace(mut self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Change {
         let (key, value) = (key.into(), value.into());
@@ -78,7 +78,7 @@ impl Change {
         self
     }
 
-    /// Deletes a key, or nothing.
+    /// Deletes a key if it exists.
     #[must_use]
     pub fn delete(self, key: impl Into<Bytes>) -> Change {
         self.delete_range(KeyRange::one(key))
@@ -104,7 +104,7 @@ impl Change {
             || self.bytes >= FULL_BYTES
     }
 
-    /// The transaction.
+    /// Builds the transaction, with an empty failure branch.
     #[must_use]
     pub fn into_txn(self) -> TxnRequest {
         TxnRequest { compare: self.guards, success: self.writes, failure: Vec::new() }

@@ -27,7 +27,6 @@ pub struct KeyValue {
     pub mod_revision: Revision,
     /// Puts since creation, from 1.
     pub version: i64,
-    /// Its value.
     pub value: Bytes,
     /// Its lease, or `LeaseId::NONE`.
     pub lease: LeaseId,
@@ -38,8 +37,7 @@ pub struct KeyValue {
 pub struct KeyRange {
     /// First key.
     pub key: Bytes,
-    /// Empty: just `key`. A single zero byte: every key from `key` on. Else: the first key that is
-    /// not meant.
+    /// Empty for just `key`, a single zero byte for no upper bound, and otherwise the exclusive end.
     pub range_end: Bytes,
 }
 
@@ -49,11 +47,8 @@ pub enum SortTarget {
     /// The key, bytewise.
     #[default]
     Key,
-    /// Version.
     Version,
-    /// Create revision.
     Create,
-    /// Mod revision.
     Mod,
     /// Value, bytewise.
     Value,
@@ -74,15 +69,12 @@ pub enum SortOrder {
 /// etcdserverpb.RangeRequest, without its consistency (the node decides that before).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RangeRequest {
-    /// Which keys.
     pub range: KeyRange,
     /// At most this many; 0 for all.
     pub limit: i64,
     /// At this revision; 0 or less for the latest.
     pub revision: Revision,
-    /// Direction.
     pub sort_order: SortOrder,
-    /// Field.
     pub sort_target: SortTarget,
     /// Leave the values out.
     pub keys_only: bool,
@@ -112,9 +104,7 @@ pub struct RangeResult {
 /// etcdserverpb.PutRequest.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PutRequest {
-    /// Which key.
     pub key: Bytes,
-    /// Its new value.
     pub value: Bytes,
     /// Attach to this lease, or none.
     pub lease: LeaseId,
@@ -129,7 +119,6 @@ pub struct PutRequest {
 /// etcdserverpb.DeleteRangeRequest.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DeleteRangeRequest {
-    /// Which keys.
     pub range: KeyRange,
     /// Answer with the keys as they were.
     pub prev_kv: bool,
@@ -138,13 +127,9 @@ pub struct DeleteRangeRequest {
 /// How a comparison compares.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CompareResult {
-    /// `=`
     Equal,
-    /// `>`
     Greater,
-    /// `<`
     Less,
-    /// `!=`
     NotEqual,
 }
 
@@ -152,26 +137,18 @@ pub enum CompareResult {
 /// lease 0, and no comparison of values with it is true.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CompareTarget {
-    /// Version.
     Version(i64),
-    /// Create revision.
     Create(Revision),
-    /// Mod revision.
     Mod(Revision),
-    /// Value.
     Value(Bytes),
-    /// Lease.
     Lease(LeaseId),
 }
 
 /// One guard of a transaction; with a range it must hold for every key in it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Compare {
-    /// Which keys.
     pub range: KeyRange,
-    /// How.
     pub result: CompareResult,
-    /// What against what.
     pub target: CompareTarget,
 }
 
@@ -180,9 +157,7 @@ pub struct Compare {
 pub enum TxnOp {
     /// A read; sees the earlier operations of its transaction.
     Range(RangeRequest),
-    /// A put.
     Put(PutRequest),
-    /// A deletion.
     DeleteRange(DeleteRangeRequest),
     /// A nested transaction.
     Txn(TxnRequest),
@@ -191,20 +166,15 @@ pub enum TxnOp {
 /// etcdserverpb.TxnRequest: all compares hold, then `success`, else `failure`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TxnRequest {
-    /// Guards.
     pub compare: Vec<Compare>,
-    /// If they hold.
     pub success: Vec<TxnOp>,
-    /// If not.
     pub failure: Vec<TxnOp>,
 }
 
 /// A committed change of the state, as it is replicated. Every variant is deterministic.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
-    /// A put.
     Put(PutRequest),
-    /// A deletion.
     DeleteRange(DeleteRangeRequest),
     /// A transaction that may write.
     Txn(TxnRequest),
@@ -215,14 +185,12 @@ pub enum Command {
     },
     /// A new lease. The proposer picks the id (0 is refused).
     LeaseGrant {
-        /// Its id.
         id: LeaseId,
         /// Granted time to live, whole seconds, at least 1.
         ttl_seconds: i64,
     },
     /// Ends a lease and deletes its keys in one revision: a client's wish, or expiry.
     LeaseRevoke {
-        /// Which.
         id: LeaseId,
     },
 }
@@ -230,30 +198,23 @@ pub enum Command {
 /// What applying a command gives.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum CommandResult {
-    /// Answer to a put.
     Put {
         /// The key as it was, if asked for and there.
         prev_kv: Option<KeyValue>,
     },
-    /// Answer to a deletion.
     DeleteRange {
-        /// How many keys went.
+        /// The number of deleted keys.
         deleted: i64,
-        /// They, if asked for.
+        /// Filled only if `prev_kv` was set.
         prev_kvs: Vec<KeyValue>,
     },
-    /// Answer to a transaction.
     Txn(TxnResult),
-    /// Answer to a compaction.
     Compact,
-    /// Answer to a grant.
     LeaseGrant {
-        /// Its id.
         id: LeaseId,
         /// Granted time to live, seconds.
         ttl_seconds: i64,
     },
-    /// Answer to a revoke.
     LeaseRevoke,
 }
 
@@ -269,21 +230,17 @@ pub struct TxnResult {
 /// Answer to one operation of a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TxnOpResult {
-    /// To a read.
     Range(RangeResult),
-    /// To a put.
     Put {
         /// The key as it was, if asked for and there.
         prev_kv: Option<KeyValue>,
     },
-    /// To a deletion.
     DeleteRange {
-        /// How many keys went.
+        /// The number of deleted keys.
         deleted: i64,
-        /// They, if asked for.
+        /// Filled only if `prev_kv` was set.
         prev_kvs: Vec<KeyValue>,
     },
-    /// To a nested transaction.
     Txn(TxnResult),
 }
 
@@ -306,7 +263,7 @@ pub enum Refusal {
     /// More operations in a branch than the node takes.
     #[error("too many operations in txn request")]
     TooManyOps,
-    /// Two writes of one transaction meet.
+    /// Two writes of one transaction overlap.
     #[error("duplicate key given in txn request")]
     DuplicateKey,
     /// Transactions nested deeper than `MAX_TXN_DEPTH`.
@@ -314,17 +271,10 @@ pub enum Refusal {
     TooDeep,
     /// A read or a compaction below the compacted revision.
     #[error("required revision has been compacted")]
-    Compacted {
-        /// The compacted revision.
-        compacted: Revision,
-    },
+    Compacted { compacted: Revision },
     /// A read or a compaction above the present revision.
     #[error("required revision is a future revision")]
-    FutureRevision {
-        /// The present revision.
-        current: Revision,
-    },
-    /// No such lease.
+    FutureRevision { current: Revision },
     #[error("requested lease not found")]
     LeaseNotFound,
     /// A grant of an id in use.
@@ -338,16 +288,13 @@ pub enum Refusal {
 /// What happened to a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EventKind {
-    /// It was put.
     Put,
-    /// It was deleted.
     Delete,
 }
 
 /// One change of one key (mvccpb.Event).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Event {
-    /// Which change.
     pub kind: EventKind,
     /// The key after it. A deletion holds the key and `mod_revision` only.
     pub kv: KeyValue,

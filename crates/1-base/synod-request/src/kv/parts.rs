@@ -1,7 +1,6 @@
-//! Ranges whose answer is too large for one piece: told by their sizes first, then read part by part.
+//! Large range responses, which report their size first and are then read in parts.
 //!
-//! All parts are of one revision. Whoever reads them has a [`Hold`] on it, so that a compaction in between
-//! takes nothing away from them.
+//! All parts are read at one revision, which a [`Hold`] protects from compaction.
 
 use std::sync::Arc;
 
@@ -18,20 +17,19 @@ pub struct LargeRange {
     pub more: bool,
     /// What its keys take in the encoding of an etcdserverpb.RangeResponse.
     pub listed_bytes: u64,
-    /// The keys.
+    /// The cursor for reading the keys.
     pub rest: RangeRest,
 }
 
 /// Keys of a large answer that were not read yet; what [`crate::Request::RangePart`] goes on with.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RangeRest {
-    /// Where they are.
     pub range: KeyRange,
-    /// How many of them.
+    /// The number of remaining keys.
     pub keys: u64,
     /// Without their values.
     pub keys_only: bool,
-    /// At which revision.
+    /// Pins the revision being read.
     pub hold: Arc<Hold>,
 }
 
@@ -47,19 +45,18 @@ pub struct RangePart {
 /// Keeps a revision readable for its owner as long as it lives, whatever is compacted meanwhile.
 #[derive(PartialEq, Eq, Debug)]
 pub struct Hold {
-    /// Which.
     pub revision: Revision,
 }
 
-/// What the create revision, version and lease of a key take in an mvccpb.KeyValue.
+/// The encoded size of the create revision, version and lease in an mvccpb.KeyValue.
 #[must_use]
 pub fn numbers_bytes(create_revision: Revision, version: i64, lease: LeaseId) -> u8 {
     let bytes = number_bytes(create_revision.0) + number_bytes(version) + number_bytes(lease.0);
-    // Three numbers of at most ten bytes, and what names them.
+    // Three varints of at most ten bytes, plus their tags.
     bytes as u8
 }
 
-/// What a key takes in the list of an etcdserverpb.RangeResponse.
+/// The encoded size of one key in an etcdserverpb.RangeResponse.
 #[must_use]
 pub fn listed_bytes(
     key_bytes: usize,
@@ -69,21 +66,20 @@ pub fn listed_bytes(
 ) -> u64 {
     let of_text = |length: usize| match length {
         0 => 0,
-        length => 1 + variable_bytes(length as u64) + length as u64,
+        length => 1 + varint_bytes(length as u64) + length as u64,
     };
     let message = of_text(key_bytes)
         + u64::from(numbers_bytes)
         + number_bytes(mod_revision.0)
         + of_text(value_bytes);
-    1 + variable_bytes(message) + message
+    1 + varint_bytes(message) + message
 }
 
 /// A field that holds a number; left out if that is 0.
 fn number_bytes(number: i64) -> u64 {
-    if number == 0 { 0 } else { 1 + variable_bytes(number as u64) }
+    if number == 0 { 0 } else { 1 + varint_bytes(number as u64) }
 }
 
-/// A number in groups of seven bits.
-fn variable_bytes(number: u64) -> u64 {
+fn varint_bytes(number: u64) -> u64 {
     u64::from((64 - (number | 1).leading_zeros()).div_ceil(7))
 }

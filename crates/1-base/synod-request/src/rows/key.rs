@@ -10,7 +10,7 @@ use synod_base::wire;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Key(Bytes);
 
-/// The keys from one on, and before another.
+/// A half-open range of keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Span {
     /// The default key lies before all others.
@@ -85,7 +85,7 @@ impl fmt::Debug for Key {
 }
 
 impl Span {
-    /// From one key on, and before the other.
+    /// The range `from..to`.
     #[must_use]
     pub fn new(from: impl Into<Key>, to: impl Into<Key>) -> Self {
         Span { from: from.into(), to: Some(to.into()) }
@@ -97,7 +97,7 @@ impl Span {
         self.from <= *key && self.to.as_ref().is_none_or(|to| key < to)
     }
 
-    /// Whether no key does.
+    /// Whether the span contains no key.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         !self.contains(&self.from)

@@ -1,5 +1,4 @@
-//! What one partition of a table can be asked, and what it answers. Commands stand in the log as they are
-//! encoded here.
+//! The commands, queries and answers of a table partition. Commands are logged in this encoding.
 
 mod key;
 mod txn;
@@ -21,9 +20,8 @@ pub enum Command {
     Begin {
         /// This partition, which will decide.
         primary: GroupId,
-        /// Those of the other parts.
+        /// The other participating partitions.
         others: Vec<GroupId>,
-        /// Its part.
         part: Txn,
     },
     /// Locks the keys of a further part.
@@ -33,20 +31,14 @@ pub enum Command {
         /// This partition's part.
         part: Txn,
     },
-    /// Ends a part that is prepared. What the primary is told first is the decision.
-    Decide {
-        /// Which.
-        id: TxnId,
-        /// With its writes, or without.
-        commit: bool,
-    },
+    /// Commits or aborts a prepared part. The first decision that the primary applies is final.
+    Decide { id: TxnId, commit: bool },
     /// All parts have committed: the primary need not remember it.
     Forget(TxnId),
     /// A step in handing a span over to another partition.
     Handover {
-        /// Ascends in a table.
+        /// Increases with each handover of a table.
         number: u64,
-        /// Which.
         step: Step,
     },
 }
@@ -54,15 +46,15 @@ pub enum Command {
 /// The steps of a handover, in their order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Step {
-    /// To the taker: these keys will come.
+    /// To the target: prepare to import this span.
     Expect(Span),
-    /// To the giver: keep a journal of the keys that change in this span.
+    /// To the source: start a journal of the keys that change in this span.
     Offer(Span),
-    /// To the taker; with the last parcel it serves the span.
-    Take(Parcel),
-    /// To the giver: serve the span no longer.
+    /// To the target: store these rows. After the last chunk it serves the span.
+    Ingest(RowChunk),
+    /// To the source: stop serving the span.
     Seal,
-    /// To the giver: delete some of what was given.
+    /// To the source: delete a batch of the transferred rows.
     Clear,
 }
 
@@ -71,18 +63,18 @@ pub enum Step {
 pub enum Cursor {
     /// The rows before this key are copied.
     Rows(Key),
-    /// All rows are, and so many changes of the journal.
+    /// All rows and this many journal entries are copied.
     Journal(u64),
 }
 
 /// Rows on their way to another partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Parcel {
-    /// It is taken only there.
+pub struct RowChunk {
+    /// The target accepts the chunk only if its cursor is here.
     pub from: Cursor,
     /// `None` in the last one.
     pub next: Option<Cursor>,
-    /// The giver had nothing further when it was made.
+    /// The source had no further changes when it built the chunk.
     pub is_caught_up: bool,
     /// `None` deletes.
     pub rows: Vec<(Key, Option<Bytes>)>,
@@ -93,75 +85,71 @@ pub struct Parcel {
 pub struct TxnId {
     /// The partition that decides.
     pub primary: GroupId,
-    /// Counted there.
+    /// Unique within the primary.
     pub number: u64,
 }
 
-/// A question to a partition.
+/// A read-only request to a partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Query {
     /// A transaction without its writes.
     Txn(Txn),
     /// The first rows of a span that begins in this partition.
     Scan {
-        /// Which.
         span: Span,
-        /// At most so many.
+        /// The maximum number of rows.
         limit: u32,
     },
-    /// The next parcel of a handover.
-    Give {
-        /// Of which.
+    /// The next chunk of a handover.
+    NextChunk {
+        /// The handover's number.
         number: u64,
-        /// Where its taker stands.
+        /// The target's cursor.
         from: Cursor,
     },
     /// A key that would divide the recent requests in two.
-    HeatMiddle,
+    LoadSplitKey,
 }
 
-/// What a partition says.
+/// A partition's response to a command or query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
     /// It is done, or was before.
     Done,
-    /// To `Txn`.
     Txn(TxnResult),
     /// To `Begin` and `Prepare`: the keys are locked, whether the conditions hold or not.
     Prepared {
-        /// The transaction.
         id: TxnId,
         /// What this part has found.
         result: TxnResult,
     },
     /// To `Decide`: it was committed before, and has further parts in these partitions.
     Committed(Vec<GroupId>),
-    /// To `Decide`: nothing is known of it. To `Give` and `HeatMiddle`: there is none.
+    /// To `Decide`: nothing is known of it. To `NextChunk` and `LoadSplitKey`: there is none.
     Nothing,
     /// To `Scan`.
     Page(Page),
-    /// To `Give`.
-    Parcel(Parcel),
-    /// To `Expect` and `Take`: what the taker wants next.
-    Wants(Cursor),
-    /// To `HeatMiddle`.
+    /// To `NextChunk`.
+    RowChunk(RowChunk),
+    /// To `Expect` and `Ingest`: the position that the target needs next.
+    NextCursor(Cursor),
+    /// To `LoadSplitKey`.
     Key(Key),
     /// Not done: a key is not served here.
     Moved,
     /// Not done: this transaction must end first.
     Locked(TxnId),
     /// Not done, or not all of it: ask again.
-    Again,
+    Retry,
     /// Not done: it would read more than [`MAX_TXN_BYTES`].
     TooLarge,
 }
 
-/// What a partition tells of itself in a survey.
+/// The statistics that a partition reports.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
-    /// How many it stores.
     pub rows: u64,
-    /// Of their keys and values.
+    /// The total size of the keys and values.
     pub bytes: u64,
     /// Some transactions that have not ended here.
     pub open: Vec<TxnId>,
@@ -171,16 +159,16 @@ wire!(enum Command {
     0 => Own(span), 1 => Txn(txn), 2 => Begin { primary, others, part }, 3 => Prepare { id, part },
     4 => Decide { id, commit }, 5 => Forget(id), 6 => Handover { number, step },
 });
-wire!(enum Step { 0 => Expect(span), 1 => Offer(span), 2 => Take(parcel), 3 => Seal, 4 => Clear });
+wire!(enum Step { 0 => Expect(span), 1 => Offer(span), 2 => Ingest(chunk), 3 => Seal, 4 => Clear });
 wire!(enum Cursor { 0 => Rows(key), 1 => Journal(count) });
-wire!(struct Parcel { from, next, is_caught_up, rows });
+wire!(struct RowChunk { from, next, is_caught_up, rows });
 wire!(struct TxnId { primary, number });
 wire!(enum Query {
-    0 => Txn(txn), 1 => Scan { span, limit }, 2 => Give { number, from }, 3 => HeatMiddle,
+    0 => Txn(txn), 1 => Scan { span, limit }, 2 => NextChunk { number, from }, 3 => LoadSplitKey,
 });
 wire!(enum Answer {
     0 => Done, 1 => Txn(result), 2 => Prepared { id, result }, 3 => Committed(others), 4 => Nothing,
-    5 => Page(page), 6 => Parcel(parcel), 7 => Wants(cursor), 8 => Key(key), 9 => Moved,
-    10 => Locked(id), 11 => Again, 12 => TooLarge,
+    5 => Page(page), 6 => RowChunk(chunk), 7 => NextCursor(cursor), 8 => Key(key), 9 => Moved,
+    10 => Locked(id), 11 => Retry, 12 => TooLarge,
 });
 wire!(struct Summary { rows, bytes, open });

@@ -15,13 +15,12 @@ pub const MAX_TXN_STEPS: usize = 1000;
 pub const MAX_TXN_BYTES: usize = 3 * 1024 * 1024;
 /// Rows of one page.
 pub const MAX_PAGE_ROWS: usize = 1000;
-/// A page ends with the row that brings it to so many bytes.
+/// A page ends with the row that reaches this size.
 pub const PAGE_BYTES: usize = 1024 * 1024;
 
-/// Reads some rows, and then, if all conditions hold, writes some: all at one moment.
+/// Atomically reads rows and then, if all conditions hold, writes rows.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Txn {
-    /// What must be so.
     pub conditions: Vec<(Key, Expect)>,
     /// Whose values are wanted, as they were before the writes.
     pub reads: Vec<Key>,
@@ -29,14 +28,11 @@ pub struct Txn {
     pub writes: Vec<(Key, Option<Bytes>)>,
 }
 
-/// What a row must be like.
+/// A condition on a row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Expect {
-    /// There is none.
     Absent,
-    /// There is one.
     Present,
-    /// It has these very bytes.
     Value(Bytes),
 }
 
@@ -52,35 +48,34 @@ pub struct TxnResult {
 /// Rows in the order of their keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Page {
-    /// Keys and values.
     pub rows: Vec<(Key, Bytes)>,
     /// Where the scan goes on; `None` at its end.
     pub next: Option<Key>,
 }
 
 impl Txn {
-    /// Only if this row is so.
+    /// Adds a condition.
     #[must_use]
     pub fn when(mut self, key: impl Into<Key>, expect: Expect) -> Self {
         self.conditions.push((key.into(), expect));
         self
     }
 
-    /// Reads this row, too.
+    /// Adds a read.
     #[must_use]
     pub fn get(mut self, key: impl Into<Key>) -> Self {
         self.reads.push(key.into());
         self
     }
 
-    /// Writes this row, too.
+    /// Adds a write.
     #[must_use]
     pub fn put(mut self, key: impl Into<Key>, value: impl Into<Bytes>) -> Self {
         self.writes.push((key.into(), Some(value.into())));
         self
     }
 
-    /// Deletes this row, too.
+    /// Adds a deletion.
     #[must_use]
     pub fn delete(mut self, key: impl Into<Key>) -> Self {
         self.writes.push((key.into(), None));
@@ -93,7 +88,7 @@ impl Txn {
         conditions.chain(&self.reads).chain(self.writes.iter().map(|(key, _)| key))
     }
 
-    /// Every value that it brings.
+    /// The values in its conditions and writes.
     pub fn values(&self) -> impl Iterator<Item = &Bytes> {
         let expected = self.conditions.iter().filter_map(|(_, expect)| match expect {
             Expect::Value(value) => Some(value),
@@ -104,7 +99,7 @@ impl Txn {
 }
 
 impl Expect {
-    /// Whether a row with this value, or none, is so.
+    /// Evaluates the condition. `None` is an absent row.
     #[must_use]
     pub fn holds(&self, value: Option<&Bytes>) -> bool {
         match self {

@@ -1,6 +1,6 @@
-//! What is known of a command before it runs: its arity, its flags, which of its words are keys.
+//! Static command metadata: arity, flags and key positions.
 
-mod rights;
+mod permissions;
 mod table;
 
 use std::sync::LazyLock;
@@ -12,48 +12,47 @@ use crate::{Reply, number};
 /// One command, or one subcommand.
 #[derive(Debug)]
 pub struct Spec {
-    /// Its place in [`all`], in this build.
+    /// The index in [`all`]. Not stable across versions.
     pub id: usize,
     /// In lower case; `xgroup|create` for a subcommand.
     pub name: &'static str,
-    /// So many words; if negative, at least so many.
+    /// The number of words including the name; if negative, the minimum.
     pub arity: i32,
-    /// Of the constants of this module.
+    /// A combination of this module's flag constants.
     pub flags: u16,
     /// Which words are keys.
     pub keys: Keys,
     is_subcommand: bool,
 }
 
-/// It may change its keys.
+/// The command may modify its keys.
 pub const WRITE: u16 = 1;
-/// Its reply may tell what its keys hold.
+/// The reply may reveal the contents of the keys.
 pub const READ: u16 = 2;
-/// Refused where the disk is full.
+/// The command is rejected when the disk is full.
 pub const GROWS: u16 = 4;
-/// It may wait.
+/// The command may block.
 pub const BLOCKS: u16 = 8;
 /// Scripts may not call it.
 pub const NO_SCRIPT: u16 = 16;
 /// The client's node answers it.
 pub const LOCAL: u16 = 32;
-/// It is about all partitions.
-pub const EVERYWHERE: u16 = 64;
+/// The command applies to every partition.
+pub const ALL_PARTITIONS: u16 = 64;
 /// Its second word names a subcommand.
 pub const CONTAINER: u16 = 128;
 /// It runs Lua.
 pub const SCRIPT: u16 = 256;
-/// It only reads the keys behind its first.
+/// The first key is a destination, and the others are only read.
 pub const STORES: u16 = 512;
 
 /// Where a command has its keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Keys {
-    /// Nowhere.
     None,
     /// The first, the last (from the end if negative), and the step between them.
     Span(usize, isize, usize),
-    /// Behind their number, which stands here. With [`STORES`] word 1 is a key, too.
+    /// The position of `numkeys`, which the keys follow. With [`STORES`], word 1 is a key too.
     Counted(usize),
     /// The first half of what follows `STREAMS`, which is looked for from here.
     Streams(usize),
@@ -68,13 +67,13 @@ impl Spec {
         self.flags & flags != 0
     }
 
-    /// Whether running it twice is as good as once: it neither writes, nor waits, nor runs a script.
+    /// Whether the command is safe to repeat: it does not write, block or run a script.
     #[must_use]
     pub fn only_reads(&self) -> bool {
-        self.flags & !EVERYWHERE == READ
+        self.flags & !ALL_PARTITIONS == READ
     }
 
-    /// The keys among these words, as far as they make sense.
+    /// The key arguments. Malformed commands may yield fewer.
     pub fn keys_in<'a>(&self, words: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a> {
         let is = |at: &usize, word: &str| words[*at].eq_ignore_ascii_case(word.as_bytes());
         let (first, from, count, step) = match self.keys {
@@ -99,7 +98,7 @@ impl Spec {
         first.into_iter().chain(words.iter().skip(from).take(count).step_by(step))
     }
 
-    /// What it says to a wrong number of words.
+    /// The error reply for a wrong number of arguments.
     #[must_use]
     pub fn wrong_arity(&self) -> Reply {
         Reply::error(format!("ERR wrong number of arguments for '{}' command", self.name))
@@ -112,20 +111,20 @@ pub fn all() -> &'static [Spec] {
     &INDEX.specs
 }
 
-/// The one of this name, in any case.
+/// Looks up a command by name, ignoring case.
 #[must_use]
 pub fn named(name: &[u8]) -> Option<&'static Spec> {
     let mut bucket = INDEX.buckets[bucket_of(name)].iter().map(|id| &INDEX.specs[*id]);
     bucket.find(|spec| spec.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// The one that these words call, of which there is at least one; or what Redis says.
+/// Looks up the command in `words`, which must not be empty, and checks its arity.
 pub fn find(words: &[Bytes]) -> Result<&'static Spec, Reply> {
     let top = named(&words[0]).filter(|spec| !spec.is_subcommand);
     let mut spec = top.ok_or_else(|| unknown(words))?;
     if spec.is(CONTAINER) && words.len() > 1 {
         spec = named(&[spec.name.as_bytes(), b"|", &words[1]].concat()).ok_or_else(|| {
-            let (word, name) = (shown(&words[1]), spec.name.to_uppercase());
+            let (word, name) = (printable(&words[1]), spec.name.to_uppercase());
             Reply::error(format!("ERR unknown subcommand '{word}'. Try {name} HELP."))
         })?;
     }
@@ -134,17 +133,17 @@ pub fn find(words: &[Bytes]) -> Result<&'static Spec, Reply> {
     if fits { Ok(spec) } else { Err(spec.wrong_arity()) }
 }
 
-/// A user's word as it stands in an error.
+/// An argument as truncated text, for error messages.
 #[must_use]
-pub fn shown(word: &[u8]) -> String {
-    String::from_utf8_lossy(&word[..word.len().min(SHOWN_BYTES)]).into_owned()
+pub fn printable(word: &[u8]) -> String {
+    String::from_utf8_lossy(&word[..word.len().min(MAX_PRINTED_BYTES)]).into_owned()
 }
 
 fn unknown(words: &[Bytes]) -> Reply {
-    let (name, mut rest) = (shown(&words[0]), String::new());
+    let (name, mut rest) = (printable(&words[0]), String::new());
     for word in &words[1..] {
-        let Some(room @ 1..) = SHOWN_BYTES.checked_sub(rest.len()) else { break };
-        rest += &format!("'{}' ", shown(&word[..word.len().min(room)]));
+        let Some(room @ 1..) = MAX_PRINTED_BYTES.checked_sub(rest.len()) else { break };
+        rest += &format!("'{}' ", printable(&word[..word.len().min(room)]));
     }
     Reply::error(format!("ERR unknown command '{name}', with args beginning with: {rest}"))
 }
@@ -179,4 +178,4 @@ fn bucket_of(name: &[u8]) -> usize {
 }
 
 const BUCKETS: usize = 1024;
-const SHOWN_BYTES: usize = 128;
+const MAX_PRINTED_BYTES: usize = 128;

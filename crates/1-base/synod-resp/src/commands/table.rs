@@ -1,7 +1,9 @@
 //! All commands. A row has flags, where the keys are, and the commands that share both, each as `name:arity`.
 
 use super::Keys::{self, Counted, Span, Stored, Streams};
-use super::{BLOCKS, CONTAINER, EVERYWHERE, GROWS, LOCAL, NO_SCRIPT, READ, SCRIPT, STORES, WRITE};
+use super::{
+    ALL_PARTITIONS, BLOCKS, CONTAINER, GROWS, LOCAL, NO_SCRIPT, READ, SCRIPT, STORES, WRITE,
+};
 
 const NONE: Keys = Keys::None;
 const ONE: Keys = Span(1, 1, 1);
@@ -26,8 +28,8 @@ pub(super) const ROWS: &[(u16, Keys, &str)] = &[
     (READ | ADD, TWO, "copy:-3"),
     (ADD, ONE, "restore:-4"),
     (READ | ADD, Stored(2), "sort:-2"),
-    (READ | EVERYWHERE, NONE, "keys:2 scan:-2 randomkey:1 dbsize:1"),
-    (WRITE | EVERYWHERE, NONE, "flushdb:-1 flushall:-1 swapdb:3"),
+    (READ | ALL_PARTITIONS, NONE, "keys:2 scan:-2 randomkey:1 dbsize:1"),
+    (WRITE | ALL_PARTITIONS, NONE, "flushdb:-1 flushall:-1 swapdb:3"),
     // Strings, bitmaps, HyperLogLog
     (READ, ONE, "get:2 strlen:2 getrange:4 substr:4 getbit:3 bitcount:-2 bitpos:-3 bitfield_ro:-2"),
     (READ, ALL, "mget:-2 pfcount:-2"),
@@ -61,7 +63,7 @@ pub(super) const ROWS: &[(u16, Keys, &str)] = &[
     (TAKE, ONE, "srem:-3 spop:-2"),
     (TAKE, TWO, "smove:4"),
     (ADD | STORES, ALL, "sinterstore:-3 sunionstore:-3 sdiffstore:-3"),
-    // Sorted sets, places
+    // Sorted sets, geospatial indexes
     (READ, ONE, "zcard:2 zscore:3 zmscore:-3 zrank:3 zrevrank:3 zcount:4 zlexcount:4 zrandmember:-2 zscan:-3"),
     (READ, ONE, "zrange:-4 zrevrange:-4 zrangebyscore:-4 zrevrangebyscore:-4 zrangebylex:-4 zrevrangebylex:-4"),
     (READ, Counted(1), "zunion:-3 zinter:-3 zdiff:-3 zintercard:-3"),
@@ -86,11 +88,11 @@ pub(super) const ROWS: &[(u16, Keys, &str)] = &[
     (TAKE | BLOCKS, Streams(4), "xreadgroup:-7"),
     // Scripts
     (SCRIPT | NO_SCRIPT, Counted(2), "eval:-3 evalsha:-3 eval_ro:-3 evalsha_ro:-3 fcall:-3 fcall_ro:-3"),
-    (EVERYWHERE | NO_SCRIPT, NONE, "script|load:3 script|exists:-3"),
-    (WRITE | EVERYWHERE | NO_SCRIPT, NONE, "script|flush:-2 function|flush:-2 function|delete:3"),
-    (ADD | EVERYWHERE | NO_SCRIPT, NONE, "function|load:-3"),
+    (ALL_PARTITIONS | NO_SCRIPT, NONE, "script|load:3 script|exists:-3"),
+    (WRITE | ALL_PARTITIONS | NO_SCRIPT, NONE, "script|flush:-2 function|flush:-2 function|delete:3"),
+    (ADD | ALL_PARTITIONS | NO_SCRIPT, NONE, "function|load:-3"),
     (NO_SCRIPT, NONE, "script|kill:2 function|kill:2 function|list:-2"),
-    // Messages
+    // Pub/sub
     (0, NONE, "publish:3 pubsub|channels:-2 pubsub|numsub:-2 pubsub|numpat:2"),
     (0, NONE, "pubsub|shardchannels:-2 pubsub|shardnumsub:-2"),
     (0, ONE, "spublish:3"),

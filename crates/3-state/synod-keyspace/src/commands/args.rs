@@ -1,4 +1,4 @@
-//! [`Args`]: the words of a command behind its name, read from left to right.
+//! The signature of command handlers, and [`Args`], a cursor over a command's arguments.
 
 use std::ops::Range;
 
@@ -6,14 +6,20 @@ use bytes::Bytes;
 use synod_resp::commands::Spec;
 use synod_resp::{Reply, number};
 
-use crate::db::{Db, Kind};
-use crate::fail::{Halt, NO_RIGHT, NOT_FLOAT, NOT_INT, Result, SYNTAX, demand};
+use crate::db::Db;
+use crate::error::{Halt, NO_PERMISSION, NOT_FLOAT, NOT_INT, Result, SYNTAX, ensure};
+use crate::kind::Kind;
+
+/// Called after the arity check. If it fails, its changes are rolled back.
+pub(super) type Handler = fn(&mut Db, &mut Args<'_>) -> Result<Reply>;
+
+pub(super) type Family = &'static [(&'static str, Handler)];
 
 /// A word that is missing is a syntax error.
 #[derive(Clone)]
 pub(super) struct Args<'a> {
     pub spec: &'static Spec,
-    /// All, with the name.
+    /// The whole command, including its name.
     pub words: &'a [Bytes],
     /// Those that were not read yet.
     pub rest: &'a [Bytes],
@@ -29,11 +35,13 @@ impl<'a> Args<'a> {
         self.rest.split_off_first().ok_or(SYNTAX)
     }
 
-    /// The key behind `STORE`. Who looks for that word alone is misled by a key or a pattern of that name.
+    /// Reads the key after `STORE` and checks its permission, because a key or pattern named `store`
+    /// misleads the generic check.
     pub fn target(&mut self, db: &Db) -> Result<&'a Bytes> {
         let name = self.word()?;
-        let may = db.caller.rights.as_ref().is_none_or(|rights| rights.write.has(name));
-        demand(may, NO_RIGHT).map(|()| name)
+        let may =
+            db.caller.permissions.as_ref().is_none_or(|permissions| permissions.write.has(name));
+        ensure(may, NO_PERMISSION).map(|()| name)
     }
 
     pub fn some(&mut self, count: usize) -> Result<&'a [Bytes]> {
@@ -52,12 +60,12 @@ impl<'a> Args<'a> {
         number::int(self.word()?).ok_or(NOT_INT)
     }
 
-    /// A number from `least` on; these words for anything else.
+    /// Reads an integer of at least `least`, or fails with `refusal`.
     pub fn at_least(&mut self, least: i64, refusal: &'static str) -> Result<u64> {
         Ok(number::int(self.word()?).filter(|number| *number >= least).ok_or(refusal)? as u64)
     }
 
-    /// One that has an opposite.
+    /// Reads an integer that can be negated.
     pub fn signed(&mut self) -> Result<i64> {
         let refusal = "ERR value is out of range, value must between -9223372036854775807 and \
             9223372036854775807";
@@ -74,14 +82,14 @@ impl<'a> Args<'a> {
         number::float(self.word()?).ok_or(NOT_FLOAT)
     }
 
-    /// Takes the next word if it is this one, in any case.
+    /// Consumes the next argument if it equals `flag`, ignoring case.
     pub fn flag(&mut self, flag: &str) -> bool {
         let is_next = self.rest.first().is_some_and(|w| w.eq_ignore_ascii_case(flag.as_bytes()));
         self.rest = &self.rest[usize::from(is_next)..];
         is_next
     }
 
-    /// The same for one of several.
+    /// Like `flag`, for several alternatives.
     pub fn one_of(&mut self, flags: &[&'static str]) -> Option<&'static str> {
         flags.iter().copied().find(|flag| self.flag(flag))
     }
@@ -91,7 +99,7 @@ impl<'a> Args<'a> {
     }
 
     pub fn end(&self) -> Result<()> {
-        demand(self.rest.is_empty(), SYNTAX)
+        ensure(self.rest.is_empty(), SYNTAX)
     }
 
     /// `numkeys key.. END [COUNT n]` of `LMPOP` and `ZMPOP`: the keys, whether it is the second end, the
@@ -105,7 +113,7 @@ impl<'a> Args<'a> {
     }
 }
 
-/// From one index to another, both included, negative ones from the end: the ranks that so many have there.
+/// Converts inclusive indexes, negative ones counting from the end, to a range of ranks within `length`.
 pub(super) fn ranks(first: i64, last: i64, length: u64) -> Range<u64> {
     let place = |index: i64| if index < 0 { index.saturating_add(length as i64) } else { index };
     let end = place(last).saturating_add(1).clamp(0, length as i64);
@@ -114,15 +122,15 @@ pub(super) fn ranks(first: i64, last: i64, length: u64) -> Range<u64> {
 
 /// Seconds with decimals, in milliseconds.
 pub(super) fn timeout(word: &[u8]) -> Result<u64> {
-    Ok(number::timeout(word)?)
+    Ok(number::timeout(word).map_err(|error| error.to_string())?)
 }
 
-/// The keys that a command which may wait is to try.
-pub(super) fn awaited(db: &Db, keys: &[Bytes]) -> Vec<Bytes> {
+/// After a wake-up, only the key that caused it.
+pub(super) fn keys_to_try(db: &Db, keys: &[Bytes]) -> Vec<Bytes> {
     db.caller.woken_by.clone().map_or_else(|| keys.to_vec(), |key| vec![key])
 }
 
-/// None of them has anything. With a timeout the command waits, where it may; else it answers so.
+/// For a command that found no data: blocks if it has a timeout and may block, and otherwise returns `nil`.
 pub(super) fn wait(db: &Db, kind: Kind, timeout: Option<u64>, nil: Reply) -> Result<Reply> {
     match timeout.filter(|_| db.caller.may_wait) {
         Some(timeout) => Err(Halt::Wait { kind, timeout, words: None }.into()),
@@ -130,7 +138,8 @@ pub(super) fn wait(db: &Db, kind: Kind, timeout: Option<u64>, nil: Reply) -> Res
     }
 }
 
-/// As bounds and `SORT` take it: spaces may come first, nothing is 0, and too much is infinite.
+/// Parses a float as range bounds and `SORT` do: leading spaces are allowed, empty is 0, overflow is
+/// infinite.
 pub(super) fn lax_float(word: &[u8]) -> Option<f64> {
     let text = if word.is_empty() { b"0" } else { word.trim_ascii_start() };
     std::str::from_utf8(text).ok()?.parse().ok().filter(|number: &f64| !number.is_nan())

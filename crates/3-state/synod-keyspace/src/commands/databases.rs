@@ -1,14 +1,14 @@
-//! All keys of a database, as far as this partition has them; and what scripts may ask of the server.
+//! Commands on a whole database within this partition, and server commands available to scripts.
 
 use bytes::Bytes;
 use synod_resp::Reply;
 use synod_resp::limits::DATABASES;
 
+use super::args::{Args, Family};
 use super::members::Scan;
-use super::{Args, Family};
-use crate::db::{Db, cells_of};
-use crate::fail::{Halt, Result, demand};
-use crate::hashing::{ORDER_BYTES, cursor_of, order_at};
+use crate::db::{Db, key_range_of};
+use crate::error::{Halt, Result, ensure};
+use crate::hashing::{SCAN_HASH_BYTES, cursor_of, scan_hash_at};
 
 pub(super) const COMMANDS: Family = &[
     ("dbsize", |db, _| Ok(db.database().keys.into())),
@@ -27,9 +27,9 @@ pub(super) const COMMANDS: Family = &[
 
 pub(super) fn database(number: i64) -> Result<u32> {
     let refusal = "ERR value is out of range, value must between -2147483648 and 2147483647";
-    demand(i32::try_from(number).is_ok(), refusal)?;
+    ensure(i32::try_from(number).is_ok(), refusal)?;
     let is_one = (0..i64::from(DATABASES)).contains(&number);
-    demand(is_one, "ERR DB index is out of range").map(|()| number as u32)
+    ensure(is_one, "ERR DB index is out of range").map(|()| number as u32)
 }
 
 fn keys(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
@@ -37,19 +37,19 @@ fn keys(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     Ok(Reply::array(page(db, &all)?.0))
 }
 
-/// Above the bits of an order, a cursor has its partition's place.
+/// A cursor holds the partition index above the bits of the scan hash.
 fn scan(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (names, next) = page(db, &Scan::read(args)?)?;
-    let place = if next.is_some() { db.place } else { (db.place + 1) % db.partitions };
-    let cursor = u64::from(place) << synod_resp::slot::CURSOR_BITS | next.unwrap_or(0);
+    let partition = if next.is_some() { db.partition } else { (db.partition + 1) % db.partitions };
+    let cursor = u64::from(partition) << synod_resp::slot::CURSOR_BITS | next.unwrap_or(0);
     Ok(Reply::Array(vec![cursor.to_string().into(), Reply::array(names)]))
 }
 
 fn random_key(db: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
-    // Gaps between hashes differ; a draw among some neighbours evens that out.
-    let (start, mut names) = (db.dice.u64(..), Vec::new());
+    // Gaps between hashes vary, so choose among several neighbors to reduce the bias.
+    let (start, mut names) = (db.rng.u64(..), Vec::new());
     for cursor in [start, 0] {
-        let count = NEIGHBOURS.saturating_sub(names.len() as u64);
+        let count = RANDOM_KEY_CANDIDATES.saturating_sub(names.len() as u64);
         let mut next = Some(cursor).filter(|_| count > 0);
         while let Some(cursor) = next {
             let (more, after) = page(db, &Scan { cursor, count, pattern: None, kind: None })?;
@@ -59,21 +59,21 @@ fn random_key(db: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
     }
     names.sort();
     names.dedup();
-    Ok(db.dice.choice(names).into())
+    Ok(db.rng.choice(names).into())
 }
 
-/// Names, and the order at which more may come.
+/// Returns key names and the cursor of the next page.
 fn page(db: &mut Db, scan: &Scan<'_>) -> Result<(Vec<Bytes>, Option<u64>)> {
-    let ((prefix, end), start) = (cells_of(db.database().id), order_at(scan.cursor));
+    let ((prefix, end), start) = (key_range_of(db.database().id), scan_hash_at(scan.cursor));
     let (mut from, mut left) = (Bytes::from([&prefix[..], &start].concat()), scan.count);
-    let must_look = db.database().expiring > 0 || scan.kind.is_some();
+    let must_load = db.database().expiring > 0 || scan.kind.is_some();
     let mut names = Vec::new();
     while db.database().keys > 0 {
-        let (cells, next) = db.list(&from, &end, left.clamp(1, LISTED) as usize)?;
+        let (cells, next) = db.list(&from, &end, left.clamp(1, MAX_LIST_BATCH) as usize)?;
         // Cells that have just been deleted count for little.
         left = left.saturating_sub(cells.len().max(1) as u64);
-        for name in cells.iter().map(|cell| cell.slice(prefix.len() + ORDER_BYTES..)) {
-            if scan.wants(db, &name)? && (!must_look || is_shown(db, &name, scan.kind)?) {
+        for name in cells.iter().map(|cell| cell.slice(prefix.len() + SCAN_HASH_BYTES..)) {
+            if scan.wants(db, &name)? && (!must_load || is_listed(db, &name, scan.kind)?) {
                 names.push(name);
             }
         }
@@ -86,8 +86,8 @@ fn page(db: &mut Db, scan: &Scan<'_>) -> Result<(Vec<Bytes>, Option<u64>)> {
     Ok((names, None))
 }
 
-fn is_shown(db: &mut Db, name: &Bytes, kind: Option<&Bytes>) -> Result<bool> {
-    let found = if db.reach(name).is_ok() { db.find(name)? } else { db.peek(name)? };
+fn is_listed(db: &mut Db, name: &Bytes, kind: Option<&Bytes>) -> Result<bool> {
+    let found = if db.check_key_access(name).is_ok() { db.find(name)? } else { db.peek(name)? };
     Ok(found.is_some_and(|o| kind.is_none_or(|k| k.eq_ignore_ascii_case(o.kind.name().as_bytes()))))
 }
 
@@ -95,7 +95,7 @@ fn flush(db: &mut Db, args: &mut Args<'_>, numbers: std::ops::Range<u32>) -> Res
     args.one_of(&["async", "sync"]);
     args.end()?;
     for number in numbers {
-        db.within(number, |db| shake(db).and_then(|()| db.flush()))?;
+        db.with_db(number, |db| touch_all(db).and_then(|()| db.flush()))?;
     }
     Ok(Reply::OK)
 }
@@ -106,20 +106,20 @@ fn swap(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let b = index().ok_or("ERR invalid second DB index")?;
     let both = [database(a)?, database(b)?];
     if a != b {
-        both.iter().try_for_each(|number| db.within(*number, shake))?;
-        db.head.databases.0.swap(a as usize, b as usize);
-        db.head_changed();
-        both.iter().try_for_each(|number| db.within(*number, shake))?;
+        both.iter().try_for_each(|number| db.with_db(*number, touch_all))?;
+        db.header.databases.0.swap(a as usize, b as usize);
+        db.mark_header_changed();
+        both.iter().try_for_each(|number| db.with_db(*number, touch_all))?;
     }
     Ok(Reply::OK)
 }
 
-/// All keys that the selected database has count as written.
-fn shake(db: &mut Db) -> Result<()> {
+/// Marks every key of the selected database as modified.
+fn touch_all(db: &mut Db) -> Result<()> {
     if let Some(holder) = db.lent.values().next() {
         return Err(Halt::Locked(*holder).into());
     }
-    db.is_shaken = true;
+    db.all_keys_touched = true;
     for name in db.watches.names_in(db.caller.db) {
         if db.peek(&name)?.is_some() {
             db.touch(&name);
@@ -145,7 +145,7 @@ fn time(db: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
     Ok(Reply::array([db.now() / 1000, db.now() % 1000 * 1000].map(|part| part.to_string())))
 }
 
-/// What a partition knows of it.
+/// The subset of `INFO` that scripts get.
 fn info(_: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
     let version = synod_resp::REDIS_VERSION;
     Ok(Reply::text(format!(
@@ -153,5 +153,5 @@ fn info(_: &mut Db, _: &mut Args<'_>) -> Result<Reply> {
     )))
 }
 
-const LISTED: u64 = 1024;
-const NEIGHBOURS: u64 = 16;
+const MAX_LIST_BATCH: u64 = 1024;
+const RANDOM_KEY_CANDIDATES: u64 = 16;

@@ -5,16 +5,18 @@ use synod_rdb::{StreamEntry, Value};
 use synod_resp::limits::MAX_COMMAND_BYTES;
 use synod_resp::{Reply, number};
 
-use super::hashes::{Field, Place};
+use super::args::{Args, Family};
+use super::hashes::{Field, FieldEntry};
 use super::members::{key_of, member_of};
-use super::{Args, Family, sorted_sets, streams};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::{NOT_INT, Result, SYNTAX, demand};
+use super::{sorted_sets, streams};
+use crate::db::{Db, EventClass, Object};
+use crate::error::{NOT_INT, Result, SYNTAX, ensure};
+use crate::kind::Kind;
 use crate::tree::Item;
 
 pub(super) const COMMANDS: Family = &[("dump", dump), ("restore", restore)];
 
-/// What unpacking a byte of a payload is worth.
+/// The cost charged per byte of payload.
 const UNPACK_COST: usize = 4;
 
 fn dump(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
@@ -51,10 +53,10 @@ fn options(args: &mut Args<'_>) -> Result<(bool, bool)> {
             "replace" => replaces = true,
             "absttl" => is_absolute = true,
             _ if *hint.get_or_insert(option) != option => return Err(SYNTAX),
-            "idletime" => demand(args.int()? >= 0, "ERR Invalid IDLETIME value, must be >= 0")?,
+            "idletime" => ensure(args.int()? >= 0, "ERR Invalid IDLETIME value, must be >= 0")?,
             _ => {
                 let is_byte = u8::try_from(args.int()?).is_ok();
-                demand(is_byte, "ERR Invalid FREQ value, must be >= 0 and <= 255")?;
+                ensure(is_byte, "ERR Invalid FREQ value, must be >= 0 and <= 255")?;
             }
         }
     }
@@ -64,28 +66,28 @@ fn options(args: &mut Args<'_>) -> Result<(bool, bool)> {
 fn restore(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, ttl, payload) = (args.word()?, args.word()?, args.word()?);
     let (replaces, is_absolute) = options(args)?;
-    let was_there = db.find(name)?.is_some();
-    demand(replaces || !was_there, "BUSYKEY Target key name already exists.")?;
+    let existed = db.find(name)?.is_some();
+    ensure(replaces || !existed, "BUSYKEY Target key name already exists.")?;
     let (ttl, now) = (number::int(ttl).ok_or(NOT_INT)?, db.now());
-    demand(ttl >= 0, "ERR Invalid TTL value, must be >= 0")?;
+    ensure(ttl >= 0, "ERR Invalid TTL value, must be >= 0")?;
     let at = if is_absolute { ttl } else { ttl.saturating_add(now as i64) };
     let expires_at = (ttl > 0).then_some(at as u64);
     let value = unpack(db, payload)?;
-    if value.is_nothing() || expires_at.is_some_and(|at| at <= now) {
+    if value.is_empty_collection() || expires_at.is_some_and(|at| at <= now) {
         return db.delete(name).map(|_| Reply::OK);
-    } else if was_there {
-        db.notify(name, Class::New, "new");
+    } else if existed {
+        db.notify(name, EventClass::New, "new");
     }
     import(db, name, value)?;
-    db.amend(name, |object| object.expires_at = expires_at)?;
-    db.changed(name, Class::Generic, "restore");
+    db.update_object(name, |object| object.expires_at = expires_at)?;
+    db.signal_modified(name, EventClass::Generic, "restore");
     Ok(Reply::OK)
 }
 
-/// Without the fields whose time is over.
+/// Decodes a payload and drops expired hash fields.
 fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
-    db.spend(payload.len() * UNPACK_COST)?;
-    let mut value = synod_rdb::restore(payload).map_err(|error| match error.is_footer() {
+    db.charge(payload.len() * UNPACK_COST)?;
+    let mut value = synod_rdb::restore(payload).map_err(|error| match error.is_footer_error() {
         true => "ERR DUMP payload version or checksum are wrong",
         false => "ERR Bad data format",
     })?;
@@ -100,7 +102,8 @@ fn unpack(db: &mut Db, payload: &[u8]) -> Result<Value> {
     Ok(value)
 }
 
-/// A compressed one can be more than a command could bring, and would be one cell. Strings are in chunks.
+/// An element is one cell, and after decompression it can exceed the command size limit. Strings are
+/// chunked.
 fn largest_element(value: &Value) -> Option<usize> {
     match value {
         Value::String(_) => None,
@@ -122,24 +125,28 @@ fn import(db: &mut Db, name: &Bytes, value: Value) -> Result<()> {
         Value::String(bytes) => db.set_string(name, &bytes),
         Value::Stream(stream) => streams::import(db, name, stream),
         Value::List(values) => {
-            let tree = db.make(name, Kind::List)?.tree();
+            let tree = db.create_key(name, Kind::List)?.tree();
             values.iter().try_for_each(|value| tree.insert_at(db, u64::MAX, &[], value))
         }
         Value::Set(members) => {
-            let tree = db.make(name, Kind::Set)?.tree();
+            let tree = db.create_key(name, Kind::Set)?.tree();
             members.iter().try_for_each(|member| tree.put(db, &key_of(member), &[]).map(drop))
         }
         Value::SortedSet(members) => {
-            let set = db.make(name, Kind::SortedSet)?;
+            let set = db.create_key(name, Kind::SortedSet)?;
             for (member, score) in members {
                 sorted_sets::put(db, set, &member, score)?;
             }
             Ok(())
         }
         Value::Hash(fields) => {
-            let hash = db.make(name, Kind::Hash)?;
+            let hash = db.create_key(name, Kind::Hash)?;
             fields.iter().try_for_each(|field| {
-                Place::find(db, name, hash, &field.name)?.put(db, &field.value, field.expires_at)
+                FieldEntry::find(db, name, hash, &field.name)?.put(
+                    db,
+                    &field.value,
+                    field.expires_at,
+                )
             })
         }
     }

@@ -4,13 +4,14 @@
 use bytes::Bytes;
 use synod_resp::{Reply, number};
 
+use super::args::{Args, Family};
 use super::keys::count;
-use super::members::{self, SMALL, key_of, member_of, tree_of};
+use super::members::{self, SMALL_COLLECTION_LEN, key_of, member_of, tree_of};
 use super::strings::{NOT_FINITE, OVERFLOW};
-use super::{Args, Family};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::{NOT_FLOAT, Result, demand};
-use crate::patch::{put_number, take_number};
+use crate::db::{Db, EventClass, Object};
+use crate::error::{NOT_FLOAT, Result, ensure};
+use crate::kind::Kind;
+use crate::patch::{put_varint, take_varint};
 use crate::tree::Item;
 
 pub(super) const COMMANDS: Family = &[
@@ -36,7 +37,7 @@ pub(super) const COMMANDS: Family = &[
 
 #[derive(Clone)]
 pub(super) struct Field {
-    /// Fields that came later have a higher one.
+    /// Increases in insertion order.
     pub rank: u64,
     pub expires_at: Option<u64>,
     pub value: Bytes,
@@ -45,24 +46,24 @@ pub(super) struct Field {
 impl Field {
     pub fn read(bytes: &Bytes) -> Field {
         let mut rest = &bytes[..];
-        let (rank, at) = (take_number(&mut rest).unwrap_or(0), take_number(&mut rest));
+        let (rank, at) = (take_varint(&mut rest).unwrap_or(0), take_varint(&mut rest));
         Field { rank, expires_at: at.filter(|at| *at > 0), value: bytes.slice_ref(rest) }
     }
 }
 
 /// One member of one hash, as it is now.
-pub(super) struct Place<'a> {
+pub(super) struct FieldEntry<'a> {
     name: &'a Bytes,
     hash: Object,
     key: Vec<u8>,
     pub field: Option<Field>,
 }
 
-impl<'a> Place<'a> {
+impl<'a> FieldEntry<'a> {
     pub fn find(db: &mut Db, name: &'a Bytes, hash: Object, member: &[u8]) -> Result<Self> {
         let key = key_of(member);
         let field = hash.tree().get(db, &key)?.as_ref().map(Field::read);
-        Ok(Place { name, hash, key, field })
+        Ok(FieldEntry { name, hash, key, field })
     }
 
     pub fn expires_at(&self) -> Option<u64> {
@@ -71,8 +72,11 @@ impl<'a> Place<'a> {
 
     pub fn put(&self, db: &mut Db, value: &[u8], expires_at: Option<u64>) -> Result<()> {
         let mut bytes = Vec::with_capacity(value.len() + 16);
-        put_number(&mut bytes, self.field.as_ref().map_or_else(|| db.head.new_ids(1), |f| f.rank));
-        put_number(&mut bytes, expires_at.unwrap_or(0));
+        put_varint(
+            &mut bytes,
+            self.field.as_ref().map_or_else(|| db.header.new_ids(1), |f| f.rank),
+        );
+        put_varint(&mut bytes, expires_at.unwrap_or(0));
         bytes.extend_from_slice(value);
         self.hash.tree().put(db, &self.key, &bytes)?;
         self.reschedule(db, expires_at)
@@ -92,22 +96,22 @@ impl<'a> Place<'a> {
         let entry = |at: u64| [&at.to_be_bytes()[..], &self.key].concat();
         old.map(|at| deadlines.remove(db, &entry(at))).transpose()?;
         new.map(|at| deadlines.put(db, &entry(at), &[])).transpose()?;
-        super::hash_ttl::note_first(db, self.name, self.hash)
+        db.update_field_deadline(self.name, self.hash)
     }
 }
 
 fn set(db: &mut Db, args: &mut Args<'_>, replaces: bool) -> Result<Reply> {
     let (name, pairs) = (args.word()?, args.pairs()?);
-    let (hash, mut added) = (db.open_or_make(name, Kind::Hash)?, 0);
+    let (hash, mut added) = (db.open_or_create(name, Kind::Hash)?, 0);
     for [member, value] in pairs {
-        let place = Place::find(db, name, hash, member)?;
-        if place.field.is_some() && !replaces {
+        let entry = FieldEntry::find(db, name, hash, member)?;
+        if entry.field.is_some() && !replaces {
             return Ok(Reply::Int(0));
         }
-        added += i64::from(place.field.is_none());
-        place.put(db, value, None)?;
+        added += i64::from(entry.field.is_none());
+        entry.put(db, value, None)?;
     }
-    db.changed(name, Class::Hash, "hset");
+    db.signal_modified(name, EventClass::Hash, "hset");
     Ok(added.into())
 }
 
@@ -118,19 +122,19 @@ fn values(db: &mut Db, args: &mut Args<'_>) -> Result<Vec<Option<Bytes>>> {
 }
 
 fn all(db: &mut Db, args: &mut Args<'_>) -> Result<Vec<(Reply, Reply)>> {
-    Ok(shown(tree_of(db, args, Kind::Hash)?.all(db)?))
+    Ok(to_reply(tree_of(db, args, Kind::Hash)?.all(db)?))
 }
 
-/// A few are in the order in which they came.
-fn shown(mut items: Vec<Item>) -> Vec<(Reply, Reply)> {
-    if items.len() as u64 <= SMALL {
-        items.sort_by_key(|item| take_number(&mut &item.value[..]));
+/// Small hashes are returned in insertion order.
+fn to_reply(mut items: Vec<Item>) -> Vec<(Reply, Reply)> {
+    if items.len() as u64 <= SMALL_COLLECTION_LEN {
+        items.sort_by_key(|item| take_varint(&mut &item.value[..]));
     }
     items.iter().map(|item| (member_of(item).into(), value_of(item))).collect()
 }
 
 fn flat(items: Vec<Item>) -> Vec<Reply> {
-    shown(items).into_iter().flat_map(<[Reply; 2]>::from).collect()
+    to_reply(items).into_iter().flat_map(<[Reply; 2]>::from).collect()
 }
 
 fn value_of(item: &Item) -> Reply {
@@ -140,9 +144,9 @@ fn value_of(item: &Item) -> Reply {
 fn delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
     let Some(hash) = db.open(name, Kind::Hash)? else { return Ok(Reply::Int(0)) };
-    let deleted = count(args, |member| Place::find(db, name, hash, member)?.delete(db))?;
+    let deleted = count(args, |member| FieldEntry::find(db, name, hash, member)?.delete(db))?;
     if deleted != Reply::Int(0) {
-        db.changed(name, Class::Hash, "hdel");
+        db.signal_modified(name, EventClass::Hash, "hdel");
     }
     db.delete_if_empty(name, hash).map(|()| deleted)
 }
@@ -154,11 +158,11 @@ fn update<T: ToString + Into<Reply>>(
     change: impl FnOnce(&[u8]) -> Result<T, &'static str>,
 ) -> Result<Reply> {
     let name = &args.words[1];
-    let hash = db.open_or_make(name, Kind::Hash)?;
-    let place = Place::find(db, name, hash, &args.words[2])?;
-    let new = change(place.field.as_ref().map_or(b"0", |field| &field.value))?;
-    place.put(db, new.to_string().as_bytes(), place.expires_at())?;
-    db.changed(name, Class::Hash, args.spec.name);
+    let hash = db.open_or_create(name, Kind::Hash)?;
+    let entry = FieldEntry::find(db, name, hash, &args.words[2])?;
+    let new = change(entry.field.as_ref().map_or(b"0", |field| &field.value))?;
+    entry.put(db, new.to_string().as_bytes(), entry.expires_at())?;
+    db.signal_modified(name, EventClass::Hash, args.spec.name);
     Ok(new.into())
 }
 
@@ -174,7 +178,7 @@ fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 
 fn add_float(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let more = &args.words[3];
-    demand(number::float(more).ok_or(NOT_FLOAT)?.is_finite(), "ERR value is NaN or Infinity")?;
+    ensure(number::float(more).ok_or(NOT_FLOAT)?.is_finite(), "ERR value is NaN or Infinity")?;
     update(db, args, |old| {
         number::float(old).ok_or("ERR hash value is not a float")?;
         number::decimal_sum(old, more).ok_or(NOT_FINITE)

@@ -4,10 +4,11 @@ use bytes::Bytes;
 use synod_resp::Reply;
 use synod_resp::limits::MAX_CHANGE_BYTES;
 
+use super::args::{Args, Family};
 use super::databases::database;
-use super::{Args, Family};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::{NO_KEY, Result, demand};
+use crate::db::{Db, EventClass, Object};
+use crate::error::{NO_KEY, Result, ensure};
+use crate::kind::Kind;
 
 pub(super) const COMMANDS: Family = &[
     ("del", |db, args| count(args, |name| db.delete(name))),
@@ -42,24 +43,24 @@ fn rename(db: &mut Db, args: &mut Args<'_>, replaces: bool) -> Result<bool> {
     let object = db.find(from)?.ok_or(NO_KEY)?;
     match db.find(to)? {
         Some(_) if from == to || !replaces => return Ok(false),
-        Some(_) => db.notify(to, Class::New, "new"),
+        Some(_) => db.notify(to, EventClass::New, "new"),
         None => {}
     }
     db.rename(from, object, &(db.caller.db, to.clone()))?;
-    db.changed(from, Class::Generic, "rename_from");
-    db.changed(to, Class::Generic, "rename_to");
+    db.signal_modified(from, EventClass::Generic, "rename_from");
+    db.signal_modified(to, EventClass::Generic, "rename_to");
     Ok(true)
 }
 
 fn move_key(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, to) = (args.word()?, database(args.int()?)?);
-    demand(to != db.caller.db, SAME)?;
-    let (Some(object), None) = (db.find(name)?, db.within(to, |db| db.find(name))?) else {
+    ensure(to != db.caller.db, SAME)?;
+    let (Some(object), None) = (db.find(name)?, db.with_db(to, |db| db.find(name))?) else {
         return Ok(false.into());
     };
     db.rename(name, object, &(to, name.clone()))?;
-    db.changed(name, Class::Generic, "move_from");
-    db.within(to, |db| db.changed(name, Class::Generic, "move_to"));
+    db.signal_modified(name, EventClass::Generic, "move_from");
+    db.with_db(to, |db| db.signal_modified(name, EventClass::Generic, "move_to"));
     Ok(true.into())
 }
 
@@ -72,30 +73,30 @@ fn copy(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
         }
     }
     args.end()?;
-    demand((from, db.caller.db) != (to, target), SAME)?;
-    let is_free = db.within(target, |db| db.find(to))?.is_none() || replaces;
+    ensure((from, db.caller.db) != (to, target), SAME)?;
+    let is_free = db.with_db(target, |db| db.find(to))?.is_none() || replaces;
     let Some(object) = db.find(from)?.filter(|_| is_free) else { return Ok(false.into()) };
     let too_large =
         || format!("ERR value to copy exceeds the limit of {} MiB", MAX_CHANGE_BYTES >> 20);
-    let parcel = db.pack(from, object, MAX_CHANGE_BYTES)?.ok_or_else(too_large)?;
-    db.within(target, |db| {
-        db.notify(to, Class::New, "new");
-        db.changed(to, Class::Generic, "copy_to");
-        db.unpack(to, Some(parcel)).map(|()| true.into())
+    let dump = db.pack(from, object, MAX_CHANGE_BYTES)?.ok_or_else(too_large)?;
+    db.with_db(target, |db| {
+        db.notify(to, EventClass::New, "new");
+        db.signal_modified(to, EventClass::Generic, "copy_to");
+        db.unpack(to, Some(dump)).map(|()| true.into())
     })
 }
 
-/// Each type has one here, which goes by the name of Redis's general one.
+/// Each type has one encoding, reported under the name of Redis's general-purpose one.
 fn encoding(object: Object) -> &'static str {
     ["raw", "quicklist", "hashtable", "skiplist", "hashtable", "stream"][object.kind as usize]
 }
 
 fn untracked(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let refusal = "ERR Synod does not evict keys and does not track their access time or frequency";
-    demand(db.find(args.word()?)?.is_none(), refusal).map(|()| Reply::Nil)
+    ensure(db.find(args.word()?)?.is_none(), refusal).map(|()| Reply::Nil)
 }
 
-/// Its stored bytes, judged by its first elements.
+/// Estimates the stored size from the first elements.
 fn usage(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
     let samples = if args.flag("samples") { args.at_least(0, "ERR syntax error")? } else { 5 };
@@ -115,7 +116,7 @@ fn fence(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, owner) = (args.word()?, args.word().ok());
     args.end()?;
     let Some(object) = db.find(name)? else { return Ok(Reply::Nil) };
-    demand(db.borrowed.is_empty(), "CROSSSLOT fencing tokens cannot be read across partitions")?;
+    ensure(db.borrowed.is_empty(), "CROSSSLOT fencing tokens cannot be read across partitions")?;
     let is_held = match owner {
         Some(owner) => object.kind == Kind::String && db.string(name)?.is_some_and(|v| v == *owner),
         None => true,

@@ -3,13 +3,14 @@
 use bytes::Bytes;
 use synod_resp::Reply;
 
-use super::{Args, Family};
-use crate::db::{Db, Kind};
-use crate::fail::{Result, demand};
+use super::args::{Args, Family};
+use crate::db::Db;
+use crate::error::{Result, ensure};
+use crate::kind::Kind;
 
 pub(super) const COMMANDS: Family = &[("lcs", lcs)];
 
-/// What comparing a byte of one string with a byte of the other is worth.
+/// The cost charged per pair of bytes compared.
 const PAIR_COST: usize = 4;
 
 fn lcs(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
@@ -25,8 +26,8 @@ fn lcs(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     }
     args.end()?;
     let both = "ERR If you want both the length and indexes, please just use IDX.";
-    demand(!(wants_runs && wants_length), both)?;
-    db.spend((a.len() + 1).saturating_mul(b.len() + 1).saturating_mul(PAIR_COST))?;
+    ensure(!(wants_runs && wants_length), both)?;
+    db.charge((a.len() + 1).saturating_mul(b.len() + 1).saturating_mul(PAIR_COST))?;
     let places = common(&a, &b);
     if wants_length {
         return Ok(places.len().into());
@@ -43,7 +44,7 @@ fn lcs(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 
 fn text(db: &mut Db, name: &Bytes) -> Result<Vec<u8>> {
     let Some(object) = db.find(name)? else { return Ok(Vec::new()) };
-    demand(object.kind == Kind::String, "ERR The specified keys must contain string values")?;
+    ensure(object.kind == Kind::String, "ERR The specified keys must contain string values")?;
     db.read_string(name, object, 0..object.length)
 }
 

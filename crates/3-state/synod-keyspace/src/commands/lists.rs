@@ -3,29 +3,29 @@
 use bytes::Bytes;
 use synod_resp::Reply;
 
-use super::args::{awaited, ranks, timeout, wait};
+use super::args::{Args, Family, keys_to_try, ranks, timeout, wait};
 use super::members::{length, tree_of};
-use super::{Args, Family};
-use crate::db::{Class, Db, Kind};
-use crate::fail::{NO_KEY, Result, SYNTAX, demand};
+use crate::db::{Db, EventClass};
+use crate::error::{NO_KEY, Result, SYNTAX, ensure};
+use crate::kind::Kind;
 use crate::tree::Tree;
 use End::{Left, Right};
 
 pub(super) const COMMANDS: Family = &[
     ("lpush", |db, args| push(db, args.word()?, Left, args.rest)),
     ("rpush", |db, args| push(db, args.word()?, Right, args.rest)),
-    ("lpushx", |db, args| push_if_there(db, args, Left)),
-    ("rpushx", |db, args| push_if_there(db, args, Right)),
+    ("lpushx", |db, args| push_if_exists(db, args, Left)),
+    ("rpushx", |db, args| push_if_exists(db, args, Right)),
     ("lpop", |db, args| pop(db, args, Left)),
     ("rpop", |db, args| pop(db, args, Right)),
     ("blpop", |db, args| pop_or_wait(db, args, Left)),
     ("brpop", |db, args| pop_or_wait(db, args, Right)),
     ("lmpop", |db, args| pop_many(db, None, args)),
     ("blmpop", |db, args| pop_many(db, Some(args.word()?), args)),
-    ("lmove", |db, args| shift(db, args, None)),
-    ("blmove", |db, args| shift(db, args, None)),
-    ("rpoplpush", |db, args| shift(db, args, Some((Right, Left)))),
-    ("brpoplpush", |db, args| shift(db, args, Some((Right, Left)))),
+    ("lmove", |db, args| move_element(db, args, None)),
+    ("blmove", |db, args| move_element(db, args, None)),
+    ("rpoplpush", |db, args| move_element(db, args, Some((Right, Left)))),
+    ("brpoplpush", |db, args| move_element(db, args, Some((Right, Left)))),
     ("llen", |db, args| length(db, args, Kind::List)),
     ("lindex", index),
     ("lrange", range),
@@ -55,13 +55,13 @@ impl End {
 }
 
 fn push(db: &mut Db, name: &Bytes, end: End, values: &[Bytes]) -> Result<Reply> {
-    let tree = db.open_or_make(name, Kind::List)?.tree();
+    let tree = db.open_or_create(name, Kind::List)?.tree();
     values.iter().try_for_each(|value| tree.insert_at(db, end.pick(0, u64::MAX), &[], value))?;
-    db.changed(name, Class::List, end.pick("lpush", "rpush"));
+    db.signal_modified(name, EventClass::List, end.pick("lpush", "rpush"));
     Ok(tree.len(db)?.into())
 }
 
-fn push_if_there(db: &mut Db, args: &mut Args<'_>, end: End) -> Result<Reply> {
+fn push_if_exists(db: &mut Db, args: &mut Args<'_>, end: End) -> Result<Reply> {
     let name = args.word()?;
     db.open(name, Kind::List)?.map_or(Ok(Reply::Int(0)), |_| push(db, name, end, args.rest))
 }
@@ -81,7 +81,7 @@ fn take(db: &mut Db, name: &Bytes, end: End, count: u64) -> Result<Option<Vec<By
     let Some(list) = db.open(name, Kind::List)? else { return Ok(None) };
     let values = cut(db, list.tree(), end, count)?;
     if count > 0 {
-        db.changed(name, Class::List, end.pick("lpop", "rpop"));
+        db.signal_modified(name, EventClass::List, end.pick("lpop", "rpop"));
     }
     db.delete_if_empty(name, list).map(|()| Some(values))
 }
@@ -100,7 +100,7 @@ fn pop(db: &mut Db, args: &mut Args<'_>, end: End) -> Result<Reply> {
 
 fn pop_or_wait(db: &mut Db, args: &mut Args<'_>, end: End) -> Result<Reply> {
     let (names, timeout) = (args.some(args.rest.len() - 1)?, timeout(args.word()?)?);
-    for name in awaited(db, names) {
+    for name in keys_to_try(db, names) {
         if let Some(one) = take(db, &name, end, 1)? {
             return Ok(Reply::array([name].into_iter().chain(one)));
         }
@@ -111,7 +111,7 @@ fn pop_or_wait(db: &mut Db, args: &mut Args<'_>, end: End) -> Result<Reply> {
 fn pop_many(db: &mut Db, time: Option<&Bytes>, args: &mut Args<'_>) -> Result<Reply> {
     let (names, is_right, count) = args.multi_pop(ENDS)?;
     let timeout = time.map(|word| timeout(word)).transpose()?;
-    for name in awaited(db, names) {
+    for name in keys_to_try(db, names) {
         if let Some(values) = take(db, &name, if is_right { Right } else { Left }, count)? {
             return Ok(Reply::Array(vec![name.into(), Reply::array(values)]));
         }
@@ -119,7 +119,7 @@ fn pop_many(db: &mut Db, time: Option<&Bytes>, args: &mut Args<'_>) -> Result<Re
     wait(db, Kind::List, timeout, Reply::NilArray)
 }
 
-fn shift(db: &mut Db, args: &mut Args<'_>, ends: Option<(End, End)>) -> Result<Reply> {
+fn move_element(db: &mut Db, args: &mut Args<'_>, ends: Option<(End, End)>) -> Result<Reply> {
     let (from, to) = (args.word()?, args.word()?);
     let (out, into) = match ends {
         Some(ends) => ends,
@@ -131,7 +131,7 @@ fn shift(db: &mut Db, args: &mut Args<'_>, ends: Option<(End, End)>) -> Result<R
     };
     let mut one = cut(db, list.tree(), out, 1)?;
     push(db, to, into, &one)?;
-    db.changed(from, Class::List, out.pick("lpop", "rpop"));
+    db.signal_modified(from, EventClass::List, out.pick("lpop", "rpop"));
     db.delete_if_empty(from, list).map(|()| one.pop().into())
 }
 
@@ -157,23 +157,23 @@ fn set(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let rank = rank_of(db, tree, args.int()?)?.ok_or("ERR index out of range")?;
     tree.remove_ranks(db, rank..rank + 1)?;
     tree.insert_at(db, rank, &[], args.word()?)?;
-    db.changed(name, Class::List, "lset");
+    db.signal_modified(name, EventClass::List, "lset");
     Ok(Reply::OK)
 }
 
-/// The ranks of at most `most` items with this value, among the `within` at one end, from there.
+/// The ranks of at most `max_count` items with this value, among the `within` at one end, from there.
 fn search(
     db: &mut Db,
     tree: Tree,
     value: &[u8],
     end: End,
-    most: u64,
+    max_count: u64,
     within: u64,
 ) -> Result<Vec<u64>> {
     let length = tree.len(db)?;
     let (mut walk, mut found) = (tree.walk(0..length, end == Right), Vec::new());
     for step in 0..length.min(within) {
-        if found.len() as u64 == most {
+        if found.len() as u64 == max_count {
             break;
         } else if walk.next(db)?.is_some_and(|item| item.value == value) {
             found.push(end.pick(step, length - 1 - step));
@@ -188,21 +188,21 @@ fn insert(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let found = search(db, list.tree(), args.word()?, Left, 1, u64::MAX)?;
     let [pivot] = found[..] else { return Ok(Reply::Int(-1)) };
     list.tree().insert_at(db, pivot + u64::from(side == "after"), &[], args.word()?)?;
-    db.changed(name, Class::List, "linsert");
+    db.signal_modified(name, EventClass::List, "linsert");
     Ok(list.tree().len(db)?.into())
 }
 
 fn remove(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, count, value) = (args.word()?, args.int()?, args.word()?);
     let Some(list) = db.open(name, Kind::List)? else { return Ok(Reply::Int(0)) };
-    let (end, most) = (if count < 0 { Right } else { Left }, or_all(count.unsigned_abs()));
-    let mut found = search(db, list.tree(), value, end, most, u64::MAX)?;
+    let (end, max_count) = (if count < 0 { Right } else { Left }, or_all(count.unsigned_abs()));
+    let mut found = search(db, list.tree(), value, end, max_count, u64::MAX)?;
     found.sort_unstable();
     for run in found.chunk_by(|a, b| a + 1 == *b).rev() {
         list.tree().remove_ranks(db, run[0]..run[0] + run.len() as u64)?;
     }
     if !found.is_empty() {
-        db.changed(name, Class::List, "lrem");
+        db.signal_modified(name, EventClass::List, "lrem");
     }
     db.delete_if_empty(name, list).map(|()| found.len().into())
 }
@@ -213,7 +213,7 @@ fn trim(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let kept = ranks(first, last, list.tree().len(db)?);
     list.tree().remove_ranks(db, kept.end..u64::MAX)?;
     list.tree().remove_ranks(db, 0..kept.start)?;
-    db.changed(name, Class::List, "ltrim");
+    db.signal_modified(name, EventClass::List, "ltrim");
     db.delete_if_empty(name, list).map(|()| Reply::OK)
 }
 
@@ -229,10 +229,10 @@ fn position(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     }
     let zero = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
         negative to start from the end of the list";
-    demand(rank != 0, zero).and(args.end())?;
+    ensure(rank != 0, zero).and(args.end())?;
     let (end, skipped) = (if rank < 0 { Right } else { Left }, rank.unsigned_abs() - 1);
-    let most = skipped.saturating_add(count.map_or(1, or_all));
-    let found = search(db, tree, value, end, most, or_all(within))?;
+    let max_count = skipped.saturating_add(count.map_or(1, or_all));
+    let found = search(db, tree, value, end, max_count, or_all(within))?;
     let mut wanted = found.into_iter().skip(skipped as usize);
     Ok(if count.is_some() { Reply::array(wanted) } else { wanted.next().into() })
 }

@@ -1,27 +1,28 @@
-//! What sets, hashes and sorted sets share: a tree whose keys are their members, in the order of their
-//! hashes; scans of it, and draws from it.
+//! Scanning and sampling for sets, hashes and sorted sets, which all keep their members in a tree ordered
+//! by hash.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use synod_resp::{Reply, glob};
 
-use super::Args;
-use crate::db::{Db, Kind};
-use crate::fail::{Result, SYNTAX, demand};
-use crate::hashing::{ORDER_BYTES, cursor_of, order_at, order_of};
+use super::args::Args;
+use crate::db::Db;
+use crate::error::{Result, SYNTAX, ensure};
+use crate::hashing::{SCAN_HASH_BYTES, cursor_of, scan_hash_at, scan_hash_of};
+use crate::kind::Kind;
 use crate::store::ELEMENT_COST;
 use crate::tree::{Item, Tree};
 
-/// Up to so many members a scan gives all at once, and programs may lean on their order, as with Redis.
-pub(super) const SMALL: u64 = 512;
+/// Up to this size a scan returns everything at once, and programs may rely on the order, as with Redis.
+pub(super) const SMALL_COLLECTION_LEN: u64 = 512;
 
 pub(super) fn key_of(member: &[u8]) -> Vec<u8> {
-    [&order_of(member), member].concat()
+    [&scan_hash_of(member), member].concat()
 }
 
 pub(super) fn member_of(item: &Item) -> Bytes {
-    item.key.slice(ORDER_BYTES..)
+    item.key.slice(SCAN_HASH_BYTES..)
 }
 
 /// The tree of the key that the next word names; an empty one, not to be written, if there is no such key.
@@ -34,7 +35,7 @@ pub(super) fn length(db: &mut Db, args: &mut Args<'_>, kind: Kind) -> Result<Rep
     Ok(tree_of(db, args, kind)?.len(db)?.into())
 }
 
-/// What a scan is asked.
+/// The arguments of a scan command.
 pub(super) struct Scan<'a> {
     pub cursor: u64,
     pub count: u64,
@@ -54,14 +55,14 @@ impl<'a> Scan<'a> {
                 _ => scan.kind = Some(args.word()?),
             }
         }
-        demand(scan.count > 0 && (scan.kind.is_none() || args.spec.name == "scan"), SYNTAX)?;
+        ensure(scan.count > 0 && (scan.kind.is_none() || args.spec.name == "scan"), SYNTAX)?;
         args.end().map(|()| scan)
     }
 
     pub fn wants(&self, db: &mut Db, name: &[u8]) -> Result<bool> {
         let Some(pattern) = self.pattern else { return Ok(true) };
-        let (holds, steps) = glob::judge(pattern, name);
-        db.spend(steps).map(|()| holds)
+        let (holds, steps) = glob::matches_with_cost(pattern, name);
+        db.charge(steps).map(|()| holds)
     }
 }
 
@@ -73,8 +74,8 @@ pub(super) fn scan(
     show: fn(Vec<Item>, bool) -> Vec<Reply>,
 ) -> Result<Reply> {
     let (tree, scan) = (tree_of(db, args, kind)?, Scan::read(args)?);
-    let is_small = scan.cursor == 0 && tree.len(db)? <= SMALL / 4;
-    let mut walk = tree.walk(tree.rank(db, &order_at(scan.cursor))?..u64::MAX, false);
+    let is_small = scan.cursor == 0 && tree.len(db)? <= SMALL_COLLECTION_LEN / 4;
+    let mut walk = tree.walk(tree.rank(db, &scan_hash_at(scan.cursor))?..u64::MAX, false);
     let (mut page, mut seen, mut last, mut next) = (Vec::new(), 0, 0, 0);
     while let Some(item) = walk.next(db)? {
         if !is_small && seen >= scan.count && cursor_of(&item.key) != last {
@@ -82,33 +83,33 @@ pub(super) fn scan(
             break;
         }
         (seen, last) = (seen + 1, cursor_of(&item.key));
-        if scan.wants(db, &item.key[ORDER_BYTES..])? {
+        if scan.wants(db, &item.key[SCAN_HASH_BYTES..])? {
             page.push(item);
         }
     }
     Ok(Reply::Array(vec![next.to_string().into(), Reply::Array(show(page, is_small))]))
 }
 
-/// So many different items; if negative, so many that may repeat.
-pub(super) fn draw(db: &mut Db, tree: Tree, count: i64) -> Result<Vec<Item>> {
+/// Picks `count` distinct items, or `-count` items with repetition.
+pub(super) fn sample(db: &mut Db, tree: Tree, count: i64) -> Result<Vec<Item>> {
     let (length, wanted) = (tree.len(db)?, count.unsigned_abs());
     if length == 0 || (count > 0 && wanted >= length) {
         return tree.all(db);
     }
-    db.spend((wanted as usize).saturating_mul(ELEMENT_COST))?;
+    db.charge((wanted as usize).saturating_mul(ELEMENT_COST))?;
     let mut ranks: Vec<u64> = if count < 0 {
-        (0..wanted).map(|_| db.dice.u64(..length)).collect()
+        (0..wanted).map(|_| db.rng.u64(..length)).collect()
     } else {
         // Floyd's sampling.
         let mut chosen = BTreeSet::new();
         for top in length - wanted..length {
-            if !chosen.insert(db.dice.u64(..=top)) {
+            if !chosen.insert(db.rng.u64(..=top)) {
                 chosen.insert(top);
             }
         }
         chosen.into_iter().collect()
     };
-    db.dice.shuffle(&mut ranks);
+    db.rng.shuffle(&mut ranks);
     ranks.into_iter().filter_map(|rank| tree.at(db, rank).transpose()).collect()
 }
 
@@ -126,10 +127,10 @@ pub(super) fn random(
     let count = options.has_more().then(|| options.signed()).transpose()?;
     let with = with.filter(|(word, _)| options.flag(word));
     options.end()?;
-    let is_sane = with.is_none() || count.is_some_and(|count| count.abs() <= i64::MAX / 2);
-    demand(is_sane, "ERR value is out of range")?;
+    let is_valid = with.is_none() || count.is_some_and(|count| count.abs() <= i64::MAX / 2);
+    ensure(is_valid, "ERR value is out of range")?;
     let tree = tree_of(db, args, kind)?;
-    let items = draw(db, tree, count.unwrap_or(1))?;
+    let items = sample(db, tree, count.unwrap_or(1))?;
     Ok(match (count, with) {
         (None, _) => items.first().map(member_of).into(),
         (_, None) => Reply::array(items.iter().map(member_of)),

@@ -1,16 +1,18 @@
-//! Scripts and functions. Their texts are cells like all else, so every leader has them; Lua holds those that
-//! this one has used.
+//! Scripts and functions. Their source is stored in cells, so every leader has it. The interpreter caches
+//! those that this leader has used.
 
 use bytes::Bytes;
 use synod_lua::{Entry, Host, Library, Scripts, Sha};
-use synod_resp::commands::{self, EVERYWHERE, GROWS, NO_SCRIPT, Spec, WRITE};
+use synod_resp::commands::{self, ALL_PARTITIONS, GROWS, NO_SCRIPT, Spec, WRITE};
 use synod_resp::limits::MAX_COMMAND_BYTES;
 use synod_resp::{Protocol, Reply, glob};
 
-use super::{Args, Family, may_write, run_found};
-use crate::db::Db;
-use crate::fail::{Fail, Halt, Result, demand};
-use crate::head::{LIBRARIES, SCRIPTS};
+use super::admission::check_writable;
+use super::args::{Args, Family};
+use super::dispatch::run_spec;
+use crate::db::{Db, ScriptCache};
+use crate::error::{CommandError, Halt, Result, ensure};
+use crate::system_trees::{LIBRARIES, SCRIPTS};
 use crate::tree::Tree;
 
 pub(super) const COMMANDS: Family = &[
@@ -29,30 +31,24 @@ pub(super) const COMMANDS: Family = &[
     ("function|load", |db, args| with_lua(db, args, load_library)),
     ("function|list", |db, args| with_lua(db, args, list_libraries)),
     ("function|delete", delete_library),
-    // Nothing is asked while one runs: it ends by itself, or by its limits.
+    // No command is served while a script runs, so there is never one to kill.
     ("script|kill", |_, _| Err(NOT_BUSY.into())),
     ("function|kill", |_, _| Err(NOT_BUSY.into())),
 ];
 
-pub(crate) struct Lua {
-    pub scripts: Scripts,
-    /// What the head said of scripts when this was right.
-    version: u64,
-}
-
 fn with_lua(
     db: &mut Db,
     args: &mut Args<'_>,
-    work: fn(&mut Db, &mut Args<'_>, &mut Lua) -> Result<Reply>,
+    work: fn(&mut Db, &mut Args<'_>, &mut ScriptCache) -> Result<Reply>,
 ) -> Result<Reply> {
-    let mut lua = match db.lua.take().filter(|lua| lua.version == db.head.scripts) {
+    let mut lua = match db.lua.take().filter(|lua| lua.version == db.header.scripts) {
         Some(lua) => lua,
         None => {
-            let mut scripts = Scripts::seeded(db.dice.u64(..));
+            let mut scripts = Scripts::seeded(db.rng.u64(..));
             for library in LIBRARIES.all(db)? {
                 scripts.load_library(&library.value, true)?;
             }
-            Box::new(Lua { scripts, version: db.head.scripts })
+            Box::new(ScriptCache { scripts, version: db.header.scripts })
         }
     };
     let done = work(db, args, &mut lua);
@@ -60,21 +56,22 @@ fn with_lua(
     done
 }
 
-fn load(db: &mut Db, lua: &mut Lua, text: &[u8]) -> Result<Sha> {
+fn load(db: &mut Db, lua: &mut ScriptCache, text: &[u8]) -> Result<Sha> {
     let sha = lua.scripts.compile(text)?;
-    let may_store = db.caller.rights.as_ref().is_none_or(|rights| !rights.write.0.is_empty());
+    let may_store =
+        db.caller.permissions.as_ref().is_none_or(|permissions| !permissions.write.0.is_empty());
     if may_store && !db.is_full {
         SCRIPTS.put(db, &sha, text)?;
     }
     Ok(sha)
 }
 
-fn by_text(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+fn by_text(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Reply> {
     let sha = load(db, lua, args.word()?)?;
     run(db, args, lua, Entry::Script(&sha))
 }
 
-fn by_hash(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+fn by_hash(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Reply> {
     let mut sha = Sha::try_from(&args.word()?[..]).map_err(|_| UNKNOWN)?;
     sha.make_ascii_lowercase();
     if lua.scripts.flags(Entry::Script(&sha)).is_none() {
@@ -83,12 +80,12 @@ fn by_hash(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
     run(db, args, lua, Entry::Script(&sha))
 }
 
-fn by_name(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+fn by_name(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Reply> {
     let name = args.word()?;
     run(db, args, lua, Entry::Function(name))
 }
 
-fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua, entry: Entry<'_>) -> Result<Reply> {
+fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache, entry: Entry<'_>) -> Result<Reply> {
     let flags = lua.scripts.flags(entry).ok_or("ERR Function not found")?;
     let count = usize::try_from(args.int()?).map_err(|_| "ERR Number of keys can't be negative")?;
     let too_few = "ERR Number of keys can't be greater than number of args";
@@ -96,37 +93,37 @@ fn run(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua, entry: Entry<'_>) -> Res
     let (is_read_only, writes) =
         (args.spec.name.ends_with("_ro"), flags.is_declared && !flags.no_writes);
     let refusal = "ERR Can not execute a script with write flag using *_ro command.";
-    demand(!(writes && is_read_only), refusal)?;
+    ensure(!(writes && is_read_only), refusal)?;
     if writes {
-        may_write(db, if flags.allow_oom { WRITE } else { WRITE | GROWS })?;
+        check_writable(db, if flags.allow_oom { WRITE } else { WRITE | GROWS })?;
     }
     let outer = (db.caller.db, db.caller.protocol, db.caller.has_room);
     (db.caller.is_script, db.caller.has_room) = (true, db.caller.has_room || flags.allow_oom);
     let is_read_only = is_read_only || flags.no_writes;
-    let mut host = Running { db, is_read_only, halt: None, last_error: None };
+    let mut host = ScriptHost { db, is_read_only, halt: None, last_error: None };
     let done = lua.scripts.run(entry, keys, args.rest, &mut host);
-    let Running { halt, last_error, .. } = host;
+    let ScriptHost { halt, last_error, .. } = host;
     ((db.caller.db, db.caller.protocol, db.caller.has_room), db.caller.is_script) = (outer, false);
-    // One that reaches the client is counted by its node.
+    // An error that reaches the client is counted by the client's node.
     if let Some(words) = last_error.filter(|_| !matches!(done, Ok(Reply::Error(_)))) {
-        db.tally.on_error(&words);
+        db.stats.on_error(&words);
     }
-    // So a turn ends after a long script, and a transaction has no number of them.
-    db.spend(lua.scripts.steps_spent(entry) / STEPS_PER_BYTE)?;
+    // This ends the turn after a long script, and bounds the scripts in one transaction.
+    db.charge(lua.scripts.steps_spent(entry) / STEPS_PER_BYTE)?;
     done.map_err(|why| match why {
         synod_lua::Halt::Exceeded(words) => Halt::Exceeded(words.into()).into(),
         synod_lua::Halt::ByHost => halt.expect("the host has said why"),
     })
 }
 
-struct Running<'a> {
+struct ScriptHost<'a> {
     db: &'a mut Db,
     is_read_only: bool,
-    halt: Option<Fail>,
+    halt: Option<CommandError>,
     last_error: Option<Bytes>,
 }
 
-impl Running<'_> {
+impl ScriptHost<'_> {
     fn run(&mut self, words: &[Bytes]) -> Result<Reply> {
         let spec =
             commands::find(words).map_err(|error| match (error, commands::named(&words[0])) {
@@ -136,34 +133,34 @@ impl Running<'_> {
                 (_, Some(container)) if container.is(NO_SCRIPT) => NOT_ALLOWED,
                 _ => "ERR Unknown Redis command called from script",
             })?;
-        self.admit(spec, words).inspect_err(|_| self.db.tally.of(spec).refused += 1)?;
+        self.admit(spec, words).inspect_err(|_| self.db.stats.of(spec).rejected += 1)?;
         let written = self.db.written.len();
-        let reply = run_found(self.db, spec, words, EVERYWHERE)?;
+        let reply = run_spec(self.db, spec, words, ALL_PARTITIONS)?;
         self.db.caller.has_room |= spec.is(WRITE) && self.db.written.len() > written;
-        let calls = self.db.tally.of(spec);
+        let calls = self.db.stats.of(spec);
         calls.run += 1;
         calls.failed += u64::from(matches!(reply, Reply::Error(_)));
         Ok(reply)
     }
 
     fn admit(&self, spec: &Spec, words: &[Bytes]) -> Result<()> {
-        demand(!spec.is(NO_SCRIPT), NOT_ALLOWED)?;
+        ensure(!spec.is(NO_SCRIPT), NOT_ALLOWED)?;
         if self.is_read_only && (spec.is(WRITE) || spec.name.ends_with("publish")) {
             return Err("ERR Write commands are not allowed from read-only scripts.".into());
         } else if words.iter().map(Bytes::len).sum::<usize>() > MAX_COMMAND_BYTES {
             return Err(Reply::from(synod_resp::ProtocolError::TooLarge).into());
         }
-        may_write(self.db, spec.flags)
+        check_writable(self.db, spec.flags)
     }
 }
 
-impl Host for Running<'_> {
+impl Host for ScriptHost<'_> {
     fn call(&mut self, words: &[Bytes], protocol: Protocol) -> Option<Reply> {
         self.db.caller.protocol = protocol;
         match self.run(words) {
-            Ok(Reply::Error(words)) | Err(Fail::Error(words)) => {
+            Ok(Reply::Error(words)) | Err(CommandError::Reply(words)) => {
                 if let Some(earlier) = self.last_error.replace(words.clone()) {
-                    self.db.tally.on_error(&earlier);
+                    self.db.stats.on_error(&earlier);
                 }
                 Some(Reply::Error(words))
             }
@@ -171,43 +168,48 @@ impl Host for Running<'_> {
         }
     }
 
-    fn may(&mut self, words: &[Bytes]) -> Result<bool, Reply> {
+    fn is_permitted(&mut self, words: &[Bytes]) -> Result<bool, Reply> {
         let invalid = |_| Reply::error("ERR Invalid command passed to redis.acl_check_cmd()");
         let spec = commands::find(words).map_err(invalid)?;
-        Ok(self.db.caller.rights.as_ref().is_none_or(|rights| rights.check(spec, words).is_ok()))
+        Ok(self
+            .db
+            .caller
+            .permissions
+            .as_ref()
+            .is_none_or(|permissions| permissions.check(spec, words).is_ok()))
     }
 }
 
 fn exist(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let is_there = |sha: &Bytes| Ok(SCRIPTS.get(db, &sha.to_ascii_lowercase())?.is_some().into());
-    args.rest.iter().map(is_there).collect::<Result<_>>().map(Reply::Array)
+    let exists = |sha: &Bytes| Ok(SCRIPTS.get(db, &sha.to_ascii_lowercase())?.is_some().into());
+    args.rest.iter().map(exists).collect::<Result<_>>().map(Reply::Array)
 }
 
 fn flush(db: &mut Db, args: &mut Args<'_>, tree: Tree) -> Result<Reply> {
     args.one_of(&["async", "sync"]);
     args.end()?;
-    (db.head.scripts, db.lua) = (db.head.new_ids(1), None);
-    db.fell(tree).map(|()| Reply::OK)
+    (db.header.scripts, db.lua) = (db.header.new_ids(1), None);
+    db.delete_tree(tree).map(|()| Reply::OK)
 }
 
-fn load_library(db: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+fn load_library(db: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Reply> {
     let (replaces, code) = (args.rest.len() > 1 && args.flag("replace"), args.word()?);
     if args.has_more() {
-        return Err(format!("ERR Unknown option given: {}", commands::shown(code)).into());
+        return Err(format!("ERR Unknown option given: {}", commands::printable(code)).into());
     }
     let name = lua.scripts.load_library(code, replaces)?;
-    lua.version = db.head.new_ids(1);
-    db.head.scripts = lua.version;
+    lua.version = db.header.new_ids(1);
+    db.header.scripts = lua.version;
     LIBRARIES.put(db, name.as_bytes(), code).map(|_| name.into())
 }
 
 fn delete_library(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     LIBRARIES.remove(db, args.word()?)?.ok_or("ERR Library not found")?;
-    (db.head.scripts, db.lua) = (db.head.new_ids(1), None);
+    (db.header.scripts, db.lua) = (db.header.new_ids(1), None);
     Ok(Reply::OK)
 }
 
-fn list_libraries(_: &mut Db, args: &mut Args<'_>, lua: &mut Lua) -> Result<Reply> {
+fn list_libraries(_: &mut Db, args: &mut Args<'_>, lua: &mut ScriptCache) -> Result<Reply> {
     let (mut pattern, mut with_code) = (&b"*"[..], false);
     while let Some(option) = args.one_of(&["libraryname", "withcode"]) {
         match option {

@@ -8,11 +8,12 @@ use synod_resp::Reply;
 use synod_resp::commands::WRITE;
 use synod_resp::limits::MAX_KEY_BYTES;
 
-use super::args::lax_float;
-use super::hashes::Place;
-use super::{Args, Family, sets, sorted_sets};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::{NO_RIGHT, Result, SYNTAX, WRONG_TYPE, demand};
+use super::args::{Args, Family, lax_float};
+use super::hashes::FieldEntry;
+use super::{sets, sorted_sets};
+use crate::db::{Db, EventClass, Object};
+use crate::error::{NO_PERMISSION, Result, SYNTAX, WRONG_TYPE, ensure};
+use crate::kind::Kind;
 use crate::store::ELEMENT_COST;
 
 pub(super) const COMMANDS: Family = &[("sort", sort), ("sort_ro", sort)];
@@ -56,11 +57,11 @@ fn sort(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     if values.is_empty() {
         db.delete(target)?;
     } else {
-        let tree = db.make(target, Kind::List)?.tree();
+        let tree = db.create_key(target, Kind::List)?.tree();
         for value in &values {
             tree.insert_at(db, u64::MAX, &[], value.as_deref().unwrap_or_default())?;
         }
-        db.changed(target, Class::List, "sortstore");
+        db.signal_modified(target, EventClass::List, "sortstore");
     }
     Ok(values.len().into())
 }
@@ -90,12 +91,12 @@ impl<'a> Options<'a> {
 
     /// The elements within the limit, in their order.
     fn select(&mut self, db: &mut Db, object: Object) -> Result<Vec<Bytes>> {
-        demand(matches!(object.kind, Kind::List | Kind::Set | Kind::SortedSet), WRONG_TYPE)?;
+        ensure(matches!(object.kind, Kind::List | Kind::Set | Kind::SortedSet), WRONG_TYPE)?;
         let (length, (skipped, count)) = (object.tree().len(db)?, self.limit.unwrap_or((0, -1)));
         let start = length.min(skipped.max(0) as u64);
         let end = u64::try_from(count).map_or(length, |count| length.min(start + count));
         let mut elements = match object.kind {
-            Kind::Set => sets::arranged(&object.tree().all(db)?),
+            Kind::Set => sets::in_redis_order(&object.tree().all(db)?),
             _ if !self.is_unsorted => within(db, object, 0..length)?,
             _ if !self.is_descending => return within(db, object, start..end),
             _ => {
@@ -157,7 +158,7 @@ impl<'a> Pattern<'a> {
     }
 
     fn look_up(&self, db: &mut Db, element: &Bytes) -> Result<Option<Bytes>> {
-        db.spend(ELEMENT_COST + element.len())?;
+        db.charge(ELEMENT_COST + element.len())?;
         let (name, field) = match *self {
             Pattern::Itself => return Ok(Some(element.clone())),
             Pattern::Nothing => return Ok(None),
@@ -165,15 +166,18 @@ impl<'a> Pattern<'a> {
                 (Bytes::from([before, element, after].concat()), field)
             }
         };
-        db.spend(name.len() + field.map_or(0, <[u8]>::len))?;
-        demand(db.caller.rights.as_ref().is_none_or(|rights| rights.read.has(&name)), NO_RIGHT)?;
+        db.charge(name.len() + field.map_or(0, <[u8]>::len))?;
+        ensure(
+            db.caller.permissions.as_ref().is_none_or(|permissions| permissions.read.has(&name)),
+            NO_PERMISSION,
+        )?;
         let found = if name.len() <= MAX_KEY_BYTES { db.find(&name)? } else { None };
         Ok(match (found, field) {
             (Some(string), None) if string.kind == Kind::String => {
                 Some(db.read_string(&name, string, 0..string.length)?.into())
             }
             (Some(hash), Some(field)) if hash.kind == Kind::Hash => {
-                Place::find(db, &name, hash, field)?.field.map(|field| field.value)
+                FieldEntry::find(db, &name, hash, field)?.field.map(|field| field.value)
             }
             _ => None,
         })

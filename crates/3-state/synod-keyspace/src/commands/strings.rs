@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use synod_resp::{Reply, number};
 
+use super::args::{Args, Family};
 use super::expiry::{self, Unit};
-use super::{Args, Family};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::{NOT_FLOAT, NOT_INT, Result, SYNTAX, demand};
+use crate::db::{Db, EventClass, Object};
+use crate::error::{NOT_FLOAT, NOT_INT, Result, SYNTAX, ensure};
+use crate::kind::Kind;
 
 pub(super) const COMMANDS: Family = &[
     ("get", |db, args| Ok(db.string(args.word()?)?.into())),
@@ -47,7 +48,7 @@ struct Options {
 }
 
 impl Options {
-    /// The time comes apart: `GETEX` minds a wrong one only if there is a key.
+    /// The time is returned separately, because `GETEX` rejects an invalid one only if the key exists.
     fn read(
         db: &Db,
         args: &mut Args<'_>,
@@ -56,7 +57,7 @@ impl Options {
         let (mut options, mut time) = (Options::default(), None);
         while args.has_more() {
             let word = args.one_of(allowed).ok_or(SYNTAX)?;
-            let once = |own: &mut Option<_>| demand(*own.get_or_insert(word) == word, SYNTAX);
+            let once = |own: &mut Option<_>| ensure(*own.get_or_insert(word) == word, SYNTAX);
             match word {
                 "get" => options.gets = true,
                 "fence" => options.fence = Some(args.at_least(0, "ERR invalid fencing token")?),
@@ -99,11 +100,12 @@ fn store(db: &mut Db, name: &Bytes, value: &[u8], options: &Options) -> Result<R
         return Ok(was.unwrap_or(Reply::Nil));
     }
     let kept = old.filter(|_| options.ttl == Some("keepttl")).and_then(|old| old.expires_at);
-    let new = Object { expires_at: options.expires_at.or(kept), fence, ..db.blank(Kind::String) };
+    let new =
+        Object { expires_at: options.expires_at.or(kept), fence, ..db.new_object(Kind::String) };
     db.replace_string(name, old, new, value)?;
-    db.changed(name, Class::String, "set");
+    db.signal_modified(name, EventClass::String, "set");
     if options.expires_at.is_some() {
-        db.notify(name, Class::Generic, "expire");
+        db.notify(name, EventClass::Generic, "expire");
     }
     Ok(was.unwrap_or(Reply::OK))
 }
@@ -155,19 +157,19 @@ fn get_range(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, first, last) = (args.word()?, args.int()?, args.int()?);
     let found = db.open(name, Kind::String)?.filter(|_| first >= 0 || first <= last);
     let Some(object) = found else { return Ok("".into()) };
-    // Unlike in a list, what lies before the beginning is the beginning.
+    // Unlike in a list, an index before the start is clamped to it.
     let place = |at: i64| if at < 0 { object.length.saturating_add_signed(at) } else { at as u64 };
     Ok(db.read_string(name, object, place(first)..place(last) + 1)?.into())
 }
 
 fn set_range(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, offset, bytes) = (args.word()?, args.int()?, args.word()?);
-    demand(offset >= 0, "ERR offset is out of range")?;
+    ensure(offset >= 0, "ERR offset is out of range")?;
     if bytes.is_empty() {
         return Ok(length(db, name)?.into());
     }
     let length = db.write_string(name, offset as u64, bytes)?;
-    db.changed(name, Class::String, "setrange");
+    db.signal_modified(name, EventClass::String, "setrange");
     Ok(length.into())
 }
 
@@ -175,7 +177,7 @@ fn append(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let name = args.word()?;
     let end = length(db, name)?;
     let length = db.write_string(name, end, args.word()?)?;
-    db.changed(name, Class::String, "append");
+    db.signal_modified(name, EventClass::String, "append");
     Ok(length.into())
 }
 
@@ -190,7 +192,7 @@ fn add(db: &mut Db, name: &Bytes, more: i64) -> Result<Reply> {
     let (old, text) = number_in(db, name)?;
     let sum = number::int(&text).ok_or(NOT_INT)?.checked_add(more).ok_or(OVERFLOW)?;
     db.update_string(name, old, &number::int_text(sum))?;
-    db.changed(name, Class::String, "incrby");
+    db.signal_modified(name, EventClass::String, "incrby");
     Ok(sum.into())
 }
 
@@ -200,7 +202,7 @@ fn add_float(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     number::float(&text).and(number::float(more)).ok_or(NOT_FLOAT)?;
     let sum = number::decimal_sum(&text, more).ok_or(NOT_FINITE)?;
     db.update_string(name, old, sum.as_bytes())?;
-    db.changed(name, Class::String, "incrbyfloat");
+    db.signal_modified(name, EventClass::String, "incrbyfloat");
     Ok(sum.into())
 }
 

@@ -1,13 +1,13 @@
-//! Who hears of a write: `WATCH`, commands that wait, and the subscribers of keyspace events.
+//! Notification of writes to `WATCH`, blocked commands and keyspace event subscribers.
 
 use bytes::Bytes;
 
 use super::Db;
-use crate::post::Publication;
+use crate::pubsub::Publication;
 
-/// Of an event, in the order of [`LETTERS`].
+/// The discriminant is the index in [`LETTERS`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Class {
+pub(crate) enum EventClass {
     Generic,
     String,
     List,
@@ -26,20 +26,20 @@ const BY_KEY: u32 = 1 << 11;
 const BY_EVENT: u32 = 1 << 12;
 
 impl Db {
-    /// A command has written this key.
-    pub fn changed(&mut self, name: &Bytes, class: Class, event: &'static str) {
+    /// Marks the key as modified and publishes a keyspace event.
+    pub fn signal_modified(&mut self, name: &Bytes, class: EventClass, event: &'static str) {
         self.touch(name);
         self.notify(name, class, event);
     }
 
-    /// The same without an event.
+    /// Marks the key as modified, without an event.
     pub fn touch(&mut self, name: &Bytes) {
         self.written.push((self.caller.db, name.clone()));
     }
 
-    /// The event alone.
-    pub fn notify(&mut self, name: &Bytes, class: Class, event: &'static str) {
-        let (wanted, db, event) = (self.head.events, self.caller.db, Bytes::from(event));
+    /// Publishes a keyspace event if its class is enabled.
+    pub fn notify(&mut self, name: &Bytes, class: EventClass, event: &'static str) {
+        let (wanted, db, event) = (self.header.events, self.caller.db, Bytes::from(event));
         if wanted & 1 << class as u32 == 0 {
             return;
         }

@@ -1,117 +1,125 @@
-//! [`Db`]: keys, as a command sees them. It is the [`Store`], too, so it can be handed to trees.
+//! [`Db`]: the keys as commands see them. It dereferences to [`Store`], so it can be passed to trees.
 //!
-//! Every key is reached through [`Db::find`], which makes sure that it is this partition's and not lent, and
-//! deletes what has expired: who has seen a key gone has put that into the log.
+//! Every key is accessed through [`Db::find`], which checks that it belongs to this partition and is not
+//! lent, and deletes it if it has expired. Any observed expiry is therefore in the log.
 
 mod events;
+mod field_expiry;
 mod object;
-mod parcel;
 mod strings;
 mod sweep;
+mod transfer;
 mod watches;
 
-pub(crate) use crate::head::cells_of;
-pub(crate) use events::{Class, parse_events, print_events};
-pub(crate) use object::{Kind, Object};
+pub(crate) use crate::header::key_range_of;
+pub(crate) use events::{EventClass, parse_events, print_events};
+pub(crate) use object::Object;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
+use synod_lua::Scripts;
 use synod_resp::limits::MAX_KEY_BYTES;
-use synod_resp::partition::{CrossId, Named, Rights};
-use synod_resp::tally::Tally;
+use synod_resp::partition::{DbKey, Permissions, TxnId};
+use synod_resp::stats::CommandStats;
 use synod_resp::{Protocol, slot};
 
-use crate::commands::{Lua, hash_ttl};
-use crate::fail::{Halt, Result, WRONG_TYPE, damaged};
-use crate::hashing::order_of;
-use crate::head::{Database, KEY};
-use crate::patch::put_number;
-use crate::post::{Post, Publication};
+use crate::error::{Halt, Result, WRONG_TYPE, corruption};
+use crate::hashing::scan_hash_of;
+use crate::header::{Database, KEY};
+use crate::kind::Kind;
+use crate::patch::put_varint;
+use crate::pubsub::{PubSub, Publication};
 use crate::store::Store;
 use crate::tree::Tree;
 use watches::Watches;
 
-/// See the module's text.
+/// The state that commands run against.
 pub(crate) struct Db {
     store: Store,
     pub caller: Caller,
-    pub dice: fastrand::Rng,
-    /// This partition's, among so many.
-    pub place: u32,
+    pub rng: fastrand::Rng,
+    /// This partition's index; less than `partitions`.
+    pub partition: u32,
     pub partitions: u32,
     pub is_full: bool,
-    /// So many replicas beside this one have whatever is acknowledged.
-    pub copies: u64,
-    pub lent: BTreeMap<Named, CrossId>,
+    /// The number of followers guaranteed to have every acknowledged write.
+    pub synced_replicas: u64,
+    pub lent: BTreeMap<DbKey, TxnId>,
     /// Keys of other partitions that are here for this command.
-    pub borrowed: BTreeSet<Named>,
+    pub borrowed: BTreeSet<DbKey>,
     pub watches: Watches,
-    pub post: Post,
-    /// Away while a script runs.
-    pub lua: Option<Box<Lua>>,
-    /// What this command has written and published; others hear of it when it has ended.
-    pub written: Vec<Named>,
+    pub pubsub: PubSub,
+    /// Taken out while a script runs.
+    pub lua: Option<Box<ScriptCache>>,
+    /// The effects of the current command, announced when it ends.
+    pub written: Vec<DbKey>,
     pub published: Vec<Publication>,
     /// Any key may have changed.
-    pub is_shaken: bool,
+    pub all_keys_touched: bool,
     /// For `INFO`.
     pub expired_keys: u64,
-    pub tally: Tally,
-    /// How often the time of a key or of fields was found to be over.
-    lapses: u64,
+    pub stats: CommandStats,
+    /// Counts expirations of keys and hash fields, so that a rollback can detect them.
+    expirations: u64,
     scratch: Vec<u8>,
 }
 
-/// For whom a command runs.
+/// The client context of a command.
 #[derive(Clone, Default)]
 pub(crate) struct Caller {
     pub db: u32,
     pub protocol: Protocol,
-    pub rights: Option<Rights>,
-    /// Not in a script or a transaction.
+    pub permissions: Option<Permissions>,
+    /// False in scripts and transactions.
     pub may_wait: bool,
     pub is_script: bool,
-    /// What has begun is not stopped half way for want of room.
+    /// Skips the space checks, so that a script or transaction is not stopped halfway.
     pub has_room: bool,
     /// The command has waited, and runs again because this key was written.
     pub woken_by: Option<Bytes>,
 }
 
+pub(crate) struct ScriptCache {
+    pub scripts: Scripts,
+    /// The value of `Header::scripts` for which this cache is valid.
+    pub version: u64,
+}
+
 impl Db {
-    pub fn new(store: Store, seed: u64, post: Post) -> Self {
+    pub fn new(store: Store, seed: u64, pubsub: PubSub) -> Self {
         Db {
             store,
             caller: Caller::default(),
-            dice: fastrand::Rng::with_seed(seed),
-            place: 0,
+            rng: fastrand::Rng::with_seed(seed),
+            partition: 0,
             partitions: 1,
             is_full: false,
-            copies: 0,
-            tally: Tally::default(),
+            synced_replicas: 0,
+            stats: CommandStats::default(),
             lent: BTreeMap::new(),
             borrowed: BTreeSet::new(),
             watches: Watches::default(),
-            post,
+            pubsub,
             lua: None,
             written: Vec::new(),
             published: Vec::new(),
-            is_shaken: false,
+            all_keys_touched: false,
             expired_keys: 0,
-            lapses: 0,
+            expirations: 0,
             scratch: Vec::new(),
         }
     }
 
-    /// Milliseconds since 1970. It stands still in a batch.
+    /// Unix milliseconds; constant during a batch.
     pub fn now(&self) -> u64 {
-        self.head.time
+        self.header.time
     }
 
     /// The key of this name, of any kind.
     pub fn find(&mut self, name: &Bytes) -> Result<Option<Object>> {
-        self.reach(name)?;
+        self.check_key_access(name)?;
         match self.peek(name)? {
             Some(object) if object.deadline().is_some_and(|at| at < self.now()) => {
                 self.expire(name, object, u64::MAX)?;
@@ -121,7 +129,7 @@ impl Db {
         }
     }
 
-    /// The same, or `WRONGTYPE`.
+    /// Like `find`, but fails with `WRONGTYPE` for another kind.
     pub fn open(&mut self, name: &Bytes, kind: Kind) -> Result<Option<Object>> {
         match self.find(name)? {
             Some(object) if object.kind != kind => Err(WRONG_TYPE),
@@ -129,20 +137,20 @@ impl Db {
         }
     }
 
-    pub fn open_or_make(&mut self, name: &Bytes, kind: Kind) -> Result<Object> {
-        self.open(name, kind)?.map_or_else(|| self.make(name, kind), Ok)
+    pub fn open_or_create(&mut self, name: &Bytes, kind: Kind) -> Result<Object> {
+        self.open(name, kind)?.map_or_else(|| self.create_key(name, kind), Ok)
     }
 
-    /// An empty one without a TTL, in the place of whatever was there.
-    pub fn make(&mut self, name: &Bytes, kind: Kind) -> Result<Object> {
-        let (old, new) = (self.find(name)?, self.blank(kind));
+    /// Creates an empty key without a TTL, replacing any existing one.
+    pub fn create_key(&mut self, name: &Bytes, kind: Kind) -> Result<Object> {
+        let (old, new) = (self.find(name)?, self.new_object(kind));
         self.install(name, old, new, &[])?;
         Ok(new)
     }
 
-    /// One that no key has yet.
-    pub fn blank(&mut self, kind: Kind) -> Object {
-        let id = self.head.new_ids(2);
+    /// Allocates an object that no key refers to yet.
+    pub fn new_object(&mut self, kind: Kind) -> Object {
+        let id = self.header.new_ids(2);
         Object { kind, id, expires_at: None, fields_expire_at: None, fence: 0, length: 0 }
     }
 
@@ -150,11 +158,11 @@ impl Db {
     pub fn delete(&mut self, name: &Bytes) -> Result<bool> {
         let Some(object) = self.find(name)? else { return Ok(false) };
         self.remove(name, object)?;
-        self.changed(name, Class::Generic, "del");
+        self.signal_modified(name, EventClass::Generic, "del");
         Ok(true)
     }
 
-    /// The same for a collection that has lost its last element; after the event of that.
+    /// Call it after publishing the event of the removal.
     pub fn delete_if_empty(&mut self, name: &Bytes, object: Object) -> Result<()> {
         if object.tree().is_empty(self)? {
             self.delete(name)?;
@@ -162,14 +170,14 @@ impl Db {
         Ok(())
     }
 
-    /// Without a word to anybody.
+    /// Deletes a key without notifications.
     pub fn remove(&mut self, name: &Bytes, object: Object) -> Result<()> {
         self.unlink(name, object)?;
         self.discard(object)
     }
 
-    /// Changes what is known of a key that was found; its contents stay.
-    pub fn amend(&mut self, name: &Bytes, change: impl FnOnce(&mut Object)) -> Result<()> {
+    /// Changes the metadata of an existing key.
+    pub fn update_object(&mut self, name: &Bytes, change: impl FnOnce(&mut Object)) -> Result<()> {
         let Some(old) = self.peek(name)? else { return Ok(()) };
         let (mut new, mut bytes) = (old, Vec::new());
         change(&mut new);
@@ -179,36 +187,37 @@ impl Db {
         old.write(&mut bytes);
         let length = bytes.len();
         new.write(&mut bytes);
-        self.spell(name);
+        self.encode_key(name);
         self.store.splice(&self.scratch, 0..length, &bytes[length..])?;
-        self.account(name, Some(old), Some(new))
+        self.update_counts(name, Some(old), Some(new))
     }
 
-    /// A key that was found gets another name, in this database.
-    pub fn rename(&mut self, name: &Bytes, object: Object, (db, to): &Named) -> Result<()> {
+    /// Moves an existing key to the given database and name.
+    pub fn rename(&mut self, name: &Bytes, object: Object, (db, to): &DbKey) -> Result<()> {
         let short = self.short_string(name)?.to_vec();
         self.unlink(name, object)?;
-        self.within(*db, |db| db.find(to).and_then(|old| db.install(to, old, object, &short)))
+        self.with_db(*db, |db| db.find(to).and_then(|old| db.install(to, old, object, &short)))
     }
 
-    /// Does something in another database.
-    pub fn within<T>(&mut self, db: u32, work: impl FnOnce(&mut Db) -> T) -> T {
+    /// Runs `work` with another database selected.
+    pub fn with_db<T>(&mut self, db: u32, work: impl FnOnce(&mut Db) -> T) -> T {
         let own = std::mem::replace(&mut self.caller.db, db);
         let result = work(self);
         self.caller.db = own;
         result
     }
 
-    /// Does all of something, or nothing.
-    pub fn attempt<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T>) -> Result<T> {
+    /// Runs `work`, and rolls its changes back if it fails.
+    pub fn atomically<T>(&mut self, work: impl FnOnce(&mut Db) -> Result<T>) -> Result<T> {
         let (point, written, published) =
             (self.savepoint(), self.written.len(), self.published.len());
-        let lapses = self.lapses;
+        let expirations = self.expirations;
         work(self).inspect_err(|_| {
             self.roll_back(&point);
-            if self.lapses != lapses {
-                // An error can tell that a key is gone: the next leader must have this time.
-                self.head_changed();
+            if self.expirations != expirations {
+                // An error can reveal that a key has expired, so the next leader must not use an earlier
+                // time.
+                self.mark_header_changed();
             }
             self.written.truncate(written);
             self.published.truncate(published);
@@ -216,38 +225,40 @@ impl Db {
     }
 
     pub fn database(&mut self) -> &mut Database {
-        &mut self.store.head.databases.0[self.caller.db as usize]
+        &mut self.store.header.databases.0[self.caller.db as usize]
     }
 
-    /// Fails unless this command can have that key.
-    pub fn reach(&mut self, name: &Bytes) -> Result<()> {
+    /// Fails if the name is too long, or the key is in another partition or locked.
+    pub fn check_key_access(&mut self, name: &Bytes) -> Result<()> {
         if name.len() > MAX_KEY_BYTES {
             return Err(format!("ERR key name exceeds the limit of {MAX_KEY_BYTES} bytes").into());
         } else if self.partitions == 1 && self.lent.is_empty() {
             return Ok(());
         }
         let key = (self.caller.db, name.clone());
-        if slot::place_of(name, self.partitions) != self.place && !self.borrowed.contains(&key) {
-            return Err(Halt::Needs(key).into());
+        if slot::partition_of(name, self.partitions) != self.partition
+            && !self.borrowed.contains(&key)
+        {
+            return Err(Halt::NeedsKey(key).into());
         }
         self.lent.get(&key).map_or(Ok(()), |holder| Err(Halt::Locked(*holder).into()))
     }
 
     /// As it is stored, expired or not.
     pub fn peek(&mut self, name: &[u8]) -> Result<Option<Object>> {
-        self.spell(name);
+        self.encode_key(name);
         Ok(self.store.cell(&self.scratch)?.map(decode).transpose()?.map(|(object, _)| object))
     }
 
-    /// Deletes a key whose time is over, or so many of its fields.
-    fn expire(&mut self, name: &Bytes, object: Object, most: u64) -> Result<()> {
-        self.lapses += 1;
+    /// Deletes an expired key, or up to `max_count` expired fields.
+    fn expire(&mut self, name: &Bytes, object: Object, max_count: u64) -> Result<()> {
+        self.expirations += 1;
         if object.expires_at.is_none_or(|at| at >= self.now()) {
-            return hash_ttl::expire_fields(self, name, object, most);
+            return self.expire_fields(name, object, max_count);
         }
         self.remove(name, object)?;
         self.expired_keys += 1;
-        self.changed(name, Class::Expired, "expired");
+        self.signal_modified(name, EventClass::Expired, "expired");
         Ok(())
     }
 
@@ -260,24 +271,29 @@ impl Db {
     ) -> Result<()> {
         match old {
             Some(old) => self.discard(old)?,
-            None => self.notify(name, Class::New, "new"),
+            None => self.notify(name, EventClass::New, "new"),
         }
-        self.spell(name);
+        self.encode_key(name);
         let length = self.scratch.len();
         new.write(&mut self.scratch);
         self.scratch.extend_from_slice(short);
         self.store.put_cell(&self.scratch[..length], &self.scratch[length..])?;
-        self.account(name, old, Some(new))
+        self.update_counts(name, old, Some(new))
     }
 
     fn unlink(&mut self, name: &Bytes, object: Object) -> Result<()> {
-        self.spell(name);
+        self.encode_key(name);
         self.store.delete_cell(&self.scratch)?;
-        self.account(name, Some(object), None)
+        self.update_counts(name, Some(object), None)
     }
 
     /// Keeps a database's counts and its tree of deadlines.
-    fn account(&mut self, name: &[u8], old: Option<Object>, new: Option<Object>) -> Result<()> {
+    fn update_counts(
+        &mut self,
+        name: &[u8],
+        old: Option<Object>,
+        new: Option<Object>,
+    ) -> Result<()> {
         let expires = |one: Option<Object>| u64::from(one.is_some_and(|o| o.expires_at.is_some()));
         let database = self.database();
         database.keys = database.keys + u64::from(new.is_some()) - u64::from(old.is_some());
@@ -293,12 +309,12 @@ impl Db {
         Ok(())
     }
 
-    /// These keys, each in its database, may be wanted soon. Here the waits for memory overlap.
+    /// Prefetches the cache slots of these keys, so that their cache misses overlap.
     pub fn prefetch<'a>(&mut self, keys: impl Iterator<Item = (u32, &'a [u8])>) {
         let (mut hashes, mut count) = ([0; 64], 0);
         for (db, name) in keys.filter(|(_, name)| name.len() <= MAX_PREFETCHED_BYTES) {
-            let Some(database) = self.head.databases.0.get(db as usize) else { continue };
-            self.spell_in(database.id, name);
+            let Some(database) = self.header.databases.0.get(db as usize) else { continue };
+            self.encode_key_in(database.id, name);
             hashes[count] = self.cache.hash(&self.scratch);
             count = (count + 1) % hashes.len();
             if count == 0 {
@@ -308,17 +324,17 @@ impl Db {
         self.cache.prefetch_keys(&hashes[..count]);
     }
 
-    /// Puts the key of this key's cell into `scratch`.
-    fn spell(&mut self, name: &[u8]) {
+    /// Writes the cell key of this Redis key to `scratch`.
+    fn encode_key(&mut self, name: &[u8]) {
         let id = self.database().id;
-        self.spell_in(id, name);
+        self.encode_key_in(id, name);
     }
 
-    fn spell_in(&mut self, id: u64, name: &[u8]) {
+    fn encode_key_in(&mut self, id: u64, name: &[u8]) {
         self.scratch.clear();
         self.scratch.push(KEY);
-        put_number(&mut self.scratch, id);
-        self.scratch.extend_from_slice(&order_of(name));
+        put_varint(&mut self.scratch, id);
+        self.scratch.extend_from_slice(&scan_hash_of(name));
         self.scratch.extend_from_slice(name);
     }
 }
@@ -326,7 +342,7 @@ impl Db {
 const MAX_PREFETCHED_BYTES: usize = 128;
 
 fn decode(cell: &[u8]) -> Result<(Object, &[u8])> {
-    Ok(Object::read(cell).ok_or_else(|| damaged("cannot decode a key"))?)
+    Ok(Object::read(cell).ok_or_else(|| corruption("cannot decode a key"))?)
 }
 
 impl Deref for Db {

@@ -1,14 +1,15 @@
-//! The bytes of strings. A short one stands in its key's cell; a long one in chunks, of which those that were
-//! never written, and their ends, are zeros.
+//! String storage. A short string is inline in its key's cell. A long one is stored in chunks; missing
+//! chunks and chunk tails read as zeros.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use synod_resp::limits::MAX_STRING_BYTES;
 
-use super::{Db, Kind, Object, decode};
-use crate::fail::{Result, demand};
-use crate::head::CHUNK;
+use super::{Db, Object, decode};
+use crate::error::{Result, ensure};
+use crate::header::CHUNK;
+use crate::kind::Kind;
 
 pub(super) const CHUNK_BYTES: u64 = 16 * 1024;
 
@@ -28,7 +29,7 @@ impl Db {
     ) -> Result<Vec<u8>> {
         let end = span.end.min(object.length);
         let start = span.start.min(end);
-        self.spend((end - start) as usize)?;
+        self.charge((end - start) as usize)?;
         if object.length <= CHUNK_BYTES {
             return Ok(self.short_string(name)?[start as usize..end as usize].to_vec());
         }
@@ -45,16 +46,16 @@ impl Db {
     /// A new string without a TTL in the place of whatever was there.
     pub fn set_string(&mut self, name: &Bytes, value: &[u8]) -> Result<()> {
         let old = self.find(name)?;
-        let new = Object { fence: old.map_or(0, |old| old.fence), ..self.blank(Kind::String) };
+        let new = Object { fence: old.map_or(0, |old| old.fence), ..self.new_object(Kind::String) };
         self.replace_string(name, old, new, value)
     }
 
     /// Another value for the string that was found, if one was; its TTL stays.
     pub fn update_string(&mut self, name: &Bytes, old: Option<Object>, value: &[u8]) -> Result<()> {
-        let blank = self.blank(Kind::String);
-        // The chunks of a long one go later, by its id.
-        let kept = |old: Object| if old.length > CHUNK_BYTES { blank.id } else { old.id };
-        let new = old.map_or(blank, |old| Object { id: kept(old), ..old });
+        let new_object = self.new_object(Kind::String);
+        // The old chunks are deleted later by ID, so a long string needs a new ID.
+        let kept = |old: Object| if old.length > CHUNK_BYTES { new_object.id } else { old.id };
+        let new = old.map_or(new_object, |old| Object { id: kept(old), ..old });
         self.replace_string(name, old, new, value)
     }
 
@@ -75,12 +76,12 @@ impl Db {
 
     /// Writes into the string under this name, which is made and grows as needed. Its new length.
     pub fn write_string(&mut self, name: &Bytes, offset: u64, bytes: &[u8]) -> Result<u64> {
-        let object = self.open_or_make(name, Kind::String)?;
+        let object = self.open_or_create(name, Kind::String)?;
         let length = object.length.max(offset.saturating_add(bytes.len() as u64));
         let too_long = "ERR string exceeds maximum allowed size (proto-max-bulk-len)";
-        demand(length <= MAX_STRING_BYTES as u64, too_long)?;
+        ensure(length <= MAX_STRING_BYTES as u64, too_long)?;
         if object.length <= CHUNK_BYTES {
-            self.spell(name);
+            self.encode_key(name);
             let key = self.scratch.clone();
             let end = self.cell(&key)?.map_or(0, <[u8]>::len);
             let start = end - object.length as usize;
@@ -95,12 +96,12 @@ impl Db {
         if length > CHUNK_BYTES {
             self.write_chunks(object.id, offset, bytes)?;
         }
-        self.amend(name, |object| object.length = length)?;
+        self.update_object(name, |object| object.length = length)?;
         Ok(length)
     }
 
     pub(super) fn short_string(&mut self, name: &[u8]) -> Result<&[u8]> {
-        self.spell(name);
+        self.encode_key(name);
         Ok(decode(self.store.cell(&self.scratch)?.unwrap_or_default())?.1)
     }
 

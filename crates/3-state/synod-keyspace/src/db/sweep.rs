@@ -1,19 +1,21 @@
-//! What a leader does by itself, in small steps: it deletes keys whose time is over, and what has belonged to
-//! large keys and to flushed databases. So `DEL` and `FLUSHALL` take no longer for much than for little.
+//! Incremental background deletion of expired keys, and of the contents of large deleted keys and flushed
+//! databases. The latency of `DEL` and `FLUSHALL` is therefore independent of size.
 
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 use synod_resp::limits::DATABASES;
 
 use super::strings::{CHUNK_BYTES, chunk_of};
-use super::{Db, Kind, Object, cells_of, decode};
-use crate::fail::Result;
-use crate::head::{Database, LITTER};
+use super::{Db, Object, decode, key_range_of};
+use crate::error::Result;
+use crate::header::Database;
+use crate::kind::Kind;
+use crate::system_trees::GARBAGE;
 use crate::tree::Tree;
 
-enum Litter {
+enum Garbage {
     Trees(Vec<u64>),
-    /// The first so many of a string.
+    /// The first `count` chunks of a string.
     Chunks {
         id: u64,
         count: u64,
@@ -25,45 +27,49 @@ enum Litter {
     },
 }
 
-wire!(enum Litter { 0 => Trees(roots), 1 => Chunks { id, count }, 2 => Keys { id, from } });
+wire!(enum Garbage { 0 => Trees(roots), 1 => Chunks { id, count }, 2 => Keys { id, from } });
 
 impl Db {
     /// Empties the selected database.
     pub fn flush(&mut self) -> Result<()> {
         let Database { id, keys: 1.., .. } = *self.database() else { return Ok(()) };
-        *self.database() = Database { id: self.head.new_ids(1), ..Database::default() };
-        self.put_off(&Litter::Keys { id, from: cells_of(id).0.into() })?;
-        self.fell(Tree(id))
+        *self.database() = Database { id: self.header.new_ids(1), ..Database::default() };
+        self.defer_deletion(&Garbage::Keys { id, from: key_range_of(id).0.into() })?;
+        self.delete_tree(Tree(id))
     }
 
-    /// No key has these contents any longer.
+    /// Frees the contents of an object that no key refers to.
     pub(super) fn discard(&mut self, object: Object) -> Result<()> {
         let Object { id, length, .. } = object;
         match object.kind {
             Kind::String if length <= CHUNK_BYTES => Ok(()),
-            Kind::String => self.clear(Litter::Chunks { id, count: length.div_ceil(CHUNK_BYTES) }),
-            Kind::List | Kind::Set => self.fell(object.tree()),
-            _ => self.fell(object.tree()).and_then(|()| self.fell(object.second_tree())),
+            Kind::String => {
+                self.collect_garbage(Garbage::Chunks { id, count: length.div_ceil(CHUNK_BYTES) })
+            }
+            Kind::List | Kind::Set => self.delete_tree(object.tree()),
+            _ => self
+                .delete_tree(object.tree())
+                .and_then(|()| self.delete_tree(object.second_tree())),
         }
     }
 
-    /// The tree is empty at once.
-    pub fn fell(&mut self, tree: Tree) -> Result<()> {
-        let below = Vec::from_iter(tree.uproot(self)?.into_iter().map(|tree| tree.0));
-        if below.is_empty() { Ok(()) } else { self.put_off(&Litter::Trees(below)) }
+    /// Empties the tree immediately. The pages below the root are deleted later.
+    pub fn delete_tree(&mut self, tree: Tree) -> Result<()> {
+        let below = Vec::from_iter(tree.delete_root(self)?.into_iter().map(|tree| tree.0));
+        if below.is_empty() { Ok(()) } else { self.defer_deletion(&Garbage::Trees(below)) }
     }
 
-    /// Does some, and tells from when on there is more.
+    /// Does a bounded amount of work, and returns when more is due, in Unix milliseconds.
     pub fn sweep(&mut self) -> Result<u64> {
-        let (enough, mut due) = (self.spent + SWEEP_BYTES, u64::MAX);
+        let (cost_limit, mut due) = (self.cost + SWEEP_BYTES, u64::MAX);
         for db in 0..DATABASES {
-            due = due.min(self.within(db, Db::expire_some)?);
+            due = due.min(self.with_db(db, Db::expire_some)?);
         }
-        while let Some(first) = LITTER.at(self, 0)? {
-            self.settle();
-            LITTER.remove_ranks(self, 0..1)?;
-            self.clear(Litter::from_bytes(first.value)?)?;
-            if self.spent > enough {
+        while let Some(first) = GARBAGE.at(self, 0)? {
+            self.end_command();
+            GARBAGE.remove_ranks(self, 0..1)?;
+            self.collect_garbage(Garbage::from_bytes(first.value)?)?;
+            if self.cost > cost_limit {
                 return Ok(0);
             }
         }
@@ -72,50 +78,52 @@ impl Db {
 
     fn expire_some(&mut self) -> Result<u64> {
         let Database { id, keys: 1.., .. } = *self.database() else { return Ok(u64::MAX) };
-        let (enough, mut lent) = (self.spent + SWEEP_BYTES, 0);
+        let (cost_limit, mut lent) = (self.cost + SWEEP_BYTES, 0);
         while let Some(first) = Tree(id).at(self, lent)? {
             let at = u64::from_be_bytes(*first.key.first_chunk().expect("it begins with its time"));
             let name = first.key.slice(size_of::<u64>()..);
-            if at >= self.now() || self.spent > enough {
+            if at >= self.now() || self.cost > cost_limit {
                 return Ok(at);
             }
-            self.settle();
+            self.end_command();
             match self.peek(&name)? {
-                Some(object) if self.reach(&name).is_ok() => self.expire(&name, object, STEP)?,
+                Some(object) if self.check_key_access(&name).is_ok() => {
+                    self.expire(&name, object, STEP)?
+                }
                 _ => lent += 1,
             }
         }
         Ok(u64::MAX)
     }
 
-    fn clear(&mut self, litter: Litter) -> Result<()> {
-        let rest = match litter {
-            Litter::Trees(roots) => {
-                self.spent += roots.len() * PAGE_COST;
-                return roots.into_iter().try_for_each(|root| self.fell(Tree(root)));
+    fn collect_garbage(&mut self, garbage: Garbage) -> Result<()> {
+        let rest = match garbage {
+            Garbage::Trees(roots) => {
+                self.cost += roots.len() * PAGE_COST;
+                return roots.into_iter().try_for_each(|root| self.delete_tree(Tree(root)));
             }
-            Litter::Chunks { id, count } => {
-                let left = count.saturating_sub(CHUNKS_AT_ONCE);
-                self.spent += (count - left) as usize * PAGE_COST;
+            Garbage::Chunks { id, count } => {
+                let left = count.saturating_sub(CHUNKS_PER_STEP);
+                self.cost += (count - left) as usize * PAGE_COST;
                 (left..count).try_for_each(|number| self.delete_cell(&chunk_of(id, number)))?;
-                (left > 0).then_some(Litter::Chunks { id, count: left })
+                (left > 0).then_some(Garbage::Chunks { id, count: left })
             }
-            Litter::Keys { id, from } => {
-                let (keys, next) = self.list(&from, &cells_of(id).1, STEP as usize)?;
+            Garbage::Keys { id, from } => {
+                let (keys, next) = self.list(&from, &key_range_of(id).1, STEP as usize)?;
                 for key in keys {
                     if let Some((object, _)) = self.cell(&key)?.map(decode).transpose()? {
                         self.delete_cell(&key)?;
                         self.discard(object)?;
                     }
                 }
-                next.map(|from| Litter::Keys { id, from })
+                next.map(|from| Garbage::Keys { id, from })
             }
         };
-        rest.map_or(Ok(()), |rest| self.put_off(&rest))
+        rest.map_or(Ok(()), |rest| self.defer_deletion(&rest))
     }
 
-    fn put_off(&mut self, litter: &Litter) -> Result<()> {
-        LITTER.insert_at(self, 0, &[], &litter.to_bytes())
+    fn defer_deletion(&mut self, garbage: &Garbage) -> Result<()> {
+        GARBAGE.insert_at(self, 0, &[], &garbage.to_bytes())
     }
 }
 
@@ -125,4 +133,4 @@ const PAGE_COST: usize = 512;
 
 /// Keys or fields at a time.
 const STEP: u64 = 128;
-const CHUNKS_AT_ONCE: u64 = 8;
+const CHUNKS_PER_STEP: u64 = 8;

@@ -1,15 +1,15 @@
-//! Watched keys that nobody has written since. One that is missing counts as written, so forgetting costs a
-//! second try and nothing else, and clients need not say when they watch no longer.
+//! The watched keys that have not been modified. A missing key counts as modified, so eviction only causes
+//! a retry, and clients need not unregister.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_resp::partition::Named;
+use synod_resp::partition::DbKey;
 
 #[derive(Default)]
 pub(crate) struct Watches {
     /// The counts of its first `WATCH` and of its last.
-    keys: BTreeMap<Named, (u64, u64)>,
+    keys: BTreeMap<DbKey, (u64, u64)>,
     bytes: usize,
     pub count: u64,
 }
@@ -30,13 +30,13 @@ impl Watches {
         }
     }
 
-    pub fn on_written(&mut self, key: &Named) {
+    pub fn on_written(&mut self, key: &DbKey) {
         if self.keys.remove(key).is_some() {
             self.bytes -= cost(&key.1);
         }
     }
 
-    pub fn is_unwritten_since(&self, key: &Named, count: u64) -> bool {
+    pub fn is_unmodified_since(&self, key: &DbKey, count: u64) -> bool {
         self.keys.get(key).is_some_and(|(first, _)| *first <= count)
     }
 

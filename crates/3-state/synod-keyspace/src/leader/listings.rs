@@ -11,15 +11,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use synod_base::ProposalId;
-use synod_resp::partition::{Answer, Batch, CrossId};
+use synod_resp::partition::{Answer, Batch, TxnId};
 
-use super::{Leader, refusal};
-use crate::fail::{Result, demand};
+use super::{Leader, failure_answer};
+use crate::error::{Result, ensure};
 
 /// The open loans of a partition, and the listings that wait for them.
 #[derive(Default)]
 pub(super) struct Listings {
-    loans: BTreeMap<CrossId, Loan>,
+    loans: BTreeMap<TxnId, Loan>,
     /// The number of loans that this leader has known.
     count: u64,
     /// In order of arrival, each with the value of `count` at that time.
@@ -34,12 +34,12 @@ struct Loan {
 }
 
 impl Listings {
-    pub fn on_lent(&mut self, id: CrossId, now_ms: u64) {
+    pub fn on_lent(&mut self, id: TxnId, now_ms: u64) {
         self.loans.insert(id, Loan { number: self.count, since_ms: now_ms });
         self.count += 1;
     }
 
-    pub fn on_returned(&mut self, id: CrossId) {
+    pub fn on_returned(&mut self, id: TxnId) {
         self.loans.remove(&id);
     }
 
@@ -49,7 +49,7 @@ impl Listings {
     }
 
     pub fn push(&mut self, id: ProposalId, batch: Batch) -> Result<()> {
-        demand(self.waiting.len() < MAX_WAITING, TOO_MANY)?;
+        ensure(self.waiting.len() < MAX_WAITING, TOO_MANY)?;
         self.waiting.push_back((self.count, id, batch));
         Ok(())
     }
@@ -64,7 +64,7 @@ impl Leader {
     /// Runs the listings whose loans have ended, and answers those that wait for an overdue one.
     pub(super) fn resume_listings(&mut self) -> Result<()> {
         while let Some(&(count, ..)) = self.listings.waiting.front()
-            && !self.is_tired()
+            && !self.is_over_budget()
         {
             let loans = self.listings.loans.iter().filter(|(_, loan)| loan.number < count);
             let oldest = loans.min_by_key(|(_, loan)| loan.number).map(|(id, loan)| (*id, *loan));
@@ -74,7 +74,9 @@ impl Leader {
             let Some((_, id, batch)) = self.listings.waiting.pop_front() else { break };
             let answer = match oldest {
                 Some((holder, _)) => Some(Answer::Locked(holder)),
-                None => self.run(id, &batch).or_else(|fail| refusal(fail).map(Some))?,
+                None => {
+                    self.run(id, &batch).or_else(|failure| failure_answer(failure).map(Some))?
+                }
             };
             self.answers.extend(answer.map(|answer| (id, answer)));
         }

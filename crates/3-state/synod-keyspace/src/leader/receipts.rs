@@ -1,37 +1,40 @@
-//! A batch happens once. With its effects the log gets its answer, in one cell for each lane of each node,
-//! and whoever asks again gets that. Lanes are used again, so the cells need not go.
+//! Exactly-once execution of batches. A batch's answer is logged with its effects, in one receipt cell per
+//! node and lane, and a retry gets that answer. Lanes are reused, so receipts need no cleanup.
 //!
-//! Replies that are too long for a frame wait in memory, and are fetched in parts.
+//! Replies too long for a frame stay in memory and are fetched in parts.
 
 use bytes::Bytes;
 use synod_base::{Encoder, NodeId, ProposalId, Wire};
-use synod_resp::partition::{Answer, Ran, Ticket};
+use synod_resp::partition::{Answer, Executed, Ticket};
 
 use super::Leader;
-use crate::fail::Result;
-use crate::head::RECEIPT;
-use crate::patch::take_number;
+use crate::error::Result;
+use crate::header::RECEIPT;
+use crate::patch::take_varint;
 
 pub(super) type Lane = (NodeId, u32);
 
-/// Names a batch in the whole cluster.
+/// Identifies a batch across the cluster.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Stub {
+pub(super) struct BatchId {
     pub lane: Lane,
     /// The node's start, and the ticket's number.
     pub number: (u64, u64),
 }
 
 pub(super) struct LongReply {
-    stub: Stub,
+    batch_id: BatchId,
     bytes: Bytes,
-    pub heard: u64,
+    pub last_seen_ms: u64,
     is_fetched: bool,
 }
 
-impl Stub {
+impl BatchId {
     pub fn of(id: ProposalId, ticket: Ticket) -> Self {
-        Stub { lane: (id.node, ticket.lane), number: (u64::from(id.start_number), ticket.number) }
+        BatchId {
+            lane: (id.node, ticket.lane),
+            number: (u64::from(id.start_number), ticket.number),
+        }
     }
 
     fn cell(self) -> [u8; 13] {
@@ -43,65 +46,82 @@ impl Stub {
 }
 
 impl Leader {
-    /// The answer to a batch that must not run: it has, or a later one has.
-    pub(super) fn receipt(&mut self, stub: Stub) -> Result<Option<Answer>> {
-        let Some(mut cell) = self.db.cell(&stub.cell())? else { return Ok(None) };
-        match take_number(&mut cell).zip(take_number(&mut cell)) {
-            Some(last) if last < stub.number => Ok(None),
-            Some(last) if last == stub.number => {
+    /// Returns an answer if this batch, or a later one in its lane, has already run.
+    pub(super) fn receipt(&mut self, batch_id: BatchId) -> Result<Option<Answer>> {
+        let Some(mut cell) = self.db.cell(&batch_id.cell())? else { return Ok(None) };
+        match take_varint(&mut cell).zip(take_varint(&mut cell)) {
+            Some(last) if last < batch_id.number => Ok(None),
+            Some(last) if last == batch_id.number => {
                 Ok(Some(Answer::from_bytes(Bytes::copy_from_slice(cell))?))
             }
             _ => Ok(Some(Answer::Forgotten)),
         }
     }
 
-    pub(super) fn sign(&mut self, stub: Stub, answer: &Answer) -> Result<()> {
+    pub(super) fn write_receipt(&mut self, batch_id: BatchId, answer: &Answer) -> Result<()> {
         let mut cell = Encoder::reuse(std::mem::take(&mut self.scratch));
-        stub.number.put(&mut cell);
+        batch_id.number.put(&mut cell);
         match answer {
-            // Its first part is as good as none, but to this leader.
-            Answer::Ran(Ran { count, has_more: true, .. }) => {
-                Answer::Ran(Ran { count: *count, replies: Bytes::new(), has_more: true })
+            // Only this leader has the rest of a long reply, so storing the first part is useless.
+            Answer::Executed(Executed { count, has_more: true, .. }) => {
+                Answer::Executed(Executed { count: *count, replies: Bytes::new(), has_more: true })
                     .put(&mut cell);
             }
             other => other.put(&mut cell),
         }
-        self.db.settle();
+        self.db.end_command();
         let cell = cell.into_vec();
-        self.db.put_cell(&stub.cell(), &cell)?;
+        self.db.put_cell(&batch_id.cell(), &cell)?;
         if cell.capacity() <= SCRATCH_BYTES {
             self.scratch = cell;
         }
         Ok(())
     }
 
-    pub(super) fn ran(&mut self, stub: Stub, count: u32, replies: Vec<u8>) -> Answer {
+    pub(super) fn executed_answer(
+        &mut self,
+        batch_id: BatchId,
+        count: u32,
+        replies: Vec<u8>,
+    ) -> Answer {
         let (has_more, mut replies) = (replies.len() > PART_BYTES, Bytes::from(replies));
         if has_more {
-            let long =
-                LongReply { stub, bytes: replies.clone(), heard: self.db.now(), is_fetched: false };
-            while self.long_replies.values().map(|one| one.bytes.len()).sum::<usize>() > KEPT_BYTES
+            let long = LongReply {
+                batch_id,
+                bytes: replies.clone(),
+                last_seen_ms: self.db.now(),
+                is_fetched: false,
+            };
+            while self.long_replies.values().map(|one| one.bytes.len()).sum::<usize>()
+                > RETAINED_BYTES
             {
-                let oldest =
-                    self.long_replies.values().min_by_key(|one| (!one.is_fetched, one.heard));
-                let lane = oldest.expect("some have bytes").stub.lane;
+                let oldest = self
+                    .long_replies
+                    .values()
+                    .min_by_key(|one| (!one.is_fetched, one.last_seen_ms));
+                let lane = oldest.expect("some have bytes").batch_id.lane;
                 self.long_replies.remove(&lane);
             }
-            self.long_replies.insert(stub.lane, long);
+            self.long_replies.insert(batch_id.lane, long);
             replies.truncate(PART_BYTES);
         }
-        Answer::Ran(Ran { count, replies, has_more })
+        Answer::Executed(Executed { count, replies, has_more })
     }
 
-    pub(super) fn more(&mut self, id: ProposalId, ticket: Ticket, from: usize) -> Answer {
-        let stub = Stub::of(id, ticket);
-        match self.long_replies.get_mut(&stub.lane) {
-            Some(long) if long.stub == stub && from <= long.bytes.len() => {
+    pub(super) fn next_reply_part(
+        &mut self,
+        id: ProposalId,
+        ticket: Ticket,
+        from: usize,
+    ) -> Answer {
+        let batch_id = BatchId::of(id, ticket);
+        match self.long_replies.get_mut(&batch_id.lane) {
+            Some(long) if long.batch_id == batch_id && from <= long.bytes.len() => {
                 let end = long.bytes.len().min(from + PART_BYTES);
                 let (replies, has_more) = (long.bytes.slice(from..end), end < long.bytes.len());
-                (long.heard, long.is_fetched) = (self.db.now(), !has_more);
-                self.db.spent += replies.len();
-                Answer::Ran(Ran { count: 0, replies, has_more })
+                (long.last_seen_ms, long.is_fetched) = (self.db.now(), !has_more);
+                self.db.cost += replies.len();
+                Answer::Executed(Executed { count: 0, replies, has_more })
             }
             _ => Answer::Forgotten,
         }
@@ -110,5 +130,5 @@ impl Leader {
 
 const SCRATCH_BYTES: usize = 4096;
 const PART_BYTES: usize = 2 * 1024 * 1024;
-/// Of all long replies, beside the newest.
-const KEPT_BYTES: usize = 512 * 1024 * 1024;
+/// The limit on all retained long replies except the newest.
+const RETAINED_BYTES: usize = 512 * 1024 * 1024;

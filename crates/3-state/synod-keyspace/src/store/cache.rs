@@ -1,6 +1,6 @@
-//! The cells in a leader's memory: all that the engine does not have yet, and those that were used of late.
+//! The leader's cell cache: all unflushed cells, and recently used ones.
 //!
-//! It is many small maps, so that neither growing nor clearing one holds up the node.
+//! It is sharded so that neither resizing nor eviction causes a long pause.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use super::filter::Filter;
 use crate::cell::Cell;
 use crate::cells;
 use crate::hashing::Seed;
-use crate::head::KEY;
+use crate::header::KEY;
 
 pub(crate) struct Cache {
     pub(super) engine: Arc<dyn Engine>,
@@ -26,13 +26,14 @@ pub(crate) struct Cache {
 
 #[derive(Default)]
 struct Shard {
-    /// Of other things, and of keys. Pages are fewer and busier, and apart they stay cached.
+    /// Index 1 holds key cells, index 0 all others. Pages are fewer and hotter, and stay cached when kept
+    /// apart.
     slots: [HashTable<Slot>; 2],
-    /// Its bytes, or more.
+    /// An upper bound on the shard's size in bytes.
     load: usize,
-    /// What had to stay when it was last cleared.
+    /// The bytes that the last eviction could not free.
     pinned: usize,
-    /// Which of its maps is cleared first: they take turns.
+    /// The map to evict from first; alternates.
     first: usize,
 }
 
@@ -40,7 +41,7 @@ struct Shard {
 #[repr(align(64))]
 pub(super) struct Slot {
     pub cell: Cell,
-    /// The last one that has changed it.
+    /// The number of the last patch that changed the cell.
     pub patch: u64,
     is_used: bool,
 }
@@ -54,13 +55,13 @@ impl Cache {
         Cache { engine, seed, shards, filter, stored_patches: 0, budget_bytes: 1024 * 1024 }
     }
 
-    /// With the count of bytes to which its growth is to be added.
+    /// Also returns the shard's byte count, to which the caller adds any growth.
     pub(super) fn slot(&mut self, key: &[u8]) -> Result<(&mut Slot, &mut usize), EngineError> {
         let (seed, budget) = (self.seed, self.budget_bytes / SHARDS);
         let hash = seed.hash(key);
         let shard = &mut self.shards[shard_of(hash)];
         if shard.load > budget.max(shard.pinned * 3 / 2) {
-            shard.clear(budget * 3 / 4, self.stored_patches, &mut self.filter);
+            shard.evict(budget * 3 / 4, self.stored_patches, &mut self.filter);
         }
         let is_it = |slot: &Slot| slot.cell.has_key(key);
         let slots = &mut shard.slots[usize::from(key[0] == KEY)];
@@ -121,22 +122,22 @@ fn fetch(key: &[u8], engine: &dyn Engine, filter: &mut Filter) -> Result<Cell, E
     Ok(Cell::new(key, stored.as_deref()))
 }
 
-/// A map goes by the lowest bits and the highest.
+/// Uses the middle bits, because the hash table uses the lowest and the highest.
 fn shard_of(hash: u64) -> usize {
     (hash >> 40) as usize % SHARDS
 }
 
 impl Shard {
-    /// Down to so many bytes; first go those that were not used since the last time.
+    /// Evicts down to `target` bytes, starting with cells unused since the last eviction.
     #[cold]
-    fn clear(&mut self, goal: usize, stored_patches: u64, filter: &mut Filter) {
+    fn evict(&mut self, target: usize, stored_patches: u64, filter: &mut Filter) {
         self.load = self.slots.iter().flatten().map(Slot::bytes).sum();
         self.first ^= 1;
         for kind in (0..4).map(|step| (self.first + step) % 2) {
             self.slots[kind].retain(|slot| {
                 let stays = std::mem::take(&mut slot.is_used)
                     || slot.patch > stored_patches
-                    || self.load <= goal;
+                    || self.load <= target;
                 self.load -= if stays { 0 } else { slot.bytes() };
                 if !stays && slot.cell.value().is_some() {
                     filter.add(slot.cell.key());
@@ -144,7 +145,7 @@ impl Shard {
                 stays
             });
         }
-        self.pinned = if self.load > goal { self.load } else { 0 };
+        self.pinned = if self.load > target { self.load } else { 0 };
     }
 }
 

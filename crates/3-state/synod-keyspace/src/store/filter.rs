@@ -1,9 +1,8 @@
-//! [`Filter`]: a Bloom filter of the keys that the engine has and the cache may lack. A new key, as every
-//! lock is, then costs no search of the engine.
+//! [`Filter`]: a Bloom filter of the keys that are in the engine and may not be cached. It saves the engine
+//! lookup for new keys, such as locks.
 //!
-//! It gets them as they leave the cache, and from a scan of each database, which goes on a little for each
-//! search that was in vain. A key that is made meanwhile is in the cache until the engine has it, so none is
-//! missed.
+//! Keys are added on eviction, and by a scan of each database that advances with every lookup miss. A key
+//! created meanwhile stays cached until it is flushed, so none is missed.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -11,10 +10,10 @@ use std::ops::ControlFlow;
 use synod_storage::engine::{Engine, EngineError, Space};
 
 use crate::hashing::Seed;
-use crate::head::{Database, KEY, cells_of};
-use crate::patch::take_number;
+use crate::header::{Database, KEY, key_range_of};
+use crate::patch::take_varint;
 
-/// See the module's text.
+/// Valid only for the part of each database that has been scanned.
 pub(super) struct Filter {
     seed: Seed,
     /// All bits of a key are in one word. There are none before a scan begins.
@@ -27,10 +26,10 @@ pub(super) struct Filter {
 
 #[derive(Default)]
 struct Scan {
-    /// It has seen all before this key, which is without the database's prefix; or all.
+    /// All keys before this one have been added. It excludes the database prefix.
     frontier: Vec<u8>,
     is_done: bool,
-    /// Since its last step.
+    /// Engine lookups that found nothing since the last step.
     misses: usize,
 }
 
@@ -43,11 +42,11 @@ impl Filter {
     pub fn rules_out(&self, key: &[u8]) -> bool {
         let Some((database, rest)) = split(key) else { return false };
         self.scans.get(&database).is_some_and(|scan| scan.is_done || *rest < *scan.frontier)
-            && self.place(key).is_some_and(|(at, bits)| !self.words[at] & bits != 0)
+            && self.locate(key).is_some_and(|(at, bits)| !self.words[at] & bits != 0)
     }
 
     pub fn add(&mut self, key: &[u8]) {
-        if let Some((at, bits)) = self.place(key) {
+        if let Some((at, bits)) = self.locate(key) {
             self.added += usize::from(!self.words[at] & bits != 0);
             self.words[at] |= bits;
         }
@@ -59,12 +58,12 @@ impl Filter {
         }
     }
 
-    /// Scans on, or anew if it is too full. If the keys need more than so many bytes it stays as it is.
-    pub fn tend(
+    /// Advances a scan, or rebuilds a saturated filter unless that needs more than `max_bytes`.
+    pub fn maintain(
         &mut self,
         engine: &dyn Engine,
         databases: &[Database],
-        most_bytes: usize,
+        max_bytes: usize,
     ) -> Result<(), EngineError> {
         self.scans.retain(|id, _| databases.iter().any(|database| database.id == *id));
         let due = self.scans.iter_mut().find(|(_, scan)| scan.misses >= MISSES_PER_STEP);
@@ -72,10 +71,12 @@ impl Filter {
         let credit = std::mem::take(&mut scan.misses).min(MAX_MISSES) * BYTES_PER_MISS;
         if self.added >= self.words.len() * KEYS_PER_WORD {
             let keys: usize = databases.iter().map(|database| database.keys as usize).sum();
-            let most = most_bytes / size_of::<u64>();
-            if 2 * keys <= most * KEYS_PER_WORD {
-                *self =
-                    Filter { words: vec![0; keys.clamp(most / 8, most)], ..Filter::new(self.seed) };
+            let max_words = max_bytes / size_of::<u64>();
+            if 2 * keys <= max_words * KEYS_PER_WORD {
+                *self = Filter {
+                    words: vec![0; keys.clamp(max_words / 8, max_words)],
+                    ..Filter::new(self.seed)
+                };
             }
         } else if !scan.is_done {
             let from = scan.frontier.clone();
@@ -88,8 +89,8 @@ impl Filter {
         Ok(())
     }
 
-    /// Where to go on. It stays among the keys of one first byte, which is of a hash: the engine's tombstones
-    /// take time, too, and cannot be counted.
+    /// Returns the next frontier. A step stays within one leading hash byte, because the engine's
+    /// tombstones cost time and cannot be counted.
     fn step(
         &mut self,
         engine: &dyn Engine,
@@ -97,7 +98,7 @@ impl Filter {
         from: &[u8],
         mut credit: usize,
     ) -> Result<Option<Vec<u8>>, EngineError> {
-        let (prefix, end) = cells_of(database);
+        let (prefix, end) = key_range_of(database);
         let mut next = from.first().unwrap_or(&0).checked_add(1).map(|byte| vec![byte]);
         let to = next.as_ref().map_or(end, |next| [&prefix[..], next].concat());
         engine.scan(Space::Data, &[&prefix, from].concat(), Some(&to), &mut |key, value| {
@@ -113,7 +114,7 @@ impl Filter {
     }
 
     /// `None` for the cells of other things than keys.
-    fn place(&self, key: &[u8]) -> Option<(usize, u64)> {
+    fn locate(&self, key: &[u8]) -> Option<(usize, u64)> {
         let hash = (key[0] == KEY).then(|| self.seed.hash(key))?;
         let bits = (0..4).fold(0, |bits, part| bits | 1 << (hash >> (6 * part) & 63));
         Some((((hash >> 32) as usize).checked_rem(self.words.len())?, bits))
@@ -123,10 +124,10 @@ impl Filter {
 /// The database of a key's cell, and what follows.
 fn split(key: &[u8]) -> Option<(u64, &[u8])> {
     let mut rest = key.strip_prefix(&[KEY])?;
-    Some((take_number(&mut rest)?, rest))
+    Some((take_varint(&mut rest)?, rest))
 }
 
-/// With so many, one missing key in twenty is searched for.
+/// At this load the false positive rate is about 5%.
 const KEYS_PER_WORD: usize = 8;
 
 /// A step of the scan takes about as long as the searches before it, and at most some milliseconds.

@@ -1,4 +1,4 @@
-//! The cells of keys in their order: those of the engine, and those that have yet to come there.
+//! Lists key cells in order, merging the engine's with the unflushed ones.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, ControlFlow};
@@ -8,17 +8,17 @@ use synod_storage::engine::Space;
 
 use super::{ELEMENT_COST, Store};
 use crate::cell::Cell;
-use crate::fail::Result;
+use crate::error::Result;
 
 /// Cells of keys that the engine may lack, each with its patch. They are sorted only when somebody scans.
 #[derive(Default)]
-pub(super) struct Made {
+pub(super) struct UnflushedKeys {
     recent: VecDeque<(Cell, u64)>,
     sorted: BTreeMap<Bytes, u64>,
     stored_patches: u64,
 }
 
-impl Made {
+impl UnflushedKeys {
     pub fn add(&mut self, key: &[u8], patch: u64) {
         self.recent.push_back((Cell::new(key, None), patch));
     }
@@ -32,27 +32,30 @@ impl Made {
 }
 
 impl Store {
-    /// At most so many from one key on, and before another; and where to go on.
+    /// Returns up to `max_count` keys in `from..to`, and the key to resume at.
     pub fn list(
         &mut self,
         from: &[u8],
         to: &[u8],
-        most: usize,
+        max_count: usize,
     ) -> Result<(Vec<Bytes>, Option<Bytes>)> {
-        let recent = self.made.recent.drain(..);
-        self.made
+        let recent = self.unflushed_keys.recent.drain(..);
+        self.unflushed_keys
             .sorted
             .extend(recent.map(|(cell, patch)| (Bytes::copy_from_slice(cell.key()), patch)));
         let mut keys = BTreeSet::new();
         self.cache.engine.scan(Space::Data, from, Some(to), &mut |key, _| {
             keys.insert(Bytes::copy_from_slice(key));
-            if keys.len() > most { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            if keys.len() > max_count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
-        let made = self.made.sorted.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
-        keys.extend(made.take(most + 1).map(|(key, _)| key.clone()));
-        self.spend(keys.iter().map(|key| ELEMENT_COST + key.len()).sum())?;
+        let unflushed_keys = self
+            .unflushed_keys
+            .sorted
+            .range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+        keys.extend(unflushed_keys.take(max_count + 1).map(|(key, _)| key.clone()));
+        self.charge(keys.iter().map(|key| ELEMENT_COST + key.len()).sum())?;
         let mut keys = keys.into_iter();
-        let there = keys.by_ref().take(most).filter(|key| self.cache.has(key) != Some(false));
+        let there = keys.by_ref().take(max_count).filter(|key| self.cache.has(key) != Some(false));
         Ok((there.collect(), keys.next()))
     }
 }

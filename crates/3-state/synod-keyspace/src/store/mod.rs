@@ -1,5 +1,5 @@
-//! [`Store`]: the cells as a leader sees them, with all that it has changed, committed or not. Every change
-//! goes into the next patch, and can be taken back until its command has ended.
+//! [`Store`]: the leader's view of the cells, including uncommitted changes. Every edit is appended to the
+//! next patch and can be undone until its command ends.
 
 mod cache;
 mod filter;
@@ -14,30 +14,30 @@ use synod_resp::limits::{MAX_CHANGE_BYTES, MAX_READ_BYTES};
 use synod_storage::engine::{Engine, EngineError};
 
 use crate::cell::Cell;
-use crate::fail::{Fail, Halt, Result, damaged};
-use crate::head::{HEAD, Head, KEY};
-use crate::patch::{EARLY_PIECE, Edit, LAST_PIECE};
+use crate::error::{CommandError, Halt, Result, corruption};
+use crate::header::{HEADER, Header, KEY};
+use crate::patch::{Edit, LAST_FRAGMENT, PARTIAL_FRAGMENT};
 use cache::Cache;
-use listing::Made;
+use listing::UnflushedKeys;
 
-/// See the module's text.
+/// Cached cells, the patch being built, and the undo log of the current command.
 pub(crate) struct Store {
-    pub head: Head,
+    pub header: Header,
     pub cache: Cache,
-    made: Made,
+    unflushed_keys: UnflushedKeys,
     patch: Vec<u8>,
-    /// The opposite of each edit of this command, and where each begins.
+    /// The inverse of each edit of the current command.
     undo: Vec<u8>,
     undo_starts: Vec<usize>,
-    /// All work so far, in bytes read or what costs as much.
-    pub spent: usize,
-    /// What was spent, and the length of the patch, when this command began.
-    began: (usize, usize),
+    /// The cumulative work, in units of one byte read.
+    pub cost: usize,
+    /// `cost` and the patch length when the current command began.
+    command_start: (usize, usize),
 }
 
-/// To go back to.
+/// A state within the current command that `roll_back` can restore.
 pub(crate) struct Savepoint {
-    head: Head,
+    header: Header,
     patch: usize,
     edits: usize,
 }
@@ -46,13 +46,22 @@ impl Store {
     /// The engine must have every patch so far.
     pub fn open(engine: Arc<dyn Engine>, seed: u64) -> Result<Self, EngineError> {
         let mut cache = Cache::new(engine, seed);
-        let head = Head::of_cell(cache.slot(&[HEAD])?.0.cell.value())?;
-        let (made, patch, undo, undo_starts) = Default::default();
-        Ok(Store { head, cache, made, patch, undo, undo_starts, spent: 0, began: (0, 0) })
+        let header = Header::of_cell(cache.slot(&[HEADER])?.0.cell.value())?;
+        let (unflushed_keys, patch, undo, undo_starts) = Default::default();
+        Ok(Store {
+            header,
+            cache,
+            unflushed_keys,
+            patch,
+            undo,
+            undo_starts,
+            cost: 0,
+            command_start: (0, 0),
+        })
     }
 
     pub fn cell(&mut self, key: &[u8]) -> Result<Option<&[u8]>> {
-        self.spend(CELL_COST)?;
+        self.charge(CELL_COST)?;
         Ok(self.cache.slot(key)?.0.cell.value())
     }
 
@@ -69,58 +78,59 @@ impl Store {
     }
 
     fn edit(&mut self, key: &[u8], edit: Edit<'_>) -> Result<()> {
-        if self.patch.len() - self.began.1 > MAX_CHANGE_BYTES {
+        if self.patch.len() - self.command_start.1 > MAX_CHANGE_BYTES {
             return Err(exceeded("change", MAX_CHANGE_BYTES));
         }
-        self.spent += match edit {
+        self.cost += match edit {
             Edit::Put(bytes) | Edit::Splice(_, bytes) => CELL_COST + bytes.len() / 2,
             Edit::Delete => CELL_COST,
         };
         let (slot, load) = self.cache.slot(key)?;
-        let opposite = match (&edit, slot.cell.value()) {
+        let inverse = match (&edit, slot.cell.value()) {
             (Edit::Delete, None) => return Ok(()),
             (Edit::Splice(span, bytes), cell) => {
                 let old = cell.and_then(|cell| cell.get(span.clone()));
-                let old = old.ok_or_else(|| damaged("a stored record is shorter than expected"))?;
+                let old =
+                    old.ok_or_else(|| corruption("a stored record is shorter than expected"))?;
                 Edit::Splice(span.start..span.start + bytes.len(), old)
             }
             (_, cell) => cell.map_or(Edit::Delete, Edit::Put),
         };
         self.undo_starts.push(self.undo.len());
-        opposite.write(key, &mut self.undo);
+        inverse.write(key, &mut self.undo);
         edit.write(key, &mut self.patch);
-        slot.patch = self.head.patches + 1;
+        slot.patch = self.header.patches + 1;
         if slot.cell.value().is_none() && key[0] == KEY {
-            self.made.add(key, slot.patch);
+            self.unflushed_keys.add(key, slot.patch);
         }
         let size = |cell: &Cell| cell.value().map_or(0, |value| key.len() + value.len());
         let (before, heap_bytes) = (size(&slot.cell), slot.cell.heap_bytes());
         slot.cell.apply(&edit).expect("its opposite was found");
         let after = size(&slot.cell);
         *load += slot.cell.heap_bytes().saturating_sub(heap_bytes);
-        self.head.bytes = self.head.bytes + after as u64 - before as u64;
+        self.header.bytes = self.header.bytes + after as u64 - before as u64;
         Ok(())
     }
 
-    /// Counts work, or memory, against what one command may take. Trees and strings count what they give.
-    pub fn spend(&mut self, bytes: usize) -> Result<()> {
-        if bytes > MAX_READ_BYTES || self.spent - self.began.0 + bytes > MAX_READ_BYTES {
+    /// Charges work or memory against the per-command limit. Trees and strings charge for what they return.
+    pub fn charge(&mut self, bytes: usize) -> Result<()> {
+        if bytes > MAX_READ_BYTES || self.cost - self.command_start.0 + bytes > MAX_READ_BYTES {
             return Err(exceeded("process", MAX_READ_BYTES));
         }
-        self.spent += bytes;
+        self.cost += bytes;
         Ok(())
     }
 
-    /// What was changed stays, and limits count anew.
-    pub fn settle(&mut self) {
+    /// Discards the undo log and resets the per-command limits.
+    pub fn end_command(&mut self) {
         self.undo.clear();
-        self.undo.shrink_to(KEPT_BYTES);
+        self.undo.shrink_to(RETAINED_BYTES);
         self.undo_starts.clear();
-        self.began = (self.spent, self.patch.len());
+        self.command_start = (self.cost, self.patch.len());
     }
 
     pub fn savepoint(&self) -> Savepoint {
-        Savepoint { head: self.head, patch: self.patch.len(), edits: self.undo_starts.len() }
+        Savepoint { header: self.header, patch: self.patch.len(), edits: self.undo_starts.len() }
     }
 
     pub fn roll_back(&mut self, to: &Savepoint) {
@@ -131,60 +141,62 @@ impl Store {
             self.undo.truncate(start);
         }
         self.patch.truncate(to.patch);
-        self.head = to.head;
+        self.header = to.header;
     }
 
-    /// For a change of the head alone, which would not make a patch.
-    pub fn head_changed(&mut self) {
-        Edit::Put(&self.head.to_bytes()).write(&[HEAD], &mut self.patch);
+    /// Forces a patch when only the header has changed.
+    pub fn mark_header_changed(&mut self) {
+        Edit::Put(&self.header.to_bytes()).write(&[HEADER], &mut self.patch);
     }
 
     pub fn patch_bytes(&self) -> usize {
         self.patch.len()
     }
 
-    /// All changes since the last call, as payloads of entries of about so many bytes.
-    pub fn take_patch(&mut self, piece_bytes: usize) -> Vec<Bytes> {
+    /// Returns all changes since the last call, as log payloads of about `fragment_bytes` each.
+    pub fn take_patch(&mut self, fragment_bytes: usize) -> Vec<Bytes> {
         if self.patch.is_empty() {
             return Vec::new();
         }
-        self.head.patches += 1;
-        self.head_changed();
-        let last = (self.patch.len() - 1) / piece_bytes;
-        let pieces = self.patch.chunks(piece_bytes).enumerate().map(|(number, piece)| {
-            [&[if number == last { LAST_PIECE } else { EARLY_PIECE }], piece].concat().into()
+        self.header.patches += 1;
+        self.mark_header_changed();
+        let last = (self.patch.len() - 1) / fragment_bytes;
+        let fragments = self.patch.chunks(fragment_bytes).enumerate().map(|(number, fragment)| {
+            [&[if number == last { LAST_FRAGMENT } else { PARTIAL_FRAGMENT }], fragment]
+                .concat()
+                .into()
         });
-        let pieces = pieces.collect();
+        let fragments = fragments.collect();
         self.patch.clear();
-        self.patch.shrink_to(KEPT_BYTES);
-        self.settle();
-        pieces
+        self.patch.shrink_to(RETAINED_BYTES);
+        self.end_command();
+        fragments
     }
 
     /// Once a turn.
-    pub fn tend_filter(&mut self) -> Result<(), EngineError> {
+    pub fn maintain_filter(&mut self) -> Result<(), EngineError> {
         let cache = &mut self.cache;
-        cache.filter.tend(&*cache.engine, &self.head.databases.0, cache.budget_bytes / 8)
+        cache.filter.maintain(&*cache.engine, &self.header.databases.0, cache.budget_bytes / 8)
     }
 
-    /// The engine has so many patches.
+    /// Reports how many patches the engine contains.
     pub fn on_stored(&mut self, patches: u64) {
         self.cache.on_stored(patches);
-        self.made.on_stored(patches);
+        self.unflushed_keys.on_stored(patches);
     }
 }
 
-pub(crate) fn exceeded(what: &str, bytes: usize) -> Fail {
+pub(crate) fn exceeded(what: &str, bytes: usize) -> CommandError {
     let limit = format!("a command, script or transaction may {what} at most {} MiB", bytes >> 20);
     Halt::Exceeded(format!("ERR limit exceeded: {limit}; nothing was changed")).into()
 }
 
-/// What a look at a cell is worth, and an element that a command is given, in bytes.
+/// The cost of a cell access, in units of one byte read.
 const CELL_COST: usize = 32;
 pub(crate) const ELEMENT_COST: usize = 64;
 
-/// Buffers keep so much room.
-const KEPT_BYTES: usize = 256 * 1024;
+/// The capacity that buffers keep between uses.
+const RETAINED_BYTES: usize = 256 * 1024;
 
 #[cfg(test)]
 mod tests;

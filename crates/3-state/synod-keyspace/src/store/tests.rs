@@ -7,17 +7,17 @@ use synod_storage::engine::{MemoryEngine, WriteBatch};
 
 use super::*;
 use crate::Cells;
-use crate::hashing::order_of;
-use crate::head::cells_of;
+use crate::hashing::scan_hash_of;
+use crate::header::key_range_of;
 
 fn key(number: u64) -> Vec<u8> {
     let name = number.to_be_bytes();
-    [&cells_of(16 + number % 2).0[..], &order_of(&name), &name].concat()
+    [&key_range_of(16 + number % 2).0[..], &scan_hash_of(&name), &name].concat()
 }
 
 #[test]
 fn the_filter_rules_out_missing_keys_and_never_one_that_is_there() {
-    let (mut dice, mut model, mut ruled_out) = (fastrand::Rng::with_seed(1), BTreeMap::new(), 0);
+    let (mut rng, mut model, mut ruled_out) = (fastrand::Rng::with_seed(1), BTreeMap::new(), 0);
     let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
     let at = |index| LogStart { index: LogIndex(index), term: Term(1) };
     let mut cells = Cells::load(engine.clone(), at(0), 0).unwrap();
@@ -25,18 +25,18 @@ fn the_filter_rules_out_missing_keys_and_never_one_that_is_there() {
     for turn in 1..=4000 {
         // Keys move on, so the filter fills up and begins anew; long values end steps of its scan early.
         store.cache.budget_bytes = 32 * 1024;
-        store.head.databases.0[0].keys = 400;
-        for key in (0..40).map(|_| key(3 * turn + dice.u64(..3000))) {
+        store.header.databases.0[0].keys = 400;
+        for key in (0..40).map(|_| key(3 * turn + rng.u64(..3000))) {
             assert_eq!(store.cell(&key).unwrap().map(<[u8]>::len), model.get(&key).copied());
         }
         for number in 3 * turn..3 * turn + 3 {
-            let (new, length) = (key(number + dice.u64(..3000)), [1, 1, 70_000][dice.usize(..3)]);
+            let (new, length) = (key(number + rng.u64(..3000)), [1, 1, 70_000][rng.usize(..3)]);
             store.put_cell(&new, &vec![0; length]).unwrap();
             store.delete_cell(&key(number)).unwrap();
             model.insert(new, length);
             model.remove(&key(number));
         }
-        store.tend_filter().unwrap();
+        store.maintain_filter().unwrap();
         ruled_out += u64::from(store.cache.filter.rules_out(&key(u64::MAX - turn)));
         cells.apply(at(turn), &store.take_patch(usize::MAX)[0]).unwrap();
         let mut batch = WriteBatch::default();

@@ -1,4 +1,4 @@
-//! The templates of each family of commands, in the notation of `draw`.
+//! The templates of each family of commands, in the notation of `generator`.
 
 /// A key of each type, so that there are wrong ones.
 pub const FILL: &str =
@@ -63,7 +63,7 @@ pub const SORTED_SETS: &str = "
     !zrange|zrangestore,LEX LEX EDGE|- EDGE|+ bylex rev? limit,N,N|withscores?
     !zadd one SCORE x; !zrandmember one|none I|I,withscores?";
 
-pub const PLACES: &str = "
+pub const GEO: &str = "
     !geoadd GEO nx|xx? ch? LON,LAT,M...; geoadd other nx? xx? LON LAT M
     !geopos|geohash GEO|GEO|LIST M..
     !geodist GEO M M m|km|ft|mi|x?; !zrange out 0 -1
@@ -90,7 +90,7 @@ pub const BITS: &str = "
         get,FIELD,BIT|set,FIELD,BIT,I|incrby,FIELD,#1,I..
     bitfield_ro STR get,FIELD,BIT..";
 
-pub const COUNTING: &str = "
+pub const HYPERLOGLOG: &str = "
     !pfadd HLL|HLL|HLL|KEY M|BIT...; !pfadd|del HLL; !pfcount HLL.. KEY?; !pfmerge HLL HLL? HLL|KEY?";
 
 pub const STREAMS: &str = "
@@ -127,10 +127,10 @@ pub const ALL: [&str; 12] = [
     SETS,
     HASHES,
     SORTED_SETS,
-    PLACES,
+    GEO,
     SORTING,
     BITS,
-    COUNTING,
+    HYPERLOGLOG,
     STREAMS,
     UNCOMPARED,
 ];

@@ -1,18 +1,18 @@
 //! A partition beside a real Redis: both get the same random commands, and must give the same replies,
 //! publish the same events, and end with the same keys. `SYNOD_REDIS_SEEDS=300` tries more of them.
 
-mod alike;
-mod alone;
-mod draw;
+mod equivalence;
 mod families;
+mod generator;
 mod listings;
 mod partition;
 mod redis;
+mod standalone;
 
 use bytes::Bytes;
 use synod_resp::{Protocol, Reply};
 
-use draw::{Draw, templates};
+use generator::{Generator, templates};
 use partition::Partition;
 use redis::{Redis, texts};
 
@@ -22,7 +22,7 @@ const EVENT_CHANNELS: &str = "__keyevent*";
 
 const COMMANDS_PER_TEMPLATE: usize = 20;
 
-/// What a command is spoilt with.
+/// The words that mutations insert.
 const WRONG: &str = "KEY|KEY|KEY|x||0|-1|nan|1.5|9223372036854775807|-9223372036854775807|\
     -9223372036854775808|9223372036854775808";
 
@@ -42,10 +42,10 @@ tests! {
     sets_are_as_in_redis: SETS,
     hashes_are_as_in_redis: HASHES,
     sorted_sets_are_as_in_redis: SORTED_SETS,
-    places_are_as_in_redis: PLACES,
+    places_are_as_in_redis: GEO,
     sorting_is_as_in_redis: SORTING,
     bitmaps_are_as_in_redis: BITS,
-    hyperloglogs_count_as_in_redis: COUNTING,
+    hyperloglogs_count_as_in_redis: HYPERLOGLOG,
     streams_are_as_in_redis: STREAMS,
 }
 
@@ -69,19 +69,19 @@ struct Both<'a> {
 
 impl Both<'_> {
     fn play(&mut self, family: &str, seed: u64) -> Result<(), String> {
-        let (mut draw, own) = (Draw::new(seed), templates(family));
+        let (mut generator, own) = (Generator::new(seed), templates(family));
         for template in templates(families::FILL) {
-            self.run(&draw.command(template), false)?;
+            self.run(&generator.command(template), false)?;
         }
         for _ in 0..own.len() * COMMANDS_PER_TEMPLATE {
-            let template = draw.dice.choice(&own).unwrap();
-            let mut command = draw.command(template);
-            let is_spoilt = !template.starts_with('!') && draw.dice.u8(..4) == 0;
-            if is_spoilt {
-                draw.spoil(&mut command, WRONG);
+            let template = generator.rng.choice(&own).unwrap();
+            let mut command = generator.command(template);
+            let is_mutated = !template.starts_with('!') && generator.rng.u8(..4) == 0;
+            if is_mutated {
+                generator.mutate(&mut command, WRONG);
             }
-            self.run(&command, is_spoilt)?;
-            if draw.dice.u8(..150) == 0 {
+            self.run(&command, is_mutated)?;
+            if generator.rng.u8(..150) == 0 {
                 self.partition.change_leader();
             }
         }
@@ -105,15 +105,15 @@ impl Both<'_> {
         Ok(())
     }
 
-    fn run(&mut self, command: &[Bytes], is_spoilt: bool) -> Result<Reply, String> {
-        self.partition.wall += 1;
+    fn run(&mut self, command: &[Bytes], is_mutated: bool) -> Result<Reply, String> {
+        self.partition.wall_clock_ms += 1;
         let differs = |ours: String, theirs: String| {
             let same = ours.bytes().zip(theirs.bytes()).take_while(|(a, b)| a == b).count();
             let [ours, theirs] = [&ours, &theirs].map(|text| &text[same.saturating_sub(60)..]);
             Err(format!("{}\n  ours  {ours:.160}\n  Redis {theirs:.160}", shown(command)))
         };
         let (ours, theirs) = (self.partition.run(command), self.redis.run(command));
-        if !alike::are_alike(command, is_spoilt, &ours, &theirs) {
+        if !equivalence::are_equivalent(command, is_mutated, &ours, &theirs) {
             return differs(format!("{ours:?}"), format!("{theirs:?}"));
         }
         let events = (std::mem::take(&mut self.partition.events), self.redis.events());

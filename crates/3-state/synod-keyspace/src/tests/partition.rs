@@ -7,7 +7,7 @@ use std::sync::Arc;
 use crate::{Answered, Cells, Leader};
 use bytes::Bytes;
 use synod_base::{LogIndex, LogStart, NodeId, ProposalId, Term, Wire};
-use synod_resp::partition::{Answer, Ask, Batch, Call, Listen, Mark, Topic};
+use synod_resp::partition::{Answer, Batch, Call, Listen, Request, TermSeq, Topic};
 use synod_resp::{Protocol, Reply};
 use synod_storage::engine::{Engine, MemoryEngine, Space, WriteBatch};
 
@@ -19,7 +19,7 @@ const PIECE_BYTES: usize = 16 * 1024;
 pub struct Partition {
     /// Commands go in one like this.
     pub batch: Batch,
-    pub wall: u64,
+    pub wall_clock_ms: u64,
     /// Channels and texts.
     pub events: Vec<[Bytes; 2]>,
     engine: Arc<dyn Engine>,
@@ -27,20 +27,20 @@ pub struct Partition {
     cells: Cells,
     position: LogStart,
     calls: u64,
-    mailbox: Option<(Mark, u64)>,
+    mailbox: Option<(TermSeq, u64)>,
     /// Answers to calls other than the last, by the number of the call.
     late: BTreeMap<u64, Answer>,
 }
 
 impl Partition {
-    pub fn new(protocol: Protocol, wall: u64) -> Self {
+    pub fn new(protocol: Protocol, wall_clock_ms: u64) -> Self {
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
         let position = LogStart { index: LogIndex(0), term: Term(1) };
         let mut partition = Partition {
             batch: Batch { protocol, ..Batch::default() },
-            wall,
+            wall_clock_ms,
             events: Vec::new(),
-            leader: Leader::new(engine.clone(), NODE, 1, 1, wall).unwrap(),
+            leader: Leader::new(engine.clone(), NODE, 1, 1, wall_clock_ms).unwrap(),
             cells: Cells::load(engine.clone(), position, 1).unwrap(),
             engine,
             position,
@@ -48,21 +48,25 @@ impl Partition {
             mailbox: None,
             late: BTreeMap::new(),
         };
-        partition.ask(Ask::Facts(vec![("notify-keyspace-events".into(), EVENT_CLASSES.into())]));
+        partition
+            .request(Request::Stats(vec![("notify-keyspace-events".into(), EVENT_CLASSES.into())]));
         partition
     }
 
     pub fn run(&mut self, words: &[Bytes]) -> Reply {
         self.batch.ticket.number += 1;
-        let mut ask = Ask::Run(Batch { commands: vec![words.to_vec()], ..self.batch.clone() });
+        let mut request =
+            Request::Run(Batch { commands: vec![words.to_vec()], ..self.batch.clone() });
         let mut bytes = Vec::new();
         loop {
-            let Answer::Ran(ran) = self.ask(ask) else { panic!("{words:?} has not run") };
-            bytes.extend_from_slice(&ran.replies);
-            if !ran.has_more {
+            let Answer::Executed(executed) = self.request(request) else {
+                panic!("{words:?} has not run")
+            };
+            bytes.extend_from_slice(&executed.replies);
+            if !executed.has_more {
                 return Reply::decode(&bytes).unwrap().unwrap().0;
             }
-            ask = Ask::More { ticket: self.batch.ticket, from: bytes.len() as u64 };
+            request = Request::More { ticket: self.batch.ticket, from: bytes.len() as u64 };
         }
     }
 
@@ -72,15 +76,16 @@ impl Partition {
         self.position.term.0 += 1;
         let term = self.position.term.0;
         self.cells = Cells::load(self.engine.clone(), self.position, term).unwrap();
-        self.leader = Leader::new(self.engine.clone(), NODE, term, term, self.wall).unwrap();
+        self.leader =
+            Leader::new(self.engine.clone(), NODE, term, term, self.wall_clock_ms).unwrap();
         self.mailbox = None;
-        self.ask(Ask::Facts(Vec::new()));
+        self.request(Request::Stats(Vec::new()));
     }
 
     /// What the engine has when the sweep is through, and what the cells say that they have.
     pub fn bytes_at_rest(&mut self) -> (usize, u64) {
         for _ in 0..2000 {
-            self.wall += 100;
+            self.wall_clock_ms += 100;
             self.turn();
         }
         self.write(true);
@@ -93,20 +98,22 @@ impl Partition {
         (bytes, self.cells.size().1)
     }
 
-    pub fn ask(&mut self, ask: Ask) -> Answer {
+    pub fn request(&mut self, request: Request) -> Answer {
         let topic = self.mailbox.is_none().then(|| (Topic::Pattern(EVENT_CHANNELS.into()), 1));
         let (number, mailbox, topics) = (self.calls, self.mailbox, Vec::from_iter(topic));
-        for ask in [Ask::Listen(Listen { number, mailbox, was_in: None, topics }), ask] {
-            self.send(ask);
+        for request in
+            [Request::Listen(Listen { number, mailbox, resume_after: None, topics }), request]
+        {
+            self.send(request);
         }
         self.turn().expect("it is answered in one turn")
     }
 
     /// Makes a call that may have to wait, and returns its number.
-    pub fn send(&mut self, ask: Ask) -> u64 {
+    pub fn send(&mut self, request: Request) -> u64 {
         self.calls += 1;
         let id = ProposalId { node: NODE, start_number: 1, counter: self.calls };
-        assert!(self.leader.take(id, Call { place: 0, partitions: 1, ask }.to_bytes()));
+        assert!(self.leader.take(id, Call { partition: 0, partitions: 1, request }.to_bytes()));
         self.calls
     }
 
@@ -118,7 +125,7 @@ impl Partition {
 
     /// Gives the answer to the last call.
     fn turn(&mut self) -> Option<Answer> {
-        let output = self.leader.turn(self.wall, false, PIECE_BYTES).unwrap();
+        let output = self.leader.turn(self.wall_clock_ms, false, PIECE_BYTES).unwrap();
         for piece in output.patch {
             self.position.index.0 += 1;
             self.cells.apply(self.position, &piece).unwrap();
@@ -129,7 +136,7 @@ impl Partition {
         let mut last = None;
         for Answered { id, bytes, .. } in output.answers {
             match Answer::from_bytes(bytes).unwrap() {
-                Answer::Mail { mailbox, messages, .. } => {
+                Answer::Messages { mailbox, messages, .. } => {
                     self.mailbox = Some(mailbox);
                     self.events.extend(messages.into_iter().map(|one| [one.channel, one.text]));
                 }

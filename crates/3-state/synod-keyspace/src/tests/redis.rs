@@ -30,22 +30,22 @@ impl Redis {
         }
         let (server, port) = (0..5).find_map(|_| Server::start()).expect("Redis does not start");
         let (commands, mut subscriber) = (Connection::open(port), Connection::open(port));
-        subscriber.ask(&[&words(&format!("psubscribe {EVENT_CHANNELS}"))]);
+        subscriber.request(&[&words(&format!("psubscribe {EVENT_CHANNELS}"))]);
         Some(Redis { commands, subscriber, _server: server })
     }
 
     /// Empties it, and gives its time in milliseconds.
     pub fn reset(&mut self, protocol: Protocol) -> u64 {
         let hello = words(if protocol == Protocol::Resp2 { "hello 2" } else { "hello 3" });
-        let time = self.commands.ask(&[&hello, &words("flushall"), &words("time")]);
+        let time = self.commands.request(&[&hello, &words("flushall"), &words("time")]);
         self.events();
         number::int(&texts(time)[0]).unwrap() as u64 * 1000
     }
 
     /// In a transaction, where nothing waits.
     pub fn run(&mut self, command: &[Bytes]) -> Reply {
-        let queued = self.commands.ask(&[&words("multi"), command]);
-        match self.commands.ask(&[&words("exec")]) {
+        let queued = self.commands.request(&[&words("multi"), command]);
+        match self.commands.request(&[&words("exec")]) {
             Reply::Array(mut one) => one.remove(0),
             _ => queued,
         }
@@ -53,7 +53,7 @@ impl Redis {
 
     /// Channels and texts, since the last call.
     pub fn events(&mut self) -> Vec<[Bytes; 2]> {
-        let (mut next, mut events) = (self.subscriber.ask(&[&words("ping")]), Vec::new());
+        let (mut next, mut events) = (self.subscriber.request(&[&words("ping")]), Vec::new());
         while let [_, _, channel, text] = &texts(next)[..] {
             events.push([channel.clone(), text.clone()]);
             next = self.subscriber.receive();
@@ -107,7 +107,7 @@ impl Connection {
     }
 
     /// Gives the last reply.
-    fn ask(&mut self, commands: &[&[Bytes]]) -> Reply {
+    fn request(&mut self, commands: &[&[Bytes]]) -> Reply {
         let mut bytes = Vec::new();
         commands.iter().for_each(|command| encode_request(command, &mut bytes));
         self.stream.write_all(&bytes).unwrap();

@@ -10,12 +10,12 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::fail::{Result, demand};
+use crate::error::{Result, ensure};
 use crate::store::{ELEMENT_COST, Store};
 use page::{EMPTY, cell_of, entries, entry};
 use path::Seek;
 
-/// The number of its root, which stays. An empty tree has no page.
+/// Identified by its root page number, which never changes. An empty tree has no page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Tree(pub u64);
 
@@ -55,9 +55,9 @@ impl Tree {
         self.walk(rank..rank.saturating_add(1), false).next(store)
     }
 
-    /// Gives the value that the key had.
+    /// Returns the previous value.
     pub fn put(self, store: &mut Store, key: &[u8], value: &[u8]) -> Result<Option<Bytes>> {
-        demand(key.len() <= MAX_KEY_BYTES, "ERR member or field name exceeds the limit of 1 MiB")?;
+        ensure(key.len() <= MAX_KEY_BYTES, "ERR member or field name exceeds the limit of 1 MiB")?;
         let path = self.find(store, Seek::Key(key))?;
         let old = path.value(store)?;
         if old.as_deref() != Some(value) {
@@ -66,7 +66,7 @@ impl Tree {
         Ok(old)
     }
 
-    /// Likewise.
+    /// Returns the removed value.
     pub fn remove(self, store: &mut Store, key: &[u8]) -> Result<Option<Bytes>> {
         let path = self.find(store, Seek::Key(key))?;
         let old = path.value(store)?;
@@ -83,7 +83,7 @@ impl Tree {
         path.replace(store, &entry(key, value), 1)
     }
 
-    /// Ranks that there are not count for nothing, here and below.
+    /// Ranks beyond the end are ignored, here and in the methods below.
     pub fn remove_ranks(self, store: &mut Store, mut ranks: Range<u64>) -> Result<()> {
         while !ranks.is_empty() {
             let mut path = self.find(store, Seek::Rank(ranks.start))?;
@@ -109,7 +109,7 @@ impl Tree {
     }
 
     /// Deletes its root, and gives the trees that were below.
-    pub fn uproot(self, store: &mut Store) -> Result<Vec<Tree>> {
+    pub fn delete_root(self, store: &mut Store) -> Result<Vec<Tree>> {
         let page = page_of(store, self.0)?;
         let below = entries(page).take_while(|_| page[0] > 0).map(|entry| Tree(entry.child().page));
         let below = below.collect();
@@ -137,7 +137,7 @@ impl Walk {
             wanted.first().zip(wanted.last()).map_or(0..0, |(a, z)| a.span.start..z.span.end);
         let copy = Bytes::from([EMPTY, &page[span]].concat());
         let count = wanted.len();
-        store.spend(copy.len() + count * ELEMENT_COST)?;
+        store.charge(copy.len() + count * ELEMENT_COST)?;
         let item = |key, value| Item { key: copy.slice_ref(key), value: copy.slice_ref(value) };
         self.leaf = Vec::from_iter(entries(&copy).map(|e| item(e.key, e.value))).into_iter();
         self.ranks = if self.is_backwards { start..first } else { start + count as u64..end };

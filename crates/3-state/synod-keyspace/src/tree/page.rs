@@ -1,13 +1,12 @@
-//! The bytes of a page: its level, which is 0 for a leaf, and items, each a key and a value with their
-//! lengths before them. Above the leaves a value is a [`Child`], and a key the least that may lie there;
-//! the first one's does not count.
+//! The page format: a level byte (0 for a leaf), then length-prefixed keys and values. In an inner page, a
+//! value is a [`Child`] and its key is the child's lower bound; the first key is ignored.
 
 use std::ops::Range;
 
-use crate::head::PAGE;
-use crate::patch::{put_bytes, take_bytes, take_number};
+use crate::header::PAGE;
+use crate::patch::{put_bytes, take_bytes, take_varint};
 
-/// A page is split above so many bytes. It is searched from its beginning, and written to the engine whole.
+/// The split threshold. It is small because a page is searched linearly and written whole.
 pub(super) const PAGE_BYTES: usize = 1024;
 
 pub(super) const EMPTY: &[u8] = &[0];
@@ -27,7 +26,7 @@ pub(super) struct Child {
     pub items: u64,
 }
 
-/// The last bytes of a child.
+/// The width of the item count that ends an encoded child.
 pub(super) const COUNT_BYTES: usize = 5;
 
 pub(super) fn cell_of(page: u64) -> [u8; 9] {
@@ -52,7 +51,7 @@ impl<'a> Iterator for Entries<'a> {
     #[inline(always)]
     fn next(&mut self) -> Option<Entry<'a>> {
         let start = self.page_bytes - self.rest.len();
-        let length = take_number(&mut self.rest)? as usize;
+        let length = take_varint(&mut self.rest)? as usize;
         let from_key_on = self.rest;
         let (key, value) = (self.rest.split_off(..length)?, take_bytes(&mut self.rest)?);
         Some(Entry { span: start..self.page_bytes - self.rest.len(), key, value, from_key_on })
@@ -89,7 +88,7 @@ impl Child {
     }
 }
 
-/// Where a tree grows: a page that is full stays so if that is at an end.
+/// Where an insert happened. A split at either end of the tree leaves the old page full.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Growth {
     Front,
@@ -97,18 +96,20 @@ pub(super) enum Growth {
     Back,
 }
 
-/// Where a page is to be divided, if it is, and the key for its second part.
-pub(super) fn division(page: &[u8], growth: Growth) -> Option<(usize, Vec<u8>)> {
+/// The offset at which to split an oversized page, and the separator key.
+pub(super) fn split_point(page: &[u8], growth: Growth) -> Option<(usize, Vec<u8>)> {
     if page.len() <= PAGE_BYTES {
         return None;
     }
     // With two children in each, long keys cannot make a tree deep.
-    let (all, least) = (Vec::from_iter(entries(page)), if page[0] == 0 { 1 } else { 2 });
-    let most = all.len().checked_sub(least).filter(|most| *most >= least)?;
+    let (all, lowest) = (Vec::from_iter(entries(page)), if page[0] == 0 { 1 } else { 2 });
+    let highest = all.len().checked_sub(lowest).filter(|highest| *highest >= lowest)?;
     let at = match growth {
-        Growth::Front => least,
-        Growth::Back => most,
-        Growth::Inside => all.partition_point(|e| e.span.start < page.len() / 2).clamp(least, most),
+        Growth::Front => lowest,
+        Growth::Back => highest,
+        Growth::Inside => {
+            all.partition_point(|e| e.span.start < page.len() / 2).clamp(lowest, highest)
+        }
     };
     let (before, mut key) = (all[at - 1].key, all[at].key.to_vec());
     if page[0] == 0 {

@@ -1,4 +1,4 @@
-//! The way from a tree's root to one place in a leaf, and what a change there does to the pages on it.
+//! The path from the root to a position in a leaf, and the page updates after a change there.
 
 use std::cmp::Ordering;
 use std::ops::Range;
@@ -6,11 +6,11 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::page::{
-    COUNT_BYTES, Child, EMPTY, Entry, Growth, PAGE_BYTES, cell_of, division, entries, items_in,
+    COUNT_BYTES, Child, EMPTY, Entry, Growth, PAGE_BYTES, cell_of, entries, items_in, split_point,
 };
 use super::{Tree, page_of};
 use crate::cell::prefetch;
-use crate::fail::Result;
+use crate::error::Result;
 use crate::store::Store;
 
 #[derive(Clone, Copy)]
@@ -32,7 +32,7 @@ pub(super) struct Path {
     is_last: bool,
 }
 
-/// The entry of a page through which the way goes.
+/// The entry of an inner page that the path follows.
 struct Step {
     page: u64,
     span: Range<usize>,
@@ -47,7 +47,7 @@ impl Tree {
         }
     }
 
-    fn descend(self, store: &mut Store, goal: impl Goal) -> Result<Path> {
+    fn descend(self, store: &mut Store, target: impl SearchTarget) -> Result<Path> {
         let (mut above, mut at, mut rank, mut is_last) = (Vec::new(), self.0, 0, true);
         let mut page = page_of(store, at)?;
         while page[0] > 0 {
@@ -55,7 +55,7 @@ impl Tree {
             let mut chosen = all.next().expect("an empty page goes");
             for next in all {
                 let behind = rank + chosen.child().items;
-                if goal.compare(&next, behind).is_lt() {
+                if target.compare(&next, behind).is_lt() {
                     break;
                 }
                 (chosen, rank) = (next, behind);
@@ -69,7 +69,7 @@ impl Tree {
         }
         let (mut span, mut value_bytes, mut in_leaf) = (page.len()..page.len(), 0, 0);
         for entry in entries(page) {
-            (span, value_bytes) = match goal.compare(&entry, rank + in_leaf) {
+            (span, value_bytes) = match target.compare(&entry, rank + in_leaf) {
                 Ordering::Greater => {
                     in_leaf += 1;
                     continue;
@@ -86,40 +86,40 @@ impl Tree {
 }
 
 /// What is searched for.
-trait Goal {
-    /// With an entry that has so many items before it.
+trait SearchTarget {
+    /// Compares the target with the entry at `rank`.
     fn compare(&self, entry: &Entry<'_>, rank: u64) -> Ordering;
 }
 
-impl Goal for u64 {
+impl SearchTarget for u64 {
     #[inline(always)]
     fn compare(&self, _: &Entry<'_>, rank: u64) -> Ordering {
         self.cmp(&rank)
     }
 }
 
-/// A key, with its [`beginning`]: most keys differ there, and need no call of `memcmp`.
+/// A key, with its [`key_prefix`]: most keys differ there, and need no call of `memcmp`.
 struct Probe<'a>(u64, &'a [u8]);
 
 impl<'a> Probe<'a> {
     fn new(key: &'a [u8]) -> Self {
-        Probe(beginning(key, key.len()), key)
+        Probe(key_prefix(key, key.len()), key)
     }
 }
 
-impl Goal for Probe<'_> {
+impl SearchTarget for Probe<'_> {
     #[inline(always)]
     fn compare(&self, entry: &Entry<'_>, _: u64) -> Ordering {
-        match beginning(entry.from_key_on, entry.key.len()) {
+        match key_prefix(entry.from_key_on, entry.key.len()) {
             other if other != self.0 => self.0.cmp(&other),
             _ => self.1.cmp(entry.key),
         }
     }
 }
 
-/// The first eight of so many bytes, with zeros for those that are missing.
+/// The first eight bytes of a key of `length` bytes, padded with zeros.
 #[inline(always)]
-fn beginning(bytes: &[u8], length: usize) -> u64 {
+fn key_prefix(bytes: &[u8], length: usize) -> u64 {
     match bytes.first_chunk() {
         Some(word) if length >= 8 => u64::from_be_bytes(*word),
         Some(word) => u64::from_be_bytes(*word) & !(u64::MAX >> (8 * length)),
@@ -134,12 +134,12 @@ impl Path {
         } else if self.value_bytes == 0 {
             return Ok(Some(Bytes::new()));
         }
-        store.spend(self.value_bytes)?;
+        store.charge(self.value_bytes)?;
         let value = &page_of(store, self.leaf)?[self.span.end - self.value_bytes..self.span.end];
         Ok(Some(Bytes::copy_from_slice(value)))
     }
 
-    /// These entries take the place of `span`, which makes so many items more.
+    /// Replaces `span` with encoded entries. `more` is the change in the item count.
     pub fn replace(mut self, store: &mut Store, bytes: &[u8], more: i64) -> Result<()> {
         let growth = match (self.rank, self.is_last) {
             (0, true) => return store.put_cell(&cell_of(self.leaf), &[EMPTY, bytes].concat()),
@@ -153,16 +153,16 @@ impl Path {
         }
         match self.leaf_bytes + bytes.len() - self.span.len() {
             left if left == EMPTY.len() => self.prune(store),
-            grown if grown > PAGE_BYTES && more >= 0 => self.divide(store, growth),
+            grown if grown > PAGE_BYTES && more >= 0 => self.split(store, growth),
             _ => Ok(()),
         }
     }
 
-    fn divide(mut self, store: &mut Store, growth: Growth) -> Result<()> {
+    fn split(mut self, store: &mut Store, growth: Growth) -> Result<()> {
         let mut at = self.leaf;
         loop {
             let page = page_of(store, at)?;
-            let Some((cut, key)) = division(page, growth) else { return Ok(()) };
+            let Some((cut, key)) = split_point(page, growth) else { return Ok(()) };
             let (second, length) = ([&page[..1], &page[cut..]].concat(), page.len());
             let Some(mut parent) = self.above.pop() else {
                 let first = page[..cut].to_vec();
@@ -208,7 +208,7 @@ impl Step {
 }
 
 fn new_page(store: &mut Store, bytes: &[u8]) -> Result<Child> {
-    let page = store.head.new_ids(1);
+    let page = store.header.new_ids(1);
     store.put_cell(&cell_of(page), bytes)?;
     Ok(Child { page, items: items_in(bytes) })
 }

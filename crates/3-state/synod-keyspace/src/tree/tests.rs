@@ -8,20 +8,20 @@ use synod_storage::engine::{Engine, MemoryEngine, WriteBatch};
 use super::*;
 use crate::Cells;
 
-fn change(store: &mut Store, model: &mut Vec<Item>, dice: &mut fastrand::Rng, is_list: bool) {
-    let (tree, rank) = (Tree(9), dice.usize(..=model.len()));
-    let length = if dice.u8(..) < 4 { 3000 } else { dice.usize(..200) };
-    let key = Bytes::from(format!("{:01$}", dice.u32(..3000), if length == 7 { 900 } else { 4 }));
-    let value = Bytes::from(vec![dice.u8(..); length]);
+fn change(store: &mut Store, model: &mut Vec<Item>, rng: &mut fastrand::Rng, is_list: bool) {
+    let (tree, rank) = (Tree(9), rng.usize(..=model.len()));
+    let length = if rng.u8(..) < 4 { 3000 } else { rng.usize(..200) };
+    let key = Bytes::from(format!("{:01$}", rng.u32(..3000), if length == 7 { 900 } else { 4 }));
+    let value = Bytes::from(vec![rng.u8(..); length]);
     let found = model.binary_search_by(|item| item.key.cmp(&key));
-    match dice.u8(..100) {
+    match rng.u8(..100) {
         0 => {
-            let end = rank + dice.usize(..60);
+            let end = rank + rng.usize(..60);
             tree.remove_ranks(store, rank as u64..end as u64).unwrap();
             model.drain(rank..end.min(model.len()));
         }
         _ if is_list => {
-            let rank = [0, rank, model.len()][dice.usize(..3)];
+            let rank = [0, rank, model.len()][rng.usize(..3)];
             tree.insert_at(store, rank as u64, &[], &value).unwrap();
             model.insert(rank, Item { key: Bytes::new(), value });
         }
@@ -42,7 +42,7 @@ fn change(store: &mut Store, model: &mut Vec<Item>, dice: &mut fastrand::Rng, is
 #[test]
 fn a_tree_holds_what_a_vector_holds_through_rollbacks_and_restarts_in_the_middle_of_writing() {
     for seed in 0..6 {
-        let (mut dice, tree) = (fastrand::Rng::with_seed(seed), Tree(9));
+        let (mut rng, tree) = (fastrand::Rng::with_seed(seed), Tree(9));
         let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::new());
         let at = |index: usize| LogStart { index: LogIndex(index as u64), term: Term(1) };
         let mut cells = Cells::load(engine.clone(), at(0), seed).unwrap();
@@ -57,8 +57,8 @@ fn a_tree_holds_what_a_vector_holds_through_rollbacks_and_restarts_in_the_middle
         for _ in 0..400 {
             store.cache.budget_bytes = 0;
             let (point, before) = (store.savepoint(), model.clone());
-            (0..10).for_each(|_| change(&mut store, &mut model, &mut dice, seed % 2 == 0));
-            if dice.u8(..8) == 0 {
+            (0..10).for_each(|_| change(&mut store, &mut model, &mut rng, seed % 2 == 0));
+            if rng.u8(..8) == 0 {
                 store.roll_back(&point);
                 model = before;
             }
@@ -69,7 +69,7 @@ fn a_tree_holds_what_a_vector_holds_through_rollbacks_and_restarts_in_the_middle
             (0..3).for_each(|_| _ = cells.tick());
             let stored = write(&mut cells, false);
             store.on_stored(cells.stored_patches());
-            if cells.is_due() && dice.bool() {
+            if cells.is_due() && rng.bool() {
                 cells = Cells::load(engine.clone(), stored, seed).unwrap();
                 for (before, piece) in log.iter().enumerate().skip(stored.index.0 as usize) {
                     cells.apply(at(before + 1), piece).unwrap();
@@ -77,7 +77,7 @@ fn a_tree_holds_what_a_vector_holds_through_rollbacks_and_restarts_in_the_middle
                 write(&mut cells, true);
                 store = Store::open(engine.clone(), seed).unwrap();
             }
-            let from = dice.usize(..=model.len());
+            let from = rng.usize(..=model.len());
             let mut walk = tree.walk(from as u64..from as u64 + 30, true);
             let walked = std::iter::from_fn(|| walk.next(&mut store).unwrap());
             assert!(walked.eq(model[from..].iter().take(30).rev().cloned()));
@@ -85,6 +85,6 @@ fn a_tree_holds_what_a_vector_holds_through_rollbacks_and_restarts_in_the_middle
         }
         assert!(model.len() > 500 && tree.all(&mut store).unwrap() == model);
         tree.remove_ranks(&mut store, 0..u64::MAX).unwrap();
-        assert_eq!(store.head.bytes, 0, "no page is left");
+        assert_eq!(store.header.bytes, 0, "no page is left");
     }
 }

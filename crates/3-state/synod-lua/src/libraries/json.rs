@@ -88,7 +88,7 @@ pub fn install(module: &Module) -> Result<SharedSettings> {
     })?;
     let meter = Arc::clone(module.meter);
     module.add("new", move |call| {
-        meter.spend(NEW_MODULE)?;
+        meter.charge(NEW_MODULE)?;
         let module = Module::new(call.lua, &meter)?;
         install(&module)?;
         Ok(module.table)
@@ -100,14 +100,14 @@ pub fn install(module: &Module) -> Result<SharedSettings> {
 }
 
 fn with_one_argument<'a>(call: &'a Call) -> Result<&'a Call<'a>> {
-    if call.args.len() == 1 { Ok(call) } else { Err(call.bad(1, "expected 1 argument")) }
+    if call.args.len() == 1 { Ok(call) } else { Err(call.bad_argument(1, "expected 1 argument")) }
 }
 
 fn size(call: &Call, at: usize, setting: &mut usize, range: RangeInclusive<i64>) -> Result<usize> {
     let wanted = call.integer_or(at, *setting as i64)?;
     if !range.contains(&wanted) {
         let (least, most) = range.into_inner();
-        return Err(call.bad(at, format!("expected integer between {least} and {most}")));
+        return Err(call.bad_argument(at, format!("expected integer between {least} and {most}")));
     }
     *setting = wanted as usize;
     Ok(*setting)
@@ -122,7 +122,7 @@ fn switch(call: &Call, setting: &mut Switch, may_be_null: bool) -> Result<Value>
             b"on" => Switch::On,
             b"off" => Switch::Off,
             b"null" if may_be_null => Switch::Null,
-            _ => return Err(call.bad(1, "invalid option")),
+            _ => return Err(call.bad_argument(1, "invalid option")),
         },
     };
     match *setting {

@@ -16,11 +16,11 @@ enum Token {
 
 pub fn decode(call: &Call, settings: &Settings) -> Result<Value> {
     let text = call.bytes(1)?;
-    call.meter.spend(text.len() * 2 * BYTE)?;
+    call.meter.charge(text.len() * 2 * BYTE)?;
     if matches!(*text, [0, _, ..] | [_, 0, ..]) {
         return Err(call.error("JSON parser does not support UTF-16 or UTF-32"));
     }
-    let mut decoder = Decoder { call, settings, text: super::until_zero(&text), at: 0, start: 0 };
+    let mut decoder = Decoder { call, settings, text: super::until_nul(&text), at: 0, start: 0 };
     let value = decoder.document()?;
     match decoder.token()? {
         Token::End => Ok(value),
@@ -74,7 +74,7 @@ impl Decoder<'_> {
             return Err(self.call.error(why));
         }
         self.skip_space();
-        self.call.meter.spend(VALUE)?;
+        self.call.meter.charge(VALUE)?;
         self.call.lua.create_table()
     }
 
@@ -99,7 +99,7 @@ impl Decoder<'_> {
     }
 
     fn token(&mut self) -> Result<Token> {
-        self.call.meter.spend(VALUE)?;
+        self.call.meter.charge(VALUE)?;
         self.skip_space();
         self.start = self.at;
         Ok(match self.text.get(self.at) {

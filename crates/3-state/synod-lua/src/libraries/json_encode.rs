@@ -30,7 +30,7 @@ impl Encoder<'_> {
 
     /// 0 for an object.
     fn array_length(&self, table: &Table, depth: usize) -> Result<usize> {
-        self.call.meter.spend(6 * VALUE)?;
+        self.call.meter.charge(6 * VALUE)?;
         let Settings { encode_depth, sparse_ratio, sparse_safe, .. } = *self.settings;
         if depth > encode_depth.min(MAX_NESTING) {
             return Err(self.call.error(format!("Cannot serialise, excessive nesting ({depth})")));
@@ -81,7 +81,7 @@ impl Encoder<'_> {
     }
 
     fn scalar(&mut self, value: &Value) -> Result<()> {
-        self.call.meter.spend(VALUE)?;
+        self.call.meter.charge(VALUE)?;
         let invalid = self.settings.encode_invalid;
         let text = match (value, number_of(value)) {
             (Value::String(text), _) => return self.string(&text.as_bytes()),
@@ -99,7 +99,7 @@ impl Encoder<'_> {
     }
 
     fn string(&mut self, text: &[u8]) -> Result<()> {
-        self.call.meter.spend(text.len() * 2 * BYTE)?;
+        self.call.meter.charge(text.len() * 2 * BYTE)?;
         self.out.push(b'"');
         for &byte in text {
             match byte {
@@ -110,7 +110,7 @@ impl Encoder<'_> {
                 b'\n' => self.out.extend(b"\\n"),
                 b'\r' => self.out.extend(b"\\r"),
                 _ if byte.is_ascii_control() => {
-                    self.call.meter.spend(VALUE)?;
+                    self.call.meter.charge(VALUE)?;
                     self.out.extend(format!("\\u{byte:04x}").bytes());
                 }
                 _ => self.out.push(byte),

@@ -28,16 +28,17 @@ const MAX_CHUNK_NAME_BYTES: usize = 80;
 
 /// Fills the globals, and `inner` with what only the sandbox's Lua may call.
 pub fn install(inner: &Module, seed: u64) -> Result<json::SharedSettings> {
-    inner.add("settle", |call| call.meter.settle(call.lua, call.number(1)? as usize))?;
+    inner
+        .add("settle", |call| call.meter.charge_and_collect(call.lua, call.number(1)? as usize))?;
     inner.add("collect", |call| call.meter.collect(call.lua))?;
-    inner.add("pay_for_long", |call| call.meter.pay_for_long(&call.bytes(1)?))?;
+    inner.add("pay_for_long", |call| call.meter.charge_long_string(&call.bytes(1)?))?;
     inner.add("caught", failure::caught)?;
-    inner.add("place", |call| Ok(failure::place(call.lua)))?;
+    inner.add("place", |call| Ok(failure::location(call.lua)))?;
     inner.add("loadstring", loadstring)?;
     inner.add("sha1hex", |call| {
         let text = call.text_of(call.value(1))?;
         let text = text.as_deref().unwrap_or_default();
-        call.meter.spend(VALUE + text.len() * BYTE)?;
+        call.meter.charge(VALUE + text.len() * BYTE)?;
         call.string(sha1(text))
     })?;
     strings::install(inner)?;
@@ -50,14 +51,14 @@ pub fn install(inner: &Module, seed: u64) -> Result<json::SharedSettings> {
 
 fn loadstring(call: &Call) -> Result<Function> {
     let (source, name) = (call.bytes(1)?, call.bytes(2)?);
-    call.meter.spend((MAX_CHUNK_NAME_BYTES + source.len()) * VALUE)?;
-    let name = until_zero(&name[..name.len().min(MAX_CHUNK_NAME_BYTES)]);
+    call.meter.charge((MAX_CHUNK_NAME_BYTES + source.len()) * VALUE)?;
+    let name = until_nul(&name[..name.len().min(MAX_CHUNK_NAME_BYTES)]);
     let globals = call.value(3).as_table().ok_or_else(|| call.expected(3, "table"))?;
     bytecode::compile(call.lua, &source, &String::from_utf8_lossy(name), globals)
 }
 
-/// What C takes for the string.
-fn until_zero(bytes: &[u8]) -> &[u8] {
+/// The string as C would see it.
+fn until_nul(bytes: &[u8]) -> &[u8] {
     bytes.split(|byte| *byte == 0).next().unwrap_or_default()
 }
 
@@ -70,7 +71,7 @@ fn shape(call: &Call, table: &Table) -> Result<(usize, Option<usize>)> {
             Value::Integer(key @ 1..) => greatest.map(|greatest| (key as usize).max(greatest)),
             _ => None,
         };
-        call.meter.spend(VALUE / 2)
+        call.meter.charge(VALUE / 2)
     })?;
     Ok((count, greatest))
 }

@@ -21,7 +21,7 @@ pub fn install(module: &Module) -> Result<()> {
 
 fn pack(call: &Call) -> Result<Value> {
     if call.args.is_empty() {
-        return Err(call.bad(0, "MessagePack pack needs input."));
+        return Err(call.bad_argument(0, "MessagePack pack needs input."));
     }
     let mut packer = Packer { call, out: Vec::new() };
     call.args.iter().try_for_each(|value| packer.value(value, 0))?;
@@ -35,7 +35,7 @@ struct Packer<'a> {
 
 impl Packer<'_> {
     fn value(&mut self, value: &Value, depth: usize) -> Result<()> {
-        self.call.meter.spend(VALUE)?;
+        self.call.meter.charge(VALUE)?;
         match *value {
             Value::Boolean(flag) => self.out.push(0xc2 + u8::from(flag)),
             Value::Integer(whole) => self.integer(whole),
@@ -150,7 +150,7 @@ impl<'a> Unpacker<'a> {
     }
 
     fn head(&mut self, depth: usize) -> Result<Head> {
-        self.call.meter.spend(VALUE)?;
+        self.call.meter.charge(VALUE)?;
         if depth > MAX_NESTING {
             return Err(self.call.error("stack overflow (the input is nested too deeply)"));
         }

@@ -63,7 +63,7 @@ pub fn install_random(module: &Module, seed: u64) -> Result<()> {
             _ => return Err(call.error("wrong number of arguments")),
         };
         if low > high {
-            return Err(call.bad(call.args.len(), "interval is empty"));
+            return Err(call.bad_argument(call.args.len(), "interval is empty"));
         }
         Ok(low + (fraction * (high - low + 1.0)).floor())
     })

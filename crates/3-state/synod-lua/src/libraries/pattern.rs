@@ -52,7 +52,7 @@ struct Capture {
 }
 
 /// A repetition that ends at `end` for now, and may end as early as `earliest`.
-struct Choice {
+struct BacktrackPoint {
     item: usize,
     end: usize,
     earliest: usize,
@@ -65,13 +65,13 @@ pub struct Pattern<'a> {
     text: &'a [u8],
     items: Vec<Item<'a>>,
     captures: Vec<Capture>,
-    choices: Vec<Choice>,
+    choices: Vec<BacktrackPoint>,
 }
 
 impl<'a> Pattern<'a> {
     pub fn new(call: &'a Call, text: &'a [u8], source: &'a [u8]) -> Result<Self> {
-        call.meter.spend(VALUE + source.len() * 2 * TRY)?;
-        let mut rest = super::until_zero(source);
+        call.meter.charge(VALUE + source.len() * 2 * TRY)?;
+        let mut rest = super::until_nul(source);
         let is_anchored = skip(&mut rest, b"^");
         let (items, captures, choices) = Default::default();
         let mut pattern = Pattern { is_anchored, call, text, items, captures, choices };
@@ -162,7 +162,7 @@ impl<'a> Pattern<'a> {
         while item < self.items.len() {
             (item, at) = match self.advance(item, at)? {
                 Some(end) => (item + 1, end),
-                None => match self.choose_again()? {
+                None => match self.backtrack()? {
                     Some(next) => next,
                     None => return Ok(None),
                 },
@@ -173,7 +173,7 @@ impl<'a> Pattern<'a> {
 
     /// Where the item ends if it begins here.
     fn advance(&mut self, item: usize, at: usize) -> Result<Option<usize>> {
-        self.call.meter.spend(TRY)?;
+        self.call.meter.charge(TRY)?;
         let rest = &self.text[at..];
         let length = match self.items[item] {
             Item::One(class) => self.test(class, rest.first())?.then_some(1),
@@ -182,11 +182,11 @@ impl<'a> Pattern<'a> {
                 while length < most && self.test(class, rest.get(length))? {
                     length += 1;
                 }
-                self.choices.push(Choice { item, end: at + length, earliest: at + least });
+                self.choices.push(BacktrackPoint { item, end: at + length, earliest: at + least });
                 (length >= least).then_some(length)
             }
             Item::Lazy(_) => {
-                self.choices.push(Choice { item, end: at, earliest: at });
+                self.choices.push(BacktrackPoint { item, end: at, earliest: at });
                 Some(0)
             }
             Item::Open(index) => {
@@ -199,7 +199,7 @@ impl<'a> Pattern<'a> {
             }
             Item::Again(index) => {
                 let Capture { span, is_position, .. } = &self.captures[index];
-                self.call.meter.spend(span.len() / 8)?;
+                self.call.meter.charge(span.len() / 8)?;
                 (!is_position && rest.starts_with(&self.text[span.clone()])).then_some(span.len())
             }
             Item::Balanced(open, _) if rest.first() != Some(&open) => None,
@@ -209,7 +209,7 @@ impl<'a> Pattern<'a> {
                     depth += if byte == close { -1 } else { i64::from(byte == open) };
                     depth == 0
                 });
-                self.call.meter.spend(inside.unwrap_or(rest.len()) * TEST)?;
+                self.call.meter.charge(inside.unwrap_or(rest.len()) * TEST)?;
                 inside.map(|inside| inside + 2)
             }
             Item::Frontier(class) => {
@@ -223,14 +223,14 @@ impl<'a> Pattern<'a> {
     }
 
     /// The item and the place to go on from, after the latest repetition that can have another length.
-    fn choose_again(&mut self) -> Result<Option<(usize, usize)>> {
-        while let Some(Choice { item, end, earliest }) = self.choices.pop() {
+    fn backtrack(&mut self) -> Result<Option<(usize, usize)>> {
+        while let Some(BacktrackPoint { item, end, earliest }) = self.choices.pop() {
             let end = match self.items[item] {
                 Item::Lazy(class) if self.test(class, self.text.get(end))? => end + 1,
                 Item::Greedy { .. } if end > earliest => end - 1,
                 _ => continue,
             };
-            self.choices.push(Choice { item, end, earliest });
+            self.choices.push(BacktrackPoint { item, end, earliest });
             return Ok(Some((item + 1, end)));
         }
         Ok(None)
@@ -239,7 +239,7 @@ impl<'a> Pattern<'a> {
     fn test(&self, class: Class, byte: Option<&u8>) -> Result<bool> {
         self.call
             .meter
-            .spend(TEST + if let Class::Set(set) = class { set.len() * 2 } else { 0 })?;
+            .charge(TEST + if let Class::Set(set) = class { set.len() * 2 } else { 0 })?;
         Ok(byte.is_some_and(|&byte| match class {
             Class::Any => true,
             Class::Byte(wanted) => byte == wanted,

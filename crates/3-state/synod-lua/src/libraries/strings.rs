@@ -34,7 +34,7 @@ fn repeat(call: &Call) -> Result<Value> {
     if length > MAX_MEMORY_BYTES.saturating_sub(call.lua.used_memory()) {
         return Err(call.meter.halt(OUT_OF_MEMORY));
     }
-    call.meter.spend(length / 2)?;
+    call.meter.charge(length / 2)?;
     call.string(text.repeat(times.min(length)))
 }
 
@@ -59,7 +59,7 @@ fn concat(call: &Call) -> Result<Value> {
 
 /// False if it is neither a string nor a number.
 fn append_text(call: &Call, out: &mut Vec<u8>, value: &Value) -> Result<bool> {
-    call.meter.spend(VALUE)?;
+    call.meter.charge(VALUE)?;
     match (value, number_of(value)) {
         (Value::String(text), _) => call.meter.append(out, &text.as_bytes())?,
         (_, Some(number)) => out.extend(digits_of(call.meter, number, 14)?.bytes()),
@@ -92,9 +92,9 @@ fn results(
 fn find(call: &Call) -> Result<MultiValue> {
     let (text, source) = (call.bytes(1)?, call.bytes(2)?);
     let from = start(call, text.len())?;
-    call.meter.spend(source.len() * BYTE)?;
+    call.meter.charge(source.len() * BYTE)?;
     let is_plain = !matches!(call.value(4), Value::Nil | Value::Boolean(false));
-    if is_plain || !super::until_zero(&source).iter().any(|byte| b"^$*+?.([%-".contains(byte)) {
+    if is_plain || !super::until_nul(&source).iter().any(|byte| b"^$*+?.([%-".contains(byte)) {
         let Some(at) = find_plain(call, &text[from..], &source)? else { return no_match() };
         return call.lua.pack_multi((from + at + 1, from + at + source.len()));
     }
@@ -107,7 +107,7 @@ fn find_plain(call: &Call, text: &[u8], wanted: &[u8]) -> Result<Option<usize>> 
     let Some(first) = wanted.first() else { return Ok(Some(0)) };
     for (at, window) in text.windows(wanted.len()).enumerate() {
         let is_likely = window[0] == *first;
-        call.meter.spend(if is_likely { 4 * BYTE + wanted.len() / 16 } else { BYTE })?;
+        call.meter.charge(if is_likely { 4 * BYTE + wanted.len() / 16 } else { BYTE })?;
         if is_likely && window == wanted {
             return Ok(Some(at));
         }
@@ -134,14 +134,15 @@ fn scan(call: &Call) -> Result<MultiValue> {
 fn substitute(call: &Call) -> Result<(Value, i64)> {
     let (text, source) = (call.bytes(1)?, call.bytes(2)?);
     let template = call.text_of(call.value(3))?;
-    let template = template.ok_or_else(|| call.bad(3, "string/function/table expected"))?;
+    let template =
+        template.ok_or_else(|| call.bad_argument(3, "string/function/table expected"))?;
     let mut pattern = Pattern::new(call, &text, &source)?;
     let most = call.integer_or(4, i64::MAX)?.min(if pattern.is_anchored { 1 } else { i64::MAX });
     let (mut out, mut copied, mut from, mut matches) = (Vec::new(), 0, 0, 0);
     while matches < most
         && let Some(found) = pattern.find(from)?
     {
-        call.meter.spend(VALUE / 4 + template.len() * BYTE)?;
+        call.meter.charge(VALUE / 4 + template.len() * BYTE)?;
         call.meter.append(&mut out, &text[copied..found.start])?;
         let mut bytes = template.iter().copied();
         while let Some(byte) = bytes.next() {

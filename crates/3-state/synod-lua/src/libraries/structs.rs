@@ -2,7 +2,7 @@
 
 use mlua::{MultiValue, Result, Value};
 
-use super::{MAX_RESULTS, until_zero, whole_number};
+use super::{MAX_RESULTS, until_nul, whole_number};
 use crate::call::{Call, Module};
 use crate::meter::{BYTE, VALUE};
 
@@ -30,8 +30,8 @@ struct Layout<'a> {
 
 impl<'a> Layout<'a> {
     fn new(call: &'a Call, format: &'a [u8]) -> Result<Self> {
-        call.meter.spend(format.len() * VALUE / 2)?;
-        Ok(Layout { call, rest: until_zero(format), is_big_endian: false, alignment: 1 })
+        call.meter.charge(format.len() * VALUE / 2)?;
+        Ok(Layout { call, rest: until_nul(format), is_big_endian: false, alignment: 1 })
     }
 
     /// The next field, if the one before ended at `offset`.
@@ -69,7 +69,9 @@ impl<'a> Layout<'a> {
                 wanted if wanted.is_power_of_two() => self.alignment = wanted,
                 odd => return Err(self.call.error(format!("alignment {odd} is not a power of 2"))),
             },
-            other => return Err(self.call.bad(1, format!("invalid format option '{other}'"))),
+            other => {
+                return Err(self.call.bad_argument(1, format!("invalid format option '{other}'")));
+            }
         }
         Ok(())
     }
@@ -111,8 +113,10 @@ fn pack(call: &Call) -> Result<Value> {
             b'c' | b's' => {
                 let text = call.bytes(at)?;
                 let part = text.get(..if size == 0 { text.len() } else { size });
-                call.meter
-                    .append(&mut out, part.ok_or_else(|| call.bad(at, "string too short"))?)?;
+                call.meter.append(
+                    &mut out,
+                    part.ok_or_else(|| call.bad_argument(at, "string too short"))?,
+                )?;
                 out.extend((letter == b's').then_some(0));
             }
             _ => {
@@ -134,15 +138,15 @@ fn unpack(call: &Call) -> Result<MultiValue> {
     let (format, data) = (call.bytes(1)?, call.bytes(2)?);
     let mut offset = match call.integer_or(3, 1)? {
         position @ 1.. => position as usize - 1,
-        _ => return Err(call.bad(3, "offset must be 1 or greater")),
+        _ => return Err(call.bad_argument(3, "offset must be 1 or greater")),
     };
-    let too_short = || call.bad(2, "data string too short");
+    let too_short = || call.bad_argument(2, "data string too short");
     let (mut layout, mut values) = (Layout::new(call, &format)?, MultiValue::new());
     while let Some(Field { letter, start, mut size }) = layout.field(offset)? {
         let rest = data.get(start..).ok_or_else(too_short)?;
         if letter == b's' {
-            size = until_zero(rest).len();
-            call.meter.spend(size * BYTE)?;
+            size = until_nul(rest).len();
+            call.meter.charge(size * BYTE)?;
             if size == rest.len() {
                 return Err(call.error("unfinished string in data"));
             }
@@ -169,8 +173,8 @@ fn size(call: &Call) -> Result<usize> {
     let (mut layout, mut offset) = (Layout::new(call, &format)?, 0);
     while let Some(Field { letter, start, size }) = layout.field(offset)? {
         offset = match (letter, size) {
-            (b's', _) => return Err(call.bad(1, "option 's' has no fixed size")),
-            (b'c', 0) => return Err(call.bad(1, "option 'c0' has no fixed size")),
+            (b's', _) => return Err(call.bad_argument(1, "option 's' has no fixed size")),
+            (b'c', 0) => return Err(call.bad_argument(1, "option 'c0' has no fixed size")),
             _ => start + size,
         };
     }

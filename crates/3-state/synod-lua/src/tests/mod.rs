@@ -30,7 +30,7 @@ impl Host for Store {
         })
     }
 
-    fn may(&mut self, words: &[Bytes]) -> Result<bool, Reply> {
+    fn is_permitted(&mut self, words: &[Bytes]) -> Result<bool, Reply> {
         Ok(words[0] == "get")
     }
 }

@@ -1,7 +1,7 @@
-//! The machine itself: opening, changing users and roles, telling of them.
+//! The auth state machine: loading, changing and querying users and roles.
 //!
-//! As in etcd the user `root` with the role `root` must be there before users are asked for, and cannot lose
-//! that while they are; a change that changes nothing does not raise the revision.
+//! As in etcd, the user `root` must have the role `root` before authentication is enabled, and cannot lose
+//! it while it is. A no-op change does not raise the revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
 
 use super::limits::{MAX_SENDABLE_RECORD_BYTES, is_storable};
-use super::rights::Rights;
+use super::permissions::RangePermissions;
 use super::{
     Access, AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal, AuthRevision, PasswordHash,
     Permission, ROOT, TokenKey, record,
@@ -23,14 +23,14 @@ pub struct Auth {
     users: BTreeMap<String, User>,
     /// Permissions by first key.
     roles: BTreeMap<String, Vec<Permission>>,
-    /// Of each user; made anew when its roles change, or what they may do.
-    pub(super) rights: BTreeMap<String, Rights>,
+    /// The merged permissions of each user, rebuilt when its roles or their permissions change.
+    pub(super) range_permissions: BTreeMap<String, RangePermissions>,
 }
 
-/// What holds for all.
+/// The cluster-wide authentication state.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct State {
-    /// Clients must say who they are.
+    /// Whether clients must authenticate.
     pub enabled: bool,
     /// Raised by each change.
     pub revision: AuthRevision,
@@ -38,14 +38,13 @@ pub struct State {
     pub token_key: TokenKey,
 }
 
-/// A user.
+/// A user's credentials and roles.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct User {
-    /// None: a certificate is the only proof.
+    /// `None` if the user authenticates only by certificate.
     pub password: Option<PasswordHash>,
-    /// The roles' names.
     pub roles: BTreeSet<String>,
-    /// The revision that made this user, or this password. What was proved before is void.
+    /// The revision that created the user or set its password. Earlier authentications are invalid.
     pub since: AuthRevision,
 }
 
@@ -54,8 +53,12 @@ impl Auth {
     pub fn open(engine: &dyn EngineRead) -> Result<Self, EngineError> {
         let state =
             State { enabled: false, revision: AuthRevision(1), token_key: TokenKey::default() };
-        let mut auth =
-            Auth { state, users: BTreeMap::new(), roles: BTreeMap::new(), rights: BTreeMap::new() };
+        let mut auth = Auth {
+            state,
+            users: BTreeMap::new(),
+            roles: BTreeMap::new(),
+            range_permissions: BTreeMap::new(),
+        };
         let mut damage = None;
         let end = [record::PREFIX, &[0xff]].concat();
         engine.scan(Space::Meta, record::PREFIX, Some(&end), &mut |key, value| {
@@ -74,13 +77,13 @@ impl Auth {
             Some(error) => Err(error),
             None => {
                 let everybody: Vec<String> = auth.users.keys().cloned().collect();
-                everybody.iter().for_each(|name| auth.merge_rights(name));
+                everybody.iter().for_each(|name| auth.merge_permissions(name));
                 Ok(auth)
             }
         }
     }
 
-    /// Whether clients must say who they are.
+    /// Whether clients must authenticate.
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.state.enabled
@@ -110,7 +113,7 @@ impl Auth {
         &self.roles
     }
 
-    /// One user.
+    /// Looks up a user by name.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<&User> {
         self.users.get(name)
@@ -140,7 +143,7 @@ impl Auth {
             AuthCommand::UserDelete { name } => self.delete_user(name)?,
             AuthCommand::UserChangePassword { name, password } => {
                 let user = self.users.get_mut(name).ok_or(AuthRefusal::UserNotFound)?;
-                // Who proves it by a certificate alone has none to change.
+                // A certificate-only user has no password to change.
                 if user.password.is_some() {
                     user.password = Some(password.clone());
                 }
@@ -166,13 +169,13 @@ impl Auth {
         };
         if is_change {
             self.state.revision = revision;
-            self.merge_rights_after(command);
+            self.merge_permissions_after(command);
             self.save(command, batch);
         }
         Ok(AuthAnswer::Yes)
     }
 
-    /// Answers what is not about the asker.
+    /// Answers the queries that do not depend on the caller.
     pub fn answer(&self, question: &AuthQuestion) -> Result<AuthAnswer, AuthRefusal> {
         Ok(match question {
             AuthQuestion::Status => {
@@ -300,7 +303,7 @@ impl Auth {
                 had_it.push(name.clone());
             }
         }
-        had_it.iter().for_each(|name| self.merge_rights(name));
+        had_it.iter().for_each(|name| self.merge_permissions(name));
         Ok(true)
     }
 
@@ -325,20 +328,20 @@ impl Auth {
         Ok(true)
     }
 
-    /// Of those whom a change concerns; `delete_role` takes care of who had the role.
-    fn merge_rights_after(&mut self, command: &AuthCommand) {
+    /// Rebuilds the permissions of the affected users. `delete_role` handles the holders of a deleted role.
+    fn merge_permissions_after(&mut self, command: &AuthCommand) {
         match command {
             AuthCommand::UserAdd { name, .. }
             | AuthCommand::UserDelete { name }
             | AuthCommand::UserGrantRole { name, .. }
-            | AuthCommand::UserRevokeRole { name, .. } => self.merge_rights(name),
+            | AuthCommand::UserRevokeRole { name, .. } => self.merge_permissions(name),
             AuthCommand::RoleAdd { role }
             | AuthCommand::RoleGrantPermission { role, .. }
             | AuthCommand::RoleRevokePermission { role, .. } => {
                 let has_it = |(_, user): &(&String, &User)| user.roles.contains(role);
-                let who = self.users.iter().filter(has_it).map(|(name, _)| name.clone());
-                let who: Vec<String> = who.collect();
-                who.iter().for_each(|name| self.merge_rights(name));
+                let identity = self.users.iter().filter(has_it).map(|(name, _)| name.clone());
+                let identity: Vec<String> = identity.collect();
+                identity.iter().for_each(|name| self.merge_permissions(name));
             }
             AuthCommand::RoleDelete { .. }
             | AuthCommand::UserChangePassword { .. }
@@ -347,13 +350,13 @@ impl Auth {
         }
     }
 
-    fn merge_rights(&mut self, name: &str) {
+    fn merge_permissions(&mut self, name: &str) {
         let Some(user) = self.users.get(name) else {
-            self.rights.remove(name);
+            self.range_permissions.remove(name);
             return;
         };
         let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
-        self.rights.insert(name.to_owned(), Rights::merged(roles.flatten()));
+        self.range_permissions.insert(name.to_owned(), RangePermissions::merged(roles.flatten()));
     }
 
     /// The records that a change has touched; of a deleted role's users `delete_role` takes care.

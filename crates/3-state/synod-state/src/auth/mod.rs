@@ -1,17 +1,17 @@
-//! `auth`: users, roles and whether clients must say who they are, as a replicated machine.
+//! The replicated state machine for users, roles and the authentication switch.
 //!
-//! Everything is in memory and, a record for each user and role, in the engine. What a user may read and
-//! write is merged from the roles when something changes, so that asking costs a search in a few ranges. No
-//! clock and no secret is made here: passwords come hashed, and the key of tokens comes with the command.
+//! All state is in memory, and in the engine as one record per user and role. A user's permissions are
+//! merged on every change, so a check is a search in a few ranges. No clock is read and no secret is
+//! generated here: commands carry hashed passwords and the token key.
 //!
-//! `machine.rs` changes users and roles, `rights.rs` merges ranges, `guard.rs` decides about requests, and
-//! `record.rs` has the engine's records. `limits.rs` bounds their size.
+//! `machine.rs` applies changes, `permissions.rs` merges ranges, `guard.rs` authorizes requests,
+//! `record.rs` encodes the records, and `limits.rs` bounds their size.
 
 mod guard;
 mod limits;
 mod machine;
+mod permissions;
 mod record;
-mod rights;
 
 pub use limits::{MAX_NAME_BYTES, MAX_RECORD_BYTES};
 pub use machine::Auth;

@@ -1,5 +1,5 @@
-//! Users and roles in the engine: a record each, behind their kind, and one for the rest. They lie in
-//! `Space::Meta`, which replicas send each other whole.
+//! The engine records of users, roles and the authentication state. They are in `Space::Meta`, which
+//! snapshots include in full.
 
 use bytes::Bytes;
 use synod_base::{DecodeError, Decoder, Encoder};
@@ -20,11 +20,8 @@ const _: () = assert!(ROLE.len() == NAME_OFFSET);
 
 /// What a record holds.
 pub enum Record {
-    /// Whether users are asked for.
     State(State),
-    /// A user.
     User(String, User),
-    /// A role.
     Role(String, Vec<Permission>),
 }
 

@@ -22,7 +22,7 @@ impl Machine for Kv {
         })
     }
 
-    /// A full disk still takes what makes room, as etcd does.
+    /// As in etcd, commands that free space are accepted on a full disk.
     fn needs_room(command: &Command) -> bool {
         match command {
             Command::DeleteRange(_) | Command::Compact { .. } | Command::LeaseRevoke { .. } => {

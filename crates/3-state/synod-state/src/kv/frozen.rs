@@ -1,5 +1,4 @@
-//! Reading a state that lies frozen in a view of an engine, from its first event to its last, without opening
-//! it: no index is built, so it takes the memory of one event, however large the state is.
+//! Streams the events of an engine snapshot without building an index, in the memory of one event.
 
 use std::ops::ControlFlow;
 
@@ -32,7 +31,7 @@ impl<'a> FrozenKv<'a> {
         self.compacted
     }
 
-    /// What nobody can read is gone up to this revision; between it and the compacted one some may be left.
+    /// Compacted history is physically removed up to this revision. Some may remain above it.
     #[must_use]
     pub fn scrubbed(&self) -> Revision {
         self.scrubbed

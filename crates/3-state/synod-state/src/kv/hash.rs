@@ -23,7 +23,7 @@ pub struct KvHash {
     pub hash: u32,
     /// The compacted revision at the time; only hashes that agree in it can be compared.
     pub compacted: Revision,
-    /// Up to here.
+    /// The last revision included.
     pub revision: Revision,
 }
 
@@ -50,13 +50,13 @@ impl Kv {
         }
     }
 
-    /// Begins the same in steps.
+    /// Starts an incremental [`Kv::hash`].
     pub fn start_hash(&self, revision: Revision) -> Result<HashWalk, Refusal> {
         let revision = self.readable(revision)?;
         Ok(HashWalk { revision, compacted: self.compacted, from: Vec::new(), hash: 0 })
     }
 
-    /// Goes on by about so many bytes of history; `None` if there is more.
+    /// Hashes a bounded amount of history. `None` if more remains.
     pub fn step_hash(
         &self,
         walk: &mut HashWalk,

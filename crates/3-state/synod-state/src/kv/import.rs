@@ -1,8 +1,7 @@
-//! Filling an empty engine with a state that comes from elsewhere: leases first, then the events in their
-//! order, revisions and all. What comes out is what a node would have written itself, so equal input gives
-//! equal replicas.
+//! Imports a state into an empty engine: leases first, then events in order with their revisions. The
+//! result equals what a node would have written, so equal input gives equal replicas.
 //!
-//! Memory holds a batch, the ids of the leases, and the keys that hang on a lease which is not there.
+//! Memory holds one batch, the lease IDs, and the keys attached to unknown leases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -20,7 +19,6 @@ use super::{Event, EventKind, FIRST_REVISION, open};
 /// Why an event or a lease is not taken. Nothing that a store may hold is refused.
 #[derive(Debug, Error)]
 pub enum ImportError {
-    /// The engine fails.
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// There is a state already.
@@ -28,33 +26,16 @@ pub enum ImportError {
     NotEmpty,
     /// It comes after one that is newer, or comes twice.
     #[error("event {revision}.{sub} is out of order")]
-    OutOfOrder {
-        /// Its revision.
-        revision: Revision,
-        /// Its number there.
-        sub: u32,
-    },
+    OutOfOrder { revision: Revision, sub: u32 },
     /// No store gives an event such numbers.
     #[error("invalid event {revision}.{sub}: {why}")]
-    NoEvent {
-        /// Its revision.
-        revision: Revision,
-        /// Its number there.
-        sub: u32,
-        /// What is wrong.
-        why: &'static str,
-    },
+    NoEvent { revision: Revision, sub: u32, why: &'static str },
     /// No store grants such a lease.
     #[error("invalid lease {id} with a TTL of {ttl_seconds} seconds")]
-    NoLease {
-        /// Its id.
-        id: LeaseId,
-        /// Its granted time.
-        ttl_seconds: i64,
-    },
+    NoLease { id: LeaseId, ttl_seconds: i64 },
 }
 
-/// A state on its way into an engine.
+/// An import in progress.
 pub struct KvImport<'a> {
     engine: &'a dyn Engine,
     batch: WriteBatch,
@@ -66,16 +47,14 @@ pub struct KvImport<'a> {
     imported: Imported,
 }
 
-/// What was taken in.
+/// The summary of a finished import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Imported {
     /// The revision that the state has now.
     pub revision: Revision,
-    /// Events.
     pub events: u64,
-    /// Leases.
     pub leases: u64,
-    /// Keys that hung on a lease which was not there, and now hang on none.
+    /// Keys that were detached because their lease does not exist.
     pub unleased_keys: u64,
     /// CRC32C of all records, in their order: equal for equal states.
     pub checksum: u32,
@@ -121,7 +100,7 @@ impl<'a> KvImport<'a> {
     pub fn event(&mut self, sub: u32, event: &Event) -> Result<(), ImportError> {
         let kv = &event.kv;
         let id = EventId { revision: kv.mod_revision, sub };
-        if let Some(why) = oddity(event) {
+        if let Some(why) = invalid_reason(event) {
             return Err(ImportError::NoEvent { revision: id.revision, sub, why });
         }
         if id <= self.newest {
@@ -137,11 +116,11 @@ impl<'a> KvImport<'a> {
         self.put(Space::History, &id.to_key(), record::encode(event.kind, kv))
     }
 
-    /// Ends it. The compacted revision may be beyond the newest event: an etcd compacts that away, too.
-    /// Durable only after [`Engine::persist`].
+    /// Completes the import, which is durable only after [`Engine::persist`]. The compacted revision may
+    /// exceed the newest event, because etcd can compact that event away.
     pub fn finish(mut self, compacted: Revision) -> Result<Imported, ImportError> {
         self.flush()?;
-        self.take_off_leases()?;
+        self.detach_unknown_leases()?;
         let newest = if self.imported.events == 0 { FIRST_REVISION } else { self.newest.revision };
         self.imported.revision = newest.max(compacted);
         if compacted > Revision(0) {
@@ -154,8 +133,8 @@ impl<'a> KvImport<'a> {
         Ok(self.imported)
     }
 
-    /// A key that says it hangs on a lease which is not there would never go, and no node would open it.
-    fn take_off_leases(&mut self) -> Result<(), ImportError> {
+    /// A key attached to a missing lease would never expire, and the state would fail to open.
+    fn detach_unknown_leases(&mut self) -> Result<(), ImportError> {
         for (_, id) in std::mem::take(&mut self.unleased) {
             let Some(stored) = self.engine.get(Space::History, &id.to_key())? else {
                 continue;
@@ -181,8 +160,8 @@ impl<'a> KvImport<'a> {
     }
 }
 
-/// What no store would have written.
-fn oddity(event: &Event) -> Option<&'static str> {
+/// Why no valid store can contain this event, if so.
+fn invalid_reason(event: &Event) -> Option<&'static str> {
     let kv = &event.kv;
     if kv.key.is_empty() {
         return Some("the key is empty");
@@ -192,5 +171,5 @@ fn oddity(event: &Event) -> Option<&'static str> {
     (is_put && !is_created).then_some("the revisions are inconsistent")
 }
 
-/// So much is written at a time.
+/// The size of each engine write.
 const BATCH_BYTES: usize = 1024 * 1024;

@@ -27,24 +27,22 @@ pub(crate) struct KeyIndex {
 
 /// One event of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Mark {
-    /// Where the event stands.
+pub(crate) struct EventRef {
     pub id: EventId,
-    /// What it was.
     pub kind: EventKind,
-    /// What create revision, version and lease take in an answer; with the next field this says how long
-    /// an answer will be before any value is read.
+    /// The encoded size of create revision, version and lease. With `value_bytes`, it gives a response's
+    /// size without reading values.
     pub numbers_bytes: u8,
     /// Length of the value.
     pub value_bytes: u32,
 }
 
-impl Mark {
+impl EventRef {
     /// Of an event that leaves its key like this.
     pub fn new(id: EventId, kind: EventKind, kv: &KeyValue) -> Self {
         let numbers_bytes = numbers_bytes(kv.create_revision, kv.version, kv.lease);
         // Requests are far smaller than 4 GiB.
-        Mark { id, kind, numbers_bytes, value_bytes: kv.value.len() as u32 }
+        EventRef { id, kind, numbers_bytes, value_bytes: kv.value.len() as u32 }
     }
 
     /// What the event adds to the history, in bytes.
@@ -52,7 +50,7 @@ impl Mark {
         EVENT_BYTES + key.len() as u64 + u64::from(self.value_bytes)
     }
 
-    /// What the key takes in the list of an answer.
+    /// The key's encoded size in a range response.
     pub fn listed_bytes(&self, key: &[u8], keys_only: bool) -> u64 {
         let value_bytes = if keys_only { 0 } else { self.value_bytes as usize };
         listed_bytes(key.len(), self.numbers_bytes, self.id.revision, value_bytes)
@@ -61,8 +59,7 @@ impl Mark {
 
 /// What a put needs to know of the key as it is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Live {
-    /// Revision of its creation.
+pub(crate) struct LiveKey {
     pub create_revision: Revision,
     /// Puts since then.
     pub version: i64,
@@ -73,61 +70,59 @@ pub(crate) struct Live {
 /// The events of one key, oldest first. Most keys have one: it needs no allocation.
 #[derive(Debug)]
 pub(crate) struct KeyHistory {
-    newest: Mark,
-    older: Vec<Mark>,
+    newest: EventRef,
+    older: Vec<EventRef>,
     /// As the newest event left the key; meaningless if that deleted it.
-    state: Live,
+    state: LiveKey,
 }
 
 impl KeyHistory {
     /// The key as it is, if it is there.
-    pub fn live(&self) -> Option<&Live> {
+    pub fn live(&self) -> Option<&LiveKey> {
         (self.newest.kind == EventKind::Put).then_some(&self.state)
     }
 
-    /// Its last event.
-    pub fn newest(&self) -> Mark {
+    pub fn newest(&self) -> EventRef {
         self.newest
     }
 
     /// The last event at or before a revision.
-    pub fn at(&self, revision: Revision) -> Option<Mark> {
+    pub fn at(&self, revision: Revision) -> Option<EventRef> {
         if self.newest.id.revision <= revision {
             return Some(self.newest);
         }
-        let after = self.older.partition_point(|mark| mark.id.revision <= revision);
+        let after = self.older.partition_point(|event_ref| event_ref.id.revision <= revision);
         after.checked_sub(1).map(|last| self.older[last])
     }
 
     /// The put that made the key what it was at a revision, if it was there.
-    pub fn put_at(&self, revision: Revision) -> Option<Mark> {
-        self.at(revision).filter(|mark| mark.kind == EventKind::Put)
+    pub fn put_at(&self, revision: Revision) -> Option<EventRef> {
+        self.at(revision).filter(|event_ref| event_ref.kind == EventKind::Put)
     }
 
-    /// How many events there are.
     fn len(&self) -> usize {
         self.older.len() + 1
     }
 
-    fn mark(&self, position: usize) -> Mark {
+    fn event_ref(&self, position: usize) -> EventRef {
         self.older.get(position).copied().unwrap_or(self.newest)
     }
 
     /// Takes out, and hands to `dropped`, the events that no reader at or above `compacted` can see:
     /// those below it, but for a put that still holds at it. Events *at* `compacted` all stay,
     /// deletions too, since a watch may start there. Returns whether any event is left.
-    fn compact(&mut self, compacted: Revision, mut dropped: impl FnMut(Mark)) -> bool {
-        let mut below = self.older.partition_point(|mark| mark.id.revision < compacted);
+    fn compact(&mut self, compacted: Revision, mut dropped: impl FnMut(EventRef)) -> bool {
+        let mut below = self.older.partition_point(|event_ref| event_ref.id.revision < compacted);
         if below == self.older.len() && self.newest.id.revision < compacted {
             below += 1;
         }
         if below == 0 {
             return true;
         }
-        let superseded = below < self.len() && self.mark(below).id.revision == compacted;
-        let holds = self.mark(below - 1).kind == EventKind::Put && !superseded;
+        let superseded = below < self.len() && self.event_ref(below).id.revision == compacted;
+        let holds = self.event_ref(below - 1).kind == EventKind::Put && !superseded;
         let drop_count = below - usize::from(holds);
-        (0..drop_count).for_each(|position| dropped(self.mark(position)));
+        (0..drop_count).for_each(|position| dropped(self.event_ref(position)));
         if drop_count == self.len() {
             return false;
         }
@@ -140,13 +135,12 @@ impl KeyHistory {
 }
 
 impl KeyIndex {
-    /// A key's history.
     pub fn get(&self, key: &[u8]) -> Option<&KeyHistory> {
         self.keys.get(key)
     }
 
     /// The key as it is, if it is there.
-    pub fn live(&self, key: &[u8]) -> Option<&Live> {
+    pub fn live(&self, key: &[u8]) -> Option<&LiveKey> {
         self.keys.get(key).and_then(KeyHistory::live)
     }
 
@@ -161,18 +155,18 @@ impl KeyIndex {
     }
 
     /// Records an event, newer than all others of its key. `state` is how it leaves the key.
-    pub fn record(&mut self, key: &[u8], mark: Mark, state: Live) {
+    pub fn record(&mut self, key: &[u8], event_ref: EventRef, state: LiveKey) {
         self.events += 1;
-        self.bytes += mark.history_bytes(key);
-        let is_live = mark.kind == EventKind::Put;
+        self.bytes += event_ref.history_bytes(key);
+        let is_live = event_ref.kind == EventKind::Put;
         let was_live = if let Some(history) = self.keys.get_mut(key) {
-            assert!(history.newest.id < mark.id, "events of a key are recorded in order");
+            assert!(history.newest.id < event_ref.id, "events of a key are recorded in order");
             let was_live = history.live().is_some();
-            history.older.push(std::mem::replace(&mut history.newest, mark));
+            history.older.push(std::mem::replace(&mut history.newest, event_ref));
             history.state = state;
             was_live
         } else {
-            let history = KeyHistory { newest: mark, older: Vec::new(), state };
+            let history = KeyHistory { newest: event_ref, older: Vec::new(), state };
             self.keys.insert(IndexKey::new(key), history);
             false
         };
@@ -181,7 +175,7 @@ impl KeyIndex {
     }
 
     /// The keys that are there, in order.
-    pub fn live_entries(&self) -> impl Iterator<Item = (&IndexKey, &Live)> {
+    pub fn live_entries(&self) -> impl Iterator<Item = (&IndexKey, &LiveKey)> {
         self.keys.iter().filter_map(|(key, history)| history.live().map(|live| (key, live)))
     }
 
@@ -210,9 +204,9 @@ impl KeyIndex {
             }
             visited += 1;
             let before = history.len();
-            let dropped = |mark: Mark| {
-                freed += mark.history_bytes(key);
-                dropped(mark.id);
+            let dropped = |event_ref: EventRef| {
+                freed += event_ref.history_bytes(key);
+                dropped(event_ref.id);
             };
             if history.compact(compacted, dropped) {
                 self.events -= before - history.len();
@@ -245,13 +239,13 @@ impl KeyIndex {
         self.events
     }
 
-    /// What they take: keys, values, and a little for each.
+    /// The size of the history: keys, values and a fixed overhead per event.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 }
 
-/// Of an event beside its key and value.
+/// The overhead counted per event.
 const EVENT_BYTES: u64 = 32;
 
 type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
@@ -270,15 +264,15 @@ fn bounds(range: &KeyRange) -> Option<Bounds<'_>> {
 mod tests {
     use super::*;
 
-    fn mark(revision: i64, kind: EventKind) -> Mark {
-        Mark::new(EventId { revision: Revision(revision), sub: 0 }, kind, &KeyValue::default())
+    fn event_ref(revision: i64, kind: EventKind) -> EventRef {
+        EventRef::new(EventId { revision: Revision(revision), sub: 0 }, kind, &KeyValue::default())
     }
 
     fn history(events: &[(i64, EventKind)]) -> KeyHistory {
-        let mut marks: Vec<Mark> = events.iter().map(|(r, k)| mark(*r, *k)).collect();
-        let newest = marks.pop().unwrap();
-        let state = Live { create_revision: Revision(0), version: 0, lease: LeaseId::NONE };
-        KeyHistory { newest, older: marks, state }
+        let mut event_refs: Vec<EventRef> = events.iter().map(|(r, k)| event_ref(*r, *k)).collect();
+        let newest = event_refs.pop().unwrap();
+        let state = LiveKey { create_revision: Revision(0), version: 0, lease: LeaseId::NONE };
+        KeyHistory { newest, older: event_refs, state }
     }
 
     fn left_after(events: &[(i64, EventKind)], compacted: i64) -> Vec<i64> {
@@ -286,7 +280,7 @@ mod tests {
         if !history.compact(Revision(compacted), |_| ()) {
             return Vec::new();
         }
-        (0..history.len()).map(|i| history.mark(i).id.revision.0).collect()
+        (0..history.len()).map(|i| history.event_ref(i).id.revision.0).collect()
     }
 
     #[test]

@@ -18,7 +18,6 @@ pub(crate) enum IndexKey {
 const SHORT_BYTES: usize = 23;
 
 impl IndexKey {
-    /// Copies it.
     pub fn new(key: &[u8]) -> Self {
         if key.len() > SHORT_BYTES {
             return IndexKey::Long(Bytes::copy_from_slice(key));

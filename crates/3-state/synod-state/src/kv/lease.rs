@@ -1,8 +1,7 @@
-//! Leases as replicated state: which there are, what was granted, and which keys hang on each.
+//! Replicated lease state: the granted TTL and the attached keys.
 //!
-//! No clock here. How much time is left is known to the leader alone (`synod-node`), which proposes
-//! `LeaseRevoke` when it is over. A lease's record holds its granted time; its keys are not stored with
-//! it, every key's newest history record names its lease.
+//! Only the leader (`synod-node`) tracks the remaining time, and it proposes `LeaseRevoke` on expiry. A
+//! lease's record holds just its TTL; each key's newest history record names its lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +9,12 @@ use bytes::Bytes;
 use synod_base::{Decoder, Encoder, LeaseId};
 use synod_storage::engine::EngineError;
 
-/// A lease.
+/// The replicated state of a lease.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lease {
     /// Granted time to live, whole seconds, at least 1.
     pub ttl_seconds: i64,
-    /// The keys that go with it.
+    /// The keys that are deleted with the lease.
     pub keys: BTreeSet<Bytes>,
 }
 
@@ -29,7 +28,6 @@ pub(crate) struct Leases {
 pub(crate) const MAX_TTL_SECONDS: i64 = 9_000_000_000;
 
 impl Leases {
-    /// One lease.
     pub fn get(&self, id: LeaseId) -> Option<&Lease> {
         self.leases.get(&id)
     }
@@ -39,7 +37,6 @@ impl Leases {
         self.leases.iter().map(|(id, lease)| (*id, lease))
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.leases.len()
     }
@@ -50,17 +47,15 @@ impl Leases {
         assert!(before.is_none(), "a lease is granted once");
     }
 
-    /// Removes one.
     pub fn remove(&mut self, id: LeaseId) {
         self.leases.remove(&id);
     }
 
-    /// Hangs a key on a lease; false if there is no such lease.
+    /// Returns false if the lease does not exist.
     pub fn attach(&mut self, id: LeaseId, key: Bytes) -> bool {
         self.leases.get_mut(&id).map(|lease| lease.keys.insert(key)).is_some()
     }
 
-    /// Takes a key off its lease.
     pub fn detach(&mut self, id: LeaseId, key: &[u8]) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.keys.remove(key);

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use synod_base::{LeaseId, Revision};
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
-use super::index::{KeyIndex, Live, Mark};
+use super::index::{EventRef, KeyIndex, LiveKey};
 use super::lease::{self, Lease, Leases, MAX_TTL_SECONDS};
 use super::open;
 use super::record::{self, EventId};
@@ -59,19 +59,18 @@ pub struct KvSizes {
     pub known_keys: usize,
     /// Events in the history.
     pub history_events: usize,
-    /// What they take, before the engine packs them.
+    /// The size of the history before compression.
     pub history_bytes: u64,
     /// Events in the recent-events window.
     pub window_events: usize,
-    /// What they cost.
+    /// The memory used by the window.
     pub window_bytes: usize,
-    /// Leases.
     pub leases: usize,
 }
 
 /// One write transaction at work: all its events share the revision it makes.
 #[derive(Default)]
-pub(super) struct Writing {
+pub(super) struct WriteTxn {
     /// Events so far. The first one raises the revision.
     events: u32,
 }
@@ -100,23 +99,23 @@ impl Kv {
         if let Err(refusal) = validate(command) {
             return Ok(Err(refusal));
         }
-        let mut writing = Writing::default();
+        let mut write_txn = WriteTxn::default();
         Ok(match command {
             Command::Put(put) => match self.check_put(put) {
                 Ok(()) => {
-                    let prev_kv = self.put(put, &mut writing, batch)?;
+                    let prev_kv = self.put(put, &mut write_txn, batch)?;
                     Ok(CommandResult::Put { prev_kv })
                 }
                 Err(refusal) => Err(refusal),
             },
             Command::DeleteRange(delete) => {
-                let (deleted, prev_kvs) = self.delete_range(delete, &mut writing, batch)?;
+                let (deleted, prev_kvs) = self.delete_range(delete, &mut write_txn, batch)?;
                 Ok(CommandResult::DeleteRange { deleted, prev_kvs })
             }
             Command::Txn(txn) => self.apply_txn(txn, batch)?.map(CommandResult::Txn),
             Command::Compact { revision } => self.compact(*revision, batch),
             Command::LeaseGrant { id, ttl_seconds } => self.grant(*id, *ttl_seconds, batch),
-            Command::LeaseRevoke { id } => self.revoke(*id, &mut writing, batch)?,
+            Command::LeaseRevoke { id } => self.revoke(*id, &mut write_txn, batch)?,
         })
     }
 
@@ -151,7 +150,7 @@ impl Kv {
         self.index.bytes()
     }
 
-    /// One lease.
+    /// Looks up a lease by ID.
     #[must_use]
     pub fn lease(&self, id: LeaseId) -> Option<&Lease> {
         self.leases.get(id)
@@ -162,7 +161,7 @@ impl Kv {
         self.leases.iter()
     }
 
-    /// How large its parts are.
+    /// The current sizes, for metrics.
     #[must_use]
     pub fn sizes(&self) -> KvSizes {
         KvSizes {
@@ -191,7 +190,7 @@ impl Kv {
     pub(super) fn put(
         &mut self,
         put: &PutRequest,
-        writing: &mut Writing,
+        write_txn: &mut WriteTxn,
         batch: &mut WriteBatch,
     ) -> Result<Option<KeyValue>, EngineError> {
         let live = self.index.live(&put.key).copied();
@@ -205,7 +204,7 @@ impl Kv {
         };
         let old_lease = live.map_or(LeaseId::NONE, |live| live.lease);
         let lease = if put.ignore_lease { old_lease } else { put.lease };
-        let id = self.next_event(writing);
+        let id = self.next_event(write_txn);
         let create_revision = live.map_or(id.revision, |live| live.create_revision);
         let version = live.map_or(0, |live| live.version) + 1;
         let kv = KeyValue {
@@ -228,7 +227,7 @@ impl Kv {
     pub(super) fn delete_range(
         &mut self,
         delete: &DeleteRangeRequest,
-        writing: &mut Writing,
+        write_txn: &mut WriteTxn,
         batch: &mut WriteBatch,
     ) -> Result<(i64, Vec<KeyValue>), EngineError> {
         let prev_kvs = if delete.prev_kv {
@@ -239,7 +238,7 @@ impl Kv {
         };
         let keys = self.live_keys_in(&delete.range);
         for key in &keys {
-            self.delete(key, writing, batch)?;
+            self.delete(key, write_txn, batch)?;
         }
         Ok((keys.len() as i64, prev_kvs))
     }
@@ -253,11 +252,11 @@ impl Kv {
     fn delete(
         &mut self,
         key: &Bytes,
-        writing: &mut Writing,
+        write_txn: &mut WriteTxn,
         batch: &mut WriteBatch,
     ) -> Result<(), EngineError> {
         let lease = self.index.live(key).map_or(LeaseId::NONE, |live| live.lease);
-        let id = self.next_event(writing);
+        let id = self.next_event(write_txn);
         let kv = KeyValue { key: key.clone(), mod_revision: id.revision, ..KeyValue::default() };
         self.push_event(id, EventKind::Delete, &kv, batch)?;
         self.leases.detach(lease, key);
@@ -272,12 +271,12 @@ impl Kv {
         }
     }
 
-    fn next_event(&mut self, writing: &mut Writing) -> EventId {
-        if writing.events == 0 {
+    fn next_event(&mut self, write_txn: &mut WriteTxn) -> EventId {
+        if write_txn.events == 0 {
             self.revision = self.revision.next();
         }
-        let sub = writing.events;
-        writing.events += 1;
+        let sub = write_txn.events;
+        write_txn.events += 1;
         EventId { revision: self.revision, sub }
     }
 
@@ -291,8 +290,8 @@ impl Kv {
     ) -> Result<(), EngineError> {
         let record = record::encode(kind, kv);
         let state =
-            Live { create_revision: kv.create_revision, version: kv.version, lease: kv.lease };
-        self.index.record(&kv.key, Mark::new(id, kind, kv), state);
+            LiveKey { create_revision: kv.create_revision, version: kv.version, lease: kv.lease };
+        self.index.record(&kv.key, EventRef::new(id, kind, kv), state);
         self.window.push(record::decode(id, record.clone())?);
         batch.put(Space::History, Bytes::copy_from_slice(&id.to_key()), record);
         Ok(())
@@ -323,7 +322,7 @@ impl Kv {
     fn revoke(
         &mut self,
         id: LeaseId,
-        writing: &mut Writing,
+        write_txn: &mut WriteTxn,
         batch: &mut WriteBatch,
     ) -> Result<Result<CommandResult, Refusal>, EngineError> {
         let Some(lease) = self.leases.get(id) else {
@@ -331,7 +330,7 @@ impl Kv {
         };
         let keys: Vec<Bytes> = lease.keys.iter().cloned().collect();
         for key in &keys {
-            self.delete(key, writing, batch)?;
+            self.delete(key, write_txn, batch)?;
         }
         self.leases.remove(id);
         batch.delete(Space::Lease, Bytes::copy_from_slice(&lease::record_key(id)));
@@ -341,7 +340,9 @@ impl Kv {
     /// The key as its newest event left it, if it is there.
     fn newest_value(&self, key: &[u8]) -> Result<Option<KeyValue>, EngineError> {
         match self.index.get(key).map(|history| history.newest()) {
-            Some(mark) if mark.kind == EventKind::Put => Ok(Some(self.load(mark.id)?.kv)),
+            Some(event_ref) if event_ref.kind == EventKind::Put => {
+                Ok(Some(self.load(event_ref.id)?.kv))
+            }
             _ => Ok(None),
         }
     }

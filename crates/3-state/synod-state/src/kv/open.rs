@@ -15,7 +15,7 @@ use synod_storage::engine::{Engine, EngineError, EngineRead, Space, WriteBatch};
 use thiserror::Error;
 
 use super::Event;
-use super::index::{KeyIndex, Live, Mark};
+use super::index::{EventRef, KeyIndex, LiveKey};
 use super::lease::{self, Leases};
 use super::machine::{FIRST_REVISION, Kv};
 use super::record::{self, EventId};
@@ -38,10 +38,7 @@ pub enum OpenError {
         "the key-value store has format {found}, but this release supports only formats up to \
          {FORMAT_VERSION}; use a newer release"
     )]
-    NewerFormat {
-        /// The format it has.
-        found: u64,
-    },
+    NewerFormat { found: u64 },
     /// The engine fails, or what it holds is damaged.
     #[error(transparent)]
     Engine(#[from] EngineError),
@@ -135,8 +132,9 @@ fn check_format(engine: &dyn Engine) -> Result<(), OpenError> {
 
 fn record_event(index: &mut KeyIndex, id: EventId, event: &Event) {
     let kv = &event.kv;
-    let state = Live { create_revision: kv.create_revision, version: kv.version, lease: kv.lease };
-    index.record(&kv.key, Mark::new(id, event.kind, kv), state);
+    let state =
+        LiveKey { create_revision: kv.create_revision, version: kv.version, lease: kv.lease };
+    index.record(&kv.key, EventRef::new(id, event.kind, kv), state);
 }
 
 fn read_leases(engine: &dyn Engine, index: &KeyIndex) -> Result<Leases, EngineError> {

@@ -1,9 +1,8 @@
-//! Ranges in steps, so that a large one holds up nothing else.
+//! Incremental range reads, so that a large range does not block other requests.
 //!
-//! First its keys are gone through, a few at a time, in the index alone. Then the answer is read: right here
-//! if it is small; as a whole on another thread, from a snapshot of the engine; or part by part, as its
-//! reader takes it, which needs no more memory than a part. All of it is of one revision. The owner keeps
-//! the history of that revision from being removed meanwhile ([`Kv::keep_history`]).
+//! The keys are first visited in the index, a few at a time. The values are then read inline if the result
+//! is small, on another thread from an engine snapshot, or in parts as the client consumes them. All reads
+//! use one revision, whose history the owner retains meanwhile ([`Kv::keep_history`]).
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,25 +17,25 @@ use super::{
     Hold, KeyRange, LargeRange, RangeRequest, RangeRest, RangeResult, Refusal, validate_range,
 };
 
-/// How much is done in one go.
+/// The limits on one step of a range read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PieceSize {
     /// Keys that are gone through in the index.
     pub visited_keys: usize,
     /// Keys that are read.
     pub keys: u64,
-    /// What they take in an answer, in bytes; a single key may take more.
+    /// The encoded response size. A single key may exceed it.
     pub bytes: u64,
 }
 
 impl Default for PieceSize {
     fn default() -> Self {
-        // Each less than a millisecond of a thread that has other things to do.
+        // Each limit amounts to less than a millisecond of work.
         PieceSize { visited_keys: 4096, keys: 512, bytes: 256 * 1024 }
     }
 }
 
-/// A range whose keys are being gone through.
+/// The state of an incremental index scan.
 #[derive(Debug)]
 pub struct RangeWalk {
     request: RangeRequest,
@@ -52,7 +51,7 @@ pub struct RangeWalk {
 /// The answer to a range, once all its keys are known.
 #[derive(Debug)]
 pub enum RangeAnswer {
-    /// It was small.
+    /// A small result, read inline.
     Here(RangeResult),
     /// To be read on any thread.
     Elsewhere(RangeReading),
@@ -78,7 +77,7 @@ impl Kv {
         Ok(RangeWalk { request, at, visited_keys: 0, left, selection, in_parts })
     }
 
-    /// Goes through some more of its keys; whether it came to the end.
+    /// Visits more keys, and returns whether the scan is complete.
     pub fn step_range(&self, walk: &mut RangeWalk, piece: PieceSize) -> bool {
         let Some(left) = walk.left.take() else { return true };
         for (visited, (key, history)) in self.index.range(&left).enumerate() {
@@ -110,7 +109,7 @@ impl Kv {
             return selection.load(&request, |id| Ok(self.load(id)?.kv)).map(RangeAnswer::Here);
         }
         if !in_parts {
-            return self.read_elsewhere(request, selection).map(RangeAnswer::Elsewhere);
+            return self.snapshot_read(request, selection).map(RangeAnswer::Elsewhere);
         }
         let (count, more) = (selection.found as i64, selection.has_more(&request));
         let listed_bytes = selection.listed_bytes;
@@ -144,10 +143,10 @@ impl Kv {
             }
             selection.visit(&request, (key, history), rest.hold.revision, false);
         }
-        Ok((self.read_elsewhere(request, selection)?, behind))
+        Ok((self.snapshot_read(request, selection)?, behind))
     }
 
-    fn read_elsewhere(
+    fn snapshot_read(
         &self,
         request: RangeRequest,
         mut selection: Selection,
@@ -183,7 +182,7 @@ impl RangeWalk {
 }
 
 impl RangeReading {
-    /// Reads them.
+    /// Reads the values and builds the result.
     pub fn read(self) -> Result<RangeResult, EngineError> {
         let RangeReading { engine, request, selection } = self;
         selection.load(&request, |id| match engine.get(Space::History, &id.to_key())? {

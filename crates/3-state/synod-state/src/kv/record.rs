@@ -14,7 +14,6 @@ use super::{Event, EventKind, KeyValue};
 /// Where an event stands in the history.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct EventId {
-    /// Its revision.
     pub revision: Revision,
     /// Which event of that revision, from 0 without gaps (etcd's sub revision).
     pub sub: u32,

@@ -60,13 +60,12 @@ impl Kv {
         self.scrub.done < self.removable()
     }
 
-    /// Somebody still reads at this revision: what is seen there is not removed, though it may be compacted.
-    /// `None`: nobody does.
+    /// Retains the history visible at this revision even if it is compacted. `None` releases it.
     pub fn keep_history(&mut self, from: Option<Revision>) {
         self.kept = from;
     }
 
-    /// What is below is of no use to anybody.
+    /// No reader needs the history below this revision.
     fn removable(&self) -> Revision {
         self.kept.map_or(self.compacted, |kept| kept.min(self.compacted))
     }

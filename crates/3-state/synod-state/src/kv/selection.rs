@@ -9,7 +9,7 @@ use bytes::Bytes;
 use synod_base::Revision;
 use synod_storage::engine::EngineError;
 
-use super::index::{KeyHistory, Mark};
+use super::index::{EventRef, KeyHistory};
 use super::index_key::IndexKey;
 use super::record::EventId;
 use super::{KeyValue, RangeRequest, RangeResult, SortOrder, SortTarget};
@@ -19,9 +19,9 @@ use super::{KeyValue, RangeRequest, RangeResult, SortOrder, SortTarget};
 pub(super) struct Selection {
     /// Keys in the range.
     pub found: u64,
-    /// Those selected.
+    /// The number of selected keys.
     pub keys: u64,
-    /// What they take in the list of an answer.
+    /// Their encoded size in a range response.
     pub listed_bytes: u64,
     /// The puts that made them; empty if they are only measured.
     pub puts: Vec<Selected>,
@@ -30,7 +30,7 @@ pub(super) struct Selection {
 /// A key as it was put.
 #[derive(Debug)]
 pub(super) enum Selected {
-    /// All that is wanted of it.
+    /// Needs no further read.
     Known(Box<KeyValue>),
     /// Where to read it.
     Stored(EventId),
@@ -96,7 +96,7 @@ impl Selection {
 }
 
 /// One key; from the index alone if it is the newest and its value is not needed.
-fn select(request: &RangeRequest, key: &IndexKey, history: &KeyHistory, put: Mark) -> Selected {
+fn select(request: &RangeRequest, key: &IndexKey, history: &KeyHistory, put: EventRef) -> Selected {
     match history.live() {
         Some(live)
             if request.keys_only

@@ -9,7 +9,7 @@ use std::vec::IntoIter;
 use synod_base::Revision;
 use synod_storage::engine::{EngineError, WriteBatch};
 
-use super::machine::{Kv, Writing};
+use super::machine::{Kv, WriteTxn};
 use super::{
     Compare, CompareResult, CompareTarget, KeyValue, RangeRequest, Refusal, TxnOp, TxnOpResult,
     TxnRequest, TxnResult, validate_txn,
@@ -46,8 +46,8 @@ impl Kv {
         if let Err(refusal) = self.check_ops(txn, &mut path.clone().into_iter()) {
             return Ok(Err(refusal));
         }
-        let mut writing = Writing::default();
-        self.run(txn, &mut path.into_iter(), &mut writing, batch).map(Ok)
+        let mut write_txn = WriteTxn::default();
+        self.run(txn, &mut path.into_iter(), &mut write_txn, batch).map(Ok)
     }
 
     fn choose_branches(&self, txn: &TxnRequest) -> Result<Vec<bool>, EngineError> {
@@ -102,7 +102,7 @@ impl Kv {
         &mut self,
         txn: &TxnRequest,
         path: &mut Path,
-        writing: &mut Writing,
+        write_txn: &mut WriteTxn,
         batch: &mut WriteBatch,
     ) -> Result<TxnResult, EngineError> {
         let succeeded = next(path);
@@ -111,12 +111,12 @@ impl Kv {
         for op in ops {
             responses.push(match op {
                 TxnOp::Range(range) => self.run_range(range)?,
-                TxnOp::Put(put) => TxnOpResult::Put { prev_kv: self.put(put, writing, batch)? },
+                TxnOp::Put(put) => TxnOpResult::Put { prev_kv: self.put(put, write_txn, batch)? },
                 TxnOp::DeleteRange(delete) => {
-                    let (deleted, prev_kvs) = self.delete_range(delete, writing, batch)?;
+                    let (deleted, prev_kvs) = self.delete_range(delete, write_txn, batch)?;
                     TxnOpResult::DeleteRange { deleted, prev_kvs }
                 }
-                TxnOp::Txn(inner) => TxnOpResult::Txn(self.run(inner, path, writing, batch)?),
+                TxnOp::Txn(inner) => TxnOpResult::Txn(self.run(inner, path, write_txn, batch)?),
             });
         }
         Ok(TxnResult { succeeded, responses })

@@ -54,7 +54,6 @@ impl Window {
         self.first
     }
 
-    /// An event.
     pub fn get(&self, id: EventId) -> Option<&Event> {
         if id.revision < self.first {
             return None;
@@ -68,7 +67,6 @@ impl Window {
         (revision >= self.first).then(|| self.events.range(self.position(revision)..))
     }
 
-    /// How many events are here.
     pub fn len(&self) -> usize {
         self.events.len()
     }

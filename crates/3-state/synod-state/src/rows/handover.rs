@@ -1,28 +1,28 @@
-//! A span of keys goes from one partition to another: to a new one in a split, to a neighbour in a merge.
+//! Transfers a span of keys to a new partition (split) or to a neighbor (merge).
 //!
-//! The giver goes on serving while its rows are copied, and keeps a journal of the keys that change. Once it
-//! is sealed, the rest of the journal makes the last parcel, and with that the taker serves. So no key is
-//! ever served by two. The taker holds the cursor and takes only the parcel that begins there: any number of
-//! callers may drive one handover, and a late one does no harm.
+//! The source keeps serving while its rows are copied, and journals the keys that change. Once it is
+//! sealed, the rest of the journal forms the last chunk, after which the target serves. No key is ever
+//! served by both. The target holds the cursor and accepts only the chunk that starts there, so concurrent
+//! or delayed drivers are harmless.
 
 use synod_base::wire;
-use synod_request::rows::{Answer, Cursor, Key, MAX_PAGE_ROWS, PAGE_BYTES, Parcel, Span, Step};
+use synod_request::rows::{Answer, Cursor, Key, MAX_PAGE_ROWS, PAGE_BYTES, RowChunk, Span, Step};
 use synod_storage::engine::{EngineError, Space, WriteBatch};
 
 use super::Rows;
-use super::heat::Heat;
+use super::load_sample::LoadSample;
 
 /// What a partition does in a handover.
 #[derive(Clone, Debug, Default)]
 pub(super) enum Role {
     #[default]
     None,
-    Taking {
+    Importing {
         span: Span,
         cursor: Cursor,
     },
-    /// While it is closing, no transaction is prepared in the span: those that are can then run out.
-    Giving {
+    /// While `is_closing`, no new transaction is prepared in the span, so that the open ones can drain.
+    Migrating {
         span: Span,
         journal: u64,
         is_closing: bool,
@@ -35,13 +35,13 @@ pub(super) enum Role {
 }
 
 wire!(enum Role {
-    0 => None, 1 => Taking { span, cursor }, 2 => Giving { span, journal, is_closing },
+    0 => None, 1 => Importing { span, cursor }, 2 => Migrating { span, journal, is_closing },
     3 => Sealed { span, journal },
 });
 
 impl Role {
-    pub fn note_change(&mut self, key: &Key, batch: &mut WriteBatch) {
-        if let Role::Giving { span, journal, .. } = self
+    pub fn journal_change(&mut self, key: &Key, batch: &mut WriteBatch) {
+        if let Role::Migrating { span, journal, .. } = self
             && span.contains(key)
         {
             batch.put(Space::History, journal.to_be_bytes().to_vec(), key.stored().clone());
@@ -50,49 +50,49 @@ impl Role {
     }
 
     pub fn is_closing(&self, key: &Key) -> bool {
-        matches!(self, Role::Giving { span, is_closing: true, .. } if span.contains(key))
+        matches!(self, Role::Migrating { span, is_closing: true, .. } if span.contains(key))
     }
 }
 
 impl Rows {
-    pub(super) fn hand_over(
+    pub(super) fn apply_handover_step(
         &mut self,
         number: u64,
         step: &Step,
         batch: &mut WriteBatch,
     ) -> Result<Answer, EngineError> {
-        if number < self.head.handover {
+        if number < self.header.handover {
             return Ok(Answer::Done);
         }
-        if number > self.head.handover {
-            self.head.role = match (&self.head.role, step.clone()) {
+        if number > self.header.handover {
+            self.header.role = match (&self.header.role, step.clone()) {
                 (Role::None, Step::Expect(span)) => {
-                    Role::Taking { cursor: Cursor::Rows(span.from.clone()), span }
+                    Role::Importing { cursor: Cursor::Rows(span.from.clone()), span }
                 }
                 (Role::None, Step::Offer(span)) => {
-                    Role::Giving { span, journal: 0, is_closing: false }
+                    Role::Migrating { span, journal: 0, is_closing: false }
                 }
                 _ => return Ok(Answer::Nothing),
             };
-            self.head.handover = number;
+            self.header.handover = number;
         }
-        match (self.head.role.clone(), step) {
-            (Role::Taking { span, cursor }, Step::Take(parcel)) if parcel.from == cursor => {
-                self.take(span, parcel, batch)
+        match (self.header.role.clone(), step) {
+            (Role::Importing { span, cursor }, Step::Ingest(chunk)) if chunk.from == cursor => {
+                self.ingest(span, chunk, batch)
             }
-            (Role::Taking { cursor, .. }, _) => Ok(Answer::Wants(cursor)),
-            (Role::Giving { span, journal, .. }, Step::Seal) => Ok(self.seal(span, journal)),
+            (Role::Importing { cursor, .. }, _) => Ok(Answer::NextCursor(cursor)),
+            (Role::Migrating { span, journal, .. }, Step::Seal) => Ok(self.seal(span, journal)),
             (Role::Sealed { span, journal }, Step::Clear) => self.clear(span, journal, batch),
             _ => Ok(Answer::Done),
         }
     }
 
-    pub(super) fn give(&self, number: u64, from: &Cursor) -> Result<Answer, EngineError> {
-        let (span, journal, is_sealed) = match &self.head.role {
-            _ if number != self.head.handover => return Ok(Answer::Nothing),
-            Role::Giving { span, journal, .. } => (span, *journal, false),
+    pub(super) fn next_chunk(&self, number: u64, from: &Cursor) -> Result<Answer, EngineError> {
+        let (span, journal, is_sealed) = match &self.header.role {
+            _ if number != self.header.handover => return Ok(Answer::Nothing),
+            Role::Migrating { span, journal, .. } => (span, *journal, false),
             Role::Sealed { span, journal } => (span, *journal, true),
-            Role::None | Role::Taking { .. } => return Ok(Answer::Nothing),
+            Role::None | Role::Importing { .. } => return Ok(Answer::Nothing),
         };
         let mut rows = Vec::new();
         let next = match from.clone() {
@@ -121,43 +121,43 @@ impl Rows {
         };
         let is_caught_up = next == Cursor::Journal(journal);
         let next = (!(is_caught_up && is_sealed)).then_some(next);
-        Ok(Answer::Parcel(Parcel { from: from.clone(), next, is_caught_up, rows }))
+        Ok(Answer::RowChunk(RowChunk { from: from.clone(), next, is_caught_up, rows }))
     }
 
-    fn take(
+    fn ingest(
         &mut self,
         span: Span,
-        parcel: &Parcel,
+        chunk: &RowChunk,
         batch: &mut WriteBatch,
     ) -> Result<Answer, EngineError> {
-        self.write(&parcel.rows, batch)?;
-        if let Some(cursor) = &parcel.next {
-            self.head.role = Role::Taking { span, cursor: cursor.clone() };
-            return Ok(Answer::Wants(cursor.clone()));
+        self.write(&chunk.rows, batch)?;
+        if let Some(cursor) = &chunk.next {
+            self.header.role = Role::Importing { span, cursor: cursor.clone() };
+            return Ok(Answer::NextCursor(cursor.clone()));
         }
-        // What is taken begins where this partition ends.
-        let from = self.head.span.take().map_or(span.from, |own| own.from);
-        self.head.span = Some(Span { from, to: span.to });
-        self.head.role = Role::None;
+        // The imported span begins where this partition ends.
+        let from = self.header.span.take().map_or(span.from, |own| own.from);
+        self.header.span = Some(Span { from, to: span.to });
+        self.header.role = Role::None;
         Ok(Answer::Done)
     }
 
     fn seal(&mut self, span: Span, journal: u64) -> Answer {
-        // What is given is the end of this partition, or all of it.
-        let kept = self.head.span.clone().map(|own| Span::new(own.from, span.from.clone()));
+        // The migrated span is a suffix of this partition, or all of it.
+        let kept = self.header.span.clone().map(|own| Span::new(own.from, span.from.clone()));
         let kept = kept.filter(|kept| !kept.is_empty());
-        // A partition that goes would take its decisions with it.
+        // A partition that is merged away must not hold any transaction's decision.
         let holder = match kept {
             Some(_) => self.prepared.first_lock_in(&span).map(|(_, holder)| holder),
             None => self.prepared.ids().next(),
         };
         if let Some(holder) = holder {
-            self.head.role = Role::Giving { span, journal, is_closing: true };
+            self.header.role = Role::Migrating { span, journal, is_closing: true };
             return Answer::Locked(holder);
         }
-        self.head.span = kept;
-        self.head.role = Role::Sealed { span, journal };
-        self.heat = Heat::default();
+        self.header.span = kept;
+        self.header.role = Role::Sealed { span, journal };
+        self.load_sample = LoadSample::default();
         Answer::Done
     }
 
@@ -175,11 +175,11 @@ impl Rows {
         let deletes: Vec<_> = page.rows.into_iter().map(|(key, _)| (key, None)).collect();
         self.write(&deletes, batch)?;
         if page.next.is_none() && left == 0 {
-            self.head.role = Role::None;
+            self.header.role = Role::None;
             return Ok(Answer::Done);
         }
         let span = Span { from: page.next.unwrap_or(span.from), to: span.to };
-        self.head.role = Role::Sealed { span, journal: left };
-        Ok(Answer::Again)
+        self.header.role = Role::Sealed { span, journal: left };
+        Ok(Answer::Retry)
     }
 }

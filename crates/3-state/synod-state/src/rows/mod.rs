@@ -1,12 +1,11 @@
-//! [`Rows`]: one partition of a table. Rows are on disk, without history; memory holds only what is under
-//! way.
+//! [`Rows`]: one partition of a table. Rows are on disk, without history; only work in progress is in
+//! memory.
 //!
-//! A partition knows which keys it serves and refuses all others, so a map that is out of date costs a second
-//! try and nothing else. `prepared.rs` has its parts of transactions over several partitions, `handover.rs`
-//! splits and merges, `heat.rs` where requests go.
+//! A partition rejects keys that it does not serve, so a stale route costs only a retry. `prepared.rs`
+//! handles two-phase commit, `handover.rs` splits and merges, and `load_sample.rs` finds split keys.
 
 mod handover;
-mod heat;
+mod load_sample;
 mod prepared;
 
 use std::collections::BTreeMap;
@@ -23,22 +22,22 @@ use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use crate::Machine;
 use handover::Role;
-use heat::Heat;
+use load_sample::LoadSample;
 use prepared::Prepared;
 
-/// See the module's text.
+/// The state machine of a table partition.
 pub struct Rows {
     engine: Arc<dyn Engine>,
     /// Changed, and not in the engine yet.
     unwritten: BTreeMap<Key, Option<Bytes>>,
-    head: Head,
+    header: Header,
     prepared: Prepared,
-    heat: Heat,
+    load_sample: LoadSample,
 }
 
 /// What is stored once for a partition.
 #[derive(Debug, Default)]
-struct Head {
+struct Header {
     /// The keys that it serves.
     span: Option<Span>,
     rows: u64,
@@ -50,7 +49,7 @@ struct Head {
     role: Role,
 }
 
-wire!(struct Head { span, rows, bytes, begun, handover, role });
+wire!(struct Header { span, rows, bytes, begun, handover, role });
 
 impl Machine for Rows {
     type Command = Command;
@@ -59,9 +58,15 @@ impl Machine for Rows {
     type Answer = Answer;
 
     fn load(engine: Arc<dyn Engine>) -> Result<Self, EngineError> {
-        let head = engine.get(Space::Meta, HEAD)?.map(decode).transpose()?.unwrap_or_default();
+        let header = engine.get(Space::Meta, HEADER)?.map(decode).transpose()?.unwrap_or_default();
         let prepared = Prepared::load(&*engine)?;
-        Ok(Rows { engine, unwritten: BTreeMap::new(), head, prepared, heat: Heat::default() })
+        Ok(Rows {
+            engine,
+            unwritten: BTreeMap::new(),
+            header,
+            prepared,
+            load_sample: LoadSample::default(),
+        })
     }
 
     fn needs_room(command: &Command) -> bool {
@@ -69,9 +74,9 @@ impl Machine for Rows {
             Command::Txn(part) | Command::Begin { part, .. } | Command::Prepare { part, .. } => {
                 part.writes.iter().any(|(_, value)| value.is_some())
             }
-            // Once the journal is copied the giver may be sealed, and nobody serves the span.
-            Command::Handover { step: Step::Take(parcel), .. } => {
-                matches!(parcel.from, Cursor::Rows(_))
+            // Once the journal is being copied the source may be sealed, and then nobody serves the span.
+            Command::Handover { step: Step::Ingest(chunk), .. } => {
+                matches!(chunk.from, Cursor::Rows(_))
             }
             _ => false,
         }
@@ -84,32 +89,32 @@ impl Machine for Rows {
     ) -> Result<Answer, EngineError> {
         match command {
             Command::Own(span) => {
-                if self.head.handover == 0 {
-                    self.head.span = Some(span.clone());
+                if self.header.handover == 0 {
+                    self.header.span = Some(span.clone());
                 }
                 Ok(Answer::Done)
             }
             Command::Txn(txn) => {
-                let answer = self.judge(txn)?;
+                let answer = self.evaluate(txn)?;
                 if matches!(answer, Answer::Txn(TxnResult { succeeded: true, .. })) {
                     self.write(&txn.writes, batch)?;
                 }
                 Ok(answer)
             }
             Command::Begin { primary, others, part } => {
-                self.head.begun += 1;
-                let id = TxnId { primary: *primary, number: self.head.begun };
+                self.header.begun += 1;
+                let id = TxnId { primary: *primary, number: self.header.begun };
                 self.prepare(id, others, part, batch)
             }
             Command::Prepare { id, part } => self.prepare(*id, &[], part, batch),
             Command::Decide { id, commit } => self.decide(*id, *commit, batch),
             Command::Forget(id) => Ok(self.forget(*id, batch)),
-            Command::Handover { number, step } => self.hand_over(*number, step, batch),
+            Command::Handover { number, step } => self.apply_handover_step(*number, step, batch),
         }
     }
 
     fn before_write(&mut self, batch: &mut WriteBatch) {
-        batch.put(Space::Meta, HEAD, self.head.to_bytes());
+        batch.put(Space::Meta, HEADER, self.header.to_bytes());
     }
 
     fn on_written(&mut self) {
@@ -119,22 +124,24 @@ impl Machine for Rows {
     fn query(&mut self, query: &Query) -> Result<Answer, EngineError> {
         assert!(self.unwritten.is_empty(), "queries come after the write");
         match query {
-            Query::Txn(txn) => self.judge(txn),
+            Query::Txn(txn) => self.evaluate(txn),
             Query::Scan { span, limit } => self.scan(span, *limit as usize),
-            Query::Give { number, from } => self.give(*number, from),
-            Query::HeatMiddle => Ok(self.heat.middle().map_or(Answer::Nothing, Answer::Key)),
+            Query::NextChunk { number, from } => self.next_chunk(*number, from),
+            Query::LoadSplitKey => {
+                Ok(self.load_sample.split_key().map_or(Answer::Nothing, Answer::Key))
+            }
         }
     }
 
     fn summary(&self) -> Bytes {
         let open = self.prepared.ids().take(REPORTED_TXNS).collect();
-        Summary { rows: self.head.rows, bytes: self.head.bytes, open }.to_bytes()
+        Summary { rows: self.header.rows, bytes: self.header.bytes, open }.to_bytes()
     }
 }
 
 impl Rows {
-    /// All of a transaction but its writes.
-    fn judge(&mut self, txn: &Txn) -> Result<Answer, EngineError> {
+    /// Checks a transaction's conditions and performs its reads, without writing.
+    fn evaluate(&mut self, txn: &Txn) -> Result<Answer, EngineError> {
         if !txn.keys().all(|key| self.serves(key)) {
             return Ok(Answer::Moved);
         }
@@ -142,7 +149,7 @@ impl Rows {
             return Ok(Answer::Locked(holder));
         }
         if let Some(key) = txn.keys().next() {
-            self.heat.note(key);
+            self.load_sample.record(key);
         }
         let mut result = TxnResult { succeeded: true, values: Vec::new() };
         let conditions = txn.conditions.iter().map(|(key, expect)| (key, Some(expect)));
@@ -160,7 +167,7 @@ impl Rows {
     }
 
     fn scan(&self, wanted: &Span, limit: usize) -> Result<Answer, EngineError> {
-        let Some(own) = self.head.span.as_ref().filter(|own| own.contains(&wanted.from)) else {
+        let Some(own) = self.header.span.as_ref().filter(|own| own.contains(&wanted.from)) else {
             return Ok(Answer::Moved);
         };
         let border = own.to.clone().filter(|end| wanted.contains(end));
@@ -178,7 +185,7 @@ impl Rows {
     }
 
     fn serves(&self, key: &Key) -> bool {
-        self.head.span.as_ref().is_some_and(|span| span.contains(key))
+        self.header.span.as_ref().is_some_and(|span| span.contains(key))
     }
 
     fn get(&self, key: &Key) -> Result<Option<Bytes>, EngineError> {
@@ -225,19 +232,19 @@ impl Rows {
         for (key, value) in rows {
             let size = |value: &Bytes| (key.stored().len() + value.len()) as u64;
             if let Some(old) = self.get(key)? {
-                self.head.rows -= 1;
-                self.head.bytes -= size(&old);
+                self.header.rows -= 1;
+                self.header.bytes -= size(&old);
             }
             match value {
                 Some(value) => {
-                    self.head.rows += 1;
-                    self.head.bytes += size(value);
+                    self.header.rows += 1;
+                    self.header.bytes += size(value);
                     batch.put(Space::Data, key.stored().clone(), value.clone());
                 }
                 None => batch.delete(Space::Data, key.stored().clone()),
             }
             self.unwritten.insert(key.clone(), value.clone());
-            self.head.role.note_change(key, batch);
+            self.header.role.journal_change(key, batch);
         }
         Ok(())
     }
@@ -249,7 +256,7 @@ fn decode<T: Wire>(bytes: Bytes) -> Result<T, EngineError> {
 }
 
 /// In `Space::Meta`.
-const HEAD: &[u8] = b"h";
+const HEADER: &[u8] = b"h";
 
 /// Open transactions that a summary names.
 const REPORTED_TXNS: usize = 32;

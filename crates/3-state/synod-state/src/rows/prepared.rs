@@ -24,7 +24,7 @@ pub(super) struct Prepared {
 #[derive(Debug)]
 struct Record {
     id: TxnId,
-    /// Empty but in the primary.
+    /// Non-empty only in the primary.
     others: Vec<GroupId>,
     /// `None` once it is committed.
     part: Option<Txn>,
@@ -92,13 +92,13 @@ impl Rows {
         part: &Txn,
         batch: &mut WriteBatch,
     ) -> Result<Answer, EngineError> {
-        if part.keys().any(|key| self.head.role.is_closing(key)) {
+        if part.keys().any(|key| self.header.role.is_closing(key)) {
             return Ok(Answer::Moved);
         }
         if self.prepared.records.len() >= MAX_OPEN {
-            return Ok(Answer::Again);
+            return Ok(Answer::Retry);
         }
-        Ok(match self.judge(part)? {
+        Ok(match self.evaluate(part)? {
             Answer::Txn(result) => {
                 let record = Record { id, others: others.to_vec(), part: Some(part.clone()) };
                 self.prepared.insert(record, batch);

@@ -13,7 +13,7 @@ use crate::tests::{apply, everything, put, strategies};
 
 /// What happens to a replica between two commands.
 #[derive(Clone, Debug)]
-enum Fate {
+enum Action {
     /// Nothing: the next command joins the batch.
     Nothing,
     /// The batch is written.
@@ -26,13 +26,13 @@ enum Fate {
     Scrub(usize),
 }
 
-fn fate() -> impl Strategy<Value = Fate> {
+fn action() -> impl Strategy<Value = Action> {
     prop_oneof![
-        4 => Just(Fate::Nothing),
-        3 => Just(Fate::Commit),
-        1 => Just(Fate::Restart),
-        1 => Just(Fate::Crash),
-        4 => (0usize..4).prop_map(Fate::Scrub),
+        4 => Just(Action::Nothing),
+        3 => Just(Action::Commit),
+        1 => Just(Action::Restart),
+        1 => Just(Action::Crash),
+        4 => (0usize..4).prop_map(Action::Scrub),
     ]
 }
 
@@ -58,22 +58,22 @@ impl Replica {
         self.kv.apply(command, &mut self.batch).unwrap()
     }
 
-    fn meet(&mut self, fate: &Fate) {
-        match fate {
-            Fate::Nothing => {}
-            Fate::Commit => self.commit(),
-            Fate::Restart => {
+    fn perform(&mut self, action: &Action) {
+        match action {
+            Action::Nothing => {}
+            Action::Commit => self.commit(),
+            Action::Restart => {
                 self.commit();
                 self.open();
             }
-            Fate::Crash => {
+            Action::Crash => {
                 self.batch = WriteBatch::default();
                 self.open();
                 for command in std::mem::take(&mut self.uncommitted) {
                     let _ = self.apply(&command);
                 }
             }
-            Fate::Scrub(max_keys) => {
+            Action::Scrub(max_keys) => {
                 self.kv.scrub(*max_keys, &mut self.batch).unwrap();
             }
         }
@@ -95,27 +95,27 @@ proptest! {
 
     #[test]
     fn batches_restarts_crashes_and_scrubbing_show_in_no_answer_and_no_hash(
-        run in proptest::collection::vec((strategies::command(), fate()), 1..50),
+        run in proptest::collection::vec((strategies::command(), action()), 1..50),
         window_bytes in prop_oneof![Just(0usize), Just(2_000), Just(1 << 20)],
     ) {
         let mut naive = Naive::new();
         let mut plain = Replica::new(1 << 20);
         let mut tried = Replica::new(window_bytes);
-        for (command, fate) in &run {
+        for (command, action) in &run {
             let expected = naive.apply(command);
             prop_assert_eq!(&plain.apply(command), &expected);
             plain.commit();
             prop_assert_eq!(&tried.apply(command), &expected);
-            tried.meet(fate);
+            tried.perform(action);
             prop_assert_eq!(tried.kv.state_hash().unwrap(), plain.kv.state_hash().unwrap());
         }
         check_everything(&tried.kv, &naive)?;
-        tried.meet(&Fate::Crash);
-        tried.meet(&Fate::Restart);
+        tried.perform(&Action::Crash);
+        tried.perform(&Action::Restart);
         while tried.kv.scrub(2, &mut tried.batch).unwrap() {
-            tried.meet(&Fate::Commit);
+            tried.perform(&Action::Commit);
         }
-        tried.meet(&Fate::Restart);
+        tried.perform(&Action::Restart);
         check_everything(&tried.kv, &naive)?;
         prop_assert!(!tried.kv.needs_scrub());
         for revision in naive.compacted.max(1)..=naive.revision().0 {
@@ -149,7 +149,7 @@ fn scrubbing_removes_the_records_and_a_crash_in_its_middle_only_delays_it() {
     replica.commit();
     assert_eq!(history_records(&*replica.engine), 12, "two puts of `a` are gone");
     assert!(replica.kv.scrub(2, &mut replica.batch).unwrap());
-    replica.meet(&Fate::Crash);
+    replica.perform(&Action::Crash);
     assert_eq!(replica.kv.sizes().history_events, 12);
     assert!(replica.kv.needs_scrub());
 

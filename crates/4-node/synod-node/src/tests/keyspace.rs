@@ -8,7 +8,7 @@ use synod_base::NodeId;
 use synod_base::Wire;
 use synod_base::disk::Crash;
 use synod_request::groups::{Call, CallError, LeaderCall, Outcome, PartitionKind};
-use synod_resp::partition::{self, Answer, Ask, Batch, Ticket};
+use synod_resp::partition::{self, Answer, Batch, Ticket};
 
 use crate::tests::groups::{ALL, FIRST};
 use crate::tests::seconds;
@@ -33,8 +33,10 @@ impl Client {
         self.number += 1;
         let ticket = Ticket { lane: 0, number: self.number };
         let commands = vec![command.split(' ').map(Bytes::from).collect()];
-        let ask = Ask::Run(Batch { ticket, commands, ..Batch::default() });
-        let call = LeaderCall::Execute(partition::Call { place: 0, partitions: 1, ask }.to_bytes());
+        let request = partition::Request::Run(Batch { ticket, commands, ..Batch::default() });
+        let call = LeaderCall::Execute(
+            partition::Call { partition: 0, partitions: 1, request }.to_bytes(),
+        );
         let call = Call::Leader { group: FIRST, call };
         self.world.request(self.leader, Request::Groups { node: self.leader, call })
     }
@@ -45,10 +47,10 @@ impl Client {
         else {
             panic!("{command}: {:?}", self.world.reply(token))
         };
-        let Ok(Answer::Ran(ran)) = Answer::from_bytes(bytes) else {
+        let Ok(Answer::Executed(executed)) = Answer::from_bytes(bytes) else {
             panic!("{command} did not run")
         };
-        String::from_utf8_lossy(&ran.replies).trim_end().to_owned()
+        String::from_utf8_lossy(&executed.replies).trim_end().to_owned()
     }
 
     /// Counts to twenty in no time. The follower that was spoken to, and the one that was spared.

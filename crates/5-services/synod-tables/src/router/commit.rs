@@ -34,7 +34,7 @@ impl RetryContext<'_> {
         let held = self.with_new_deadline().decide(id, commit).await;
         let held = held.map_err(|error| if commit { error } else { error.into_retryable() })?;
         self.spawn_broadcast(id, others, commit && held);
-        Ok(if held { Answer::Txn(result) } else { Answer::Again })
+        Ok(if held { Answer::Txn(result) } else { Answer::Retry })
     }
 
     /// Records the transaction's ID in `name`, and the secondaries that may hold locks in `asked`.

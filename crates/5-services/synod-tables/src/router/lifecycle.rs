@@ -60,7 +60,7 @@ impl Router {
         context.transfer(handover).await?;
         while handover.is_split()
             && context.with_new_deadline().step(handover, handover.giver, Step::Clear).await?
-                == Answer::Again
+                == Answer::Retry
         {}
         self.update_catalog(|catalog| catalog.complete_handover(handover.number)).await
     }
@@ -147,14 +147,15 @@ impl RetryContext<'_> {
         while let Some(from) = wanted {
             let context = self.with_new_deadline();
             behind += u32::from(matches!(from, Cursor::Journal(_)));
-            let Answer::Parcel(parcel) = context.read(giver, &Query::Give { number, from }).await?
+            let Answer::RowChunk(chunk) =
+                context.read(giver, &Query::NextChunk { number, from }).await?
             else {
                 // Somebody else has finished it.
                 let is_over = context.step_target(handover, expect).await?.is_none();
                 return if is_over { Ok(()) } else { Err(TableError::unexpected()) };
             };
-            let should_seal = parcel.is_caught_up || behind > MAX_JOURNAL_CHUNKS;
-            wanted = context.step_target(handover, Step::Take(parcel)).await?;
+            let should_seal = chunk.is_caught_up || behind > MAX_JOURNAL_CHUNKS;
+            wanted = context.step_target(handover, Step::Ingest(chunk)).await?;
             if should_seal && wanted.is_some() {
                 context.retry_on_lock(giver, || context.step(handover, giver, Step::Seal)).await?;
             }
@@ -169,7 +170,7 @@ impl RetryContext<'_> {
         step: Step,
     ) -> Result<Option<Cursor>, TableError> {
         match self.step(handover, handover.taker.group, step).await? {
-            Answer::Wants(cursor) => Ok(Some(cursor)),
+            Answer::NextCursor(cursor) => Ok(Some(cursor)),
             Answer::Done => Ok(None),
             _ => Err(TableError::unexpected()),
         }
@@ -209,7 +210,7 @@ impl RetryContext<'_> {
 
     /// The key that would divide a partition's requests in two.
     pub(crate) async fn load_split_key(self, group: GroupId) -> Result<Option<Key>, TableError> {
-        match self.read(group, &Query::HeatMiddle).await? {
+        match self.read(group, &Query::LoadSplitKey).await? {
             Answer::Key(key) => Ok(Some(key)),
             _ => Ok(None),
         }

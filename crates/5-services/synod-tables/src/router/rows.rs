@@ -148,7 +148,7 @@ impl RetryContext<'_> {
     async fn prepare_retry(self, refusal: Answer) -> Result<(), TableError> {
         match refusal {
             Answer::Moved => self.follow_handover().await.map_err(TableError::into_retryable),
-            Answer::Again => {
+            Answer::Retry => {
                 self.backoff("the transaction conflicts with other transactions").await
             }
             Answer::TooLarge => Err(TableError::Invalid(format!(

@@ -9,7 +9,7 @@ use std::sync::Mutex;
 use std::task::Poll;
 
 use synod_base::{Decoder, Encoder, GroupId, Wire};
-use synod_resp::partition::{Answer, Ask, Batch, Call, Many};
+use synod_resp::partition::{Answer, Batch, Call, Combined, Request};
 use synod_tables::TableError;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -109,7 +109,9 @@ impl PartitionClient {
             .await;
         }
         match outcome.await.unwrap_or(BatchOutcome::Unknown) {
-            BatchOutcome::Answered(Answer::Ran(ran)) if !ran.has_more => Ok(Answer::Ran(ran)),
+            BatchOutcome::Answered(Answer::Executed(executed)) if !executed.has_more => {
+                Ok(Answer::Executed(executed))
+            }
             rare => Box::pin(self.continue_unbatched(partition, batch, rare, started_at)).await,
         }
     }
@@ -117,11 +119,14 @@ impl PartitionClient {
     async fn send_pending(&self, partition: u32, guard: PendingGuard<'_>) {
         let (PendingCall { batches, reply_senders }, started_at) =
             (guard.end().await, Instant::now());
-        let ask = Ask::Many(Many { count: reply_senders.len() as u32, all: batches.into_bytes() });
-        let call = Call { place: partition, partitions: self.partitions(), ask }.to_bytes();
+        let request = Request::Combined(Combined {
+            count: reply_senders.len() as u32,
+            all: batches.into_bytes(),
+        });
+        let call = Call { partition, partitions: self.partitions(), request }.to_bytes();
         let answer = self.service.router.serve(self.group(partition), call).await;
         let mut answers = match answer.map(Answer::from_bytes) {
-            Ok(Ok(Answer::Many(many))) => Ok(Decoder::new(many.all)),
+            Ok(Ok(Answer::Combined(many))) => Ok(Decoder::new(many.all)),
             // A leader that runs an older version rejects combined calls.
             Ok(Ok(Answer::Refused(_))) => Ok(Decoder::new(Default::default())),
             Ok(_) | Err(TableError::Unknown(_)) => Err(None),

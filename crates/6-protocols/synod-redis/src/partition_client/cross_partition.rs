@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use synod_base::Wire;
 use synod_resp::commands;
-use synod_resp::limits::{MAX_COMMAND_BYTES, too_large_to_cross};
-use synod_resp::partition::{Answer, Ask, Batch, Cross, CrossId, Mode, Named, Parcel};
+use synod_resp::limits::{MAX_COMMAND_BYTES, cross_partition_limit_error};
+use synod_resp::partition::{Answer, Batch, DbKey, KeyDump, Mode, Request, TxnId, TxnStep};
 use tokio::time::{Instant, sleep};
 
 use super::{CommandError, LockWait, MIN_BACKOFF, PartitionClient, RETRY_TIMEOUT};
 
-type Parts = BTreeMap<u32, BTreeSet<Named>>;
+type Parts = BTreeMap<u32, BTreeSet<DbKey>>;
 
 impl PartitionClient {
     pub fn check_cross_partition(&self) -> Result<(), CommandError> {
@@ -25,7 +25,7 @@ impl PartitionClient {
     pub async fn run_cross_partition(
         &self,
         batch: &Batch,
-        mut keys: Vec<Named>,
+        mut keys: Vec<DbKey>,
     ) -> Result<Answer, CommandError> {
         self.check_cross_partition()?;
         let (mut batch, mut parts, mut lock_wait) = (batch.clone(), Parts::new(), LockWait::new());
@@ -42,7 +42,7 @@ impl PartitionClient {
                 parts.entry(self.partition_of(&key.1)).or_default().insert(key);
             }
             let home = parts.keys().next_back().copied().unwrap_or(0);
-            let id = match self.step(home, Cross::Begin).await? {
+            let id = match self.step(home, TxnStep::Begin).await? {
                 Answer::Begun(id) => id,
                 Answer::Locked(abandoned) => {
                     self.resolve(abandoned, Vec::new()).await?;
@@ -57,7 +57,7 @@ impl PartitionClient {
                     .await,
             );
             match answer? {
-                Answer::Needs(key) => keys.push(key),
+                Answer::NeedsKey(key) => keys.push(key),
                 Answer::Locked(_) => {}
                 other => return Ok(other),
             }
@@ -71,7 +71,7 @@ impl PartitionClient {
     /// Returns `Locked` if another client has aborted the transaction as abandoned.
     async fn borrow_and_run(
         &self,
-        id: CrossId,
+        id: TxnId,
         parts: &Parts,
         batch: &Batch,
         lock_wait: &mut LockWait,
@@ -83,11 +83,11 @@ impl PartitionClient {
                 Mode::Exec(all) => all.extract_if(.., |one| keys.contains(&one.key)).collect(),
                 _ => Vec::new(),
             };
-            let parcels = loop {
+            let dumps = loop {
                 let (ticket, keys) = (self.ticket(), keys.iter().cloned().collect());
-                let lend = Cross::Lend { id, ticket, keys, watched: watched.clone() };
+                let lend = TxnStep::Lend { id, ticket, keys, watched: watched.clone() };
                 match self.step(partition, lend).await? {
-                    Answer::Parcels(parcels) => break parcels,
+                    Answer::KeyDumps(dumps) => break dumps,
                     Answer::Locked(holder) => {
                         self.wait_for_lock(partition, holder, lock_wait).await?
                     }
@@ -95,16 +95,16 @@ impl PartitionClient {
                     _ => return Ok(Answer::Locked(id)),
                 }
             };
-            bytes += parcels.to_bytes().len();
+            bytes += dumps.to_bytes().len();
             if bytes > MAX_COMMAND_BYTES {
-                return Err(too_large_to_cross().into());
+                return Err(cross_partition_limit_error().into());
             }
-            borrowed.extend(parcels);
+            borrowed.extend(dumps);
         }
         loop {
             batch.ticket = self.ticket();
-            let run = Cross::Run { id, batch: batch.clone(), borrowed: borrowed.clone() };
-            match self.call(id.home, Ask::Cross(run)).await? {
+            let run = TxnStep::Run { id, batch: batch.clone(), borrowed: borrowed.clone() };
+            match self.call(id.home, Request::Txn(run)).await? {
                 Answer::Locked(other) if other != id => {
                     self.wait_for_lock(id.home, other, lock_wait).await?
                 }
@@ -118,7 +118,7 @@ impl PartitionClient {
     pub(super) async fn wait_for_lock(
         &self,
         partition: u32,
-        holder: CrossId,
+        holder: TxnId,
         lock_wait: &mut LockWait,
     ) -> Result<(), CommandError> {
         let spent = lock_wait.started_at.elapsed();
@@ -138,25 +138,25 @@ impl PartitionClient {
     /// Commits or aborts a transaction, as its home decided, in `partitions` and wherever it changed a key.
     pub(super) async fn resolve(
         &self,
-        id: CrossId,
+        id: TxnId,
         partitions: Vec<u32>,
     ) -> Result<(), CommandError> {
-        let Answer::Parcels(changed) = self.step(id.home, Cross::Verdict(id)).await? else {
+        let Answer::KeyDumps(changed) = self.step(id.home, TxnStep::Resolve(id)).await? else {
             return Err(CommandError::unexpected());
         };
-        let mut parts: BTreeMap<u32, Vec<Parcel>> =
+        let mut parts: BTreeMap<u32, Vec<KeyDump>> =
             partitions.iter().map(|p| (*p, vec![])).collect();
-        for parcel in changed {
-            parts.entry(self.partition_of(&parcel.0.1)).or_default().push(parcel);
+        for dump in changed {
+            parts.entry(self.partition_of(&dump.0.1)).or_default().push(dump);
         }
-        let give = |(partition, changed)| self.step(partition, Cross::Return { id, changed });
+        let give = |(partition, changed)| self.step(partition, TxnStep::Return { id, changed });
         futures_util::future::try_join_all(Vec::from_iter(parts.into_iter().map(give))).await?;
-        self.step(id.home, Cross::Forget(id)).await.map(drop)
+        self.step(id.home, TxnStep::Forget(id)).await.map(drop)
     }
 
     /// Sends a step that does not execute the command, so that a failure is always retryable.
-    async fn step(&self, partition: u32, step: Cross) -> Result<Answer, CommandError> {
-        self.call(partition, Ask::Cross(step)).await.map_err(CommandError::into_retryable)
+    async fn step(&self, partition: u32, step: TxnStep) -> Result<Answer, CommandError> {
+        self.call(partition, Request::Txn(step)).await.map_err(CommandError::into_retryable)
     }
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_base::{DecodeError, Encoder, GroupId, Wire};
 use synod_resp::commands::{self, Spec};
-use synod_resp::partition::{Answer, Ask, Batch, Call, CrossId, Mode, Named, Ran, Ticket};
+use synod_resp::partition::{Answer, Batch, Call, DbKey, Executed, Mode, Request, Ticket, TxnId};
 use synod_resp::{Reply, slot};
 use synod_tables::{REDIS_TABLE, Scheme, Table, TableError, Tables};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -43,7 +43,7 @@ pub(crate) enum CommandError {
 /// The transaction whose lock blocks a command, and when it was first seen.
 pub(crate) struct LockWait {
     started_at: Instant,
-    holder: Option<(CrossId, Instant)>,
+    holder: Option<(TxnId, Instant)>,
 }
 
 impl PartitionClient {
@@ -63,16 +63,16 @@ impl PartitionClient {
     }
 
     pub fn partition_of(&self, name: &[u8]) -> u32 {
-        slot::place_of(name, self.partitions())
+        slot::partition_of(name, self.partitions())
     }
 
     pub fn ticket(&self) -> Ticket {
         Ticket { lane: self.lane, number: self.service.next_number() }
     }
 
-    pub async fn call(&self, partition: u32, ask: Ask) -> Result<Answer, CommandError> {
+    pub async fn call(&self, partition: u32, request: Request) -> Result<Answer, CommandError> {
         let (call, started_at) =
-            (Call { place: partition, partitions: self.partitions(), ask }, Instant::now());
+            (Call { partition, partitions: self.partitions(), request }, Instant::now());
         match self.service.router.serve(self.group(partition), call.to_bytes()).await {
             Err(TableError::Unknown(_)) => Box::pin(self.retry_call(call, started_at)).await,
             other => check_answer(Answer::from_bytes(other?)),
@@ -86,13 +86,13 @@ impl PartitionClient {
         mut call: Call,
         started_at: Instant,
     ) -> Result<Answer, CommandError> {
-        if let Ask::Run(batch) = &mut call.ask {
-            batch.is_again = true;
+        if let Request::Run(batch) = &mut call.request {
+            batch.is_retry = true;
         }
         let tries = async {
             loop {
                 sleep(MIN_BACKOFF).await;
-                match self.service.router.serve(self.group(call.place), call.to_bytes()).await {
+                match self.service.router.serve(self.group(call.partition), call.to_bytes()).await {
                     Ok(bytes) => return check_answer(Answer::from_bytes(bytes)),
                     Err(TableError::Unknown(_)) => {}
                     Err(error) => return Err(CommandError::from(error).into_unknown()),
@@ -132,7 +132,7 @@ impl PartitionClient {
         batch: &mut Batch,
         started_at: Instant,
     ) -> Result<Answer, CommandError> {
-        (batch.ticket, batch.is_again) = (self.ticket(), false);
+        (batch.ticket, batch.is_retry) = (self.ticket(), false);
         self.send_batch(partition, batch, started_at).await
     }
 
@@ -142,20 +142,20 @@ impl PartitionClient {
         batch: &mut Batch,
         started_at: Instant,
     ) -> Result<Answer, CommandError> {
-        batch.is_again = true;
-        let (partitions, ask) = (self.partitions(), Ask::Run(batch.clone()));
-        self.retry_call(Call { place: partition, partitions, ask }, started_at).await
+        batch.is_retry = true;
+        let (partitions, request) = (self.partitions(), Request::Run(batch.clone()));
+        self.retry_call(Call { partition, partitions, request }, started_at).await
     }
 
     fn encode(&self, partition: u32, batch: &mut Batch) -> Bytes {
         let call = Call {
-            place: partition,
+            partition,
             partitions: self.partitions(),
-            ask: Ask::Run(std::mem::take(batch)),
+            request: Request::Run(std::mem::take(batch)),
         };
         let mut out = Encoder::with_capacity(256);
         call.put(&mut out);
-        if let Ask::Run(lent) = call.ask {
+        if let Request::Run(lent) = call.request {
             *batch = lent;
         }
         out.into_bytes()
@@ -173,8 +173,8 @@ impl PartitionClient {
         answer: Answer,
     ) -> Result<Answer, CommandError> {
         match answer {
-            Answer::Ran(ran) if ran.has_more => {
-                Box::pin(self.fetch_rest(partition, ticket, ran)).await
+            Answer::Executed(executed) if executed.has_more => {
+                Box::pin(self.fetch_rest(partition, ticket, executed)).await
             }
             Answer::Forgotten => Err(CommandError::reply_lost()),
             whole => Ok(whole),
@@ -185,17 +185,20 @@ impl PartitionClient {
         &self,
         partition: u32,
         ticket: Ticket,
-        mut ran: Ran,
+        mut executed: Executed,
     ) -> Result<Answer, CommandError> {
-        let mut all = ran.replies.to_vec();
-        while ran.has_more {
-            let more = Box::pin(self.call(partition, Ask::More { ticket, from: all.len() as u64 }));
-            let Ok(Answer::Ran(part)) = more.await else { return Err(CommandError::reply_lost()) };
+        let mut all = executed.replies.to_vec();
+        while executed.has_more {
+            let more =
+                Box::pin(self.call(partition, Request::More { ticket, from: all.len() as u64 }));
+            let Ok(Answer::Executed(part)) = more.await else {
+                return Err(CommandError::reply_lost());
+            };
             all.extend_from_slice(&part.replies);
-            ran.has_more = part.has_more;
+            executed.has_more = part.has_more;
         }
-        ran.replies = all.into();
-        Ok(Answer::Ran(ran))
+        executed.replies = all.into();
+        Ok(Answer::Executed(executed))
     }
 
     /// Runs the batch under a new ticket. Waits for locks, and switches to a cross-partition transaction if
@@ -216,8 +219,8 @@ impl PartitionClient {
     ) -> Result<Answer, CommandError> {
         let mut lock_wait = None;
         loop {
-            let is_long_read =
-                matches!(&answer, Answer::Ran(ran) if ran.has_more && was_read_only(batch, ran));
+            let is_long_read = matches!(&answer, Answer::Executed(executed)
+                if executed.has_more && was_read_only(batch, executed));
             match self.complete_replies(partition, batch.ticket, answer).await {
                 // The leader has already waited for the holder.
                 Ok(Answer::Locked(holder))
@@ -229,7 +232,7 @@ impl PartitionClient {
                     let lock_wait = lock_wait.get_or_insert_with(LockWait::new);
                     Box::pin(self.wait_for_lock(partition, holder, lock_wait)).await?;
                 }
-                Ok(Answer::Needs(key)) => {
+                Ok(Answer::NeedsKey(key)) => {
                     return Box::pin(self.run_cross_partition(batch, vec![key])).await;
                 }
                 Err(_) if is_long_read && started_at.elapsed() < RETRY_TIMEOUT => {}
@@ -242,7 +245,7 @@ impl PartitionClient {
     /// Runs one command or transaction in the partitions that own `keys`.
     pub async fn run_for_keys(
         &self,
-        keys: Vec<Named>,
+        keys: Vec<DbKey>,
         batch: &mut Batch,
     ) -> Result<Answer, CommandError> {
         match self.common_partition(keys.iter().map(|key| &key.1)) {
@@ -260,8 +263,9 @@ impl PartitionClient {
 }
 
 /// Whether all executed commands of the batch were reads.
-fn was_read_only(batch: &Batch, ran: &Ran) -> bool {
-    let count = if batch.mode == Mode::Each { ran.count as usize } else { batch.commands.len() };
+fn was_read_only(batch: &Batch, executed: &Executed) -> bool {
+    let count =
+        if batch.mode == Mode::Each { executed.count as usize } else { batch.commands.len() };
     let reads = |words: &Vec<Bytes>| commands::find(words).is_ok_and(Spec::only_reads);
     batch.commands.iter().take(count).all(reads)
 }

@@ -22,7 +22,7 @@ impl Session<'_> {
         let mut state = self.client.state();
         state.is_blocked = false;
         match (state.unblocked.take(), done?) {
-            (_, Answer::Ran(ran)) => out.extend_from_slice(&ran.replies),
+            (_, Answer::Executed(executed)) => out.extend_from_slice(&executed.replies),
             (Some(true), _) => return Err("UNBLOCKED client unblocked via CLIENT UNBLOCK".into()),
             _ if self.is_closing => {}
             _ => Reply::NilArray.encode(self.protocol, out),
@@ -38,7 +38,7 @@ impl Session<'_> {
             Some(partition) => client.run(partition, &mut batch).await?,
             None => poll_partitions(&client, spec, &batch).await?,
         };
-        while let Answer::Waits { words, timeout } = answer {
+        while let Answer::Blocked { words, timeout } = answer {
             batch.commands = words.map_or(batch.commands, |words| vec![words]);
             let end =
                 (timeout > 0).then(|| started_at + Duration::from_millis(timeout).min(MAX_TIMEOUT));
@@ -62,7 +62,7 @@ impl Session<'_> {
         batch: &mut Batch,
         end: Option<Instant>,
     ) -> Result<Answer, CommandError> {
-        batch.is_again = true;
+        batch.is_retry = true;
         let mut copy = batch.clone();
         let answer = tokio::select! {
             biased;
@@ -73,7 +73,7 @@ impl Session<'_> {
             Some(Answer::Locked(_)) => client.run(partition, batch).await,
             Some(answer) => Ok(answer),
             None => {
-                batch.mode = Mode::GiveUp;
+                batch.mode = Mode::CancelWait;
                 let answer =
                     client.send(partition, batch).await.map_err(CommandError::into_unknown)?;
                 batch.mode = Mode::Wait;
@@ -121,16 +121,17 @@ async fn poll_partitions(
     };
     // A plain pop changes one key, so no list needs to move between partitions.
     client.check_cross_partition()?;
-    let timeout = number::timeout(time)?;
+    let timeout = number::timeout(time).map_err(|error| error.to_string())?;
     for key in keys {
         let commands = vec![vec![name.clone(), key.clone(), time.clone()]];
         let mut one = Batch { mode: Mode::Each, commands, ..batch.clone() };
         match client.run(client.partition_of(key), &mut one).await? {
-            Answer::Ran(ran) if matches!(&ran.replies[..], b"*-1\r\n" | b"_\r\n") => {}
+            Answer::Executed(executed)
+                if matches!(&executed.replies[..], b"*-1\r\n" | b"_\r\n") => {}
             other => return Ok(other),
         }
     }
-    Ok(Answer::Waits { words: None, timeout })
+    Ok(Answer::Blocked { words: None, timeout })
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -5,12 +5,12 @@
 
 use bytes::Bytes;
 use synod_base::NodeId;
-use synod_resp::partition::{Answer, Ask};
+use synod_resp::partition::{Answer, Request};
 use synod_resp::{Reply, slot};
 use synod_tables::TableError;
 
 use super::Session;
-use super::info::facts;
+use super::info::partition_stats;
 use crate::partition_client::{CommandError, PartitionClient};
 use crate::topology::{Shard, Topology, is_sharded};
 use crate::{Address, RedisMode};
@@ -51,8 +51,9 @@ impl Session<'_> {
         &mut self,
         partition_client: &PartitionClient,
     ) -> Result<Topology, CommandError> {
-        let leaders =
-            Vec::from_iter(facts(partition_client, Vec::new()).await?.iter().map(|f| f.leader));
+        let leaders = Vec::from_iter(
+            partition_stats(partition_client, Vec::new()).await?.iter().map(|f| f.leader),
+        );
         let topology = Topology::new(&leaders, &self.host.addresses().await, self.service.node_id);
         Ok(topology.ok_or("CLUSTERDOWN no node has an address")?)
     }
@@ -122,11 +123,11 @@ impl Session<'_> {
         let addresses = self.host.addresses().await;
         let partition = if is_sharded(&addresses) { partition } else { 0 };
         let answer = partition_client
-            .call(partition, Ask::Facts(Vec::new()))
+            .call(partition, Request::Stats(Vec::new()))
             .await
             .map_err(CommandError::into_retryable)?;
-        let Answer::Facts(facts) = answer else { return Ok(()) };
-        match addresses.iter().find(|a| a.node == facts.leader && a.node != node_id) {
+        let Answer::Stats(reported) = answer else { return Ok(()) };
+        match addresses.iter().find(|a| a.node == reported.leader && a.node != node_id) {
             Some(to) => Err(format!("MOVED {} {}:{}", slot::of_key(&key), to.host, to.port).into()),
             None => Ok(()),
         }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use synod_resp::commands::shown;
-use synod_resp::partition::{RESET_COUNTS, SETTINGS};
+use synod_resp::commands::printable;
+use synod_resp::partition::{RESET_STATS, SETTINGS};
 use synod_resp::{Reply, glob};
 
-use super::info::facts;
+use super::info::partition_stats;
 use super::{SYNTAX, Session};
 use crate::locked;
 use crate::partition_client::CommandError;
@@ -50,8 +50,11 @@ impl Session<'_> {
             "get" => return self.settings(args).await,
             "set" => self.set(args).await?,
             _ => {
-                facts(&self.partition_client().await?, vec![(RESET_COUNTS.into(), String::new())])
-                    .await?;
+                partition_stats(
+                    &self.partition_client().await?,
+                    vec![(RESET_STATS.into(), String::new())],
+                )
+                .await?;
                 *locked(&self.service.stats) = Default::default();
             }
         }
@@ -70,7 +73,10 @@ impl Session<'_> {
         all.insert("maxclients".into(), self.service.max_clients.to_string());
         if SETTINGS.into_iter().any(is_wanted) {
             all.extend(
-                facts(&self.partition_client().await?, Vec::new()).await?.swap_remove(0).settings,
+                partition_stats(&self.partition_client().await?, Vec::new())
+                    .await?
+                    .swap_remove(0)
+                    .settings,
             );
         }
         all.retain(|name, _| is_wanted(name));
@@ -82,7 +88,7 @@ impl Session<'_> {
         let (mut replicated, mut ignored) = (Vec::new(), Vec::new());
         for [name, value] in pairs {
             let (name, value) =
-                (shown(name).to_lowercase().replace("ziplist", "listpack"), shown(value));
+                (printable(name).to_lowercase().replace("ziplist", "listpack"), printable(value));
             match FIXED.iter().find(|(fixed, _)| *fixed == name) {
                 Some((_, is)) if *is == value => {}
                 Some((_, is)) => {
@@ -101,7 +107,7 @@ impl Session<'_> {
             }
         }
         if !replicated.is_empty() {
-            facts(&self.partition_client().await?, replicated).await?;
+            partition_stats(&self.partition_client().await?, replicated).await?;
         }
         locked(&self.service.ignored_settings).extend(ignored);
         Ok(())

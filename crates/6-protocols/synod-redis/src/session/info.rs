@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use synod_resp::limits::DATABASES;
-use synod_resp::partition::{Answer, Ask, Facts};
+use synod_resp::partition::{Answer, PartitionStats, Request};
 use synod_resp::{REDIS_VERSION, Reply};
 use synod_tables::TableError;
 
@@ -16,7 +16,7 @@ impl Session<'_> {
         let (all, synced_replicas) = match self.service.router.keyspace(false).await {
             Err(TableError::NoSuchTable(_)) => (Vec::new(), 0),
             _ => (
-                facts(&self.partition_client().await?, Vec::new()).await?,
+                partition_stats(&self.partition_client().await?, Vec::new()).await?,
                 self.synced_replicas().await?,
             ),
         };
@@ -47,8 +47,8 @@ impl Session<'_> {
 
     fn sections(
         &self,
-        all: &[Facts],
-        own: &[Facts],
+        all: &[PartitionStats],
+        own: &[PartitionStats],
         replication: String,
     ) -> [(&'static str, String); 10] {
         let sum = |name: &str| -> u64 {
@@ -61,8 +61,8 @@ impl Session<'_> {
         let sums =
             |names: &[&str]| String::from_iter(names.iter().map(|n| format!("{n}:{}\n", sum(n))));
         let (counts, mut stats) = (self.service.counts(), locked(&self.service.stats).clone());
-        all.iter().for_each(|facts| stats.add(&facts.of_scripts));
-        let mut settings = all.iter().flat_map(|facts| &facts.settings);
+        all.iter().for_each(|reported| stats.add(&reported.script_stats));
+        let mut settings = all.iter().flat_map(|reported| &reported.settings);
         let quota = settings.find(|one| one.0 == "maxmemory").map_or("0", |one| &one.1);
         let server =
             String::from_iter(self.host.info().iter().map(|(n, is)| format!("{n}:{is}\n")));
@@ -109,21 +109,22 @@ impl Session<'_> {
     }
 }
 
-fn database_line(all: &[Facts], db: usize) -> Option<String> {
-    let counts = all.iter().filter_map(|facts| facts.keys.get(db));
+fn database_line(all: &[PartitionStats], db: usize) -> Option<String> {
+    let counts = all.iter().filter_map(|reported| reported.keys.get(db));
     let (keys, expiring) = counts.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     (keys > 0).then(|| format!("db{db}:keys={keys},expires={expiring},avg_ttl=0\n"))
 }
 
 /// Applies `settings` in every partition and returns the statistics of each.
-pub(super) async fn facts(
+pub(super) async fn partition_stats(
     partition_client: &PartitionClient,
     settings: Vec<(String, String)>,
-) -> Result<Vec<Facts>, CommandError> {
-    let ask = |partition| partition_client.call(partition, Ask::Facts(settings.clone()));
-    let answers = try_join_all(Vec::from_iter((0..partition_client.partitions()).map(ask))).await;
-    let facts = |answer| {
-        if let Answer::Facts(it) = answer { Ok(it) } else { Err(CommandError::unexpected()) }
+) -> Result<Vec<PartitionStats>, CommandError> {
+    let request = |partition| partition_client.call(partition, Request::Stats(settings.clone()));
+    let answers =
+        try_join_all(Vec::from_iter((0..partition_client.partitions()).map(request))).await;
+    let reported = |answer| {
+        if let Answer::Stats(it) = answer { Ok(it) } else { Err(CommandError::unexpected()) }
     };
-    answers.map_err(CommandError::into_retryable)?.into_iter().map(facts).collect()
+    answers.map_err(CommandError::into_retryable)?.into_iter().map(reported).collect()
 }

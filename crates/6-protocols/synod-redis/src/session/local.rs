@@ -1,7 +1,7 @@
 //! Dispatches the commands that the client's node answers, and implements the simple ones.
 
 use bytes::Bytes;
-use synod_resp::commands::{BLOCKS, Spec, shown};
+use synod_resp::commands::{BLOCKS, Spec, printable};
 use synod_resp::limits::DATABASES;
 use synod_resp::{Protocol, REDIS_VERSION, Reply, number};
 
@@ -131,7 +131,10 @@ impl Session<'_> {
             let reply = match args.split_off(..if is(option, "auth") { 2 } else { 1 }) {
                 Some(login @ [_, _]) => self.log_in(login).await?,
                 Some(name) if is(option, "setname") => self.client_command("setname", name)?,
-                _ => Reply::error(format!("ERR Syntax error in HELLO option '{}'", shown(option))),
+                _ => Reply::error(format!(
+                    "ERR Syntax error in HELLO option '{}'",
+                    printable(option)
+                )),
             };
             if reply != Reply::OK {
                 return Ok(reply);

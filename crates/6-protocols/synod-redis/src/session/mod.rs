@@ -22,7 +22,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_resp::commands::{self, BLOCKS, EVERYWHERE, LOCAL, Spec};
+use synod_resp::commands::{self, ALL_PARTITIONS, BLOCKS, LOCAL, Spec};
 use synod_resp::partition::{Batch, Mode, Topic, Watched};
 use synod_resp::{Parser, Protocol, ProtocolError, Reply};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -152,7 +152,7 @@ impl<'a> Session<'a> {
             };
             last = Some(spec);
             self.feed_monitors(spec, &words);
-            let is_plain = !spec.is(LOCAL | BLOCKS | EVERYWHERE) && !self.is_local_pubsub(spec);
+            let is_plain = !spec.is(LOCAL | BLOCKS | ALL_PARTITIONS) && !self.is_local_pubsub(spec);
             if is_plain && self.transaction.is_none() && self.replies_to_skip == 0 {
                 bytes += size_of_words(&words);
                 self.pipeline.0.push(spec);
@@ -182,7 +182,7 @@ impl<'a> Session<'a> {
             Access::Unauthenticated if !matches!(name, "auth" | "hello" | "quit" | "reset") => {
                 return Err(Reply::error("NOAUTH Authentication required."));
             }
-            Access::Some(rights) => rights.check(spec, words)?,
+            Access::Some(permissions) => permissions.check(spec, words)?,
             _ => {}
         }
         if self.is_in_subscribed_mode()
@@ -204,7 +204,7 @@ impl<'a> Session<'a> {
         let from = self.connection.output.len();
         self.write_reply(&error);
         locked(&self.service.stats).on_error(&self.connection.output[from + 1..]);
-        spec.iter().for_each(|spec| locked(&self.service.stats).of(spec).refused += 1);
+        spec.iter().for_each(|spec| locked(&self.service.stats).of(spec).rejected += 1);
         self.discard_reply(from);
     }
 
@@ -223,7 +223,9 @@ impl<'a> Session<'a> {
             _ if spec.name == "exec" => self.exec(&mut reply).await,
             _ if is_local => self.run_local(spec, &words, &mut reply).await,
             _ if spec.is(BLOCKS) => self.block(spec, words, &mut reply).await,
-            _ if spec.is(EVERYWHERE) => self.run_on_all_partitions(spec, words, &mut reply).await,
+            _ if spec.is(ALL_PARTITIONS) => {
+                self.run_on_all_partitions(spec, words, &mut reply).await
+            }
             _ => self.run_single(spec, words, &mut reply).await,
         };
         if let Err(error) = done {
@@ -261,12 +263,19 @@ impl<'a> Session<'a> {
     }
 
     fn batch(&self, mode: Mode, commands: Vec<Words>) -> Batch {
-        let rights = match &self.access {
+        let permissions = match &self.access {
             Access::Unauthenticated => Some(Default::default()),
-            Access::Some(rights) => Some(rights.clone()),
+            Access::Some(permissions) => Some(permissions.clone()),
             Access::All => None,
         };
-        Batch { db: self.db, protocol: self.protocol, rights, mode, commands, ..Batch::default() }
+        Batch {
+            db: self.db,
+            protocol: self.protocol,
+            permissions,
+            mode,
+            commands,
+            ..Batch::default()
+        }
     }
 
     fn unsubscribe_all(&mut self) -> Vec<Topic> {

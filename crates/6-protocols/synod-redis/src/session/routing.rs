@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use synod_resp::commands::{Spec, WRITE};
-use synod_resp::partition::{Answer, Mode, Ran};
+use synod_resp::partition::{Answer, Executed, Mode};
 use synod_resp::{Reply, number, slot};
 use tokio::time::Instant;
 
@@ -24,9 +24,9 @@ impl Session<'_> {
                 None => self.send_next_batch(specs, &mut all, &mut count).await,
             };
             match done {
-                Ok(ran) => {
-                    count = (ran.count as usize).clamp(1, count);
-                    self.connection.output.extend_from_slice(&ran.replies);
+                Ok(executed) => {
+                    count = (executed.count as usize).clamp(1, count);
+                    self.connection.output.extend_from_slice(&executed.replies);
                 }
                 Err(error @ CommandError::Refused(_)) => {
                     count = 1;
@@ -78,7 +78,7 @@ impl Session<'_> {
         specs: &[&'static Spec],
         all: &mut Vec<Words>,
         count: &mut usize,
-    ) -> Result<Ran, CommandError> {
+    ) -> Result<Executed, CommandError> {
         let partition_client = self.partition_client().await?;
         let mut partition = Some(0);
         let mut length = all.len();
@@ -234,13 +234,13 @@ impl Session<'_> {
         words: Words,
     ) -> Result<Vec<Reply>, CommandError> {
         let batch = &self.batch(Mode::Each, vec![words]);
-        let ask = |partition| async move {
+        let request = |partition| async move {
             let replies =
                 expect_executed(partition_client.run(partition, &mut batch.clone()).await?)?
                     .replies;
             Ok(Reply::decode(&replies).ok().flatten().ok_or_else(CommandError::unexpected)?.0)
         };
-        try_join_all(Vec::from_iter(partitions.iter().copied().map(ask))).await
+        try_join_all(Vec::from_iter(partitions.iter().copied().map(request))).await
     }
 }
 
@@ -260,8 +260,12 @@ fn merge_replies(spec: &Spec, a: Reply, b: Reply) -> Reply {
     }
 }
 
-pub(super) fn expect_executed(answer: Answer) -> Result<Ran, CommandError> {
-    if let Answer::Ran(ran) = answer { Ok(ran) } else { Err(CommandError::unexpected()) }
+pub(super) fn expect_executed(answer: Answer) -> Result<Executed, CommandError> {
+    if let Answer::Executed(executed) = answer {
+        Ok(executed)
+    } else {
+        Err(CommandError::unexpected())
+    }
 }
 
 const MAX_LOADED_SCRIPT_BYTES: usize = 1024 * 1024;

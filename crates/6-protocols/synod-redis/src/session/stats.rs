@@ -2,18 +2,23 @@
 
 use synod_resp::commands::Spec;
 use synod_resp::number;
-use synod_resp::tally::Tally;
+use synod_resp::stats::CommandStats;
 use tokio::time::Instant;
 
 /// The elapsed time is divided equally among the commands of a batch.
-pub(super) fn count(tally: &mut Tally, specs: &[&Spec], mut replies: &[u8], started_at: Instant) {
+pub(super) fn count(
+    stats: &mut CommandStats,
+    specs: &[&Spec],
+    mut replies: &[u8],
+    started_at: Instant,
+) {
     let micros = started_at.elapsed().as_micros() as u64 / specs.len() as u64;
     for (spec, number) in specs.iter().zip(1..) {
-        let calls = tally.of(spec);
+        let calls = stats.of(spec);
         (calls.run, calls.micros) = (calls.run + 1, calls.micros + micros);
         if let [b'-', words @ ..] = replies {
             calls.failed += 1;
-            tally.on_error(words);
+            stats.on_error(words);
         }
         if number < specs.len() {
             replies = &replies[reply_length(replies)..];

@@ -103,7 +103,8 @@ impl Session<'_> {
 }
 
 fn may_receive(access: &Access, channel: &[u8]) -> bool {
-    matches!(access, Access::Some(rights) if rights.read.has(channel)) || *access == Access::All
+    matches!(access, Access::Some(permissions) if permissions.read.has(channel))
+        || *access == Access::All
 }
 
 /// Per connection and kind of topic.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use synod_resp::commands::{LOCAL, Spec};
 use synod_resp::limits::MAX_COMMAND_BYTES;
-use synod_resp::partition::{Answer, Mark, Mode, Watched};
+use synod_resp::partition::{Answer, Mode, TermSeq, Watched};
 use synod_resp::{ProtocolError, Reply};
 
 use super::routing::expect_executed;
@@ -45,7 +45,7 @@ impl Session<'_> {
             return Err("ERR WATCH inside MULTI is not allowed".into());
         }
         // A client may ignore an error from `WATCH`. No leader has term 0, so its `EXEC` fails.
-        let never = Watched { key: (0, Bytes::new()), mark: Mark { reign: 0, count: 0 } };
+        let never = Watched { key: (0, Bytes::new()), mark: TermSeq { term: 0, count: 0 } };
         self.register_watches(names).await.inspect_err(|_| self.watched = vec![never])
     }
 
@@ -69,7 +69,7 @@ impl Session<'_> {
                 .run(partition, &mut batch)
                 .await
                 .map_err(CommandError::into_retryable)?;
-            let Answer::Marked(mark) = answer else { return Err(CommandError::unexpected()) };
+            let Answer::Watching(mark) = answer else { return Err(CommandError::unexpected()) };
             let names = batch.commands[0].drain(1..);
             self.watched.extend(names.map(|name| Watched { key: (self.db, name), mark }));
         }
@@ -105,7 +105,8 @@ impl Session<'_> {
             let theirs = rest.split_off(..length).unwrap_or_default();
             if !spec.is(LOCAL) {
                 out.extend_from_slice(theirs);
-            } else if let Some(Err(refusal)) = batch.rights.as_ref().map(|r| r.check(spec, &words))
+            } else if let Some(Err(refusal)) =
+                batch.permissions.as_ref().map(|r| r.check(spec, &words))
             {
                 refusal.encode(self.protocol, out);
             } else if out.len() > replies.len() + MAX_COMMAND_BYTES && !is_sent(spec) {

@@ -176,8 +176,8 @@ fn value(key: Key, payload: &[u8], target: &mut Target) -> Outcome {
             Ok(piece) => target.take(piece),
             Err(error) => target.skip_unreadable(&key.name, error),
         }),
-        Err(RdbError::Foreign(kind)) => target.take(Record::Foreign(key, kind)),
-        Err(RdbError::UnknownType(kind)) => target.take(Record::Foreign(key, kind.to_string())),
+        Err(RdbError::Unsupported(kind)) => target.take(Record::Unsupported(key, kind)),
+        Err(RdbError::UnknownType(kind)) => target.take(Record::Unsupported(key, kind.to_string())),
         Err(error) => target.skip_unreadable(&key.name, error),
     }
 }

@@ -70,7 +70,7 @@ impl Snapshot {
     fn checked(name: String, file: File) -> Result<Snapshot, Failure> {
         let (snapshot, mut is_base) = (Snapshot { name, file }, false);
         snapshot.read("check", |record| {
-            if let Record::Property(name, value) = record {
+            if let Record::Aux(name, value) = record {
                 is_base |= name == "aof-base" && value == "1";
             }
             Ok(())
@@ -104,7 +104,7 @@ impl Snapshot {
         let mut reader = Reader::new(&mut bytes).map_err(refuse)?;
         while let Some(record) = reader.next() {
             take(record.map_err(|error| match (&error, reader.failed_key()) {
-                (RdbError::UnknownType(_) | RdbError::Damaged(_), Some(key)) => {
+                (RdbError::UnknownType(_) | RdbError::Corrupt(_), Some(key)) => {
                     refusal(&self.name, format!("key {}: {error}; {UNSKIPPABLE}", shown(key)))
                 }
                 _ => refuse(error),

@@ -65,8 +65,10 @@ impl Target {
     /// Writes it, now or at the latest with [`Target::flush`].
     pub fn take(&mut self, record: Record) -> Outcome {
         match record {
-            Record::Property(..) => {}
-            Record::Foreign(key, kind) => self.summary.leave_out(Reason::Foreign(kind), &key.name),
+            Record::Aux(..) => {}
+            Record::Unsupported(key, kind) => {
+                self.summary.leave_out(Reason::Foreign(kind), &key.name)
+            }
             Record::Invalid(key, why) => self.skip_unreadable(&key.name, why)?,
             Record::ImportingSlots(ranges) => self.importing.extend(ranges),
             Record::Library(code) => {
@@ -155,7 +157,7 @@ impl Target {
             self.select_database(key)?;
             // The length spares a huge string a copy.
             if *is_last && value.length() <= COMMAND_BYTES {
-                unless(value.is_nothing(), Reason::Expired)?;
+                unless(value.is_empty_collection(), Reason::Expired)?;
                 let payload = synod_rdb::dump(value);
                 if payload.len() <= COMMAND_BYTES {
                     return Ok(self.restore(key, &payload)?);

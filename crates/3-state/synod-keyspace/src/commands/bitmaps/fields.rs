@@ -6,9 +6,10 @@ use bytes::Bytes;
 use synod_resp::limits::MAX_STRING_BYTES;
 use synod_resp::{Reply, number};
 
-use super::Args;
-use crate::db::{Class, Db, Kind};
-use crate::fail::{Result, SYNTAX, demand};
+use crate::commands::args::Args;
+use crate::db::{Db, EventClass};
+use crate::error::{Result, SYNTAX, ensure};
+use crate::kind::Kind;
 
 const BAD_TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. \
     Note that u64 is not supported but i64 is.";
@@ -30,7 +31,7 @@ enum Action {
 struct Step {
     field: Field,
     action: Action,
-    /// `wrap`, `sat` or `fail`.
+    /// `wrap`, `sat` or `failure`.
     overflow: &'static str,
 }
 
@@ -76,7 +77,7 @@ impl Field {
         (1 << self.width) - 1
     }
 
-    /// What a number becomes in it.
+    /// Applies the overflow mode. `None` if that is `failure` and the number does not fit.
     fn fit(self, number: i128, overflow: &str) -> Option<i128> {
         let nearest = number.clamp(self.least(), self.least() + self.mask());
         match overflow {
@@ -115,7 +116,7 @@ pub(super) fn run(db: &mut Db, args: &mut Args<'_>, may_write: bool) -> Result<R
             overflow = named.ok_or("ERR Invalid OVERFLOW type specified")?;
             continue;
         }
-        demand(word == "get" || args.rest.len() >= 3, SYNTAX)?;
+        ensure(word == "get" || args.rest.len() >= 3, SYNTAX)?;
         let field = Field::parse(args.word()?, args.word()?)?;
         let action = match word {
             "get" => Action::Get,
@@ -126,7 +127,7 @@ pub(super) fn run(db: &mut Db, args: &mut Args<'_>, may_write: bool) -> Result<R
     }
     args.end()?;
     let only_reads = steps.iter().all(|step| step.action == Action::Get);
-    demand(may_write || only_reads, "ERR BITFIELD_RO only supports the GET subcommand")?;
+    ensure(may_write || only_reads, "ERR BITFIELD_RO only supports the GET subcommand")?;
     perform(db, name, &steps).map(Reply::Array)
 }
 
@@ -161,7 +162,7 @@ fn perform(db: &mut Db, name: &Bytes, steps: &[Step]) -> Result<Vec<Reply>> {
         replies.push(Reply::Int(if let Action::Add(_) = action { new } else { old } as i64));
     }
     if is_changed {
-        db.changed(name, Class::String, "setbit");
+        db.signal_modified(name, EventClass::String, "setbit");
     } else if grows {
         db.touch(name);
     }

@@ -1,4 +1,4 @@
-//! Strings as rows of bits, of which the first is the highest of the first byte.
+//! Bitmap commands. Bit 0 is the most significant bit of the first byte.
 
 mod fields;
 
@@ -7,9 +7,10 @@ use std::ops::Range;
 use bytes::Bytes;
 use synod_resp::Reply;
 
-use super::{Args, Family};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::{Result, SYNTAX, demand};
+use super::args::{Args, Family};
+use crate::db::{Db, EventClass, Object};
+use crate::error::{Result, SYNTAX, ensure};
+use crate::kind::Kind;
 
 pub(super) const COMMANDS: Family = &[
     ("getbit", fields::get_bit),
@@ -21,10 +22,10 @@ pub(super) const COMMANDS: Family = &[
     ("bitop", combine),
 ];
 
-/// So much of a string is read at once.
+/// The size of each read from a string.
 const PIECE_BITS: u64 = 8 * 16 * 1024;
 
-/// How many bits an index counts.
+/// The bits per index: 8 for `BYTE`, 1 for `BIT`.
 fn unit(word: Option<&Bytes>) -> Result<u64> {
     match word {
         Some(word) if word.eq_ignore_ascii_case(b"bit") => Ok(1),
@@ -33,7 +34,7 @@ fn unit(word: Option<&Bytes>) -> Result<u64> {
     }
 }
 
-/// The bits from one index to another. What lies before the beginning is the beginning.
+/// The bits between two indexes. Indexes before the start are clamped to it.
 fn span(string: Object, first: i64, last: i64, unit: u64) -> Range<u64> {
     let length = string.length * 8 / unit;
     let place = |at: i64| if at < 0 { length.saturating_add_signed(at) } else { at as u64 };
@@ -87,9 +88,9 @@ fn count(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 
 fn position(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (name, bit) = (args.word()?, args.int()?);
-    demand(matches!(bit, 0 | 1), "ERR The bit argument must be 1 or 0.")?;
+    ensure(matches!(bit, 0 | 1), "ERR The bit argument must be 1 or 0.")?;
     let Some(string) = db.open(name, Kind::String)? else { return Ok(Reply::Int(-bit)) };
-    demand(args.rest.len() <= 3, SYNTAX)?;
+    ensure(args.rest.len() <= 3, SYNTAX)?;
     let first = if args.has_more() { args.int()? } else { 0 };
     let (unit, last) = (unit(args.rest.get(1))?, args.has_more().then(|| args.int()).transpose()?);
     let bits = span(string, first, last.unwrap_or(-1), unit);
@@ -111,7 +112,7 @@ fn combine(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let operation = args.one_of(&["and", "or", "xor", "not"]).ok_or(SYNTAX)?;
     let (target, first) = (args.word()?, args.word()?);
     let many = "ERR BITOP NOT must be called with a single source key.";
-    demand(operation != "not" || !args.has_more(), many)?;
+    ensure(operation != "not" || !args.has_more(), many)?;
     let mut result = db.string(first)?.unwrap_or_default();
     let mut length = result.len();
     if operation == "not" {
@@ -133,6 +134,6 @@ fn combine(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     }
     result.resize(length, 0);
     db.set_string(target, &result)?;
-    db.changed(target, Class::String, "set");
+    db.signal_modified(target, EventClass::String, "set");
     Ok(length.into())
 }

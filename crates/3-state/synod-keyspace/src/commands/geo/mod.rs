@@ -1,15 +1,15 @@
-//! Places: the members of a sorted set whose scores are geohashes.
+//! Geospatial commands, on sorted sets whose scores are geohashes.
 
-mod globe;
+mod geohash;
 mod search;
 
 use synod_resp::{Protocol, Reply};
 
-use super::sorted_sets::{Adding, scores};
-use super::{Args, Family};
+use super::args::{Args, Family};
+use super::sorted_sets::{AddOptions, scores};
 use crate::db::Db;
-use crate::fail::{Result, SYNTAX, demand};
-use globe::Point;
+use crate::error::{Result, SYNTAX, ensure};
+use geohash::Point;
 
 pub(super) const COMMANDS: Family = &[
     ("geoadd", add),
@@ -27,9 +27,9 @@ pub(super) const COMMANDS: Family = &[
 ];
 
 fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let (name, adding) = (args.word()?, Adding::read(args, &["nx", "xx", "ch"]));
-    demand(args.has_more() && args.rest.len().is_multiple_of(3), SYNTAX)?;
-    demand(!(adding.only_new && adding.only_old), SYNTAX)?;
+    let (name, adding) = (args.word()?, AddOptions::read(args, &["nx", "xx", "ch"]));
+    ensure(args.has_more() && args.rest.len().is_multiple_of(3), SYNTAX)?;
+    ensure(!(adding.only_new && adding.only_old), SYNTAX)?;
     let mut members = Vec::new();
     while args.has_more() {
         let score = read_point(args)?.score();
@@ -45,15 +45,15 @@ fn points(db: &mut Db, args: &mut Args<'_>) -> Result<Vec<Option<Point>>> {
 
 fn positions(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let points = points(db, args)?.into_iter();
-    Ok(Reply::array(points.map(|one| one.map_or(Reply::NilArray, |one| shown_point(db, one)))))
+    Ok(Reply::array(points.map(|one| one.map_or(Reply::NilArray, |one| point_reply(db, one)))))
 }
 
 fn distance(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let rest = args.some(3)?;
-    demand(args.rest.len() <= 1, SYNTAX)?;
+    ensure(args.rest.len() <= 1, SYNTAX)?;
     let unit = if args.has_more() { read_unit(args)? } else { 1.0 };
     Ok(match points(db, &mut Args { rest, ..*args })?[..] {
-        [Some(from), Some(to)] => shown_distance(from.metres_to(to) / unit),
+        [Some(from), Some(to)] => distance_reply(from.metres_to(to) / unit),
         _ => Reply::Nil,
     })
 }
@@ -64,14 +64,14 @@ fn read_point(args: &mut Args<'_>) -> Result<Point> {
     Ok(Some(Point { longitude, latitude }).filter(|point| point.is_on_map()).ok_or_else(invalid)?)
 }
 
-/// Its metres.
+/// Returns the meters per unit.
 fn read_unit(args: &mut Args<'_>) -> Result<f64> {
     let units = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
     let unit = units.into_iter().find(|(name, _)| args.flag(name));
     Ok(unit.ok_or("ERR unsupported unit provided. please use M, KM, FT, MI")?.1)
 }
 
-fn shown_point(db: &Db, point: Point) -> Reply {
+fn point_reply(db: &Db, point: Point) -> Reply {
     Reply::array([point.longitude, point.latitude].map(|degrees| {
         let text = format!("{degrees:.17}");
         match db.caller.protocol {
@@ -81,6 +81,6 @@ fn shown_point(db: &Db, point: Point) -> Reply {
     }))
 }
 
-fn shown_distance(distance: f64) -> Reply {
+fn distance_reply(distance: f64) -> Reply {
     format!("{distance:.4}").into()
 }

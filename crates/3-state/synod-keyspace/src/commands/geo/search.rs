@@ -1,14 +1,16 @@
-//! [`Search`]: the places within a circle or a box, shown or stored.
+//! [`Search`] finds the members within a circle or a box, and returns or stores them.
 
 use bytes::Bytes;
 use synod_resp::Reply;
-use synod_resp::commands::{WRITE, shown};
+use synod_resp::commands::{WRITE, printable};
 
-use super::globe::{Point, Shape};
-use super::{Args, read_point, read_unit, shown_distance, shown_point};
+use super::geohash::{Point, Shape};
+use super::{distance_reply, point_reply, read_point, read_unit};
+use crate::commands::args::Args;
 use crate::commands::sorted_sets::{rank_from, replace, score, scored};
-use crate::db::{Db, Kind, Object};
-use crate::fail::{Result, SYNTAX, demand};
+use crate::db::{Db, Object};
+use crate::error::{Result, SYNTAX, ensure};
+use crate::kind::Kind;
 use crate::store::ELEMENT_COST;
 
 #[derive(Default)]
@@ -48,7 +50,7 @@ pub(super) fn in_radius(db: &mut Db, args: &mut Args<'_>, from: &str) -> Result<
     while args.has_more() {
         match args.one_of(&["store", "storedist"]) {
             Some(option) => {
-                demand(args.spec.is(WRITE), SYNTAX)?;
+                ensure(args.spec.is(WRITE), SYNTAX)?;
                 search.target = Some(args.target(db)?);
                 search.stores_distance = option == "storedist";
             }
@@ -65,10 +67,10 @@ pub(super) fn in_shape(db: &mut Db, target: Option<&Bytes>, args: &mut Args<'_>)
     let (mut search, mut from, mut by) = (Search { set, target, ..Search::default() }, None, None);
     while args.has_more() {
         if let Some(option) = args.one_of(&["frommember", "fromlonlat"]) {
-            demand(*from.get_or_insert(option) == option, SYNTAX)?;
+            ensure(*from.get_or_insert(option) == option, SYNTAX)?;
             search.read_centre(db, args, option)?;
         } else if let Some(option) = args.one_of(&["byradius", "bybox"]) {
-            demand(*by.get_or_insert(option) == option, SYNTAX)?;
+            ensure(*by.get_or_insert(option) == option, SYNTAX)?;
             search.read_shape(args, option)?;
         } else if target.is_some() && args.flag("storedist") {
             search.stores_distance = true;
@@ -82,7 +84,7 @@ pub(super) fn in_shape(db: &mut Db, target: Option<&Bytes>, args: &mut Args<'_>)
         (_, None) => "BYRADIUS and BYBOX",
         _ => return search.answer(db, "geosearchstore"),
     };
-    let command = shown(&args.words[0]);
+    let command = printable(&args.words[0]);
     Err(format!("ERR exactly one of {missing} can be specified for {command}").into())
 }
 
@@ -98,23 +100,23 @@ impl Search<'_> {
     }
 
     fn read_shape(&mut self, args: &mut Args<'_>, by: &str) -> Result<()> {
-        demand(args.rest.len() >= if by == "byradius" { 2 } else { 3 }, SYNTAX)?;
+        ensure(args.rest.len() >= if by == "byradius" { 2 } else { 3 }, SYNTAX)?;
         let mut length = |what| args.float().map_err(|_| format!("ERR need numeric {what}"));
         self.shape = Some(if by == "byradius" {
             let radius = length("radius")?;
-            demand(radius >= 0.0, "ERR radius cannot be negative")?;
+            ensure(radius >= 0.0, "ERR radius cannot be negative")?;
             self.unit = read_unit(args)?;
             Shape::Circle { radius: radius * self.unit }
         } else {
             let (width, height) = (length("width")?, length("height")?);
-            demand(width.min(height) >= 0.0, "ERR height or width cannot be negative")?;
+            ensure(width.min(height) >= 0.0, "ERR height or width cannot be negative")?;
             self.unit = read_unit(args)?;
             Shape::Box { width: width * self.unit, height: height * self.unit }
         });
         Ok(())
     }
 
-    /// One of those that all searches have.
+    /// Parses an option that all search commands share.
     fn read_option(&mut self, args: &mut Args<'_>) -> Result<()> {
         let options = ["withdist", "withhash", "withcoord", "any", "count", "asc", "desc"];
         match args.one_of(&options).ok_or(SYNTAX)? {
@@ -125,7 +127,7 @@ impl Search<'_> {
             "count" => self.count = Some(args.int()?.max(0) as usize),
             order => self.order = Some(order),
         }
-        demand(self.count != Some(0), "ERR COUNT must be > 0")
+        ensure(self.count != Some(0), "ERR COUNT must be > 0")
     }
 
     fn has_details(&self) -> bool {
@@ -137,7 +139,7 @@ impl Search<'_> {
             let details = "WITHDIST, WITHHASH and WITHCOORD options";
             return Err(format!("ERR {storing} is not compatible with {details}").into());
         }
-        demand(
+        ensure(
             !self.takes_any || self.count.is_some(),
             "ERR the ANY argument requires COUNT argument",
         )
@@ -168,7 +170,7 @@ impl Search<'_> {
             while let Some((member, score)) = walk.next(db)?.as_ref().map(scored) {
                 let point = Point::of_score(score);
                 if shape.has(self.centre, point) {
-                    db.spend(size_of::<Found>())?;
+                    db.charge(size_of::<Found>())?;
                     let distance = self.centre.metres_to(point) / self.unit;
                     found.push(Found { member, score, distance });
                 }
@@ -185,9 +187,9 @@ impl Search<'_> {
             return Ok(found.member.into());
         }
         let mut parts = vec![found.member.into()];
-        parts.extend(self.with_distance.then(|| shown_distance(found.distance)));
+        parts.extend(self.with_distance.then(|| distance_reply(found.distance)));
         parts.extend(self.with_hash.then_some(Reply::Int(found.score as i64)));
-        parts.extend(self.with_point.then(|| shown_point(db, Point::of_score(found.score))));
-        db.spend(2 * parts.len() * ELEMENT_COST).map(|()| Reply::Array(parts))
+        parts.extend(self.with_point.then(|| point_reply(db, Point::of_score(found.score))));
+        db.charge(2 * parts.len() * ELEMENT_COST).map(|()| Reply::Array(parts))
     }
 }

@@ -7,9 +7,10 @@ mod registers;
 use bytes::Bytes;
 use synod_resp::Reply;
 
-use super::{Args, Family};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::{Result, demand};
+use super::args::{Args, Family};
+use crate::db::{Db, EventClass, Object};
+use crate::error::{Result, ensure};
+use crate::kind::Kind;
 use math::REGISTERS;
 use registers::{DENSE_BYTES, Registers};
 
@@ -30,7 +31,7 @@ const MAX_BYTES: usize = HEADER_BYTES + 2 * REGISTERS + 1;
 /// Changes within a stretch of so many bytes are written as one.
 const STRETCH_BYTES: usize = 64;
 
-/// A key's string, whose header is sound; an empty sketch if there is no key.
+/// A key's string with a valid header, or an empty sketch for a missing key.
 struct Sketch<'a> {
     name: &'a Bytes,
     object: Option<Object>,
@@ -45,9 +46,9 @@ impl<'a> Sketch<'a> {
             None => EMPTY.to_vec(),
         };
         let form = bytes.get(FORM_AT).zip(bytes.len().checked_sub(HEADER_BYTES));
-        let is_sound = matches!(form, Some((&SPARSE, _) | (&DENSE, DENSE_BYTES)));
+        let is_valid = matches!(form, Some((&SPARSE, _) | (&DENSE, DENSE_BYTES)));
         let refusal = "WRONGTYPE Key is not a valid HyperLogLog string value.";
-        demand(is_sound && bytes.starts_with(&EMPTY[..FORM_AT]), refusal)?;
+        ensure(is_valid && bytes.starts_with(&EMPTY[..FORM_AT]), refusal)?;
         Ok(Sketch { name, object, bytes })
     }
 
@@ -73,7 +74,7 @@ impl<'a> Sketch<'a> {
         } else {
             db.update_string(self.name, self.object, &new)?;
         }
-        db.changed(self.name, Class::String, "pfadd");
+        db.signal_modified(self.name, EventClass::String, "pfadd");
         Ok(())
     }
 
@@ -104,12 +105,12 @@ fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 
 /// The highest value that each register has in these keys, and whether any of them is dense.
 fn union(db: &mut Db, names: &[Bytes]) -> Result<(Vec<u8>, bool)> {
-    db.spend(REGISTERS)?;
+    db.charge(REGISTERS)?;
     let (mut values, mut is_dense) = (vec![0; REGISTERS], false);
     for name in names {
         let registers = Sketch::open(db, name)?.registers()?;
         is_dense |= matches!(registers, Registers::Dense(_));
-        registers.pour_into(&mut values);
+        registers.merge_into(&mut values);
     }
     Ok((values, is_dense))
 }

@@ -39,7 +39,7 @@ impl Registers {
         (usize::from(next) == REGISTERS && bytes.is_empty()).then_some(Registers::Sparse(set))
     }
 
-    /// Whether it was lower.
+    /// Returns whether the register changed.
     pub fn raise(&mut self, index: u16, value: u8) -> bool {
         match self {
             Registers::Dense(bytes) => return raise_dense(bytes, index, value),
@@ -52,8 +52,8 @@ impl Registers {
         true
     }
 
-    /// Raises these, a byte for each register, to its own.
-    pub fn pour_into(&self, values: &mut [u8]) {
+    /// Takes the maximum per register. `values` has one byte per register.
+    pub fn merge_into(&self, values: &mut [u8]) {
         match self {
             Registers::Sparse(set) => {
                 for &(index, value) in set {
@@ -73,7 +73,8 @@ impl Registers {
         }
     }
 
-    /// Dense, which its length tells, if it was or has to be.
+    /// Encodes as dense if the registers were dense or no longer fit the sparse form. The length shows
+    /// which.
     pub fn into_bytes(self) -> Vec<u8> {
         match self {
             Registers::Dense(bytes) => bytes,

@@ -2,33 +2,38 @@
 
 use synod_resp::{Reply, number};
 
-use super::{Args, Scored, order, replace, score_in, shown};
+use super::{Scored, order, replace, score_in, to_reply};
+use crate::commands::args::Args;
 use crate::commands::members::member_of;
-use crate::db::{Db, Kind};
-use crate::fail::{Result, SYNTAX, WRONG_TYPE};
+use crate::db::Db;
+use crate::error::{Result, SYNTAX, WRONG_TYPE};
+use crate::kind::Kind;
 use crate::tree::Tree;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Algebra {
+pub(super) enum SetOperation {
     Union,
     Intersection,
     Difference,
 }
 
-pub(super) fn show(db: &mut Db, args: &mut Args<'_>, algebra: Algebra) -> Result<Reply> {
-    let formula = Formula::read(db, args, algebra, &["weights", "aggregate", "withscores"])?;
+pub(super) fn show(db: &mut Db, args: &mut Args<'_>, algebra: SetOperation) -> Result<Reply> {
+    let formula = SetQuery::read(db, args, algebra, &["weights", "aggregate", "withscores"])?;
     let members = formula.members(db)?;
-    Ok(shown(db, members, formula.with_scores))
+    Ok(to_reply(db, members, formula.with_scores))
 }
 
-pub(super) fn store(db: &mut Db, args: &mut Args<'_>, algebra: Algebra) -> Result<Reply> {
+pub(super) fn store(db: &mut Db, args: &mut Args<'_>, algebra: SetOperation) -> Result<Reply> {
     let name = args.word()?;
-    let members = Formula::read(db, args, algebra, &["weights", "aggregate"])?.members(db)?;
+    let members = SetQuery::read(db, args, algebra, &["weights", "aggregate"])?.members(db)?;
     replace(db, name, &members, args.spec.name)
 }
 
 pub(super) fn count_common(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    Ok(Formula::read(db, args, Algebra::Intersection, &["limit"])?.sift(db)?.len().into())
+    Ok(SetQuery::read(db, args, SetOperation::Intersection, &["limit"])?
+        .filter_first(db)?
+        .len()
+        .into())
 }
 
 struct Source {
@@ -37,20 +42,20 @@ struct Source {
     weight: f64,
 }
 
-struct Formula {
-    algebra: Algebra,
+struct SetQuery {
+    algebra: SetOperation,
     sources: Vec<Source>,
     aggregate: &'static str,
     with_scores: bool,
-    /// 0 is none.
+    /// 0 means no limit.
     limit: u64,
 }
 
-impl Formula {
+impl SetQuery {
     fn read(
         db: &mut Db,
         args: &mut Args<'_>,
-        algebra: Algebra,
+        algebra: SetOperation,
         allowed: &[&'static str],
     ) -> Result<Self> {
         let mut sources = sources(db, args)?;
@@ -58,7 +63,7 @@ impl Formula {
         while args.has_more() {
             match args.one_of(allowed).ok_or(SYNTAX)? {
                 "withscores" => with_scores = true,
-                _ if algebra == Algebra::Difference || !args.has_more() => return Err(SYNTAX),
+                _ if algebra == SetOperation::Difference || !args.has_more() => return Err(SYNTAX),
                 "limit" => limit = args.at_least(0, "ERR LIMIT can't be negative")?,
                 "aggregate" => aggregate = args.one_of(&["sum", "min", "max"]).ok_or(SYNTAX)?,
                 _ => {
@@ -69,16 +74,19 @@ impl Formula {
                 }
             }
         }
-        if algebra != Algebra::Difference {
+        if algebra != SetOperation::Difference {
             // Also of a union: the last digit of a sum depends on its order.
             sources.sort_by_key(|source| source.length);
         }
-        Ok(Formula { algebra, sources, aggregate, with_scores, limit })
+        Ok(SetQuery { algebra, sources, aggregate, with_scores, limit })
     }
 
     fn members(&self, db: &mut Db) -> Result<Vec<Scored>> {
-        let mut members =
-            if self.algebra == Algebra::Union { self.unite(db)? } else { self.sift(db)? };
+        let mut members = if self.algebra == SetOperation::Union {
+            self.unite(db)?
+        } else {
+            self.filter_first(db)?
+        };
         order::sort(&mut members);
         Ok(members)
     }
@@ -98,18 +106,18 @@ impl Formula {
     }
 
     /// The members of the first that are in all others, or in none.
-    fn sift(&self, db: &mut Db) -> Result<Vec<Scored>> {
+    fn filter_first(&self, db: &mut Db) -> Result<Vec<Scored>> {
         let first = &self.sources[0];
         let (mut walk, mut kept) = (first.tree.walk(0..first.length, false), Vec::new());
         'members: while let Some(item) = walk.next(db)? {
             let mut score = or_zero(first.weight * score_in(&item.value));
             for other in &self.sources[1..] {
-                db.spend(item.key.len())?;
+                db.charge(item.key.len())?;
                 match (self.algebra, other.tree.get(db, &item.key)?) {
-                    (Algebra::Intersection, Some(value)) => {
+                    (SetOperation::Intersection, Some(value)) => {
                         score = self.join(score, other.weight * score_in(&value));
                     }
-                    (Algebra::Difference, None) => {}
+                    (SetOperation::Difference, None) => {}
                     _ => continue 'members,
                 }
             }
@@ -148,7 +156,7 @@ fn sources(db: &mut Db, args: &mut Args<'_>) -> Result<Vec<Source>> {
     args.some(count as usize)?.iter().map(source).collect()
 }
 
-/// For nought times infinity, and for the sum of both infinities.
+/// Replaces the NaN of zero times infinity, or of the sum of opposite infinities.
 fn or_zero(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }

@@ -1,33 +1,34 @@
 //! Sorted sets: a tree of members whose values are their scores, and a second one in the order of the scores.
 //! This file keeps the two in step, and has the commands about single members.
 
-mod adding;
 mod algebra;
 mod order;
 mod pops;
 mod ranges;
+mod zadd;
 
-pub(super) use adding::Adding;
 pub(super) use order::{Scored, rank_from, scored};
+pub(super) use zadd::AddOptions;
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use synod_resp::{Reply, number};
 
+use super::args::{Args, Family};
 use super::keys::count;
 use super::members::{self, key_of, member_of, tree_of};
-use super::{Args, Family};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::Result;
+use crate::db::{Db, EventClass, Object};
+use crate::error::Result;
+use crate::kind::Kind;
 use crate::tree::{Item, Tree};
-use algebra::Algebra::{Difference, Intersection, Union};
+use algebra::SetOperation::{Difference, Intersection, Union};
 use order::Direction::{self, Down, Up};
-use order::{By, place_of};
+use order::{By, score_key};
 
 pub(super) const COMMANDS: Family = &[
-    ("zadd", |db, args| adding::add(db, args, false)),
-    ("zincrby", |db, args| adding::add(db, args, true)),
+    ("zadd", |db, args| zadd::add(db, args, false)),
+    ("zincrby", |db, args| zadd::add(db, args, true)),
     ("zrem", remove),
     ("zcard", |db, args| members::length(db, args, Kind::SortedSet)),
     ("zscore", |db, args| Ok(scores(db, args)?[0].into())),
@@ -69,9 +70,9 @@ pub(super) fn put(db: &mut Db, set: Object, member: &[u8], score: f64) -> Result
     let old = old.as_deref().map(score_in);
     if old != Some(score) {
         if let Some(old) = old {
-            set.second_tree().remove(db, &place_of(old, member))?;
+            set.second_tree().remove(db, &score_key(old, member))?;
         }
-        set.second_tree().put(db, &place_of(score, member), &[])?;
+        set.second_tree().put(db, &score_key(score, member), &[])?;
     }
     Ok(old)
 }
@@ -85,7 +86,7 @@ fn within(db: &mut Db, set: Object, ranks: Range<u64>) -> Result<Vec<Scored>> {
     Ok(set.second_tree().items(db, ranks)?.iter().map(scored).collect())
 }
 
-/// In the first tree.
+/// `tree` is the set's member tree.
 pub(super) fn score(db: &mut Db, tree: Tree, member: &[u8]) -> Result<Option<f64>> {
     Ok(tree.get(db, &key_of(member))?.as_deref().map(score_in))
 }
@@ -96,7 +97,7 @@ pub(super) fn scores(db: &mut Db, args: &mut Args<'_>) -> Result<Vec<Option<f64>
     args.rest.iter().map(|member| score(db, tree, member)).collect()
 }
 
-/// The key becomes a set of these, or goes if there are none.
+/// Replaces the key with these members, or deletes it if there are none.
 pub(super) fn replace(
     db: &mut Db,
     name: &Bytes,
@@ -106,9 +107,9 @@ pub(super) fn replace(
     if members.is_empty() {
         db.delete(name)?;
     } else {
-        let set = db.make(name, Kind::SortedSet)?;
+        let set = db.create_key(name, Kind::SortedSet)?;
         members.iter().try_for_each(|(member, score)| put(db, set, member, *score).map(drop))?;
-        db.changed(name, Class::SortedSet, event);
+        db.signal_modified(name, EventClass::SortedSet, event);
     }
     Ok(members.len().into())
 }
@@ -127,7 +128,7 @@ fn cut(
         for (member, _) in &taken {
             set.tree().remove(db, &key_of(member))?;
         }
-        db.changed(name, Class::SortedSet, event);
+        db.signal_modified(name, EventClass::SortedSet, event);
         db.delete_if_empty(name, set)?;
     }
     Ok(taken)
@@ -143,10 +144,10 @@ fn remove(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let Some(set) = db.open(name, Kind::SortedSet)? else { return Ok(Reply::Int(0)) };
     let removed = count(args, |member| {
         let Some(old) = set.tree().remove(db, &key_of(member))? else { return Ok(false) };
-        set.second_tree().remove(db, &place_of(score_in(&old), member)).map(|_| true)
+        set.second_tree().remove(db, &score_key(score_in(&old), member)).map(|_| true)
     })?;
     if removed != Reply::Int(0) {
-        db.changed(name, Class::SortedSet, "zrem");
+        db.signal_modified(name, EventClass::SortedSet, "zrem");
     }
     db.delete_if_empty(name, set).map(|()| removed)
 }
@@ -155,7 +156,7 @@ fn rank(db: &mut Db, args: &mut Args<'_>, direction: Direction) -> Result<Reply>
     let (name, member) = (args.word()?, args.word()?);
     let Some(set) = db.open(name, Kind::SortedSet)? else { return Ok(Reply::Nil) };
     let Some(score) = score(db, set.tree(), member)? else { return Ok(Reply::Nil) };
-    let rank = set.second_tree().rank(db, &place_of(score, member))?;
+    let rank = set.second_tree().rank(db, &score_key(score, member))?;
     Ok(Reply::from(if direction == Up { rank } else { set.tree().len(db)? - 1 - rank }))
 }
 
@@ -168,11 +169,11 @@ fn random(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 fn flat(page: &[Item]) -> Vec<Reply> {
     let mut page = Vec::from_iter(page.iter().map(|item| (member_of(item), score_in(&item.value))));
     order::sort(&mut page);
-    let pair = |(member, score): Scored| [member.into(), number::general(score, 17).into()];
+    let pair = |(member, score): Scored| [member.into(), number::format_g(score, 17).into()];
     page.into_iter().flat_map(pair).collect()
 }
 
-fn shown(db: &Db, members: Vec<Scored>, with_scores: bool) -> Reply {
+fn to_reply(db: &Db, members: Vec<Scored>, with_scores: bool) -> Reply {
     let pairs = members.into_iter().map(|(member, score)| (Reply::Bulk(member), score.into()));
     match with_scores {
         true => Reply::pairs(db.caller.protocol, pairs),

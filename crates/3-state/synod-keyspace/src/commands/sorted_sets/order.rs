@@ -7,7 +7,7 @@ use synod_resp::number;
 
 use crate::commands::args::{lax_float, ranks};
 use crate::db::Db;
-use crate::fail::{NOT_INT, Result};
+use crate::error::{NOT_INT, Result};
 use crate::tree::{Item, Tree};
 
 /// A member and its score.
@@ -20,7 +20,7 @@ fn ordinal(score: f64) -> u64 {
     if score < 0.0 { !score.to_bits() } else { score.to_bits() | SIGN }
 }
 
-pub(super) fn place_of(score: f64, member: &[u8]) -> Vec<u8> {
+pub(super) fn score_key(score: f64, member: &[u8]) -> Vec<u8> {
     [&ordinal(score).to_be_bytes(), member].concat()
 }
 
@@ -46,7 +46,7 @@ pub(super) enum Direction {
 }
 
 impl Direction {
-    /// At most `count` of these ranks, behind the first so many.
+    /// At most `count` of these ranks, after skipping `skipped`.
     pub fn part(self, ranks: Range<u64>, skipped: u64, count: u64) -> Range<u64> {
         let length = ranks.end - ranks.start;
         let (near, far) = (skipped.min(length), skipped.saturating_add(count).min(length));
@@ -64,7 +64,7 @@ impl Direction {
     }
 }
 
-/// What two bounds speak of.
+/// What the bounds of a range refer to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum By {
     Rank,
@@ -75,9 +75,9 @@ pub(super) enum By {
 pub(super) enum Span {
     /// Both included, negative ones from the end.
     Indexes(i64, i64),
-    /// From one on, and before the other.
+    /// A half-open range of scores.
     Ordinals(u64, u64),
-    /// Likewise; `None` is behind all.
+    /// A half-open range of members; `None` sorts after all.
     Members(Option<Vec<u8>>, Option<Vec<u8>>),
 }
 
@@ -126,7 +126,7 @@ fn members_before(db: &mut Db, tree: Tree, bound: Option<&[u8]>) -> Result<u64> 
     let (Some(bound), Some(first)) = (bound, tree.at(db, 0)?) else { return Ok(high) };
     let score = scored(&first).1;
     if tree.at(db, high - 1)?.is_some_and(|last| scored(&last).1 == score) {
-        return tree.rank(db, &place_of(score, bound));
+        return tree.rank(db, &score_key(score, bound));
     }
     // All should have one score, but programs get by with members that ascend with their scores.
     while low < high {

@@ -4,16 +4,18 @@ use synod_resp::Reply;
 
 use super::order::Direction::{self, Down, Up};
 use super::order::{By, Scored, Span};
-use super::{Args, cut, replace, shown, within};
-use crate::db::{Db, Kind};
-use crate::fail::{Result, SYNTAX, demand};
+use super::{cut, replace, to_reply, within};
+use crate::commands::args::Args;
+use crate::db::Db;
+use crate::error::{Result, SYNTAX, ensure};
+use crate::kind::Kind;
 
-/// What the name of a command says; `None` where options do.
+/// The range type implied by the command name; `None` if options select it.
 type Form = Option<(By, Direction)>;
 
 pub(super) fn show(db: &mut Db, args: &mut Args<'_>, form: Form) -> Result<Reply> {
     let (members, with_scores) = select(db, args, form, true)?;
-    Ok(shown(db, members, with_scores))
+    Ok(to_reply(db, members, with_scores))
 }
 
 pub(super) fn store(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
@@ -55,8 +57,8 @@ fn select(
         }
     }
     let (by, direction) = (by.unwrap_or(By::Rank), direction.unwrap_or(Up));
-    demand(by != By::Rank || count == -1, NO_LIMIT)?;
-    demand(by != By::Member || !with_scores, NO_SCORES)?;
+    ensure(by != By::Rank || count == -1, NO_LIMIT)?;
+    ensure(by != By::Member || !with_scores, NO_SCORES)?;
     let span = Span::read(by, direction, first, last)?;
     let Some(set) = db.open(name, Kind::SortedSet)? else { return Ok((Vec::new(), false)) };
     let mut ranks = span.ranks(db, set.second_tree())?;

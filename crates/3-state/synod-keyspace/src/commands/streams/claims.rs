@@ -6,21 +6,22 @@ use synod_resp::Reply;
 use super::group::{Delivery, Group};
 use super::id::Id;
 use super::stream::Stream;
-use super::{Args, no_key_or_group, option, quoting};
+use super::syntax::{error_from_parts, no_key_or_group, option};
+use crate::commands::args::Args;
 use crate::db::Db;
-use crate::fail::{Result, demand};
+use crate::error::{Result, ensure};
 
 /// Of `XAUTOCLAIM`.
-const USUAL_COUNT: u64 = 100;
+const DEFAULT_COUNT: u64 = 100;
 const MAX_COUNT: u64 = i64::MAX as u64 / 16;
-const LOOKS_PER_CLAIM: u64 = 10;
+const ATTEMPTS_PER_CLAIM: u64 = 10;
 
 struct Claim<'a> {
     key: &'a Bytes,
     stream: Stream,
     group: Group,
     consumer: &'a Bytes,
-    /// What the new deliveries say.
+    /// The delivery time to record, in Unix milliseconds.
     at: u64,
     count: Option<u64>,
     is_just_ids: bool,
@@ -48,7 +49,7 @@ impl<'a> Claim<'a> {
         if old.as_ref().is_some_and(|old| old.idle(db) < idle) {
             return Ok(());
         } else if self.taken.is_empty() {
-            self.group.greet(db, self.key, self.consumer)?;
+            self.group.touch_consumer(db, self.key, self.consumer)?;
         }
         let counted = old.map_or(1, |old| old.count).saturating_add(u64::from(!self.is_just_ids));
         let (consumer, count) = (self.consumer.clone(), self.count.unwrap_or(counted));
@@ -57,14 +58,14 @@ impl<'a> Claim<'a> {
     }
 }
 
-fn least_idle(args: &mut Args<'_>) -> Result<u64> {
+fn min_idle(args: &mut Args<'_>) -> Result<u64> {
     let name = args.spec.name;
     let refusal = |_| format!("ERR Invalid min-idle-time argument for {}", name.to_uppercase());
     Ok(args.int().map_err(refusal)?.max(0) as u64)
 }
 
 pub(super) fn by_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let (mut claim, idle) = (Claim::open(db, args.some(3)?)?, least_idle(args)?);
+    let (mut claim, idle) = (Claim::open(db, args.some(3)?)?, min_idle(args)?);
     let ids = Vec::from_iter(args.rest.iter().map_while(|word| Id::parse(word).ok()));
     args.some(ids.len())?;
     let (now, mut is_forced, mut last_id) = (db.now(), false, Id::ZERO);
@@ -83,7 +84,11 @@ pub(super) fn by_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
             None if args.flag("force") => is_forced = true,
             None if args.flag("justid") => claim.is_just_ids = true,
             None => {
-                return Err(quoting(&[b"ERR Unrecognized XCLAIM option '", args.word()?, b"'"]));
+                return Err(error_from_parts(&[
+                    b"ERR Unrecognized XCLAIM option '",
+                    args.word()?,
+                    b"'",
+                ]));
             }
         }
     }
@@ -101,18 +106,18 @@ pub(super) fn by_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
 }
 
 pub(super) fn by_scan(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
-    let (names, idle, first) = (args.some(3)?, least_idle(args)?, Id::parse_start(args.word()?)?);
-    let (mut count, mut is_just_ids, bad_count) = (USUAL_COUNT, false, "ERR COUNT must be > 0");
+    let (names, idle, first) = (args.some(3)?, min_idle(args)?, Id::parse_start(args.word()?)?);
+    let (mut count, mut is_just_ids, bad_count) = (DEFAULT_COUNT, false, "ERR COUNT must be > 0");
     while let Some(option) = args.one_of(&["count", "justid"]) {
         match option {
             "count" => count = args.at_least(1, bad_count)?,
             _ => is_just_ids = true,
         }
-        demand(count <= MAX_COUNT, bad_count)?;
+        ensure(count <= MAX_COUNT, bad_count)?;
     }
     args.end()?;
     let mut claim = Claim { is_just_ids, ..Claim::open(db, names)? };
-    let (looks, mut next) = (count * LOOKS_PER_CLAIM, Id::ZERO);
+    let (looks, mut next) = (count * ATTEMPTS_PER_CLAIM, Id::ZERO);
     let pending = claim.group.pending(db, None, (first, Id::MAX), looks + 1, 0)?;
     for (looked, (id, old)) in (0..).zip(pending) {
         if looked == looks || (claim.taken.len() + claim.gone.len()) as u64 == count {

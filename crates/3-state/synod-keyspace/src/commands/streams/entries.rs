@@ -4,25 +4,26 @@ use synod_resp::Reply;
 
 use super::id::Id;
 use super::stream::Stream;
+use super::syntax::ALL;
 use super::trim::Trim;
-use super::{ALL, Args};
-use crate::db::{Class, Db};
-use crate::fail::{NO_KEY, Result, demand};
+use crate::commands::args::Args;
+use crate::db::{Db, EventClass};
+use crate::error::{NO_KEY, Result, ensure};
 
 /// The id that `XADD` is asked for.
 #[derive(Clone, Copy, PartialEq)]
-enum Wanted {
+enum IdSpec {
     Any,
     Within(u64),
     Exactly(Id),
 }
 
-impl Wanted {
-    fn parse(word: &[u8]) -> Result<Wanted> {
+impl IdSpec {
+    fn parse(word: &[u8]) -> Result<IdSpec> {
         Ok(match word {
-            b"*" => Wanted::Any,
-            [ms @ .., b'-', b'*'] if !ms.contains(&b'-') => Wanted::Within(Id::parse(ms)?.ms),
-            _ => Wanted::Exactly(Id::parse(word)?),
+            b"*" => IdSpec::Any,
+            [ms @ .., b'-', b'*'] if !ms.contains(&b'-') => IdSpec::Within(Id::parse(ms)?.ms),
+            _ => IdSpec::Exactly(Id::parse(word)?),
         })
     }
 
@@ -30,14 +31,14 @@ impl Wanted {
         let full = "ERR The stream has exhausted the last possible ID, unable to add more items";
         let least = last.next().ok_or(full)?;
         let id = match self {
-            Wanted::Any => least.max(Id { ms: now, seq: 0 }),
-            Wanted::Within(ms) if ms == least.ms => least,
-            Wanted::Within(ms) => Id { ms, seq: 0 },
-            Wanted::Exactly(id) => id,
+            IdSpec::Any => least.max(Id { ms: now, seq: 0 }),
+            IdSpec::Within(ms) if ms == least.ms => least,
+            IdSpec::Within(ms) => Id { ms, seq: 0 },
+            IdSpec::Exactly(id) => id,
         };
         let low =
             "ERR The ID specified in XADD is equal or smaller than the target stream top item";
-        demand(id >= least, low).map(|()| id)
+        ensure(id >= least, low).map(|()| id)
     }
 }
 
@@ -50,16 +51,16 @@ pub(super) fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
             break;
         }
     }
-    let wanted = args.word().map_or(Ok(Wanted::Any), |word| Wanted::parse(word))?;
+    let wanted = args.word().map_or(Ok(IdSpec::Any), |word| IdSpec::parse(word))?;
     trim.check(false)?;
     if args.pairs()?.is_empty() {
         return Ok(args.spec.wrong_arity());
     }
     let zero = "ERR The ID specified in XADD must be greater than 0-0";
-    demand(wanted != Wanted::Exactly(Id::ZERO), zero)?;
+    ensure(wanted != IdSpec::Exactly(Id::ZERO), zero)?;
     let mut stream = match Stream::open(db, name)? {
         Some(stream) => stream,
-        None if may_make => Stream::make(db, name)?,
+        None if may_make => Stream::create_key(db, name)?,
         None => return Ok(Reply::Nil),
     };
     let id = wanted.after(stream.counters.last_id, db.now())?;
@@ -67,9 +68,9 @@ pub(super) fn add(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     stream.counters.last_id = id;
     stream.counters.added += 1;
     stream.save(db)?;
-    db.changed(name, Class::Stream, "xadd");
+    db.signal_modified(name, EventClass::Stream, "xadd");
     if trim.apply(db, &stream)? > 0 {
-        db.notify(name, Class::Stream, "xtrim");
+        db.notify(name, EventClass::Stream, "xtrim");
     }
     Ok(id.into())
 }
@@ -80,7 +81,7 @@ pub(super) fn trim(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     args.end().and(trim.check(true))?;
     let count = Stream::open(db, name)?.map_or(Ok(0), |stream| trim.apply(db, &stream))?;
     if count > 0 {
-        db.changed(name, Class::Stream, "xtrim");
+        db.signal_modified(name, EventClass::Stream, "xtrim");
     }
     Ok(count.into())
 }
@@ -97,7 +98,7 @@ pub(super) fn delete(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     }
     if count > 0 {
         stream.save(db)?;
-        db.changed(name, Class::Stream, "xdel");
+        db.signal_modified(name, EventClass::Stream, "xdel");
     }
     Ok(Reply::Int(count))
 }
@@ -127,20 +128,20 @@ pub(super) fn set_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
             added = Some(u64::try_from(args.int()?).or(Err("ERR entries_added must be positive"))?);
         } else {
             deleted_id = Id::parse(args.word()?)?;
-            demand(deleted_id <= id, smaller("ID", "the provided max_deleted_entry_id"))?;
+            ensure(deleted_id <= id, smaller("ID", "the provided max_deleted_entry_id"))?;
         }
     }
     args.end()?;
     let mut stream = Stream::open(db, name)?.ok_or(NO_KEY)?;
     let is_highest = stream.last(db)?.is_none_or(|last| last.id <= id);
-    demand(is_highest, smaller("ID", "the target stream top item"))?;
+    ensure(is_highest, smaller("ID", "the target stream top item"))?;
     let added = added.unwrap_or(stream.counters.added);
-    demand(added >= stream.entries.len(db)?, smaller("entries_added", "the target stream length"))?;
+    ensure(added >= stream.entries.len(db)?, smaller("entries_added", "the target stream length"))?;
     (stream.counters.last_id, stream.counters.added) = (id, added);
     if deleted_id != Id::ZERO {
         stream.counters.deleted_id = deleted_id;
     }
     stream.save(db)?;
-    db.notify(name, Class::Stream, "xsetid");
+    db.notify(name, EventClass::Stream, "xsetid");
     Ok(Reply::OK)
 }

@@ -14,9 +14,9 @@ use synod_base::{Wire, wire};
 
 use super::id::{EVERY_ID, Id, Interval, first_of, ranks_of};
 use super::stream::Stream;
-use crate::db::{Class, Db};
-use crate::fail::{Result, damaged};
-use crate::patch::put_number;
+use crate::db::{Db, EventClass};
+use crate::error::{Result, corruption};
+use crate::patch::put_varint;
 use crate::tree::{Item, Tree};
 
 const GROUPS: u8 = 1;
@@ -27,7 +27,7 @@ const PENDING: u8 = 1;
 const OWNED: u8 = 2;
 
 pub(super) struct Group {
-    books: Tree,
+    metadata: Tree,
     number: u64,
     pub name: Bytes,
     pub last_id: Id,
@@ -51,14 +51,14 @@ impl Delivery {
 
 impl Stream {
     pub fn group(&self, db: &mut Db, name: &Bytes) -> Result<Option<Group>> {
-        db.spend(name.len())?;
-        let value = self.books.get(db, &[&[GROUPS], &name[..]].concat())?;
+        db.charge(name.len())?;
+        let value = self.metadata.get(db, &[&[GROUPS], &name[..]].concat())?;
         value.map(|value| self.read_group(name.clone(), value)).transpose()
     }
 
     pub fn groups(&self, db: &mut Db) -> Result<Vec<Group>> {
         let ranks = self.group_ranks(db)?;
-        let items = self.books.items(db, ranks)?.into_iter();
+        let items = self.metadata.items(db, ranks)?.into_iter();
         items.map(|item| self.read_group(item.key.slice(1..), item.value)).collect()
     }
 
@@ -66,7 +66,7 @@ impl Stream {
         self.group_ranks(db).map(size)
     }
 
-    /// It must have none of that name.
+    /// No group of that name may exist.
     pub fn add_group(
         &mut self,
         db: &mut Db,
@@ -74,20 +74,20 @@ impl Stream {
         last_id: Id,
         entries_read: Option<u64>,
     ) -> Result<Group> {
-        let (books, number) = (self.books, self.counters.groups_made);
-        self.counters.groups_made += 1;
+        let (metadata, number) = (self.metadata, self.counters.groups_created);
+        self.counters.groups_created += 1;
         self.save(db)?;
-        let group = Group { books, number, name, last_id, entries_read };
+        let group = Group { metadata, number, name, last_id, entries_read };
         group.save(db).map(|()| group)
     }
 
     fn group_ranks(&self, db: &mut Db) -> Result<Range<u64>> {
-        Ok(self.books.rank(db, &[GROUPS])?..self.books.rank(db, &[PARTS])?)
+        Ok(self.metadata.rank(db, &[GROUPS])?..self.metadata.rank(db, &[PARTS])?)
     }
 
     fn read_group(&self, name: Bytes, value: Bytes) -> Result<Group> {
         let (number, (last_id, entries_read)) = Wire::from_bytes(value)?;
-        Ok(Group { books: self.books, number, name, last_id, entries_read })
+        Ok(Group { metadata: self.metadata, number, name, last_id, entries_read })
     }
 }
 
@@ -100,20 +100,20 @@ impl Group {
 
     pub fn save(&self, db: &mut Db) -> Result<()> {
         let value = (self.number, (self.last_id, self.entries_read)).to_bytes();
-        self.books.put(db, &[&[GROUPS], &self.name[..]].concat(), &value).map(drop)
+        self.metadata.put(db, &[&[GROUPS], &self.name[..]].concat(), &value).map(drop)
     }
 
     pub fn destroy(self, db: &mut Db) -> Result<()> {
         let ranks = self.parts(db, CONSUMERS, OWNED)?;
-        self.books.remove_ranks(db, ranks)?;
-        self.books.remove(db, &[&[GROUPS], &self.name[..]].concat()).map(drop)
+        self.metadata.remove_ranks(db, ranks)?;
+        self.metadata.remove(db, &[&[GROUPS], &self.name[..]].concat()).map(drop)
     }
 
     /// By their names, each with when it was seen.
     pub fn consumers(&self, db: &mut Db) -> Result<Vec<(Bytes, u64)>> {
         let (ranks, prefix) = (self.parts(db, CONSUMERS, CONSUMERS)?, self.key(CONSUMERS, &[]));
         let read = |item: Item| Ok((item.key.slice(prefix.len()..), u64::from_bytes(item.value)?));
-        self.books.items(db, ranks)?.into_iter().map(read).collect()
+        self.metadata.items(db, ranks)?.into_iter().map(read).collect()
     }
 
     pub fn consumer_count(&self, db: &mut Db) -> Result<u64> {
@@ -121,19 +121,19 @@ impl Group {
     }
 
     pub fn has_consumer(&self, db: &mut Db, name: &[u8]) -> Result<bool> {
-        Ok(self.books.get(db, &self.key(CONSUMERS, name))?.is_some())
+        Ok(self.metadata.get(db, &self.key(CONSUMERS, name))?.is_some())
     }
 
     /// Whether it is new.
     pub fn put_consumer(&self, db: &mut Db, name: &[u8], seen_at: u64) -> Result<bool> {
-        db.spend(name.len())?;
-        Ok(self.books.put(db, &self.key(CONSUMERS, name), &seen_at.to_bytes())?.is_none())
+        db.charge(name.len())?;
+        Ok(self.metadata.put(db, &self.key(CONSUMERS, name), &seen_at.to_bytes())?.is_none())
     }
 
-    /// A consumer is seen now, and made if need be.
-    pub fn greet(&self, db: &mut Db, key: &Bytes, consumer: &[u8]) -> Result<()> {
+    /// Updates a consumer's seen time, creating it if needed.
+    pub fn touch_consumer(&self, db: &mut Db, key: &Bytes, consumer: &[u8]) -> Result<()> {
         if self.put_consumer(db, consumer, db.now())? {
-            db.notify(key, Class::Stream, "xgroup-createconsumer");
+            db.notify(key, EventClass::Stream, "xgroup-createconsumer");
         }
         Ok(())
     }
@@ -141,39 +141,39 @@ impl Group {
     /// How many entries it had pending, if it was there.
     pub fn remove_consumer(&self, db: &mut Db, name: &[u8]) -> Result<Option<u64>> {
         let owned = self.pending_ranks(db, Some(name), EVERY_ID)?;
-        let items = self.books.items(db, owned.clone())?;
-        self.books.remove_ranks(db, owned.clone())?;
+        let items = self.metadata.items(db, owned.clone())?;
+        self.metadata.remove_ranks(db, owned.clone())?;
         for item in items {
-            self.books.remove(db, &self.key(PENDING, &Id::of_key(&item.key).key()))?;
+            self.metadata.remove(db, &self.key(PENDING, &Id::of_key(&item.key).key()))?;
         }
-        Ok(self.books.remove(db, &self.key(CONSUMERS, name))?.map(|_| size(owned)))
+        Ok(self.metadata.remove(db, &self.key(CONSUMERS, name))?.map(|_| size(owned)))
     }
 
     pub fn delivery(&self, db: &mut Db, id: Id) -> Result<Option<Delivery>> {
-        let value = self.books.get(db, &self.key(PENDING, &id.key()))?;
+        let value = self.metadata.get(db, &self.key(PENDING, &id.key()))?;
         Ok(value.map(Delivery::from_bytes).transpose()?)
     }
 
-    /// Whoever had the entry before has it no more.
+    /// Assigns a pending entry, removing it from its previous owner.
     pub fn deliver(&self, db: &mut Db, id: Id, delivery: &Delivery) -> Result<()> {
         if let Some(old) =
-            self.books.put(db, &self.key(PENDING, &id.key()), &delivery.to_bytes())?
+            self.metadata.put(db, &self.key(PENDING, &id.key()), &delivery.to_bytes())?
         {
             let owner = Delivery::from_bytes(old)?.consumer;
             if owner == delivery.consumer {
                 return Ok(());
             }
-            self.books.remove(db, &self.owned(&owner, &id.key()))?;
+            self.metadata.remove(db, &self.owned(&owner, &id.key()))?;
         }
-        self.books.put(db, &self.owned(&delivery.consumer, &id.key()), &[]).map(drop)
+        self.metadata.put(db, &self.owned(&delivery.consumer, &id.key()), &[]).map(drop)
     }
 
     /// Whether it was pending.
     pub fn acknowledge(&self, db: &mut Db, id: Id) -> Result<bool> {
-        let Some(old) = self.books.remove(db, &self.key(PENDING, &id.key()))? else {
+        let Some(old) = self.metadata.remove(db, &self.key(PENDING, &id.key()))? else {
             return Ok(false);
         };
-        self.books.remove(db, &self.owned(&Delivery::from_bytes(old)?.consumer, &id.key()))?;
+        self.metadata.remove(db, &self.owned(&Delivery::from_bytes(old)?.consumer, &id.key()))?;
         Ok(true)
     }
 
@@ -182,7 +182,7 @@ impl Group {
         self.pending_ranks(db, consumer, EVERY_ID).map(size)
     }
 
-    /// The first so many that have been idle at least so long.
+    /// The first pending entries that meet the minimum idle time.
     pub fn pending(
         &self,
         db: &mut Db,
@@ -193,7 +193,7 @@ impl Group {
     ) -> Result<Vec<(Id, Delivery)>> {
         let ranks = self.pending_ranks(db, consumer, ids)?;
         let ranks = if idle == 0 { first_of(ranks, count) } else { ranks };
-        let (mut walk, mut found) = (self.books.walk(ranks, false), Vec::new());
+        let (mut walk, mut found) = (self.metadata.walk(ranks, false), Vec::new());
         while (found.len() as u64) < count
             && let Some(item) = walk.next(db)?
         {
@@ -201,7 +201,7 @@ impl Group {
             let delivery = match consumer {
                 Some(_) => self
                     .delivery(db, id)?
-                    .ok_or_else(|| damaged("a pending stream entry is missing"))?,
+                    .ok_or_else(|| corruption("a pending stream entry is missing"))?,
                 None => Delivery::from_bytes(item.value)?,
             };
             if delivery.idle(db) >= idle {
@@ -217,29 +217,29 @@ impl Group {
         if ranks.is_empty() {
             return Ok(None);
         }
-        let ends = self.books.at(db, ranks.start)?.zip(self.books.at(db, ranks.end - 1)?);
+        let ends = self.metadata.at(db, ranks.start)?.zip(self.metadata.at(db, ranks.end - 1)?);
         Ok(ends.map(|(first, last)| (Id::of_key(&first.key), Id::of_key(&last.key))))
     }
 
     fn pending_ranks(&self, db: &mut Db, of: Option<&[u8]>, ids: Interval) -> Result<Range<u64>> {
         let prefix = of.map_or_else(|| self.key(PENDING, &[]), |name| self.owned(name, &[]));
-        ranks_of(db, self.books, &prefix, ids)
+        ranks_of(db, self.metadata, &prefix, ids)
     }
 
     fn parts(&self, db: &mut Db, first: u8, last: u8) -> Result<Range<u64>> {
-        let start = self.books.rank(db, &self.key(first, &[]))?;
-        Ok(start..self.books.rank(db, &self.key(last + 1, &[]))?)
+        let start = self.metadata.rank(db, &self.key(first, &[]))?;
+        Ok(start..self.metadata.rank(db, &self.key(last + 1, &[]))?)
     }
 
     fn key(&self, part: u8, rest: &[u8]) -> Vec<u8> {
         let mut key = vec![PARTS];
-        put_number(&mut key, self.number);
+        put_varint(&mut key, self.number);
         [&key, &[part][..], rest].concat()
     }
 
     fn owned(&self, consumer: &[u8], rest: &[u8]) -> Vec<u8> {
         let mut key = self.key(OWNED, &[]);
-        put_number(&mut key, consumer.len() as u64);
+        put_varint(&mut key, consumer.len() as u64);
         [&key, consumer, rest].concat()
     }
 }

@@ -5,11 +5,11 @@ use std::ops::Range;
 use synod_base::wire;
 use synod_resp::Reply;
 
-use crate::fail::{Fail, Result, error};
+use crate::error::{CommandError, Result, error};
 use crate::store::Store;
 use crate::tree::Tree;
 
-const INVALID: Fail = error("ERR Invalid stream ID specified as stream command argument");
+const INVALID: CommandError = error("ERR Invalid stream ID specified as stream command argument");
 const MAX_TEXT_BYTES: usize = 127;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,7 +44,7 @@ impl Id {
         Ok(Id::parse(open)?.next().ok_or("ERR invalid start ID for the interval")?)
     }
 
-    /// And its last.
+    /// The last ID of an interval.
     pub fn parse_end(word: &[u8]) -> Result<Id> {
         let Some(open) = word.strip_prefix(b"(") else { return Id::parse_bound(word, u64::MAX) };
         let before = Id::parse_or(open, u64::MAX)?.number().checked_sub(1);
@@ -110,7 +110,7 @@ pub(super) fn ranks_of(
     Ok(start..end.max(start))
 }
 
-/// So many at most, from the beginning.
+/// The first `count` ranks.
 pub(super) fn first_of(ranks: Range<u64>, count: u64) -> Range<u64> {
     ranks.start..ranks.end.min(ranks.start.saturating_add(count))
 }

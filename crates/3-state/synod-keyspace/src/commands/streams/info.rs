@@ -5,12 +5,14 @@ use synod_resp::Reply;
 use super::group::Group;
 use super::id::EVERY_ID;
 use super::stream::{Extent, Stream};
-use super::{ALL, Args, bad_subcommand, no_group, trim};
+use super::syntax::{ALL, bad_subcommand, no_group};
+use super::trim;
+use crate::commands::args::Args;
 use crate::db::Db;
-use crate::fail::{NO_KEY, Result, demand};
+use crate::error::{NO_KEY, Result, ensure};
 
 /// How long the lists of `FULL` are.
-const USUAL_COUNT: u64 = 10;
+const DEFAULT_COUNT: u64 = 10;
 
 pub(super) fn stream(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let stream = Stream::open(db, args.word()?)?.ok_or(NO_KEY)?;
@@ -19,9 +21,9 @@ pub(super) fn stream(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let count = match has_count.then(|| args.int()).transpose()? {
         Some(0) => ALL,
         Some(count @ 1..) => count as u64,
-        _ => USUAL_COUNT,
+        _ => DEFAULT_COUNT,
     };
-    demand(!args.has_more(), bad_subcommand(args))?;
+    ensure(!args.has_more(), bad_subcommand(args))?;
     let extent = stream.extent(db)?;
     // There is no radix tree, but clients expect its numbers.
     let blocks = extent.length.div_ceil(trim::block(db));
@@ -36,7 +38,7 @@ pub(super) fn stream(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     ];
     if is_full {
         fields.push(("entries", Reply::array(stream.oldest(db, EVERY_ID, count)?)));
-        let groups = each(stream.groups(db)?, |group| in_full(db, &group, &extent, count))?;
+        let groups = each(stream.groups(db)?, |group| full_group_info(db, &group, &extent, count))?;
         fields.push(("groups", groups));
     } else {
         fields.push(("groups", stream.group_count(db)?.into()));
@@ -46,7 +48,7 @@ pub(super) fn stream(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     Ok(Reply::fields(fields))
 }
 
-fn in_full(db: &mut Db, group: &Group, extent: &Extent, count: u64) -> Result<Reply> {
+fn full_group_info(db: &mut Db, group: &Group, extent: &Extent, count: u64) -> Result<Reply> {
     let pending = |db: &mut Db, consumer: Option<&[u8]>| {
         each(group.pending(db, consumer, EVERY_ID, count, 0)?, |(id, delivery)| {
             let mut row = vec![id.into()];

@@ -4,10 +4,11 @@ use synod_resp::Reply;
 
 use super::group::Group;
 use super::id::Id;
-use super::{Args, no_key_or_group};
+use super::syntax::no_key_or_group;
+use crate::commands::args::Args;
 use crate::commands::keys::count;
 use crate::db::Db;
-use crate::fail::{Result, SYNTAX, demand};
+use crate::error::{Result, SYNTAX, ensure};
 
 pub(super) fn acknowledge(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     match Group::open(db, args.word()?, args.word()?)? {
@@ -23,7 +24,7 @@ pub(super) fn list(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     if !args.has_more() {
         return open(db).and_then(|(_, group)| summary(db, &group));
     }
-    demand((3..=6).contains(&args.rest.len()), SYNTAX)?;
+    ensure((3..=6).contains(&args.rest.len()), SYNTAX)?;
     let idle = if args.flag("idle") { args.int()?.max(0) as u64 } else { 0 };
     let (first, last, count) = (args.word()?, args.word()?, args.int()?.max(0) as u64);
     let ids = (Id::parse_start(first)?, Id::parse_end(last)?);

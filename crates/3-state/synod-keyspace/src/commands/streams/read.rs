@@ -6,15 +6,17 @@ use synod_resp::{Protocol, Reply};
 use super::group::{Delivery, Group};
 use super::id::Id;
 use super::stream::Stream;
-use super::{ALL, Args, no_key_or_group, option, quoting};
-use crate::db::{Db, Kind};
-use crate::fail::{Halt, Result, SYNTAX, WRONG_TYPE, demand};
+use super::syntax::{ALL, error_from_parts, no_key_or_group, option};
+use crate::commands::args::Args;
+use crate::db::Db;
+use crate::error::{Halt, Result, SYNTAX, WRONG_TYPE, ensure};
+use crate::kind::Kind;
 
-/// An option that a command gains when it begins to wait, so that it knows whenever it runs again, also under
-/// another leader: a key that is no stream then means something else.
+/// An internal option added when a command blocks, so that any leader that reruns it knows. A key that is
+/// not a stream is then handled differently.
 const WAITING: &str = "synod.waiting";
 
-/// Without a `COUNT`, a reader that has waited gets so many entries at most.
+/// The default `COUNT` of a reader that has blocked.
 const COUNT_AFTER_WAITING: u64 = 1000;
 
 #[derive(Default)]
@@ -28,7 +30,7 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    /// Up to the keys.
+    /// Parses the arguments before the keys.
     fn read(db: &Db, args: &mut Args<'a>) -> Result<Self> {
         let (mut options, is_group) = (Options::default(), args.spec.name == "xreadgroup");
         let group_only = |word| {
@@ -52,8 +54,8 @@ impl<'a> Options<'a> {
                 None => return Err(SYNTAX),
             }
         }
-        demand(args.pairs().is_ok(), UNBALANCED)?;
-        demand(options.member.is_some() == is_group, "ERR Missing GROUP option for XREADGROUP")?;
+        ensure(args.pairs().is_ok(), UNBALANCED)?;
+        ensure(options.member.is_some() == is_group, "ERR Missing GROUP option for XREADGROUP")?;
         Ok(options)
     }
 
@@ -65,7 +67,7 @@ impl<'a> Options<'a> {
 fn timeout(db: &Db, args: &mut Args<'_>) -> Result<u64> {
     if db.caller.is_script {
         let end = b" command is not allowed with BLOCK option from scripts";
-        return Err(quoting(&[b"ERR ", &args.words[0], end]));
+        return Err(error_from_parts(&[b"ERR ", &args.words[0], end]));
     }
     let millis = args.int().or(Err("ERR timeout is not an integer or out of range"))?;
     Ok(u64::try_from(millis).or(Err("ERR timeout is negative"))?)
@@ -74,8 +76,8 @@ fn timeout(db: &Db, args: &mut Args<'_>) -> Result<u64> {
 pub(super) fn read(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let options = Options::read(db, args)?;
     let (keys, ids) = args.rest.split_at(args.rest.len() / 2);
-    // Rights and routes go by the table, which a late group or consumer named "streams" misleads.
-    demand(args.spec.keys_in(args.words).eq(keys), SYNTAX)?;
+    // Permissions and routing use the command table, which a group or consumer named "streams" can mislead.
+    ensure(args.spec.keys_in(args.words).eq(keys), SYNTAX)?;
     let (mut ids, mut found) = (ids.to_vec(), Vec::new());
     for (key, id) in keys.iter().zip(&mut ids) {
         if db.caller.woken_by.as_ref().is_some_and(|woken| woken != key) {
@@ -88,7 +90,7 @@ pub(super) fn read(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
         };
         let entries = match options.member {
             Some(member) => Reader::new(db, key, stream, member, &options)?.read(db, id)?,
-            None => read_alone(db, stream, id, options.count())?,
+            None => read_without_group(db, stream, id, options.count())?,
         };
         found.extend(entries.map(|entries| (Reply::from(key.clone()), entries)));
     }
@@ -109,14 +111,14 @@ pub(super) fn read(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     Err(Halt::Wait { kind: Kind::Stream, timeout, words: Some(words) }.into())
 }
 
-/// Puts in the place of `$` what it means now.
-fn read_alone(
+/// Replaces `$` with the current last ID.
+fn read_without_group(
     db: &mut Db,
     stream: Option<Stream>,
     id: &mut Bytes,
     count: u64,
 ) -> Result<Option<Reply>> {
-    demand(id != ">", NEWS_WITHOUT_GROUP)?;
+    ensure(id != ">", NEW_ID_WITHOUT_GROUP)?;
     if id == "$" {
         *id = stream.map_or(Id::ZERO, |stream| stream.counters.last_id).text().into();
         return Ok(None);
@@ -153,21 +155,21 @@ impl<'a> Reader<'a> {
     }
 
     fn read(self, db: &mut Db, id: &[u8]) -> Result<Option<Reply>> {
-        demand(id != b"$", LAST_WITH_GROUP)?;
-        // To Redis the highest id is another spelling of `>`.
+        ensure(id != b"$", LAST_WITH_GROUP)?;
+        // Redis treats the highest ID as `>`.
         match if id == b">" { None } else { Id::parse(id)?.next() } {
             Some(first) => self.history(db, first).map(Some),
-            None => self.news(db),
+            None => self.read_new(db),
         }
     }
 
-    fn news(mut self, db: &mut Db) -> Result<Option<Reply>> {
+    fn read_new(mut self, db: &mut Db) -> Result<Option<Reply>> {
         let entries = self.stream.after(db, self.group.last_id, self.options.count())?;
         if entries.is_empty() {
             return Ok(None);
         }
         let (group, extent) = (&mut self.group, self.stream.extent(db)?);
-        group.greet(db, self.key, self.consumer)?;
+        group.touch_consumer(db, self.key, self.consumer)?;
         let delivery = Delivery { consumer: self.consumer.clone(), at: db.now(), count: 1 };
         for entry in &entries {
             let counted = group.entries_read.map(|read| read + 1);
@@ -179,10 +181,10 @@ impl<'a> Reader<'a> {
         group.save(db).map(|()| Some(Reply::array(entries)))
     }
 
-    /// What it was given and has not acknowledged, once more.
+    /// Redelivers the consumer's pending entries.
     fn history(self, db: &mut Db, first: Id) -> Result<Reply> {
         let Reader { key, stream, group, consumer, options } = self;
-        group.greet(db, key, consumer)?;
+        group.touch_consumer(db, key, consumer)?;
         let mut shown = Vec::new();
         for (id, old) in group.pending(db, Some(consumer), (first, Id::MAX), options.count(), 0)? {
             let Some(entry) = stream.entry(db, id)? else {
@@ -201,7 +203,7 @@ const STREAM_GONE: &str = "UNBLOCKED the stream key no longer exists";
 const GROUP_GONE: &str = "NOGROUP the consumer group this client was blocked on no longer exists";
 const UNBALANCED: &str =
     "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
-const NEWS_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
+const NEW_ID_WITHOUT_GROUP: &str = "ERR The > ID can be specified only when calling XREADGROUP using the GROUP \
     <group> <consumer> option.";
 const LAST_WITH_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the \
     history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ \

@@ -5,9 +5,10 @@ use synod_base::{Wire, wire};
 use synod_resp::Reply;
 
 use super::id::{EVERY_ID, Id, Interval, first_of, ranks_of};
-use crate::db::{Db, Kind, Object};
-use crate::fail::{Result, damaged};
-use crate::patch::{put_number, take_number};
+use crate::db::{Db, Object};
+use crate::error::{Result, corruption};
+use crate::kind::Kind;
+use crate::patch::{put_varint, take_varint};
 use crate::store::ELEMENT_COST;
 use crate::tree::Tree;
 
@@ -20,14 +21,14 @@ pub(super) struct Counters {
     /// The highest that `XDEL` took.
     pub deleted_id: Id,
     pub added: u64,
-    pub groups_made: u64,
+    pub groups_created: u64,
 }
 
-wire!(struct Counters { last_id, deleted_id, added, groups_made });
+wire!(struct Counters { last_id, deleted_id, added, groups_created });
 
 pub(super) struct Stream {
     pub entries: Tree,
-    pub books: Tree,
+    pub metadata: Tree,
     pub counters: Counters,
 }
 
@@ -42,26 +43,26 @@ impl Stream {
         db.open(name, Kind::Stream)?.map(|object| Stream::of(db, object)).transpose()
     }
 
-    pub fn make(db: &mut Db, name: &Bytes) -> Result<Stream> {
-        db.make(name, Kind::Stream).and_then(|object| Stream::of(db, object))
+    pub fn create_key(db: &mut Db, name: &Bytes) -> Result<Stream> {
+        db.create_key(name, Kind::Stream).and_then(|object| Stream::of(db, object))
     }
 
     pub fn of(db: &mut Db, object: Object) -> Result<Stream> {
-        let (entries, books) = (object.tree(), object.second_tree());
-        let counters = books.get(db, COUNTERS)?.map(Counters::from_bytes).transpose()?;
-        Ok(Stream { entries, books, counters: counters.unwrap_or_default() })
+        let (entries, metadata) = (object.tree(), object.second_tree());
+        let counters = metadata.get(db, COUNTERS)?.map(Counters::from_bytes).transpose()?;
+        Ok(Stream { entries, metadata, counters: counters.unwrap_or_default() })
     }
 
     /// After a change of its counters.
     pub fn save(&self, db: &mut Db) -> Result<()> {
-        self.books.put(db, COUNTERS, &self.counters.to_bytes()).map(drop)
+        self.metadata.put(db, COUNTERS, &self.counters.to_bytes()).map(drop)
     }
 
     /// The id must be above all that it has.
     pub fn append(&self, db: &mut Db, id: Id, words: &[Bytes]) -> Result<()> {
         let mut value = Vec::with_capacity(words.iter().map(|word| word.len() + 2).sum());
         for word in words {
-            put_number(&mut value, word.len() as u64);
+            put_varint(&mut value, word.len() as u64);
             value.extend_from_slice(word);
         }
         self.entries.put(db, &id.key(), &value).map(drop)
@@ -103,10 +104,10 @@ impl Entry {
     fn read(db: &mut Db, id: Id, value: &Bytes) -> Result<Entry> {
         let (mut rest, mut words) = (&value[..], Vec::new());
         while !rest.is_empty() {
-            db.spend(ELEMENT_COST)?;
-            let word = take_number(&mut rest).and_then(|length| rest.split_off(..length as usize));
+            db.charge(ELEMENT_COST)?;
+            let word = take_varint(&mut rest).and_then(|length| rest.split_off(..length as usize));
             words.push(
-                value.slice_ref(word.ok_or_else(|| damaged("cannot decode a stream entry"))?),
+                value.slice_ref(word.ok_or_else(|| corruption("cannot decode a stream entry"))?),
             );
         }
         Ok(Entry { id, words })
@@ -119,7 +120,8 @@ impl From<Entry> for Reply {
     }
 }
 
-/// What tells how far a group has come. Ranks would always know; this knows when Redis does.
+/// The inputs for a group's lag. Ranks could always give it, but it is reported only when Redis would know
+/// it.
 pub(super) struct Extent {
     pub first_id: Id,
     pub length: u64,

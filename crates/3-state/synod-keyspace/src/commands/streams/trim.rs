@@ -5,15 +5,16 @@
 
 use super::id::Id;
 use super::stream::Stream;
-use super::{ALL, Args, option};
+use super::syntax::{ALL, option};
+use crate::commands::args::Args;
 use crate::db::Db;
-use crate::fail::{Result, demand};
+use crate::error::{Result, ensure};
 
 /// Where `stream-node-max-entries` is 0.
-const USUAL_BLOCK: u64 = 100;
+const DEFAULT_BLOCK: u64 = 100;
 /// What `~` takes at once without a `LIMIT`.
-const MOST_BLOCKS: u64 = 100;
-const MOST_ENTRIES: u64 = 1_000_000;
+const MAX_BLOCKS: u64 = 100;
+const MAX_ENTRIES: u64 = 1_000_000;
 
 enum Keep {
     Newest(u64),
@@ -23,7 +24,7 @@ enum Keep {
 #[derive(Default)]
 pub(super) struct Trim {
     keep: Option<Keep>,
-    is_rough: bool,
+    is_approximate: bool,
     limit: Option<u64>,
 }
 
@@ -38,8 +39,8 @@ impl Trim {
         }
         let twice =
             "ERR syntax error, MAXLEN and MINID options at the same time are not compatible";
-        demand(self.keep.is_none(), twice)?;
-        self.is_rough = option(args, &["~", "="]) == Some("~");
+        ensure(self.keep.is_none(), twice)?;
+        self.is_approximate = option(args, &["~", "="]) == Some("~");
         self.keep = Some(match word {
             "maxlen" => Keep::Newest(amount(args.int()?, "ERR The MAXLEN argument must be >= 0.")?),
             _ => Keep::From(Id::parse(args.word()?)?),
@@ -47,28 +48,30 @@ impl Trim {
         Ok(true)
     }
 
-    /// When all are taken.
+    /// Validates the combination after all options are parsed.
     pub fn check(&self, is_needed: bool) -> Result<()> {
         let refusal = match (&self.keep, self.limit) {
             (None, Some(1..)) => "LIMIT cannot be used without specifying a trimming strategy",
             (None, _) if is_needed => "XTRIM must be called with a trimming strategy",
-            (_, Some(_)) if !self.is_rough => "LIMIT cannot be used without the special ~ option",
+            (_, Some(_)) if !self.is_approximate => {
+                "LIMIT cannot be used without the special ~ option"
+            }
             _ => return Ok(()),
         };
         Err(format!("ERR syntax error, {refusal}").into())
     }
 
-    /// How many entries went.
+    /// Returns the number of entries removed.
     pub fn apply(&self, db: &mut Db, stream: &Stream) -> Result<u64> {
         let Some(keep) = &self.keep else { return Ok(0) };
         let length = stream.entries.len(db)?;
         let mut count = match keep {
-            Keep::Newest(most) => length.saturating_sub(*most),
+            Keep::Newest(max_count) => length.saturating_sub(*max_count),
             Keep::From(id) => stream.entries.rank(db, &id.key())?,
         };
-        if self.is_rough {
+        if self.is_approximate {
             count = count.min(match self.limit {
-                None => block(db).saturating_mul(MOST_BLOCKS).min(MOST_ENTRIES),
+                None => block(db).saturating_mul(MAX_BLOCKS).min(MAX_ENTRIES),
                 Some(0) => ALL,
                 Some(limit) => limit,
             });
@@ -81,7 +84,7 @@ impl Trim {
     }
 }
 
-/// How many entries one has.
+/// The entries per block.
 pub(super) fn block(db: &Db) -> u64 {
-    if db.head.stream_block == 0 { USUAL_BLOCK } else { db.head.stream_block }
+    if db.header.stream_node_entries == 0 { DEFAULT_BLOCK } else { db.header.stream_node_entries }
 }

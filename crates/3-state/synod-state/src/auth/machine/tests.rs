@@ -13,31 +13,31 @@ use crate::kv::{
 
 /// Users and roles over an engine, with ann, who may read and write below `soup/`, and bob, who may read
 /// there.
-struct Kitchen {
+struct Fixture {
     engine: Arc<MemoryEngine>,
     auth: Auth,
     kv: Kv,
 }
 
-impl Kitchen {
+impl Fixture {
     fn new() -> Self {
         let engine = Arc::new(MemoryEngine::default());
         let auth = Auth::open(&*engine).unwrap();
         let kv = Kv::open(engine.clone()).unwrap();
-        let mut kitchen = Kitchen { engine, auth, kv };
+        let mut fixture = Fixture { engine, auth, kv };
         for (name, role) in [(ROOT, ROOT), ("ann", "cook"), ("bob", "guest")] {
             if role != ROOT {
-                kitchen.change(AuthCommand::RoleAdd { role: role.into() }).unwrap();
+                fixture.change(AuthCommand::RoleAdd { role: role.into() }).unwrap();
             }
             let password = Some(PasswordHash(format!("hash of {name}")));
-            kitchen.change(AuthCommand::UserAdd { name: name.into(), password }).unwrap();
+            fixture.change(AuthCommand::UserAdd { name: name.into(), password }).unwrap();
             let grant = AuthCommand::UserGrantRole { name: name.into(), role: role.into() };
-            kitchen.change(grant).unwrap();
+            fixture.change(grant).unwrap();
         }
-        kitchen.permit("cook", Access::ReadWrite);
-        kitchen.permit("guest", Access::Read);
-        kitchen.change(enable()).unwrap();
-        kitchen
+        fixture.permit("cook", Access::ReadWrite);
+        fixture.permit("guest", Access::Read);
+        fixture.change(enable()).unwrap();
+        fixture
     }
 
     fn change(&mut self, command: AuthCommand) -> Result<AuthAnswer, AuthRefusal> {
@@ -84,22 +84,22 @@ const DENIED: Result<(), AuthRefusal> = Err(AuthRefusal::PermissionDenied);
 
 #[test]
 fn an_engine_gives_back_what_was_changed() {
-    let mut kitchen = Kitchen::new();
-    kitchen.change(AuthCommand::RoleDelete { role: "guest".into() }).unwrap();
-    kitchen.change(AuthCommand::UserDelete { name: "ann".into() }).unwrap();
-    let opened = Auth::open(&*kitchen.engine).unwrap();
-    assert_eq!(format!("{opened:?}"), format!("{:?}", kitchen.auth));
+    let mut fixture = Fixture::new();
+    fixture.change(AuthCommand::RoleDelete { role: "guest".into() }).unwrap();
+    fixture.change(AuthCommand::UserDelete { name: "ann".into() }).unwrap();
+    let opened = Auth::open(&*fixture.engine).unwrap();
+    assert_eq!(format!("{opened:?}"), format!("{:?}", fixture.auth));
     assert_eq!(opened.user("bob").unwrap().roles.len(), 0);
     assert_eq!(opened.token_key().0, "key");
 }
 
 #[test]
 fn a_damaged_record_is_found_at_the_start() {
-    let kitchen = Kitchen::new();
+    let fixture = Fixture::new();
     let mut batch = WriteBatch::default();
     batch.put(Space::Meta, record::user_key("ann"), Bytes::from_static(b"?"));
-    kitchen.engine.write(batch).unwrap();
-    assert!(matches!(Auth::open(&*kitchen.engine), Err(EngineError::Damaged(_))));
+    fixture.engine.write(batch).unwrap();
+    assert!(matches!(Auth::open(&*fixture.engine), Err(EngineError::Damaged(_))));
 }
 
 #[test]
@@ -123,12 +123,12 @@ fn users_are_asked_for_only_once_root_is_there_and_it_stays() {
 #[test]
 fn what_cannot_be_changed_is_refused_in_the_right_words() {
     use AuthRefusal as No;
-    let mut kitchen = Kitchen::new();
+    let mut fixture = Fixture::new();
     let (ann, cook, none) = (|| "ann".to_owned(), || "cook".to_owned(), || "none".to_owned());
     let range = KeyRange::one("soup/");
     let backwards = KeyRange { key: "b".into(), range_end: "a".into() };
     let permission = Permission { access: Access::Read, range: backwards };
-    let revision = kitchen.auth.revision();
+    let revision = fixture.auth.revision();
     for (command, refusal) in [
         (AuthCommand::UserAdd { name: ann(), password: None }, No::UserExists),
         (AuthCommand::UserAdd { name: String::new(), password: None }, No::UserEmpty),
@@ -141,32 +141,32 @@ fn what_cannot_be_changed_is_refused_in_the_right_words() {
         (AuthCommand::RoleRevokePermission { role: cook(), range }, No::PermissionNotGranted),
         (AuthCommand::RoleGrantPermission { role: cook(), permission }, No::InvalidManagement),
     ] {
-        assert_eq!(kitchen.change(command), Err(refusal));
+        assert_eq!(fixture.change(command), Err(refusal));
     }
     // Nor does what is so already count as a change.
-    kitchen.change(AuthCommand::UserGrantRole { name: ann(), role: cook() }).unwrap();
-    assert_eq!(kitchen.auth.revision(), revision);
+    fixture.change(AuthCommand::UserGrantRole { name: ann(), role: cook() }).unwrap();
+    assert_eq!(fixture.auth.revision(), revision);
 }
 
 #[test]
 fn a_role_allows_its_range_and_nothing_beside_it() {
-    let kitchen = Kitchen::new();
+    let fixture = Fixture::new();
     let put_soup = Command::Put(put("soup/pea"));
-    assert_eq!(kitchen.check("ann", &put_soup), Ok(()));
-    assert_eq!(kitchen.check("bob", &put_soup), DENIED);
-    assert_eq!(kitchen.check("ann", &Command::Put(put("soup0"))), DENIED);
-    assert_eq!(kitchen.check(ROOT, &Command::Put(put("soup0"))), Ok(()));
-    assert_eq!(kitchen.check("eve", &put_soup), DENIED);
+    assert_eq!(fixture.check("ann", &put_soup), Ok(()));
+    assert_eq!(fixture.check("bob", &put_soup), DENIED);
+    assert_eq!(fixture.check("ann", &Command::Put(put("soup0"))), DENIED);
+    assert_eq!(fixture.check(ROOT, &Command::Put(put("soup0"))), Ok(()));
+    assert_eq!(fixture.check("eve", &put_soup), DENIED);
     let revision = synod_base::Revision(1);
-    assert_eq!(kitchen.check("ann", &Command::Compact { revision }), DENIED);
-    let nobody = kitchen.auth.check_command(&Identity::Nobody, &put_soup, &kitchen.kv);
+    assert_eq!(fixture.check("ann", &Command::Compact { revision }), DENIED);
+    let nobody = fixture.auth.check_command(&Identity::Nobody, &put_soup, &fixture.kv);
     assert_eq!(nobody, Err(AuthRefusal::UserEmpty));
-    assert_eq!(kitchen.auth.check_command(&Identity::Node, &put_soup, &kitchen.kv), Ok(()));
+    assert_eq!(fixture.auth.check_command(&Identity::Node, &put_soup, &fixture.kv), Ok(()));
 }
 
 #[test]
 fn every_leaf_of_a_transaction_is_looked_at() {
-    let kitchen = Kitchen::new();
+    let fixture = Fixture::new();
     let read =
         |key: &str| RangeRequest { range: KeyRange::one(key.to_owned()), ..Default::default() };
     let nested = |op| Command::Txn(txn(vec![TxnOp::Txn(txn(vec![op]))]));
@@ -178,60 +178,62 @@ fn every_leaf_of_a_transaction_is_looked_at() {
         (TxnOp::DeleteRange(DeleteRangeRequest::default()), [DENIED, DENIED]),
     ] {
         let command = nested(op);
-        assert_eq!(["ann", "bob"].map(|name| kitchen.check(name, &command)), may, "{command:?}");
+        assert_eq!(["ann", "bob"].map(|name| fixture.check(name, &command)), may, "{command:?}");
     }
     let range = KeyRange::one("salt");
     let (result, target) = (CompareResult::Equal, CompareTarget::Version(0));
     let compare = vec![Compare { range, result, target }];
     let command = Command::Txn(TxnRequest { compare, ..TxnRequest::default() });
-    assert_eq!(kitchen.check("ann", &command), DENIED);
+    assert_eq!(fixture.check("ann", &command), DENIED);
 }
 
 #[test]
 fn the_key_as_it_was_is_only_for_who_may_read_it() {
-    let mut kitchen = Kitchen::new();
-    kitchen.permit("cook", Access::Write);
+    let mut fixture = Fixture::new();
+    fixture.permit("cook", Access::Write);
     let blind = Command::Put(put("soup/pea"));
-    assert_eq!(kitchen.check("ann", &blind), Ok(()));
+    assert_eq!(fixture.check("ann", &blind), Ok(()));
     let prev_kv = Command::Put(PutRequest { prev_kv: true, ..put("soup/pea") });
-    assert_eq!(kitchen.check("ann", &prev_kv), DENIED);
+    assert_eq!(fixture.check("ann", &prev_kv), DENIED);
     let range = KeyRange::prefix("soup/");
     let delete =
         |prev_kv| Command::DeleteRange(DeleteRangeRequest { range: range.clone(), prev_kv });
     assert_eq!(
-        [false, true].map(|prev_kv| kitchen.check("ann", &delete(prev_kv))),
+        [false, true].map(|prev_kv| fixture.check("ann", &delete(prev_kv))),
         [Ok(()), DENIED]
     );
 }
 
 #[test]
 fn a_lease_with_the_keys_of_others_is_not_ones_own() {
-    let mut kitchen = Kitchen::new();
+    let mut fixture = Fixture::new();
     let lease = LeaseId(7);
-    kitchen.write(&Command::LeaseGrant { id: lease, ttl_seconds: 60 });
+    fixture.write(&Command::LeaseGrant { id: lease, ttl_seconds: 60 });
     let hang = |key| Command::Put(PutRequest { lease, ..put(key) });
-    assert_eq!(kitchen.check("ann", &hang("soup/pea")), Ok(()));
-    kitchen.write(&hang("salt"));
-    assert_eq!(kitchen.check("ann", &hang("soup/pea")), DENIED);
-    assert_eq!(kitchen.check("ann", &Command::LeaseRevoke { id: lease }), DENIED);
-    assert_eq!(kitchen.check(ROOT, &Command::LeaseRevoke { id: lease }), Ok(()));
+    assert_eq!(fixture.check("ann", &hang("soup/pea")), Ok(()));
+    fixture.write(&hang("salt"));
+    assert_eq!(fixture.check("ann", &hang("soup/pea")), DENIED);
+    assert_eq!(fixture.check("ann", &Command::LeaseRevoke { id: lease }), DENIED);
+    assert_eq!(fixture.check(ROOT, &Command::LeaseRevoke { id: lease }), Ok(()));
 }
 
 #[test]
 fn a_new_password_makes_what_was_proved_before_void() {
-    let mut kitchen = Kitchen::new();
-    let before = kitchen.user("ann");
+    let mut fixture = Fixture::new();
+    let before = fixture.user("ann");
     let password = PasswordHash("another".to_owned());
-    kitchen.change(AuthCommand::UserChangePassword { name: "ann".into(), password }).unwrap();
-    let read = |who: &Identity| kitchen.auth.check(who, Access::Read, &KeyRange::one("soup/pea"));
+    fixture.change(AuthCommand::UserChangePassword { name: "ann".into(), password }).unwrap();
+    let read = |identity: &Identity| {
+        fixture.auth.check(identity, Access::Read, &KeyRange::one("soup/pea"))
+    };
     assert_eq!(read(&before), Err(AuthRefusal::OldRevision));
-    assert_eq!(read(&kitchen.user("ann")), Ok(()));
+    assert_eq!(read(&fixture.user("ann")), Ok(()));
 }
 
 #[test]
 fn everybody_may_look_at_its_own_roles_and_only_root_at_others() {
-    let kitchen = Kitchen::new();
-    let ask = |question| kitchen.auth.ask(&kitchen.user("ann"), &question);
+    let fixture = Fixture::new();
+    let ask = |question| fixture.auth.ask(&fixture.user("ann"), &question);
     let of = |name: &str| AuthQuestion::User { name: name.into() };
     assert_eq!(ask(of("ann")), Ok(AuthAnswer::Names(vec!["cook".to_owned()])));
     assert_eq!(ask(of("bob")), Err(AuthRefusal::PermissionDenied));
@@ -245,15 +247,15 @@ fn everybody_may_look_at_its_own_roles_and_only_root_at_others() {
         ask(AuthQuestion::Password { name: "ann".into() }),
         Err(AuthRefusal::PermissionDenied)
     );
-    let hash = kitchen.auth.ask(&Identity::Node, &AuthQuestion::Password { name: "ann".into() });
+    let hash = fixture.auth.ask(&Identity::Node, &AuthQuestion::Password { name: "ann".into() });
     assert!(matches!(hash, Ok(AuthAnswer::Password { .. })));
 }
 
 #[test]
 fn with_users_not_asked_for_everybody_may_everything() {
-    let mut kitchen = Kitchen::new();
-    kitchen.change(AuthCommand::Disable).unwrap();
-    assert_eq!(kitchen.check("eve", &Command::Put(put("salt"))), Ok(()));
-    assert_eq!(kitchen.auth.check_root(&Identity::Nobody), Ok(()));
-    assert!(kitchen.auth.token_key().0.is_empty());
+    let mut fixture = Fixture::new();
+    fixture.change(AuthCommand::Disable).unwrap();
+    assert_eq!(fixture.check("eve", &Command::Put(put("salt"))), Ok(()));
+    assert_eq!(fixture.auth.check_root(&Identity::Nobody), Ok(()));
+    assert!(fixture.auth.token_key().0.is_empty());
 }

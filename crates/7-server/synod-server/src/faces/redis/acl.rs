@@ -8,7 +8,7 @@ use synod_api::etcd::service::Credentials;
 use synod_net::auth::{AuthSnapshot, User};
 use synod_node::{Identity, Request, RequestError};
 use synod_resp::Reply;
-use synod_resp::partition::Rights;
+use synod_resp::partition::Permissions;
 use synod_state::auth::{Access, AuthCommand, AuthQuestion, AuthRefusal, Permission, ROOT};
 
 use super::guest::DEFAULT_USER;
@@ -182,7 +182,7 @@ fn key_steps(known: &AuthSnapshot, name: &str, rules: &Rules) -> Answer<[Vec<Aut
 fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer<Vec<Permission>> {
     let mut after = before.to_vec();
     if rules.resets_keys {
-        if rights::merged(others) != Rights::default() {
+        if rights::merged(others) != Permissions::default() {
             return Err(refusal(
                 "this user has key permissions from other roles; revoke them with 'etcdctl user \
                  revoke-role'",

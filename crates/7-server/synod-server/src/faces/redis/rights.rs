@@ -4,7 +4,7 @@ use bytes::Bytes;
 use synod_net::auth::AuthSnapshot;
 use synod_node::Identity;
 use synod_redis::Access;
-use synod_resp::partition::{Names, Rights};
+use synod_resp::partition::{NameRanges, Permissions};
 use synod_state::auth::Access::{Read, Write};
 use synod_state::auth::{Permission, ROOT};
 use synod_state::kv::KeyRange;
@@ -42,7 +42,7 @@ pub(super) fn granted<'a>(
 }
 
 /// Spans that touch become one.
-pub(super) fn merged(permissions: &[Permission]) -> Rights {
+pub(super) fn merged(permissions: &[Permission]) -> Permissions {
     let all_but = |access| {
         let counted = permissions.iter().filter(|permission| permission.access != access);
         let mut spans: Vec<Span> = counted.filter_map(|own| span(&own.range)).collect();
@@ -54,9 +54,9 @@ pub(super) fn merged(permissions: &[Permission]) -> Rights {
             }
             touches
         });
-        Names(spans)
+        NameRanges(spans)
     };
-    Rights { read: all_but(Write), write: all_but(Read) }
+    Permissions { read: all_but(Write), write: all_but(Read) }
 }
 
 /// Redis's names in this range of Synod's keys.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_resp::Reply;
-use synod_resp::commands::shown;
+use synod_resp::commands::printable;
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
 
@@ -32,7 +32,7 @@ impl Rules {
             rules.add(word).map_err(|why| {
                 // Errors end up in logs.
                 let is_secret = matches!(word.first(), Some(b'>' | b'<' | b'#' | b'!'));
-                let rule = shown(if is_secret { &word[..1] } else { word });
+                let rule = printable(if is_secret { &word[..1] } else { word });
                 Reply::error(format!("ERR Error in ACL SETUSER modifier '{rule}': {why}"))
             })?;
         }

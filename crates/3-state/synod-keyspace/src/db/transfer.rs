@@ -1,24 +1,30 @@
-//! A key of any type as bytes, for a copy of it here or in another partition.
+//! Serializes a key of any type, to copy it within or between partitions.
 
 use bytes::Bytes;
 use synod_base::{Wire, wire};
 
-use super::{Db, Kind, Object};
-use crate::fail::Result;
+use super::{Db, Object};
+use crate::error::Result;
+use crate::kind::Kind;
 
 struct Contents {
     object: Object,
     string: Bytes,
-    /// The keys and values of each.
+    /// The items of each tree.
     trees: Vec<Vec<(Bytes, Bytes)>>,
 }
 
 wire!(struct Contents { object, string, trees });
 
 impl Db {
-    /// Of a key that was found; `None` if that is more than about so many bytes.
-    pub fn pack(&mut self, name: &Bytes, object: Object, most: usize) -> Result<Option<Bytes>> {
-        let Some(mut room) = most.checked_sub(object.length as usize) else { return Ok(None) };
+    /// Serializes an existing key. `None` if it exceeds about `max_bytes`.
+    pub fn pack(
+        &mut self,
+        name: &Bytes,
+        object: Object,
+        max_bytes: usize,
+    ) -> Result<Option<Bytes>> {
+        let Some(mut room) = max_bytes.checked_sub(object.length as usize) else { return Ok(None) };
         let string = self.read_string(name, object, 0..object.length)?.into();
         let mut trees = Vec::new();
         if object.kind != Kind::String {
@@ -36,15 +42,15 @@ impl Db {
         Ok(Some(Contents { object: Object { id: 0, ..object }, string, trees }.to_bytes()))
     }
 
-    /// The key becomes this, or goes. Nobody is told.
-    pub fn unpack(&mut self, name: &Bytes, parcel: Option<Bytes>) -> Result<()> {
+    /// Replaces the key, or deletes it for `None`, without notifications.
+    pub fn unpack(&mut self, name: &Bytes, dump: Option<Bytes>) -> Result<()> {
         let old = self.peek(name)?;
-        let Some(parcel) = parcel else { return old.map_or(Ok(()), |old| self.remove(name, old)) };
-        let Contents { object, string, trees } = Contents::from_bytes(parcel)?;
-        let (new, told) =
-            (Object { id: self.blank(object.kind).id, ..object }, self.published.len());
+        let Some(dump) = dump else { return old.map_or(Ok(()), |old| self.remove(name, old)) };
+        let Contents { object, string, trees } = Contents::from_bytes(dump)?;
+        let (new, published_before) =
+            (Object { id: self.new_object(object.kind).id, ..object }, self.published.len());
         self.replace_string(name, old, new, &string)?;
-        self.published.truncate(told);
+        self.published.truncate(published_before);
         for (tree, items) in [new.tree(), new.second_tree()].into_iter().zip(trees) {
             items.iter().try_for_each(|(key, value)| tree.insert_at(self, u64::MAX, key, value))?;
         }
@@ -52,5 +58,5 @@ impl Db {
     }
 }
 
-/// With this, whatever could be packed for another partition is within the limits of a command there.
+/// The overhead per item. It ensures that unpacking stays within the limits of a command.
 const ITEM_BYTES: usize = 32;

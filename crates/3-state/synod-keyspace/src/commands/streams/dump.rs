@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use synod_rdb::{self as rdb, Consumer, Pending, StreamEntry, StreamId};
 
-use super::ALL;
 use super::group::{Delivery, Group};
 use super::id::{EVERY_ID, Id};
 use super::stream::{Entry, Stream};
+use super::syntax::ALL;
 use crate::db::{Db, Object};
-use crate::fail::Result;
+use crate::error::Result;
 
 pub(crate) fn export(db: &mut Db, object: Object) -> Result<rdb::Stream> {
     let stream = Stream::of(db, object)?;
@@ -43,9 +43,9 @@ fn export_group(db: &mut Db, group: Group) -> Result<rdb::Group> {
     })
 }
 
-/// In the place of whatever has that name.
+/// Replaces any existing key.
 pub(crate) fn import(db: &mut Db, name: &Bytes, whole: rdb::Stream) -> Result<()> {
-    let mut stream = Stream::make(db, name)?;
+    let mut stream = Stream::create_key(db, name)?;
     for StreamEntry { id, fields } in whole.entries {
         let words = Vec::from_iter(fields.into_iter().flat_map(<[Bytes; 2]>::from));
         stream.append(db, id.into(), &words)?;

@@ -1,34 +1,35 @@
-//! What a partition tells for `INFO`, and the settings that it keeps.
+//! A partition's statistics for `INFO`, and its replicated settings.
 
 use synod_resp::number;
-use synod_resp::partition::{Facts, RESET_COUNTS, SETTINGS};
+use synod_resp::partition::{PartitionStats, RESET_STATS, SETTINGS};
 
 use super::Leader;
 use crate::db::{Db, parse_events, print_events};
-use crate::fail::Result;
-use crate::head::{Head, SCRIPTS};
+use crate::error::Result;
+use crate::header::Header;
+use crate::system_trees::SCRIPTS;
 
 impl Leader {
-    pub(super) fn facts(&mut self, settings: &[(String, String)]) -> Result<Facts> {
+    pub(super) fn stats(&mut self, settings: &[(String, String)]) -> Result<PartitionStats> {
         let db = &mut self.db;
-        db.attempt(|db| settings.iter().try_for_each(|(name, value)| set(db, name, value)))?;
+        db.atomically(|db| settings.iter().try_for_each(|(name, value)| set(db, name, value)))?;
         let counts = [
             ("used_memory", db.cache.bytes() as u64),
             ("used_memory_lua", db.lua.as_ref().map_or(0, |lua| lua.scripts.memory_bytes() as u64)),
-            ("used_disk", db.head.bytes),
+            ("used_disk", db.header.bytes),
             ("expired_keys", db.expired_keys),
             ("rdb_changes_since_last_save", self.changes),
             ("number_of_cached_scripts", SCRIPTS.len(db)?),
         ];
-        let Head { events, stream_block, quota, least_copies, .. } = db.head;
-        let numbers = [stream_block, quota, least_copies].map(|number| number.to_string());
+        let Header { events, stream_node_entries, quota, min_replicas, .. } = db.header;
+        let numbers = [stream_node_entries, quota, min_replicas].map(|number| number.to_string());
         let values = [print_events(events)].into_iter().chain(numbers);
-        Ok(Facts {
+        Ok(PartitionStats {
             leader: self.node,
-            keys: db.head.databases.0.iter().map(|one| (one.keys, one.expiring)).collect(),
+            keys: db.header.databases.0.iter().map(|one| (one.keys, one.expiring)).collect(),
             settings: SETTINGS.into_iter().map(String::from).zip(values).collect(),
             counts: counts.map(|(name, count)| (name.into(), count)).into(),
-            of_scripts: db.tally.clone(),
+            script_stats: db.stats.clone(),
         })
     }
 }
@@ -38,14 +39,14 @@ fn set(db: &mut Db, name: &str, value: &str) -> Result<()> {
         || format!("ERR CONFIG SET failed (possibly related to argument '{name}') - invalid value");
     let amount = || amount(value).ok_or_else(invalid);
     match name {
-        RESET_COUNTS => (db.tally, db.expired_keys) = Default::default(),
-        "notify-keyspace-events" => db.head.events = parse_events(value).ok_or_else(invalid)?,
-        "stream-node-max-entries" => db.head.stream_block = amount()?.min(u32::MAX.into()),
-        "maxmemory" => db.head.quota = amount()?,
-        "min-replicas-to-write" => db.head.least_copies = amount()?,
+        RESET_STATS => (db.stats, db.expired_keys) = Default::default(),
+        "notify-keyspace-events" => db.header.events = parse_events(value).ok_or_else(invalid)?,
+        "stream-node-max-entries" => db.header.stream_node_entries = amount()?.min(u32::MAX.into()),
+        "maxmemory" => db.header.quota = amount()?,
+        "min-replicas-to-write" => db.header.min_replicas = amount()?,
         _ => return Err(invalid().into()),
     }
-    db.head_changed();
+    db.mark_header_changed();
     Ok(())
 }
 

@@ -6,12 +6,12 @@
 use std::f64::consts::PI;
 use std::ops::Range;
 
-/// In metres; the one that Redis reckons with.
+/// The Earth's radius in meters, as in Redis.
 const RADIUS: f64 = 6_372_797.560_856;
 const MAX_LONGITUDE: f64 = 180.0;
 /// Where the square Mercator map ends.
 const MAX_LATITUDE: f64 = 85.051_128_78;
-/// Of a column, and of a row.
+/// Bits per coordinate.
 const BITS: u32 = 26;
 const CELLS: f64 = (1 << BITS) as f64;
 
@@ -42,7 +42,8 @@ impl Point {
         self.hash(MAX_LATITUDE) as f64
     }
 
-    /// The usual letters, whose grid goes to the poles. There are no bits for the eleventh.
+    /// The standard base-32 geohash, whose grid extends to the poles. The eleventh character carries no
+    /// bits.
     pub fn letters(self) -> Vec<u8> {
         let (hash, alphabet) = (self.hash(90.0), b"0123456789bcdefghjkmnpqrstuvwxyz");
         let letter = |place: u32| alphabet[(hash >> (2 * BITS - 5 * place) & 31) as usize];
@@ -62,7 +63,7 @@ impl Point {
     }
 
     fn hash(self, max_latitude: f64) -> u64 {
-        weave(cell(self.longitude, MAX_LONGITUDE), cell(self.latitude, max_latitude))
+        interleave(cell(self.longitude, MAX_LONGITUDE), cell(self.latitude, max_latitude))
     }
 }
 
@@ -102,7 +103,9 @@ impl Shape {
             })
         };
         let mut spans = Vec::new();
-        for hash in near(columns).map(|column| near(rows).map(|row| weave(column, row))).concat() {
+        for hash in
+            near(columns).map(|column| near(rows).map(|row| interleave(column, row))).concat()
+        {
             let span = (hash << (2 * shift)) as f64..((hash + 1) << (2 * shift)) as f64;
             if !spans.contains(&span) {
                 spans.push(span);
@@ -133,7 +136,7 @@ fn cell(degrees: f64, max: f64) -> i64 {
     ((degrees + max) / (2.0 * max) * CELLS).floor() as i64
 }
 
-fn weave(column: i64, row: i64) -> u64 {
+fn interleave(column: i64, row: i64) -> u64 {
     let spread =
         |cell: i64| (0..=BITS).map(|bit| (cell as u64 >> bit & 1) << (2 * bit)).sum::<u64>();
     spread(column) << 1 | spread(row)
@@ -145,11 +148,12 @@ mod tests {
 
     #[test]
     fn a_point_is_covered_once_by_a_shape_that_has_it_also_at_the_edges_of_the_map() {
-        let mut dice = fastrand::Rng::with_seed(1);
+        let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
-            let scale = 0.5_f64.powi(dice.i32(0..26));
+            let scale = 0.5_f64.powi(rng.i32(0..26));
             let mut near = |at: Point, scale: f64| {
-                let [east, north] = [400.0, 200.0].map(|most| (dice.f64() - 0.5) * most * scale);
+                let [east, north] =
+                    [400.0, 200.0].map(|max_count| (rng.f64() - 0.5) * max_count * scale);
                 let longitude = (at.longitude + east).clamp(-MAX_LONGITUDE, MAX_LONGITUDE);
                 Point {
                     longitude,
@@ -158,10 +162,10 @@ mod tests {
             };
             let mut centre = near(Point::default(), 1.0);
             let score = near(centre, scale).score();
-            centre.longitude *= if dice.bool() { 1.0 } else { -1.0 };
+            centre.longitude *= if rng.bool() { 1.0 } else { -1.0 };
             let point = Point::of_score(score);
             let radius = centre.metres_to(point);
-            let (width, height) = (4.0 * radius * dice.f64(), 4.0 * radius * dice.f64());
+            let (width, height) = (4.0 * radius * rng.f64(), 4.0 * radius * rng.f64());
             for shape in [Shape::Circle { radius }, Shape::Box { width, height }] {
                 let times = shape.cover(centre).iter().filter(|span| span.contains(&score)).count();
                 assert!(times == 1 || !shape.has(centre, point), "{score} within {radius} m");

@@ -10,15 +10,15 @@ use bytes::Bytes;
 use super::{Access, Permission};
 use crate::kv::KeyRange;
 
-/// A user's rights.
+/// The key ranges that a user may read and write.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Rights {
+pub struct RangePermissions {
     read: Spans,
     write: Spans,
 }
 
-impl Rights {
-    /// Of these permissions together.
+impl RangePermissions {
+    /// The union of these permissions.
     pub fn merged<'a>(permissions: impl Iterator<Item = &'a Permission>) -> Self {
         let (mut read, mut write) = (Vec::new(), Vec::new());
         for Permission { access, range } in permissions {
@@ -30,7 +30,7 @@ impl Rights {
                 write.push(span);
             }
         }
-        Rights { read: Spans::merged(read), write: Spans::merged(write) }
+        RangePermissions { read: Spans::merged(read), write: Spans::merged(write) }
     }
 
     /// Whether this is allowed in the whole range.
@@ -44,8 +44,8 @@ impl Rights {
         }
     }
 
-    /// Whether this is allowed with each of these keys. It takes no longer for many of them: every put under
-    /// a lease asks for all that hang on it.
+    /// Checks access to every key. It must stay fast for many keys, because each put with a lease checks
+    /// all keys of that lease.
     pub fn allow_all(&self, access: Access, keys: &BTreeSet<Bytes>) -> bool {
         match access {
             Access::Read => self.read.cover_all(keys),
@@ -103,14 +103,14 @@ impl Spans {
     }
 
     fn cover(&self, wanted: &Span) -> bool {
-        self.begun_by(&wanted.start).is_some_and(|span| ends_by(wanted, span))
+        self.last_starting_at(&wanted.start).is_some_and(|span| ends_by(wanted, span))
     }
 
     /// Goes from span to span, not from key to key.
     fn cover_all(&self, keys: &BTreeSet<Bytes>) -> bool {
         let mut next = keys.first();
         while let Some(key) = next {
-            next = match self.begun_by(key).map(|span| &span.end) {
+            next = match self.last_starting_at(key).map(|span| &span.end) {
                 Some(Some(end)) if key < end => {
                     keys.range::<[u8], _>((Included(&end[..]), Unbounded)).next()
                 }
@@ -122,7 +122,7 @@ impl Spans {
     }
 
     /// The last one that does not start behind this key.
-    fn begun_by(&self, key: &Bytes) -> Option<&Span> {
+    fn last_starting_at(&self, key: &Bytes) -> Option<&Span> {
         let behind = self.0.partition_point(|span| span.start <= *key);
         self.0.get(behind.checked_sub(1)?)
     }
@@ -145,47 +145,48 @@ mod tests {
         KeyRange { key: key.to_owned().into(), range_end: end.to_owned().into() }
     }
 
-    fn rights(granted: &[(Access, &str, &str)]) -> Rights {
+    fn range_permissions(granted: &[(Access, &str, &str)]) -> RangePermissions {
         let permissions: Vec<_> = granted
             .iter()
             .map(|(access, key, end)| Permission { access: *access, range: range(key, end) })
             .collect();
-        Rights::merged(permissions.iter())
+        RangePermissions::merged(permissions.iter())
     }
 
     #[test]
     fn ranges_that_touch_are_one() {
-        let rights = rights(&[
+        let range_permissions = range_permissions(&[
             (Access::Read, "c", "e"),
             (Access::Read, "a", "b"),
             (Access::Read, "b", "c"),
             (Access::Write, "b", ""),
         ]);
-        let may_read = |key, end| rights.allow(Access::Read, &range(key, end));
+        let may_read = |key, end| range_permissions.allow(Access::Read, &range(key, end));
         assert!(may_read("a", "e") && may_read("a", "") && may_read("dzz", ""));
         assert!(!may_read("a", "e\0") && !may_read("e", "") && !may_read("a", "\0"));
         assert!(!may_read("A", "") && !may_read("A", "b"));
-        assert!(rights.allow(Access::ReadWrite, &range("b", "")));
-        assert!(!rights.allow(Access::Write, &range("b", "c")));
+        assert!(range_permissions.allow(Access::ReadWrite, &range("b", "")));
+        assert!(!range_permissions.allow(Access::Write, &range("b", "c")));
     }
 
     #[test]
     fn an_open_range_has_every_key_behind_its_first() {
-        let rights = rights(&[(Access::ReadWrite, "k", "\0"), (Access::Read, "m", "n")]);
-        assert!(rights.allow(Access::Write, &range("k", "\0")));
-        assert!(rights.allow(Access::Read, &range("zzz", "")));
-        assert!(!rights.allow(Access::Read, &range("j", "\0")));
-        assert!(!super::Rights::default().allow(Access::Read, &range("k", "")));
+        let range_permissions =
+            range_permissions(&[(Access::ReadWrite, "k", "\0"), (Access::Read, "m", "n")]);
+        assert!(range_permissions.allow(Access::Write, &range("k", "\0")));
+        assert!(range_permissions.allow(Access::Read, &range("zzz", "")));
+        assert!(!range_permissions.allow(Access::Read, &range("j", "\0")));
+        assert!(!super::RangePermissions::default().allow(Access::Read, &range("k", "")));
     }
 
     /// Against a look at each key of a small alphabet.
     #[test]
     fn merged_ranges_allow_what_their_keys_allow() {
         let keys: Vec<String> = ('a'..='h').map(String::from).collect();
-        let mut dice = 7u32;
+        let mut rng = 7u32;
         let mut roll = |sides: usize| {
-            dice = dice.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-            (dice >> 16) as usize % sides
+            rng = rng.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+            (rng >> 16) as usize % sides
         };
         for _ in 0..2_000 {
             let granted: Vec<KeyRange> = (0..roll(4))
@@ -201,15 +202,23 @@ mod tests {
                 .iter()
                 .map(|range| Permission { access: Access::Read, range: range.clone() })
                 .collect();
-            let rights = Rights::merged(permissions.iter());
+            let range_permissions = RangePermissions::merged(permissions.iter());
             let wanted = range(&keys[from], &keys[to]);
             // Between two letters every key is granted or none is.
             let each = (from..to).all(|at| granted.iter().any(|r| r.contains(keys[at].as_bytes())));
-            assert_eq!(rights.allow(Access::Read, &wanted), each, "{granted:?} {wanted:?}");
+            assert_eq!(
+                range_permissions.allow(Access::Read, &wanted),
+                each,
+                "{granted:?} {wanted:?}"
+            );
             let some: BTreeSet<Bytes> =
                 keys.iter().filter(|_| roll(3) == 0).map(|key| key.clone().into()).collect();
             let each = some.iter().all(|key| granted.iter().any(|range| range.contains(key)));
-            assert_eq!(rights.allow_all(Access::Read, &some), each, "{granted:?} {some:?}");
+            assert_eq!(
+                range_permissions.allow_all(Access::Read, &some),
+                each,
+                "{granted:?} {some:?}"
+            );
         }
     }
 }

@@ -1,14 +1,16 @@
-//! [`Adding`]: the options of `ZADD`, which `ZINCRBY` and `GEOADD` are forms of.
+//! [`AddOptions`]: the options of `ZADD`, which `ZINCRBY` and `GEOADD` are forms of.
 
 use bytes::Bytes;
 use synod_resp::{Reply, number};
 
-use super::{Args, put, score};
-use crate::db::{Class, Db, Kind, Object};
-use crate::fail::{NOT_FLOAT, Result, SYNTAX, demand};
+use super::{put, score};
+use crate::commands::args::Args;
+use crate::db::{Db, EventClass, Object};
+use crate::error::{NOT_FLOAT, Result, SYNTAX, ensure};
+use crate::kind::Kind;
 
 #[derive(Default)]
-pub(crate) struct Adding {
+pub(crate) struct AddOptions {
     pub only_new: bool,
     pub only_old: bool,
     only_higher: bool,
@@ -17,9 +19,9 @@ pub(crate) struct Adding {
     increments: bool,
 }
 
-impl Adding {
+impl AddOptions {
     pub(in crate::commands) fn read(args: &mut Args<'_>, allowed: &[&'static str]) -> Self {
-        let mut adding = Adding::default();
+        let mut adding = AddOptions::default();
         while let Some(option) = args.one_of(allowed) {
             match option {
                 "nx" => adding.only_new = true,
@@ -38,7 +40,7 @@ impl Adding {
         let set = match db.open(name, Kind::SortedSet)? {
             Some(set) => set,
             None if self.only_old => return Ok((!self.increments).then_some(0_u64).into()),
-            None => db.make(name, Kind::SortedSet)?,
+            None => db.create_key(name, Kind::SortedSet)?,
         };
         let (mut added, mut changed, mut last) = (0, 0, None);
         for (member, given) in members {
@@ -50,7 +52,11 @@ impl Adding {
             }
         }
         if changed > 0 {
-            db.changed(name, Class::SortedSet, if self.increments { "zincr" } else { "zadd" });
+            db.signal_modified(
+                name,
+                EventClass::SortedSet,
+                if self.increments { "zincr" } else { "zadd" },
+            );
         }
         let count = if self.counts_changed { changed } else { added };
         Ok(if self.increments { last.into() } else { count.into() })
@@ -64,12 +70,12 @@ impl Adding {
         member: &[u8],
         given: f64,
     ) -> Result<Option<f64>> {
-        let Adding { only_new, only_old, only_higher, only_lower, increments, .. } = *self;
-        let must_look = only_new || only_old || only_higher || only_lower || increments;
-        let old = if must_look { score(db, set.tree(), member)? } else { None };
+        let AddOptions { only_new, only_old, only_higher, only_lower, increments, .. } = *self;
+        let must_load = only_new || only_old || only_higher || only_lower || increments;
+        let old = if must_load { score(db, set.tree(), member)? } else { None };
         let Some(old) = old else { return Ok((!only_old).then_some(given)) };
         let new = if increments { old + given } else { given };
-        demand(only_new || !new.is_nan(), "ERR resulting score is not a number (NaN)")?;
+        ensure(only_new || !new.is_nan(), "ERR resulting score is not a number (NaN)")?;
         let stays = only_new || (only_higher && new <= old) || (only_lower && new >= old);
         Ok((!stays).then_some(new))
     }
@@ -77,15 +83,15 @@ impl Adding {
 
 pub(super) fn add(db: &mut Db, args: &mut Args<'_>, increments: bool) -> Result<Reply> {
     let name = args.word()?;
-    let mut adding = Adding::read(args, &["nx", "xx", "gt", "lt", "ch", "incr"]);
+    let mut adding = AddOptions::read(args, &["nx", "xx", "gt", "lt", "ch", "incr"]);
     adding.increments |= increments;
     let (pairs @ [_, ..], []) = args.rest.as_chunks() else { return Err(SYNTAX) };
-    let Adding { only_new, only_old, only_higher, only_lower, increments, .. } = adding;
-    demand(!(only_new && only_old), "ERR XX and NX options at the same time are not compatible")?;
+    let AddOptions { only_new, only_old, only_higher, only_lower, increments, .. } = adding;
+    ensure(!(only_new && only_old), "ERR XX and NX options at the same time are not compatible")?;
     let clash = "ERR GT, LT, and/or NX options at the same time are not compatible";
-    demand(u8::from(only_new) + u8::from(only_higher) + u8::from(only_lower) <= 1, clash)?;
+    ensure(u8::from(only_new) + u8::from(only_higher) + u8::from(only_lower) <= 1, clash)?;
     let too_many = "ERR INCR option supports a single increment-element pair";
-    demand(!increments || pairs.len() == 1, too_many)?;
+    ensure(!increments || pairs.len() == 1, too_many)?;
     let members = pairs.iter().map(|[score, member]| Some((member, number::float(score)?)));
     adding.run(db, name, &members.collect::<Option<Vec<_>>>().ok_or(NOT_FLOAT)?)
 }

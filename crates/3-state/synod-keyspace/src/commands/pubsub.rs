@@ -7,10 +7,10 @@ use synod_resp::limits::{MAX_KEY_BYTES, MAX_READ_BYTES};
 use synod_resp::partition::Topic;
 use synod_resp::{Reply, glob};
 
-use super::{Args, Family};
+use super::args::{Args, Family};
 use crate::db::Db;
-use crate::fail::Result;
-use crate::post::Publication;
+use crate::error::Result;
+use crate::pubsub::Publication;
 use crate::store::ELEMENT_COST;
 
 pub(super) const COMMANDS: Family = &[
@@ -28,17 +28,17 @@ fn publish(db: &mut Db, args: &mut Args<'_>, is_shard: bool) -> Result<Reply> {
     if channel.len() > MAX_KEY_BYTES {
         return Err(format!("ERR channel name exceeds the limit of {MAX_KEY_BYTES} bytes").into());
     }
-    db.spend(ELEMENT_COST + channel.len() + text.len())?;
+    db.charge(ELEMENT_COST + channel.len() + text.len())?;
     let mut steps = 0;
-    for pattern in db.post.patterns() {
-        steps += STEP_COST * glob::judge(pattern, &channel).1;
+    for pattern in db.pubsub.patterns() {
+        steps += STEP_COST * glob::matches_with_cost(pattern, &channel).1;
         if steps > MAX_READ_BYTES {
             break;
         }
     }
-    db.spend(steps)?;
+    db.charge(steps)?;
     let publication = Publication { is_shard, channel, text };
-    let receivers = db.post.receivers(&publication);
+    let receivers = db.pubsub.receivers(&publication);
     db.published.push(publication);
     Ok(receivers.into())
 }
@@ -46,15 +46,15 @@ fn publish(db: &mut Db, args: &mut Args<'_>, is_shard: bool) -> Result<Reply> {
 fn names(db: &Db, args: &mut Args<'_>, kind: fn(Bytes) -> Topic) -> Result<BTreeSet<Bytes>> {
     let pattern = args.word().map_or(&b"*"[..], |word| word);
     args.end()?;
-    let own = db.post.topics().filter(|topic| **topic == kind(topic.name().clone()));
+    let own = db.pubsub.topics().filter(|topic| **topic == kind(topic.name().clone()));
     Ok(own.map(Topic::name).filter(|name| glob::matches(pattern, name)).cloned().collect())
 }
 
 fn subscribers(db: &Db, args: &Args<'_>, kind: fn(Bytes) -> Topic) -> Reply {
     let pair =
-        |name: &Bytes| [name.clone().into(), db.post.subscribers(&kind(name.clone())).into()];
+        |name: &Bytes| [name.clone().into(), db.pubsub.subscribers(&kind(name.clone())).into()];
     Reply::Array(args.rest.iter().flat_map(pair).collect())
 }
 
-/// Of matching a pattern, which is done again for counting and for delivering.
+/// The cost per pattern-matching step. Matching is repeated for counting and for delivery.
 const STEP_COST: usize = 16;

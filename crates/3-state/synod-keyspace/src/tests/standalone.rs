@@ -3,14 +3,16 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use synod_base::{Decoder, Encoder, Wire};
-use synod_resp::partition::{Answer, Ask, Batch, Many, Mode, Names, Rights, Ticket};
+use synod_resp::partition::{
+    Answer, Batch, Combined, Mode, NameRanges, Permissions, Request, Ticket,
+};
 use synod_resp::{Protocol, Reply, commands};
 
-use crate::tests::draw::{Draw, templates};
+use crate::tests::generator::{Generator, templates};
 use crate::tests::partition::Partition;
 use crate::tests::{families, seeds, shown, words};
 
-const WALL: u64 = 1_800_000_000_000;
+const WALL_CLOCK_MS: u64 = 1_800_000_000_000;
 
 const EXTREME: &str = "KEY|KEY|M|LONG||0|1|2|-1|-0|*|$|>|+|-|(|[|~|nan|inf|-inf|1e308|5e-324|180|-85.05112878|\
     4294967296|-2147483649|4611686018427387904|\
@@ -21,7 +23,8 @@ const EXTREME: &str = "KEY|KEY|M|LONG||0|1|2|-1|-0|*|$|>|+|-|(|[|~|nan|inf|-inf|
 #[test]
 fn no_words_make_a_command_panic_and_all_room_comes_back_after_a_flush() {
     for seed in seeds() {
-        let (mut draw, mut partition) = (Draw::new(seed), Partition::new(Protocol::Resp3, WALL));
+        let (mut generator, mut partition) =
+            (Generator::new(seed), Partition::new(Protocol::Resp3, WALL_CLOCK_MS));
         let mut all = Vec::new();
         for spec in commands::all() {
             let name = spec.name.replace('|', " ");
@@ -30,22 +33,22 @@ fn no_words_make_a_command_panic_and_all_room_comes_back_after_a_flush() {
                 let length = spec.arity.unsigned_abs() + if spec.arity < 0 { more } else { 0 };
                 while command.len() < length as usize {
                     let is_key = command.len() == 1 && more < 2;
-                    command.extend(draw.command(if is_key { "KEY" } else { EXTREME }));
+                    command.extend(generator.command(if is_key { "KEY" } else { EXTREME }));
                 }
                 all.push(command);
             }
         }
         for template in families::ALL.map(templates).concat().repeat(10) {
-            let mut command = draw.command(template);
-            (0..draw.dice.u8(..3)).for_each(|_| draw.spoil(&mut command, EXTREME));
+            let mut command = generator.command(template);
+            (0..generator.rng.u8(..3)).for_each(|_| generator.mutate(&mut command, EXTREME));
             all.push(command);
         }
-        draw.dice.shuffle(&mut all);
+        generator.rng.shuffle(&mut all);
         for command in all {
-            partition.wall += draw.dice.u64(..5);
-            let ran = catch_unwind(AssertUnwindSafe(|| partition.run(&command)));
-            assert!(ran.is_ok(), "seed {seed}: {}", shown(&command));
-            if draw.dice.u16(..300) == 0 {
+            partition.wall_clock_ms += generator.rng.u64(..5);
+            let executed = catch_unwind(AssertUnwindSafe(|| partition.run(&command)));
+            assert!(executed.is_ok(), "seed {seed}: {}", shown(&command));
+            if generator.rng.u16(..300) == 0 {
                 partition.change_leader();
             }
         }
@@ -60,9 +63,9 @@ fn no_words_make_a_command_panic_and_all_room_comes_back_after_a_flush() {
 
 #[test]
 fn sorting_and_storing_reach_no_key_without_the_right_to_it() {
-    let mut partition = Partition::new(Protocol::Resp2, WALL);
-    let own = Names(vec![("a".into(), Some("b".into()))]);
-    partition.batch.rights = Some(Rights { read: own.clone(), write: own });
+    let mut partition = Partition::new(Protocol::Resp2, WALL_CLOCK_MS);
+    let own = NameRanges(vec![("a".into(), Some("b".into()))]);
+    partition.batch.permissions = Some(Permissions { read: own.clone(), write: own });
     for allowed in ["rpush a 1", "sort a by a* get a*->f get # store a2"] {
         assert!(matches!(partition.run(&words(allowed)), Reply::Int(1..)), "{allowed}");
     }
@@ -76,31 +79,31 @@ fn sorting_and_storing_reach_no_key_without_the_right_to_it() {
 
 #[test]
 fn a_key_that_a_failed_command_has_seen_gone_stays_gone_for_a_leader_whose_clock_is_behind() {
-    let mut partition = Partition::new(Protocol::Resp2, WALL);
+    let mut partition = Partition::new(Protocol::Resp2, WALL_CLOCK_MS);
     assert_eq!(partition.run(&words("set lock me px 5")), Reply::OK);
     // Before the next sweep.
-    partition.wall = WALL + 6;
+    partition.wall_clock_ms = WALL_CLOCK_MS + 6;
     assert_eq!(partition.run(&words("rename lock other")), Reply::error("ERR no such key"));
-    partition.wall = WALL;
+    partition.wall_clock_ms = WALL_CLOCK_MS;
     partition.change_leader();
     assert_eq!(partition.run(&words("exists lock")), Reply::Int(0));
 }
 
 /// One batch for each line, the first of its lane, in one call.
-fn convoy(lines: &[&str], mode: &Mode) -> Ask {
+fn combined_request(lines: &[&str], mode: &Mode) -> Request {
     let mut all = Encoder::new();
     for (line, lane) in lines.iter().zip(1..) {
         let (ticket, commands) = (Ticket { lane, number: 1 }, vec![words(line)]);
         Batch { ticket, commands, mode: mode.clone(), ..Batch::default() }.put(&mut all);
     }
-    Ask::Many(Many { count: lines.len() as u32, all: all.into_bytes() })
+    Request::Combined(Combined { count: lines.len() as u32, all: all.into_bytes() })
 }
 
 fn replies_in(answer: Answer) -> Vec<Reply> {
-    let Answer::Many(Many { count, all }) = answer else { panic!("{answer:?}") };
+    let Answer::Combined(Combined { count, all }) = answer else { panic!("{answer:?}") };
     let mut all = Decoder::new(all);
     let reply = |_| match Answer::take(&mut all).unwrap() {
-        Answer::Ran(ran) => Reply::decode(&ran.replies).unwrap().unwrap().0,
+        Answer::Executed(executed) => Reply::decode(&executed.replies).unwrap().unwrap().0,
         other => panic!("{other:?}"),
     };
     (0..count).map(reply).collect()
@@ -108,11 +111,11 @@ fn replies_in(answer: Answer) -> Vec<Reply> {
 
 #[test]
 fn batches_that_come_together_happen_once_each_and_none_behind_the_last_answer() {
-    let mut partition = Partition::new(Protocol::Resp2, WALL);
+    let mut partition = Partition::new(Protocol::Resp2, WALL_CLOCK_MS);
     partition.run(&words("setrange large 600000 x"));
     let lines = ["incr n", "incr large", "incr n", "get large", "incr n"];
     for _ in 0..2 {
-        let replies = replies_in(partition.ask(convoy(&lines, &Mode::Each)));
+        let replies = replies_in(partition.request(combined_request(&lines, &Mode::Each)));
         let [Reply::Int(1), Reply::Error(_), Reply::Int(2), Reply::Bulk(_)] = replies[..] else {
             panic!("{} replies, first {:?}", replies.len(), replies[0]);
         };
@@ -123,8 +126,8 @@ fn batches_that_come_together_happen_once_each_and_none_behind_the_last_answer()
 
 #[test]
 fn batches_that_may_wait_cannot_come_together() {
-    let mut partition = Partition::new(Protocol::Resp2, WALL);
-    let answer = partition.ask(convoy(&["incr n", "blpop jobs 0"], &Mode::Wait));
+    let mut partition = Partition::new(Protocol::Resp2, WALL_CLOCK_MS);
+    let answer = partition.request(combined_request(&["incr n", "blpop jobs 0"], &Mode::Wait));
     assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
     assert_eq!(partition.run(&words("exists n")), Reply::Int(0));
 }

@@ -6,9 +6,10 @@ use synod_resp::Reply;
 use super::group::Group;
 use super::id::Id;
 use super::stream::Stream;
-use super::{Args, bad_subcommand, no_group, option};
-use crate::db::{Class, Db};
-use crate::fail::{Result, demand};
+use super::syntax::{bad_subcommand, no_group, option};
+use crate::commands::args::Args;
+use crate::db::{Db, EventClass};
+use crate::error::{Result, ensure};
 
 const NEEDS_KEY: &str = "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want \
     to use the MKSTREAM option to create an empty stream automatically.";
@@ -22,7 +23,7 @@ fn options(args: &mut Args<'_>, is_create: bool) -> Result<(Option<u64>, bool)> 
         } else {
             option(args, &["entriesread"]).ok_or_else(|| bad_subcommand(args))?;
             read = args.int()?;
-            demand(read >= -1, "ERR value for ENTRIESREAD must be positive or -1")?;
+            ensure(read >= -1, "ERR value for ENTRIESREAD must be positive or -1")?;
         }
     }
     Ok((u64::try_from(read).ok(), may_make))
@@ -39,14 +40,14 @@ pub(super) fn create(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (entries_read, may_make) = options(args, true)?;
     let mut stream = match Stream::open(db, key)? {
         Some(stream) => stream,
-        None if may_make => Stream::make(db, key).inspect(|_| db.touch(key))?,
+        None if may_make => Stream::create_key(db, key).inspect(|_| db.touch(key))?,
         None => return Err(NEEDS_KEY.into()),
     };
-    demand(more <= 3, bad_subcommand(args))?;
+    ensure(more <= 3, bad_subcommand(args))?;
     let id = if id == "$" { stream.counters.last_id } else { Id::parse(id)? };
-    demand(stream.group(db, name)?.is_none(), "BUSYGROUP Consumer Group name already exists")?;
+    ensure(stream.group(db, name)?.is_none(), "BUSYGROUP Consumer Group name already exists")?;
     stream.add_group(db, name.clone(), id, entries_read)?;
-    db.notify(key, Class::Stream, "xgroup-create");
+    db.notify(key, EventClass::Stream, "xgroup-create");
     Ok(Reply::OK)
 }
 
@@ -54,11 +55,11 @@ pub(super) fn set_id(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let (key, name, id, more) = (args.word()?, args.word()?, args.word()?, args.rest.len());
     let (entries_read, _) = options(args, false)?;
     let (stream, mut group) = open(db, key, name)?;
-    demand(more <= 2, bad_subcommand(args))?;
+    ensure(more <= 2, bad_subcommand(args))?;
     group.last_id = if id == "$" { stream.counters.last_id } else { Id::parse_bound(id, 0)? };
     group.entries_read = entries_read;
     group.save(db)?;
-    db.notify(key, Class::Stream, "xgroup-setid");
+    db.notify(key, EventClass::Stream, "xgroup-setid");
     Ok(Reply::OK)
 }
 
@@ -68,7 +69,7 @@ pub(super) fn destroy(db: &mut Db, args: &mut Args<'_>) -> Result<Reply> {
     let Some(group) = stream.group(db, args.word()?)? else { return Ok(false.into()) };
     group.destroy(db)?;
     // Unlike other changes of groups this counts as a write, so that its readers wake.
-    db.changed(key, Class::Stream, "xgroup-destroy");
+    db.signal_modified(key, EventClass::Stream, "xgroup-destroy");
     Ok(true.into())
 }
 
@@ -77,7 +78,7 @@ pub(super) fn create_consumer(db: &mut Db, args: &mut Args<'_>) -> Result<Reply>
     let (_, group) = open(db, key, name)?;
     let is_new = !group.has_consumer(db, consumer)?;
     if is_new {
-        group.greet(db, key, consumer)?;
+        group.touch_consumer(db, key, consumer)?;
     }
     Ok(is_new.into())
 }
@@ -86,7 +87,7 @@ pub(super) fn delete_consumer(db: &mut Db, args: &mut Args<'_>) -> Result<Reply>
     let (key, name, consumer) = (args.word()?, args.word()?, args.word()?);
     let pending = open(db, key, name)?.1.remove_consumer(db, consumer)?;
     if pending.is_some() {
-        db.notify(key, Class::Stream, "xgroup-delconsumer");
+        db.notify(key, EventClass::Stream, "xgroup-delconsumer");
     }
     Ok(pending.unwrap_or(0).into())
 }

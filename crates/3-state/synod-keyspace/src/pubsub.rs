@@ -1,29 +1,29 @@
-//! [`Post`]: which node has subscribers to what, and the messages that it has yet to fetch.
+//! [`PubSub`]: each node's subscriptions and undelivered messages.
 //!
-//! Nodes tell a new leader their topics, and in its first seconds get from it what they have missed.
+//! Nodes register their topics with a new leader, which replays missed messages during its first seconds.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use synod_base::{NodeId, ProposalId};
 use synod_resp::glob;
-use synod_resp::partition::{Answer, Listen, Mark, Message, Topic};
+use synod_resp::partition::{Answer, Listen, Message, TermSeq, Topic};
 
-use crate::leader::{Answers, GONE_MS, HOLD_MS};
+use crate::long_poll::{Answers, CALLER_TIMEOUT_MS, LONG_POLL_MS};
 
-pub(crate) struct Post {
-    last: Mark,
+pub(crate) struct PubSub {
+    last: TermSeq,
     mailboxes: BTreeMap<NodeId, Mailbox>,
-    began: u64,
+    started_at_ms: u64,
     /// The newest publications and their bytes, for nodes that have yet to find this leader.
-    early: Option<(VecDeque<Posted>, usize)>,
-    pub unlogged: Vec<Posted>,
-    /// Of the last publication, or higher.
+    backlog: Option<(VecDeque<NumberedPublication>, usize)>,
+    pub unlogged: Vec<NumberedPublication>,
+    /// At least the number of the last publication.
     number: u64,
 }
 
 /// Numbers ascend, also from leader to leader.
-pub(crate) type Posted = (u64, Publication);
+pub(crate) type NumberedPublication = (u64, Publication);
 
 #[derive(Clone)]
 pub(crate) struct Publication {
@@ -35,22 +35,29 @@ pub(crate) struct Publication {
 synod_base::wire!(struct Publication { is_shard, channel, text });
 
 struct Mailbox {
-    name: Mark,
-    /// The node's start, and the number of its newest ask.
+    name: TermSeq,
+    /// The node's start number and the number of its latest poll.
     newest: (u32, u64),
-    heard: u64,
+    last_seen_ms: u64,
     held: Option<ProposalId>,
     topics: BTreeMap<Topic, u32>,
-    /// So many have arrived; the rest is kept.
-    arrived: u64,
+    /// The count of messages that the node has acknowledged.
+    acked: u64,
     messages: VecDeque<(u64, Message)>,
     bytes: usize,
 }
 
-impl Post {
-    pub fn new(reign: u64, now: u64, number: u64) -> Self {
-        let (last, early) = (Mark { reign, count: 0 }, Some(Default::default()));
-        Post { last, mailboxes: BTreeMap::new(), began: now, early, unlogged: Vec::new(), number }
+impl PubSub {
+    pub fn new(term: u64, now: u64, number: u64) -> Self {
+        let (last, backlog) = (TermSeq { term, count: 0 }, Some(Default::default()));
+        PubSub {
+            last,
+            mailboxes: BTreeMap::new(),
+            started_at_ms: now,
+            backlog,
+            unlogged: Vec::new(),
+            number,
+        }
     }
 
     pub fn listen(&mut self, now: u64, id: ProposalId, listen: Listen, answers: &mut Answers) {
@@ -67,17 +74,17 @@ impl Post {
             self.mailboxes.insert(id.node, Mailbox::new(self.last));
         }
         let own = self.mailboxes.get_mut(&id.node).expect("it is known, or new");
-        (own.newest, own.heard, own.held) = (newest, now, Some(id));
+        (own.newest, own.last_seen_ms, own.held) = (newest, now, Some(id));
         for (topic, subscribers) in &listen.topics {
             match subscribers {
                 0 => own.topics.remove(topic),
                 _ => own.topics.insert(topic.clone(), *subscribers),
             };
         }
-        match (listen.mailbox, listen.was_in, &self.early) {
-            (Some((_, arrived)), ..) => own.on_arrived(arrived),
-            (None, Some(was), Some((early, _))) if was.reign < self.last.reign => {
-                early.iter().filter(|one| one.0 > was.count).for_each(|one| _ = own.take(one));
+        match (listen.mailbox, listen.resume_after, &self.backlog) {
+            (Some((_, acked)), ..) => own.on_acked(acked),
+            (None, Some(was), Some((backlog, _))) if was.term < self.last.term => {
+                backlog.iter().filter(|one| one.0 > was.count).for_each(|one| _ = own.take(one));
             }
             _ => {}
         }
@@ -86,36 +93,37 @@ impl Post {
         }
     }
 
-    /// Whether somebody may get it.
+    /// Returns whether the publication may have a recipient.
     pub fn publish(&mut self, number: u64, publication: &Publication) -> bool {
-        // They are parts of a batch, which they would keep in memory.
+        // Copy them, because slices would keep the whole batch in memory.
         let [channel, text] = [&publication.channel, &publication.text].map(|b| b.to_vec().into());
-        let posted = (number, Publication { channel, text, ..*publication });
-        let takers: usize = self.mailboxes.values_mut().map(|own| own.take(&posted)).sum();
-        let is_wanted = takers > 0 || self.early.is_some();
+        let published = (number, Publication { channel, text, ..*publication });
+        let recipients: usize = self.mailboxes.values_mut().map(|own| own.take(&published)).sum();
+        let is_wanted = recipients > 0 || self.backlog.is_some();
         if is_wanted {
             self.number = number;
-            self.unlogged.push(posted.clone());
-            self.keep(posted);
+            self.unlogged.push(published.clone());
+            self.add_to_backlog(published);
         }
         is_wanted
     }
 
-    pub fn keep(&mut self, posted: Posted) {
-        let Some((early, bytes)) = &mut self.early else { return };
-        let size = |(_, one): &Posted| MESSAGE_BYTES + one.channel.len() + one.text.len();
-        *bytes += size(&posted);
-        early.push_back(posted);
+    pub fn add_to_backlog(&mut self, published: NumberedPublication) {
+        let Some((backlog, bytes)) = &mut self.backlog else { return };
+        let size =
+            |(_, one): &NumberedPublication| MESSAGE_BYTES + one.channel.len() + one.text.len();
+        *bytes += size(&published);
+        backlog.push_back(published);
         while *bytes > MAILBOX_BYTES / 2 {
-            *bytes -= early.pop_front().as_ref().map_or(*bytes, size);
+            *bytes -= backlog.pop_front().as_ref().map_or(*bytes, size);
         }
     }
 
     /// No node will ask for a publication before this one.
     pub fn first_needed(&self) -> u64 {
-        let early = self.early.as_ref().and_then(|(early, _)| Some(early.front()?.0));
+        let backlog = self.backlog.as_ref().and_then(|(backlog, _)| Some(backlog.front()?.0));
         let waiting = self.mailboxes.values().filter_map(|own| Some(own.messages.front()?.0));
-        waiting.chain(early).min().unwrap_or(u64::MAX)
+        waiting.chain(backlog).min().unwrap_or(u64::MAX)
     }
 
     pub fn receivers(&self, publication: &Publication) -> u64 {
@@ -137,12 +145,14 @@ impl Post {
     }
 
     /// Answers those that have messages or have waited long enough, and forgets nodes that do not keep up.
-    pub fn tend(&mut self, now: u64, answers: &mut Answers) {
-        self.early.take_if(|_| now.abs_diff(self.began) > GONE_MS);
+    pub fn maintain(&mut self, now: u64, answers: &mut Answers) {
+        self.backlog.take_if(|_| now.abs_diff(self.started_at_ms) > CALLER_TIMEOUT_MS);
         self.mailboxes.retain(|_, own| {
-            let is_gone = own.held.is_none() && now.abs_diff(own.heard) > GONE_MS;
-            if own.held.is_some() && (own.bytes > 0 || now.abs_diff(own.heard) >= HOLD_MS) {
-                own.heard = now;
+            let is_gone = own.held.is_none() && now.abs_diff(own.last_seen_ms) > CALLER_TIMEOUT_MS;
+            if own.held.is_some()
+                && (own.bytes > 0 || now.abs_diff(own.last_seen_ms) >= LONG_POLL_MS)
+            {
+                own.last_seen_ms = now;
                 own.deliver(self.number, answers);
             }
             !is_gone && own.bytes <= MAILBOX_BYTES
@@ -150,7 +160,7 @@ impl Post {
     }
 
     pub fn is_due(&self, now: u64) -> bool {
-        self.mailboxes.values().any(|own| now.abs_diff(own.heard) >= HOLD_MS)
+        self.mailboxes.values().any(|own| now.abs_diff(own.last_seen_ms) >= LONG_POLL_MS)
     }
 
     pub fn held(&self) -> impl Iterator<Item = ProposalId> {
@@ -159,13 +169,13 @@ impl Post {
 }
 
 impl Mailbox {
-    fn new(name: Mark) -> Self {
+    fn new(name: TermSeq) -> Self {
         let (newest, topics, messages) = Default::default();
-        Mailbox { name, newest, heard: 0, held: None, topics, arrived: 0, messages, bytes: 0 }
+        Mailbox { name, newest, last_seen_ms: 0, held: None, topics, acked: 0, messages, bytes: 0 }
     }
 
-    /// For how many topics.
-    fn take(&mut self, (number, publication): &Posted) -> usize {
+    /// Queues the publication once per matching topic, and returns that count.
+    fn take(&mut self, (number, publication): &NumberedPublication) -> usize {
         let before = self.messages.len();
         for (topic, _) in matching(&self.topics, publication) {
             if self.bytes > MAILBOX_BYTES {
@@ -179,10 +189,10 @@ impl Mailbox {
         self.messages.len() - before
     }
 
-    fn on_arrived(&mut self, arrived: u64) {
-        let count = self.messages.len().min(arrived.saturating_sub(self.arrived) as usize);
+    fn on_acked(&mut self, acked: u64) {
+        let count = self.messages.len().min(acked.saturating_sub(self.acked) as usize);
         self.bytes -= self.messages.drain(..count).map(|one| cost(&one.1)).sum::<usize>();
-        self.arrived += count as u64;
+        self.acked += count as u64;
     }
 
     fn deliver(&mut self, last: u64, answers: &mut Answers) {
@@ -194,8 +204,9 @@ impl Mailbox {
         let messages =
             Vec::from_iter(self.messages.iter().map(|one| &one.1).take_while(fits).cloned());
         let up_to = self.messages.get(messages.len()).map_or(last, |next| next.0 - 1);
-        let mailbox = (self.name, self.arrived + messages.len() as u64);
-        answers.extend(self.held.take().map(|id| (id, Answer::Mail { mailbox, up_to, messages })));
+        let mailbox = (self.name, self.acked + messages.len() as u64);
+        answers
+            .extend(self.held.take().map(|id| (id, Answer::Messages { mailbox, up_to, messages })));
     }
 }
 

@@ -11,7 +11,7 @@ const NAMED: i64 = 5_000_000_000;
 /// What `XINFO` tells of a clock, or of Redis's own structures.
 const PRIVATE: [&str; 4] = ["idle", "seen-time", "radix-tree-keys", "radix-tree-nodes"];
 
-pub fn are_alike(command: &[Bytes], is_spoilt: bool, ours: &Reply, theirs: &Reply) -> bool {
+pub fn are_equivalent(command: &[Bytes], is_mutated: bool, ours: &Reply, theirs: &Reply) -> bool {
     let name = std::str::from_utf8(&command[0]).unwrap();
     match (name, ours, theirs) {
         _ if ours == theirs => true,
@@ -21,7 +21,7 @@ pub fn are_alike(command: &[Bytes], is_spoilt: bool, ours: &Reply, theirs: &Repl
         // Of two faults either may be named.
         (_, Reply::Error(a), Reply::Error(b)) => {
             let begins = |start: &str| [a, b].iter().any(|one| one.starts_with(start.as_bytes()));
-            begins("WRONGTYPE") || (is_spoilt && begins("ERR syntax error"))
+            begins("WRONGTYPE") || (is_mutated && begins("ERR syntax error"))
         }
         (
             "ttl" | "pttl" | "expiretime" | "pexpiretime",

@@ -1,0 +1,27 @@
+//! Whether a write may run, given free disk space, `maxmemory` and `min-replicas-to-write`.
+
+use bytes::Bytes;
+use synod_resp::commands::{self, GROWS, WRITE};
+
+use crate::db::Db;
+use crate::error::{DISK_FULL, Result, ensure};
+
+/// Checks all commands up front, so that a transaction does not run out of space halfway.
+pub(crate) fn admit_transaction(db: &mut Db, all: &[Vec<Bytes>]) -> Result<()> {
+    let specs = all.iter().filter_map(|words| commands::find(words).ok());
+    check_writable(db, specs.fold(0, |flags, spec| flags | spec.flags))?;
+    db.caller.has_room = check_writable(db, GROWS).is_ok();
+    Ok(())
+}
+
+/// Whether a command with these flags may run now.
+pub(super) fn check_writable(db: &Db, flags: u16) -> Result<()> {
+    if flags & GROWS != 0 && !db.caller.has_room {
+        ensure(!db.is_full, DISK_FULL)?;
+        let fits =
+            db.header.quota == 0 || db.header.bytes <= db.header.quota / u64::from(db.partitions);
+        ensure(fits, "OOM command not allowed when used memory > 'maxmemory'.")?;
+    }
+    let is_safe = flags & WRITE == 0 || db.synced_replicas >= db.header.min_replicas;
+    ensure(is_safe, "NOREPLICAS Not enough good replicas to write.")
+}

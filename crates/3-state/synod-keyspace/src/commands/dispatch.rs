@@ -1,0 +1,90 @@
+//! Maps a command to its handler and runs it. Scripts call back into this module for `redis.call`.
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use synod_resp::Reply;
+use synod_resp::commands::{self, ALL_PARTITIONS, Spec};
+
+use super::admission::check_writable;
+use super::args::{Args, Family, Handler};
+use super::{
+    bitmaps, databases, dump, expiry, geo, hash_ttl, hashes, hyperloglog, keys, lcs, lists, pubsub,
+    scripts, sets, sort, sorted_sets, streams, strings,
+};
+use crate::db::Db;
+use crate::error::{CommandError, Result, ensure};
+
+const FAMILIES: &[Family] = &[
+    bitmaps::COMMANDS,
+    databases::COMMANDS,
+    dump::COMMANDS,
+    expiry::COMMANDS,
+    geo::COMMANDS,
+    hash_ttl::COMMANDS,
+    hashes::COMMANDS,
+    hyperloglog::COMMANDS,
+    keys::COMMANDS,
+    lcs::COMMANDS,
+    lists::COMMANDS,
+    pubsub::COMMANDS,
+    scripts::COMMANDS,
+    sets::COMMANDS,
+    sort::COMMANDS,
+    sorted_sets::COMMANDS,
+    streams::COMMANDS,
+    strings::COMMANDS,
+];
+
+/// By the id of a [`Spec`].
+static HANDLERS: LazyLock<Vec<Option<Handler>>> = LazyLock::new(|| {
+    let mut handlers = vec![None; commands::all().len()];
+    for (name, handler) in FAMILIES.iter().copied().flatten() {
+        handlers[commands::named(name.as_bytes()).expect("it has a row").id] = Some(*handler);
+    }
+    handlers
+});
+
+/// Client errors are returned as replies, so `Err` is always a halt. `forbidden_flags` is
+/// [`ALL_PARTITIONS`] if the command is not also sent to the other partitions.
+pub(crate) fn run(db: &mut Db, words: &[Bytes], forbidden_flags: u16) -> Result<Reply> {
+    commands::find(words).map_or_else(Ok, |spec| run_spec(db, spec, words, forbidden_flags))
+}
+
+pub(super) fn run_spec(
+    db: &mut Db,
+    spec: &'static Spec,
+    words: &[Bytes],
+    forbidden_flags: u16,
+) -> Result<Reply> {
+    let done = db.atomically(|db| {
+        let handler = HANDLERS[spec.id].ok_or("ERR Command not allowed inside a transaction")?;
+        db.caller
+            .permissions
+            .as_ref()
+            .map_or(Ok(()), |permissions| permissions.check(spec, words))?;
+        check_writable(db, spec.flags)?;
+        ensure(
+            db.partitions == 1 || !spec.is(forbidden_flags & ALL_PARTITIONS),
+            NEEDS_ALL_PARTITIONS,
+        )?;
+        handler(db, &mut Args::new(spec, words))
+    });
+    match done {
+        Err(CommandError::Reply(words)) => Ok(Reply::Error(words)),
+        other => other,
+    }
+}
+
+const NEEDS_ALL_PARTITIONS: &str =
+    "ERR this command affects all partitions and is not allowed in a script or a transaction";
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_command_that_a_partition_is_sent_has_its_function() {
+        use synod_resp::commands::{LOCAL, all};
+        let missing = all().iter().filter(|s| !s.is(LOCAL) && super::HANDLERS[s.id].is_none());
+        assert_eq!(Vec::from_iter(missing.map(|spec| spec.name)), [""; 0]);
+    }
+}

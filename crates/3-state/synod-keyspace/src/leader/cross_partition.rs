@@ -1,0 +1,186 @@
+//! A cross-partition command runs in its home partition, to which the others lend their keys.
+//!
+//! The home's patch holds both the local effects and the new values of the borrowed keys, and is the commit
+//! point. A lent key stays locked until it is returned, which any node can do from the home's transaction
+//! record.
+
+use synod_base::{ProposalId, Wire, wire};
+use synod_resp::limits::{DATABASES, MAX_CROSS_BYTES};
+use synod_resp::partition::{Answer, Batch, DbKey, KeyDump, Mode, TxnId, TxnStep, Watched};
+
+use super::batches::run_atomically;
+use super::receipts::BatchId;
+use super::{Leader, MALFORMED, failure_answer};
+use crate::db::Db;
+use crate::error::{Halt, Result, ensure};
+use crate::system_trees::{LOANS, TXN_RECORDS};
+
+/// The home partition's record of a transaction, from `Begin` to `Forget`.
+struct TxnRecord {
+    id: TxnId,
+    began: u64,
+    /// `None` until it has run.
+    changed: Option<Vec<KeyDump>>,
+}
+
+wire!(struct TxnRecord { id, began, changed });
+
+impl Leader {
+    pub(super) fn load_loans(&mut self) -> Result<()> {
+        for loan in LOANS.all(&mut self.db)? {
+            let (id, keys) = (TxnId::from_bytes(loan.key)?, Vec::from_bytes(loan.value)?);
+            self.db.lent.extend(keys.into_iter().map(|key| (key, id)));
+            self.listings.on_lent(id, self.db.now());
+        }
+        Ok(())
+    }
+
+    pub(super) fn run_txn_step(&mut self, call: ProposalId, step: TxnStep) -> Result<Answer> {
+        let db = &mut self.db;
+        match step {
+            TxnStep::Begin => begin(db),
+            TxnStep::Lend { id, ticket, keys, watched } => {
+                self.lend(BatchId::of(call, ticket), id, keys, &watched)
+            }
+            TxnStep::Run { id, batch, borrowed } => {
+                let batch_id = BatchId::of(call, batch.ticket);
+                if let Some(answer) = self.receipt(batch_id)? {
+                    return Ok(answer);
+                }
+                self.waiters.remove_up_to(batch_id, &mut self.answers);
+                let answer =
+                    self.run_at_home(batch_id, id, &batch, &borrowed).or_else(failure_answer)?;
+                self.db.borrowed.clear();
+                self.write_receipt(batch_id, &answer)?;
+                Ok(answer)
+            }
+            TxnStep::Resolve(id) => match txn_record(db, id)?.and_then(|record| record.changed) {
+                Some(changed) => Ok(Answer::KeyDumps(changed)),
+                None => forget(db, id).map(|_| Answer::KeyDumps(Vec::new())),
+            },
+            TxnStep::Return { id, changed } => {
+                if db.atomically(|db| return_keys(db, id, changed))? {
+                    db.lent.retain(|_, holder| *holder != id);
+                    db.all_keys_touched = true;
+                    self.listings.on_returned(id);
+                }
+                Ok(Answer::Done)
+            }
+            TxnStep::Forget(id) => forget(db, id),
+        }
+    }
+
+    fn lend(
+        &mut self,
+        batch_id: BatchId,
+        id: TxnId,
+        keys: Vec<DbKey>,
+        watched: &[Watched],
+    ) -> Result<Answer> {
+        ensure(keys.iter().all(|key| key.0 < DATABASES), MALFORMED)?;
+        if LOANS.get(&mut self.db, &id.to_bytes())?.is_some() {
+            return pack(&mut self.db, &keys).map(Answer::KeyDumps);
+        } else if self.receipt(batch_id)?.is_some() {
+            return Ok(Answer::Forgotten);
+        } else if !self.are_unmodified(watched)? {
+            return Ok(Answer::Nothing);
+        }
+        let dumps = self.db.atomically(|db| {
+            keys.iter().try_for_each(|key| db.with_db(key.0, |db| db.find(&key.1)).map(drop))?;
+            LOANS.put(db, &id.to_bytes(), &keys.to_bytes())?;
+            pack(db, &keys)
+        })?;
+        self.db.lent.extend(keys.into_iter().map(|key| (key, id)));
+        self.listings.on_lent(id, self.db.now());
+        self.waiters.remove_up_to(batch_id, &mut self.answers);
+        self.write_receipt(batch_id, &Answer::Done)?;
+        Ok(Answer::KeyDumps(dumps))
+    }
+
+    fn run_at_home(
+        &mut self,
+        batch_id: BatchId,
+        id: TxnId,
+        batch: &Batch,
+        borrowed: &[KeyDump],
+    ) -> Result<Answer> {
+        self.set_caller(batch)?;
+        let Some(open @ TxnRecord { changed: None, .. }) = txn_record(&mut self.db, id)? else {
+            return Ok(Answer::Locked(id));
+        };
+        if matches!(&batch.mode, Mode::Exec(watched) if !self.are_unmodified(watched)?) {
+            return Ok(Answer::Nothing);
+        }
+        let keys = Vec::from_iter(borrowed.iter().map(|(key, _)| key.clone()));
+        ensure(keys.iter().all(|key| key.0 < DATABASES), MALFORMED)?;
+        self.db.borrowed.extend(keys.iter().cloned());
+        let reply = self.db.atomically(|db| {
+            borrowed.iter().cloned().try_for_each(|dump| unpack(db, dump))?;
+            let reply = run_atomically(db, batch)?;
+            let written = std::collections::BTreeSet::from_iter(db.written.iter().cloned());
+            let both = pack(db, &keys)?.into_iter().zip(borrowed);
+            let changed = both.filter(|(new, old)| new != *old || written.contains(&new.0));
+            let decided =
+                TxnRecord { changed: Some(changed.map(|(new, _)| new).collect()), ..open };
+            TXN_RECORDS.put(db, &id.number.to_be_bytes(), &decided.to_bytes())?;
+            keys.into_iter().try_for_each(|key| unpack(db, (key, None)))?;
+            Ok(reply)
+        })?;
+        Ok(self.executed_answer(batch_id, 1, reply))
+    }
+}
+
+/// The caller must first resolve an abandoned transaction, if there is one.
+fn begin(db: &mut Db) -> Result<Answer> {
+    if let Some(oldest) = TXN_RECORDS.at(db, 0)? {
+        let oldest = TxnRecord::from_bytes(oldest.value)?;
+        if db.now().abs_diff(oldest.began) > ABANDONED_MS {
+            return Ok(Answer::Locked(oldest.id));
+        }
+    }
+    let id = TxnId { home: db.partition, number: db.header.new_ids(1) };
+    let open = TxnRecord { id, began: db.now(), changed: None };
+    TXN_RECORDS.put(db, &id.number.to_be_bytes(), &open.to_bytes())?;
+    Ok(Answer::Begun(id))
+}
+
+fn txn_record(db: &mut Db, id: TxnId) -> Result<Option<TxnRecord>> {
+    Ok(TXN_RECORDS.get(db, &id.number.to_be_bytes())?.map(TxnRecord::from_bytes).transpose()?)
+}
+
+fn forget(db: &mut Db, id: TxnId) -> Result<Answer> {
+    TXN_RECORDS.remove(db, &id.number.to_be_bytes()).map(|_| Answer::Done)
+}
+
+/// Whether the keys were still lent.
+fn return_keys(db: &mut Db, id: TxnId, changed: Vec<KeyDump>) -> Result<bool> {
+    let was_lent = LOANS.remove(db, &id.to_bytes())?.is_some();
+    for dump in changed {
+        if db.lent.get(&dump.0) == Some(&id) {
+            db.written.push(dump.0.clone());
+            unpack(db, dump)?;
+        }
+    }
+    Ok(was_lent)
+}
+
+fn pack(db: &mut Db, keys: &[DbKey]) -> Result<Vec<KeyDump>> {
+    let too_large = || Halt::Exceeded(synod_resp::limits::cross_partition_limit_error());
+    let (mut dumps, cost) = (Vec::new(), db.cost);
+    for (number, name) in keys {
+        db.cost += name.len();
+        let room = MAX_CROSS_BYTES.checked_sub(db.cost - cost).ok_or_else(too_large)?;
+        let contents = db.with_db(*number, |db| {
+            db.peek(name)?.map(|object| db.pack(name, object, room)).transpose()
+        })?;
+        let contents = contents.map(|packed| packed.ok_or_else(too_large)).transpose()?;
+        dumps.push(((*number, name.clone()), contents));
+    }
+    Ok(dumps)
+}
+
+fn unpack(db: &mut Db, ((number, name), contents): KeyDump) -> Result<()> {
+    db.with_db(number, |db| db.unpack(&name, contents))
+}
+
+const ABANDONED_MS: u64 = 30_000;
