@@ -1,43 +1,43 @@
-//! Addresses of nodes as people write them, one or a list: `10.0.0.1:2379, http://db:2379`.
+//! Parses node addresses and lists of them: `10.0.0.1:2379, http://db:2379`.
 //!
-//! The one rule for flags, variables, settings files and libraries; it is etcd's. Blanks around an entry
-//! do not count. An empty entry among the nodes that a client asks names nobody and is left out
-//! ([`endpoints`]); among the addresses of a server it stays ([`urls`]) and is refused by who reads it.
+//! Flags, environment variables, settings files and libraries all follow etcd's rules. Whitespace around an
+//! entry is ignored. An empty entry is skipped in a client's [`endpoints`], but kept in a server's [`urls`]
+//! so that the caller rejects it.
 
 use thiserror::Error;
 
 /// Why an address cannot be used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum AddressError {
-    /// Another scheme.
+    /// The scheme is neither `http` nor `https`.
     #[error("unsupported scheme; use http://, https:// or plain host:port")]
     Scheme,
-    /// No host, or no port, or a port that is none.
+    /// The host is missing, or the port is missing or invalid.
     #[error("expected host:port")]
     NotHostAndPort,
 }
 
-/// How to speak at an address that says so.
+/// The transport that an address's scheme selects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scheme {
-    /// `http://`: as it is.
+    /// `http://`.
     Plain,
-    /// `https://`: within TLS.
+    /// `https://`.
     Tls,
 }
 
-/// The entries of one list.
+/// Splits a comma-separated list and trims its entries.
 pub fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim)
 }
 
-/// Where a server listens, or what it tells others: each element is an address or a list of them.
+/// Flattens a server's listen or advertise addresses. Each element is an address or a list.
 #[must_use]
 pub fn urls<S: AsRef<str>>(given: &[S]) -> Vec<String> {
     given.iter().flat_map(|list| entries(list.as_ref())).map(str::to_owned).collect()
 }
 
-/// The nodes that a client asks: each element is an address or a list of them.
+/// Flattens a client's endpoints, skipping empty ones. Each element is an address or a list.
 #[must_use]
 pub fn endpoints<S: AsRef<str>>(given: &[S]) -> Vec<String> {
     urls(given).into_iter().filter(|endpoint| !endpoint.is_empty()).collect()
@@ -50,7 +50,7 @@ pub fn host_and_port(address: &str) -> &str {
     rest.split('/').next().unwrap_or(rest).trim()
 }
 
-/// What an address says of TLS; `None` if it is a mere `host:port`.
+/// Parses the scheme; `None` for a bare `host:port`.
 pub fn scheme(address: &str) -> Result<Option<Scheme>, AddressError> {
     let Some((scheme, _)) = address.split_once("://") else { return Ok(None) };
     match scheme.trim() {
@@ -60,8 +60,8 @@ pub fn scheme(address: &str) -> Result<Option<Scheme>, AddressError> {
     }
 }
 
-/// The `host:port` of `host:port`, `http://host:port` or `https://host:port`; an address of IPv6 stands in
-/// brackets.
+/// Validates `host:port`, `http://host:port` or `https://host:port`, and returns the `host:port`. An IPv6
+/// address is written in brackets.
 pub fn check(address: &str) -> Result<&str, AddressError> {
     scheme(address)?;
     let address = host_and_port(address);

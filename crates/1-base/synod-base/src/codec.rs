@@ -8,7 +8,7 @@
 use bytes::{Buf, Bytes};
 use thiserror::Error;
 
-/// Bytes that do not decode as what they should be.
+/// The input is not a valid encoding.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum DecodeError {
     /// The input ended inside a value.
@@ -16,12 +16,7 @@ pub enum DecodeError {
     Truncated(&'static str),
     /// A tag, flag or length outside what the format allows.
     #[error("invalid {what}: {value}")]
-    Invalid {
-        /// Which field.
-        what: &'static str,
-        /// What it held.
-        value: u64,
-    },
+    Invalid { what: &'static str, value: u64 },
     /// Bytes were left over after the last field.
     #[error("{0} unexpected trailing bytes after the value")]
     TrailingBytes(usize),
@@ -54,7 +49,7 @@ impl Encoder {
         Encoder { out }
     }
 
-    /// One byte.
+    /// Appends one byte.
     #[inline]
     pub fn u8(&mut self, v: u8) -> &mut Self {
         self.out.push(v);
@@ -152,7 +147,7 @@ impl Decoder {
         Decoder { input }
     }
 
-    /// One byte.
+    /// Reads one byte. In all methods, `what` names the field for error messages.
     #[inline]
     pub fn u8(&mut self, what: &'static str) -> Result<u8, DecodeError> {
         self.need(1, what)?;
@@ -171,7 +166,7 @@ impl Decoder {
         Ok(self.input.get_u64_le())
     }
 
-    /// LEB128.
+    /// Reads a LEB128 integer, and rejects one that overflows 64 bits.
     #[inline]
     pub fn var(&mut self, what: &'static str) -> Result<u64, DecodeError> {
         let mut value = 0u64;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// What does not parse is no timeout.
+/// Parses a header value; `None` if it is malformed.
 #[must_use]
 pub fn read(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last()?;
@@ -13,17 +13,17 @@ pub fn read(value: &[u8]) -> Option<Duration> {
     UNITS.iter().find(|(letter, _)| letter == unit).map(|(_, each)| *each * amount)
 }
 
-/// In the finest unit that fits, rounded up.
+/// Formats a timeout in the finest unit that fits, rounded up.
 #[must_use]
 pub fn write(timeout: Duration) -> String {
     let amounts =
         UNITS.map(|(letter, each)| (timeout.as_nanos().div_ceil(each.as_nanos()), letter));
-    let fits = amounts.into_iter().find(|(amount, _)| *amount <= MOST);
-    let (amount, letter) = fits.unwrap_or((MOST, b'H'));
+    let fits = amounts.into_iter().find(|(amount, _)| *amount <= MAX_AMOUNT);
+    let (amount, letter) = fits.unwrap_or((MAX_AMOUNT, b'H'));
     format!("{amount}{}", char::from(letter))
 }
 
-const MOST: u128 = 99_999_999;
+const MAX_AMOUNT: u128 = 99_999_999;
 const UNITS: [(u8, Duration); 6] = [
     (b'n', Duration::from_nanos(1)),
     (b'u', Duration::from_micros(1)),

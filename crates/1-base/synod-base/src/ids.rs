@@ -1,4 +1,4 @@
-//! Identifiers: who and which, never where.
+//! Identifiers of nodes, clusters, groups, leases and proposals.
 
 use std::fmt;
 
@@ -63,7 +63,7 @@ impl LeaseId {
 /// is never reused, also not after a restart (the start number is durable).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct ProposalId {
-    /// The node whose client asked.
+    /// The node that received the client's request.
     pub node: NodeId,
     /// How often that node has been started; from 1.
     pub start_number: u32,

@@ -1,8 +1,8 @@
-//! The ground floor: what every other crate of Synod may use.
+//! The base types that every other Synod crate may use.
 //!
-//! Identifiers and positions (newtypes, so no signature takes two bare integers), virtual time,
-//! the byte codec of everything we store or send between nodes, checksums, addresses as people write
-//! and read them, the `Disk` trait with its real and its virtual implementation, and the named limits.
+//! Identifiers and positions (newtypes, so that no signature takes two bare integers), virtual time, the
+//! codec for stored and peer data, checksums, address parsing, the `Disk` trait with its real and virtual
+//! implementations, and shared limits.
 //!
 //! Nothing here knows consensus, state or sockets.
 

@@ -1,25 +1,25 @@
-//! Every limit that crosses a crate, with its unit and its reason. Limits that only one room
-//! knows stand in that room.
+//! Limits that several crates share, each with its unit and reason. Other limits are defined where they are
+//! used.
 
-/// Largest request a client may send, in bytes, unless a node is told otherwise: etcd's default (1.5 MiB).
+/// The default limit on a client request, as in etcd (1.5 MiB).
 pub const MAX_REQUEST_BYTES: usize = 1536 * 1024;
 
-/// Largest request that a node can be told to take, in bytes: the most that etcd recommends. A
-/// request over [`MAX_ENTRY_BYTES`] gets a log entry of its own.
+/// The highest configurable request limit, which is the most that etcd recommends. A request over
+/// [`MAX_ENTRY_BYTES`] gets a log entry of its own.
 pub const LARGEST_REQUEST_BYTES: usize = 10 * 1024 * 1024;
 
-/// Operations in one branch of a transaction, unless a node is told otherwise: etcd's default.
+/// The default limit on operations in one branch of a transaction, as in etcd.
 pub const MAX_TXN_OPS: usize = 128;
 
-/// Operations in one branch that a node can be told to take, and that a log may hold.
+/// The highest configurable limit on operations in one branch, and the most that a log entry may contain.
 pub const LARGEST_TXN_OPS: usize = 16 * 1024;
 
-/// Messages within messages that the protobuf library reads (`prost`), so that none overflows a stack.
+/// The recursion limit of `prost`, which prevents stack overflows.
 const MAX_MESSAGE_DEPTH: usize = 100;
 
-/// Transactions may nest this deep; deeper ones are refused. Each takes two messages, one within the other,
-/// and the answer of the innermost one more: a client must be able to read what its request has done. (In
-/// etcd it is the number of operations that ends it, at 128.)
+/// The maximum nesting of transactions. Each level takes two nested messages, and the innermost response
+/// one more, which a client must still be able to decode. (In etcd, the limit of 128 operations bounds the
+/// depth.)
 pub const MAX_TXN_DEPTH: usize = (MAX_MESSAGE_DEPTH - 1) / 2;
 
 /// Largest frame between nodes, in bytes. A frame carries one message, at most one batch of
@@ -33,7 +33,7 @@ pub const MAX_WAITING_PROPOSALS: usize = 16 * 1024;
 /// the target, never the frame.
 pub const MAX_ENTRY_BYTES: usize = 4 * 1024 * 1024;
 
-/// One piece of a snapshot on its way to a follower, in bytes.
+/// The size of the chunks in which a snapshot is sent to a follower.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
 
 const _: () = assert!(MAX_REQUEST_BYTES < LARGEST_REQUEST_BYTES);

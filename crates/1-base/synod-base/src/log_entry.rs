@@ -17,11 +17,9 @@ pub enum EntryKind {
 /// One entry of one group's replicated log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
-    /// Its position.
     pub index: LogIndex,
     /// The term of the leader that made it.
     pub term: Term,
-    /// What the payload is.
     pub kind: EntryKind,
     /// Opaque to consensus and storage. Shared, never copied on its way.
     pub payload: Bytes,
@@ -66,6 +64,6 @@ pub struct HardState {
 pub struct LogStart {
     /// Index of the last covered entry; 0 for a replica that has nothing yet.
     pub index: LogIndex,
-    /// Its term.
+    /// The term of that entry.
     pub term: Term,
 }

@@ -1,4 +1,4 @@
-//! Positions: where in a log, an election history or a key-value history.
+//! Log indexes, terms and revisions.
 
 use std::fmt;
 

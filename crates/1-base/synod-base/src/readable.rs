@@ -1,8 +1,8 @@
-//! Sizes, numbers and times as people read them, in the terminal and on pages.
+//! Human-readable formatting of sizes, counts and durations.
 
 use std::time::Duration;
 
-/// `12.3 MiB`; for people.
+/// Formats a size with a binary unit: `12.3 MiB`.
 pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
     if bytes < 1024 {
@@ -10,7 +10,7 @@ pub fn size(bytes: u64) -> String {
     }
     let mut scaled = bytes as f64 / 1024.0;
     let mut unit = 0;
-    // What would be shown as 1024.0 is one of the next unit.
+    // A value that would round to 1024.0 uses the next unit.
     while scaled >= 1023.95 && unit + 1 < UNITS.len() {
         scaled /= 1024.0;
         unit += 1;
@@ -18,7 +18,7 @@ pub fn size(bytes: u64) -> String {
     format!("{scaled:.1} {}", UNITS[unit])
 }
 
-/// `12,345`; for people.
+/// Formats a number with thousands separators: `12,345`.
 pub fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -35,13 +35,13 @@ pub fn count(number: u64) -> String {
 pub fn duration(took: Duration) -> String {
     match took.as_millis() {
         millis @ 0..1_000 => format!("{millis} ms"),
-        // What would be rounded to 60.0 is a minute.
+        // A value that would round to 60.0 is shown as a minute.
         1_000..59_950 => format!("{:.1} s", took.as_secs_f64()),
         millis => minutes(((millis + 500) / 1_000) as u64),
     }
 }
 
-/// How long something may take, in whole seconds at least.
+/// Formats an estimate, rounded up to whole seconds.
 pub fn about(time: Duration) -> String {
     match time.as_secs_f64().ceil() as u64 {
         seconds @ 0..60 => format!("{seconds} s"),

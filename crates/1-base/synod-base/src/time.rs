@@ -1,4 +1,4 @@
-//! Virtual time: what the machines below `synod-server` know of clocks.
+//! Virtual time, the only clock that the deterministic state machines see.
 //!
 //! An `Instant` is handed in with every input. It is monotonic within one start of a node and has no
 //! relation to wall time, to other nodes or to an earlier start.

@@ -1,8 +1,8 @@
-//! [`Wire`]: values that know their bytes, for messages and records that are made of many.
+//! [`Wire`]: composable binary encoding for messages and records.
 //!
-//! Numbers are varints, a node's id eight bytes, texts and lists have their length in front, an option a
-//! flag. A struct is its fields and a variant its tag and fields, in the order that [`wire!`](crate::wire!)
-//! names them: that list is the format.
+//! Numbers are varints, and a node ID is eight bytes. Strings and lists have a length prefix, and options a
+//! flag. A struct is its fields, and a variant its tag and fields, in the order listed in
+//! [`wire!`](crate::wire!). That list defines the format.
 
 use bytes::Bytes;
 
@@ -10,22 +10,22 @@ use crate::{
     DecodeError, Decoder, Encoder, GroupId, HardState, LogIndex, LogStart, NodeId, ProposalId, Term,
 };
 
-/// Has one encoding, of at least a byte.
+/// A type with a single binary encoding, which is at least one byte long.
 pub trait Wire: Sized {
-    /// Appends it.
+    /// Appends the encoding to `out`.
     fn put(&self, out: &mut Encoder);
 
     /// Reads what [`Wire::put`] wrote.
     fn take(input: &mut Decoder) -> Result<Self, DecodeError>;
 
-    /// It alone.
+    /// Encodes the value into a new buffer.
     fn to_bytes(&self) -> Bytes {
         let mut out = Encoder::with_capacity(64);
         self.put(&mut out);
         out.into_bytes()
     }
 
-    /// Reads what [`Wire::to_bytes`] gave; nothing may be left.
+    /// Decodes the output of [`Wire::to_bytes`]. Trailing bytes are an error.
     fn from_bytes(bytes: Bytes) -> Result<Self, DecodeError> {
         let mut input = Decoder::new(bytes);
         let value = Self::take(&mut input)?;
@@ -117,7 +117,7 @@ impl<T: Wire> Wire for Vec<T> {
 
     fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
         let count = input.count("list")?;
-        // A count is only a claim.
+        // The count is untrusted, so limit the preallocation.
         let mut all = Vec::with_capacity(count.min(16));
         for _ in 0..count {
             all.push(T::take(input)?);

@@ -1,5 +1,5 @@
-//! The SHA-256 behind a snapshot's database. etcd tells by the length of a file whether it has one: databases
-//! end at a multiple of 512.
+//! The SHA-256 that follows a snapshot's database. Like etcd, we detect it by the file's length, because
+//! that of a database is a multiple of 512.
 
 use std::io;
 
@@ -15,7 +15,7 @@ pub(crate) fn has_digest(length: u64) -> bool {
     length % 512 == DIGEST_BYTES as u64
 }
 
-/// Whether the hash behind a file is that of what comes before it.
+/// Whether the trailing hash matches the rest of the file.
 pub(crate) fn digest_matches(source: &dyn ReadAt) -> io::Result<bool> {
     let hashed = source.length() - DIGEST_BYTES as u64;
     let mut hash = Sha256::new();
@@ -32,13 +32,13 @@ pub(crate) fn digest_matches(source: &dyn ReadAt) -> io::Result<bool> {
     Ok(hash.finalize()[..] == stored)
 }
 
-/// Hashes what passes.
-pub(crate) struct Hashing<W> {
+/// Hashes everything written through it.
+pub(crate) struct HashingWriter<W> {
     pub out: W,
     pub hash: Sha256,
 }
 
-impl<W: io::Write> io::Write for Hashing<W> {
+impl<W: io::Write> io::Write for HashingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.out.write(bytes)?;
         self.hash.update(&bytes[..written]);

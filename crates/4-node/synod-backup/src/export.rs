@@ -1,7 +1,7 @@
-//! From a frozen state to a snapshot.
+//! Exports a frozen state as a snapshot.
 //!
-//! The state is read twice, because a database begins with where it ends: first for its shape, then in
-//! earnest. So whoever sends it knows its length before the first byte, as etcd's clients expect.
+//! The state is read twice: first to compute the database's layout, then to write it. The length is
+//! therefore known before the first byte is sent, as etcd's clients expect.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -13,39 +13,36 @@ use synod_state::kv::FrozenKv;
 use synod_storage::engine::EngineError;
 use thiserror::Error;
 
-use crate::bolt::{DatabaseWriter, Shape};
-use crate::digest::{DIGEST_BYTES, Hashing};
+use crate::bolt::{DatabaseWriter, Layout};
+use crate::digest::{DIGEST_BYTES, HashingWriter};
 use crate::records::{
     Auth, bucket, conf_state, event_key, event_value, lease_value, member_key, member_value,
     meta_key, revision_value,
 };
 
-/// The schema that a snapshot has, as etcd counts them. Those before read it, too.
+/// The etcd storage version of exported snapshots. Earlier versions of etcd can read them too.
 pub const STORAGE_VERSION: &str = "3.6.0";
 
-/// What the cluster says it is. An etcd does not start on what a newer cluster wrote, so this is the oldest
-/// that has the record.
+/// etcd refuses data from a newer cluster, so this is the oldest version that has the record.
 const CLUSTER_VERSION: &str = "3.5.0";
 
-/// Why a snapshot is not written.
+/// A snapshot could not be written.
 #[derive(Debug, Error)]
 pub enum ExportError {
-    /// The state cannot be read.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// Whoever takes it takes no more.
+    /// The destination failed or was closed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// What a snapshot says of the cluster that it is from.
+/// The metadata of the cluster that a snapshot is taken from.
 #[derive(Clone, Debug, Default)]
 pub struct Origin {
-    /// How far its log was applied.
+    /// The last applied log entry.
     pub applied: LogStart,
     /// Its members, ascending by id.
     pub members: Vec<Member>,
-    /// Its users and roles.
     pub auth: Auth,
 }
 
@@ -53,39 +50,39 @@ pub struct Origin {
 pub struct Export<'a> {
     state: FrozenKv<'a>,
     origin: &'a Origin,
-    shape: Shape,
+    layout: Layout,
 }
 
 impl<'a> Export<'a> {
-    /// Measures it. All of it is written to `nowhere`, which may end that by an error.
+    /// Runs the first pass. The output goes to `sink`, which can cancel the pass by returning an error.
     pub fn measure(
         state: FrozenKv<'a>,
         origin: &'a Origin,
-        nowhere: impl Write,
+        sink: impl Write,
     ) -> Result<Self, ExportError> {
-        let mut export = Export { state, origin, shape: Shape::default() };
-        export.shape = export.write_database(nowhere)?;
+        let mut export = Export { state, origin, layout: Layout::default() };
+        export.layout = export.write_database(sink)?;
         Ok(export)
     }
 
-    /// Length of its database, in bytes. Behind it comes the hash.
+    /// The length of the database, excluding the trailing hash.
     #[must_use]
     pub fn database_bytes(&self) -> u64 {
-        self.shape.bytes()
+        self.layout.bytes()
     }
 
-    /// Writes the database; its hash.
+    /// Writes the database and returns its SHA-256.
     pub fn write(&self, out: impl Write) -> Result<[u8; DIGEST_BYTES], ExportError> {
-        let mut hashing = Hashing { out, hash: Sha256::new() };
-        let shape = self.write_database(&mut hashing)?;
-        assert!(shape == self.shape, "a frozen state gives equal databases");
+        let mut hashing = HashingWriter { out, hash: Sha256::new() };
+        let layout = self.write_database(&mut hashing)?;
+        assert!(layout == self.layout, "a frozen state gives equal databases");
         hashing.flush()?;
         Ok(hashing.hash.finalize().into())
     }
 
     /// The buckets in the order of their names.
-    fn write_database(&self, out: impl Write) -> Result<Shape, ExportError> {
-        let mut database = DatabaseWriter::begin(out, self.shape)?;
+    fn write_database(&self, out: impl Write) -> Result<Layout, ExportError> {
+        let mut database = DatabaseWriter::begin(out, self.layout)?;
         let auth = &self.origin.auth;
         database.bucket(bucket::ALARM).finish()?;
         let mut settings = database.bucket(bucket::AUTH);

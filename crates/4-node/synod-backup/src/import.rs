@@ -1,4 +1,5 @@
-//! From a snapshot to the state of a node that has not started yet: every event, lease and revision as it is.
+//! Imports a snapshot into the engine of a node that has not started, preserving events, leases and
+//! revisions.
 
 use std::ops::ControlFlow;
 
@@ -11,25 +12,22 @@ use crate::bolt::{DatabaseError, Step};
 use crate::records::{EventRecord, RecordError, bucket, read_event, read_lease};
 use crate::snapshot::Snapshot;
 
-/// Why a state cannot be made of a snapshot.
+/// A snapshot could not be restored.
 #[derive(Debug, Error)]
 pub enum RestoreError {
-    /// Its database cannot be read.
     #[error(transparent)]
     Database(#[from] DatabaseError),
-    /// Something in it cannot be understood.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The state does not take it.
     #[error(transparent)]
     Import(#[from] ImportError),
-    /// There is no such revision.
+    /// The bumped revision overflows.
     #[error("bumping the revision by {0} would exceed the maximum revision")]
     TooHigh(u64),
 }
 
-/// By how much the revision is raised; everything below is compacted then. So no client that knows the old
-/// cluster sees a revision go back.
+/// The amount to add to the revision, so that clients of the old cluster never see it decrease. All earlier
+/// revisions are marked as compacted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Bump(pub u64);
 
@@ -52,7 +50,7 @@ pub fn restore_keys(
                 newest = newest.max(event.kv.mod_revision);
                 import.event(sub, &event)?;
             }
-            // All there is to it is the compacted revision.
+            // The compacted revision already covers this record.
             EventRecord::Revision(revision) if revision <= snapshot.compacted => {}
             EventRecord::Revision(revision) => {
                 let why = format!("revision {revision} has an empty record");

@@ -1,8 +1,8 @@
-//! Snapshots as etcd writes and reads them: the way to and from an etcd, and Synod's own backups.
+//! Snapshots in etcd's file format, for Synod's backups and for migration to and from etcd.
 //!
-//! A snapshot is a database file of bbolt with etcd's records in it, and its SHA-256 behind it. `bolt` is the
-//! file's format, `records` what etcd keeps in it; `export` makes one of a frozen state, `import` a state of
-//! one. Bytes come by [`ReadAt`](bolt::ReadAt) and go by `Write`: nothing here opens a file.
+//! A snapshot is a bbolt database with etcd's records, followed by its SHA-256. `bolt` implements the file
+//! format and `records` etcd's schema. `export` writes a frozen state, and `import` restores one. All IO
+//! goes through [`ReadAt`](bolt::ReadAt) and `Write`: nothing here opens a file.
 
 pub mod bolt;
 mod digest;

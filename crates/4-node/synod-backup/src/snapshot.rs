@@ -1,4 +1,4 @@
-//! A snapshot that is read: its hash, its buckets, and what they say beside the keys.
+//! Opens a snapshot: verifies its hash, and reads its buckets and metadata.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,30 +13,28 @@ use crate::records::{
     Auth, AuthRole, AuthUser, RecordError, bucket, meta_key, read_number, read_revision,
 };
 
-/// Why a file is no snapshot, or not a whole one.
+/// The file is not a valid snapshot.
 #[derive(Debug, Error)]
 pub enum OpenError {
-    /// Its database cannot be read.
     #[error(transparent)]
     Database(#[from] DatabaseError),
-    /// Something in it cannot be understood.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// It is an etcd's log.
+    /// The file is an etcd write-ahead log.
     #[error(
         "is an etcd write-ahead log, not a database; use member/snap/db in etcd's data directory"
     )]
     Log,
-    /// It has no hash behind it.
+    /// The trailing hash is missing.
     #[error(
         "has no checksum at its end: it is truncated, or was copied from a data directory (in \
          that case, use --skip-hash-check)"
     )]
     NoHash,
-    /// It has another hash than it says.
+    /// The trailing hash does not match the content.
     #[error("is corrupt: checksum mismatch")]
     WrongHash,
-    /// It is a database, but no etcd's.
+    /// The bbolt database lacks this etcd bucket.
     #[error("is a bbolt database, but not an etcd database: bucket {0:?} not found")]
     NotEtcds(&'static str),
 }
@@ -47,12 +45,12 @@ impl From<io::Error> for OpenError {
     }
 }
 
-/// What is asked of the hash at the end.
+/// Whether to verify a snapshot's trailing hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HashCheck {
-    /// It is there, and right.
+    /// The hash must be present and correct.
     Demanded,
-    /// Nothing: the file of a stopped member has none.
+    /// For a database copied from a stopped member, which has no hash.
     Skipped,
 }
 
@@ -60,19 +58,18 @@ pub enum HashCheck {
 pub struct Snapshot<'a> {
     database: Database<'a>,
     buckets: BTreeMap<Vec<u8>, Bucket>,
-    /// All that can be read is at or above it.
+    /// The oldest readable revision.
     pub(crate) compacted: Revision,
-    /// The schema it has; `None` before etcd 3.6.
+    /// etcd's storage version; `None` before etcd 3.6.
     pub storage_version: Option<String>,
-    /// Its users and roles.
     pub auth: Auth,
 }
 
 impl<'a> Snapshot<'a> {
-    /// Checks it as far as that takes no look at its keys.
+    /// Opens a snapshot, and validates what it can without decoding the key history.
     pub fn open(source: &'a dyn ReadAt, check: HashCheck) -> Result<Self, OpenError> {
         let database = match Database::open(source) {
-            Err(DatabaseError::NoHead) if is_log(source)? => return Err(OpenError::Log),
+            Err(DatabaseError::NoHead) if is_wal(source)? => return Err(OpenError::Log),
             database => database?,
         };
         if check == HashCheck::Demanded {
@@ -112,7 +109,7 @@ impl<'a> Snapshot<'a> {
         self.buckets.keys().map(Vec::as_slice)
     }
 
-    /// Hands over the records of a bucket; one that is not there has none.
+    /// Visits the records of a bucket. A missing bucket is treated as empty.
     pub(crate) fn visit<E: From<DatabaseError>>(
         &self,
         name: &[u8],
@@ -162,8 +159,8 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-/// An etcd's log begins with a record that holds nothing but a checksum: its length, then its type.
-fn is_log(source: &dyn ReadAt) -> io::Result<bool> {
+/// An etcd WAL starts with a CRC record: an eight-byte length, then the record type.
+fn is_wal(source: &dyn ReadAt) -> io::Result<bool> {
     let mut bytes = [0; 10];
     if source.length() < bytes.len() as u64 {
         return Ok(false);

@@ -1,4 +1,4 @@
-//! What a snapshot holds, in the words and numbers of `etcdutl snapshot status`.
+//! The statistics that `etcdutl snapshot status` reports.
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
@@ -13,18 +13,18 @@ use crate::import::RestoreError;
 use crate::records::{EventRecord, bucket, read_event};
 use crate::snapshot::{HashCheck, OpenError, Snapshot};
 
-/// What a snapshot holds.
+/// A summary of a snapshot's content.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SnapshotStatus {
     /// CRC32C of all its records.
     pub hash: u32,
     /// The revision of its newest event.
     pub revision: Revision,
-    /// Keys that are there.
+    /// The number of keys that exist at that revision.
     pub total_keys: u64,
     /// Length of its database, in bytes.
     pub total_bytes: u64,
-    /// The schema it has; `None` before etcd 3.6.
+    /// etcd's storage version; `None` before etcd 3.6.
     pub version: Option<String>,
 }
 
@@ -33,7 +33,7 @@ pub fn status(source: &dyn ReadAt, check: HashCheck) -> Result<SnapshotStatus, S
     let snapshot = Snapshot::open(source, check)?;
     let mut hash = 0;
     let mut revision = Revision(0);
-    // Keys may be long: 16 bytes tell one from the others well enough to count them.
+    // Keys may be long, and a 128-bit hash is unique enough for counting.
     let mut keys: HashSet<u128> = HashSet::new();
     for name in snapshot.bucket_names() {
         hash = crc32c_append(hash, name);
@@ -64,13 +64,11 @@ pub fn status(source: &dyn ReadAt, check: HashCheck) -> Result<SnapshotStatus, S
     })
 }
 
-/// Why there is no status.
+/// A snapshot could not be opened or read.
 #[derive(Debug, thiserror::Error)]
 pub enum StatusError {
-    /// It is no snapshot.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// Something in it cannot be read.
     #[error(transparent)]
     Read(#[from] RestoreError),
 }

@@ -1,9 +1,9 @@
-//! A state becomes a snapshot, and that a state again: equal in all that replicas agree on.
+//! Exporting and importing a snapshot preserves all replicated state.
 
 use std::io;
 use std::sync::Arc;
 
-use crate::bolt::{DatabaseWriter, ReadAt, Shape};
+use crate::bolt::{DatabaseWriter, Layout, ReadAt};
 use crate::records::{Auth, AuthPermission, AuthRole, AuthUser, PermissionKind};
 use crate::{Bump, Export, HashCheck, Origin, Snapshot, restore_keys, status};
 use bytes::Bytes;
@@ -177,17 +177,17 @@ fn a_key_on_a_lease_that_is_not_there_hangs_on_none() {
         // key a, create and mod revision 2, version 1, value 1, lease 5
         (key, b"\x0a\x01a\x10\x02\x18\x02\x20\x01\x2a\x011\x30\x05")
     };
-    let write = |out: &mut Vec<u8>, shape| {
-        let mut database = DatabaseWriter::begin(out, shape).unwrap();
+    let write = |out: &mut Vec<u8>, layout| {
+        let mut database = DatabaseWriter::begin(out, layout).unwrap();
         let mut bucket = database.bucket("key");
         bucket.put(&record.0, record.1).unwrap();
         bucket.finish().unwrap();
         database.bucket("meta").finish().unwrap();
         database.finish().unwrap()
     };
-    let shape = write(&mut Vec::new(), Shape::default());
+    let layout = write(&mut Vec::new(), Layout::default());
     let mut bytes = Vec::new();
-    write(&mut bytes, shape);
+    write(&mut bytes, layout);
     let file = File(bytes);
     let snapshot = Snapshot::open(&file, HashCheck::Skipped).unwrap();
     let engine = MemoryEngine::new();
@@ -199,27 +199,27 @@ fn a_key_on_a_lease_that_is_not_there_hangs_on_none() {
 }
 
 #[test]
-fn files_that_are_no_whole_snapshot_are_told_apart() {
+fn each_kind_of_invalid_file_has_its_own_error() {
     let whole = filled().snapshot(&origin()).0;
     let refused = |bytes: &[u8], check| {
         let file = File(bytes.to_vec());
         Snapshot::open(&file, check).map(drop).unwrap_err().to_string()
     };
-    let said = |bytes: &[u8], part: &str| {
-        let said = refused(bytes, HashCheck::Demanded);
-        assert!(said.contains(part), "{said}");
+    let assert_rejected = |bytes: &[u8], part: &str| {
+        let message = refused(bytes, HashCheck::Demanded);
+        assert!(message.contains(part), "{message}");
     };
-    said(b"", "not a bbolt database");
-    said(&vec![7; 100_000], "not a bbolt database");
-    said(&whole[..whole.len() / 2], "is truncated: it has");
-    said(&whole[..whole.len() - 32], "no checksum");
-    said(
+    assert_rejected(b"", "not a bbolt database");
+    assert_rejected(&vec![7; 100_000], "not a bbolt database");
+    assert_rejected(&whole[..whole.len() / 2], "is truncated: it has");
+    assert_rejected(&whole[..whole.len() - 32], "no checksum");
+    assert_rejected(
         &[&[4, 0, 0, 0, 0, 0, 0, 0x84, 8, 4, 16, 0][..], &[0; 100]].concat(),
         "etcd write-ahead log",
     );
     let mut damaged = whole.clone();
     damaged[30_000] ^= 1;
-    said(&damaged, "checksum mismatch");
+    assert_rejected(&damaged, "checksum mismatch");
     // Without the hash a stopped member's file is as good.
     assert!(Snapshot::open(&File(whole[..whole.len() - 32].to_vec()), HashCheck::Skipped).is_ok());
 }

@@ -1,4 +1,4 @@
-//! Changing rules, silences and the webhook. Each change may be repeated when its answer was lost.
+//! Updates rules, silences and the webhook. Every update is idempotent, so it is safe to retry.
 
 use synod_base::Revision;
 use synod_client::mirror::Records;
@@ -8,17 +8,17 @@ use synod_request::kv::{Change, RangeRequest};
 use crate::error::{AlertError, invalid};
 use crate::keys::{self, RULES, SILENCES, WEBHOOK};
 use crate::rule::{Rule, validate_name};
-use crate::settings::{MOST_RULES, Settings};
+use crate::settings::{MAX_RULES, Settings};
 use crate::webhook::Webhook;
 
-/// The alerts of a store, as an operator sets them.
+/// A client for the alerting configuration in a key-value store.
 #[derive(Clone, Debug)]
 pub struct Alerts<K> {
     kv: K,
 }
 
 impl<K: Kv> Alerts<K> {
-    /// Of this store.
+    /// Creates a client that uses `kv`.
     pub fn new(kv: &K) -> Self {
         Alerts { kv: kv.clone() }
     }
@@ -29,50 +29,50 @@ impl<K: Kv> Alerts<K> {
         let request = RangeRequest { range: keys::rules(), ..RangeRequest::default() };
         let (header, found) = self.kv.range(request, Consistency::Linearizable).await?;
         let settings = Settings::load(header.revision, found.kvs);
-        // Two who add the last one at a time both succeed; `Settings::faults` says so then.
-        if settings.rules().filter(|(other, _)| *other != name).count() >= MOST_RULES {
+        // Concurrent additions can exceed the limit; `Settings::faults` then reports it.
+        if settings.rules().filter(|(other, _)| *other != name).count() >= MAX_RULES {
             return Err(invalid(format!(
-                "the limit of {MOST_RULES} alert rules is reached; remove a rule first"
+                "the limit of {MAX_RULES} alert rules is reached; remove a rule first"
             )));
         }
-        self.make(Change::new().put(format!("{RULES}{name}"), rule.to_string())).await
+        self.commit(Change::new().put(format!("{RULES}{name}"), rule.to_string())).await
     }
 
-    /// Removes a rule and its silence. What fires by it is resolved.
+    /// Removes a rule and its silence. Its firing alerts are resolved.
     pub async fn remove_rule(&self, name: &str) -> Result<(), AlertError> {
         let change = Change::new().delete(format!("{RULES}{name}"));
-        self.make_if_rule(name, change.delete(format!("{SILENCES}{name}"))).await
+        self.commit_if_rule_exists(name, change.delete(format!("{SILENCES}{name}"))).await
     }
 
-    /// Until then, in milliseconds since 1970, the webhook is not told that this rule fires.
+    /// Suppresses the rule's `firing` notifications until `until_ms` (Unix time).
     pub async fn silence(&self, name: &str, until_ms: u64) -> Result<(), AlertError> {
         let change = Change::new().put(format!("{SILENCES}{name}"), until_ms.to_string());
-        self.make_if_rule(name, change).await
+        self.commit_if_rule_exists(name, change).await
     }
 
-    /// Ends a silence before its time.
+    /// Expires the rule's silence early.
     pub async fn end_silence(&self, name: &str) -> Result<(), AlertError> {
-        self.make_if_rule(name, Change::new().delete(format!("{SILENCES}{name}"))).await
+        self.commit_if_rule_exists(name, Change::new().delete(format!("{SILENCES}{name}"))).await
     }
 
-    /// From now on messages go there.
+    /// Sets the receiver of all further notifications.
     pub async fn set_webhook(&self, webhook: &Webhook) -> Result<(), AlertError> {
         webhook.validate()?;
         let record = serde_json::to_vec(webhook).expect("it has only texts");
-        self.make(Change::new().put(WEBHOOK, record)).await
+        self.commit(Change::new().put(WEBHOOK, record)).await
     }
 
-    /// From now on alerts are only shown.
+    /// Stops notifications. Rules are still evaluated, and alerts still listed.
     pub async fn remove_webhook(&self) -> Result<(), AlertError> {
-        self.make(Change::new().delete(WEBHOOK)).await
+        self.commit(Change::new().delete(WEBHOOK)).await
     }
 
-    async fn make(&self, change: Change) -> Result<(), AlertError> {
+    async fn commit(&self, change: Change) -> Result<(), AlertError> {
         self.kv.txn(change.into_txn()).await?;
         Ok(())
     }
 
-    async fn make_if_rule(&self, name: &str, change: Change) -> Result<(), AlertError> {
+    async fn commit_if_rule_exists(&self, name: &str, change: Change) -> Result<(), AlertError> {
         let is_absent = Change::new().if_created_at(format!("{RULES}{name}"), Revision(0));
         let mut request = is_absent.into_txn();
         request.failure = change.into_txn().success;

@@ -1,27 +1,19 @@
-//! Why rules, silences or the webhook could not be changed.
+//! Errors from updating rules, silences and the webhook.
 
 use synod_client::ClientError;
 use thiserror::Error;
 
-/// Why something could not be done with alerts. Whatever it was, it may be asked again.
+/// An update of the alerting configuration failed. It is always safe to retry.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum AlertError {
-    /// The store has no answer.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// A rule, a name or a webhook cannot be like that.
+    /// A rule, name or webhook failed validation.
     #[error("{reason}")]
-    Invalid {
-        /// What is wrong, and what would be right.
-        reason: String,
-    },
-    /// No rule has this name.
+    Invalid { reason: String },
     #[error("alert rule `{name}` not found")]
-    UnknownRule {
-        /// Which.
-        name: String,
-    },
+    UnknownRule { name: String },
 }
 
 pub(crate) fn invalid(reason: impl Into<String>) -> AlertError {

@@ -1,20 +1,20 @@
-//! Where the settings of alerts stand in the store. Rights to them are rights to these keys.
+//! The keys of the alerting configuration. Permissions on these keys control access to alerts.
 //!
-//! | key | what |
+//! | key | value |
 //! |---|---|
-//! | `synod/alerts/rules/NAME` | a [`Rule`](crate::Rule), as it is written |
-//! | `synod/alerts/silences/NAME` | until when that rule is silent, in milliseconds since 1970 |
+//! | `synod/alerts/rules/NAME` | the text of a [`Rule`](crate::Rule) |
+//! | `synod/alerts/silences/NAME` | the end of that rule's silence, in Unix milliseconds |
 //! | `synod/alerts/webhook` | the [`Webhook`](crate::Webhook) as JSON |
 
 use synod_request::kv::KeyRange;
 
-/// All of them.
+/// The range of the whole configuration.
 #[must_use]
 pub fn all() -> KeyRange {
     KeyRange::prefix("synod/alerts/")
 }
 
-/// The rules. Who may read them may see alerts.
+/// The range of the rules. Permission to read it also allows viewing alerts.
 #[must_use]
 pub fn rules() -> KeyRange {
     KeyRange::prefix(RULES)

@@ -1,35 +1,44 @@
-//! Somebody is told when something is wrong.
+//! Alerting: evaluates rules and notifies a webhook.
 //!
-//! What operators want stands in the store: `rule.rs`, `webhook.rs`, read by `settings.rs`, written by
-//! `alerts.rs`. What fires and what was told does not, for it changes just when the store takes no writes:
-//! each node has a `ledger.rs`, and they merge them. `meter.rs` judges one node by its metrics, `sentry/`
-//! decides what fires and who tells it, `board.rs` is what people see. `doctor/` needs no rules.
+//! The configuration (`rule.rs`, `webhook.rs`) is in the key-value store; `settings.rs` reads it and
+//! `alerts.rs` writes it. Alert state is not, because it changes exactly when the store may be unavailable.
+//! Instead, nodes gossip a `notification_log.rs`.
+//!
+//! `metric_evaluator.rs` evaluates rules on one node's metrics, `alert_manager/` decides which alerts fire
+//! and which node sends notifications, and `overview.rs` is the state shown to operators. `doctor/`
+//! diagnoses a cluster without rules.
 
+mod alert_manager;
 mod alerts;
-mod board;
+mod deprecated;
 pub mod doctor;
 mod error;
 pub mod keys;
-mod ledger;
-mod message;
-mod meter;
-mod page;
+mod metric_evaluator;
+mod notification;
+mod notification_log;
+mod overview;
 mod rule;
-mod sentry;
+mod scrape;
 mod settings;
 mod webhook;
 
+pub use alert_manager::{AlertManager, Now, PeerReport, Round};
 pub use alerts::Alerts;
-pub use board::{Alert, Board, Labels, ShownRule, State};
 pub use error::AlertError;
-pub use ledger::Ledger;
-pub use message::Message;
-pub use meter::{Meter, Reading};
-pub use page::Page;
+pub use metric_evaluator::{Evaluation, MetricEvaluator};
+pub use notification::Notification;
+pub use notification_log::NotificationLog;
+pub use overview::{Alert, Labels, Overview, RuleStatus, State};
 pub use rule::Rule;
-pub use sentry::{Now, Report, Round, Sentry};
+pub use scrape::Scrape;
 pub use settings::Settings;
 pub use webhook::Webhook;
+
+#[allow(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::{
+    Board, Ledger, Message, Meter, Page, Reading, Report, Sentry, ShownRule,
+};
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! A rule as people write it: a condition, and for how long it must hold.
+//! The syntax of alerting rules: a condition and an optional `for` duration.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,13 +9,13 @@ use synod_base::units::{binary_size_f64 as bytes, seconds_f64 as seconds};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{AlertError, invalid};
-use crate::page::Selector;
+use crate::scrape::Selector;
 
-/// When to tell somebody: `"instance critical for 1m".parse()`.
+/// An alerting rule: `"instance critical for 1m".parse()`.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Rule {
-    /// As written, with one blank between words.
+    /// The source text, with whitespace normalized.
     pub(crate) text: String,
     pub(crate) condition: Condition,
     pub(crate) hold: Duration,
@@ -26,38 +26,38 @@ pub(crate) enum Condition {
     NoLeader,
     MemberDown,
     InstanceCritical { service: Option<String> },
-    OfNode(NodeCondition),
+    Node(NodeCondition),
 }
 
-/// What each node finds out about itself.
+/// A condition that each node evaluates on its own metrics.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum NodeCondition {
     DiskFull,
     DiskUnderPercent(f64),
     DiskUnderBytes(f64),
-    Over(Measure, f64),
-    Under(Measure, f64),
+    Over(Expression, f64),
+    Under(Expression, f64),
 }
 
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) enum Measure {
+pub(crate) enum Expression {
     Value(Selector),
     Rate(Selector),
-    /// Without a histogram: of reads and writes of keys.
+    /// Without a selector: the latency of key-value reads and writes.
     Percentile(f64, Option<Selector>),
 }
 
 impl Rule {
-    /// A name made of its words, for who gives none: `disk-under-10-percent`.
+    /// The default name, derived from the text: `disk-under-10-percent`.
     #[must_use]
     pub fn name(&self) -> String {
         let text = self.text.replace('%', " percent");
-        let words = text.split(|c| !fits_name(c)).filter(|word| !word.is_empty());
+        let words = text.split(|c| !is_name_char(c)).filter(|word| !word.is_empty());
         let mut name = words.collect::<Vec<_>>().join("-");
-        if name.len() > MOST_NAME_BYTES || !text.is_ascii() {
-            // What is left out may be all that tells it from another.
+        if name.len() > MAX_NAME_BYTES || !text.is_ascii() {
+            // The dropped characters may be the only difference from another rule.
             let hash = format!("-{:08x}", xxhash_rust::xxh3::xxh3_64(text.as_bytes()) as u32);
-            name.truncate(MOST_NAME_BYTES - hash.len());
+            name.truncate(MAX_NAME_BYTES - hash.len());
             name.push_str(&hash);
         }
         name
@@ -70,9 +70,10 @@ impl FromStr for Rule {
     fn from_str(text: &str) -> Result<Rule, AlertError> {
         let words: Vec<&str> = text.split_whitespace().collect();
         let text = words.join(" ");
-        if text.len() > MOST_BYTES || text.contains(char::is_control) {
-            let reason =
-                format!("a rule must not exceed {MOST_BYTES} bytes or contain control characters");
+        if text.len() > MAX_RULE_BYTES || text.contains(char::is_control) {
+            let reason = format!(
+                "a rule must not exceed {MAX_RULE_BYTES} bytes or contain control characters"
+            );
             return Err(invalid(reason));
         }
         let (words, hold) = match &words[..] {
@@ -84,7 +85,7 @@ impl FromStr for Rule {
 }
 
 fn hold(time: &str) -> Result<Duration, AlertError> {
-    let held = seconds(time).filter(|held| *held <= LONGEST_HOLD_SECONDS);
+    let held = seconds(time).filter(|held| *held <= MAX_HOLD_SECONDS);
     held.map(Duration::from_secs_f64).ok_or_else(|| {
         invalid(format!("invalid duration `{time}`; use a value such as 30s, 5m or 1h, up to 30d"))
     })
@@ -98,19 +99,19 @@ fn condition(words: &[&str]) -> Result<Condition, AlertError> {
         ["instance", "of", service @ .., "critical"] if !service.is_empty() => {
             Condition::InstanceCritical { service: Some(service.join(" ")) }
         }
-        ["disk", "full"] => Condition::OfNode(NodeCondition::DiskFull),
-        ["disk", "under", room] => Condition::OfNode(disk_under(room)?),
+        ["disk", "full"] => Condition::Node(NodeCondition::DiskFull),
+        ["disk", "under", amount] => Condition::Node(disk_under(amount)?),
         [first, .., side @ ("over" | "under"), bound] if *first != "disk" => {
-            let measure = measure(&words[..words.len() - 2])?;
-            let (read, wanted) = match measure {
-                Measure::Percentile(_, None) => (seconds(bound), "50ms or 1s"),
+            let expression = expression(&words[..words.len() - 2])?;
+            let (read, wanted) = match expression {
+                Expression::Percentile(_, None) => (seconds(bound), "50ms or 1s"),
                 _ => (number(bound).or(seconds(bound)).or(bytes(bound)), "100, 50ms or 2G"),
             };
             let bound = read.ok_or_else(|| {
                 invalid(format!("invalid threshold `{bound}`; use a value such as {wanted}"))
             })?;
             let side = if *side == "over" { NodeCondition::Over } else { NodeCondition::Under };
-            Condition::OfNode(side(measure, bound))
+            Condition::Node(side(expression, bound))
         }
         _ => return Err(invalid(format!("invalid rule `{}`; use {FORMS}", words.join(" ")))),
     })
@@ -121,16 +122,18 @@ fn number(text: &str) -> Option<f64> {
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-fn disk_under(room: &str) -> Result<NodeCondition, AlertError> {
-    let percent = room.strip_suffix('%').and_then(number).filter(|n| *n > 0.0 && *n <= 100.0);
-    let size = bytes(room).filter(|size| *size > 0.0);
+fn disk_under(amount: &str) -> Result<NodeCondition, AlertError> {
+    let percent = amount.strip_suffix('%').and_then(number).filter(|n| *n > 0.0 && *n <= 100.0);
+    let size = bytes(amount).filter(|size| *size > 0.0);
     (percent.map(NodeCondition::DiskUnderPercent).or(size.map(NodeCondition::DiskUnderBytes)))
         .ok_or_else(|| {
-            invalid(format!("invalid amount of disk space `{room}`; use a value such as 10% or 5G"))
+            invalid(format!(
+                "invalid amount of disk space `{amount}`; use a value such as 10% or 5G"
+            ))
         })
 }
 
-fn measure(words: &[&str]) -> Result<Measure, AlertError> {
+fn expression(words: &[&str]) -> Result<Expression, AlertError> {
     let percent = words.first().and_then(|word| word.strip_prefix('p')).and_then(number);
     Ok(match (percent, words) {
         (Some(percent), _) if percent <= 0.0 || percent >= 100.0 => {
@@ -138,12 +141,12 @@ fn measure(words: &[&str]) -> Result<Measure, AlertError> {
                 "a percentile must be between 0 and 100, such as p50, p99 or p99.9",
             ));
         }
-        (Some(percent), [_]) => Measure::Percentile(percent, None),
+        (Some(percent), [_]) => Expression::Percentile(percent, None),
         (Some(percent), [_, "of", metric @ ..]) => {
-            Measure::Percentile(percent, Some(metric.join(" ").parse()?))
+            Expression::Percentile(percent, Some(metric.join(" ").parse()?))
         }
-        (_, ["rate", "of", metric @ ..]) => Measure::Rate(metric.join(" ").parse()?),
-        (_, metric) => Measure::Value(metric.join(" ").parse()?),
+        (_, ["rate", "of", metric @ ..]) => Expression::Rate(metric.join(" ").parse()?),
+        (_, metric) => Expression::Value(metric.join(" ").parse()?),
     })
 }
 
@@ -168,22 +171,22 @@ impl From<Rule> for String {
 }
 
 pub(crate) fn validate_name(name: &str) -> Result<(), AlertError> {
-    if (1..=MOST_NAME_BYTES).contains(&name.len()) && name.chars().all(fits_name) {
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.chars().all(is_name_char) {
         return Ok(());
     }
     Err(invalid(format!(
-        "a rule name must be 1 to {MOST_NAME_BYTES} characters from a-z, A-Z, 0-9, `-`, `_` and \
+        "a rule name must be 1 to {MAX_NAME_BYTES} characters from a-z, A-Z, 0-9, `-`, `_` and \
          `.`"
     )))
 }
 
-fn fits_name(c: char) -> bool {
+fn is_name_char(c: char) -> bool {
     c.is_ascii_alphanumeric() || "-_.".contains(c)
 }
 
 const FORMS: &str = "`no leader`, `member down`, `instance critical`, `instance of SERVICE \
     critical`, `disk full`, `disk under 10%`, `p99 over 50ms`, `METRIC over 5` or `rate of METRIC \
     over 5`, optionally followed by a minimum duration such as `for 1m`";
-const MOST_BYTES: usize = 640;
-const MOST_NAME_BYTES: usize = 100;
-const LONGEST_HOLD_SECONDS: f64 = 30.0 * 86_400.0;
+const MAX_RULE_BYTES: usize = 640;
+const MAX_NAME_BYTES: usize = 100;
+const MAX_HOLD_SECONDS: f64 = 30.0 * 86_400.0;

@@ -1,5 +1,5 @@
-//! Rules, silences and the webhook in memory. Anybody may have written their keys: what cannot be read is
-//! said, not passed over in silence.
+//! The in-memory copy of the rules, silences and webhook. Clients can write these keys directly, so invalid
+//! values are reported instead of being skipped silently.
 
 use std::collections::BTreeMap;
 
@@ -13,15 +13,15 @@ use crate::keys;
 use crate::rule::{Rule, validate_name};
 use crate::webhook::Webhook;
 
-/// What operators have said about alerts.
+/// The alerting configuration.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Settings {
     rules: BTreeMap<String, Rule>,
-    /// By rule: until when, in milliseconds since 1970.
+    /// The end of each rule's silence, in Unix milliseconds.
     silences: BTreeMap<String, u64>,
     webhook: Option<Webhook>,
-    /// By key: why it means nothing.
+    /// The parse error of each invalid key.
     unreadable: BTreeMap<String, String>,
     is_loaded: bool,
 }
@@ -33,32 +33,32 @@ impl Settings {
         self.is_loaded
     }
 
-    /// Those that count, by name.
+    /// The rules in effect, sorted by name. Those beyond the limit are omitted.
     pub fn rules(&self) -> impl Iterator<Item = (&String, &Rule)> {
-        self.rules.iter().take(MOST_RULES)
+        self.rules.iter().take(MAX_RULES)
     }
 
-    /// Where messages go.
+    /// The receiver of notifications, if one is configured.
     #[must_use]
     pub fn webhook(&self) -> Option<&Webhook> {
         self.webhook.as_ref()
     }
 
-    /// Until when a rule is silent, if it is now.
+    /// The end of the rule's silence, if one is active.
     #[must_use]
     pub fn silenced_until_ms(&self, rule: &str, now_ms: u64) -> Option<u64> {
         self.silences.get(rule).copied().filter(|until| *until > now_ms)
     }
 
-    /// What stands in the store and does not count, in sentences.
+    /// One message for each stored setting that is ignored.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
-        let unreadable = self.unreadable.iter().take(MOST_RULES);
+        let unreadable = self.unreadable.iter().take(MAX_RULES);
         let unreadable = unreadable.map(|(key, why)| format!("{key:.200} is ignored: {why}"));
-        let beyond = self.rules.keys().nth(MOST_RULES);
+        let beyond = self.rules.keys().nth(MAX_RULES);
         let beyond = beyond.map(|name| {
             format!(
-                "rule `{name}` and all rules after it are ignored: the limit is {MOST_RULES} rules"
+                "rule `{name}` and all rules after it are ignored: the limit is {MAX_RULES} rules"
             )
         });
         unreadable.chain(beyond).collect()
@@ -78,7 +78,7 @@ impl Settings {
         } else if key == keys::WEBHOOK {
             self.webhook = None;
             let Some(value) = value else { return Ok(()) };
-            // The parser's words could quote a secret.
+            // The parser's error message could quote a secret.
             let read = serde_json::from_str(value);
             let webhook: Webhook =
                 read.map_err(|_| invalid("the value is not a JSON object with a `url` field"))?;
@@ -105,5 +105,5 @@ impl Records for Settings {
     }
 }
 
-/// Every node looks at each once a second.
-pub(crate) const MOST_RULES: usize = 64;
+/// Every node evaluates every rule once a second.
+pub(crate) const MAX_RULES: usize = 64;

@@ -1,4 +1,4 @@
-//! Where messages go. Its path and its authorization are secrets: only the origin is ever shown.
+//! The receiver of notifications. Its path and authorization are secrets: only the origin is ever shown.
 
 use std::fmt;
 
@@ -16,12 +16,12 @@ pub struct Webhook {
     pub url: String,
     /// Sent as the header `Authorization`.
     pub authorization: Option<String>,
-    /// Whose certificates to trust, as PEM; else those that the system trusts.
+    /// The CA certificates to trust, as PEM. Defaults to the system's.
     pub authorities: Option<String>,
 }
 
 impl Webhook {
-    /// Refuses one that nothing could be sent to.
+    /// Checks the URL, the authorization value and the CA certificates.
     pub fn validate(&self) -> Result<(), AlertError> {
         let (scheme, host, _) = self.parts();
         if host.contains('@') {
@@ -44,10 +44,10 @@ impl Webhook {
             ));
         }
         let pem_bytes = self.authorities.as_ref().map_or(0, String::len);
-        if self.url.len() + authorization.len() + pem_bytes > MOST_BYTES {
+        if self.url.len() + authorization.len() + pem_bytes > MAX_BYTES {
             return Err(invalid(format!(
                 "the webhook's URL, authorization value and CA certificates together exceed the \
-                 limit of {MOST_BYTES} bytes"
+                 limit of {MAX_BYTES} bytes"
             )));
         }
         if scheme == "http" && self.authorities.is_some() {
@@ -68,14 +68,14 @@ impl Webhook {
         format!("{scheme}://{host}{port}")
     }
 
-    /// The header `Host`, and what stands behind `POST`.
+    /// The `Host` header and the request target.
     #[must_use]
     pub fn host_and_target(&self) -> (&str, String) {
         let (_, host, target) = self.parts();
         (host, format!("/{}", target.strip_prefix('/').unwrap_or(target)))
     }
 
-    /// Whom to take for it.
+    /// How to verify the receiver's certificate.
     pub fn trust(&self) -> Result<Trust, AlertError> {
         let Some(pem) = &self.authorities else { return Ok(Trust::System) };
         let read = authorities(pem.as_bytes()).map(Trust::Authorities);
@@ -95,4 +95,4 @@ impl fmt::Debug for Webhook {
     }
 }
 
-const MOST_BYTES: usize = 32 * 1024;
+const MAX_BYTES: usize = 32 * 1024;

@@ -1,9 +1,8 @@
-//! A barrier: processes wait for each other until so many are there, then all go on, and it can be used
-//! again.
+//! A reusable barrier: processes wait until a given number of them have arrived, then all continue.
 //!
-//! `NAME` holds the number of the round, `NAME~<round>/<lease>` is who has arrived for it. Whoever sees that
-//! enough are there ends the round: one transaction raises its number and removes those places. So a place
-//! that is gone was counted, and one that stays behind its round was not.
+//! `NAME` holds the round number, and each arrival writes `NAME~<round>/<lease>`. Any party that sees
+//! enough arrivals ends the round with one transaction that increments the number and deletes their keys. A
+//! deleted key was therefore counted, and a key that outlives its round was not.
 
 use bytes::Bytes;
 use synod_base::LeaseId;
@@ -12,20 +11,20 @@ use synod_request::kv::{
     DeleteRangeRequest, KeyRange, PutRequest, RangeRequest, TxnOp, TxnRequest,
 };
 
-use crate::cas::{self, NumberError, Seen};
-use crate::changes::Changes;
+use crate::cas::{self, NumberError, VersionedNumber};
+use crate::changes::ChangeListener;
 use crate::error::ClientError;
 use crate::kv::{Consistency, Kv};
-use crate::queue::{self, OwnershipError, line_of};
+use crate::queue::{self, OwnershipError, queue_prefix};
 use crate::swap::unchanged;
 
-/// Why a barrier cannot be passed.
+/// Waiting at a barrier failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BarrierError {
-    /// The session ended while it waited, or the store has no answer.
+    /// The session ended during the wait, or a request failed.
     #[error(transparent)]
     Ownership(#[from] OwnershipError),
-    /// Its key holds something else.
+    /// The barrier's key does not contain a number.
     #[error(transparent)]
     Number(#[from] NumberError),
 }
@@ -36,7 +35,7 @@ impl From<ClientError> for BarrierError {
     }
 }
 
-/// Waits until `parties` are there, this one among them. A lease is one party; one that ends has left.
+/// Waits until `parties` have arrived, including the caller. Each lease is one party, until it expires.
 pub async fn wait<K: Kv>(
     kv: &K,
     name: &[u8],
@@ -47,47 +46,47 @@ pub async fn wait<K: Kv>(
     let mut round = cas::read(kv, &key).await?;
     loop {
         let arrivals = [name, b"~", round.number.to_string().as_bytes()].concat();
-        let mut place = queue::take_place(kv, &arrivals, lease, Bytes::new()).await?;
-        match wait_for_end(kv, &key, &arrivals, round, &place.place.key, parties).await? {
-            Ended::WithUs => {
-                place.stay();
+        let mut guard = queue::enqueue(kv, &arrivals, lease, Bytes::new()).await?;
+        match wait_for_end(kv, &key, &arrivals, round, &guard.waiter.key, parties).await? {
+            RoundEnd::Counted => {
+                guard.disarm();
                 return Ok(());
             }
-            // It had ended when this place was taken.
-            Ended::Before(next) => round = next,
+            // The round had already ended when this party arrived.
+            RoundEnd::Missed(next) => round = next,
         }
     }
 }
 
-enum Ended {
-    WithUs,
-    Before(Seen),
+enum RoundEnd {
+    Counted,
+    Missed(VersionedNumber),
 }
 
 async fn wait_for_end<K: Kv>(
     kv: &K,
     key: &Bytes,
     arrivals: &[u8],
-    round: Seen,
+    round: VersionedNumber,
     own: &Bytes,
     parties: u32,
-) -> Result<Ended, BarrierError> {
-    let range = KeyRange::prefix(line_of(arrivals));
-    let mut changes = Changes::of(kv, KeyRange::prefix(key.clone())).await?;
+) -> Result<RoundEnd, BarrierError> {
+    let range = KeyRange::prefix(queue_prefix(arrivals));
+    let mut changes = ChangeListener::of(kv, KeyRange::prefix(key.clone())).await?;
     loop {
         let request = RangeRequest { range: range.clone(), keys_only: true, ..Default::default() };
-        let (_, there) = kv.range(request, Consistency::Linearizable).await?;
-        let is_there = there.kvs.iter().any(|place| place.key == *own);
+        let (_, arrived) = kv.range(request, Consistency::Linearizable).await?;
+        let has_arrived = arrived.kvs.iter().any(|waiter| waiter.key == *own);
         let now = cas::read(kv, key).await?;
         if now.number != round.number {
-            // Read once more: the round may have ended between the two.
+            // Read again: the round may have ended between the two reads above.
             let own = kv.get(own.clone()).await?.1;
-            return Ok(if own.is_some() { Ended::Before(now) } else { Ended::WithUs });
+            return Ok(if own.is_some() { RoundEnd::Missed(now) } else { RoundEnd::Counted });
         }
-        if !is_there {
+        if !has_arrived {
             return Err(OwnershipError::SessionLost.into());
         }
-        if there.kvs.len() >= parties as usize {
+        if arrived.kvs.len() >= parties as usize {
             end(kv, key, range.clone(), now).await?;
             continue;
         }
@@ -100,7 +99,7 @@ async fn end<K: Kv>(
     kv: &K,
     key: &Bytes,
     arrivals: KeyRange,
-    round: Seen,
+    round: VersionedNumber,
 ) -> Result<(), ClientError> {
     let value = (round.number + 1).to_string().into();
     let put = PutRequest { key: key.clone(), value, ..PutRequest::default() };
@@ -114,7 +113,7 @@ async fn end<K: Kv>(
     };
     match kv.txn(request).await {
         Err(error) if error.happened() != Happened::Unknown => Err(error),
-        // What came of it is read next.
+        // The caller's next read shows the outcome.
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! Compare-and-set on one key that holds a decimal number: the step ids and counters are made of.
+//! Compare-and-swap on a key that holds a decimal number: the basis of IDs and counters.
 
 use bytes::Bytes;
 use synod_base::Revision;
@@ -7,67 +7,58 @@ use thiserror::Error;
 
 use crate::error::ClientError;
 use crate::kv::Kv;
-use crate::swap::{Swapped, swap};
+use crate::swap::{SwapOutcome, swap};
 
-/// Compares in a row that may fail before the caller is told that the key is contended. One client
-/// wins in each round, so this is reached only by far too many clients on one key.
-pub(crate) const MAX_ROUNDS: u32 = 256;
+/// Consecutive conflicts before a key is reported as contended. One client wins each attempt, so only far
+/// too many clients on one key reach this.
+pub(crate) const MAX_ATTEMPTS: u32 = 256;
 
 /// Why a number could not be changed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum NumberError {
-    /// The store has no answer. If it is unknown whether it happened, read before trying again.
+    /// A request failed. If its outcome is unknown, read before retrying.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The key holds something else than a decimal number.
+    /// The value is not a decimal number.
     #[error("key `{key}` does not contain a number")]
-    NotANumber {
-        /// Which.
-        key: String,
-    },
-    /// The number would leave its range.
+    NotANumber { key: String },
+    /// The result does not fit into an `i64`.
     #[error("the number in key `{key}` would overflow")]
-    Overflow {
-        /// Which.
-        key: String,
-    },
-    /// Others changed the key first, every time. Nothing happened; try later.
+    Overflow { key: String },
+    /// Every attempt conflicted with another client. Nothing was written; retry later.
     #[error("too many concurrent updates to key `{key}`")]
-    Contended {
-        /// Which.
-        key: String,
-    },
+    Contended { key: String },
 }
 
-/// A number and the revision that vouches for it; (0, 0) while the key is absent.
+/// A number and its key's mod revision; both are 0 if the key is absent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct VersionedNumber {
     pub number: i64,
     pub mod_revision: Revision,
 }
 
-/// What a compare-and-set found.
+/// The result of a compare-and-swap.
 pub(crate) enum Outcome {
     Done,
-    /// Somebody was faster; this is there now.
-    Lost(Seen),
+    /// Another client wrote first. Contains the current value.
+    Conflict(VersionedNumber),
 }
 
-pub(crate) async fn read<K: Kv>(kv: &K, key: &Bytes) -> Result<Seen, NumberError> {
+pub(crate) async fn read<K: Kv>(kv: &K, key: &Bytes) -> Result<VersionedNumber, NumberError> {
     let (_, found) = kv.get(key.clone()).await?;
-    seen(key, found.as_ref())
+    decode(key, found.as_ref())
 }
 
-/// Writes `number` if the key is still as seen.
+/// Writes `number` if the key is unchanged since it was read.
 pub(crate) async fn compare_and_set<K: Kv>(
     kv: &K,
     key: &Bytes,
-    seen_before: Seen,
+    seen_before: VersionedNumber,
     number: i64,
 ) -> Result<Outcome, NumberError> {
     match swap(kv, key, seen_before.mod_revision, number.to_string()).await? {
-        (_, Swapped::Done(_)) => Ok(Outcome::Done),
-        (_, Swapped::Lost(found)) => Ok(Outcome::Lost(seen(key, found.as_ref())?)),
+        (_, SwapOutcome::Done(_)) => Ok(Outcome::Done),
+        (_, SwapOutcome::Conflict(found)) => Ok(Outcome::Conflict(decode(key, found.as_ref())?)),
     }
 }
 
@@ -75,10 +66,15 @@ pub(crate) fn name(key: &Bytes) -> String {
     String::from_utf8_lossy(key).into_owned()
 }
 
-/// The number that was found.
-pub(crate) fn seen(key: &Bytes, found: Option<&KeyValue>) -> Result<Seen, NumberError> {
-    let Some(found) = found else { return Ok(Seen { number: 0, mod_revision: Revision(0) }) };
+/// Parses the value. An absent key is 0.
+pub(crate) fn decode(
+    key: &Bytes,
+    found: Option<&KeyValue>,
+) -> Result<VersionedNumber, NumberError> {
+    let Some(found) = found else {
+        return Ok(VersionedNumber { number: 0, mod_revision: Revision(0) });
+    };
     let number = std::str::from_utf8(&found.value).ok().and_then(|text| text.parse().ok());
     let number = number.ok_or_else(|| NumberError::NotANumber { key: name(key) })?;
-    Ok(Seen { number, mod_revision: found.mod_revision })
+    Ok(VersionedNumber { number, mod_revision: found.mod_revision })
 }

@@ -1,4 +1,4 @@
-//! Being told that something in a range has changed, for whoever then reads it anew.
+//! Notifications that a key range has changed, for callers that then read it again.
 
 use synod_request::WatchSpec;
 use synod_request::kv::KeyRange;
@@ -7,44 +7,46 @@ use crate::error::ClientError;
 use crate::kv::Kv;
 use crate::watcher::Watcher;
 
-/// Changes since it was opened. Open it before the first read: then no change falls between the two.
+/// Signals changes made after it was opened. Open it before the first read, so that none is missed.
 #[derive(Debug)]
-pub(crate) struct Changes<K: Kv> {
+pub(crate) struct ChangeListener<K: Kv> {
     kv: K,
     spec: WatchSpec,
     watcher: Watcher,
-    /// In a row.
-    ended: u32,
+    /// Consecutive watches that the server has canceled.
+    cancellations: u32,
 }
 
-impl<K: Kv> Changes<K> {
-    /// Of any kind.
+impl<K: Kv> ChangeListener<K> {
+    /// Listens for puts and deletions.
     pub(crate) async fn of(kv: &K, range: KeyRange) -> Result<Self, ClientError> {
-        Changes::open(kv, WatchSpec { range, ..WatchSpec::default() }).await
+        ChangeListener::open(kv, WatchSpec { range, ..WatchSpec::default() }).await
     }
 
-    /// Deletions alone.
+    /// Listens only for deletions.
     pub(crate) async fn deletions(kv: &K, range: KeyRange) -> Result<Self, ClientError> {
-        Changes::open(kv, WatchSpec { range, no_put: true, ..WatchSpec::default() }).await
+        ChangeListener::open(kv, WatchSpec { range, no_put: true, ..WatchSpec::default() }).await
     }
 
     async fn open(kv: &K, spec: WatchSpec) -> Result<Self, ClientError> {
         let watcher = kv.watch(spec.clone()).await?;
-        Ok(Changes { kv: kv.clone(), spec, watcher, ended: 0 })
+        Ok(ChangeListener { kv: kv.clone(), spec, watcher, cancellations: 0 })
     }
 
-    /// Waits until something has changed, or may have: the server may end a watch for reasons of its own.
-    /// Cancel-safe, but for a change that it was about to tell: read first whenever you wait anew.
+    /// Waits for a change. May wake spuriously, because the server can cancel a watch. Dropping the future
+    /// can lose one notification, so read the range before waiting again.
     pub(crate) async fn next(&mut self) -> Result<(), ClientError> {
         loop {
             match self.watcher.next().await {
                 Ok(batch) if batch.events.is_empty() => {}
                 Ok(_) => {
-                    self.ended = 0;
+                    self.cancellations = 0;
                     return Ok(());
                 }
-                Err(ClientError::WatchCanceled { .. }) if self.ended < MAX_ENDED => {
-                    self.ended += 1;
+                Err(ClientError::WatchCanceled { .. })
+                    if self.cancellations < MAX_CANCELLATIONS =>
+                {
+                    self.cancellations += 1;
                     self.watcher = self.kv.watch(self.spec.clone()).await?;
                     return Ok(());
                 }
@@ -54,5 +56,5 @@ impl<K: Kv> Changes<K> {
     }
 }
 
-/// A server that ends every watch is not asked for ever.
-const MAX_ENDED: u32 = 16;
+/// Bounds the retries against a server that cancels every watch.
+const MAX_CANCELLATIONS: u32 = 16;

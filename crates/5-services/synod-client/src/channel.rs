@@ -1,9 +1,8 @@
-//! Channels between processes: what one sends, one other receives, in order. They hold so many messages at
-//! most, and can be closed.
+//! Bounded, closable FIFO channels between processes. Each message goes to one receiver.
 //!
-//! `NAME` holds the channel's state, `NAME/<number>` a message. Sending and receiving change the state by
-//! compare-and-set, and happen exactly once (`once.rs`). A message that was received is gone, also if its
-//! receiver dies at once: work that must be done belongs into a queue of tasks.
+//! `NAME` holds the channel's state and `NAME/<number>` a message. Sending and receiving update the state
+//! by compare-and-swap, exactly once (`once.rs`). A received message is deleted even if its receiver then
+//! crashes, so use a task queue for work that must be completed.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,30 +13,26 @@ use synod_request::kv::{DeleteRangeRequest, KeyRange, KeyValue, PutRequest, TxnO
 use synod_request::{Happened, RequestError};
 use thiserror::Error;
 
-use crate::changes::Changes;
+use crate::changes::ChangeListener;
 use crate::error::ClientError;
 use crate::kv::Kv;
 use crate::once::{Committed, OnceWriter};
-use crate::swap::{Swapped, swap, unchanged};
+use crate::swap::{SwapOutcome, swap, unchanged};
 
 /// Why a message was not sent or received.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ChannelError {
-    /// The store has no answer.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Nothing more can be sent; and nothing is left, if one was to be received.
+    /// The channel is closed and, for a receiver, also empty.
     #[error("the channel is closed")]
     Closed,
     /// The key holds something else.
     #[error("key `{key}` does not contain a channel")]
-    NotAChannel {
-        /// Which.
-        key: String,
-    },
+    NotAChannel { key: String },
 }
 
-/// One end of a channel; a clone is the same one. Any number of processes may send, and receive.
+/// A cloneable handle to a channel. Any number of processes may send and receive.
 #[derive(Debug)]
 pub struct Channel<K: Kv> {
     shared: Arc<Shared<K>>,
@@ -54,14 +49,14 @@ struct Shared<K: Kv> {
     kv: K,
     key: Bytes,
     writer: tokio::sync::Mutex<OnceWriter<K>>,
-    /// Received for callers that did not wait for it.
+    /// Messages received for callers that were canceled.
     received: Mutex<VecDeque<Bytes>>,
 }
 
-/// What `NAME` says.
+/// The value of the key `NAME`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct State {
-    /// Messages that were ever sent, and received.
+    /// Totals since creation. Invariant: `received <= sent <= received + capacity`.
     sent: u64,
     received: u64,
     capacity: u64,
@@ -89,8 +84,7 @@ impl State {
 }
 
 impl<K: Kv> Channel<K> {
-    /// The channel in this key. The first to open it makes it, with room for `capacity` messages (at least
-    /// 1).
+    /// Opens the channel at `key`, or creates it with room for `capacity` messages (at least 1).
     pub async fn open(kv: &K, key: impl Into<Bytes>, capacity: u32) -> Result<Self, ChannelError> {
         let key = key.into();
         let writer = tokio::sync::Mutex::new(OnceWriter::new(kv, &key));
@@ -100,9 +94,9 @@ impl<K: Kv> Channel<K> {
         let capacity = u64::from(capacity.max(1));
         let state = State { sent: 0, received: 0, capacity, is_closed: false };
         match swap(kv, &channel.shared.key, Revision(0), state.encode()).await {
-            Ok((_, Swapped::Done(_))) => {}
-            Ok((_, Swapped::Lost(found))) => drop(channel.shared.read(found.as_ref())?),
-            // It is there or not: the first message will tell.
+            Ok((_, SwapOutcome::Done(_))) => {}
+            Ok((_, SwapOutcome::Conflict(found))) => drop(channel.shared.read(found.as_ref())?),
+            // The first send or receive shows whether it was created.
             Err(error) if error.happened() == Happened::Unknown => {}
             Err(error) => return Err(error.into()),
         }
@@ -147,8 +141,8 @@ impl<K: Kv> Channel<K> {
         }
     }
 
-    /// Receives the next message, once there is one. Cancel-safe: what was not given is given to the next
-    /// caller of this process.
+    /// Waits for the next message. Cancel-safe: an undelivered message goes to the next caller in this
+    /// process.
     pub async fn receive(&self) -> Result<Bytes, ChannelError> {
         let mut changes = None;
         loop {
@@ -165,7 +159,7 @@ impl<K: Kv> Channel<K> {
             return Ok(Some(message));
         }
         let shared = self.shared.clone();
-        // It is received as a whole, whether the caller waits for it or not.
+        // Runs to completion even if the caller is canceled.
         let receiving = async move {
             let message = shared.take_next().await?;
             shared.received().extend(message);
@@ -181,7 +175,7 @@ impl<K: Kv> Channel<K> {
         Ok(self.shared.received().pop_front())
     }
 
-    /// Lets nobody send any more; what was sent can still be received.
+    /// Rejects further sends. Buffered messages can still be received.
     pub async fn close(&self) -> Result<(), ChannelError> {
         loop {
             let (state, seen) = self.shared.state().await?;
@@ -196,8 +190,8 @@ impl<K: Kv> Channel<K> {
         }
     }
 
-    /// Waits for a change since the last call with the same `changes`; returns at once if there was none.
-    async fn wait(&self, changes: &mut Option<Changes<K>>) -> Result<(), ClientError> {
+    /// Waits for a change since the previous call with the same `changes`. The first call returns at once.
+    async fn wait(&self, changes: &mut Option<ChangeListener<K>>) -> Result<(), ClientError> {
         if let Some(changes) = changes {
             return changes.next().await;
         }
@@ -205,9 +199,9 @@ impl<K: Kv> Channel<K> {
         Ok(())
     }
 
-    /// Tells when there may be something to receive, or room.
-    pub(crate) async fn changes(&self) -> Result<Changes<K>, ClientError> {
-        Changes::of(&self.shared.kv, KeyRange::one(self.shared.key.clone())).await
+    /// Signals when a message or free capacity may be available.
+    pub(crate) async fn changes(&self) -> Result<ChangeListener<K>, ClientError> {
+        ChangeListener::of(&self.shared.kv, KeyRange::one(self.shared.key.clone())).await
     }
 }
 
@@ -225,7 +219,7 @@ impl<K: Kv> Shared<K> {
             }
             let message = self.message(state.received);
             let Some(found) = self.kv.get(message.clone()).await?.1 else {
-                // Somebody was faster.
+                // Another receiver took it.
                 continue;
             };
             let next = State { received: state.received + 1, ..state };

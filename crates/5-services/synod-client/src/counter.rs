@@ -1,7 +1,7 @@
-//! A counter that many clients add to: a decimal number in one key, changed by compare-and-set.
+//! A shared counter: a decimal number in one key, updated by compare-and-swap.
 //!
-//! Each addition counts exactly once, also when its answer is lost (`once.rs`). What the clones of one
-//! counter want at the same time is written together, so many of them are no slower than one.
+//! Each addition is applied exactly once, even if its response is lost (`once.rs`). Concurrent updates
+//! through clones of one counter are batched into one write.
 
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,8 +12,8 @@ use synod_request::kv::{KeyRange, PutRequest, TxnOp, TxnRequest};
 use synod_request::{Happened, RequestError};
 use tokio::sync::oneshot;
 
-use crate::cas::{self, Seen};
-use crate::changes::Changes;
+use crate::cas::{self, VersionedNumber};
+use crate::changes::ChangeListener;
 use crate::error::ClientError;
 use crate::kv::Kv;
 use crate::once::{Committed, OnceWriter};
@@ -37,108 +37,109 @@ impl<K: Kv> Clone for Counter<K> {
 struct Shared<K: Kv> {
     kv: K,
     key: Bytes,
-    waiting: Mutex<Waiting>,
-    writing: tokio::sync::Mutex<Writing<K>>,
+    batch: Mutex<Batch>,
+    writing: tokio::sync::Mutex<WriterState<K>>,
 }
 
-/// Changes that nobody has begun to write.
+/// Updates queued for the next write.
 #[derive(Debug, Default)]
-struct Waiting {
-    changes: Vec<Change>,
-    /// Somebody writes, and will take them when that is done.
+struct Batch {
+    changes: Vec<PendingUpdate>,
+    /// A writer is running, and will pick up this batch next.
     is_busy: bool,
 }
 
 #[derive(Debug)]
-struct Writing<K: Kv> {
+struct WriterState<K: Kv> {
     writer: OnceWriter<K>,
-    /// The number as it was when it was last written or read here.
-    seen: Option<Seen>,
+    /// The value that this process last read or wrote.
+    seen: Option<VersionedNumber>,
 }
 
 #[derive(Debug)]
-struct Change {
-    wish: Wish,
-    answer: oneshot::Sender<Changed>,
+struct PendingUpdate {
+    update: Update,
+    reply: oneshot::Sender<UpdateResult>,
 }
 
-/// The number after it, or `None` if the change was not to be made with this one.
-type Changed = Result<Option<i64>, NumberError>;
+/// The new value, or `None` if the update's condition was not met.
+type UpdateResult = Result<Option<i64>, NumberError>;
 
 #[derive(Clone, Debug)]
-enum Wish {
+enum Update {
     Add { delta: i64 },
     AddWithin { delta: i64, bounds: RangeInclusive<i64> },
     Replace { expected: i64, number: i64 },
 }
 
-impl Wish {
-    fn meet(&self, number: i64) -> Option<i64> {
+impl Update {
+    fn apply(&self, number: i64) -> Option<i64> {
         match self {
-            Wish::Add { delta } => number.checked_add(*delta),
-            Wish::AddWithin { delta, bounds } => {
+            Update::Add { delta } => number.checked_add(*delta),
+            Update::AddWithin { delta, bounds } => {
                 number.checked_add(*delta).filter(|sum| bounds.contains(sum))
             }
-            Wish::Replace { expected, number: new } => (number == *expected).then_some(*new),
+            Update::Replace { expected, number: new } => (number == *expected).then_some(*new),
         }
     }
 }
 
 impl<K: Kv> Counter<K> {
-    /// The counter in this key. Additions leave a key beside it for a minute, `KEY~` and a lease.
+    /// Opens the counter at `key`. Updates also write a marker, `KEY~<lease>`, which expires after a
+    /// minute.
     pub fn new(kv: &K, key: impl Into<Bytes>) -> Self {
         let key = key.into();
-        let writing = Writing { writer: OnceWriter::new(kv, &key), seen: None };
+        let writing = WriterState { writer: OnceWriter::new(kv, &key), seen: None };
         let writing = tokio::sync::Mutex::new(writing);
-        let shared = Shared { kv: kv.clone(), key, waiting: Mutex::default(), writing };
+        let shared = Shared { kv: kv.clone(), key, batch: Mutex::default(), writing };
         Counter { shared: Arc::new(shared) }
     }
 
-    /// Its value now.
+    /// Reads the current value.
     pub async fn value(&self) -> Result<i64, NumberError> {
         Ok(cas::read(&self.shared.kv, &self.shared.key).await?.number)
     }
 
-    /// Adds `delta` (which may be negative) and answers with the sum.
+    /// Adds `delta`, which may be negative, and returns the new value.
     pub async fn add(&self, delta: i64) -> Result<i64, NumberError> {
-        self.change(Wish::Add { delta }).await?.ok_or_else(|| self.overflow())
+        self.change(Update::Add { delta }).await?.ok_or_else(|| self.overflow())
     }
 
     /// Adds `delta` if the sum is within these bounds; `None` if it is not.
-    pub async fn add_within(&self, delta: i64, bounds: RangeInclusive<i64>) -> Changed {
-        self.change(Wish::AddWithin { delta, bounds }).await
+    pub async fn add_within(&self, delta: i64, bounds: RangeInclusive<i64>) -> UpdateResult {
+        self.change(Update::AddWithin { delta, bounds }).await
     }
 
-    /// Puts `number` in the place of `expected`; false if another number is there.
+    /// Sets the value to `number` if it is `expected`, and returns whether it was.
     pub async fn replace(&self, expected: i64, number: i64) -> Result<bool, NumberError> {
-        Ok(self.change(Wish::Replace { expected, number }).await?.is_some())
+        Ok(self.change(Update::Replace { expected, number }).await?.is_some())
     }
 
-    /// Adds `delta` for the request of this name, however often and by whoever it is repeated within an hour;
-    /// answers with the sum as it was the first time.
+    /// Adds `delta` with `request` as an idempotency key. Repeats by any client within an hour add nothing,
+    /// and return the original result.
     pub async fn add_once(&self, request: &str, delta: i64) -> Result<i64, NumberError> {
         let Shared { kv, key, .. } = &*self.shared;
         let marker: Bytes = [&key[..], b"~", request.as_bytes()].concat().into();
         let mut lease = LeaseId::NONE;
-        for _ in 0..cas::MAX_ROUNDS {
+        for _ in 0..cas::MAX_ATTEMPTS {
             if let Some(done) = kv.get(marker.clone()).await?.1 {
-                return cas::seen(&marker, Some(&done)).map(|seen| seen.number);
+                return cas::decode(&marker, Some(&done)).map(|seen| seen.number);
             }
             if lease == LeaseId::NONE {
-                lease = kv.lease_grant(LeaseId::NONE, REMEMBERED_SECONDS).await?.1.id;
+                lease = kv.lease_grant(LeaseId::NONE, DEDUPLICATION_TTL_SECONDS).await?.1.id;
             }
             let seen = cas::read(kv, key).await?;
             let sum = seen.number.checked_add(delta).ok_or_else(|| self.overflow())?;
             let remember = PutRequest { lease, ..put(&marker, sum) };
             let request = TxnRequest {
-                compare: vec![unchanged(key, seen.mod_revision), unchanged(&marker, NEVER)],
+                compare: vec![unchanged(key, seen.mod_revision), unchanged(&marker, ABSENT)],
                 success: vec![TxnOp::Put(put(key, sum)), TxnOp::Put(remember)],
                 failure: Vec::new(),
             };
             match kv.txn(request).await {
                 Ok((_, result)) if result.succeeded => return Ok(sum),
                 Ok(_) => {}
-                // The next round finds out: it cannot happen twice.
+                // Safe to retry: the marker prevents a second addition.
                 Err(error) if error.happened() == Happened::Unknown => {}
                 Err(error) => return Err(error.into()),
             }
@@ -146,13 +147,13 @@ impl<K: Kv> Counter<K> {
         Err(self.contended())
     }
 
-    /// Follows its value.
+    /// Starts watching the value.
     pub async fn watch(&self) -> Result<CounterWatch<K>, NumberError> {
         let changes = self.changes().await?;
         Ok(CounterWatch { counter: self.clone(), changes, last: None })
     }
 
-    /// Waits until this holds for its value, and answers with it. A latch is a counter that others wait for.
+    /// Waits until the value satisfies `holds`, and returns it. This makes a counter usable as a latch.
     pub async fn wait_until(&self, holds: impl Fn(i64) -> bool) -> Result<i64, NumberError> {
         let mut watch = self.watch().await?;
         loop {
@@ -163,21 +164,21 @@ impl<K: Kv> Counter<K> {
         }
     }
 
-    /// Tells when it may have another value.
-    pub(crate) async fn changes(&self) -> Result<Changes<K>, ClientError> {
-        Changes::of(&self.shared.kv, KeyRange::one(self.shared.key.clone())).await
+    /// Signals when the value may have changed.
+    pub(crate) async fn changes(&self) -> Result<ChangeListener<K>, ClientError> {
+        ChangeListener::of(&self.shared.kv, KeyRange::one(self.shared.key.clone())).await
     }
 
-    async fn change(&self, wish: Wish) -> Changed {
-        let (answer, changed) = oneshot::channel();
+    async fn change(&self, update: Update) -> UpdateResult {
+        let (reply, changed) = oneshot::channel();
         let is_busy = {
-            let mut waiting = self.shared.waiting();
-            waiting.changes.push(Change { wish, answer });
-            std::mem::replace(&mut waiting.is_busy, true)
+            let mut batch = self.shared.batch();
+            batch.changes.push(PendingUpdate { update, reply });
+            std::mem::replace(&mut batch.is_busy, true)
         };
         if !is_busy {
             let writing = self.shared.clone().write_all();
-            // A caller that waits no longer must not take what others want with it.
+            // Canceling this caller must not cancel the other updates in the batch.
             match tokio::runtime::Handle::try_current() {
                 Ok(runtime) => drop(runtime.spawn(writing)),
                 Err(_) => writing.await,
@@ -196,60 +197,60 @@ impl<K: Kv> Counter<K> {
 }
 
 impl<K: Kv> Shared<K> {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn batch(&self) -> MutexGuard<'_, Batch> {
+        self.batch.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Writes until nobody waits.
+    /// Writes batches until none is queued.
     async fn write_all(self: Arc<Self>) {
-        let mut leaving = Leaving { shared: &self, is_done: false };
+        let mut guard = WriterGuard { shared: &self, is_done: false };
         let mut writing = self.writing.lock().await;
         loop {
             let changes = {
-                let mut waiting = self.waiting();
-                waiting.is_busy = !waiting.changes.is_empty();
-                std::mem::take(&mut waiting.changes)
+                let mut batch = self.batch();
+                batch.is_busy = !batch.changes.is_empty();
+                std::mem::take(&mut batch.changes)
             };
             if changes.is_empty() {
-                leaving.is_done = true;
+                guard.is_done = true;
                 return;
             }
-            let wishes: Vec<Wish> = changes.iter().map(|change| change.wish.clone()).collect();
-            let answers = self.write(&mut writing, &wishes).await;
+            let updates: Vec<Update> = changes.iter().map(|change| change.update.clone()).collect();
+            let results = self.write(&mut writing, &updates).await;
             for (at, change) in changes.into_iter().enumerate() {
-                let answer =
-                    answers.as_ref().map_or_else(|error| Err(error.clone()), |all| Ok(all[at]));
-                // Who waits no longer needs none.
-                drop(change.answer.send(answer));
+                let reply =
+                    results.as_ref().map_or_else(|error| Err(error.clone()), |all| Ok(all[at]));
+                // The caller may have been canceled.
+                drop(change.reply.send(reply));
             }
         }
     }
 
-    /// Meets all wishes one after the other, in one write.
+    /// Applies the updates in order, in one transaction.
     async fn write(
         &self,
-        writing: &mut Writing<K>,
-        wishes: &[Wish],
+        writing: &mut WriterState<K>,
+        updates: &[Update],
     ) -> Result<Vec<Option<i64>>, NumberError> {
-        for _ in 0..cas::MAX_ROUNDS {
-            let remembered = writing.seen.take();
-            let seen = match remembered {
+        for _ in 0..cas::MAX_ATTEMPTS {
+            let cached = writing.seen.take();
+            let seen = match cached {
                 Some(seen) => seen,
                 None => cas::read(&self.kv, &self.key).await?,
             };
             let mut number = seen.number;
-            let meet = |wish: &Wish| {
-                let met = wish.meet(number);
-                number = met.unwrap_or(number);
-                met
+            let apply = |update: &Update| {
+                let result = update.apply(number);
+                number = result.unwrap_or(number);
+                result
             };
-            let answers: Vec<Option<i64>> = wishes.iter().map(meet).collect();
+            let results: Vec<Option<i64>> = updates.iter().map(apply).collect();
             if number == seen.number {
-                if remembered.is_some() {
-                    // Others may have changed it: such an answer needs a fresh read.
+                if cached.is_some() {
+                    // No write will validate the cached value, so read it again.
                     continue;
                 }
-                return Ok(answers);
+                return Ok(results);
             }
             let request = TxnRequest {
                 compare: vec![unchanged(&self.key, seen.mod_revision)],
@@ -262,40 +263,40 @@ impl<K: Kv> Shared<K> {
             };
             if let Some(responses) = responses {
                 let found = last_read(responses.last())?;
-                writing.seen = Some(cas::seen(&self.key, found.as_ref())?);
+                writing.seen = Some(cas::decode(&self.key, found.as_ref())?);
             }
             if is_done {
-                return Ok(answers);
+                return Ok(results);
             }
         }
         Err(NumberError::Contended { key: cas::name(&self.key) })
     }
 }
 
-/// The runtime of a writer may end before it has: then nobody must wait for it, now or later.
-struct Leaving<'a, K: Kv> {
+/// Fails the queued updates and clears `is_busy` if the writer's runtime shuts down before it finishes.
+struct WriterGuard<'a, K: Kv> {
     shared: &'a Shared<K>,
     is_done: bool,
 }
 
-impl<K: Kv> Drop for Leaving<'_, K> {
+impl<K: Kv> Drop for WriterGuard<'_, K> {
     fn drop(&mut self) {
         if !self.is_done {
-            *self.shared.waiting() = Waiting::default();
+            *self.shared.batch() = Batch::default();
         }
     }
 }
 
-/// The values of a counter, one after the other. Of values that follow each other quickly some are left out.
+/// A stream of a counter's values. Rapid changes may be coalesced.
 #[derive(Debug)]
 pub struct CounterWatch<K: Kv> {
     counter: Counter<K>,
-    changes: Changes<K>,
+    changes: ChangeListener<K>,
     last: Option<i64>,
 }
 
 impl<K: Kv> CounterWatch<K> {
-    /// The value now, at the first call, then each further one. Cancel-safe.
+    /// Returns the current value on the first call, then waits for each new one. Cancel-safe.
     pub async fn next(&mut self) -> Result<i64, NumberError> {
         loop {
             let value = self.counter.value().await?;
@@ -311,5 +312,5 @@ fn put(key: &Bytes, number: i64) -> PutRequest {
     PutRequest { key: key.clone(), value: number.to_string().into(), ..PutRequest::default() }
 }
 
-const NEVER: synod_base::Revision = synod_base::Revision(0);
-const REMEMBERED_SECONDS: i64 = 3_600;
+const ABSENT: synod_base::Revision = synod_base::Revision(0);
+const DEDUPLICATION_TTL_SECONDS: i64 = 3_600;

@@ -1,5 +1,5 @@
-//! Elections, by etcd's recipe (see `queue.rs`): the leader of a name is the contender with the lowest
-//! create revision, and its value says who it is.
+//! Leader election with etcd's recipe (see `queue.rs`): the candidate with the lowest create revision
+//! leads, and its value identifies it.
 
 use bytes::Bytes;
 use synod_base::{LeaseId, Revision};
@@ -12,28 +12,27 @@ use synod_request::{Header, WatchSpec};
 use crate::error::ClientError;
 use crate::kv::{Answer, Consistency, Kv};
 pub use crate::queue::OwnershipError;
-use crate::queue::{self, Watched};
+use crate::queue::{self, LeaseMonitor};
 use crate::watcher::Watcher;
 
 /// Leadership of one name, held as long as its key exists (v3electionpb.LeaderKey).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Leadership {
-    /// Of what.
     pub name: Bytes,
     /// The leader's key.
     pub key: Bytes,
     /// The key's create revision: the fencing token, higher for every later leader.
     pub revision: Revision,
-    /// The lease that keeps it.
+    /// The leadership ends when this lease does.
     pub lease: LeaseId,
-    /// Of the read that saw the leadership.
+    /// From the response that confirmed ownership.
     pub header: Header,
 }
 
-/// Waits to become leader of `name` with a lease that the caller keeps alive, and announces `value`.
-/// The same lease may ask again and gets the same place.
+/// Waits to become the leader of `name`, and publishes `value`. The caller must keep the lease alive. A
+/// retry with the same lease keeps its position in the queue.
 ///
-/// A caller that drops the future while it waits leaves the line.
+/// Dropping the future leaves the queue.
 pub async fn campaign<K: Kv>(
     kv: &K,
     name: &[u8],
@@ -41,16 +40,16 @@ pub async fn campaign<K: Kv>(
     value: impl Into<Bytes>,
 ) -> Result<Leadership, OwnershipError> {
     let value = value.into();
-    let taken = queue::take_place(kv, name, lease, value.clone()).await?;
-    let place = &taken.place;
-    if place.value != value {
-        announce(kv, &place.key, place.revision, lease, value)
+    let guard = queue::enqueue(kv, name, lease, value.clone()).await?;
+    let waiter = &guard.waiter;
+    if waiter.value != value {
+        announce(kv, &waiter.key, waiter.revision, lease, value)
             .await?
             .ok_or(OwnershipError::SessionLost)?;
     }
-    let (header, place) = queue::wait_for_turn(kv, name, taken, Watched::ByNobody).await?;
+    let (header, waiter) = queue::wait_for_turn(kv, name, guard, LeaseMonitor::KeyWatch).await?;
     let name = Bytes::copy_from_slice(name);
-    Ok(Leadership { name, key: place.key, revision: place.revision, lease, header })
+    Ok(Leadership { name, key: waiter.key, revision: waiter.revision, lease, header })
 }
 
 /// Announces a new value without a new election.
@@ -65,11 +64,10 @@ pub async fn proclaim<K: Kv>(
 
 /// Steps down; false if the leadership was lost before.
 pub async fn resign<K: Kv>(kv: &K, leadership: &Leadership) -> Answer<bool> {
-    queue::leave(kv, &leadership.key, leadership.revision).await
+    queue::dequeue(kv, &leadership.key, leadership.revision).await
 }
 
-/// Waits until the leadership is lost or given up. An error means that nobody can tell any more:
-/// treat it as lost.
+/// Waits until the leadership is lost or resigned. After an error its state is unknown: treat it as lost.
 pub async fn lost<K: Kv>(kv: &K, leadership: &Leadership) -> Result<(), ClientError> {
     queue::wait_until_gone(kv, &leadership.key, leadership.revision).await
 }
@@ -77,7 +75,7 @@ pub async fn lost<K: Kv>(kv: &K, leadership: &Leadership) -> Result<(), ClientEr
 /// The leader's key and value, if there is a leader.
 pub async fn leader<K: Kv>(kv: &K, name: &[u8]) -> Answer<Option<KeyValue>> {
     let request = RangeRequest {
-        range: KeyRange::prefix(queue::line_of(name)),
+        range: KeyRange::prefix(queue::queue_prefix(name)),
         limit: 1,
         sort_order: SortOrder::Ascend,
         sort_target: SortTarget::Create,
@@ -87,22 +85,21 @@ pub async fn leader<K: Kv>(kv: &K, name: &[u8]) -> Answer<Option<KeyValue>> {
     Ok((header, found.kvs.into_iter().next()))
 }
 
-/// Starts to follow who leads `name`.
+/// Starts observing the leader of `name`.
 pub async fn observe<K: Kv>(kv: &K, name: &[u8]) -> Result<Observer<K>, ClientError> {
-    let watcher = watch_line(kv, name).await?;
+    let watcher = watch_queue(kv, name).await?;
     let name = Bytes::copy_from_slice(name);
-    Ok(Observer { kv: kv.clone(), name, watcher, told: None, must_read: true })
+    Ok(Observer { kv: kv.clone(), name, watcher, last_reported: None, must_read: true })
 }
 
-/// Follows the leaders of one name. Each leader and each new value of a leader is told; changes that
-/// follow each other faster than they are read may be told as one.
+/// Reports each new leader of a name, and each new value of a leader. Rapid changes may be coalesced.
 #[derive(Debug)]
 pub struct Observer<K> {
     kv: K,
     name: Bytes,
     watcher: Watcher,
-    /// Create and mod revision of the last one told.
-    told: Option<(Revision, Revision)>,
+    /// The create and mod revisions of the leader's key.
+    last_reported: Option<(Revision, Revision)>,
     must_read: bool,
 }
 
@@ -115,7 +112,7 @@ impl<K: Kv> Observer<K> {
                 self.must_read = false;
                 if let Some(leader) = leader {
                     let seen = (leader.create_revision, leader.mod_revision);
-                    if self.told.replace(seen) != Some(seen) {
+                    if self.last_reported.replace(seen) != Some(seen) {
                         return Ok((header, leader));
                     }
                 }
@@ -125,7 +122,7 @@ impl<K: Kv> Observer<K> {
                 Err(ClientError::WatchCanceled { compact_revision, .. })
                     if compact_revision != Revision(0) =>
                 {
-                    self.watcher = watch_line(&self.kv, &self.name).await?;
+                    self.watcher = watch_queue(&self.kv, &self.name).await?;
                     self.must_read = true;
                 }
                 Err(error) => return Err(error),
@@ -133,15 +130,15 @@ impl<K: Kv> Observer<K> {
         }
     }
 
-    /// A new contender behind a living leader changes nothing.
+    /// A new candidate queued behind the current leader changes nothing.
     fn matters(&self, event: &synod_request::kv::Event) -> bool {
-        let Some((leader_created, _)) = self.told else { return true };
+        let Some((leader_created, _)) = self.last_reported else { return true };
         event.kind == EventKind::Delete || event.kv.create_revision <= leader_created
     }
 }
 
-async fn watch_line<K: Kv>(kv: &K, name: &[u8]) -> Result<Watcher, ClientError> {
-    let range = KeyRange::prefix(queue::line_of(name));
+async fn watch_queue<K: Kv>(kv: &K, name: &[u8]) -> Result<Watcher, ClientError> {
+    let range = KeyRange::prefix(queue::queue_prefix(name));
     kv.watch(WatchSpec { range, ..WatchSpec::default() }).await
 }
 

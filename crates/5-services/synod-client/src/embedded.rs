@@ -1,8 +1,8 @@
-//! The door to a node in this process: a bounded inbox towards the node's loop, an answer per request,
-//! a channel per watch stream.
+//! The interface to a node in this process: a bounded inbox for the node's loop, a reply channel per
+//! request, and a channel per watch stream.
 //!
 //! The loop that owns the `Node` (in `synod-server`) takes [`Inbound`] from the receiver that
-//! [`NodeHandle::new`] returns. A full inbox is a refusal, never a queue that grows.
+//! [`NodeHandle::new`] returns. A full inbox rejects requests instead of growing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::error::ClientError;
 use crate::kv::{Answer, Consistency, Deleted, Kv, LeaseGranted};
-use crate::snapshot::{SnapshotPieces, SnapshotSource};
+use crate::snapshot::{SnapshotChunks, SnapshotSource};
 use crate::watcher::Watcher;
 
 /// Deliveries that may wait in one stream's channel. The node counts at least
@@ -75,7 +75,7 @@ impl NodeHandle {
 
     /// Begins a snapshot of the node's present state; `None` if nothing here makes any.
     #[must_use]
-    pub fn snapshot(&self) -> Option<Result<SnapshotPieces, RequestError>> {
+    pub fn snapshot(&self) -> Option<Result<SnapshotChunks, RequestError>> {
         self.snapshots.as_ref().map(|snapshots| snapshots.snapshot())
     }
 
@@ -132,7 +132,7 @@ pub struct WatchStream {
     stream: StreamId,
     inbox: mpsc::Sender<Inbound>,
     deliveries: mpsc::Receiver<WatchDelivery>,
-    /// Taken, but the node does not know yet.
+    /// Bytes consumed but not yet reported to the node's flow control.
     undrained_bytes: usize,
 }
 
@@ -148,9 +148,8 @@ impl WatchStream {
         self.inbox.send(Inbound::Watch(request)).await.is_ok()
     }
 
-    /// The next delivery; `None` when the node has stopped or has closed a stream that would not read.
-    /// Taking it tells the node that there is room for more. Cancel-safe: a delivery is given or not
-    /// taken.
+    /// The next delivery; `None` if the node has stopped or has closed the stream for not reading. Frees
+    /// its share of the flow control window. Cancel-safe.
     pub async fn next(&mut self) -> Option<WatchDelivery> {
         if self.undrained_bytes > 0 {
             let place = self.inbox.reserve().await.ok()?;
@@ -158,7 +157,7 @@ impl WatchStream {
         }
         let delivery = self.deliveries.recv().await?;
         self.undrained_bytes += delivery.bytes;
-        // No await may stand between taking a delivery and giving it; a full inbox waits until the next.
+        // Cancel safety forbids an await here. If the inbox is full, the next call reports the bytes.
         if let Ok(place) = self.inbox.try_reserve() {
             place.send(Inbound::Watch(drained(self.stream, &mut self.undrained_bytes)));
         }
@@ -185,13 +184,13 @@ pub struct Embedded {
 }
 
 impl Embedded {
-    /// Over this node.
+    /// Creates a client of `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         Embedded { node }
     }
 
-    /// The node itself, for what `Kv` does not say (status, members, hashes).
+    /// The node's handle, for requests outside `Kv` (status, members, hashes).
     #[must_use]
     pub fn node(&self) -> &NodeHandle {
         &self.node

@@ -1,68 +1,62 @@
-//! Why a call has no answer: whether it happened, and what to do now.
+//! Client errors. Each states whether the request was applied, and what the caller should do.
 
 use synod_base::Revision;
 use synod_request::kv::Refusal;
 use synod_request::{Happened, RequestError};
 use thiserror::Error;
 
-/// Why a call has no answer.
+/// A request failed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum ClientError {
-    /// The server answered with a reason.
+    /// The server returned a known error.
     #[error("{0}")]
     Request(#[from] RequestError),
-    /// No endpoint took the request: it was never sent.
+    /// No endpoint was reachable, so the request was never sent.
     #[error("cannot reach {endpoint}: {reason}")]
     Unreachable {
         /// The last one tried.
         endpoint: String,
-        /// What the network said.
+        /// The transport error.
         reason: String,
     },
     /// The connection broke after the request was sent.
     #[error("connection to {endpoint} lost: {reason}")]
     ConnectionLost {
-        /// To where.
         endpoint: String,
-        /// What the network said.
+        /// The transport error.
         reason: String,
     },
-    /// The server refused with a status that has no meaning of its own here.
+    /// The server returned a gRPC status that has no variant of its own.
     #[error("server returned {code}: {message}")]
     Status {
         /// The gRPC code's name.
         code: String,
-        /// The server's words.
+        /// As sent by the server.
         message: String,
         /// Whether the code rules out that the request was done.
         happened: Happened,
     },
-    /// The server's answer does not fit the request. Report it: one side has a bug.
+    /// The response does not match the request, which is a bug on one side.
     #[error("unexpected response to {request}")]
-    UnexpectedAnswer {
-        /// To which request.
-        request: &'static str,
-    },
+    UnexpectedAnswer { request: &'static str },
     /// The server ended the watch.
     #[error("watch canceled by the server: {reason}")]
     WatchCanceled {
-        /// Not 0: wanted events are compacted; read, then watch from here at the earliest.
+        /// If nonzero, the requested events are compacted: read again, and watch from this revision or
+        /// later.
         compact_revision: Revision,
-        /// The server's words.
+        /// As sent by the server.
         reason: String,
     },
     /// Not a usable endpoint address.
     #[error("invalid endpoint `{endpoint}`; use host:port, http://host:port or https://host:port")]
-    BadEndpoint {
-        /// As given.
-        endpoint: String,
-    },
+    BadEndpoint { endpoint: String },
 }
 
 /// What to do after an error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Advice {
-    /// Change the request (or the state it meets): it will be refused again.
+    /// Change the request or the state it depends on; an identical retry fails again.
     Fix,
     /// Send it again.
     Retry,
@@ -70,14 +64,14 @@ pub enum Advice {
     GoElsewhere,
     /// Wait a little, then send it again.
     Wait,
-    /// Find out first whether it happened: read, then decide.
+    /// The outcome is unknown: read the state before retrying.
     ReadFirst,
     /// Give up: only an operator or a developer can help.
     Stop,
 }
 
 impl ClientError {
-    /// Whether the request happened.
+    /// Whether the request was applied.
     #[must_use]
     pub fn happened(&self) -> Happened {
         match self {
@@ -92,7 +86,7 @@ impl ClientError {
         }
     }
 
-    /// What the caller should do. A read may always be sent again where a write says `ReadFirst`.
+    /// What the caller should do. For a read, `ReadFirst` means that it can simply be retried.
     #[must_use]
     pub fn advice(&self) -> Advice {
         match self {
@@ -101,16 +95,16 @@ impl ClientError {
             ClientError::ConnectionLost { .. } => Advice::ReadFirst,
             ClientError::Status { happened: Happened::Unknown, .. } => Advice::ReadFirst,
             ClientError::UnexpectedAnswer { .. } => Advice::Stop,
-            ClientError::Status { .. } if self.is_of_endpoint() => Advice::GoElsewhere,
+            ClientError::Status { .. } if self.is_endpoint_failure() => Advice::GoElsewhere,
             ClientError::Status { .. }
             | ClientError::WatchCanceled { .. }
             | ClientError::BadEndpoint { .. } => Advice::Fix,
         }
     }
 
-    /// Whether it is the endpoint that failed and not the request: another may have an answer.
+    /// Whether the endpoint is at fault, so that another one may succeed.
     #[must_use]
-    pub(crate) fn is_of_endpoint(&self) -> bool {
+    pub(crate) fn is_endpoint_failure(&self) -> bool {
         match self {
             ClientError::Unreachable { .. } | ClientError::ConnectionLost { .. } => true,
             ClientError::Request(error) => matches!(
@@ -122,8 +116,8 @@ impl ClientError {
                     | RequestError::Stopped
             ),
             ClientError::Status { code, message, .. } => {
-                PASSING_CODES.contains(&code.as_str())
-                    || REFUSALS_OF_MEMBER.contains(&message.as_str())
+                TRANSIENT_CODES.contains(&code.as_str())
+                    || MEMBER_SPECIFIC_ERRORS.contains(&message.as_str())
             }
             ClientError::UnexpectedAnswer { .. }
             | ClientError::WatchCanceled { .. }
@@ -131,19 +125,19 @@ impl ClientError {
         }
     }
 
-    /// Whether the state refused it because the lease is gone.
+    /// Whether the request was rejected because its lease does not exist.
     #[must_use]
     pub fn is_lease_not_found(&self) -> bool {
         *self == ClientError::Request(RequestError::Refused(Refusal::LeaseNotFound))
     }
 }
 
-/// gRPC's codes for what passes, whatever the server's words are. etcd's client goes on after the same.
-const PASSING_CODES: [&str; 3] = ["Unavailable", "DeadlineExceeded", "Cancelled"];
+/// The gRPC codes that are transient regardless of the message. etcd's client retries the same ones.
+const TRANSIENT_CODES: [&str; 3] = ["Unavailable", "DeadlineExceeded", "Cancelled"];
 
-/// What a member says that cannot serve a request which others can: a learner, and one that does not know its
-/// cluster's version yet.
-const REFUSALS_OF_MEMBER: [&str; 2] =
+/// Errors from a member that cannot serve a request that others can: a learner, or a member that does not
+/// know the cluster version yet.
+const MEMBER_SPECIFIC_ERRORS: [&str; 2] =
     ["etcdserver: rpc not supported for learner", "etcdserver: not capable"];
 
 fn request_advice(error: &RequestError) -> Advice {

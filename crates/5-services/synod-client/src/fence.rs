@@ -1,4 +1,4 @@
-//! Writes under a lock: refused once it is lost, however late they arrive.
+//! Fenced writes: rejected once the lock is lost, however long they were delayed.
 
 use bytes::Bytes;
 use synod_base::Revision;
@@ -11,7 +11,7 @@ use crate::kv::{Deleted, Kv};
 use crate::queue::{OwnershipError, created_at};
 use crate::swap::UNEXPECTED;
 
-/// Writes to the store as the owner of a lock. [`OwnershipError::NotOwner`]: it is lost, nothing was written.
+/// Writes that require a lock. [`OwnershipError::NotOwner`] means that it was lost and nothing was written.
 #[derive(Clone, Debug)]
 pub struct Fenced<K: Kv> {
     kv: K,
@@ -20,28 +20,28 @@ pub struct Fenced<K: Kv> {
 }
 
 impl<K: Kv> Fenced<K> {
-    /// Under the lock whose owner's key is this one, created at `token`.
+    /// Fences writes with the owner's `key` and its create revision, `token`.
     pub fn new(kv: &K, key: Bytes, token: Revision) -> Self {
         Fenced { kv: kv.clone(), key, token }
     }
 
-    /// Writes one key; answers with the key as it was, if asked for and there.
+    /// Writes one key. Returns the previous key-value pair if it was requested and existed.
     pub async fn put(
         &self,
         request: PutRequest,
     ) -> Result<(Header, Option<KeyValue>), OwnershipError> {
-        match self.do_one(TxnOp::Put(request)).await? {
+        match self.execute(TxnOp::Put(request)).await? {
             (header, TxnOpResult::Put { prev_kv }) => Ok((header, prev_kv)),
             _ => Err(UNEXPECTED.into()),
         }
     }
 
-    /// Deletes keys.
+    /// Deletes a range of keys.
     pub async fn delete(
         &self,
         request: DeleteRangeRequest,
     ) -> Result<(Header, Deleted), OwnershipError> {
-        match self.do_one(TxnOp::DeleteRange(request)).await? {
+        match self.execute(TxnOp::DeleteRange(request)).await? {
             (header, TxnOpResult::DeleteRange { deleted, prev_kvs }) => {
                 Ok((header, Deleted { deleted, prev_kvs }))
             }
@@ -49,15 +49,15 @@ impl<K: Kv> Fenced<K> {
         }
     }
 
-    /// Compares, then does one branch.
+    /// Runs a transaction.
     pub async fn txn(&self, request: TxnRequest) -> Result<(Header, TxnResult), OwnershipError> {
-        match self.do_one(TxnOp::Txn(request)).await? {
+        match self.execute(TxnOp::Txn(request)).await? {
             (header, TxnOpResult::Txn(result)) => Ok((header, result)),
             _ => Err(UNEXPECTED.into()),
         }
     }
 
-    async fn do_one(&self, operation: TxnOp) -> Result<(Header, TxnOpResult), OwnershipError> {
+    async fn execute(&self, operation: TxnOp) -> Result<(Header, TxnOpResult), OwnershipError> {
         let request = TxnRequest {
             compare: vec![created_at(&self.key, self.token)],
             success: vec![operation],

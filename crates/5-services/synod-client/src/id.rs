@@ -1,7 +1,7 @@
-//! Unique ids: each client takes a block of numbers by compare-and-set and hands them out on its own.
+//! Unique IDs: each client reserves a block of numbers by compare-and-swap and allocates from it locally.
 //!
-//! The key holds the highest number that was ever taken. A block whose taking has an unknown outcome
-//! is given up: ids may be skipped, never given twice. They ascend per client, not over all clients.
+//! The key holds the highest reserved number. A reservation with an unknown outcome is abandoned, so IDs
+//! may be skipped but never repeat. They increase per client, not across clients.
 
 use bytes::Bytes;
 use synod_request::Happened;
@@ -10,7 +10,7 @@ use tokio::sync::Mutex;
 use crate::cas::{self, NumberError, Outcome};
 use crate::kv::Kv;
 
-/// Hands out ids from 1 on.
+/// Allocates IDs, starting at 1.
 #[derive(Debug)]
 pub struct IdAllocator<K: Kv> {
     kv: K,
@@ -19,7 +19,7 @@ pub struct IdAllocator<K: Kv> {
     block: Mutex<Block>,
 }
 
-/// Ids taken and not yet given: `next..=last`.
+/// The reserved IDs that are still unused: `next..=last`.
 #[derive(Debug)]
 struct Block {
     next: i64,
@@ -27,14 +27,14 @@ struct Block {
 }
 
 impl<K: Kv> IdAllocator<K> {
-    /// Ids from the sequence in `key`, taken `block_size` (at least 1) at a time.
+    /// Allocates from the sequence at `key`, reserving `block_size` IDs (at least 1) at a time.
     pub fn new(kv: &K, key: impl Into<Bytes>, block_size: u32) -> Self {
         let block = Mutex::new(Block { next: 1, last: 0 });
         let block_size = i64::from(block_size.max(1));
         IdAllocator { kv: kv.clone(), key: key.into(), block_size, block }
     }
 
-    /// An id that nobody else has got or will get.
+    /// Returns an ID that is unique among all clients.
     pub async fn next(&self) -> Result<i64, NumberError> {
         let mut block = self.block.lock().await;
         if block.next > block.last {
@@ -47,13 +47,13 @@ impl<K: Kv> IdAllocator<K> {
 
     async fn take_block(&self) -> Result<Block, NumberError> {
         let mut seen = cas::read(&self.kv, &self.key).await?;
-        for _ in 0..cas::MAX_ROUNDS {
+        for _ in 0..cas::MAX_ATTEMPTS {
             let overflow = || NumberError::Overflow { key: cas::name(&self.key) };
             let last = seen.number.checked_add(self.block_size).ok_or_else(overflow)?;
             match cas::compare_and_set(&self.kv, &self.key, seen, last).await {
                 Ok(Outcome::Done) => return Ok(Block { next: seen.number + 1, last }),
-                Ok(Outcome::Lost(present)) => seen = present,
-                // Perhaps it was taken; then nobody gets that block, and we take the one after it.
+                Ok(Outcome::Conflict(present)) => seen = present,
+                // If the write was applied, that block stays unused and we reserve the next one.
                 Err(NumberError::Client(error)) if error.happened() == Happened::Unknown => {
                     seen = cas::read(&self.kv, &self.key).await?;
                 }

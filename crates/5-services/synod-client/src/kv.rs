@@ -1,8 +1,8 @@
 //! `Kv`: the one trait that locks, elections, ids, registries and job records are written against.
 //!
-//! Served by the node in this process ([`crate::Embedded`]), by a remote Synod or by an etcd cluster
-//! ([`crate::Remote`]). Requests and answers are the state machine's own types, so nothing is
-//! translated twice. Every call says in its error whether it happened ([`ClientError::happened`]).
+//! It is implemented for the node in this process ([`crate::Embedded`]) and for a remote Synod or etcd
+//! cluster ([`crate::Remote`]). Requests and responses are the state machine's own types, so nothing is
+//! converted twice. Every error states whether the request was applied ([`ClientError::happened`]).
 
 use std::future::Future;
 
@@ -17,7 +17,7 @@ use synod_request::{Header, LeaseTimeToLive, WatchEvent, WatchSpec};
 use crate::error::ClientError;
 use crate::watcher::Watcher;
 
-/// An answer and where it comes from, or why there is none.
+/// A response with its header, or an error.
 pub type Answer<T> = Result<(Header, T), ClientError>;
 
 /// How fresh a read must be.
@@ -26,32 +26,31 @@ pub enum Consistency {
     /// It sees every write that was acknowledged before it began.
     #[default]
     Linearizable,
-    /// Whatever the asked node has: may be stale, needs no quorum.
+    /// Reads the node's local state, which may be stale. Needs no quorum.
     Serializable,
 }
 
-/// What a deletion did.
+/// The result of a deletion.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Deleted {
-    /// How many keys went.
+    /// The number of deleted keys.
     pub deleted: i64,
-    /// They, if asked for.
+    /// Empty unless `prev_kv` was set.
     pub prev_kvs: Vec<KeyValue>,
 }
 
 /// A lease as granted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LeaseGranted {
-    /// Its id.
     pub id: LeaseId,
-    /// Granted time to live; the server may have raised the wish.
+    /// May be longer than requested.
     pub ttl_seconds: i64,
 }
 
 /// One message of a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WatchBatch {
-    /// Where it comes from. Without events: everything up to its revision has been delivered.
+    /// In a batch without events, all events up to this header's revision have been delivered.
     pub header: Header,
     /// Ascending by revision; a revision is never split over two batches.
     pub events: Vec<WatchEvent>,
@@ -61,21 +60,21 @@ pub struct WatchBatch {
 ///
 /// No implementation retries a write whose outcome is unknown.
 pub trait Kv: Clone + Send + Sync + 'static {
-    /// Reads keys.
+    /// Reads a range of keys.
     fn range(
         &self,
         request: RangeRequest,
         consistency: Consistency,
     ) -> impl Future<Output = Answer<RangeResult>> + Send;
 
-    /// Writes one key; answers with the key as it was, if asked for and there.
+    /// Writes one key. Returns the previous key-value pair if it was requested and existed.
     fn put(&self, request: PutRequest) -> impl Future<Output = Answer<Option<KeyValue>>> + Send;
 
-    /// Deletes keys.
+    /// Deletes a range of keys.
     fn delete(&self, request: DeleteRangeRequest) -> impl Future<Output = Answer<Deleted>> + Send;
 
-    /// Compares, then does one branch, atomically. A transaction that cannot write is a
-    /// linearizable read.
+    /// Evaluates the comparisons and runs one branch, atomically. A read-only transaction is a linearizable
+    /// read.
     fn txn(&self, request: TxnRequest) -> impl Future<Output = Answer<TxnResult>> + Send;
 
     /// Grants a lease; with `LeaseId::NONE` the server picks the id.
@@ -88,7 +87,7 @@ pub trait Kv: Clone + Send + Sync + 'static {
     /// Ends a lease and deletes its keys in one revision.
     fn lease_revoke(&self, id: LeaseId) -> impl Future<Output = Answer<()>> + Send;
 
-    /// Starts a lease's time to live anew: its full time in seconds, or 0 if there is no such lease.
+    /// Renews a lease. Returns its TTL in seconds, or 0 if it does not exist.
     fn lease_keep_alive(&self, id: LeaseId) -> impl Future<Output = Answer<i64>> + Send;
 
     /// How long a lease has left; with its keys, if `keys`.
@@ -98,8 +97,8 @@ pub trait Kv: Clone + Send + Sync + 'static {
         keys: bool,
     ) -> impl Future<Output = Answer<LeaseTimeToLive>> + Send;
 
-    /// Opens a watch. When this returns, the watch stands: with start revision 0 it delivers every
-    /// change that commits from now on. `watch_id` and `fragment` of the spec are not used.
+    /// Opens a watch, which is established when this returns: with start revision 0, it delivers every
+    /// later change. The spec's `watch_id` and `fragment` are ignored.
     fn watch(&self, spec: WatchSpec) -> impl Future<Output = Result<Watcher, ClientError>> + Send;
 
     /// Reads one key, linearizably.

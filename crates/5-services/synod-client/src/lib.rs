@@ -1,6 +1,6 @@
-//! The Rust SDK: the `Kv` trait (served by the node in this process, by a remote Synod, or by an etcd
-//! cluster), and what processes coordinate with over it: locks, semaphores, barriers, elections, ids,
-//! counters, channels, and waiting for the first of several.
+//! The Rust SDK: the `Kv` trait (for the node in this process, a remote Synod or an etcd cluster) and the
+//! coordination primitives built on it: locks, semaphores, barriers, elections, IDs, counters, channels and
+//! `select`.
 
 pub mod barrier;
 mod cas;
@@ -8,6 +8,7 @@ mod changes;
 pub mod channel;
 pub mod conformance;
 pub mod counter;
+mod deprecated;
 pub mod election;
 pub mod embedded;
 pub mod error;
@@ -15,8 +16,8 @@ pub mod fence;
 pub mod id;
 pub mod ids;
 pub mod kv;
-mod line;
 pub mod lock;
+mod lock_mode;
 pub mod mirror;
 mod once;
 mod queue;
@@ -38,8 +39,11 @@ pub use kv::{Answer, Consistency, Deleted, Kv, LeaseGranted, WatchBatch};
 pub use queue::OwnershipError;
 pub use remote::{Access, Credentials, EndpointStatus, Remote, RemoteOptions};
 pub use session::Session;
-pub use snapshot::{RemoteSnapshot, SnapshotPiece, SnapshotPieces, SnapshotSource};
+pub use snapshot::{RemoteSnapshot, SnapshotChunk, SnapshotChunks, SnapshotSource};
 pub use synod_request::{
     Happened, Header, LeaseTimeToLive, Member, RequestError, WatchEvent, WatchSpec,
 };
 pub use watcher::Watcher;
+
+#[allow(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::{SnapshotPiece, SnapshotPieces};

@@ -1,9 +1,8 @@
-//! Locks, by etcd's recipe (see `queue.rs`): a lock taken here is seen by every etcd client, and the
-//! other way round.
+//! Locks with etcd's recipe (see `queue.rs`), interoperable with those of etcd's clients.
 //!
-//! A lock is advisory: after a pause its owner may have lost it without knowing. What it writes to the store
-//! goes through [`LockHeld::fence`], which refuses a late owner. Another resource compares the fencing token,
-//! [`LockHeld::revision`], and refuses a lower one than it has seen.
+//! A lock is advisory: after a pause, its owner may have lost it without knowing. Writes to the store
+//! should go through [`LockHeld::fence`], which rejects a former owner. Other resources should check the
+//! fencing token, [`LockHeld::revision`], and reject one that is lower than the highest they have seen.
 
 use bytes::Bytes;
 use synod_base::{LeaseId, Revision};
@@ -12,9 +11,9 @@ use synod_request::Header;
 use crate::error::ClientError;
 use crate::fence::Fenced;
 use crate::kv::Kv;
-use crate::line::{self, Share};
+use crate::lock_mode::{self, LockMode};
 pub use crate::queue::OwnershipError;
-use crate::queue::{self, Watched};
+use crate::queue::{self, LeaseMonitor};
 
 /// A lock that is held as long as its key exists.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,7 +22,7 @@ pub struct LockHeld {
     pub key: Bytes,
     /// The key's create revision: the fencing token, higher for every later owner.
     pub revision: Revision,
-    /// Of the read that saw the ownership.
+    /// From the response that confirmed ownership.
     pub header: Header,
 }
 
@@ -35,23 +34,23 @@ impl LockHeld {
     }
 }
 
-/// Waits for the lock `name` and takes it with a lease that the caller keeps alive. The same lease
-/// may ask again (also after an error with an unknown outcome) and gets the same place.
+/// Waits for the lock `name` and acquires it. The caller must keep the lease alive. A retry with the same
+/// lease, including after an unknown outcome, keeps its position in the queue.
 ///
-/// A caller that drops the future while it waits leaves the line.
+/// Dropping the future leaves the queue.
 pub async fn lock<K: Kv>(kv: &K, name: &[u8], lease: LeaseId) -> Result<LockHeld, OwnershipError> {
-    lock_watched(kv, name, lease, Watched::ByNobody).await
+    lock_monitored(kv, name, lease, LeaseMonitor::KeyWatch).await
 }
 
-pub(crate) async fn lock_watched<K: Kv>(
+pub(crate) async fn lock_monitored<K: Kv>(
     kv: &K,
     name: &[u8],
     lease: LeaseId,
-    watched: Watched,
+    monitor: LeaseMonitor,
 ) -> Result<LockHeld, OwnershipError> {
-    let taken = line::take_place(kv, name, lease, Share::Write).await?;
-    let (header, place) = queue::wait_for_turn(kv, name, taken, watched).await?;
-    Ok(LockHeld { key: place.key, revision: place.revision, header })
+    let guard = lock_mode::enqueue(kv, name, lease, LockMode::Write).await?;
+    let (header, waiter) = queue::wait_for_turn(kv, name, guard, monitor).await?;
+    Ok(LockHeld { key: waiter.key, revision: waiter.revision, header })
 }
 
 /// Takes the lock if it is free now.
@@ -60,28 +59,28 @@ pub async fn try_lock<K: Kv>(
     name: &[u8],
     lease: LeaseId,
 ) -> Result<Option<LockHeld>, OwnershipError> {
-    line::try_enter(kv, name, lease, Share::Write).await
+    lock_mode::try_acquire(kv, name, lease, LockMode::Write).await
 }
 
-/// Takes the lock together with others who only read. Who waits for it alone is not overtaken.
+/// Acquires the lock in shared mode. It does not overtake a waiting writer.
 pub async fn lock_shared<K: Kv>(
     kv: &K,
     name: &[u8],
     lease: LeaseId,
 ) -> Result<LockHeld, OwnershipError> {
-    line::enter(kv, name, lease, Share::Read).await
+    lock_mode::acquire(kv, name, lease, LockMode::Read).await
 }
 
-/// The same if nobody has it alone now, or waits for that.
+/// Acquires the lock in shared mode if no writer holds it or waits for it.
 pub async fn try_lock_shared<K: Kv>(
     kv: &K,
     name: &[u8],
     lease: LeaseId,
 ) -> Result<Option<LockHeld>, OwnershipError> {
-    line::try_enter(kv, name, lease, Share::Read).await
+    lock_mode::try_acquire(kv, name, lease, LockMode::Read).await
 }
 
-/// Takes several locks. Whoever takes some of the same waits, and never for each other.
+/// Acquires several locks in sorted order, so that callers with overlapping sets cannot deadlock.
 pub async fn lock_all<K: Kv>(
     kv: &K,
     names: &[&[u8]],
@@ -96,7 +95,7 @@ pub async fn lock_all<K: Kv>(
             Ok(one) => held.push(one),
             Err(error) => {
                 for one in &held {
-                    // What cannot be given back now goes with the lease.
+                    // A lock that cannot be released now expires with the lease.
                     drop(unlock(kv, one).await);
                 }
                 return Err(error);
@@ -106,8 +105,8 @@ pub async fn lock_all<K: Kv>(
     Ok(held)
 }
 
-/// Takes `wanted` of the `permits` that the semaphore `name` has for all; more than there are means all.
-/// Those of one lease are taken once. All who use it must name the same number.
+/// Acquires `wanted` of the `permits` of the semaphore `name`, or all if `wanted` is larger. Repeating the
+/// call with the same lease acquires no more. All users must pass the same `permits`.
 pub async fn acquire<K: Kv>(
     kv: &K,
     name: &[u8],
@@ -115,10 +114,10 @@ pub async fn acquire<K: Kv>(
     wanted: u32,
     permits: u32,
 ) -> Result<LockHeld, OwnershipError> {
-    line::enter(kv, name, lease, of(wanted, permits)).await
+    lock_mode::acquire(kv, name, lease, permits_mode(wanted, permits)).await
 }
 
-/// The same if they are free now.
+/// Like [`acquire`], but returns `None` instead of waiting.
 pub async fn try_acquire<K: Kv>(
     kv: &K,
     name: &[u8],
@@ -126,27 +125,27 @@ pub async fn try_acquire<K: Kv>(
     wanted: u32,
     permits: u32,
 ) -> Result<Option<LockHeld>, OwnershipError> {
-    line::try_enter(kv, name, lease, of(wanted, permits)).await
+    lock_mode::try_acquire(kv, name, lease, permits_mode(wanted, permits)).await
 }
 
-fn of(wanted: u32, permits: u32) -> Share {
+fn permits_mode(wanted: u32, permits: u32) -> LockMode {
     let of = permits.max(1);
-    Share::Permits { wanted: wanted.clamp(1, of), of }
+    LockMode::Permits { wanted: wanted.clamp(1, of), of }
 }
 
-/// The same for the owner's key and fencing token, as they were told to somebody else.
+/// Like [`release`], for a caller that has only the owner's key and fencing token.
 pub async fn release_key<K: Kv>(
     kv: &K,
     key: &Bytes,
     token: Revision,
 ) -> Result<(), OwnershipError> {
-    match queue::leave(kv, key, token).await? {
+    match queue::dequeue(kv, key, token).await? {
         (_, true) => Ok(()),
         (_, false) => Err(OwnershipError::NotOwner),
     }
 }
 
-/// Releases what is held; an error if it was somebody else's by then.
+/// Releases a lock or permits. Fails with `NotOwner` if they were already lost.
 pub async fn release<K: Kv>(kv: &K, held: &LockHeld) -> Result<(), OwnershipError> {
     match unlock(kv, held).await? {
         true => Ok(()),
@@ -156,12 +155,11 @@ pub async fn release<K: Kv>(kv: &K, held: &LockHeld) -> Result<(), OwnershipErro
 
 /// Releases the lock; false if it was lost before.
 pub async fn unlock<K: Kv>(kv: &K, held: &LockHeld) -> Result<bool, ClientError> {
-    let (_, was_held) = queue::leave(kv, &held.key, held.revision).await?;
+    let (_, was_held) = queue::dequeue(kv, &held.key, held.revision).await?;
     Ok(was_held)
 }
 
-/// Waits until the lock is lost or released. An error means that nobody can tell any more: treat it
-/// as lost.
+/// Waits until the lock is lost or released. After an error its state is unknown: treat it as lost.
 pub async fn lost<K: Kv>(kv: &K, held: &LockHeld) -> Result<(), ClientError> {
     queue::wait_until_gone(kv, &held.key, held.revision).await
 }

@@ -1,6 +1,7 @@
-//! A range of keys as a value in memory that follows the store: read once, then watched.
+//! An in-memory copy of a key range: listed once, then kept up to date by a watch.
 //!
-//! It shows whole revisions only. While the store has no answer it keeps what it has, and goes on by itself.
+//! Readers see only whole revisions. While the store is unavailable, the copy keeps its last state, and it
+//! resumes automatically.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +16,12 @@ use tokio::time::{sleep, timeout};
 use crate::error::ClientError;
 use crate::kv::{Consistency, Kv};
 
-/// What a range of keys means.
+/// The decoded form of a key range.
 pub trait Records: Default + Send + Sync + 'static {
-    /// All keys of the range, as they are at this revision.
+    /// Builds the value from all keys of the range at `revision`.
     fn load(revision: Revision, keys: Vec<KeyValue>) -> Self;
 
-    /// One of them has changed.
+    /// Applies a change of one key.
     fn apply(&mut self, event: Event);
 }
 
@@ -28,55 +29,55 @@ pub trait Records: Default + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct Mirror<R> {
     records: watch::Receiver<R>,
-    /// Apart from the records: it moves with every write to the store, which must wake no reader.
+    /// Separate from `records`: it advances with every write to the store, which must not wake readers.
     reached: watch::Receiver<Revision>,
-    follower: Arc<Follower>,
+    sync: Arc<SyncHandle>,
 }
 
 #[derive(Debug)]
-struct Follower {
+struct SyncHandle {
     range: KeyRange,
     progress_wanted: Arc<Notify>,
     task: JoinHandle<()>,
 }
 
 impl<R: Records> Mirror<R> {
-    /// One that has every write which was acknowledged before.
+    /// Opens a mirror that contains every write acknowledged before this call.
     pub async fn open<K: Kv>(kv: &K, range: KeyRange) -> Result<Self, ClientError> {
         let (revision, keys) = read(kv, &range, Consistency::Linearizable).await?;
         Ok(Mirror::follow(kv, range, revision, R::load(revision, keys)))
     }
 
-    /// One that begins with what the asked node has, with or without a leader. It is empty until it is
-    /// [`loaded`](Mirror::loaded). Call it inside a tokio runtime.
+    /// Starts from the node's local state, which needs no leader. The mirror is empty until it is
+    /// [`loaded`](Mirror::loaded). Must be called inside a tokio runtime.
     pub fn start<K: Kv>(kv: &K, range: KeyRange) -> Self {
         Mirror::follow(kv, range, NOT_LOADED, R::default())
     }
 
     fn follow<K: Kv>(kv: &K, range: KeyRange, revision: Revision, records: R) -> Self {
-        let following = Following {
+        let syncer = Syncer {
             kv: kv.clone(),
             range: range.clone(),
             records: watch::Sender::new(records),
             reached: watch::Sender::new(revision),
             progress_wanted: Arc::default(),
         };
-        let (records, reached) = (following.records.subscribe(), following.reached.subscribe());
-        let progress_wanted = following.progress_wanted.clone();
-        let task = tokio::spawn(following.run());
-        Mirror { records, reached, follower: Arc::new(Follower { range, progress_wanted, task }) }
+        let (records, reached) = (syncer.records.subscribe(), syncer.reached.subscribe());
+        let progress_wanted = syncer.progress_wanted.clone();
+        let task = tokio::spawn(syncer.run());
+        Mirror { records, reached, sync: Arc::new(SyncHandle { range, progress_wanted, task }) }
     }
 
-    /// Looks at the records. Changes wait meanwhile: take what is needed, and work on it afterwards.
-    pub fn read<T>(&self, look: impl FnOnce(&R) -> T) -> T {
-        look(&self.records.borrow())
+    /// Calls `inspect` on the records. This blocks updates, so copy what is needed and return quickly.
+    pub fn read<T>(&self, inspect: impl FnOnce(&R) -> T) -> T {
+        inspect(&self.records.borrow())
     }
 
-    /// Looks now and after every change, until something is found. Cancel-safe.
-    pub async fn wait_for<T>(&self, mut look: impl FnMut(&R) -> Option<T>) -> T {
+    /// Calls `inspect` now and after every change, until it returns `Some`. Cancel-safe.
+    pub async fn wait_for<T>(&self, mut inspect: impl FnMut(&R) -> Option<T>) -> T {
         let mut records = self.records.clone();
         loop {
-            if let Some(found) = look(&records.borrow_and_update()) {
+            if let Some(found) = inspect(&records.borrow_and_update()) {
                 return found;
             }
             if records.changed().await.is_err() {
@@ -91,21 +92,21 @@ impl<R: Records> Mirror<R> {
         self.reach(NOT_LOADED.next()).await
     }
 
-    /// Waits until it has every write that was acknowledged before. That takes a leader, and a Synod or an
-    /// etcd from 3.5.13 on: older ones report progress that their watches have not made.
+    /// Waits until the mirror contains every write acknowledged before this call. Requires a leader, and
+    /// Synod or etcd 3.5.13 or later: older versions report progress that their watches have not made.
     pub async fn catch_up<K: Kv>(&self, kv: &K) -> Result<(), ClientError> {
-        let (header, _) = kv.get(self.follower.range.key.clone()).await?;
+        let (header, _) = kv.get(self.sync.range.key.clone()).await?;
         self.reach(header.revision).await
     }
 
     async fn reach(&self, revision: Revision) -> Result<(), ClientError> {
         let mut reached = self.reached.clone();
-        for _ in 0..MOST_ASKED {
+        for _ in 0..MAX_PROGRESS_REQUESTS {
             if *reached.borrow() >= revision {
                 return Ok(());
             }
-            self.follower.progress_wanted.notify_one();
-            drop(timeout(PAUSE, reached.wait_for(|reached| *reached >= revision)).await);
+            self.sync.progress_wanted.notify_one();
+            drop(timeout(RETRY_DELAY, reached.wait_for(|reached| *reached >= revision)).await);
         }
         Err(RequestError::ReadTimedOut.into())
     }
@@ -113,18 +114,18 @@ impl<R: Records> Mirror<R> {
 
 impl<R> Clone for Mirror<R> {
     fn clone(&self) -> Self {
-        let Mirror { records, reached, follower } = self;
-        Mirror { records: records.clone(), reached: reached.clone(), follower: follower.clone() }
+        let Mirror { records, reached, sync } = self;
+        Mirror { records: records.clone(), reached: reached.clone(), sync: sync.clone() }
     }
 }
 
-impl Drop for Follower {
+impl Drop for SyncHandle {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-struct Following<K, R> {
+struct Syncer<K, R> {
     kv: K,
     range: KeyRange,
     records: watch::Sender<R>,
@@ -132,15 +133,15 @@ struct Following<K, R> {
     progress_wanted: Arc<Notify>,
 }
 
-impl<K: Kv, R: Records> Following<K, R> {
+impl<K: Kv, R: Records> Syncer<K, R> {
     async fn run(self) {
         if *self.reached.borrow() == NOT_LOADED {
             self.load(Consistency::Serializable).await;
         }
         loop {
             let Err(_ended) = self.watch().await;
-            sleep(PAUSE).await;
-            // History may be gone, or the store another one by now, made of a backup.
+            sleep(RETRY_DELAY).await;
+            // The history may be compacted, or the store restored from a backup.
             self.load(Consistency::Linearizable).await;
         }
     }
@@ -152,7 +153,7 @@ impl<K: Kv, R: Records> Following<K, R> {
                 self.reached.send_replace(revision);
                 return;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
@@ -164,7 +165,7 @@ impl<K: Kv, R: Records> Following<K, R> {
             let batch = tokio::select! {
                 biased;
                 () = self.progress_wanted.notified() => {
-                    watcher.ask_progress().await;
+                    watcher.request_progress().await;
                     continue;
                 }
                 batch = watcher.next() => batch?,
@@ -187,7 +188,8 @@ async fn read<K: Kv>(
     range: &KeyRange,
     consistency: Consistency,
 ) -> Result<(Revision, Vec<KeyValue>), ClientError> {
-    let mut request = RangeRequest { range: range.clone(), limit: PAGE, ..RangeRequest::default() };
+    let mut request =
+        RangeRequest { range: range.clone(), limit: PAGE_KEYS, ..RangeRequest::default() };
     let mut keys: Vec<KeyValue> = Vec::new();
     loop {
         let (header, page) = kv.range(request.clone(), consistency).await?;
@@ -203,7 +205,7 @@ async fn read<K: Kv>(
 }
 
 const NOT_LOADED: Revision = Revision(0);
-const PAGE: i64 = 2_000;
-const PAUSE: Duration = Duration::from_millis(200);
-/// For progress, with a pause after each.
-const MOST_ASKED: u32 = 25;
+const PAGE_KEYS: i64 = 2_000;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Each is followed by a wait of up to `RETRY_DELAY`.
+const MAX_PROGRESS_REQUESTS: u32 = 25;

@@ -1,12 +1,11 @@
-//! Transactions that happen exactly once, also when their answer is lost.
+//! Transactions that are applied exactly once, even if a response is lost.
 //!
-//! A writer has a key of its own, its marker. Each of its transactions finds the marker as the one before has
-//! left it, and changes it. When an answer is lost, the writer changes the marker by itself: if that
-//! succeeds, the transaction has not happened and never will, and is sent again; if not, the marker says that
-//! it has.
+//! Each writer has a marker key. Every transaction requires the marker to be unchanged, and updates it.
+//! After a lost response, the writer tries to update the marker alone. If that succeeds, the transaction
+//! was not applied and never can be, so it is resent. Otherwise the marker shows that it was applied.
 //!
-//! The marker hangs on a lease, so that nothing is left of a writer that is gone. What cannot be found out
-//! while the lease surely lives is told to the caller as unknown.
+//! The marker has a lease, so a crashed writer leaves nothing behind. An outcome that cannot be resolved
+//! while the lease is certainly alive is reported as unknown.
 
 use std::time::Duration;
 
@@ -25,19 +24,19 @@ use crate::swap::{UNEXPECTED, last_read, read, unchanged};
 #[derive(Debug)]
 pub(crate) struct OnceWriter<K: Kv> {
     kv: K,
-    /// The marker's key begins with it.
-    beside: Bytes,
+    /// The marker's key is `<key_prefix>~<lease>`.
+    key_prefix: Bytes,
     marker: Option<Marker>,
-    /// Of the last transaction.
+    /// The sequence number of the last transaction.
     number: u64,
 }
 
-/// What came of a transaction.
+/// The outcome of a transaction.
 #[derive(Debug)]
 pub(crate) enum Committed {
-    /// It did what it was to do; the answers are lost if `None`.
+    /// The success branch ran. `None` if its responses were lost.
     Yes(Option<Vec<TxnOpResult>>),
-    /// What it was to find was not there; the answers of the other branch.
+    /// A comparison failed. Contains the responses of the failure branch.
     No(Vec<TxnOpResult>),
 }
 
@@ -47,31 +46,31 @@ struct Marker {
     mod_revision: Revision,
     lease: LeaseId,
     ttl: Duration,
-    /// It lives for a whole `ttl` from then on.
+    /// The lease lives for at least `ttl` from this instant.
     renewed_at: Instant,
 }
 
-/// What the marker says of a transaction without an answer.
-enum Found {
+/// What the marker shows about a transaction whose response was lost.
+enum Resolution {
     Happened,
-    NeverWill,
+    Aborted,
     Unknown,
 }
 
 impl<K: Kv> OnceWriter<K> {
-    /// Its marker's key is this one and a tilde and a lease: who may write there may write both.
-    pub(crate) fn new(kv: &K, beside: &Bytes) -> Self {
-        OnceWriter { kv: kv.clone(), beside: beside.clone(), marker: None, number: 0 }
+    /// The marker is stored next to `key_prefix`, so that one prefix permission covers both.
+    pub(crate) fn new(kv: &K, key_prefix: &Bytes) -> Self {
+        OnceWriter { kv: kv.clone(), key_prefix: key_prefix.clone(), marker: None, number: 0 }
     }
 
-    /// Does one branch, exactly once. The first must change something.
+    /// Runs a transaction exactly once. Its success branch must write something.
     pub(crate) async fn commit(&mut self, request: &TxnRequest) -> Result<Committed, ClientError> {
         loop {
-            let marker = self.living_marker().await?;
+            let marker = self.live_marker().await?;
             self.number += 1;
             let number = self.number.to_string();
             let mut marked = request.clone();
-            marked.compare.push(still(&marker));
+            marked.compare.push(marker_unchanged(&marker));
             marked.success.extend([marker.put(number.clone()), read(&marker.key)]);
             marked.failure.push(read(&marker.key));
             let (succeeded, mut responses) = match self.kv.txn(marked).await {
@@ -81,10 +80,10 @@ impl<K: Kv> OnceWriter<K> {
                     continue;
                 }
                 Err(error) if error.happened() == Happened::Unknown => {
-                    match self.find_out(marker, &number).await {
-                        Found::Happened => return Ok(Committed::Yes(None)),
-                        Found::NeverWill => continue,
-                        Found::Unknown => return Err(error),
+                    match self.resolve(marker, &number).await {
+                        Resolution::Happened => return Ok(Committed::Yes(None)),
+                        Resolution::Aborted => continue,
+                        Resolution::Unknown => return Err(error),
                     }
                 }
                 Err(error) => return Err(error),
@@ -92,13 +91,13 @@ impl<K: Kv> OnceWriter<K> {
             let found = last_read(responses.pop().as_ref())?;
             match found {
                 Some(found) if succeeded => {
-                    // The answer to the marker's put.
+                    // Drop the response to the marker's put.
                     responses.pop();
-                    self.keep(marker, &found);
+                    self.store_marker(marker, &found);
                     return Ok(Committed::Yes(Some(responses)));
                 }
                 None if succeeded => return Err(UNEXPECTED),
-                found if still_there(&marker, found.as_ref()) => {
+                found if is_marker_unchanged(&marker, found.as_ref()) => {
                     return Ok(Committed::No(responses));
                 }
                 // Its lease has ended.
@@ -107,35 +106,36 @@ impl<K: Kv> OnceWriter<K> {
         }
     }
 
-    /// A marker whose lease lives long enough to find out what became of a transaction.
-    async fn living_marker(&mut self) -> Result<Marker, ClientError> {
+    /// Returns a marker whose lease will live long enough to resolve a transaction.
+    async fn live_marker(&mut self) -> Result<Marker, ClientError> {
         if let Some(marker) = &mut self.marker {
             if marker.renewed_at.elapsed() < marker.ttl / 4 {
                 return Ok(marker.clone());
             }
-            let asked_at = Instant::now();
+            let requested_at = Instant::now();
             if let (_, 1..) = self.kv.lease_keep_alive(marker.lease).await? {
-                marker.renewed_at = asked_at;
+                marker.renewed_at = requested_at;
                 return Ok(marker.clone());
             }
         }
-        let asked_at = Instant::now();
+        let requested_at = Instant::now();
         let (_, granted) = self.kv.lease_grant(LeaseId::NONE, TTL_SECONDS).await?;
         let lease = granted.id;
-        let key = [&self.beside[..], b"~", format!("{lease}").as_bytes()].concat().into();
+        let key = [&self.key_prefix[..], b"~", format!("{lease}").as_bytes()].concat().into();
         let ttl = Duration::from_secs(granted.ttl_seconds.unsigned_abs());
-        let marker = Marker { key, mod_revision: Revision(0), lease, ttl, renewed_at: asked_at };
+        let marker =
+            Marker { key, mod_revision: Revision(0), lease, ttl, renewed_at: requested_at };
         self.marker = Some(marker.clone());
         Ok(marker)
     }
 
-    async fn find_out(&mut self, marker: Marker, number: &str) -> Found {
+    async fn resolve(&mut self, marker: Marker, number: &str) -> Resolution {
         self.marker = None;
         let end = marker.renewed_at + marker.ttl * 3 / 4;
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         while Instant::now() < end {
             let stop = TxnRequest {
-                compare: vec![still(&marker)],
+                compare: vec![marker_unchanged(&marker)],
                 success: vec![marker.put(format!("not {number}")), read(&marker.key)],
                 failure: vec![read(&marker.key)],
             };
@@ -143,21 +143,21 @@ impl<K: Kv> OnceWriter<K> {
             match answer.map(|(_, result)| last_read(result.responses.last())) {
                 Ok(Ok(Some(found))) => {
                     let happened = found.value == number;
-                    self.keep(marker, &found);
-                    return if happened { Found::Happened } else { Found::NeverWill };
+                    self.store_marker(marker, &found);
+                    return if happened { Resolution::Happened } else { Resolution::Aborted };
                 }
-                // The lease has ended, whenever that was.
-                Ok(_) => return Found::Unknown,
-                Err(error) if error.is_lease_not_found() => return Found::Unknown,
-                Err(_) if Handle::try_current().is_err() => return Found::Unknown,
-                Err(_) => sleep(pause).await,
+                // The lease expired, before or after the transaction.
+                Ok(_) => return Resolution::Unknown,
+                Err(error) if error.is_lease_not_found() => return Resolution::Unknown,
+                Err(_) if Handle::try_current().is_err() => return Resolution::Unknown,
+                Err(_) => sleep(backoff).await,
             }
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            backoff = (backoff * 2).min(MAX_BACKOFF);
         }
-        Found::Unknown
+        Resolution::Unknown
     }
 
-    fn keep(&mut self, marker: Marker, found: &KeyValue) {
+    fn store_marker(&mut self, marker: Marker, found: &KeyValue) {
         self.marker = Some(Marker { mod_revision: found.mod_revision, ..marker });
     }
 }
@@ -169,14 +169,14 @@ impl Marker {
     }
 }
 
-fn still(marker: &Marker) -> Compare {
+fn marker_unchanged(marker: &Marker) -> Compare {
     unchanged(&marker.key, marker.mod_revision)
 }
 
-fn still_there(marker: &Marker, found: Option<&KeyValue>) -> bool {
+fn is_marker_unchanged(marker: &Marker, found: Option<&KeyValue>) -> bool {
     found.map_or(Revision(0), |found| found.mod_revision) == marker.mod_revision
 }
 
 const TTL_SECONDS: i64 = 60;
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);

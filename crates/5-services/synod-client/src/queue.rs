@@ -1,10 +1,10 @@
-//! Waiting in line for the ownership of a name: the recipe that locks and elections share, as etcd's
-//! clients do it, so that theirs and ours stand in the same line.
+//! The wait queue behind locks and elections. It follows etcd's recipe, so etcd's clients can share a queue
+//! with ours.
 //!
-//! Each contender writes `<name>/<lease id in hex>` with its lease. The lowest create revision owns.
-//! A contender waits only for the one just before it, so a release wakes one waiter, not all. It also
-//! watches its own key: if that goes, its session is lost and it stops waiting. A watch begins
-//! at the revision of the read it depends on, so no deletion falls between the two.
+//! Each waiter writes `<name>/<lease id in hex>` with its lease, and the lowest create revision is the
+//! owner. A waiter watches only its predecessor, so a release wakes one waiter. It also watches its own
+//! key, whose deletion means that its session is lost. Each watch starts at the revision of the preceding
+//! read, so no deletion is missed.
 
 use std::time::Duration;
 
@@ -27,106 +27,105 @@ use crate::watcher::Watcher;
 /// How often in a row a watch may be ended by the server before the waiter gives up.
 const MAX_WATCHES_ENDED: u32 = 16;
 
-/// Why a name could not be owned, or is owned no longer.
+/// A lock or leadership could not be acquired, or was lost.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum OwnershipError {
-    /// The store has no answer.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The lease has ended, and the contender's key went with it. Grant a new lease and start anew.
+    /// The lease ended, which deleted the waiter's key. Start again with a new lease.
     #[error("session lost: its lease expired or was revoked")]
     SessionLost,
-    /// The caller owned the name no longer when it asked. Stop acting as the owner.
+    /// The caller is no longer the owner, and must stop acting as one.
     #[error("no longer the owner")]
     NotOwner,
 }
 
-/// A place in the line of one name; the first place is ownership.
+/// An entry in the queue of one name. The first entry is the owner.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Place {
-    /// The contender's key.
+pub(crate) struct Waiter {
+    /// `<name>/<lease id in hex>`.
     pub key: Bytes,
-    /// Its create revision: the order of the line, and the fencing token.
+    /// The key's create revision: the queue order, and the fencing token.
     pub revision: Revision,
-    /// Its value as it was when the place was taken.
+    /// The key's value at the time of enqueuing.
     pub value: Bytes,
     /// This call wrote the key; it was not there before.
     pub created: bool,
-    /// When this call took or found it.
-    touched: Revision,
-    /// It was the first of its line then: nobody need be asked any more.
+    /// The revision at which this call created or touched the key.
+    mod_revision: Revision,
+    /// Set if it was first in the queue at that revision, so that no further read is needed.
     pub first: Option<Header>,
-    /// Who stood before it then, if that is known.
+    /// Its predecessor at that revision, if known.
     before: Option<KeyValue>,
 }
 
-/// Who notices that the lease of a waiting contender has ended.
+/// How the expiry of a waiter's lease is detected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Watched {
-    /// A session, which then gives the waiting up.
-    BySession,
-    /// Nobody else: its own key is watched, too.
-    ByNobody,
+pub(crate) enum LeaseMonitor {
+    /// A session cancels the wait.
+    Session,
+    /// The waiter watches its own key.
+    KeyWatch,
 }
 
-/// `<name>/`, under which all contenders stand.
-pub(crate) fn line_of(name: &[u8]) -> Bytes {
-    let mut line = BytesMut::with_capacity(name.len() + 1);
-    line.put_slice(name);
-    line.put_u8(b'/');
-    line.freeze()
+/// `<name>/`, the prefix of all waiters' keys.
+pub(crate) fn queue_prefix(name: &[u8]) -> Bytes {
+    let mut prefix = BytesMut::with_capacity(name.len() + 1);
+    prefix.put_slice(name);
+    prefix.put_u8(b'/');
+    prefix.freeze()
 }
 
-/// Takes a place, or finds the one this lease has already: calling again after an unknown outcome
-/// is safe. If the caller drops the future while the answer is under way, the place is left again.
-pub(crate) async fn take_place<K: Kv>(
+/// Joins the queue, or finds this lease's existing entry, so a retry after an unknown outcome is safe. If
+/// the future is dropped while the request is in flight, the entry is removed again.
+pub(crate) async fn enqueue<K: Kv>(
     kv: &K,
     name: &[u8],
     lease: LeaseId,
     value: Bytes,
-) -> Result<LeaveOnDrop<K>, OwnershipError> {
+) -> Result<WaiterGuard<K>, OwnershipError> {
     let (kv, name) = (kv.clone(), Bytes::copy_from_slice(name));
-    let taking = async move {
-        let place = write_place(&kv, &name, lease, value).await?;
-        let armed = place.created;
-        Ok(LeaveOnDrop { kv, place, armed })
+    let enqueuing = async move {
+        let waiter = write_waiter(&kv, &name, lease, value).await?;
+        let armed = waiter.created;
+        Ok(WaiterGuard { kv, waiter, armed })
     };
-    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return taking.await };
-    let (sender, taken) = oneshot::channel();
-    // Whoever drops the result, here or in the channel, drops the guard in it.
-    runtime.spawn(async move { drop(sender.send(taking.await)) });
-    taken.await.unwrap_or(Err(ClientError::Request(RequestError::Stopped).into()))
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return enqueuing.await };
+    let (sender, guard) = oneshot::channel();
+    // Dropping the result, here or in the channel, runs its guard.
+    runtime.spawn(async move { drop(sender.send(enqueuing.await)) });
+    guard.await.unwrap_or(Err(ClientError::Request(RequestError::Stopped).into()))
 }
 
-async fn write_place<K: Kv>(
+async fn write_waiter<K: Kv>(
     kv: &K,
     name: &[u8],
     lease: LeaseId,
     value: Bytes,
-) -> Result<Place, OwnershipError> {
-    let mut key = line_of(name).to_vec();
+) -> Result<Waiter, OwnershipError> {
+    let mut key = queue_prefix(name).to_vec();
     key.extend_from_slice(format!("{lease}").as_bytes());
     let key = Bytes::from(key);
     let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
     let touch = PutRequest { value: Bytes::new(), ignore_value: true, ..put.clone() };
     let read = RangeRequest { range: KeyRange::one(key.clone()), ..RangeRequest::default() };
-    let line = line_of(name);
+    let prefix = queue_prefix(name);
     let first = RangeRequest {
-        range: KeyRange::prefix(line.clone()),
+        range: KeyRange::prefix(prefix.clone()),
         limit: 1,
         sort_order: SortOrder::Ascend,
         sort_target: SortTarget::Create,
         keys_only: true,
         ..RangeRequest::default()
     };
-    // A new place is the last one.
+    // A new waiter is last, so the last two keys include its predecessor.
     let last = RangeRequest { limit: 2, sort_order: SortOrder::Descend, ..first.clone() };
-    let ask = [first, last, read].map(TxnOp::Range);
+    let reads = [first, last, read].map(TxnOp::Range);
     let request = TxnRequest {
         compare: vec![created_at(&key, Revision(0))],
-        success: [vec![TxnOp::Put(put)], ask.to_vec()].concat(),
-        // Touched, so that an earlier call of this lease, which is just leaving the line, leaves it here.
-        failure: [vec![TxnOp::Put(touch)], ask.to_vec()].concat(),
+        success: [vec![TxnOp::Put(put)], reads.to_vec()].concat(),
+        // Touch the key, so that the cleanup of a canceled call with this lease does not delete it.
+        failure: [vec![TxnOp::Put(touch)], reads.to_vec()].concat(),
     };
     let (header, mut result) = kv.txn(request).await.map_err(session_lost_if_no_lease)?;
     let own = last_read(result.responses.pop().as_ref())?.ok_or(UNEXPECTED)?;
@@ -135,36 +134,33 @@ async fn write_place<K: Kv>(
         _ => return Err(UNEXPECTED.into()),
     };
     let before = match &last[..] {
-        [last, before] if last.key == own.key && is_contender(&line, before) => {
-            Some(before.clone())
-        }
+        [last, before] if last.key == own.key && is_waiter(&prefix, before) => Some(before.clone()),
         _ => None,
     };
     let first = last_read(result.responses.pop().as_ref())?;
     let first = first.filter(|first| first.key == own.key).map(|_| header);
-    let KeyValue { create_revision: revision, mod_revision: touched, value, .. } = own;
-    Ok(Place { key, revision, value, created: result.succeeded, touched, first, before })
+    let KeyValue { create_revision: revision, mod_revision, value, .. } = own;
+    Ok(Waiter { key, revision, value, created: result.succeeded, mod_revision, first, before })
 }
 
-/// Waits until the place is the first of its line; answers with the header of the read that saw it.
+/// Waits until the waiter is first in its queue. Returns the header of the read that showed this.
 ///
-/// If it does not come to that (an error, or the caller drops the future), a key that this call's
-/// `take_place` created is deleted again, so that nobody waits for a contender that left.
+/// On an error or cancellation, a key that `enqueue` created is deleted, so that it blocks no successor.
 pub(crate) async fn wait_for_turn<K: Kv>(
     kv: &K,
     name: &[u8],
-    mut taken: LeaveOnDrop<K>,
-    watched: Watched,
-) -> Result<(Header, Place), OwnershipError> {
-    let header = match taken.place.first {
+    mut guard: WaiterGuard<K>,
+    monitor: LeaseMonitor,
+) -> Result<(Header, Waiter), OwnershipError> {
+    let header = match guard.waiter.first {
         Some(header) => header,
-        None => wait_in_line(kv, name, &taken.place, watched).await?,
+        None => wait_for_predecessors(kv, name, &guard.waiter, monitor).await?,
     };
-    Ok((header, taken.stay()))
+    Ok((header, guard.disarm()))
 }
 
-/// Deletes the contender's key if it is still the same one; whether it was.
-pub(crate) async fn leave<K: Kv>(
+/// Deletes the waiter's key if it still has this create revision, and returns whether it did.
+pub(crate) async fn dequeue<K: Kv>(
     kv: &K,
     key: &Bytes,
     revision: Revision,
@@ -181,7 +177,7 @@ pub(crate) async fn leave<K: Kv>(
     Ok((header, result.succeeded))
 }
 
-/// Waits until the contender's key is gone.
+/// Waits until the waiter's key is deleted.
 pub(crate) async fn wait_until_gone<K: Kv>(
     kv: &K,
     key: &Bytes,
@@ -201,7 +197,7 @@ pub(crate) async fn wait_until_gone<K: Kv>(
     }
 }
 
-/// The guard of a transaction that must meet this very key (revision 0: no such key).
+/// A comparison that requires this create revision (0: the key must not exist).
 pub(crate) fn created_at(key: &Bytes, revision: Revision) -> Compare {
     Compare {
         range: KeyRange::one(key.clone()),
@@ -215,27 +211,27 @@ pub(crate) fn session_lost_if_no_lease(error: ClientError) -> OwnershipError {
     if error.is_lease_not_found() { OwnershipError::SessionLost } else { error.into() }
 }
 
-async fn wait_in_line<K: Kv>(
+async fn wait_for_predecessors<K: Kv>(
     kv: &K,
     name: &[u8],
-    place: &Place,
-    watched: Watched,
+    waiter: &Waiter,
+    monitor: LeaseMonitor,
 ) -> Result<Header, OwnershipError> {
-    let mut known = place.before.clone().map(|before| (place.touched, before));
+    let mut known = waiter.before.clone().map(|before| (waiter.mod_revision, before));
     let mut own_watcher: Option<Watcher> = None;
     let mut watches_ended = 0;
     loop {
         let (seen, before) = match known.take() {
             Some(known) => known,
-            None => match contender_before(kv, name, place).await? {
+            None => match predecessor(kv, name, waiter).await? {
                 (header, None) => return Ok(header),
                 (header, Some(before)) => (header.revision, before),
             },
         };
-        // From where it was seen on, so no deletion falls in between.
+        // Watch from the revision of the read, so that no deletion is missed.
         let mut before_watcher = watch_deletions(kv, &before.key, seen).await;
-        if let (Watched::ByNobody, None, Ok(_)) = (watched, &own_watcher, &before_watcher) {
-            own_watcher = Some(watch_deletions(kv, &place.key, seen).await?);
+        if let (LeaseMonitor::KeyWatch, None, Ok(_)) = (monitor, &own_watcher, &before_watcher) {
+            own_watcher = Some(watch_deletions(kv, &waiter.key, seen).await?);
         }
         let ended = match &mut before_watcher {
             Err(error) => Some(error.clone()),
@@ -255,66 +251,66 @@ async fn wait_in_line<K: Kv>(
     }
 }
 
-/// Who stands before this place, if it is still there.
-async fn contender_before<K: Kv>(
+/// The waiter directly before this one. Fails if this one's key is gone.
+async fn predecessor<K: Kv>(
     kv: &K,
     name: &[u8],
-    place: &Place,
+    waiter: &Waiter,
 ) -> Result<(Header, Option<KeyValue>), OwnershipError> {
     let request = RangeRequest {
-        range: KeyRange::prefix(line_of(name)),
+        range: KeyRange::prefix(queue_prefix(name)),
         limit: 1,
         sort_order: SortOrder::Descend,
         sort_target: SortTarget::Create,
-        max_create_revision: Revision(place.revision.0 - 1),
+        max_create_revision: Revision(waiter.revision.0 - 1),
         keys_only: true,
         ..RangeRequest::default()
     };
-    let line = line_of(name);
-    let success = vec![read(&place.key), TxnOp::Range(request.clone())];
+    let prefix = queue_prefix(name);
+    let success = vec![read(&waiter.key), TxnOp::Range(request.clone())];
     let (header, mut result) = kv.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
     let before = last_read(result.responses.pop().as_ref())?;
-    check_place(place, last_read(result.responses.pop().as_ref())?)?;
-    if before.as_ref().is_none_or(|found| is_contender(&line, found)) {
+    check_waiter(waiter, last_read(result.responses.pop().as_ref())?)?;
+    if before.as_ref().is_none_or(|found| is_waiter(&prefix, found)) {
         return Ok((header, before));
     }
-    // Something else stands there, such as a counter: look behind it.
+    // An unrelated key, such as a counter, has the same prefix: search past it.
     let request = RangeRequest { limit: 0, ..request };
     let (header, found) = kv.range(request, Consistency::Linearizable).await?;
-    Ok((header, found.kvs.into_iter().find(|found| is_contender(&line, found))))
+    Ok((header, found.kvs.into_iter().find(|found| is_waiter(&prefix, found))))
 }
 
-fn check_place(place: &Place, found: Option<KeyValue>) -> Result<(), OwnershipError> {
-    let is_there = found.is_some_and(|found| found.create_revision == place.revision);
+fn check_waiter(waiter: &Waiter, found: Option<KeyValue>) -> Result<(), OwnershipError> {
+    let is_there = found.is_some_and(|found| found.create_revision == waiter.revision);
     is_there.then_some(()).ok_or(OwnershipError::SessionLost)
 }
 
-/// Whether a key of the line is somebody who stands in it, and not another thing with such a name.
-pub(crate) fn is_contender(line: &[u8], found: &KeyValue) -> bool {
-    let name = found.key.get(line.len()..).unwrap_or_default();
+/// Whether a key is a waiter, as opposed to an unrelated key under the same prefix.
+pub(crate) fn is_waiter(prefix: &[u8], found: &KeyValue) -> bool {
+    let name = found.key.get(prefix.len()..).unwrap_or_default();
     found.lease != LeaseId::NONE && name == format!("{}", found.lease).as_bytes()
 }
 
-/// Leaves the line, unless the lease has asked for the place again.
-async fn leave_untouched<K: Kv>(kv: K, place: Place) {
-    let range = KeyRange::one(place.key.clone());
+/// Leaves the queue, unless the same lease has enqueued again.
+async fn dequeue_if_unchanged<K: Kv>(kv: K, waiter: Waiter) {
+    let range = KeyRange::one(waiter.key.clone());
     let request = TxnRequest {
-        compare: vec![unchanged(&place.key, place.touched)],
+        compare: vec![unchanged(&waiter.key, waiter.mod_revision)],
         success: vec![TxnOp::DeleteRange(DeleteRangeRequest { range, prev_kv: false })],
         failure: Vec::new(),
     };
-    let mut pause = FIRST_PAUSE;
-    // Everybody behind it would wait until the lease ends.
-    while kv.txn(request.clone()).await.is_err() && pause < LONGEST_PAUSE {
-        sleep(pause).await;
-        pause *= 2;
+    let mut backoff = INITIAL_BACKOFF;
+    // Retry, or all successors would wait until the lease ends.
+    while kv.txn(request.clone()).await.is_err() && backoff < MAX_BACKOFF {
+        sleep(backoff).await;
+        backoff *= 2;
     }
 }
 
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
-/// Deletions of this key behind a revision; 0: from now on.
+/// Watches for deletions of `key` after the revision `seen` (0: from now on).
 async fn watch_deletions<K: Kv>(
     kv: &K,
     key: &Bytes,
@@ -325,7 +321,7 @@ async fn watch_deletions<K: Kv>(
     kv.watch(WatchSpec { range, start_revision, no_put: true, ..WatchSpec::default() }).await
 }
 
-/// Never, if nobody watches.
+/// Never completes without a watcher.
 async fn next_deletion(watcher: &mut Option<Watcher>) -> Result<(), ClientError> {
     match watcher {
         Some(watcher) => next_deletion_of(watcher).await,
@@ -350,28 +346,28 @@ fn tolerate_ended_watch(watches_ended: &mut u32, error: ClientError) -> Result<(
     }
 }
 
-/// Takes the contender out of the line when it stops waiting.
+/// Removes the waiter from the queue when dropped.
 #[derive(Debug)]
-pub(crate) struct LeaveOnDrop<K: Kv> {
+pub(crate) struct WaiterGuard<K: Kv> {
     kv: K,
-    pub place: Place,
+    pub waiter: Waiter,
     armed: bool,
 }
 
-impl<K: Kv> LeaveOnDrop<K> {
-    /// It stays in the line.
-    pub(crate) fn stay(&mut self) -> Place {
+impl<K: Kv> WaiterGuard<K> {
+    /// Keeps the waiter in the queue.
+    pub(crate) fn disarm(&mut self) -> Waiter {
         self.armed = false;
-        self.place.clone()
+        self.waiter.clone()
     }
 }
 
-impl<K: Kv> Drop for LeaveOnDrop<K> {
+impl<K: Kv> Drop for WaiterGuard<K> {
     fn drop(&mut self) {
         // Without a runtime (a simulated world) the key goes when its lease ends.
         if let (true, Ok(runtime)) = (self.armed, tokio::runtime::Handle::try_current()) {
-            let (kv, place) = (self.kv.clone(), self.place.clone());
-            runtime.spawn(leave_untouched(kv, place));
+            let (kv, waiter) = (self.kv.clone(), self.waiter.clone());
+            runtime.spawn(dequeue_if_unchanged(kv, waiter));
         }
     }
 }

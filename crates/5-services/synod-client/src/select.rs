@@ -1,8 +1,8 @@
-//! Waiting for whichever comes first: a lock, a message, a counter, a change, a time. One of them wins and is
-//! taken; the others are as if nobody had waited.
+//! Waits for the first of several events: a lock, a message, a counter value, a key change or a timeout.
+//! Only the selected choice takes effect.
 //!
-//! All are looked at one after the other, so no two can be taken. The watches stand before the first look, so
-//! no wake-up is lost.
+//! Choices are polled sequentially, so two cannot both complete. All watches are established before the
+//! first poll, so no wakeup is lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,55 +16,55 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use crate::cas::NumberError;
-use crate::changes::Changes;
+use crate::changes::ChangeListener;
 use crate::channel::{Channel, ChannelError};
 use crate::counter::Counter;
 use crate::error::ClientError;
 use crate::kv::Kv;
-use crate::line::{self, Share};
 use crate::lock::LockHeld;
-use crate::queue::{LeaveOnDrop, OwnershipError, line_of};
+use crate::lock_mode::{self, LockMode};
+use crate::queue::{OwnershipError, WaiterGuard, queue_prefix};
+
+#[allow(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::Won;
 
 /// Something to wait for.
 #[derive(Clone, Debug)]
 pub enum Choice<K: Kv> {
-    /// The lock of this name, under this lease.
+    /// Acquire the lock of this name with this lease.
     Lock(Bytes, LeaseId),
-    /// A message.
+    /// Receive a message.
     Receive(Channel<K>),
-    /// That a counter has this value or more.
+    /// The counter reaches at least this value.
     Reaches(Counter<K>, i64),
-    /// That a key is not any more as it was when its mod revision was this one (0: when it was not there).
+    /// The key's mod revision differs from this one (0: the key is absent).
     Differs(Bytes, Revision),
-    /// That so much time is over.
+    /// This duration elapses.
     After(Duration),
 }
 
-/// What came first.
+/// The result of the selected [`Choice`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Won {
+pub enum Selected {
     /// The lock is held.
     Locked(LockHeld),
     /// The message, which nobody else receives.
     Received(Bytes),
     /// The counter's value.
     Reached(i64),
-    /// The key as it is now, if it is there.
+    /// The current key-value pair; `None` if it was deleted.
     Changed(Option<KeyValue>),
-    /// The time is over.
     TimedOut,
 }
 
-/// Why nothing can be waited for.
+/// A [`select`] failed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum SelectError {
-    /// The store has no answer, or the lease has ended.
+    /// A request failed, or the lease has ended.
     #[error(transparent)]
     Ownership(#[from] OwnershipError),
-    /// Of a channel.
     #[error(transparent)]
     Channel(#[from] ChannelError),
-    /// Of a counter.
     #[error(transparent)]
     Number(#[from] NumberError),
 }
@@ -75,12 +75,12 @@ impl From<ClientError> for SelectError {
     }
 }
 
-/// Waits for the first of these, and says which it was. Of several that are there at once the first in the
-/// list wins.
+/// Waits for the first choice to complete, and returns its index and result. If several are ready, the
+/// first in the list is selected.
 pub async fn select<K: Kv>(
     kv: &K,
     choices: impl IntoIterator<Item = Choice<K>>,
-) -> Result<(usize, Won), SelectError> {
+) -> Result<(usize, Selected), SelectError> {
     let woken = Arc::new(Notify::new());
     let mut watching = JoinSet::new();
     let mut arms = Vec::new();
@@ -102,8 +102,8 @@ pub async fn select<K: Kv>(
     let end = arms.iter().filter_map(Arm::end).min();
     loop {
         for (at, arm) in arms.iter_mut().enumerate() {
-            if let Some(won) = arm.look(kv).await? {
-                return Ok((at, won));
+            if let Some(selected) = arm.try_complete(kv).await? {
+                return Ok((at, selected));
             }
         }
         let time = async {
@@ -115,7 +115,7 @@ pub async fn select<K: Kv>(
         tokio::select! {
             biased;
             () = woken.notified() => {}
-            // Without it a change could pass unseen.
+            // After a watch has failed, a change could be missed.
             Some(Ok(error)) = watching.join_next() => return Err(error.into()),
             () = time => {}
         }
@@ -124,8 +124,8 @@ pub async fn select<K: Kv>(
 
 /// One choice while it is waited for.
 enum Arm<K: Kv> {
-    /// A place in the line, which is left unless it wins.
-    Lock(Bytes, Box<LeaveOnDrop<K>>),
+    /// Leaves the lock's queue unless it is selected.
+    Lock(Bytes, Box<WaiterGuard<K>>),
     Receive(Channel<K>),
     Reaches(Counter<K>, i64),
     Differs(Bytes, Revision),
@@ -133,12 +133,16 @@ enum Arm<K: Kv> {
 }
 
 impl<K: Kv> Arm<K> {
-    async fn begin(kv: &K, choice: Choice<K>) -> Result<(Self, Option<Changes<K>>), SelectError> {
+    async fn begin(
+        kv: &K,
+        choice: Choice<K>,
+    ) -> Result<(Self, Option<ChangeListener<K>>), SelectError> {
         Ok(match choice {
             Choice::Lock(name, lease) => {
-                let changes = Changes::deletions(kv, KeyRange::prefix(line_of(&name))).await?;
-                let place = line::take_place(kv, &name, lease, Share::Write).await?;
-                (Arm::Lock(name, Box::new(place)), Some(changes))
+                let changes =
+                    ChangeListener::deletions(kv, KeyRange::prefix(queue_prefix(&name))).await?;
+                let guard = lock_mode::enqueue(kv, &name, lease, LockMode::Write).await?;
+                (Arm::Lock(name, Box::new(guard)), Some(changes))
             }
             Choice::Receive(channel) => {
                 let changes = channel.changes().await?;
@@ -149,7 +153,7 @@ impl<K: Kv> Arm<K> {
                 (Arm::Reaches(counter, value), Some(changes))
             }
             Choice::Differs(key, seen) => {
-                let changes = Changes::of(kv, KeyRange::one(key.clone())).await?;
+                let changes = ChangeListener::of(kv, KeyRange::one(key.clone())).await?;
                 (Arm::Differs(key, seen), Some(changes))
             }
             Choice::After(time) => (Arm::After(Instant::now() + time), None),
@@ -160,23 +164,24 @@ impl<K: Kv> Arm<K> {
         if let Arm::After(end) = self { Some(*end) } else { None }
     }
 
-    async fn look(&mut self, kv: &K) -> Result<Option<Won>, SelectError> {
+    async fn try_complete(&mut self, kv: &K) -> Result<Option<Selected>, SelectError> {
         Ok(match self {
-            Arm::Lock(name, place) => {
-                let header = line::look(kv, name, &place.place, Share::Write).await?;
-                header.map(|header| Won::Locked(line::held(place.stay(), header)))
+            Arm::Lock(name, guard) => {
+                let header =
+                    lock_mode::check_acquired(kv, name, &guard.waiter, LockMode::Write).await?;
+                header.map(|header| Selected::Locked(lock_mode::held(guard.disarm(), header)))
             }
-            Arm::Receive(channel) => channel.try_receive().await?.map(Won::Received),
+            Arm::Receive(channel) => channel.try_receive().await?.map(Selected::Received),
             Arm::Reaches(counter, wanted) => {
                 let value = counter.value().await?;
-                (value >= *wanted).then_some(Won::Reached(value))
+                (value >= *wanted).then_some(Selected::Reached(value))
             }
             Arm::Differs(key, seen) => {
                 let (_, found) = kv.get(key.clone()).await?;
                 let now = found.as_ref().map_or(Revision(0), |found| found.mod_revision);
-                (now != *seen).then_some(Won::Changed(found))
+                (now != *seen).then_some(Selected::Changed(found))
             }
-            Arm::After(end) => (Instant::now() >= *end).then_some(Won::TimedOut),
+            Arm::After(end) => (Instant::now() >= *end).then_some(Selected::TimedOut),
         })
     }
 }

@@ -1,8 +1,8 @@
 //! A session: a lease that is kept alive as long as its owner lives.
 //!
-//! Locks, elections and registrations hang on its lease. The session is lost when the server says that
-//! the lease is gone, and also when no keep-alive got through for a whole time to live, counted from
-//! the moment the last good one was *sent*: so the owner stops before the server gives its keys away.
+//! Locks, elections and registrations are attached to its lease. The session is lost when the server
+//! reports that the lease is gone, or when no keep-alive has succeeded for a whole TTL. That is measured
+//! from when the last successful one was *sent*, so the owner stops before the server deletes its keys.
 
 use std::future::Future;
 use std::time::Duration;
@@ -16,14 +16,14 @@ use crate::election::{self, Leadership};
 use crate::error::ClientError;
 use crate::kv::Kv;
 use crate::lock::{self, LockHeld};
-use crate::queue::{OwnershipError, Watched};
+use crate::queue::{LeaseMonitor, OwnershipError};
 
 /// Keep-alives per time to live: two may be lost.
 const KEEP_ALIVES_PER_TTL: u32 = 3;
 
-/// A server that says nothing is waited for no longer than half of the time that is left, but for so long:
-/// it may only be busy.
-const LEAST_PATIENCE: Duration = Duration::from_secs(1);
+/// A keep-alive times out after half of the remaining TTL, but no sooner than this: the server may only be
+/// busy.
+const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A lease that a background task keeps alive. Dropping the session stops the task; the lease then ends
 /// by itself. [`Session::close`] ends it at once.
@@ -33,31 +33,31 @@ pub struct Session<K: Kv> {
     lease: LeaseId,
     ttl: Duration,
     lost: watch::Receiver<bool>,
-    keeper: JoinHandle<()>,
+    keep_alive_task: JoinHandle<()>,
 }
 
 impl<K: Kv> Session<K> {
     /// Grants a lease of this many seconds and keeps it alive. Call it inside a tokio runtime.
     pub async fn open(kv: &K, ttl_seconds: i64) -> Result<Self, ClientError> {
-        let asked_at = Instant::now();
+        let requested_at = Instant::now();
         let (_, granted) = kv.lease_grant(LeaseId::NONE, ttl_seconds).await?;
-        Ok(Session::keep(kv, granted.id, granted.ttl_seconds, asked_at))
+        Ok(Session::start(kv, granted.id, granted.ttl_seconds, requested_at))
     }
 
-    fn keep(kv: &K, lease: LeaseId, ttl_seconds: i64, asked_at: Instant) -> Self {
+    fn start(kv: &K, lease: LeaseId, ttl_seconds: i64, requested_at: Instant) -> Self {
         let ttl = Duration::from_secs(ttl_seconds.max(1).unsigned_abs());
         let (sender, lost) = watch::channel(false);
-        let keeper = tokio::spawn({
+        let keep_alive_task = tokio::spawn({
             let kv = kv.clone();
             async move {
-                keep_until_lost(&kv, lease, ttl, asked_at).await;
+                keep_alive_until_lost(&kv, lease, ttl, requested_at).await;
                 sender.send_replace(true);
             }
         });
-        Session { kv: kv.clone(), lease, ttl, lost, keeper }
+        Session { kv: kv.clone(), lease, ttl, lost, keep_alive_task }
     }
 
-    /// Its lease.
+    /// The lease to attach keys to.
     #[must_use]
     pub fn lease(&self) -> LeaseId {
         self.lease
@@ -69,7 +69,7 @@ impl<K: Kv> Session<K> {
         self.ttl
     }
 
-    /// Whether it is lost by now.
+    /// Whether the lease has, or may have, expired.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         *self.lost.borrow()
@@ -79,7 +79,7 @@ impl<K: Kv> Session<K> {
     pub fn lost(&self) -> impl Future<Output = ()> + Send + use<K> {
         let mut lost = self.lost.clone();
         async move {
-            // An error means that the keeper is gone, and the lease with it sooner or later.
+            // An error means that the keep-alive task has stopped, so the lease will expire.
             drop(lost.wait_for(|lost| *lost).await);
         }
     }
@@ -88,7 +88,7 @@ impl<K: Kv> Session<K> {
     pub async fn lock(&self, name: &[u8]) -> Result<LockHeld, OwnershipError> {
         tokio::select! {
             biased;
-            held = lock::lock_watched(&self.kv, name, self.lease, Watched::BySession) => held,
+            held = lock::lock_monitored(&self.kv, name, self.lease, LeaseMonitor::Session) => held,
             () = self.lost() => Err(OwnershipError::SessionLost),
         }
     }
@@ -114,7 +114,7 @@ impl<K: Kv> Session<K> {
 
     /// Ends the lease now; all its keys are deleted in one revision.
     pub async fn close(self) -> Result<(), ClientError> {
-        self.keeper.abort();
+        self.keep_alive_task.abort();
         match self.kv.lease_revoke(self.lease).await {
             Ok(_) => Ok(()),
             Err(error) if error.is_lease_not_found() => Ok(()),
@@ -125,27 +125,32 @@ impl<K: Kv> Session<K> {
 
 impl<K: Kv> Drop for Session<K> {
     fn drop(&mut self) {
-        self.keeper.abort();
+        self.keep_alive_task.abort();
     }
 }
 
-async fn keep_until_lost<K: Kv>(kv: &K, lease: LeaseId, ttl: Duration, asked_at: Instant) {
-    let mut deadline = asked_at + ttl;
-    let pause = ttl / KEEP_ALIVES_PER_TTL;
-    let mut next_at = asked_at + pause;
+async fn keep_alive_until_lost<K: Kv>(
+    kv: &K,
+    lease: LeaseId,
+    ttl: Duration,
+    requested_at: Instant,
+) {
+    let mut deadline = requested_at + ttl;
+    let interval = ttl / KEEP_ALIVES_PER_TTL;
+    let mut next_at = requested_at + interval;
     loop {
         tokio::time::sleep_until(next_at.min(deadline)).await;
         let sent_at = Instant::now();
-        let patience = ((deadline - sent_at) / 2).max(LEAST_PATIENCE);
+        let timeout = ((deadline - sent_at) / 2).max(MIN_KEEP_ALIVE_TIMEOUT);
         let answer = kv.lease_keep_alive(lease);
-        match tokio::time::timeout_at(deadline.min(sent_at + patience), answer).await {
+        match tokio::time::timeout_at(deadline.min(sent_at + timeout), answer).await {
             Ok(Ok((_, ttl_seconds))) if ttl_seconds > 0 => {
                 deadline = sent_at + ttl;
-                next_at = sent_at + pause;
+                next_at = sent_at + interval;
             }
             Ok(Ok(_)) => return,
-            Ok(Err(_)) => next_at = Instant::now() + pause / KEEP_ALIVES_PER_TTL,
-            // A remote client asks another endpoint now.
+            Ok(Err(_)) => next_at = Instant::now() + interval / KEEP_ALIVES_PER_TTL,
+            // Retry at once: a remote client now uses another endpoint.
             Err(_) => next_at = Instant::now(),
         }
         if Instant::now() >= deadline {

@@ -1,6 +1,6 @@
-//! A snapshot on its way from a node to whoever keeps it: pieces of one file, in order.
+//! Streams a snapshot file from a node, as ordered chunks.
 //!
-//! What is in them is the business of who makes them (`synod-server`, an etcd) and of who reads the file.
+//! The content is opaque here. `synod-server` or etcd produces it.
 
 use std::fmt;
 
@@ -12,53 +12,55 @@ use tonic::Streaming;
 
 use crate::error::ClientError;
 
+#[allow(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::{SnapshotPiece, SnapshotPieces};
+
 /// A part of the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SnapshotPiece {
-    /// How much of its database is still to come.
+pub struct SnapshotChunk {
+    /// The database bytes that follow this chunk.
     pub remaining_bytes: u64,
-    /// The part.
     pub bytes: Bytes,
     /// Whether the file ends with it.
     pub is_last: bool,
 }
 
-/// What makes the snapshots of a node.
+/// Produces snapshots of a node.
 pub trait SnapshotSource: fmt::Debug + Send + Sync {
-    /// Begins one of the node's present state. Called inside a tokio runtime.
-    fn snapshot(&self) -> Result<SnapshotPieces, RequestError>;
+    /// Starts a snapshot of the current state. Called inside a tokio runtime.
+    fn snapshot(&self) -> Result<SnapshotChunks, RequestError>;
 }
 
-/// The pieces of a snapshot that is made in this process.
+/// The chunks of a snapshot that is produced in this process.
 #[derive(Debug)]
-pub struct SnapshotPieces {
+pub struct SnapshotChunks {
     version: &'static str,
-    pieces: mpsc::Receiver<SnapshotPiece>,
+    chunks: mpsc::Receiver<SnapshotChunk>,
     has_ended: bool,
 }
 
-impl SnapshotPieces {
-    /// Those that come through this channel, of a file of this version.
+impl SnapshotChunks {
+    /// Wraps the channel that delivers the chunks of a file with this storage version.
     #[must_use]
-    pub fn new(version: &'static str, pieces: mpsc::Receiver<SnapshotPiece>) -> Self {
-        SnapshotPieces { version, pieces, has_ended: false }
+    pub fn new(version: &'static str, chunks: mpsc::Receiver<SnapshotChunk>) -> Self {
+        SnapshotChunks { version, chunks, has_ended: false }
     }
 
-    /// The version of what is in the file.
+    /// The file's storage version.
     #[must_use]
     pub fn version(&self) -> &'static str {
         self.version
     }
 
-    /// The next one; `None` behind the last. If they end before that the snapshot is worth nothing, and
-    /// this an error.
-    pub async fn next(&mut self) -> Result<Option<SnapshotPiece>, RequestError> {
+    /// The next chunk, or `None` after the last. An error means that the snapshot is incomplete and
+    /// unusable.
+    pub async fn next(&mut self) -> Result<Option<SnapshotChunk>, RequestError> {
         if self.has_ended {
             return Ok(None);
         }
-        let piece = self.pieces.recv().await.ok_or(RequestError::Stopped)?;
-        self.has_ended = piece.is_last;
-        Ok(Some(piece))
+        let chunk = self.chunks.recv().await.ok_or(RequestError::Stopped)?;
+        self.has_ended = chunk.is_last;
+        Ok(Some(chunk))
     }
 }
 
@@ -66,14 +68,14 @@ impl SnapshotPieces {
 #[derive(Debug)]
 pub struct RemoteSnapshot {
     pub(crate) endpoint: String,
-    pub(crate) pieces: Streaming<pb::SnapshotResponse>,
+    pub(crate) chunks: Streaming<pb::SnapshotResponse>,
 }
 
 impl RemoteSnapshot {
-    /// The next bytes of the file; `None` at its end. Whether it is whole its own hash tells.
+    /// The next bytes of the file, or `None` at its end. Verify the file's hash to detect truncation.
     pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
-        match self.pieces.message().await {
-            Ok(piece) => Ok(piece.map(|piece| piece.blob)),
+        match self.chunks.message().await {
+            Ok(chunk) => Ok(chunk.map(|chunk| chunk.blob)),
             Err(status) => Err(ClientError::ConnectionLost {
                 endpoint: self.endpoint.clone(),
                 reason: status.message().to_owned(),

@@ -1,5 +1,5 @@
-//! A counter for heat: many processes add to it at once, each to a key of its own choice out of several, so
-//! they seldom meet. The price is that an addition does not tell the sum.
+//! A counter for high contention. Each process adds to one of several keys, chosen at random, so conflicts
+//! are rare. In exchange, an addition does not return the total.
 
 use bytes::Bytes;
 use synod_request::kv::{KeyRange, RangeRequest};
@@ -19,14 +19,14 @@ pub struct StripedCounter<K: Kv> {
 }
 
 impl<K: Kv> StripedCounter<K> {
-    /// The counter in this key, over so many stripes (1 to 1,024). They may be more or fewer another time.
+    /// Opens the counter at `key` with 1 to 1,024 stripes. The number may differ between calls.
     pub fn new(kv: &K, key: impl Into<Bytes>, stripes: u32) -> Self {
         let key: Bytes = key.into();
         let mut random = [0; 4];
-        let dice: &dyn SecureRandom = provider().secure_random;
-        // Without random numbers all meet in the first stripe, which is slow and not wrong.
-        drop(dice.fill(&mut random));
-        let stripe = u32::from_le_bytes(random) % stripes.clamp(1, MOST_STRIPES);
+        let rng: &dyn SecureRandom = provider().secure_random;
+        // If this fails, the first stripe is used, which is slower but correct.
+        drop(rng.fill(&mut random));
+        let stripe = u32::from_le_bytes(random) % stripes.clamp(1, MAX_STRIPES);
         let own = [&key[..], format!("/{stripe}").as_bytes()].concat();
         StripedCounter { kv: kv.clone(), key, own: Counter::new(kv, own) }
     }
@@ -36,16 +36,17 @@ impl<K: Kv> StripedCounter<K> {
         self.own.add(delta).await.map(drop)
     }
 
-    /// The sum now.
+    /// Reads the sum of all stripes.
     pub async fn value(&self) -> Result<i64, NumberError> {
-        let line = [&self.key[..], b"/"].concat();
-        let request = RangeRequest { range: KeyRange::prefix(line.clone()), ..Default::default() };
+        let prefix = [&self.key[..], b"/"].concat();
+        let request =
+            RangeRequest { range: KeyRange::prefix(prefix.clone()), ..Default::default() };
         let (_, found) = self.kv.range(request, Consistency::Linearizable).await?;
         let mut sum: i64 = 0;
         for found in &found.kvs {
-            // Beside the stripes lie the marks of who adds to them.
-            if found.key[line.len()..].iter().all(u8::is_ascii_digit) {
-                let number = cas::seen(&found.key, Some(found))?.number;
+            // Skip the writers' markers, which have the same prefix.
+            if found.key[prefix.len()..].iter().all(u8::is_ascii_digit) {
+                let number = cas::decode(&found.key, Some(found))?.number;
                 let overflow = || NumberError::Overflow { key: cas::name(&self.key) };
                 sum = sum.checked_add(number).ok_or_else(overflow)?;
             }
@@ -54,4 +55,4 @@ impl<K: Kv> StripedCounter<K> {
     }
 }
 
-const MOST_STRIPES: u32 = 1_024;
+const MAX_STRIPES: u32 = 1_024;

@@ -1,4 +1,4 @@
-//! Compare-and-set of a key whose value is a record of ours.
+//! Compare-and-swap on one key, and the transaction parts that it is built from.
 
 use bytes::Bytes;
 use synod_base::Revision;
@@ -10,22 +10,22 @@ use synod_request::kv::{
 use crate::error::ClientError;
 use crate::kv::{Answer, Kv};
 
-/// What came of it.
+/// The result of a compare-and-swap.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Swapped {
+pub(crate) enum SwapOutcome {
     /// The key as written.
     Done(KeyValue),
-    /// Somebody else has changed it: what is there now.
-    Lost(Option<KeyValue>),
+    /// Another client wrote first. Contains the current value.
+    Conflict(Option<KeyValue>),
 }
 
-/// Writes a key that has not changed since this revision (0: that is not there).
+/// Writes a key if its mod revision is still `seen` (0: if it is absent).
 pub(crate) async fn swap<K: Kv>(
     kv: &K,
     key: &Bytes,
     seen: Revision,
     value: impl Into<Bytes>,
-) -> Answer<Swapped> {
+) -> Answer<SwapOutcome> {
     let put = PutRequest { key: key.clone(), value: value.into(), ..PutRequest::default() };
     let request = TxnRequest {
         compare: vec![unchanged(key, seen)],
@@ -35,9 +35,9 @@ pub(crate) async fn swap<K: Kv>(
     let (header, result) = kv.txn(request).await?;
     let found = last_read(result.responses.last())?;
     match (result.succeeded, found) {
-        (true, Some(written)) => Ok((header, Swapped::Done(written))),
+        (true, Some(written)) => Ok((header, SwapOutcome::Done(written))),
         (true, None) => Err(UNEXPECTED),
-        (false, found) => Ok((header, Swapped::Lost(found))),
+        (false, found) => Ok((header, SwapOutcome::Conflict(found))),
     }
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn read(key: &Bytes) -> TxnOp {
     TxnOp::Range(RangeRequest { range: KeyRange::one(key.clone()), ..RangeRequest::default() })
 }
 
-/// What such a read has found.
+/// Extracts the result of a [`read`].
 pub(crate) fn last_read(result: Option<&TxnOpResult>) -> Result<Option<KeyValue>, ClientError> {
     match result {
         Some(TxnOpResult::Range(found)) => Ok(found.kvs.first().cloned()),
@@ -63,5 +63,5 @@ pub(crate) fn last_read(result: Option<&TxnOpResult>) -> Result<Option<KeyValue>
     }
 }
 
-/// Of the server, to a transaction.
+/// A transaction's response does not match its operations.
 pub(crate) const UNEXPECTED: ClientError = ClientError::UnexpectedAnswer { request: "txn" };

@@ -1,4 +1,4 @@
-//! `Watcher`: an open watch, whoever serves it. Dropping it ends the watch.
+//! `Watcher`: an open watch on an embedded or remote node. Dropping it cancels the watch.
 
 use synod_request::{RequestError, WatchDelivery, WatchKind, WatchRequest};
 
@@ -29,17 +29,17 @@ impl Watcher {
         Watcher { source: Source::Remote(Box::new(watch)) }
     }
 
-    /// Asks for a batch without events, which says how far the watch has come. The wish may get lost.
-    pub(crate) async fn ask_progress(&mut self) {
+    /// Requests a progress notification, which is a batch without events. Best effort.
+    pub(crate) async fn request_progress(&mut self) {
         match &mut self.source {
             Source::Embedded(stream) => {
                 stream.send(WatchRequest::Progress { stream: stream.id() }).await;
             }
-            Source::Remote(watch) => watch.ask_progress(),
+            Source::Remote(watch) => watch.request_progress(),
         }
     }
 
-    /// The next batch. An error is the watch's end. Cancel-safe: a batch is given or not taken.
+    /// Returns the next batch. An error ends the watch. Cancel-safe.
     pub async fn next(&mut self) -> Result<WatchBatch, ClientError> {
         match &mut self.source {
             Source::Embedded(stream) => embedded_next(stream).await,

@@ -1,5 +1,5 @@
-//! What a client says and hears on etcd's wire: the state machine's requests as messages, messages
-//! as its answers, and etcd's words for a failure read back.
+//! The client's conversions for etcd's protocol: requests to protobuf messages, messages to results, and
+//! error texts to errors.
 //!
 //! Pure, so that any transport can use it: gRPC does ([`crate::Remote`]), and the simulator's clients
 //! do. The server's direction is in `synod-api`.
@@ -16,7 +16,7 @@ use synod_request::{Header, Member, RequestError, WatchEvent, WatchSpec};
 
 use crate::error::ClientError;
 
-/// Where an answer comes from.
+/// Converts a response header. A missing one becomes all zeros.
 #[must_use]
 pub fn header(header: Option<pb::ResponseHeader>) -> Header {
     let header = header.unwrap_or_default();
@@ -28,7 +28,7 @@ pub fn header(header: Option<pb::ResponseHeader>) -> Header {
     }
 }
 
-/// A key with its value.
+/// Converts an `mvccpb.KeyValue`.
 #[must_use]
 pub fn key_value(kv: mvccpb::KeyValue) -> KeyValue {
     KeyValue {
@@ -41,7 +41,7 @@ pub fn key_value(kv: mvccpb::KeyValue) -> KeyValue {
     }
 }
 
-/// A member.
+/// Converts an `etcdserverpb.Member`.
 #[must_use]
 pub fn member(member: pb::Member) -> Member {
     Member {
@@ -53,7 +53,7 @@ pub fn member(member: pb::Member) -> Member {
     }
 }
 
-/// KV.Range.
+/// Builds the request of `KV.Range`.
 #[must_use]
 pub fn range_request(request: RangeRequest, serializable: bool) -> pb::RangeRequest {
     use pb::range_request::{SortOrder as Order, SortTarget as Target};
@@ -86,14 +86,14 @@ pub fn range_request(request: RangeRequest, serializable: bool) -> pb::RangeRequ
     }
 }
 
-/// The answer to KV.Range.
+/// Converts the response of `KV.Range`.
 #[must_use]
-pub fn range_result(answer: pb::RangeResponse) -> RangeResult {
-    let kvs = answer.kvs.into_iter().map(key_value).collect();
-    RangeResult { kvs, more: answer.more, count: answer.count }
+pub fn range_result(response: pb::RangeResponse) -> RangeResult {
+    let kvs = response.kvs.into_iter().map(key_value).collect();
+    RangeResult { kvs, more: response.more, count: response.count }
 }
 
-/// KV.Put.
+/// Builds the request of `KV.Put`.
 #[must_use]
 pub fn put_request(request: PutRequest) -> pb::PutRequest {
     pb::PutRequest {
@@ -106,7 +106,7 @@ pub fn put_request(request: PutRequest) -> pb::PutRequest {
     }
 }
 
-/// KV.DeleteRange.
+/// Builds the request of `KV.DeleteRange`.
 #[must_use]
 pub fn delete_request(request: DeleteRangeRequest) -> pb::DeleteRangeRequest {
     pb::DeleteRangeRequest {
@@ -116,7 +116,7 @@ pub fn delete_request(request: DeleteRangeRequest) -> pb::DeleteRangeRequest {
     }
 }
 
-/// KV.Txn. Its reads are linearizable.
+/// Builds the request of `KV.Txn`. Its reads are linearizable.
 #[must_use]
 pub fn txn_request(request: TxnRequest) -> pb::TxnRequest {
     pb::TxnRequest {
@@ -126,11 +126,11 @@ pub fn txn_request(request: TxnRequest) -> pb::TxnRequest {
     }
 }
 
-/// The answer to KV.Txn; an error if an operation has no answer.
-pub fn txn_result(answer: pb::TxnResponse) -> Result<TxnResult, ClientError> {
+/// Converts the response of `KV.Txn`. Fails if an operation's response is missing.
+pub fn txn_result(response: pb::TxnResponse) -> Result<TxnResult, ClientError> {
     let responses: Result<_, ClientError> =
-        answer.responses.into_iter().map(txn_op_result).collect();
-    Ok(TxnResult { succeeded: answer.succeeded, responses: responses? })
+        response.responses.into_iter().map(txn_op_result).collect();
+    Ok(TxnResult { succeeded: response.succeeded, responses: responses? })
 }
 
 /// Opens a watch. `watch_id` and `fragment` of the spec are not sent.
@@ -164,13 +164,12 @@ pub fn watch_event(event: mvccpb::Event) -> WatchEvent {
     WatchEvent { event: Event { kind, kv }, prev_kv: event.prev_kv.map(key_value) }
 }
 
-/// What a server's words for a failure mean, if they are known: etcd's (its Go module
-/// api/v3/v3rpc/rpctypes), which Synod uses, too. `is_read` tells "timed out" of a read from that of a
-/// write, which the wire does not.
+/// Recognizes etcd's error messages (api/v3/v3rpc/rpctypes), which Synod also uses. `is_read` distinguishes
+/// a read's timeout from a write's, which look the same on the wire.
 #[must_use]
 pub fn request_error(message: &str, is_read: bool) -> Option<RequestError> {
     let words = message.strip_prefix("etcdserver: ").unwrap_or(message);
-    // Some carry the reason behind a comma: "request timed out, possibly due to connection lost".
+    // Some have a suffix: "request timed out, possibly due to connection lost".
     let refusal = |refusal| Some(RequestError::Refused(refusal));
     match words {
         "key is not provided" => refusal(Refusal::EmptyKey),
@@ -252,17 +251,17 @@ fn txn_op(op: TxnOp) -> pb::RequestOp {
     pb::RequestOp { request: Some(request) }
 }
 
-fn txn_op_result(answer: pb::ResponseOp) -> Result<TxnOpResult, ClientError> {
+fn txn_op_result(response: pb::ResponseOp) -> Result<TxnOpResult, ClientError> {
     use pb::response_op::Response;
-    Ok(match answer.response.ok_or(ClientError::UnexpectedAnswer { request: "txn" })? {
-        Response::ResponseRange(answer) => TxnOpResult::Range(range_result(answer)),
-        Response::ResponsePut(answer) => {
-            TxnOpResult::Put { prev_kv: answer.prev_kv.map(key_value) }
+    Ok(match response.response.ok_or(ClientError::UnexpectedAnswer { request: "txn" })? {
+        Response::ResponseRange(response) => TxnOpResult::Range(range_result(response)),
+        Response::ResponsePut(response) => {
+            TxnOpResult::Put { prev_kv: response.prev_kv.map(key_value) }
         }
-        Response::ResponseDeleteRange(answer) => TxnOpResult::DeleteRange {
-            deleted: answer.deleted,
-            prev_kvs: answer.prev_kvs.into_iter().map(key_value).collect(),
+        Response::ResponseDeleteRange(response) => TxnOpResult::DeleteRange {
+            deleted: response.deleted,
+            prev_kvs: response.prev_kvs.into_iter().map(key_value).collect(),
         },
-        Response::ResponseTxn(answer) => TxnOpResult::Txn(txn_result(answer)?),
+        Response::ResponseTxn(response) => TxnOpResult::Txn(txn_result(response)?),
     })
 }

@@ -1,7 +1,7 @@
-//! An instance that is registered as long as its process lives.
+//! Keeps an instance registered while its process is alive.
 //!
-//! Unlike a lock's session it never gives up: a store without a leader ends no lease, and an instance that
-//! was removed while it could not be heard comes back.
+//! Unlike a lock's session, it never gives up. Leases do not expire while the store has no leader, and an
+//! instance that expired during a network partition is registered again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,28 +14,29 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::RegistryError;
 use crate::instance::Instance;
-use crate::listed::Listed;
+use crate::instance_record::InstanceRecord;
 use crate::registry::Registry;
 
-/// Keeps an instance registered. Dropped, the instance goes when its lease ends.
+/// Keeps an instance registered. After it is dropped, the instance expires with its lease.
 #[derive(Debug)]
 pub struct Announcement<K> {
-    kept: Arc<Kept<K>>,
-    keeper: JoinHandle<()>,
+    registration: Arc<Registration<K>>,
+    keep_alive_task: JoinHandle<()>,
 }
 
 #[derive(Debug)]
-struct Kept<K> {
+struct Registration<K> {
     registry: Registry<K>,
     instance: Instance,
-    /// Granted anew under the same id if it has ended: it tells this process from a successor.
+    /// Granted again with the same ID after it expires, because it distinguishes this process from a
+    /// successor.
     lease: LeaseId,
     ttl_seconds: i64,
     is_leaving: AtomicBool,
 }
 
 impl<K: Kv> Registry<K> {
-    /// Registers an instance that goes so many seconds after this process has.
+    /// Registers an instance that expires `ttl_seconds` after this process dies.
     pub async fn announce(
         &self,
         instance: &Instance,
@@ -43,100 +44,103 @@ impl<K: Kv> Registry<K> {
     ) -> Result<Announcement<K>, RegistryError> {
         instance.validate()?;
         let (_, granted) = self.kv.lease_grant(LeaseId::NONE, ttl_seconds).await?;
-        self.register_under(instance, granted.id, None).await?;
-        let kept = Arc::new(Kept {
+        self.register_with_lease(instance, granted.id, None).await?;
+        let registration = Arc::new(Registration {
             registry: self.clone(),
             instance: instance.clone(),
             lease: granted.id,
             ttl_seconds: granted.ttl_seconds,
             is_leaving: AtomicBool::new(false),
         });
-        Ok(Announcement { keeper: tokio::spawn(kept.clone().keep()), kept })
+        Ok(Announcement {
+            keep_alive_task: tokio::spawn(registration.clone().keep_alive()),
+            registration,
+        })
     }
 }
 
 impl<K: Kv> Announcement<K> {
-    /// Drains the instance, waits so long at most until nobody routes there, and removes it either way. Go on
-    /// serving until this returns.
-    pub async fn leave(self, patience: Duration) -> Result<(), RegistryError> {
-        self.kept.is_leaving.store(true, Ordering::Relaxed);
-        let drained = Box::pin(self.kept.drain(patience)).await;
+    /// Drains the instance, waits up to `max_wait` for routers to release it, and then removes it in any
+    /// case. Keep serving until this returns.
+    pub async fn leave(self, max_wait: Duration) -> Result<(), RegistryError> {
+        self.registration.is_leaving.store(true, Ordering::Relaxed);
+        let drained = Box::pin(self.registration.drain(max_wait)).await;
         if let Err(RegistryError::NotDraining { .. } | RegistryError::UnknownInstance { .. }) =
             drained
         {
-            // It was replaced or removed, which routers follow without saying so.
-            sleep(patience.min(GRACE)).await;
+            // It was replaced or removed, which routers do not acknowledge.
+            sleep(max_wait.min(GRACE)).await;
         }
         self.withdraw().await;
         drained
     }
 
-    /// Removes the instance at once, or else when its lease ends.
+    /// Removes the instance immediately. If that fails, it expires with its lease.
     pub async fn withdraw(self) {
-        self.keeper.abort();
-        drop(self.kept.registry.kv.lease_revoke(self.kept.lease).await);
+        self.keep_alive_task.abort();
+        drop(self.registration.registry.kv.lease_revoke(self.registration.lease).await);
     }
 }
 
 impl<K> Drop for Announcement<K> {
     fn drop(&mut self) {
-        self.keeper.abort();
+        self.keep_alive_task.abort();
     }
 }
 
-impl<K: Kv> Kept<K> {
-    async fn keep(self: Arc<Self>) {
+impl<K: Kv> Registration<K> {
+    async fn keep_alive(self: Arc<Self>) {
         let interval = Duration::from_secs(self.ttl_seconds.max(1).unsigned_abs()) / 3;
         let mut draining = None;
         loop {
             sleep(interval).await;
-            let patience = interval.max(LEAST_PATIENCE);
-            while !matches!(timeout(patience, self.renew(&mut draining)).await, Ok(Ok(()))) {
-                sleep(PAUSE).await;
+            let max_wait = interval.max(MIN_KEEP_ALIVE_TIMEOUT);
+            while !matches!(timeout(max_wait, self.renew(&mut draining)).await, Ok(Ok(()))) {
+                sleep(RETRY_DELAY).await;
             }
         }
     }
 
-    /// `draining` is what the record said last: an operator's drain outlasts the lease.
+    /// `draining` is the last stored drain reason, so that an operator's drain survives the lease's expiry.
     async fn renew(&self, draining: &mut Option<String>) -> Result<(), RegistryError> {
-        let Kept { registry, instance, lease, .. } = self;
+        let Registration { registry, instance, lease, .. } = self;
         if registry.kv.lease_keep_alive(*lease).await?.1 <= 0 {
             registry.kv.lease_grant(*lease, self.ttl_seconds).await?;
         }
         match registry.registered(&instance.service, &instance.id).await {
-            Ok(listed) if listed.lease == *lease => *draining = listed.draining,
+            Ok(record) if record.lease == *lease => *draining = record.draining,
             // A successor has the id now.
             Ok(_) => {}
             Err(_) if self.is_leaving.load(Ordering::Relaxed) => {}
             Err(RegistryError::UnknownInstance { .. }) => {
-                registry.register_under(instance, *lease, draining.as_deref()).await?;
+                registry.register_with_lease(instance, *lease, draining.as_deref()).await?;
             }
             Err(error) => return Err(error),
         }
         Ok(())
     }
 
-    async fn drain(&self, patience: Duration) -> Result<(), RegistryError> {
+    async fn drain(&self, max_wait: Duration) -> Result<(), RegistryError> {
         let (began, Instance { service, id, .. }) = (Instant::now(), &self.instance);
-        let mark = |listed: &mut Listed| {
-            if listed.lease == self.lease {
-                listed.draining.get_or_insert_with(|| "shutting down".to_owned());
+        let mark = |record: &mut InstanceRecord| {
+            if record.lease == self.lease {
+                record.draining.get_or_insert_with(|| "shutting down".to_owned());
             }
         };
         loop {
             match self.registry.update(service, id, mark).await {
                 Err(RegistryError::Client(error))
-                    if error.advice() != Advice::Fix && began.elapsed() < patience =>
+                    if error.advice() != Advice::Fix && began.elapsed() < max_wait =>
                 {
-                    sleep(PAUSE).await;
+                    sleep(RETRY_DELAY).await;
                 }
                 marked => break marked?,
             }
         }
-        self.registry.drained(service, id, patience.saturating_sub(began.elapsed())).await
+        self.registry.drained(service, id, max_wait.saturating_sub(began.elapsed())).await
     }
 }
 
 const GRACE: Duration = Duration::from_secs(2);
-const PAUSE: Duration = Duration::from_millis(200);
-const LEAST_PATIENCE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(1);

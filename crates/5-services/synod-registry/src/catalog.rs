@@ -1,5 +1,5 @@
-//! The registry in memory. Each service has an index of its own, the revision of its last change, so that who
-//! waits for one is not troubled by another. It stays when the last instance has gone.
+//! The in-memory copy of the registry. Each service has its own index, the revision of its last change, so
+//! a blocking query is not woken by other services. The index outlives the service's last instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,104 +8,105 @@ use synod_base::Revision;
 use synod_client::mirror::{Mirror, Records};
 use synod_request::kv::{Event, EventKind, KeyValue};
 
+use crate::instance_record::InstanceRecord;
 use crate::keys;
-use crate::listed::Listed;
 
-/// A catalog that follows the store, and keeps the last known state while that has no answer.
+/// A catalog that follows the store, and keeps its last state while the store is unavailable.
 pub type View = Mirror<Catalog>;
 
 /// Services and their instances, at one revision.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    /// Those with instances.
+    /// Only services that have instances.
     services: BTreeMap<String, Arc<Service>>,
-    /// When the last instance went.
+    /// Tombstones: the revision at which each service lost its last instance.
     emptied: BTreeMap<String, Revision>,
-    /// What went before this is not known.
+    /// There are no tombstones from before this revision.
     known_since: Revision,
     index: Revision,
     names_index: Revision,
     /// Id and service of every instance.
     ids: BTreeSet<(String, String)>,
-    /// The same of those that are being drained.
+    /// The subset of `ids` that is draining.
     draining: BTreeSet<(String, String)>,
-    /// The same of those that are probed, or may be removed for a check.
+    /// The subset of `ids` that has a check to probe, or one that can deregister the instance.
     checked: BTreeSet<(String, String)>,
-    /// Each name in lower case, and as it is.
-    spellings: BTreeSet<(String, String)>,
+    /// Pairs of a service's lowercase and original names.
+    names_by_lowercase: BTreeSet<(String, String)>,
 }
 
 /// The instances of one name.
 #[derive(Clone, Debug, Default)]
 pub struct Service {
-    /// Nothing of it has changed since.
+    /// The service is unchanged since this revision.
     pub index: Revision,
-    /// By id.
-    pub instances: BTreeMap<String, Arc<Listed>>,
-    /// How many instances have each.
+    /// Keyed by instance ID.
+    pub instances: BTreeMap<String, Arc<InstanceRecord>>,
+    /// The number of instances with each tag.
     pub tags: BTreeMap<String, usize>,
 }
 
 impl Catalog {
-    /// Those that have instances, by name.
+    /// The services that have instances, by name.
     #[must_use]
     pub fn services(&self) -> &BTreeMap<String, Arc<Service>> {
         &self.services
     }
 
-    /// One of them; without instances if nobody knows it.
+    /// Looks up a service. An unknown one is returned without instances.
     #[must_use]
     pub fn service(&self, name: &str) -> Arc<Service> {
         let empty = || Arc::new(Service { index: self.index_of(name), ..Service::default() });
         self.services.get(name).cloned().unwrap_or_else(empty)
     }
 
-    /// Those of this name in any case, as DNS asks.
+    /// Looks up services case-insensitively, as DNS requires.
     pub fn services_like(&self, name: &str) -> impl Iterator<Item = &Arc<Service>> {
-        paired_with(&self.spellings, name.to_ascii_lowercase()).map(|name| &self.services[name])
+        paired_with(&self.names_by_lowercase, name.to_ascii_lowercase())
+            .map(|name| &self.services[name])
     }
 
-    /// Nothing of this service has changed since.
+    /// The revision since which this service is unchanged.
     #[must_use]
     pub fn index_of(&self, name: &str) -> Revision {
         let index = self.services.get(name).map(|service| &service.index);
         *index.or_else(|| self.emptied.get(name)).unwrap_or(&self.known_since)
     }
 
-    /// Nothing at all has changed since.
+    /// The revision since which the whole catalog is unchanged.
     #[must_use]
     pub fn index(&self) -> Revision {
         self.index
     }
 
-    /// No service, and no tag of one, has come or gone since.
+    /// The revision since which no service name or tag has been added or removed.
     #[must_use]
     pub fn names_index(&self) -> Revision {
         self.names_index
     }
 
     /// All instances, by service and id.
-    pub fn instances(&self) -> impl Iterator<Item = &Arc<Listed>> {
+    pub fn instances(&self) -> impl Iterator<Item = &Arc<InstanceRecord>> {
         self.services.values().flat_map(|service| service.instances.values())
     }
 
-    /// One instance.
+    /// Looks up an instance by service and ID.
     #[must_use]
-    pub fn instance(&self, service: &str, id: &str) -> Option<&Arc<Listed>> {
+    pub fn instance(&self, service: &str, id: &str) -> Option<&Arc<InstanceRecord>> {
         self.services.get(service)?.instances.get(id)
     }
 
-    /// The instances of this id, of whatever service.
-    pub fn find(&self, id: &str) -> impl Iterator<Item = &Arc<Listed>> {
+    /// The instances with this ID, in any service.
+    pub fn find(&self, id: &str) -> impl Iterator<Item = &Arc<InstanceRecord>> {
         paired_with(&self.ids, id.to_owned()).filter_map(move |service| self.instance(service, id))
     }
 
-    /// Those that are being drained.
-    pub fn draining(&self) -> impl Iterator<Item = &Arc<Listed>> {
+    /// The instances that are being drained.
+    pub fn draining(&self) -> impl Iterator<Item = &Arc<InstanceRecord>> {
         self.draining.iter().filter_map(|(id, service)| self.instance(service, id))
     }
 
-    /// Whether somebody has to [check](crate::Registry::check).
+    /// Whether any instance needs a running [checker](crate::Registry::check).
     #[must_use]
     pub fn needs_checker(&self) -> bool {
         !self.checked.is_empty()
@@ -116,19 +117,21 @@ impl Catalog {
         let before = self.instance(&name, &id);
         let is_put = event.kind == EventKind::Put;
         let now = match (check, before) {
-            (None, _) => Listed::read(&event.kv).filter(|_| is_put).map(|listed| Listed {
-                pulses: before.map(|before| before.pulses.clone()).unwrap_or_default(),
-                ..listed
-            }),
-            (Some(check), Some(before)) => {
-                let mut listed = Listed::clone(before);
-                match is_put {
-                    true => listed.pulses.insert(check),
-                    false => listed.pulses.remove(&check),
-                };
-                Some(listed)
+            (None, _) => {
+                InstanceRecord::read(&event.kv).filter(|_| is_put).map(|record| InstanceRecord {
+                    heartbeats: before.map(|before| before.heartbeats.clone()).unwrap_or_default(),
+                    ..record
+                })
             }
-            // It has outlived its instance; the next registration takes it away.
+            (Some(check), Some(before)) => {
+                let mut record = InstanceRecord::clone(before);
+                match is_put {
+                    true => record.heartbeats.insert(check),
+                    false => record.heartbeats.remove(&check),
+                };
+                Some(record)
+            }
+            // An orphaned heartbeat; the next registration removes it.
             (Some(_), None) => None,
         };
         if now.as_ref() != before.map(Arc::as_ref) {
@@ -136,28 +139,34 @@ impl Catalog {
         }
     }
 
-    fn replace(&mut self, name: String, id: String, now: Option<Listed>, revision: Revision) {
+    fn replace(
+        &mut self,
+        name: String,
+        id: String,
+        now: Option<InstanceRecord>,
+        revision: Revision,
+    ) {
         self.index = revision;
         let which = (id.clone(), name.clone());
         let is_draining = now.as_ref().is_some_and(|now| now.draining.is_some());
-        keep_if(&mut self.draining, which.clone(), is_draining);
+        set_membership(&mut self.draining, which.clone(), is_draining);
         let mut checks = now.iter().flat_map(|now| &now.instance.checks);
         let is_checked = checks.any(|one| !one.probe.is_reported() || one.deregister_after_ms > 0);
-        keep_if(&mut self.checked, which.clone(), is_checked);
-        keep_if(&mut self.ids, which, now.is_some());
+        set_membership(&mut self.checked, which.clone(), is_checked);
+        set_membership(&mut self.ids, which, now.is_some());
         let service = Arc::make_mut(self.services.entry(name.clone()).or_default());
         service.index = revision;
         let have_tags_changed = service.replace(id, now);
         let is_there = !service.instances.is_empty();
-        let spelling = (name.to_ascii_lowercase(), name.clone());
-        if keep_if(&mut self.spellings, spelling, is_there) || have_tags_changed {
+        let name_pair = (name.to_ascii_lowercase(), name.clone());
+        if set_membership(&mut self.names_by_lowercase, name_pair, is_there) || have_tags_changed {
             self.names_index = revision;
         }
         if !is_there {
             self.services.remove(&name);
             self.emptied.insert(name, revision);
         }
-        if self.emptied.len() > MOST_EMPTIED {
+        if self.emptied.len() > MAX_EMPTIED {
             self.emptied.clear();
             self.known_since = revision;
         }
@@ -169,7 +178,7 @@ impl Records for Catalog {
         let (known_since, index, names_index) = (revision, revision, revision);
         let mut catalog = Catalog { known_since, index, names_index, ..Catalog::default() };
         for kv in keys {
-            // Not its own revision: another instance may have gone later.
+            // Not the key's own revision: another instance may have been deleted later.
             catalog.change(&Event { kind: EventKind::Put, kv }, revision);
         }
         catalog
@@ -181,13 +190,13 @@ impl Records for Catalog {
 }
 
 impl Service {
-    /// Those to which new calls may go.
-    pub fn taking_calls(&self) -> impl Iterator<Item = &Arc<Listed>> {
-        self.instances.values().filter(|listed| listed.takes_calls())
+    /// The instances that may receive new calls.
+    pub fn routable(&self) -> impl Iterator<Item = &Arc<InstanceRecord>> {
+        self.instances.values().filter(|record| record.is_routable())
     }
 
-    /// Whether a tag has come or gone by it.
-    fn replace(&mut self, id: String, now: Option<Listed>) -> bool {
+    /// Returns whether the set of tags changed.
+    fn replace(&mut self, id: String, now: Option<InstanceRecord>) -> bool {
         let mut has_changed = false;
         for tag in now.iter().flat_map(|now| &now.instance.tags) {
             let count = self.tags.entry(tag.clone()).or_default();
@@ -208,8 +217,8 @@ impl Service {
     }
 }
 
-/// Whether the set has changed.
-fn keep_if<T: Ord>(set: &mut BTreeSet<T>, one: T, is_in: bool) -> bool {
+/// Returns whether the set changed.
+fn set_membership<T: Ord>(set: &mut BTreeSet<T>, one: T, is_in: bool) -> bool {
     if is_in { set.insert(one) } else { set.remove(&one) }
 }
 
@@ -218,5 +227,5 @@ fn paired_with(pairs: &BTreeSet<(String, String)>, first: String) -> impl Iterat
     from.take_while(move |pair| pair.0 == first).map(|pair| &pair.1)
 }
 
-/// Names without instances that are remembered. Beyond that, who waits for any such name is woken once.
-const MOST_EMPTIED: usize = 10_000;
+/// Beyond this, all tombstones are dropped, which wakes every query for an empty service once.
+const MAX_EMPTIED: usize = 10_000;

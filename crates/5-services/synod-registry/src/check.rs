@@ -1,105 +1,99 @@
-//! Checks: how to find out whether an instance is well, and what was found.
+//! Health check definitions and results.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use synod_base::address;
 
-use crate::error::{RegistryError, demand};
+use crate::error::{RegistryError, ensure};
 
-/// One way to find out whether an instance is well.
+/// A health check of an instance.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Check {
     /// Unique in its instance.
     pub id: String,
-    /// How.
     pub probe: Probe,
-    /// From one probe to the next.
+    /// The time between probes.
     pub interval_ms: u64,
-    /// A probe without an answer by then has failed.
+    /// A probe that takes longer fails.
     pub timeout_ms: u64,
-    /// What counts until something is known.
+    /// The status before the first result.
     pub initial: Status,
-    /// In a row; 0 is as 1.
+    /// Consecutive results; 0 means 1.
     pub successes_before_passing: u32,
-    /// In a row; 0: no warning comes before it is critical.
+    /// Consecutive results; 0 skips the warning state.
     pub failures_before_warning: u32,
-    /// In a row; 0 is as 1.
+    /// Consecutive results; 0 means 1.
     pub failures_before_critical: u32,
     /// The instance is removed when this has been critical for so long; 0: never.
     pub deregister_after_ms: u64,
 }
 
-/// What is done to find out.
+/// How a check gets its result.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub enum Probe {
-    /// A request: 2xx passes, 429 warns.
+    /// An HTTP request: 2xx is passing, and 429 is a warning.
     Http {
         /// `http://` or `https://`.
         url: String,
-        /// `GET`, mostly.
         method: String,
-        /// Sent with it.
         headers: BTreeMap<String, Vec<String>>,
-        /// Sent with it.
         body: String,
-        /// Any certificate will do.
+        /// Disables verification of the server's certificate.
         skip_verify: bool,
     },
-    /// A connection is taken.
+    /// Passes if a TCP connection is accepted.
     Tcp {
         /// `host:port`.
         address: String,
     },
-    /// `grpc.health.v1.Health` says that it serves.
+    /// Passes if `grpc.health.v1.Health` returns `SERVING`.
     Grpc {
         /// `host:port`.
         address: String,
         /// Empty: the whole server.
         service: String,
-        /// Within TLS.
+        /// Whether to connect with TLS.
         tls: bool,
-        /// Any certificate will do.
+        /// Disables verification of the server's certificate.
         skip_verify: bool,
     },
-    /// A program: exit code 0 passes, 1 warns. Critical where programs are not switched on.
+    /// Runs a command: exit code 0 is passing, and 1 is a warning. Critical if commands are disabled.
     Exec {
-        /// It, and its arguments; no shell reads them.
+        /// The program and its arguments, run without a shell.
         command: Vec<String>,
     },
-    /// Nothing: the instance [reports](crate::Registry::report), and is critical when it stops that.
+    /// No probe: the instance [reports](crate::Registry::report) its status, and is critical if it stops.
     Ttl {
-        /// A report holds for so long.
+        /// How long a report is valid.
         seconds: i64,
     },
-    /// Nothing: what was last reported holds.
+    /// No probe: the last reported status applies indefinitely.
     Told,
 }
 
-/// How something is; the worst comes last.
+/// A health status, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Status {
-    /// Well.
     Passing,
-    /// It still gets calls.
+    /// The instance still receives calls.
     Warning,
-    /// It gets none.
+    /// The instance receives no calls.
     Critical,
 }
 
-/// What a check has found.
+/// The result of a health check.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Verdict {
-    /// In a word.
+pub struct CheckResult {
     pub status: Status,
-    /// For people.
+    /// For operators; at most 4 KiB are stored.
     pub output: String,
 }
 
 impl Check {
-    /// Every ten seconds; critical until it has passed.
+    /// A check that runs every ten seconds, and is critical until it first passes.
     #[must_use]
     pub fn new(id: impl Into<String>, probe: Probe) -> Check {
         Check {
@@ -116,7 +110,7 @@ impl Check {
     }
 
     pub(crate) fn validate(&self) -> Result<(), RegistryError> {
-        let (holds, wanted) = match &self.probe {
+        let (is_valid, wanted) = match &self.probe {
             Probe::Http { url, .. } => (
                 url.starts_with("http://") || url.starts_with("https://"),
                 "a URL that starts with http:// or https://",
@@ -130,9 +124,9 @@ impl Check {
             }
             Probe::Told => (true, ""),
         };
-        demand(holds, || format!("check `{}` requires {wanted}", self.id))?;
+        ensure(is_valid, || format!("check `{}` requires {wanted}", self.id))?;
         let are_times = [self.interval_ms, self.timeout_ms].iter().all(|ms| TIMES_MS.contains(ms));
-        demand(are_times || self.probe.is_reported(), || {
+        ensure(are_times || self.probe.is_reported(), || {
             format!(
                 "check `{}` requires an interval and a timeout between 100 ms and 24 hours",
                 self.id
@@ -149,7 +143,7 @@ impl Probe {
         Probe::Http { url: url.into(), method: "GET".into(), headers, body, skip_verify: false }
     }
 
-    /// Whether somebody says how it is, and nobody looks.
+    /// Whether the result is reported from outside instead of probed.
     #[must_use]
     pub fn is_reported(&self) -> bool {
         matches!(self, Probe::Ttl { .. } | Probe::Told)
@@ -159,7 +153,7 @@ impl Probe {
 impl Status {
     /// `passing`, `warning` or `critical`.
     #[must_use]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Status::Passing => "passing",
             Status::Warning => "warning",
@@ -168,15 +162,15 @@ impl Status {
     }
 }
 
-impl Verdict {
-    /// With the first 4 KiB of this output.
+impl CheckResult {
+    /// Keeps the first 4 KiB of `output`.
     #[must_use]
-    pub fn new(status: Status, output: &str) -> Verdict {
-        Verdict { status, output: shortened(output) }
+    pub fn new(status: Status, output: &str) -> CheckResult {
+        CheckResult { status, output: truncated(output) }
     }
 }
 
-pub(crate) fn shortened(text: &str) -> String {
+pub(crate) fn truncated(text: &str) -> String {
     text[..text.floor_char_boundary(4 * 1024)].to_owned()
 }
 

@@ -1,8 +1,8 @@
-//! Probing instances. Of all who offer to, the holder of a lock does it; nobody asks for that lock before
-//! there is something to check. Only a change of status is written.
+//! Runs health checks. A lock elects one checker, and is requested only once there is something to check.
+//! Only status changes are written.
 //!
-//! What a former holder writes late is corrected by the next probe. When a row of results changes a status is
-//! in `streak.rs`, when an instance is removed in `sweep.rs`.
+//! The next probe corrects a late write by a former lock holder. `status_counter.rs` applies the success
+//! and failure thresholds, and `reaper.rs` decides when to deregister an instance.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,41 +17,41 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::catalog::{Catalog, Service, View};
-use crate::check::{Check, Probe, Status, Verdict};
+use crate::check::{Check, CheckResult, Probe, Status};
 use crate::error::RegistryError;
 use crate::instance::Instance;
+use crate::instance_record::InstanceRecord;
 use crate::keys;
-use crate::listed::Listed;
+use crate::reaper::Reaper;
 use crate::registry::Registry;
-use crate::streak::Streak;
-use crate::sweep::Sweep;
+use crate::status_counter::StatusCounter;
 
-/// What reaches instances.
+/// Performs the IO of probes.
 pub trait Prober: Send + Sync + 'static {
-    /// Looks once. The future is dropped when the check's time is over.
-    fn probe(&self, probe: &Probe) -> impl Future<Output = Verdict> + Send;
+    /// Probes once. The future is dropped when the check times out.
+    fn probe(&self, probe: &Probe) -> impl Future<Output = CheckResult> + Send;
 
-    /// If not, [`probe`](Prober::probe) says why, and an instance that takes calls goes on with a warning:
-    /// the fault is not its own.
+    /// Whether this prober supports the probe. If not, [`probe`](Prober::probe) returns the reason, and a
+    /// routable instance only gets a warning, because the fault is not its own.
     fn is_able(&self, _probe: &Probe) -> bool {
         true
     }
 }
 
 impl<K: Kv> Registry<K> {
-    /// Checks the instances of a view of all services whenever nobody else does. It ends only if the store
-    /// does not allow that.
+    /// Runs health checks whenever this caller holds the checker lock. `view` must cover all services.
+    /// Returns only if the store permanently rejects a request.
     pub async fn check(&self, view: &View, prober: impl Prober) -> RegistryError {
-        let slots = Semaphore::new(MOST_AT_A_TIME);
+        let slots = Semaphore::new(MAX_CONCURRENT_PROBES);
         let checker =
             Arc::new(Checker { registry: self.clone(), view: view.clone(), prober, slots });
         loop {
             view.wait_for(|all| all.needs_checker().then_some(())).await;
-            match checker.take_turn().await {
+            match checker.run_with_lock().await {
                 Err(OwnershipError::Client(error)) if error.advice() == Advice::Fix => {
                     return error.into();
                 }
-                _ => sleep(PAUSE).await,
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -66,13 +66,13 @@ struct Checker<K, P> {
 
 /// The instances of a service as of an index, each with the tasks that probe it.
 #[derive(Default)]
-struct Probed {
+struct ServiceProbes {
     index: Revision,
-    instances: BTreeMap<String, (Arc<Listed>, JoinSet<()>)>,
+    instances: BTreeMap<String, (Arc<InstanceRecord>, JoinSet<()>)>,
 }
 
 impl<K: Kv, P: Prober> Checker<K, P> {
-    async fn take_turn(self: &Arc<Self>) -> Result<(), OwnershipError> {
+    async fn run_with_lock(self: &Arc<Self>) -> Result<(), OwnershipError> {
         let session = Session::open(&self.registry.kv, LEASE_SECONDS).await?;
         let held = session.lock(keys::CHECKER).await?;
         tokio::select! {
@@ -85,107 +85,115 @@ impl<K: Kv, P: Prober> Checker<K, P> {
     }
 
     async fn follow(self: &Arc<Self>) {
-        let mut services: BTreeMap<String, Probed> = BTreeMap::new();
-        let (began, mut sweep, mut seen) = (Instant::now(), Sweep::default(), None);
+        let mut services: BTreeMap<String, ServiceProbes> = BTreeMap::new();
+        let (began, mut reaper, mut seen) = (Instant::now(), Reaper::default(), None);
         loop {
             let changes = |all: &Catalog| {
                 (seen.replace(all.index()) != Some(all.index())).then(|| changed(&services, all))
             };
-            let changes = timeout(PAUSE, self.view.wait_for(changes)).await.unwrap_or_default();
+            let changes =
+                timeout(POLL_INTERVAL, self.view.wait_for(changes)).await.unwrap_or_default();
             for (name, service) in changes {
-                sweep.on_service(&name, &service, began.elapsed());
+                reaper.on_service(&name, &service, began.elapsed());
                 let before = services.remove(&name).unwrap_or_default();
                 if !service.instances.is_empty() {
                     services.insert(name, self.probe_all(&service, before));
                 }
             }
-            for listed in sweep.due(began.elapsed()).into_iter().take(MOST_REMOVED) {
-                let key = keys::instance(&listed.instance.service, &listed.instance.id);
-                let removal = Change::new().if_unchanged(key.clone(), listed.modified).delete(key);
-                // It is still due at the next look.
-                drop(self.registry.make(removal).await);
+            for record in reaper.due(began.elapsed()).into_iter().take(MAX_REMOVED) {
+                let key = keys::instance(&record.instance.service, &record.instance.id);
+                let removal = Change::new().if_unchanged(key.clone(), record.modified).delete(key);
+                // On failure, the next iteration retries.
+                drop(self.registry.commit(removal).await);
             }
-            sleep(GATHER).await;
+            sleep(DEBOUNCE).await;
         }
     }
 
-    fn probe_all(self: &Arc<Self>, service: &Service, mut before: Probed) -> Probed {
+    fn probe_all(self: &Arc<Self>, service: &Service, mut before: ServiceProbes) -> ServiceProbes {
         let mut instances = BTreeMap::new();
-        for (id, listed) in &service.instances {
-            let going = before.instances.remove(id).filter(|(known, _)| {
-                // What has lost its verdicts is probed at once.
-                is_same(known, listed) && known.verdicts.len() <= listed.verdicts.len()
+        for (id, record) in &service.instances {
+            let running = before.instances.remove(id).filter(|(known, _)| {
+                // Restart the probes of an instance whose results were reset.
+                is_same(known, record) && known.results.len() <= record.results.len()
             });
-            let tasks = going.map(|(_, tasks)| tasks).unwrap_or_else(|| {
-                let checks = listed.instance.checks.iter().filter(|one| !one.probe.is_reported());
-                checks.map(|check| self.clone().probe(listed.clone(), check.clone())).collect()
+            let tasks = running.map(|(_, tasks)| tasks).unwrap_or_else(|| {
+                let checks = record.instance.checks.iter().filter(|one| !one.probe.is_reported());
+                checks.map(|check| self.clone().probe(record.clone(), check.clone())).collect()
             });
-            instances.insert(id.clone(), (listed.clone(), tasks));
+            instances.insert(id.clone(), (record.clone(), tasks));
         }
-        Probed { index: service.index, instances }
+        ServiceProbes { index: service.index, instances }
     }
 
-    async fn probe(self: Arc<Self>, listed: Arc<Listed>, check: Check) {
-        let spread = u64::from(crc32c_append(0, listed.instance.id.as_bytes())) % check.interval_ms;
-        let mut next = Instant::now() + Duration::from_millis(spread);
-        let mut streak = Streak::default();
-        // A new instance gets no calls until this; afterwards all are spread over the interval.
-        let mut is_new = !listed.verdicts.contains_key(&check.id);
+    async fn probe(self: Arc<Self>, record: Arc<InstanceRecord>, check: Check) {
+        let jitter_ms =
+            u64::from(crc32c_append(0, record.instance.id.as_bytes())) % check.interval_ms;
+        let mut next = Instant::now() + Duration::from_millis(jitter_ms);
+        let mut status_counter = StatusCounter::default();
+        // Probe a new instance at once, so that it can receive calls. Later probes are spread over the
+        // interval.
+        let mut is_new = !record.results.contains_key(&check.id);
         loop {
             if !std::mem::take(&mut is_new) {
                 sleep_until(next).await;
                 next = Instant::now() + Duration::from_millis(check.interval_ms);
             }
             // Boxed: many thousands of these tasks sleep.
-            Box::pin(self.probe_once(&listed, &check, &mut streak)).await;
+            Box::pin(self.probe_once(&record, &check, &mut status_counter)).await;
         }
     }
 
-    async fn probe_once(&self, listed: &Listed, check: &Check, streak: &mut Streak) {
+    async fn probe_once(
+        &self,
+        record: &InstanceRecord,
+        check: &Check,
+        status_counter: &mut StatusCounter,
+    ) {
         let slot = self.slots.acquire().await;
-        let patience = Duration::from_millis(check.timeout_ms);
-        let found = timeout(patience, self.prober.probe(&check.probe)).await;
+        let max_wait = Duration::from_millis(check.timeout_ms);
+        let found = timeout(max_wait, self.prober.probe(&check.probe)).await;
         drop(slot);
-        let late = |_| Verdict::new(Status::Critical, &format!("no response within {patience:?}"));
+        let late =
+            |_| CheckResult::new(Status::Critical, &format!("no response within {max_wait:?}"));
         let found = found.unwrap_or_else(late);
-        let Instance { service, id, .. } = &listed.instance;
-        let known =
-            |all: &Catalog| Some(all.instance(service, id)?.verdicts.get(&check.id)?.status);
+        let Instance { service, id, .. } = &record.instance;
+        let known = |all: &Catalog| Some(all.instance(service, id)?.results.get(&check.id)?.status);
         let known = self.view.read(known);
         let before = known.unwrap_or(check.initial);
         let status = match self.prober.is_able(&check.probe) {
-            true => streak.after(check, before, found.status),
+            true => status_counter.after(check, before, found.status),
             false => before.max(Status::Warning),
         };
         if known != Some(status) {
-            let note = |now: &mut Listed| {
-                if is_same(now, listed) {
-                    now.verdicts.insert(check.id.clone(), Verdict { status, ..found.clone() });
+            let store_result = |now: &mut InstanceRecord| {
+                if is_same(now, record) {
+                    now.results.insert(check.id.clone(), CheckResult { status, ..found.clone() });
                 }
             };
             // The next probe tries again.
-            drop(self.registry.update(service, id, note).await);
+            drop(self.registry.update(service, id, store_result).await);
         }
     }
 }
 
-/// The services that are not as they are known, those that have gone among them.
-fn changed(known: &BTreeMap<String, Probed>, all: &Catalog) -> Vec<(String, Arc<Service>)> {
+/// The services that were added, changed or removed relative to `known`.
+fn changed(known: &BTreeMap<String, ServiceProbes>, all: &Catalog) -> Vec<(String, Arc<Service>)> {
     let new = all.services().keys().filter(|name| !known.contains_key(*name));
     let others = known.iter().filter(|(name, probed)| probed.index != all.index_of(name));
     new.chain(others.map(|(name, _)| name)).map(|name| (name.clone(), all.service(name))).collect()
 }
 
-/// Whether what is found of the one holds of the other.
-fn is_same(a: &Listed, b: &Listed) -> bool {
+/// Whether both are the same registration with the same checks, so that results carry over.
+fn is_same(a: &InstanceRecord, b: &InstanceRecord) -> bool {
     (a.created, a.lease, &a.instance.checks) == (b.created, b.lease, &b.instance.checks)
 }
 
 const LEASE_SECONDS: i64 = 5;
-/// Probes; each may have a socket.
-const MOST_AT_A_TIME: usize = 512;
-/// Between two looks at the catalog.
-const MOST_REMOVED: usize = 100;
-const PAUSE: Duration = Duration::from_secs(1);
-/// Changes that follow each other so closely are looked at together.
-const GATHER: Duration = Duration::from_millis(50);
+/// Each probe may hold a socket.
+const MAX_CONCURRENT_PROBES: usize = 512;
+/// Instances deregistered per iteration.
+const MAX_REMOVED: usize = 100;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Catalog changes within this time are processed together.
+const DEBOUNCE: Duration = Duration::from_millis(50);

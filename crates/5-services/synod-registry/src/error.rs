@@ -1,56 +1,38 @@
-//! Why something could not be done with the registry.
+//! Registry errors.
 
 use synod_client::ClientError;
 use thiserror::Error;
 
-/// Why something could not be done with the registry. Whatever it was, it may be asked again.
+/// A registry operation failed. It is always safe to retry.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[non_exhaustive]
 pub enum RegistryError {
-    /// The store has no answer.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// An instance cannot be like that.
+    /// The instance definition failed validation.
     #[error("{reason}")]
-    Invalid {
-        /// What is wrong, and what would be right.
-        reason: String,
-    },
-    /// It is not registered.
+    Invalid { reason: String },
     #[error("instance `{id}` is not registered")]
-    UnknownInstance {
-        /// Which.
-        id: String,
-    },
-    /// The instance has no such check, or none that is reported to.
+    UnknownInstance { id: String },
+    /// The check does not exist, or does not accept reports.
     #[error("TTL check `{id}` not found")]
-    UnknownCheck {
-        /// Which.
-        id: String,
-    },
-    /// Others were faster, again and again.
+    UnknownCheck { id: String },
+    /// Every attempt conflicted with another update.
     #[error("too many concurrent updates to instance `{id}`")]
-    Contended {
-        /// Which.
-        id: String,
-    },
+    Contended { id: String },
     /// It is not being drained, or not any more.
     #[error("instance `{id}` is not being drained")]
-    NotDraining {
-        /// Which.
-        id: String,
-    },
-    /// The time to wait for a drain is over.
+    NotDraining { id: String },
+    /// The wait for a drain timed out.
     #[error("`{id}` is still in use by {}", routers.join(", "))]
     StillInUse {
-        /// Which.
         id: String,
-        /// Those that have not let it go, as they call themselves.
+        /// The names of the routers that have not released it.
         routers: Vec<String>,
     },
 }
 
-/// Refuses with this reason unless it holds.
-pub(crate) fn demand(holds: bool, reason: impl FnOnce() -> String) -> Result<(), RegistryError> {
-    if holds { Ok(()) } else { Err(RegistryError::Invalid { reason: reason() }) }
+/// Returns `Invalid` with this reason unless `is_valid`.
+pub(crate) fn ensure(is_valid: bool, reason: impl FnOnce() -> String) -> Result<(), RegistryError> {
+    if is_valid { Ok(()) } else { Err(RegistryError::Invalid { reason: reason() }) }
 }

@@ -1,47 +1,46 @@
-//! What somebody says of an instance when it is registered.
+//! The definition of a service instance, and its validation.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
 use crate::check::Check;
-use crate::error::{RegistryError, demand};
+use crate::error::{RegistryError, ensure};
 
 /// One process that offers a service.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Instance {
-    /// What it offers.
     pub service: String,
     /// Unique in its service: registering it again replaces it.
     pub id: String,
-    /// An IP address or a name.
+    /// An IP address or a host name.
     pub host: String,
     /// 0 if it has none.
     pub port: u16,
-    /// Callers may prefer their own.
+    /// Callers may prefer instances in their own zone.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub zone: String,
-    /// Its share of the calls beside others, from 1.
+    /// Its relative share of calls; at least 1.
     pub weight: u16,
-    /// Calls that one caller may have open there; 0: any number.
+    /// The maximum number of concurrent calls per caller; 0 is unlimited.
     pub capacity: u32,
-    /// Words to choose instances by.
+    /// Labels for filtering instances.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
-    /// Whatever else callers are to know.
+    /// Arbitrary data for callers.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub metadata: BTreeMap<String, String>,
     /// It gets calls while none of them is critical.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub checks: Vec<Check>,
-    /// What only the protocol knows by which it was registered, and gives back.
+    /// Opaque data of the protocol through which it was registered.
     #[serde(skip_serializing_if = "serde_json::Value::is_null")]
     pub foreign: serde_json::Value,
 }
 
 impl Instance {
-    /// One of this service at `host:port`, named after both.
+    /// An instance of `service` at `host:port`, with an ID derived from both.
     pub fn new(service: &str, address: &str) -> Result<Instance, RegistryError> {
         let parts = address.trim().rsplit_once(':');
         let Some((host, Ok(port))) = parts.map(|(host, port)| (host, port.parse())) else {
@@ -54,38 +53,38 @@ impl Instance {
         instance.validate().map(|()| instance)
     }
 
-    /// `host:port`.
+    /// Formats `host:port`, with brackets around an IPv6 address.
     #[must_use]
     pub fn address(&self) -> String {
         let Instance { host, port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
-    /// Refuses one that cannot be registered.
+    /// Checks names, host, weight, health checks and size.
     pub fn validate(&self) -> Result<(), RegistryError> {
         validate_name("a service", &self.service)?;
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte);
-        demand((1..=255).contains(&self.host.len()) && self.host.bytes().all(fits), || {
+        ensure((1..=255).contains(&self.host.len()) && self.host.bytes().all(fits), || {
             format!(
                 "invalid host {:?}: use an IP address or a host name, without a scheme",
                 self.host
             )
         })?;
         validate_name("an instance", &self.id)?;
-        demand(self.weight > 0, || {
+        ensure(self.weight > 0, || {
             "the weight must be at least 1; to stop traffic to an instance, drain it".into()
         })?;
-        demand(self.checks.len() <= MOST_CHECKS, || {
-            format!("the instance exceeds the limit of {MOST_CHECKS} checks")
+        ensure(self.checks.len() <= MAX_CHECKS, || {
+            format!("the instance exceeds the limit of {MAX_CHECKS} checks")
         })?;
         let mut ids = BTreeSet::new();
         for check in &self.checks {
             validate_name("a check", &check.id)?;
-            demand(ids.insert(&check.id), || format!("duplicate check ID `{}`", check.id))?;
+            ensure(ids.insert(&check.id), || format!("duplicate check ID `{}`", check.id))?;
             check.validate()?;
         }
         let bytes = serde_json::to_vec(self).map_or(0, |text| text.len());
-        demand(bytes <= MOST_BYTES, || {
+        ensure(bytes <= MAX_BYTES, || {
             format!("the instance definition is {bytes} bytes, which exceeds the limit of 64 KiB")
         })
     }
@@ -110,10 +109,10 @@ impl Default for Instance {
 }
 
 pub(crate) fn validate_name(of: &str, name: &str) -> Result<(), RegistryError> {
-    demand((1..=512).contains(&name.len()) && !name.contains(char::is_control), || {
+    ensure((1..=512).contains(&name.len()) && !name.contains(char::is_control), || {
         format!("the name of {of} must be 1 to 512 bytes long and contain no control characters")
     })
 }
 
-const MOST_CHECKS: usize = 32;
-const MOST_BYTES: usize = 64 * 1024;
+const MAX_CHECKS: usize = 32;
+const MAX_BYTES: usize = 64 * 1024;

@@ -1,24 +1,24 @@
-//! Where the registry stands in the store. Rights to a service are rights to its keys.
+//! The key layout of the registry. Permissions on a service's keys control access to the service.
 //!
-//! | key | what |
+//! | key | value |
 //! |---|---|
-//! | `synod/services/SERVICE/ID` | an instance: [`Listed`](crate::Listed) as JSON |
-//! | `synod/services/SERVICE/ID/CHECK` | a pulse: there while the last report of a check holds, by a lease |
-//! | `synod/routers/SERVICE/LEASE` | who sends calls there, and what it has let go; no SERVICE: a node |
-//! | `synod/checker/` | the lock of whoever probes |
+//! | `synod/services/SERVICE/ID` | an [`InstanceRecord`](crate::InstanceRecord) as JSON |
+//! | `synod/services/SERVICE/ID/CHECK` | a TTL check's heartbeat, whose lease ends when the report expires |
+//! | `synod/routers/SERVICE/LEASE` | a router and the instances it has released; no SERVICE for a node |
+//! | `synod/checker/` | the lock that elects the health checker |
 //!
-//! In names `%` stands as `%25` and `/` as `%2F`.
+//! In names, `%` is escaped as `%25` and `/` as `%2F`.
 
 use bytes::Bytes;
 use synod_request::kv::KeyRange;
 
-/// Those of all services.
+/// The key range of all services.
 #[must_use]
 pub fn all() -> KeyRange {
     KeyRange::prefix(SERVICES)
 }
 
-/// Those of one service.
+/// The key range of one service.
 #[must_use]
 pub fn of_service(service: &str) -> KeyRange {
     KeyRange::prefix(instance(service, ""))
@@ -36,17 +36,18 @@ pub(crate) fn path(service: &str, id: &str) -> String {
     format!("{}/{}", escaped(service), escaped(id))
 }
 
-pub(crate) fn pulse(service: &str, id: &str, check: &str) -> Bytes {
+pub(crate) fn heartbeat(service: &str, id: &str, check: &str) -> Bytes {
     format!("{SERVICES}{}/{}", path(service, id), escaped(check)).into()
 }
 
-/// Service and instance; the check, too, if it is a pulse.
+/// Parses a key into service, instance ID and, for a heartbeat, check ID.
 pub(crate) fn names_in(key: &[u8]) -> Option<(String, String, Option<String>)> {
     let names = std::str::from_utf8(key).ok()?.strip_prefix(SERVICES)?;
     let mut names = names.splitn(3, '/').map(|name| name.replace("%2F", "/").replace("%25", "%"));
     Some((names.next()?, names.next()?, names.next()))
 }
 
+/// Not URL encoding: stored keys contain all other characters, including non-ASCII ones, unescaped.
 fn escaped(name: &str) -> String {
     name.replace('%', "%25").replace('/', "%2F")
 }

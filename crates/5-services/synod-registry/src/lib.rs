@@ -1,30 +1,33 @@
-//! Services find each other: a registry over [`Kv`](synod_client::Kv), so on this node, a cluster, or an
-//! etcd.
+//! A service registry on [`Kv`](synod_client::Kv), so it runs on an embedded node, a cluster or etcd.
 //!
-//! `instance.rs` and `check.rs` are what somebody says of an instance, `listed.rs` what is known of it, and
-//! `keys.rs` where that stands. `registry.rs` writes it; `catalog.rs` is all of it in memory, from which
-//! every question is answered. `announcement.rs` keeps an instance while its process lives, `checker.rs`
-//! probes, and `router.rs` knows when a drain is over.
+//! `instance.rs` and `check.rs` define an instance, `instance_record.rs` adds its state, and `keys.rs` has
+//! the key layout. `registry.rs` performs writes, and `catalog.rs` is the in-memory copy that serves all
+//! queries. `announcement.rs` keeps an instance registered while its process is alive, `checker.rs` runs
+//! health checks, and `router.rs` detects when a drain is complete.
 
 mod announcement;
 mod catalog;
 mod check;
 mod checker;
+mod deprecated;
 mod error;
 mod instance;
+mod instance_record;
 pub mod keys;
-mod listed;
+mod reaper;
 mod registry;
 mod router;
-mod streak;
-mod sweep;
+mod status_counter;
 
 pub use announcement::Announcement;
 pub use catalog::{Catalog, Service, View};
-pub use check::{Check, Probe, Status, Verdict};
+pub use check::{Check, CheckResult, Probe, Status};
 pub use checker::Prober;
 pub use error::RegistryError;
 pub use instance::Instance;
-pub use listed::Listed;
+pub use instance_record::InstanceRecord;
 pub use registry::Registry;
-pub use router::{Router, RouterNote, Routes};
+pub use router::{Router, RouterStatus, Routes};
+
+#[allow(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::{Listed, RouterNote, Verdict};

@@ -1,6 +1,8 @@
-//! How a drain knows that it is over. Whoever sends calls to instances, or tells others where to, is a
-//! router: it has a note in the store, under a lease, with the draining instances that it has let go. A drain
-//! is over when all notes say so. A router that was cut off for the time of its lease is not waited for.
+//! Detects when a drain is complete.
+//!
+//! A router is anything that sends calls to instances or gives their addresses to clients. Each publishes a
+//! status under a lease, which lists the draining instances that it has released. A drain is complete when
+//! every status lists the instance. A router whose lease has expired is not waited for.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,47 +17,49 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::catalog::{Catalog, View};
 use crate::error::RegistryError;
+use crate::instance_record::InstanceRecord;
 use crate::keys;
-use crate::listed::Listed;
 use crate::registry::Registry;
 
-/// What a router knows of itself.
+/// The routing state that a [`Router`] reports.
 pub trait Routes: Send + Sync {
-    /// Whether calls may still go to this instance, or are open there. The view shows it as draining by now.
-    fn uses(&self, listed: &Listed) -> bool;
+    /// Whether calls to this instance are in flight or may still start. The view already shows it as
+    /// draining.
+    fn uses(&self, record: &InstanceRecord) -> bool;
 
-    /// What an operator should know.
+    /// Warnings for operators.
     fn complaints(&self) -> Vec<String> {
         Vec::new()
     }
 }
 
-/// What a router says in the store.
+/// The status that a router publishes in the store.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct RouterNote {
-    /// What it calls itself.
+pub struct RouterStatus {
+    /// Identifies the router in messages.
     pub name: String,
-    /// What an operator should know: that clients reject what they are told, say.
+    /// Warnings for operators, for example that clients reject updates.
     pub complaints: Vec<String>,
     /// By the key of each instance, the revision of its record that was acted on.
     released: BTreeMap<String, i64>,
 }
 
-/// Somebody that drains wait for.
+/// A registered router, which drains wait for.
 #[derive(Debug)]
 pub struct Router<K> {
     kv: K,
     service: String,
     lease: LeaseId,
     name: String,
-    /// What surely stands in the store.
-    noted: Option<RouterNote>,
+    /// The status that is known to be stored.
+    published: Option<RouterStatus>,
     renew_at: Instant,
 }
 
 impl<K: Kv> Registry<K> {
-    /// Makes drains of this service, or of all, wait for the caller. It reads the instances only afterwards.
+    /// Registers the caller as a router of one service, or of all. It must read the instances only
+    /// afterward.
     pub async fn router(
         &self,
         service: Option<&str>,
@@ -66,19 +70,23 @@ impl<K: Kv> Registry<K> {
             service: service.unwrap_or_default().to_owned(),
             lease: LeaseId::NONE,
             name: name.to_owned(),
-            noted: None,
+            published: None,
             renew_at: Instant::now(),
         };
-        router.say(RouterNote { name: name.to_owned(), ..RouterNote::default() }).await?;
+        router.publish(RouterStatus { name: name.to_owned(), ..RouterStatus::default() }).await?;
         Ok(router)
     }
 
-    /// Those that route to this service alone; or to all, which are the nodes.
-    pub async fn routers(&self, service: Option<&str>) -> Result<Vec<RouterNote>, RegistryError> {
+    /// Lists the routers of this service only or, for `None`, the routers of all services (the nodes).
+    pub async fn routers(&self, service: Option<&str>) -> Result<Vec<RouterStatus>, RegistryError> {
         let range = KeyRange::prefix(keys::router(service.unwrap_or_default(), ""));
         let request = RangeRequest { range, ..RangeRequest::default() };
         let (_, found) = self.kv.range(request, Consistency::Linearizable).await?;
-        Ok(found.kvs.iter().filter_map(|note| serde_json::from_slice(&note.value).ok()).collect())
+        Ok(found
+            .kvs
+            .iter()
+            .filter_map(|status| serde_json::from_slice(&status.value).ok())
+            .collect())
     }
 
     /// Waits until nobody routes to an instance that is being [drained](Registry::drain).
@@ -86,9 +94,9 @@ impl<K: Kv> Registry<K> {
         &self,
         service: &str,
         id: &str,
-        patience: Duration,
+        max_wait: Duration,
     ) -> Result<(), RegistryError> {
-        let (began, mut pause) = (Instant::now(), LOOK);
+        let (began, mut backoff) = (Instant::now(), POLL_INTERVAL);
         loop {
             let error = match self.users_of(service, id).await {
                 Ok(routers) if routers.is_empty() => return Ok(()),
@@ -96,53 +104,55 @@ impl<K: Kv> Registry<K> {
                 Err(RegistryError::Client(error)) if error.advice() != Advice::Fix => error.into(),
                 Err(error) => return Err(error),
             };
-            if began.elapsed() >= patience {
+            if began.elapsed() >= max_wait {
                 return Err(error);
             }
-            sleep(pause).await;
-            pause = (pause + LOOK).min(PAUSE);
+            sleep(backoff).await;
+            backoff = (backoff + POLL_INTERVAL).min(RETRY_DELAY);
         }
     }
 
-    /// The routers that have not let a draining instance go.
+    /// The routers that have not yet released a draining instance.
     pub async fn users_of(&self, service: &str, id: &str) -> Result<Vec<String>, RegistryError> {
-        let listed = self.registered(service, id).await?;
-        if listed.draining.is_none() {
+        let record = self.registered(service, id).await?;
+        if record.draining.is_none() {
             return Err(RegistryError::NotDraining { id: id.to_owned() });
         }
-        let mut notes = self.routers(None).await?;
-        notes.extend(self.routers(Some(service)).await?);
-        let (key, revision) = release_of(&listed);
-        notes.retain(|note| note.released.get(&key).is_none_or(|released| *released < revision));
-        Ok(notes.into_iter().map(|note| note.name).collect())
+        let mut statuses = self.routers(None).await?;
+        statuses.extend(self.routers(Some(service)).await?);
+        let (key, revision) = release_of(&record);
+        statuses
+            .retain(|status| status.released.get(&key).is_none_or(|released| *released < revision));
+        Ok(statuses.into_iter().map(|status| status.name).collect())
     }
 }
 
 impl<K: Kv> Router<K> {
-    /// Keeps its note true until `stop`, then takes it away.
+    /// Keeps the published status up to date until `stop` completes, then removes it.
     pub async fn run(mut self, view: &View, routes: &impl Routes, stop: impl Future<Output = ()>) {
         tokio::select! {
             biased;
             () = stop => {}
             () = self.follow(view, routes) => {}
         }
-        // It ends by itself otherwise.
-        drop(timeout(PATIENCE, self.kv.lease_revoke(self.lease)).await);
+        // If this fails, the lease expires.
+        drop(timeout(STORE_TIMEOUT, self.kv.lease_revoke(self.lease)).await);
     }
 
     async fn follow(&mut self, view: &View, routes: &impl Routes) {
         loop {
-            let draining: Vec<Arc<Listed>> = view.read(|all| all.draining().cloned().collect());
-            let free = draining.iter().filter(|listed| !routes.uses(listed));
-            let released: BTreeMap<_, _> = free.map(|listed| release_of(listed)).collect();
+            let draining: Vec<Arc<InstanceRecord>> =
+                view.read(|all| all.draining().cloned().collect());
+            let free = draining.iter().filter(|record| !routes.uses(record));
+            let released: BTreeMap<_, _> = free.map(|record| release_of(record)).collect();
             let is_waited_for = released.len() < draining.len();
-            let note =
-                RouterNote { name: self.name.clone(), complaints: routes.complaints(), released };
-            if !matches!(timeout(PATIENCE, self.say(note)).await, Ok(Ok(()))) {
-                sleep(PAUSE).await;
+            let status =
+                RouterStatus { name: self.name.clone(), complaints: routes.complaints(), released };
+            if !matches!(timeout(STORE_TIMEOUT, self.publish(status)).await, Ok(Ok(()))) {
+                sleep(RETRY_DELAY).await;
                 continue;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             if !is_waited_for {
                 let differs = |all: &Catalog| {
                     all.draining()
@@ -155,24 +165,25 @@ impl<K: Kv> Router<K> {
         }
     }
 
-    async fn say(&mut self, note: RouterNote) -> Result<(), ClientError> {
+    async fn publish(&mut self, status: RouterStatus) -> Result<(), ClientError> {
         let now = Instant::now();
         if now >= self.renew_at {
             if self.lease == LeaseId::NONE || self.kv.lease_keep_alive(self.lease).await?.1 <= 0 {
                 self.lease = self.kv.lease_grant(LeaseId::NONE, LEASE_SECONDS).await?.1.id;
-                self.noted = None;
-            } else if self.kv.get(self.key()).await?.1.map(|found| found.value) != Some(text(&note))
+                self.published = None;
+            } else if self.kv.get(self.key()).await?.1.map(|found| found.value)
+                != Some(encode(&status))
             {
-                // A write that was given up may have come later than the one after it.
-                self.noted = None;
+                // A write that timed out may have been applied after a newer one.
+                self.published = None;
             }
-            self.renew_at = now + RENEWAL;
+            self.renew_at = now + RENEWAL_INTERVAL;
         }
-        if self.noted.as_ref() != Some(&note) {
-            self.noted = None;
-            let (key, value) = (self.key(), text(&note));
+        if self.published.as_ref() != Some(&status) {
+            self.published = None;
+            let (key, value) = (self.key(), encode(&status));
             self.kv.put(PutRequest { key, value, lease: self.lease, ..Default::default() }).await?;
-            self.noted = Some(note);
+            self.published = Some(status);
         }
         Ok(())
     }
@@ -182,18 +193,17 @@ impl<K: Kv> Router<K> {
     }
 }
 
-fn text(note: &RouterNote) -> Bytes {
-    serde_json::to_vec(note).expect("notes have names for keys").into()
+fn encode(status: &RouterStatus) -> Bytes {
+    serde_json::to_vec(status).expect("notes have names for keys").into()
 }
 
-fn release_of(listed: &Listed) -> (String, i64) {
-    (keys::path(&listed.instance.service, &listed.instance.id), listed.modified.0)
+fn release_of(record: &InstanceRecord) -> (String, i64) {
+    (keys::path(&record.instance.service, &record.instance.id), record.modified.0)
 }
 
 const LEASE_SECONDS: i64 = 10;
-const RENEWAL: Duration = Duration::from_secs(3);
-/// For the store.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// While a drain waits.
-const LOOK: Duration = Duration::from_millis(10);
-const PAUSE: Duration = Duration::from_millis(200);
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(3);
+const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+/// While a drain is in progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(200);

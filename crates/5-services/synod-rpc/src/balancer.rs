@@ -1,4 +1,4 @@
-//! Which instance gets a call. Instances are known by their place in a list; a new list is a new balancer.
+//! Load balancing. Instances are identified by their position in a list; a new list needs a new balancer.
 
 use fastrand::Rng;
 use synod_registry::Instance;
@@ -11,39 +11,39 @@ pub(crate) struct Balancer([Tier; 2]);
 #[derive(Debug, Default)]
 struct Tier {
     members: Vec<Member>,
-    /// Points and places, ascending.
+    /// The hash ring: points with their instances' positions, sorted.
     ring: Vec<(u64, usize)>,
 }
 
 #[derive(Debug)]
 struct Member {
-    place: usize,
+    position: usize,
     weight: u64,
-    /// The weights of this and of all before it.
+    /// The cumulative weight, including this member's.
     sum: u64,
 }
 
 impl Balancer {
     pub(crate) fn new(instances: &[&Instance], zone: Option<&str>, has_ring: bool) -> Self {
         let total: u64 = instances.iter().map(|one| u64::from(one.weight)).sum();
-        // In steps, so that an instance more or less mostly leaves the points of the others alone.
-        let thinning = (total * POINTS).div_ceil(MOST_POINTS).next_power_of_two();
+        // A power of two, so that adding or removing an instance rarely changes the others' points.
+        let thinning = (total * POINTS).div_ceil(MAX_POINTS).next_power_of_two();
         let mut tiers: [Tier; 2] = Default::default();
-        for (place, instance) in instances.iter().enumerate() {
+        for (position, instance) in instances.iter().enumerate() {
             let tier = &mut tiers[usize::from(zone != Some(&instance.zone))];
             let weight = u64::from(instance.weight);
             let sum = tier.members.last().map_or(0, |last| last.sum) + weight;
-            tier.members.push(Member { place, weight, sum });
+            tier.members.push(Member { position, weight, sum });
             let points = if has_ring { (weight * POINTS).div_ceil(thinning) } else { 0 };
-            // By its id: its address may be another one after a restart.
-            let point = |seed| (xxh3_64_with_seed(instance.id.as_bytes(), seed), place);
+            // Hash the ID, because the address may change after a restart.
+            let point = |seed| (xxh3_64_with_seed(instance.id.as_bytes(), seed), position);
             tier.ring.extend((0..points).map(point));
         }
         tiers.iter_mut().for_each(|tier| tier.ring.sort_unstable());
         Balancer(tiers)
     }
 
-    /// `load` says how many calls are open at a place; `None` if it is not to be chosen.
+    /// `load` returns the number of calls in flight at a position, or `None` if it is not eligible.
     pub(crate) fn choose(
         &self,
         key: Option<&[u8]>,
@@ -51,20 +51,22 @@ impl Balancer {
         load: impl Fn(usize) -> Option<u32>,
     ) -> Option<usize> {
         self.0.iter().find_map(|tier| {
-            // For a key, too: a ring on which nobody can be chosen is a long way round.
+            // Also with a key: this avoids walking a whole ring that has no eligible instance.
             let first = tier.draw(random, &load)?;
             if let Some(key) = key.map(xxh3_64) {
                 let from = tier.ring.partition_point(|(point, _)| *point < key);
-                return round(&tier.ring, from).map(|(_, at)| *at).find(|at| load(*at).is_some());
+                return wrap_around(&tier.ring, from)
+                    .map(|(_, at)| *at)
+                    .find(|at| load(*at).is_some());
             }
             let ((a, at_a), (b, at_b)) = (first, tier.draw(random, &load).unwrap_or(first));
-            Some(if at_b * a.weight < at_a * b.weight { b.place } else { a.place })
+            Some(if at_b * a.weight < at_a * b.weight { b.position } else { a.position })
         })
     }
 }
 
 impl Tier {
-    /// One by weight, and its load.
+    /// Picks an eligible member at random by weight, and returns it with its load.
     fn draw(
         &self,
         random: &mut Rng,
@@ -72,24 +74,24 @@ impl Tier {
     ) -> Option<(&Member, u64)> {
         let total = self.members.last()?.sum;
         let mut drawn = || {
-            let lot = random.u64(..total);
-            self.members.partition_point(|member| member.sum <= lot)
+            let sample = random.u64(..total);
+            self.members.partition_point(|member| member.sum <= sample)
         };
-        // Going on from the first lot would give one neighbour the share of all that are passed over.
-        let rest = round(&self.members, drawn());
+        // Scan only as a fallback: a scan gives one neighbor the share of all skipped members.
+        let rest = wrap_around(&self.members, drawn());
         let mut all = (0..DRAWS).map(|_| &self.members[drawn()]).chain(rest);
-        all.find_map(|member| Some((member, load(member.place)?.into())))
+        all.find_map(|member| Some((member, load(member.position)?.into())))
     }
 }
 
-fn round<T>(all: &[T], from: usize) -> impl Iterator<Item = &T> {
+fn wrap_around<T>(all: &[T], from: usize) -> impl Iterator<Item = &T> {
     all[from..].iter().chain(&all[..from])
 }
 
 const DRAWS: usize = 8;
-/// On the ring, for each unit of weight.
+/// Ring points per unit of weight.
 const POINTS: u64 = 256;
-const MOST_POINTS: u64 = 1 << 17;
+const MAX_POINTS: u64 = 1 << 17;
 
 #[cfg(test)]
 mod tests {
@@ -120,7 +122,8 @@ mod tests {
 
     /// In quarters of all.
     fn shares(choices: &[usize]) -> [usize; 3] {
-        [0, 1, 2].map(|place| (choices.iter().filter(|at| **at == place).count() + 200) / 1_000)
+        [0, 1, 2]
+            .map(|position| (choices.iter().filter(|at| **at == position).count() + 200) / 1_000)
     }
 
     const IDLE: [Option<u32>; 4] = [Some(0); 4];

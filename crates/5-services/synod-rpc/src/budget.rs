@@ -1,35 +1,34 @@
-//! How many calls may be sent again: a fifth of all, and ten a second. So an outage does not multiply its
-//! load.
+//! The retry budget: 20% of calls plus ten per second, so that retries do not multiply load in an outage.
 
 use std::time::Duration;
 
-/// In thousandths of a retry. Times count from any beginning.
+/// A token bucket, in thousandths of a retry. Times are relative to an arbitrary start.
 #[derive(Debug, Default)]
-pub(crate) struct Budget {
+pub(crate) struct RetryBudget {
     spent: u64,
     refilled_at_ms: u64,
 }
 
-impl Budget {
+impl RetryBudget {
     pub(crate) fn on_call(&mut self) {
-        self.spent = self.spent.saturating_sub(RETRY / 5);
+        self.spent = self.spent.saturating_sub(RETRY_COST / 5);
     }
 
-    /// Whether one more is allowed; then it counts.
+    /// Withdraws one retry if the budget allows it.
     pub(crate) fn try_retry(&mut self, now: Duration) -> bool {
         let passed_ms = (now.as_millis() as u64).saturating_sub(self.refilled_at_ms);
         self.refilled_at_ms += passed_ms;
         self.spent = self.spent.saturating_sub(passed_ms * PER_SECOND);
-        let is_allowed = self.spent + RETRY <= MOST_SAVED * RETRY;
-        self.spent += if is_allowed { RETRY } else { 0 };
+        let is_allowed = self.spent + RETRY_COST <= MAX_BURST * RETRY_COST;
+        self.spent += if is_allowed { RETRY_COST } else { 0 };
         is_allowed
     }
 }
 
-const RETRY: u64 = 1_000;
+const RETRY_COST: u64 = 1_000;
 const PER_SECOND: u64 = 10;
-/// For the calls that are open at an instance when it dies.
-const MOST_SAVED: u64 = 200;
+/// Enough to retry the calls in flight at an instance that crashes.
+const MAX_BURST: u64 = 200;
 
 #[cfg(test)]
 mod tests {
@@ -37,7 +36,7 @@ mod tests {
 
     #[test]
     fn retries_are_earned_by_calls_and_by_time_and_saved_up_to_a_bound() {
-        let mut budget = Budget::default();
+        let mut budget = RetryBudget::default();
         let mut allowed = |calls, seconds| {
             (0..calls).for_each(|_| budget.on_call());
             (0..1_000).filter(|_| budget.try_retry(Duration::from_secs(seconds))).count()

@@ -1,7 +1,7 @@
-//! The channel: the instances of a service as the registry has them, and its word to drains.
+//! A channel that follows a service's instances in the registry and takes part in drains.
 //!
-//! An instance is chosen, and its call counted, under the lock under which a drain asks whether it is in use.
-//! So no call begins at an instance that was let go.
+//! Choosing an instance, counting its call and checking whether it is in use all happen under one lock, so
+//! no call starts at an instance that has been released.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use fastrand::Rng;
 use hyper::{HeaderMap, Request, Response};
 use synod_base::Revision;
 use synod_client::Kv;
-use synod_registry::{Listed, Registry, RegistryError, Routes, Service, View};
+use synod_registry::{InstanceRecord, Registry, RegistryError, Routes, Service, View};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -20,13 +20,13 @@ use tonic::Status;
 use tonic::body::Body;
 
 use crate::balancer::Balancer;
-use crate::budget::Budget;
-use crate::endpoint::{Endpoint, Open};
+use crate::budget::RetryBudget;
+use crate::endpoint::{CallGuard, Endpoint};
 use crate::lock;
 use crate::options::{Balance, ChannelOptions};
 
-/// Calls to the instances of one service, for any client that tonic has generated. Cheap to clone. While the
-/// registry has no answer it goes on with the instances that it knows.
+/// Balances calls over the instances of one service, for any tonic client. Cheap to clone. While the
+/// registry is unavailable, it uses the last known instances.
 #[derive(Clone, Debug)]
 pub struct Channel(Arc<Shared>);
 
@@ -38,7 +38,7 @@ struct Shared {
     table: SharedTable,
     began: Instant,
     router: JoinHandle<()>,
-    /// Dropped, it ends the router.
+    /// Dropping it stops the router.
     stop: oneshot::Sender<()>,
 }
 
@@ -48,17 +48,17 @@ struct SharedTable(Arc<Mutex<Table>>);
 #[derive(Debug, Default)]
 struct Table {
     index: Revision,
-    /// Those that take calls, in the balancer's order.
-    instances: Vec<(Arc<Listed>, Arc<Endpoint>)>,
-    /// Those that no longer do, and had some open.
-    retired: Vec<(Arc<Listed>, Arc<Endpoint>)>,
+    /// The routable instances, in the balancer's order.
+    instances: Vec<(Arc<InstanceRecord>, Arc<Endpoint>)>,
+    /// Instances that had calls in flight when they stopped being routable.
+    retired: Vec<(Arc<InstanceRecord>, Arc<Endpoint>)>,
     balancer: Balancer,
-    budget: Budget,
+    budget: RetryBudget,
     random: Rng,
 }
 
 impl Channel {
-    /// To the service of this name, which need not have instances yet.
+    /// Opens a channel to `service`, which need not have instances yet.
     pub async fn open<K: Kv>(
         registry: &Registry<K>,
         service: &str,
@@ -75,13 +75,14 @@ impl Channel {
         Ok(Channel(Arc::new(Shared { service, options, view, table, began, router, stop })))
     }
 
-    /// Waits until the service has an instance that takes calls. Without one they fail at once.
+    /// Waits until the service has a routable instance. Without one, calls fail immediately.
     pub async fn has_instances(&self) {
         let Shared { view, service, .. } = &*self.0;
-        view.wait_for(|all| all.service(service).taking_calls().next().map(drop)).await;
+        view.wait_for(|all| all.service(service).routable().next().map(drop)).await;
     }
 
-    /// For the last clone, before a program ends: else drains wait ten seconds for it.
+    /// Deregisters the router if this is the last clone. If a program exits without this, drains wait ten
+    /// seconds for it.
     pub async fn close(self) {
         if let Some(Shared { stop, router, .. }) = Arc::into_inner(self.0) {
             drop(stop);
@@ -97,12 +98,12 @@ impl Channel {
         lock(&self.0.table.0).budget.try_retry(self.0.began.elapsed())
     }
 
-    /// Begins an attempt; if possible at an instance that has not failed, neither this call nor others.
+    /// Starts an attempt. Prefers instances that this call has not tried and that are not ejected.
     pub(crate) fn choose(
         &self,
         headers: &HeaderMap,
         tried: &[Arc<Endpoint>],
-    ) -> Result<Open, Status> {
+    ) -> Result<CallGuard, Status> {
         let Shared { service, options, view, table, .. } = &*self.0;
         let table = &mut *lock(&table.0);
         let now = view.read(|all| all.service(service));
@@ -117,22 +118,24 @@ impl Channel {
             Balance::RingHash { header } => headers.get(header).map(|value| value.as_bytes()),
         };
         let Table { instances, balancer, random, .. } = table;
-        let mut among = |will_do: &dyn Fn(&Arc<Endpoint>) -> bool| {
-            balancer.choose(key, random, |place| {
-                let (listed, endpoint) = &instances[place];
-                let (open, capacity) = (endpoint.open_calls(), listed.instance.capacity);
-                ((capacity == 0 || open < capacity) && will_do(endpoint)).then_some(open)
+        let mut among = |is_eligible: &dyn Fn(&Arc<Endpoint>) -> bool| {
+            balancer.choose(key, random, |position| {
+                let (record, endpoint) = &instances[position];
+                let (open, capacity) = (endpoint.open_calls(), record.instance.capacity);
+                ((capacity == 0 || open < capacity) && is_eligible(endpoint)).then_some(open)
             })
         };
         let is_new = |endpoint: &Arc<Endpoint>| !tried.iter().any(|one| Arc::ptr_eq(one, endpoint));
-        let place = among(&|endpoint| is_new(endpoint) && !endpoint.is_shunned())
+        let position = among(&|endpoint| is_new(endpoint) && !endpoint.is_ejected())
             .or_else(|| among(&is_new))
-            .or_else(|| among(&|endpoint| !endpoint.is_shunned()))
+            .or_else(|| among(&|endpoint| !endpoint.is_ejected()))
             .or_else(|| among(&|_| true));
-        place.map(|place| instances[place].1.begin()).ok_or_else(|| match instances.len() {
-            0 => Status::unavailable(format!("no instance of `{service}` is accepting calls")),
-            _ => {
-                Status::resource_exhausted(format!("all instances of `{service}` are at capacity"))
+        position.map(|position| instances[position].1.begin()).ok_or_else(|| {
+            match instances.len() {
+                0 => Status::unavailable(format!("no instance of `{service}` is accepting calls")),
+                _ => Status::resource_exhausted(format!(
+                    "all instances of `{service}` are at capacity"
+                )),
             }
         })
     }
@@ -140,17 +143,18 @@ impl Channel {
 
 impl Table {
     fn follow(&mut self, service: &Service, options: &ChannelOptions) {
-        // Under another lease it is another process, which the failures of the former one say nothing of.
-        let which = |one: &Listed| (one.instance.id.clone(), one.instance.address(), one.lease);
+        // A different lease means a different process, which must not inherit an ejection.
+        let which =
+            |one: &InstanceRecord| (one.instance.id.clone(), one.instance.address(), one.lease);
         let known = self.instances.drain(..).chain(self.retired.drain(..));
         let mut known: BTreeMap<_, _> = known.map(|one| (which(&one.0), one)).collect();
-        for listed in service.taking_calls() {
-            let endpoint = known.remove(&which(listed)).map(|(_, endpoint)| endpoint);
-            let endpoint = endpoint.unwrap_or_else(|| Endpoint::new(listed.instance.address()));
-            self.instances.push((listed.clone(), endpoint));
+        for record in service.routable() {
+            let endpoint = known.remove(&which(record)).map(|(_, endpoint)| endpoint);
+            let endpoint = endpoint.unwrap_or_else(|| Endpoint::new(record.instance.address()));
+            self.instances.push((record.clone(), endpoint));
         }
         self.retired.extend(known.into_values().filter(|(_, endpoint)| endpoint.open_calls() > 0));
-        let instances: Vec<_> = self.instances.iter().map(|(listed, _)| &listed.instance).collect();
+        let instances: Vec<_> = self.instances.iter().map(|(record, _)| &record.instance).collect();
         let has_ring = options.balance != Balance::LeastLoad;
         self.balancer = Balancer::new(&instances, options.zone.as_deref(), has_ring);
         self.index = service.index;
@@ -158,11 +162,11 @@ impl Table {
 }
 
 impl Routes for SharedTable {
-    fn uses(&self, listed: &Listed) -> bool {
+    fn uses(&self, record: &InstanceRecord) -> bool {
         let table = lock(&self.0);
         let mut all = table.instances.iter().chain(&table.retired);
         all.any(|(one, endpoint)| {
-            endpoint.open_calls() > 0 && one.instance.id == listed.instance.id
+            endpoint.open_calls() > 0 && one.instance.id == record.instance.id
         })
     }
 }

@@ -1,4 +1,4 @@
-//! One instance as a channel knows it: its connection, its open calls, and whether it has failed lately.
+//! A channel's state for one instance: its connection, calls in flight and outlier ejection.
 
 use std::error::Error;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -15,185 +15,205 @@ use tokio::time::{Instant, timeout};
 
 use crate::lock;
 use crate::options::ChannelOptions;
-use crate::replay::Replay;
+use crate::replay::ReplayBody;
 
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     pub(crate) address: String,
     open: AtomicU32,
-    /// Calls in a row that were given up.
-    silences: AtomicU32,
-    /// Held while it connects: calls that come meanwhile share the outcome.
-    connection: tokio::sync::Mutex<Option<SendRequest<Replay>>>,
-    trouble: Mutex<Option<Trouble>>,
+    /// Consecutive calls that were canceled before any response.
+    abandoned_calls: AtomicU32,
+    /// Locked while connecting, so that concurrent calls share the outcome.
+    connection: tokio::sync::Mutex<Option<SendRequest<ReplayBody>>>,
+    ejection: Mutex<Option<Ejection>>,
 }
 
 #[derive(Clone, Debug)]
-struct Trouble {
+struct Ejection {
     at: Instant,
-    /// Others are preferred for so long; twice as long if it fails again afterwards.
-    shunned_for: Duration,
-    reason: String,
+    /// How long other instances are preferred. Doubles if the instance fails again afterward.
+    duration: Duration,
+    cause: EndpointError,
 }
 
-/// A call that counts as open at an instance until this is dropped.
-#[derive(Debug)]
-pub(crate) struct Open(pub(crate) Arc<Endpoint>);
+/// Why an instance cannot be used. Cloned for every call that waited for the same connection.
+#[derive(Clone, Debug, thiserror::Error)]
+enum EndpointError {
+    #[error("{0}")]
+    Connect(Arc<std::io::Error>),
+    #[error("timed out while connecting")]
+    ConnectTimeout,
+    #[error("{}", describe(.0))]
+    Http(Arc<hyper::Error>),
+    #[error("the instance is not responding")]
+    Unresponsive,
+}
 
-/// Why an attempt has no answer.
+/// Counts a call as in flight until dropped.
 #[derive(Debug)]
-pub(crate) struct Failure {
-    /// Else it is sure that the instance has done nothing.
+pub(crate) struct CallGuard(pub(crate) Arc<Endpoint>);
+
+/// An attempt ended without a response.
+#[derive(Debug)]
+pub(crate) struct AttemptError {
+    /// If false, the instance certainly did not execute the call.
     pub(crate) may_have_begun: bool,
     pub(crate) reason: String,
 }
 
 impl Endpoint {
     pub(crate) fn new(address: String) -> Arc<Self> {
-        let (open, silences, connection, trouble) = Default::default();
-        Arc::new(Endpoint { address, open, silences, connection, trouble })
+        let (open, abandoned_calls, connection, ejection) = Default::default();
+        Arc::new(Endpoint { address, open, abandoned_calls, connection, ejection })
     }
 
     pub(crate) fn open_calls(&self) -> u32 {
         self.open.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn begin(self: &Arc<Self>) -> Open {
+    pub(crate) fn begin(self: &Arc<Self>) -> CallGuard {
         self.open.fetch_add(1, Ordering::Relaxed);
-        Open(self.clone())
+        CallGuard(self.clone())
     }
 
-    /// When its time is over one call tries it, not all.
-    pub(crate) fn is_shunned(&self) -> bool {
-        let is_fresh = |trouble: &Trouble| trouble.at.elapsed() < trouble.shunned_for;
-        lock(&self.trouble).as_ref().is_some_and(|one| is_fresh(one) || self.open_calls() > 0)
+    /// After the ejection time, one trial call at a time is allowed.
+    pub(crate) fn is_ejected(&self) -> bool {
+        let is_fresh = |ejection: &Ejection| ejection.at.elapsed() < ejection.duration;
+        lock(&self.ejection).as_ref().is_some_and(|one| is_fresh(one) || self.open_calls() > 0)
     }
 
     pub(crate) async fn send(
         &self,
-        request: Request<Replay>,
+        request: Request<ReplayBody>,
         options: &ChannelOptions,
-    ) -> Result<Response<Incoming>, Failure> {
+    ) -> Result<Response<Incoming>, AttemptError> {
         let connected = self.connected(options).await;
-        let mut sender = connected.map_err(|reason| self.failure(false, &reason))?;
-        let unanswered = IfGivenUp::new(|| self.on_silence());
-        let answer = sender.try_send_request(request).await;
-        unanswered.forget();
-        let mut error = match answer {
-            Ok(answer) => {
-                self.silences.store(0, Ordering::Relaxed);
-                *lock(&self.trouble) = None;
-                return Ok(answer);
+        let mut sender = connected.map_err(|error| self.failure(false, &error.to_string()))?;
+        let unanswered = OnCancel::new(|| self.on_abandoned());
+        let response = sender.try_send_request(request).await;
+        unanswered.disarm();
+        let mut error = match response {
+            Ok(response) => {
+                self.abandoned_calls.store(0, Ordering::Relaxed);
+                *lock(&self.ejection) = None;
+                return Ok(response);
             }
             Err(error) => error,
         };
         let was_sent = error.take_message().is_none();
-        let error = error.into_error();
-        // A proxy before a dead instance takes connections, and closes them.
-        if !of_http2(&error).is_some_and(|error| error.is_reset() || error.is_go_away()) {
-            self.shun(&explained(&error));
+        let error = Arc::new(error.into_error());
+        // A proxy in front of a dead instance accepts connections and then closes them.
+        if !h2_error(&error).is_some_and(|error| error.is_reset() || error.is_go_away()) {
+            self.eject(EndpointError::Http(error.clone()));
         }
-        Err(self.failure(was_sent && !is_refusal(&error), &explained(&error)))
+        Err(self.failure(was_sent && !is_refusal(&error), &describe(&error)))
     }
 
-    /// A call was given up before any answer. The other end of the connection may be gone without a word.
-    fn on_silence(&self) {
-        if self.silences.fetch_add(1, Ordering::Relaxed) >= MOST_SILENCES {
-            self.shun("the instance is not responding");
+    /// A call was canceled before any response, so the connection may be half-open.
+    fn on_abandoned(&self) {
+        if self.abandoned_calls.fetch_add(1, Ordering::Relaxed) >= MAX_ABANDONED_CALLS {
+            self.eject(EndpointError::Unresponsive);
             if let Ok(mut connection) = self.connection.try_lock() {
                 *connection = None;
             }
         }
     }
 
-    fn shun(&self, reason: &str) {
-        let mut trouble = lock(&self.trouble);
-        let shunned_for = match &*trouble {
-            None => FIRST_SHUNNED,
-            Some(last) if last.at.elapsed() < last.shunned_for => last.shunned_for,
-            Some(last) => (last.shunned_for * 2).min(LONGEST_SHUNNED),
+    fn eject(&self, cause: EndpointError) {
+        let mut ejection = lock(&self.ejection);
+        let duration = match &*ejection {
+            None => BASE_EJECTION_TIME,
+            Some(last) if last.at.elapsed() < last.duration => last.duration,
+            Some(last) => (last.duration * 2).min(MAX_EJECTION_TIME),
         };
-        *trouble = Some(Trouble { at: Instant::now(), shunned_for, reason: reason.to_owned() });
+        *ejection = Some(Ejection { at: Instant::now(), duration, cause });
     }
 
-    pub(crate) fn failure(&self, may_have_begun: bool, reason: &str) -> Failure {
-        Failure { may_have_begun, reason: format!("{}: {reason}", self.address) }
+    pub(crate) fn failure(&self, may_have_begun: bool, reason: &str) -> AttemptError {
+        AttemptError { may_have_begun, reason: format!("{}: {reason}", self.address) }
     }
 
-    async fn connected(&self, options: &ChannelOptions) -> Result<SendRequest<Replay>, String> {
-        let asked_at = Instant::now();
+    async fn connected(
+        &self,
+        options: &ChannelOptions,
+    ) -> Result<SendRequest<ReplayBody>, EndpointError> {
+        let requested_at = Instant::now();
         let mut connection = self.connection.lock().await;
         if let Some(sender) = connection.as_ref().filter(|sender| !sender.is_closed()) {
             return Ok(sender.clone());
         }
-        if let Some(trouble) = lock(&self.trouble).as_ref().filter(|one| one.at > asked_at) {
-            return Err(trouble.reason.clone());
+        if let Some(ejection) = lock(&self.ejection).as_ref().filter(|one| one.at > requested_at) {
+            return Err(ejection.cause.clone());
         }
-        let late = IfGivenUp::new(|| self.shun(LATE));
-        let made = timeout(options.connect_timeout, Box::pin(self.connect(options))).await;
-        late.forget();
-        let made = made.unwrap_or_else(|_| Err(LATE.to_owned()));
-        *connection = made.clone().ok();
-        made.inspect_err(|reason| self.shun(reason))
+        let late = OnCancel::new(|| self.eject(EndpointError::ConnectTimeout));
+        let result = timeout(options.connect_timeout, Box::pin(self.connect(options))).await;
+        late.disarm();
+        let result = result.unwrap_or(Err(EndpointError::ConnectTimeout));
+        *connection = result.clone().ok();
+        result.inspect_err(|error| self.eject(error.clone()))
     }
 
-    async fn connect(&self, options: &ChannelOptions) -> Result<SendRequest<Replay>, String> {
+    async fn connect(
+        &self,
+        options: &ChannelOptions,
+    ) -> Result<SendRequest<ReplayBody>, EndpointError> {
         let access = Access { tls: options.tls.clone(), credentials: None };
         let stream = connect_for_http2(&self.address, &access).await;
-        let stream = TokioIo::new(stream.map_err(|error| error.to_string())?);
+        let stream = TokioIo::new(stream.map_err(|error| EndpointError::Connect(error.into()))?);
         let mut http = Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new()).keep_alive_interval(PING_INTERVAL);
         let (sender, connection) =
-            http.handshake(stream).await.map_err(|error| explained(&error))?;
+            http.handshake(stream).await.map_err(|error| EndpointError::Http(error.into()))?;
         tokio::spawn(connection);
         Ok(sender)
     }
 }
 
-/// What is done if a deadline ends a wait: else calls with short ones would go to a dead machine for ever.
-struct IfGivenUp<F: Fn()>(Option<F>);
+/// Runs a callback if a wait is canceled. Otherwise, calls with short deadlines would never eject a dead
+/// host.
+struct OnCancel<F: Fn()>(Option<F>);
 
-impl<F: Fn()> IfGivenUp<F> {
+impl<F: Fn()> OnCancel<F> {
     fn new(then: F) -> Self {
-        IfGivenUp(Some(then))
+        OnCancel(Some(then))
     }
 
-    fn forget(mut self) {
+    fn disarm(mut self) {
         self.0 = None;
     }
 }
 
-impl<F: Fn()> Drop for IfGivenUp<F> {
+impl<F: Fn()> Drop for OnCancel<F> {
     fn drop(&mut self) {
         self.0.iter().for_each(|then| then());
     }
 }
 
-impl Drop for Open {
+impl Drop for CallGuard {
     fn drop(&mut self) {
         self.0.open.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// HTTP/2's two promises that a stream was not begun: it is refused, or lies beyond a goodbye.
+/// Whether HTTP/2 guarantees that the stream was not processed: `REFUSED_STREAM`, or a graceful `GOAWAY`.
 fn is_refusal(error: &hyper::Error) -> bool {
-    of_http2(error).filter(|error| error.is_remote()).is_some_and(|error| match error.reason() {
+    h2_error(error).filter(|error| error.is_remote()).is_some_and(|error| match error.reason() {
         Some(h2::Reason::NO_ERROR) => error.is_go_away(),
         reason => reason == Some(h2::Reason::REFUSED_STREAM),
     })
 }
 
-fn of_http2(error: &hyper::Error) -> Option<&h2::Error> {
+fn h2_error(error: &hyper::Error) -> Option<&h2::Error> {
     error.source()?.downcast_ref()
 }
 
-pub(crate) fn explained(error: &hyper::Error) -> String {
+pub(crate) fn describe(error: &hyper::Error) -> String {
     error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}"))
 }
 
-const MOST_SILENCES: u32 = 4;
-const LATE: &str = "timed out while connecting";
-const FIRST_SHUNNED: Duration = Duration::from_millis(250);
-const LONGEST_SHUNNED: Duration = Duration::from_secs(10);
-/// While calls are open and nothing comes. Servers of gRPC send away who asks more often.
+const MAX_ABANDONED_CALLS: u32 = 4;
+const BASE_EJECTION_TIME: Duration = Duration::from_millis(250);
+const MAX_EJECTION_TIME: Duration = Duration::from_secs(10);
+/// Applies while calls are in flight and nothing arrives. gRPC servers disconnect clients that ping more
+/// often.
 const PING_INTERVAL: Duration = Duration::from_secs(301);

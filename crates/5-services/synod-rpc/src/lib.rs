@@ -1,10 +1,9 @@
-//! Calls to a service by its name: a [`Channel`] for tonic's clients that follows the registry, balances each
-//! call, tries again where that is safe, and keeps deadlines.
+//! Calls a service by name: a [`Channel`] for tonic clients that follows the registry, balances each call,
+//! retries where that is safe, and enforces deadlines.
 //!
 //! `balancer.rs` chooses an instance and `budget.rs` bounds retries; neither has a clock or a socket.
 //! `endpoint.rs` is the connection to one instance, `call.rs` one call with its attempts.
 
-mod answer;
 mod balancer;
 mod budget;
 mod call;
@@ -12,11 +11,12 @@ mod channel;
 mod endpoint;
 mod options;
 mod replay;
+mod response;
 
 pub use channel::Channel;
 pub use options::{Balance, ChannelOptions};
 
-/// What our mutexes guard is whole between any two statements.
+/// Ignores poisoning: the guarded data is consistent between any two statements.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }

@@ -1,38 +1,38 @@
-//! What a channel is told.
+//! Channel options.
 
 use std::time::Duration;
 
 use synod_client::tls::Tls;
 
-/// How a channel calls.
+/// The balancing, timeout, retry and TLS settings of a channel.
 #[derive(Clone, Debug)]
 pub struct ChannelOptions {
     /// How an instance is chosen.
     pub balance: Balance,
-    /// The caller's. Instances elsewhere are used when none in it has room or can be reached.
+    /// The caller's zone. Other zones are used when all its instances are at capacity or unreachable.
     pub zone: Option<String>,
-    /// For a call with all its attempts and its whole answer. A shorter one of the request holds instead.
+    /// Covers all attempts and the whole response. A shorter timeout on the request takes precedence.
     pub timeout: Option<Duration>,
     /// For a connection to an instance.
     pub connect_timeout: Duration,
-    /// Methods with one answer that may be done twice, as `/package.Service/Method`. Others are tried again
-    /// only if no instance has begun them.
+    /// Methods with a single response that are safe to execute twice, as `/package.Service/Method`. Other
+    /// methods are retried only if they certainly have not started.
     pub idempotent: Vec<String>,
-    /// For instances that speak TLS; their certificates name the host that they have registered.
+    /// Enables TLS. An instance's certificate must be valid for its registered host.
     pub tls: Option<Tls>,
-    /// What a drain that waits for this channel calls it.
+    /// Identifies this channel in the messages of a drain that waits for it.
     pub name: String,
 }
 
-/// How an instance is chosen. Either way by their weights, and none gets more than its capacity.
+/// The load balancing policy. Both policies respect weights and capacities.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Balance {
-    /// Of two that are drawn, the one with fewer open calls.
+    /// Power of two choices: of two random instances, the one with fewer calls in flight.
     LeastLoad,
-    /// The same instance for the same value of a header; when one comes or goes only its share moves. Calls
-    /// without it go by load.
+    /// Consistent hashing on a header's value: adding or removing an instance moves only its share. Calls
+    /// without the header use `LeastLoad`.
     RingHash {
-        /// Its name: a key of gRPC's metadata.
+        /// A gRPC metadata key.
         header: String,
     },
 }

@@ -1,5 +1,5 @@
-//! The body of a request, which can be sent again as long as no more than 64 KiB of it have been. Nothing is
-//! read ahead, so streams flow as they would without it.
+//! Buffers up to 64 KiB of a request body, so that it can be replayed in a retry. Nothing is read ahead, so
+//! streaming is unaffected.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -11,13 +11,13 @@ use tonic::Status;
 
 use crate::lock;
 
-/// The body, for all attempts.
+/// The request body, shared by all attempts.
 #[derive(Debug)]
-pub(crate) struct Recording(Arc<Mutex<Source>>);
+pub(crate) struct ReplayBuffer(Arc<Mutex<Source>>);
 
-/// The body, for one of them.
+/// The request body of one attempt.
 #[derive(Debug)]
-pub(crate) struct Replay {
+pub(crate) struct ReplayBody {
     source: Arc<Mutex<Source>>,
     attempt: u32,
     sent: usize,
@@ -25,39 +25,39 @@ pub(crate) struct Replay {
 
 #[derive(Debug)]
 struct Source {
-    /// `None` at its end.
+    /// `None` after the end of the body.
     rest: Option<tonic::body::Body>,
-    /// `None` when something was not kept.
-    kept: Option<Vec<Bytes>>,
-    kept_bytes: usize,
-    /// The only one that may read.
+    /// `None` once a frame could not be buffered.
+    buffered: Option<Vec<Bytes>>,
+    buffered_bytes: usize,
+    /// Only this attempt may read.
     attempt: u32,
     reader: Option<Waker>,
 }
 
-impl Recording {
+impl ReplayBuffer {
     pub(crate) fn new(body: tonic::body::Body) -> Self {
-        let (rest, kept) = (Some(body), Some(Vec::new()));
-        Recording(Arc::new(Mutex::new(Source {
+        let (rest, buffered) = (Some(body), Some(Vec::new()));
+        ReplayBuffer(Arc::new(Mutex::new(Source {
             rest,
-            kept,
-            kept_bytes: 0,
+            buffered,
+            buffered_bytes: 0,
             attempt: 0,
             reader: None,
         })))
     }
 
-    /// From its beginning, if that is still known. Earlier ones end with an error.
-    pub(crate) fn replay(&self) -> Option<Replay> {
+    /// Restarts the body if all of it so far is buffered. The bodies of earlier attempts then fail.
+    pub(crate) fn replay(&self) -> Option<ReplayBody> {
         let mut source = lock(&self.0);
-        source.kept.as_ref()?;
+        source.buffered.as_ref()?;
         source.next_attempt();
-        Some(Replay { source: self.0.clone(), attempt: source.attempt, sent: 0 })
+        Some(ReplayBody { source: self.0.clone(), attempt: source.attempt, sent: 0 })
     }
 }
 
-/// The call is over: a stream that is still being sent would keep the instance at work.
-impl Drop for Recording {
+/// Cancels a request stream that outlives its call, which would keep the instance busy.
+impl Drop for ReplayBuffer {
     fn drop(&mut self) {
         lock(&self.0).next_attempt();
     }
@@ -72,7 +72,7 @@ impl Source {
     }
 }
 
-impl Body for Replay {
+impl Body for ReplayBody {
     type Data = Bytes;
     type Error = Status;
 
@@ -80,14 +80,14 @@ impl Body for Replay {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let Replay { source, attempt, sent } = self.get_mut();
+        let ReplayBody { source, attempt, sent } = self.get_mut();
         let source = &mut *lock(source);
         if source.attempt != *attempt {
             return Poll::Ready(Some(Err(Status::cancelled("the attempt was canceled"))));
         }
-        if let Some(piece) = source.kept.as_ref().and_then(|kept| kept.get(*sent)) {
+        if let Some(chunk) = source.buffered.as_ref().and_then(|buffered| buffered.get(*sent)) {
             *sent += 1;
-            return Poll::Ready(Some(Ok(Frame::data(piece.clone()))));
+            return Poll::Ready(Some(Ok(Frame::data(chunk.clone()))));
         }
         let Some(rest) = &mut source.rest else { return Poll::Ready(None) };
         source.reader = Some(context.waker().clone());
@@ -97,17 +97,19 @@ impl Body for Replay {
             source.rest = None;
             return Poll::Ready(None);
         };
-        match (frame.as_ref().ok().and_then(Frame::data_ref), &mut source.kept) {
-            (Some(piece), Some(kept)) if source.kept_bytes + piece.len() <= MOST_KEPT_BYTES => {
-                source.kept_bytes += piece.len().max(1);
-                kept.push(piece.clone());
+        match (frame.as_ref().ok().and_then(Frame::data_ref), &mut source.buffered) {
+            (Some(chunk), Some(buffered))
+                if source.buffered_bytes + chunk.len() <= MAX_BUFFERED_BYTES =>
+            {
+                source.buffered_bytes += chunk.len().max(1);
+                buffered.push(chunk.clone());
                 *sent += 1;
             }
-            _ => source.kept = None,
+            _ => source.buffered = None,
         }
         Poll::Ready(Some(frame))
     }
 }
 
-/// Of a request, and of an answer.
-pub(crate) const MOST_KEPT_BYTES: usize = 64 * 1024;
+/// Applies to requests and responses separately.
+pub(crate) const MAX_BUFFERED_BYTES: usize = 64 * 1024;

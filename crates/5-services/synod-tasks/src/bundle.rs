@@ -1,7 +1,7 @@
-//! Many waiting tasks in one key: keys are indexed in memory, and a million of them would cost 200 MB.
+//! Bundles store many waiting tasks in one key. Keys are indexed in memory, and a million would cost 200
+//! MB.
 //!
-//! A bundle stands where its first task would stand. Whoever comes to it in the order takes it apart, so the
-//! order is kept.
+//! A bundle sorts where its first task would. The worker that reaches it unpacks it, so the order is kept.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +9,21 @@ use bytes::Bytes;
 use synod_client::Kv;
 use synod_request::kv::KeyValue;
 
-use crate::damaged::{set_aside, task_in, tasks_in};
+use crate::damaged::{quarantine, task_in, tasks_in};
 use crate::keys::Keys;
 use crate::queue::TaskError;
 use crate::task::Task;
 use crate::txn::Change;
 
 /// A transaction has 128 operations at most.
-pub(crate) const BUNDLE: usize = 100;
+pub(crate) const MAX_BUNDLE_TASKS: usize = 100;
 
-/// The key of a bundle whose first task would stand at this one.
+/// The key of a bundle whose first task would have the key `first`.
 fn key(first: &Bytes, count: usize) -> Bytes {
     [&first[..], format!("+{count}").as_bytes()].concat().into()
 }
 
-/// Puts tasks for the same place in as few keys as may be; they must be in order.
+/// Writes tasks to a single key. They must be sorted, and all ready or all delayed.
 pub(crate) fn put(change: Change, keys: &Keys, tasks: &[Task], now: u64) -> Change {
     match tasks {
         [] => change,
@@ -40,18 +40,18 @@ pub(crate) fn put_each(change: Change, keys: &Keys, tasks: &[Task], now: u64) ->
 }
 
 /// Gives each task of a bundle a key of its own.
-pub(crate) async fn take_apart<K: Kv>(
+pub(crate) async fn unpack<K: Kv>(
     kv: &K,
     keys: &Keys,
     found: &KeyValue,
     now: u64,
 ) -> Result<(), TaskError> {
-    let Some(tasks) = tasks_in(found) else { return set_aside(kv, keys, found).await };
-    put_each(Change::default().take(found), keys, &tasks, now).make(kv).await?;
+    let Some(tasks) = tasks_in(found) else { return quarantine(kv, keys, found).await };
+    put_each(Change::default().take(found), keys, &tasks, now).commit(kv).await?;
     Ok(())
 }
 
-/// Puts neighbours into one key, which nobody will need soon.
+/// Replaces adjacent tasks that will not be claimed soon by one bundle.
 pub(crate) async fn pack<K: Kv>(
     kv: &K,
     keys: &Keys,
@@ -60,11 +60,11 @@ pub(crate) async fn pack<K: Kv>(
     let mut change = Change::default();
     let mut tasks = Vec::with_capacity(neighbours.len());
     for found in neighbours {
-        let Some(task) = task_in(found) else { return set_aside(kv, keys, found).await };
+        let Some(task) = task_in(found) else { return quarantine(kv, keys, found).await };
         change = change.take(found);
         tasks.push(task);
     }
     let Some(first) = neighbours.first() else { return Ok(()) };
-    change.put(key(&first.key, tasks.len()), &tasks).make(kv).await?;
+    change.put(key(&first.key, tasks.len()), &tasks).commit(kv).await?;
     Ok(())
 }

@@ -1,49 +1,48 @@
-//! Claiming tasks: from among the waiting ones to the running ones, under the name of a worker.
+//! Claiming: moves ready tasks to the running state, under a worker's lease.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_base::{LeaseId, Revision};
 use synod_client::Kv;
 
-use crate::bundle::take_apart;
-use crate::damaged::{has_valid_id, record_in, set_aside, task_in};
-use crate::keys::{Keys, Place, share_of};
-use crate::limits::Leave;
+use crate::bundle::unpack;
+use crate::damaged::{has_valid_id, quarantine, record_in, task_in};
+use crate::keys::{KeyKind, Keys, task_count};
+use crate::limits::Permit;
+use crate::maintenance;
 use crate::queue::TaskError;
 use crate::task::Task;
-use crate::txn::{Change, Made, read, together};
-use crate::upkeep;
+use crate::txn::{Change, CommitOutcome, fitting_prefix, read};
 
-/// What stands in a key of `run`.
+/// The value of a `run/` key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Running {
     pub(crate) task: Task,
-    /// The lease of the worker that does it.
+    /// The lease of the worker that claimed it.
     pub(crate) worker: String,
 }
 
-/// A task that was claimed, and what vouches for that.
+/// A claimed task. The claim is valid while its key has this mod revision.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Held {
+pub(crate) struct Claim {
     pub(crate) task: Task,
     pub(crate) key: Bytes,
-    pub(crate) since: Revision,
+    pub(crate) mod_revision: Revision,
 }
 
-/// What a worker has got.
+/// The result of one attempt to claim tasks.
 #[derive(Debug)]
-pub(crate) enum Claimed {
-    Tasks(Vec<Held>),
-    /// Nothing is due, or may begin now.
+pub(crate) enum ClaimOutcome {
+    Tasks(Vec<Claim>),
+    /// No task is due, or the queue's limits allow none.
     Nothing,
-    /// Somebody was faster: ask again.
-    Again,
-    /// Nobody knows: [`of_worker`] does.
-    Perhaps,
+    /// The queue changed; retry.
+    Conflict,
+    /// The response was lost. [`claims_of`] shows the outcome.
+    Unknown,
 }
 
-/// Claims the first tasks that are due, at most so many; `skip` leaves some to others who ask at the same
-/// time.
+/// Claims up to `wanted` due tasks. Leaves the first `skip` to concurrent workers, to reduce conflicts.
 pub(crate) async fn claim<K: Kv>(
     kv: &K,
     keys: &Keys,
@@ -51,27 +50,27 @@ pub(crate) async fn claim<K: Kv>(
     wanted: usize,
     skip: usize,
     now: u64,
-) -> Result<Claimed, TaskError> {
-    upkeep::move_due(kv, keys, now).await?;
-    let leave = Leave::ask(kv, keys, wanted.min(MOST), now).await?;
-    if leave.most == 0 {
-        return Ok(Claimed::Nothing);
+) -> Result<ClaimOutcome, TaskError> {
+    maintenance::move_due(kv, keys, now).await?;
+    let permit = Permit::request(kv, keys, wanted.min(MAX_CLAIMED), now).await?;
+    if permit.limit == 0 {
+        return Ok(ClaimOutcome::Nothing);
     }
-    let found = read(kv, keys.range(Place::Ready), (leave.most + skip) as i64).await?;
-    let singles = found.iter().take_while(|found| share_of(&found.key) == 1).count();
+    let found = read(kv, keys.range(KeyKind::Ready), (permit.limit + skip) as i64).await?;
+    let singles = found.iter().take_while(|found| task_count(&found.key) == 1).count();
     if singles == 0 {
-        let Some(bundle) = found.first() else { return Ok(Claimed::Nothing) };
-        take_apart(kv, keys, bundle, now).await?;
-        return Ok(Claimed::Again);
+        let Some(bundle) = found.first() else { return Ok(ClaimOutcome::Nothing) };
+        unpack(kv, keys, bundle, now).await?;
+        return Ok(ClaimOutcome::Conflict);
     }
     let skip = if singles > skip { skip } else { 0 };
-    let mine = together(&found[skip..singles]);
-    let mine = &mine[..mine.len().min(leave.most)];
-    let mut held: Vec<Held> = Vec::with_capacity(mine.len());
+    let selected = fitting_prefix(&found[skip..singles]);
+    let selected = &selected[..selected.len().min(permit.limit)];
+    let mut held: Vec<Claim> = Vec::with_capacity(selected.len());
     let mut change = Change::default();
-    for found in mine {
+    for found in selected {
         let Some(task) = task_in(found) else {
-            set_aside(kv, keys, found).await?;
+            quarantine(kv, keys, found).await?;
             continue;
         };
         let task = Task { begun: task.begun.saturating_add(1), ..task };
@@ -82,49 +81,52 @@ pub(crate) async fn claim<K: Kv>(
         }
         let running = Running { task: task.clone(), worker: worker.to_string() };
         change = change.take(found).put(key.clone(), &running);
-        held.push(Held { task, key, since: Revision(0) });
+        held.push(Claim { task, key, mod_revision: Revision(0) });
     }
     if held.is_empty() {
-        return Ok(Claimed::Again);
+        return Ok(ClaimOutcome::Conflict);
     }
-    let change = leave.use_for(held.len(), change);
-    let (made, revisions) = change.make_and_read(kv, held.iter().map(|one| &one.key)).await?;
-    match made {
-        Made::Yes => {
-            for (held, since) in held.iter_mut().zip(revisions) {
-                held.since = since;
+    let change = permit.consume(held.len(), change);
+    let (outcome, revisions) = change.commit_and_read(kv, held.iter().map(|one| &one.key)).await?;
+    match outcome {
+        CommitOutcome::Committed => {
+            for (held, mod_revision) in held.iter_mut().zip(revisions) {
+                held.mod_revision = mod_revision;
             }
-            Ok(Claimed::Tasks(held))
+            Ok(ClaimOutcome::Tasks(held))
         }
-        Made::No => Ok(Claimed::Again),
-        Made::Perhaps => Ok(Claimed::Perhaps),
+        CommitOutcome::Conflict => Ok(ClaimOutcome::Conflict),
+        CommitOutcome::Unknown => Ok(ClaimOutcome::Unknown),
     }
 }
 
-/// Whatever runs under the name of a worker.
-pub(crate) async fn of_worker<K: Kv>(
+/// The tasks that a worker currently holds.
+pub(crate) async fn claims_of<K: Kv>(
     kv: &K,
     keys: &Keys,
     worker: LeaseId,
-) -> Result<Vec<Held>, TaskError> {
+) -> Result<Vec<Claim>, TaskError> {
     let all = running(kv, keys).await?;
     let worker = worker.to_string();
     Ok(all.into_iter().filter(|(_, of)| *of == worker).map(|(held, _)| held).collect())
 }
 
-/// All that run, each with its worker.
-pub(crate) async fn running<K: Kv>(kv: &K, keys: &Keys) -> Result<Vec<(Held, String)>, TaskError> {
+/// All running tasks, each with its worker.
+pub(crate) async fn running<K: Kv>(kv: &K, keys: &Keys) -> Result<Vec<(Claim, String)>, TaskError> {
     let mut all = Vec::new();
-    for found in read(kv, keys.range(Place::Run), 0).await? {
+    for found in read(kv, keys.range(KeyKind::Run), 0).await? {
         match record_in(&found).filter(|running: &Running| has_valid_id(&running.task)) {
             Some(Running { task, worker }) => {
-                all.push((Held { task, key: found.key, since: found.mod_revision }, worker));
+                all.push((
+                    Claim { task, key: found.key, mod_revision: found.mod_revision },
+                    worker,
+                ));
             }
-            None => set_aside(kv, keys, &found).await?,
+            None => quarantine(kv, keys, &found).await?,
         }
     }
     Ok(all)
 }
 
-/// Each needs three operations of a transaction's 128, and the gate one.
-const MOST: usize = 32;
+/// Each task needs three of a transaction's 128 operations, and the rate window one.
+const MAX_CLAIMED: usize = 32;

@@ -1,4 +1,4 @@
-//! Tasks at times of the calendar: each entry makes one task whenever it is due, once in the cluster.
+//! Cron entries. Each enqueues one task per scheduled time, once in the whole cluster.
 
 use chrono::{DateTime, Utc};
 use croner::Cron;
@@ -7,25 +7,25 @@ use serde::{Deserialize, Serialize};
 use synod_client::Kv;
 use synod_request::kv::KeyValue;
 
-use crate::damaged::{has_valid_id, record_in, set_aside};
-use crate::keys::{Keys, Place};
+use crate::damaged::{has_valid_id, quarantine, record_in};
+use crate::keys::{KeyKind, Keys};
 use crate::queue::TaskError;
 use crate::task::Task;
 use crate::txn::{Change, read};
 
-/// A task that comes again and again.
+/// A recurring task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CronEntry {
-    /// Minute, hour, day, month, day of the week, as cron has them; in UTC. A sixth in front: seconds.
+    /// A cron expression in UTC: minute, hour, day, month and weekday, optionally preceded by seconds.
     pub pattern: String,
-    /// What its tasks are like. Their names are the entry's and the time.
+    /// The template for its tasks, whose IDs are `NAME@TIME`.
     pub task: Task,
     /// When the next one is due, in milliseconds since 1970.
     pub next_ms: u64,
 }
 
 impl CronEntry {
-    /// An entry whose first task is due behind `now`.
+    /// An entry whose first task is due after `now`.
     pub(crate) fn new(pattern: &str, task: Task, now: u64) -> Result<CronEntry, TaskError> {
         let next_ms = next(pattern, now)?.ok_or_else(|| TaskError::BadPattern {
             pattern: pattern.to_owned(),
@@ -48,19 +48,19 @@ fn next(pattern: &str, now: u64) -> Result<Option<u64>, TaskError> {
     }
 }
 
-/// Makes the tasks of all entries that are due. What was missed while nobody was there is done once.
-/// An entry is removed together with making its last task.
-pub(crate) async fn make_due<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(), TaskError> {
-    for found in read(kv, keys.range(Place::Cron), 0).await? {
+/// Enqueues a task for each due entry. Runs that were missed without a worker are coalesced into one. An
+/// entry is removed in the transaction that enqueues its last task.
+pub(crate) async fn enqueue_due<K: Kv>(kv: &K, keys: &Keys, now: u64) -> Result<(), TaskError> {
+    for found in read(kv, keys.range(KeyKind::Cron), 0).await? {
         let change = match record_in::<CronEntry>(&found) {
             Some(entry) if entry.next_ms > now => continue,
             entry => entry.and_then(|entry| fire(keys, &found, entry, now)),
         };
         match change {
             Some(change) => {
-                change.make(kv).await?;
+                change.commit(kv).await?;
             }
-            None => set_aside(kv, keys, &found).await?,
+            None => quarantine(kv, keys, &found).await?,
         }
     }
     Ok(())
@@ -75,7 +75,7 @@ fn fire(keys: &Keys, found: &KeyValue, entry: CronEntry, now: u64) -> Option<Cha
     if !has_valid_id(&task) {
         return None;
     }
-    let change = Change::default().if_at(&found.key, found.mod_revision);
+    let change = Change::default().if_unchanged(&found.key, found.mod_revision);
     let change = change.put(keys.waiting(&task, now), &task);
     Some(match next(&entry.pattern, now).ok()? {
         Some(next_ms) => change.put(found.key.clone(), &CronEntry { next_ms, ..entry }),

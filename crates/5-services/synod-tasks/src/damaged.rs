@@ -8,11 +8,11 @@ use serde::de::DeserializeOwned;
 use synod_client::Kv;
 use synod_request::kv::{DeleteRangeRequest, KeyRange, KeyValue};
 
-use crate::bundle::BUNDLE;
-use crate::keys::{Keys, Place, is_name, share_of};
+use crate::bundle::MAX_BUNDLE_TASKS;
+use crate::keys::{KeyKind, Keys, is_name, task_count};
 use crate::queue::TaskError;
 use crate::task::Task;
-use crate::txn::{Change, MOST_BYTES, decode};
+use crate::txn::{Change, MAX_BATCH_BYTES, decode};
 
 /// Decodes a record; `None` if it is malformed, or too large to be written back.
 pub(crate) fn record_in<T: DeserializeOwned>(found: &KeyValue) -> Option<T> {
@@ -25,7 +25,7 @@ pub(crate) fn task_in(found: &KeyValue) -> Option<Task> {
     record_in(found).filter(has_valid_id)
 }
 
-/// The same for a caller who has named the task, and is told what is wrong with it.
+/// Like [`task_in`], but returns an error for the user who named the task.
 pub(crate) fn decode_task(found: &KeyValue) -> Result<Task, TaskError> {
     task_in(found).ok_or_else(|| TaskError::Damaged {
         key: String::from_utf8_lossy(&found.key).into_owned(),
@@ -35,16 +35,17 @@ pub(crate) fn decode_task(found: &KeyValue) -> Result<Task, TaskError> {
 
 /// The task or the bundle of tasks in a key; `None` if the record is not valid.
 pub(crate) fn tasks_in(found: &KeyValue) -> Option<Vec<Task>> {
-    if share_of(&found.key) <= 1 {
+    if task_count(&found.key) <= 1 {
         return task_in(found).map(|task| vec![task]);
     }
-    let is_valid = |tasks: &Vec<Task>| tasks.len() <= BUNDLE && tasks.iter().all(has_valid_id);
+    let is_valid =
+        |tasks: &Vec<Task>| tasks.len() <= MAX_BUNDLE_TASKS && tasks.iter().all(has_valid_id);
     record_in(found).filter(is_valid)
 }
 
 /// Whether the task's ID can end a key without making it look like that of a bundle.
 pub(crate) fn has_valid_id(task: &Task) -> bool {
-    task.id.len() <= MAX_ID_BYTES && share_of(task.id.as_bytes()) == 1
+    task.id.len() <= MAX_ID_BYTES && task_count(task.id.as_bytes()) == 1
 }
 
 /// The tasks in a key as they are listed: an invalid record is shown as one task with an error.
@@ -68,21 +69,21 @@ pub(crate) fn listed(found: &KeyValue) -> Vec<Task> {
 
 /// Moves an invalid record to the dead-letter list, unless somebody has changed it meanwhile.
 /// Its ID there says where it was and at which revision: `invalid:cron:nightly@17`.
-pub(crate) async fn set_aside<K: Kv>(
+pub(crate) async fn quarantine<K: Kv>(
     kv: &K,
     keys: &Keys,
     found: &KeyValue,
 ) -> Result<(), TaskError> {
-    let place = String::from_utf8_lossy(keys.relative(&found.key));
+    let origin = String::from_utf8_lossy(keys.relative(&found.key));
     let fits = |letter: char| is_name(letter.encode_utf8(&mut [0; 4]));
-    let place = place.chars().map(|letter| if fits(letter) { letter } else { ':' });
-    let place: String = place.take(MAX_PLACE_BYTES).collect();
-    let id = format!("invalid:{place}@{}", found.mod_revision.0);
+    let origin = origin.chars().map(|letter| if fits(letter) { letter } else { ':' });
+    let origin: String = origin.take(MAX_ORIGIN_BYTES).collect();
+    let id = format!("invalid:{origin}@{}", found.mod_revision.0);
     let value = found.value.slice(..found.value.len().min(MAX_RECORD_BYTES));
-    let dead = Change::default().put_bytes(keys.one(Place::Dead, &id), value);
+    let dead = Change::default().put_bytes(keys.one(KeyKind::Dead, &id), value);
     if found.key.len() <= MAX_KEY_BYTES {
-        dead.take(found).make(kv).await?;
-    } else if dead.make_surely(kv).await? {
+        dead.take(found).commit(kv).await?;
+    } else if dead.commit_known(kv).await? {
         // A request with this key twice, or with the key and the value, could be too large.
         kv.delete(DeleteRangeRequest { range: KeyRange::one(found.key.clone()), prev_kv: false })
             .await?;
@@ -91,10 +92,10 @@ pub(crate) async fn set_aside<K: Kv>(
 }
 
 /// The largest task or bundle, with room for an error message and a worker's name.
-const MAX_RECORD_BYTES: usize = MOST_BYTES + 64 * 1024;
+const MAX_RECORD_BYTES: usize = MAX_BATCH_BYTES + 64 * 1024;
 /// Longer than any key that a queue writes.
 const MAX_KEY_BYTES: usize = 4096;
 /// The longest name, with room for the time that a cron entry appends.
 const MAX_ID_BYTES: usize = 256;
 /// Keeps the ID of an invalid record within the length of a name.
-const MAX_PLACE_BYTES: usize = 160;
+const MAX_ORIGIN_BYTES: usize = 160;

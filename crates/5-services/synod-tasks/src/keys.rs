@@ -1,17 +1,17 @@
-//! Where a task stands:
+//! The key layout of a queue.
 //!
-//! | key below `synod/tasks/QUEUE/` | what |
+//! | key under `synod/tasks/QUEUE/` | value |
 //! |---|---|
-//! | `ready/PRIORITY/TIME/ID` | due; the first is done next |
-//! | `later/TIME/ID` | not due yet |
-//! | `wait/ID` | waits for others |
-//! | `run/ID@TIME` | somebody does it; the record says who |
-//! | `dead/ID` | it has failed for good, or is an invalid record (`damaged.rs`) |
-//! | `name/ID` | a name that somebody has chosen is taken; whether the task has succeeded. Goes by itself |
-//! | `worker/LEASE` | a worker that lives |
-//! | `cron/NAME`, `limits`, `gate` | see `cron.rs`, `limits.rs` |
+//! | `ready/PRIORITY/TIME/ID` | a due task; claimed in key order |
+//! | `later/TIME/ID` | a delayed task |
+//! | `wait/ID` | a task with unfinished dependencies |
+//! | `run/ID@TIME` | a running task and its worker |
+//! | `dead/ID` | a permanently failed task, or an invalid record (`damaged.rs`) |
+//! | `name/ID` | whether the named task has succeeded; reserves the name until its lease expires |
+//! | `worker/LEASE` | empty; exists while the worker is alive |
+//! | `cron/NAME`, `limits`, `gate` | see `cron.rs` and `limits.rs` |
 //!
-//! `+N` behind a key of `ready` or `later` says that N tasks share it (`bundle.rs`).
+//! The suffix `+N` on a `ready` or `later` key marks a bundle of N tasks (`bundle.rs`).
 
 use bytes::Bytes;
 use synod_base::LeaseId;
@@ -23,9 +23,9 @@ use crate::task::Task;
 #[derive(Clone, Debug)]
 pub(crate) struct Keys(String);
 
-/// A kind of place.
+/// The first path segment after the queue's prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Place {
+pub(crate) enum KeyKind {
     Ready,
     Later,
     Wait,
@@ -36,17 +36,17 @@ pub(crate) enum Place {
     Cron,
 }
 
-impl Place {
-    fn word(self) -> &'static str {
+impl KeyKind {
+    fn segment(self) -> &'static str {
         match self {
-            Place::Ready => "ready",
-            Place::Later => "later",
-            Place::Wait => "wait",
-            Place::Run => "run",
-            Place::Dead => "dead",
-            Place::Name => "name",
-            Place::Worker => "worker",
-            Place::Cron => "cron",
+            KeyKind::Ready => "ready",
+            KeyKind::Later => "later",
+            KeyKind::Wait => "wait",
+            KeyKind::Run => "run",
+            KeyKind::Dead => "dead",
+            KeyKind::Name => "name",
+            KeyKind::Worker => "worker",
+            KeyKind::Cron => "cron",
         }
     }
 }
@@ -56,23 +56,23 @@ impl Keys {
         Keys(format!("synod/tasks/{queue}/"))
     }
 
-    /// All places of a kind.
-    pub(crate) fn range(&self, place: Place) -> KeyRange {
-        KeyRange::prefix(format!("{}{}/", self.0, place.word()))
+    /// All keys of one kind.
+    pub(crate) fn range(&self, kind: KeyKind) -> KeyRange {
+        KeyRange::prefix(format!("{}{}/", self.0, kind.segment()))
     }
 
-    /// One by its name.
-    pub(crate) fn one(&self, place: Place, name: &str) -> Bytes {
-        format!("{}{}/{name}", self.0, place.word()).into()
+    /// The key `KIND/name`.
+    pub(crate) fn one(&self, kind: KeyKind, name: &str) -> Bytes {
+        format!("{}{}/{name}", self.0, kind.segment()).into()
     }
 
-    /// Where a task stands while it is done. Its name may be another one's, too, a day later.
+    /// The key of a running task. It includes the due time, because a name can be reused after a day.
     pub(crate) fn running(&self, task: &Task) -> Bytes {
-        self.one(Place::Run, &format!("{}@{}", task.id, task.due_ms))
+        self.one(KeyKind::Run, &format!("{}@{}", task.id, task.due_ms))
     }
 
     pub(crate) fn worker(&self, lease: LeaseId) -> Bytes {
-        self.one(Place::Worker, &lease.to_string())
+        self.one(KeyKind::Worker, &lease.to_string())
     }
 
     /// The part of a key that follows the queue's prefix.
@@ -80,35 +80,35 @@ impl Keys {
         key.strip_prefix(self.0.as_bytes()).unwrap_or(key)
     }
 
-    /// A key that there is once.
-    pub(crate) fn single(&self, word: &str) -> Bytes {
-        format!("{}{word}", self.0).into()
+    /// A key that exists once per queue.
+    pub(crate) fn single(&self, name: &str) -> Bytes {
+        format!("{}{name}", self.0).into()
     }
 
-    /// Where a task waits that is not running, at this time.
+    /// The task's `ready` key if it is due at `now`, and otherwise its `later` key.
     pub(crate) fn waiting(&self, task: &Task, now: u64) -> Bytes {
         let Task { id, priority, due_ms, .. } = task;
         match *due_ms <= now {
-            true => self.one(Place::Ready, &format!("{priority}/{due_ms:015}/{id}")),
-            false => self.one(Place::Later, &format!("{due_ms:015}/{id}")),
+            true => self.one(KeyKind::Ready, &format!("{priority}/{due_ms:015}/{id}")),
+            false => self.one(KeyKind::Later, &format!("{due_ms:015}/{id}")),
         }
     }
 
-    /// What was due by this time, and still stands among what is not.
+    /// The `later` keys that are due at `now`.
     pub(crate) fn overdue(&self, now: u64) -> KeyRange {
-        let end = self.one(Place::Later, &format!("{:015}/", now + 1));
-        KeyRange { range_end: end, ..self.range(Place::Later) }
+        let end = self.one(KeyKind::Later, &format!("{:015}/", now + 1));
+        KeyRange { range_end: end, ..self.range(KeyKind::Later) }
     }
 }
 
 /// How many tasks share this key.
-pub(crate) fn share_of(key: &[u8]) -> u64 {
+pub(crate) fn task_count(key: &[u8]) -> u64 {
     let text = std::str::from_utf8(key).unwrap_or_default();
     let count = text.rsplit_once('+').and_then(|(_, count)| count.parse().ok());
     count.unwrap_or(1)
 }
 
-/// Whether it can stand in a key.
+/// Whether `name` is valid for a queue or task.
 pub(crate) fn is_name(name: &str) -> bool {
     let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.:@".contains(&byte);
     (1..=200).contains(&name.len()) && name.bytes().all(fits)

@@ -1,31 +1,35 @@
-//! Tasks for later: a durable queue over [`Kv`](synod_client::Kv), so on this node, a cluster, or an etcd.
+//! A durable task queue on [`Kv`](synod_client::Kv), so it runs on an embedded node, a cluster or etcd.
 //!
-//! A task is done at least once, and by one worker at a time as long as that one's lease lives: one whose
-//! worker dies comes back. It can wait for a time and for other tasks, is tried again with longer and longer
-//! pauses, and ends among the dead letters if it never succeeds.
+//! A task runs at least once, and on one worker at a time while that worker's lease is alive. If the worker
+//! dies, the task is retried. Tasks can be delayed or depend on others. They are retried with exponential
+//! backoff, and move to a dead-letter list after the last attempt.
 //!
-//! `task.rs` is what a task is, `keys.rs` where it stands while it waits, runs or is dead. `queue.rs` puts
-//! tasks in and looks at them, `worker.rs` does them, `taken.rs` is for those who do them elsewhere. Each
-//! claims (`claim.rs`), ends (`ending.rs`), and keeps house (`upkeep.rs`). Many waiting tasks share a key
-//! (`bundle.rs`). Invalid records are moved out of the way (`damaged.rs`).
+//! `task.rs` defines tasks and `keys.rs` their keys. `queue.rs` submits and inspects them. `worker.rs` runs
+//! them, and `lease.rs` hands them to external consumers; both use `claim.rs`, `completion.rs` and
+//! `maintenance.rs`. `bundle.rs` packs waiting tasks into few keys, and `damaged.rs` quarantines invalid
+//! records.
 
 mod bundle;
 mod claim;
+mod completion;
 mod cron;
 mod damaged;
-mod ending;
+mod deprecated;
 mod keys;
+mod lease;
 mod limits;
+mod maintenance;
 mod queue;
-mod taken;
 mod task;
 mod txn;
-mod upkeep;
 mod worker;
 
 pub use cron::CronEntry;
+pub use lease::LeasedTask;
 pub use limits::Limits;
 pub use queue::{Queue, TaskCounts, TaskError, TaskState};
-pub use taken::Taken;
 pub use task::{NewTask, Task};
 pub use worker::WorkerOptions;
+
+#[allow(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::Taken;

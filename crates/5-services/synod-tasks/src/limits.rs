@@ -1,89 +1,88 @@
-//! Limits of a queue: how many of its tasks run at a time, and how many begin in a second.
+//! The concurrency and rate limits of a queue.
 //!
-//! `limits` holds them. With limits each claim also changes `gate`, so that no two claims count the same; it
-//! says in which second how many were begun, by the clock of whoever claimed last.
+//! They are stored in the key `limits`. If any is set, every claim also updates the key `gate`, which
+//! serializes claims. It counts the tasks started in the current second, by the last claimer's clock.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synod_base::Revision;
 use synod_client::Kv;
 
-use crate::damaged::{record_in, set_aside};
-use crate::keys::{Keys, Place};
+use crate::damaged::{quarantine, record_in};
+use crate::keys::{KeyKind, Keys};
 use crate::queue::TaskError;
 use crate::txn::{Change, count};
 
-/// What all workers of a queue keep to.
+/// Limits that apply across all workers of a queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Limits {
-    /// So many run at a time.
+    /// The maximum number of concurrently running tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub running: Option<u32>,
-    /// So many begin in a second.
+    /// The maximum number of tasks started per second.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub per_second: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-struct Gate {
+struct RateWindow {
     second: u64,
     begun: u32,
 }
 
-/// Seconds.
-const FAR_AHEAD: u64 = 60;
+const MAX_CLOCK_SKEW_SECONDS: u64 = 60;
 
-/// Leave to begin some tasks.
+/// Permission to start up to `limit` tasks.
 #[derive(Debug)]
-pub(crate) struct Leave {
-    pub(crate) most: usize,
-    gate: Option<(Bytes, Revision, Gate)>,
+pub(crate) struct Permit {
+    pub(crate) limit: usize,
+    window: Option<(Bytes, Revision, RateWindow)>,
 }
 
-impl Leave {
-    /// How many of `wanted` may begin now.
-    pub(crate) async fn ask<K: Kv>(
+impl Permit {
+    /// Determines how many of `wanted` tasks may start now.
+    pub(crate) async fn request<K: Kv>(
         kv: &K,
         keys: &Keys,
         wanted: usize,
         now: u64,
-    ) -> Result<Leave, TaskError> {
+    ) -> Result<Permit, TaskError> {
         let mut limits = Limits::default();
         if let Some(found) = kv.get(keys.single("limits")).await?.1 {
             match record_in(&found) {
                 Some(stored) => limits = stored,
-                None => set_aside(kv, keys, &found).await?,
+                None => quarantine(kv, keys, &found).await?,
             }
         }
         if limits == Limits::default() {
-            return Ok(Leave { most: wanted, gate: None });
+            return Ok(Permit { limit: wanted, window: None });
         }
         let key = keys.single("gate");
         let found = kv.get(key.clone()).await?.1;
         let seen = found.as_ref().map_or(Revision(0), |found| found.mod_revision);
         // An invalid one is overwritten by the next claim.
-        let mut gate: Gate = found.as_ref().and_then(record_in).unwrap_or_default();
+        let mut window: RateWindow = found.as_ref().and_then(record_in).unwrap_or_default();
         let second = now / 1_000;
-        // Clocks differ a little; one that was far ahead must not stop all others.
-        if second > gate.second || second + FAR_AHEAD < gate.second {
-            gate = Gate { second, begun: 0 };
+        // Tolerate clock skew, but do not let a clock that was far ahead block all other workers.
+        if second > window.second || second + MAX_CLOCK_SKEW_SECONDS < window.second {
+            window = RateWindow { second, begun: 0 };
         }
-        let mut most = wanted;
+        let mut limit = wanted;
         if let Some(per_second) = limits.per_second {
-            most = most.min(per_second.saturating_sub(gate.begun) as usize);
+            limit = limit.min(per_second.saturating_sub(window.begun) as usize);
         }
         if let Some(running) = limits.running {
-            // Behind the gate: until that changes they can only become fewer.
-            let (_, there) = count(kv, keys.range(Place::Run), Revision(0)).await?;
-            most = most.min(u64::from(running).saturating_sub(there) as usize);
+            // Read after the window: while that is unchanged, this count can only decrease.
+            let (_, there) = count(kv, keys.range(KeyKind::Run), Revision(0)).await?;
+            limit = limit.min(u64::from(running).saturating_sub(there) as usize);
         }
-        Ok(Leave { most, gate: Some((key, seen, gate)) })
+        Ok(Permit { limit, window: Some((key, seen, window)) })
     }
 
-    /// Uses it, together with the claim of so many tasks.
-    pub(crate) fn use_for(self, count: usize, change: Change) -> Change {
-        let Some((key, seen, gate)) = self.gate else { return change };
-        let gate = Gate { begun: gate.begun.saturating_add(count as u32), ..gate };
-        change.if_at(&key, seen).put(key, &gate)
+    /// Adds the update of the rate window to a change that claims `count` tasks.
+    pub(crate) fn consume(self, count: usize, change: Change) -> Change {
+        let Some((key, seen, window)) = self.window else { return change };
+        let window = RateWindow { begun: window.begun.saturating_add(count as u32), ..window };
+        change.if_unchanged(&key, seen).put(key, &window)
     }
 }

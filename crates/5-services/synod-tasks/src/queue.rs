@@ -1,4 +1,4 @@
-//! Putting tasks into a queue, and looking at them.
+//! Submits, inspects and cancels tasks.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,107 +10,86 @@ use synod_client::{ClientError, Kv};
 use synod_request::RequestError;
 use thiserror::Error;
 
-use crate::bundle::{self, BUNDLE};
+use crate::bundle::{self, MAX_BUNDLE_TASKS};
 use crate::cron::CronEntry;
 use crate::damaged::{decode_task, listed, record_in};
-use crate::keys::{Keys, Place, is_name, share_of};
+use crate::keys::{KeyKind, Keys, is_name, task_count};
 use crate::limits::Limits;
+use crate::maintenance::range_after;
 use crate::task::{NewTask, Task};
-use crate::txn::{Change, MOST_BYTES, Made, count, decode, names, read};
-use crate::upkeep::behind_key;
+use crate::txn::{Change, CommitOutcome, MAX_BATCH_BYTES, count, decode, read, read_keys};
 
-/// Why something could not be done with a queue.
+/// A queue operation failed.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum TaskError {
-    /// The store has no answer.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Such a name cannot stand in a key.
+    /// The name cannot be part of a key.
     #[error(
         "invalid queue or task name `{name}`: use 1 to 200 characters from a-z A-Z 0-9 - _ . : @"
     )]
-    BadName {
-        /// Which.
-        name: String,
-    },
-    /// A task has 1 MiB at most, as it stands in JSON.
+    BadName { name: String },
+    /// The task's JSON encoding exceeds 1 MiB.
     #[error(
         "the task is {bytes} bytes, which exceeds the limit of 1 MiB; store the data elsewhere \
          and pass a reference to it"
     )]
-    TooLarge {
-        /// How many.
-        bytes: usize,
-    },
-    /// It would be waited for in vain.
+    TooLarge { bytes: usize },
+    /// A dependency does not exist, so the task would wait forever.
     #[error(
         "task `{name}` not found; you can only wait for a task that was given this name within \
          the last 24 hours"
     )]
-    Unknown {
-        /// Which.
-        name: String,
-    },
-    /// Not a pattern of cron's.
+    Unknown { name: String },
     #[error("invalid cron expression `{pattern}`: {reason}")]
-    BadPattern {
-        /// As given.
-        pattern: String,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// Somebody else has written there.
+    BadPattern { pattern: String, reason: String },
+    /// The key was written by something other than a queue.
     #[error("the record `{key}` cannot be read: {reason}")]
-    Damaged {
-        /// Where.
-        key: String,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Damaged { key: String, reason: String },
 }
 
 /// How many tasks a queue has.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct TaskCounts {
-    /// Due, and not begun.
+    /// Due, but not claimed yet.
     pub ready: u64,
     /// Not due yet.
     pub later: u64,
     /// Waiting for other tasks.
     pub waiting: u64,
-    /// Being done.
+    /// Claimed by a worker.
     pub running: u64,
-    /// Failed for good.
+    /// In the dead-letter list.
     pub dead: u64,
-    /// Workers that live.
+    /// Workers with a live lease.
     pub workers: u64,
 }
 
-/// Which tasks.
+/// The states in which tasks can be listed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum TaskState {
-    /// Due, and not begun.
+    /// Due, but not claimed yet.
     Ready,
     /// Not due yet.
     Later,
     /// Waiting for other tasks.
     Waiting,
-    /// Failed for good.
+    /// In the dead-letter list.
     Dead,
 }
 
 impl TaskState {
-    fn place(self) -> Place {
+    fn kind(self) -> KeyKind {
         match self {
-            TaskState::Ready => Place::Ready,
-            TaskState::Later => Place::Later,
-            TaskState::Waiting => Place::Wait,
-            TaskState::Dead => Place::Dead,
+            TaskState::Ready => KeyKind::Ready,
+            TaskState::Later => KeyKind::Later,
+            TaskState::Waiting => KeyKind::Wait,
+            TaskState::Dead => KeyKind::Dead,
         }
     }
 }
 
-/// A queue of tasks. It is there as soon as somebody uses it.
+/// A task queue. It is created implicitly on first use.
 #[derive(Clone)]
 pub struct Queue<K: Kv> {
     pub(crate) kv: K,
@@ -131,7 +110,7 @@ impl<K: Kv> Queue<K> {
         Queue::with_clock(kv, name, Arc::new(unix_ms))
     }
 
-    /// The same, by another clock: milliseconds since 1970.
+    /// Like [`Queue::new`], with a clock that returns Unix time in milliseconds.
     pub fn with_clock(
         kv: &K,
         name: &str,
@@ -145,86 +124,86 @@ impl<K: Kv> Queue<K> {
         (self.clock)()
     }
 
-    /// Puts a task into the queue; answers with its name. One that has a name of its own can be submitted
-    /// again when it is not known whether it was: it is taken once.
+    /// Enqueues a task and returns its ID. A task with an explicit ID is deduplicated, so it is safe to
+    /// submit again after an unknown outcome.
     pub async fn submit(&self, task: NewTask) -> Result<String, TaskError> {
-        let task = self.made(task)?;
-        let after = self.still_to_come(&task.after).await?;
+        let task = self.build_task(task)?;
+        let after = self.unfinished(&task.after).await?;
         let task = Task { after, ..task };
-        let place = match task.after.is_empty() {
+        let key = match task.after.is_empty() {
             true => self.keys.waiting(&task, self.now()),
-            false => self.keys.one(Place::Wait, &task.id),
+            false => self.keys.one(KeyKind::Wait, &task.id),
         };
-        let change = Change::default().put(place, &task);
+        let change = Change::default().put(key, &task);
         if !task.is_named {
-            // The error says whether it happened.
-            change.make_surely(&self.kv).await?;
+            // Not retried: the error tells the caller whether the outcome is unknown.
+            change.commit_known(&self.kv).await?;
             return Ok(task.id);
         }
-        let name = self.keys.one(Place::Name, &task.id);
-        let seconds = NAME_SECONDS + (task.due_ms.saturating_sub(self.now()) / 1_000) as i64;
+        let name = self.keys.one(KeyKind::Name, &task.id);
+        let seconds = NAME_TTL_SECONDS + (task.due_ms.saturating_sub(self.now()) / 1_000) as i64;
         let (_, granted) = self.kv.lease_grant(LeaseId::NONE, seconds).await?;
-        let change = change.if_at(&name, Revision(0)).put_with(name, &false, granted.id);
-        // It is taken once, however often it is tried; the caller may go on with that.
-        for _ in 0..TRIES {
-            if change.clone().make(&self.kv).await? != Made::Perhaps {
+        let change = change.if_unchanged(&name, Revision(0)).put_leased(name, &false, granted.id);
+        // The name deduplicates retries, both ours and the caller's.
+        for _ in 0..MAX_ATTEMPTS {
+            if change.clone().commit(&self.kv).await? != CommitOutcome::Unknown {
                 return Ok(task.id);
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         Err(ClientError::from(RequestError::TimedOut).into())
     }
 
-    /// Those of these tasks that have not succeeded. One that nobody knows would be waited for in vain.
-    async fn still_to_come(&self, names: &[String]) -> Result<Vec<String>, TaskError> {
-        let mut to_come = Vec::new();
+    /// The dependencies that have not succeeded yet. Fails if one does not exist.
+    async fn unfinished(&self, names: &[String]) -> Result<Vec<String>, TaskError> {
+        let mut unfinished = Vec::new();
         for name in names {
-            let found = self.kv.get(self.keys.one(Place::Name, name)).await?.1;
+            let found = self.kv.get(self.keys.one(KeyKind::Name, name)).await?.1;
             let found = found.ok_or_else(|| TaskError::Unknown { name: name.clone() })?;
             if !decode::<bool>(&found)? {
-                to_come.push(name.clone());
+                unfinished.push(name.clone());
             }
         }
-        Ok(to_come)
+        Ok(unfinished)
     }
 
-    /// Puts many tasks into the queue, up to a hundred with one write. They have no names of their own, and
-    /// wait for no others. An error leaves those in the queue that were written before.
+    /// Enqueues many tasks, up to 100 per write. Their `id` and `after` are ignored. After an error, the
+    /// tasks that were already written stay in the queue.
     pub async fn submit_all(
         &self,
         tasks: impl IntoIterator<Item = NewTask>,
     ) -> Result<u64, TaskError> {
-        let mut made = Vec::new();
+        let mut built = Vec::new();
         for task in tasks {
-            made.push(self.made(NewTask { id: None, after: Vec::new(), ..task })?);
+            built.push(self.build_task(NewTask { id: None, after: Vec::new(), ..task })?);
         }
         let now = self.now();
-        made.sort_by_cached_key(|task| self.keys.waiting(task, now));
+        built.sort_by_cached_key(|task| self.keys.waiting(task, now));
         let is_due = |task: &Task| task.due_ms <= now;
-        let mut rest = &made[..];
+        let mut rest = &built[..];
         while let Some(first) = rest.first() {
             let mut size = 0;
-            let together = rest.iter().take(BUNDLE).take_while(|task| {
+            let batch = rest.iter().take(MAX_BUNDLE_TASKS).take_while(|task| {
                 size += size_of(task);
-                size < MOST_BYTES && is_due(task) == is_due(first)
+                size < MAX_BATCH_BYTES && is_due(task) == is_due(first)
             });
-            let (now_written, later) = rest.split_at(together.count().max(1));
+            let (now_written, later) = rest.split_at(batch.count().max(1));
             let change = bundle::put(Change::default(), &self.keys, now_written, now);
-            change.make_surely(&self.kv).await?;
+            change.commit_known(&self.kv).await?;
             rest = later;
         }
-        Ok(made.len() as u64)
+        Ok(built.len() as u64)
     }
 
-    fn made(&self, new: NewTask) -> Result<Task, TaskError> {
+    fn build_task(&self, new: NewTask) -> Result<Task, TaskError> {
         let is_named = new.id.is_some();
         let id = match new.id {
             Some(id) => id,
-            // They ascend, so tasks of the same time keep their order.
+            // The UUIDs increase, so tasks with the same due time keep their order.
             None => self.names.next().unwrap_or_else(|| self.now().to_string()),
         };
         new.after.iter().chain([&id]).try_for_each(|name| check_name(name))?;
-        let delay = new.delay.min(LONGEST_DELAY).as_millis() as u64;
+        let delay = new.delay.min(MAX_DELAY).as_millis() as u64;
         let task = Task {
             id,
             is_named,
@@ -238,57 +217,57 @@ impl<K: Kv> Queue<K> {
             error: String::new(),
         };
         let bytes = size_of(&task);
-        if bytes < MOST_BYTES { Ok(task) } else { Err(TaskError::TooLarge { bytes }) }
+        if bytes < MAX_BATCH_BYTES { Ok(task) } else { Err(TaskError::TooLarge { bytes }) }
     }
 
-    /// How many tasks there are.
+    /// Counts the tasks in each state, and the workers.
     pub async fn counts(&self) -> Result<TaskCounts, TaskError> {
-        // At one revision: tasks go from one place to the next.
-        let range = |place| self.keys.range(place);
-        let (at, waiting) = count(&self.kv, range(Place::Wait), Revision(0)).await?;
-        let single = async |place| Ok::<_, ClientError>(count(&self.kv, range(place), at).await?.1);
-        let shared = async |place| {
-            let keys = names(&self.kv, range(place), at, 0).await?;
-            Ok::<u64, ClientError>(keys.iter().map(|key| share_of(key)).sum())
+        // Read at one revision, because tasks move between states.
+        let range = |kind| self.keys.range(kind);
+        let (at, waiting) = count(&self.kv, range(KeyKind::Wait), Revision(0)).await?;
+        let single = async |kind| Ok::<_, ClientError>(count(&self.kv, range(kind), at).await?.1);
+        let shared = async |kind| {
+            let keys = read_keys(&self.kv, range(kind), at, 0).await?;
+            Ok::<u64, ClientError>(keys.iter().map(|key| task_count(key)).sum())
         };
         Ok(TaskCounts {
-            ready: shared(Place::Ready).await?,
-            later: shared(Place::Later).await?,
+            ready: shared(KeyKind::Ready).await?,
+            later: shared(KeyKind::Later).await?,
             waiting,
-            running: single(Place::Run).await?,
-            dead: single(Place::Dead).await?,
-            workers: single(Place::Worker).await?,
+            running: single(KeyKind::Run).await?,
+            dead: single(KeyKind::Dead).await?,
+            workers: single(KeyKind::Worker).await?,
         })
     }
 
     /// The first tasks in this state, at most so many. An invalid record is listed as a task with
     /// no attempts, whose payload is the record's value.
-    pub async fn list(&self, state: TaskState, most: usize) -> Result<Vec<Task>, TaskError> {
+    pub async fn list(&self, state: TaskState, limit: usize) -> Result<Vec<Task>, TaskError> {
         let mut tasks = Vec::new();
-        for found in read(&self.kv, self.keys.range(state.place()), most as i64).await? {
+        for found in read(&self.kv, self.keys.range(state.kind()), limit as i64).await? {
             tasks.extend(listed(&found));
         }
-        tasks.truncate(most);
+        tasks.truncate(limit);
         Ok(tasks)
     }
 
-    /// Gives a dead task all its attempts again; false if there is none of this name.
+    /// Requeues a dead task with its attempts reset. Returns false if there is none with this ID.
     pub async fn retry(&self, id: &str) -> Result<bool, TaskError> {
-        let Some(found) = self.kv.get(self.keys.one(Place::Dead, id)).await?.1 else {
+        let Some(found) = self.kv.get(self.keys.one(KeyKind::Dead, id)).await?.1 else {
             return Ok(false);
         };
         let now = self.now();
         let task = Task { begun: 0, due_ms: now, ..decode_task(&found)? };
         let change = Change::default().take(&found).put(self.keys.waiting(&task, now), &task);
-        Ok(change.make_surely(&self.kv).await?)
+        Ok(change.commit_known(&self.kv).await?)
     }
 
-    /// Takes a task away that is not being done; false if there is none of this name.
+    /// Removes a task that is not running. Returns false if there is none with this ID.
     pub async fn cancel(&self, id: &str) -> Result<bool, TaskError> {
-        for place in [Place::Wait, Place::Dead, Place::Later, Place::Ready] {
-            let mut range = self.keys.range(place);
+        for kind in [KeyKind::Wait, KeyKind::Dead, KeyKind::Later, KeyKind::Ready] {
+            let mut range = self.keys.range(kind);
             loop {
-                let page = read(&self.kv, range.clone(), PAGE).await?;
+                let page = read(&self.kv, range.clone(), PAGE_KEYS).await?;
                 for found in &page {
                     let tasks = listed(found);
                     if !tasks.iter().any(|task| task.id == id) {
@@ -297,17 +276,16 @@ impl<K: Kv> Queue<K> {
                     let rest: Vec<Task> = tasks.into_iter().filter(|task| task.id != id).collect();
                     let change = Change::default().take(found);
                     let change = bundle::put(change, &self.keys, &rest, self.now());
-                    return Ok(change.make_surely(&self.kv).await?);
+                    return Ok(change.commit_known(&self.kv).await?);
                 }
                 let Some(last) = page.last() else { break };
-                range = behind_key(range, &last.key);
+                range = range_after(range, &last.key);
             }
         }
         Ok(false)
     }
 
-    /// A task at each of these times, as cron writes them (in UTC); it takes the place of an entry of this
-    /// name.
+    /// Creates or replaces a cron entry. `pattern` is evaluated in UTC.
     pub async fn set_cron(
         &self,
         name: &str,
@@ -315,31 +293,32 @@ impl<K: Kv> Queue<K> {
         task: NewTask,
     ) -> Result<CronEntry, TaskError> {
         check_name(name)?;
-        let task = self.made(NewTask { id: Some(name.to_owned()), after: Vec::new(), ..task })?;
+        let task =
+            self.build_task(NewTask { id: Some(name.to_owned()), after: Vec::new(), ..task })?;
         let entry = CronEntry::new(pattern, task, self.now())?;
-        let change = Change::default().put(self.keys.one(Place::Cron, name), &entry);
-        change.make_surely(&self.kv).await?;
+        let change = Change::default().put(self.keys.one(KeyKind::Cron, name), &entry);
+        change.commit_known(&self.kv).await?;
         Ok(entry)
     }
 
-    /// Takes an entry away.
+    /// Removes a cron entry, and returns whether it existed.
     pub async fn remove_cron(&self, name: &str) -> Result<bool, TaskError> {
-        let key = self.keys.one(Place::Cron, name);
+        let key = self.keys.one(KeyKind::Cron, name);
         let Some(found) = self.kv.get(key).await?.1 else { return Ok(false) };
-        Ok(Change::default().take(&found).make_surely(&self.kv).await?)
+        Ok(Change::default().take(&found).commit_known(&self.kv).await?)
     }
 
     /// All entries that have a time to come. Invalid ones are left out: workers move them to the
     /// dead-letter list.
     pub async fn cron(&self) -> Result<Vec<CronEntry>, TaskError> {
-        let entries = read(&self.kv, self.keys.range(Place::Cron), 0).await?;
+        let entries = read(&self.kv, self.keys.range(KeyKind::Cron), 0).await?;
         Ok(entries.iter().filter_map(record_in).collect())
     }
 
-    /// What all workers keep to from now on.
+    /// Sets the limits for all workers of this queue.
     pub async fn set_limits(&self, limits: Limits) -> Result<(), TaskError> {
         let change = Change::default().put(self.keys.single("limits"), &limits);
-        change.make_surely(&self.kv).await?;
+        change.commit_known(&self.kv).await?;
         Ok(())
     }
 }
@@ -348,7 +327,7 @@ fn check_name(name: &str) -> Result<(), TaskError> {
     is_name(name).then_some(()).ok_or_else(|| TaskError::BadName { name: name.to_owned() })
 }
 
-/// As it stands in the store.
+/// The size of the stored JSON, in bytes.
 fn size_of(task: &Task) -> usize {
     serde_json::to_vec(task).map_or(0, |text| text.len())
 }
@@ -358,9 +337,9 @@ fn unix_ms() -> u64 {
 }
 
 /// A hundred years.
-const LONGEST_DELAY: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
-const TRIES: u32 = 20;
-const PAUSE: Duration = Duration::from_millis(200);
-/// A name is not taken a second time for a day.
-pub(crate) const NAME_SECONDS: i64 = 24 * 3_600;
-const PAGE: i64 = 500;
+const MAX_DELAY: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
+const MAX_ATTEMPTS: u32 = 20;
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// How long an explicit ID deduplicates submissions.
+pub(crate) const NAME_TTL_SECONDS: i64 = 24 * 3_600;
+const PAGE_KEYS: i64 = 500;

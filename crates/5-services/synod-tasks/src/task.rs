@@ -1,31 +1,31 @@
-//! What a task is, as people ask for it and as it is stored.
+//! Tasks, as submitted and as stored.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// A task that somebody wants done.
+/// A task to submit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewTask {
-    /// What it is about, for whoever does it.
+    /// The handler's input; opaque to the queue.
     pub payload: String,
-    /// Its own name: a second task of this name is not taken within a day, and others can wait for this one.
-    /// Made up if left out.
+    /// An explicit ID deduplicates submissions for a day, and lets other tasks depend on this one.
+    /// Generated if `None`.
     pub id: Option<String>,
-    /// Not before so long from now.
+    /// The minimum time from submission to the first attempt.
     pub delay: Duration,
-    /// 0 to 9; lower ones are done first.
+    /// 0 to 9; lower values run first.
     pub priority: u8,
-    /// How often it is tried.
+    /// The maximum number of attempts.
     pub attempts: u32,
-    /// The pause behind the first failure. Each further one is twice as long, up to an hour.
+    /// The delay after the first failure. It doubles with each further one, up to an hour.
     pub backoff: Duration,
-    /// Tasks with names of their own that must have succeeded before.
+    /// The explicit IDs of tasks that must succeed first.
     pub after: Vec<String>,
 }
 
 impl NewTask {
-    /// For now, tried five times.
+    /// A task that is due immediately and has five attempts.
     #[must_use]
     pub fn new(payload: impl Into<String>) -> Self {
         NewTask {
@@ -40,44 +40,43 @@ impl NewTask {
     }
 }
 
-/// A task of a queue.
+/// A stored task.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Task {
-    /// Its name.
     pub id: String,
-    /// Whether somebody has chosen its name.
+    /// Whether the submitter chose the ID.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_named: bool,
-    /// What it is about.
+    /// The handler's input; opaque to the queue.
     pub payload: String,
-    /// Lower ones are done first.
+    /// 0 to 9; lower values run first.
     pub priority: u8,
     /// When it is due, in milliseconds since 1970.
     pub due_ms: u64,
-    /// How often it was begun.
+    /// The number of attempts started so far.
     #[serde(default)]
     pub begun: u32,
-    /// How often it may be.
+    /// The maximum number of attempts.
     pub attempts: u32,
-    /// The pause behind its first failure.
+    /// The delay after the first failure.
     pub backoff_ms: u64,
-    /// What must be done before.
+    /// The dependencies that have not succeeded yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<String>,
-    /// How it failed last.
+    /// The error of the last attempt, or empty.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub error: String,
 }
 
 impl Task {
-    /// When it is tried again, after a failure at this time; `None`: never.
-    pub(crate) fn next_try(&self, now: u64) -> Option<u64> {
+    /// When to retry after a failure at `now`; `None` if no attempt is left.
+    pub(crate) fn next_attempt_ms(&self, now: u64) -> Option<u64> {
         let doubled = self.backoff_ms.saturating_mul(1 << self.begun.saturating_sub(1).min(32));
-        (self.begun < self.attempts).then(|| now + doubled.min(LONGEST_PAUSE_MS))
+        (self.begun < self.attempts).then(|| now + doubled.min(MAX_BACKOFF_MS))
     }
 }
 
-const LONGEST_PAUSE_MS: u64 = 3_600_000;
+const MAX_BACKOFF_MS: u64 = 3_600_000;
 
 #[cfg(test)]
 mod tests {
@@ -88,8 +87,8 @@ mod tests {
         let text =
             r#"{"id":"a","payload":"","priority":5,"due_ms":0,"attempts":40,"backoff_ms":1000}"#;
         let task: Task = serde_json::from_str(text).unwrap();
-        let next = |begun| Task { begun, ..task.clone() }.next_try(5);
+        let next = |begun| Task { begun, ..task.clone() }.next_attempt_ms(5);
         assert_eq!((next(1), next(2), next(3)), (Some(1_005), Some(2_005), Some(4_005)));
-        assert_eq!((next(39), next(40)), (Some(LONGEST_PAUSE_MS + 5), None));
+        assert_eq!((next(39), next(40)), (Some(MAX_BACKOFF_MS + 5), None));
     }
 }

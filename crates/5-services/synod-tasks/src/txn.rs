@@ -1,4 +1,4 @@
-//! Transactions on records of tasks.
+//! Transactions and reads on a queue's records.
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -8,32 +8,32 @@ use synod_client::{ClientError, Consistency, Happened, Kv};
 use synod_request::RequestError;
 use synod_request::kv::{self, KeyRange, KeyValue, RangeRequest, TxnOp, TxnOpResult, TxnRequest};
 
-use crate::bundle::BUNDLE;
+use crate::bundle::MAX_BUNDLE_TASKS;
 use crate::queue::TaskError;
 
-/// A change of records, which are JSON.
+/// Builds a transaction whose values are JSON.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Change(kv::Change);
 
-/// What came of it.
+/// The outcome of a transaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Made {
-    Yes,
-    /// Somebody else has changed it first.
-    No,
-    /// Nobody knows: read, then decide.
-    Perhaps,
+pub(crate) enum CommitOutcome {
+    Committed,
+    /// A comparison failed, and nothing was written.
+    Conflict,
+    /// The response was lost; read before retrying.
+    Unknown,
 }
 
 impl Change {
-    /// If this key is as it was at that revision; 0: not there.
-    pub(crate) fn if_at(self, key: &Bytes, seen: Revision) -> Self {
+    /// Requires the key's mod revision to be `seen` (0: the key is absent).
+    pub(crate) fn if_unchanged(self, key: &Bytes, seen: Revision) -> Self {
         Change(self.0.if_unchanged(key.clone(), seen))
     }
 
-    /// Takes away what was found.
+    /// Deletes a key, and requires it to be unchanged since it was read.
     pub(crate) fn take(self, found: &KeyValue) -> Self {
-        self.if_at(&found.key, found.mod_revision).delete(found.key.clone())
+        self.if_unchanged(&found.key, found.mod_revision).delete(found.key.clone())
     }
 
     pub(crate) fn delete(self, key: Bytes) -> Self {
@@ -49,35 +49,35 @@ impl Change {
         Change(self.0.put(key, value))
     }
 
-    /// A record that goes with a lease.
-    pub(crate) fn put_with(self, key: Bytes, record: &impl Serialize, lease: LeaseId) -> Self {
+    /// Writes a record that expires with `lease`.
+    pub(crate) fn put_leased(self, key: Bytes, record: &impl Serialize, lease: LeaseId) -> Self {
         Change(self.0.put_leased(key, encode(record), lease))
     }
 
-    /// A record that is there, and goes with the lease that it has.
+    /// Overwrites an existing record and keeps its lease.
     pub(crate) fn replace(self, key: Bytes, record: &impl Serialize) -> Self {
         Change(self.0.replace(key, encode(record)))
     }
 
-    pub(crate) async fn make<K: Kv>(self, kv: &K) -> Result<Made, ClientError> {
-        Ok(self.make_and_read(kv, std::iter::empty()).await?.0)
+    pub(crate) async fn commit<K: Kv>(self, kv: &K) -> Result<CommitOutcome, ClientError> {
+        Ok(self.commit_and_read(kv, std::iter::empty()).await?.0)
     }
 
-    /// The same for a change that must be known to be made or not.
-    pub(crate) async fn make_surely<K: Kv>(self, kv: &K) -> Result<bool, ClientError> {
-        match self.make(kv).await? {
-            Made::Yes => Ok(true),
-            Made::No => Ok(false),
-            Made::Perhaps => Err(RequestError::TimedOut.into()),
+    /// Like `commit`, but an unknown outcome is an error.
+    pub(crate) async fn commit_known<K: Kv>(self, kv: &K) -> Result<bool, ClientError> {
+        match self.commit(kv).await? {
+            CommitOutcome::Committed => Ok(true),
+            CommitOutcome::Conflict => Ok(false),
+            CommitOutcome::Unknown => Err(RequestError::TimedOut.into()),
         }
     }
 
-    /// The same, with the revisions at which these keys were written by it.
-    pub(crate) async fn make_and_read<'a, K: Kv>(
+    /// Like `commit`, and also returns the new mod revisions of the `written` keys.
+    pub(crate) async fn commit_and_read<'a, K: Kv>(
         self,
         kv: &K,
         written: impl Iterator<Item = &'a Bytes>,
-    ) -> Result<(Made, Vec<Revision>), ClientError> {
+    ) -> Result<(CommitOutcome, Vec<Revision>), ClientError> {
         let read = |key: &Bytes| {
             let range = KeyRange::one(key.clone());
             TxnOp::Range(RangeRequest { range, keys_only: true, ..RangeRequest::default() })
@@ -90,29 +90,34 @@ impl Change {
                     TxnOpResult::Range(found) => found.kvs.first().map(|found| found.mod_revision),
                     _ => None,
                 };
-                Ok((Made::Yes, result.responses.iter().filter_map(revision).collect()))
+                Ok((
+                    CommitOutcome::Committed,
+                    result.responses.iter().filter_map(revision).collect(),
+                ))
             }
-            Ok(_) => Ok((Made::No, Vec::new())),
-            Err(error) if error.happened() == Happened::Unknown => Ok((Made::Perhaps, Vec::new())),
+            Ok(_) => Ok((CommitOutcome::Conflict, Vec::new())),
+            Err(error) if error.happened() == Happened::Unknown => {
+                Ok((CommitOutcome::Unknown, Vec::new()))
+            }
             Err(error) => Err(error),
         }
     }
 }
 
-/// The first of these, as many as a request has room for: one at least.
-pub(crate) fn together(found: &[KeyValue]) -> &[KeyValue] {
+/// The longest prefix that fits into one request, but at least one record.
+pub(crate) fn fitting_prefix(found: &[KeyValue]) -> &[KeyValue] {
     let mut bytes = 0;
     let fits = found.iter().take_while(|found| {
         bytes += found.value.len();
-        bytes < MOST_BYTES
+        bytes < MAX_BATCH_BYTES
     });
     &found[..fits.count().max(1).min(found.len())]
 }
 
 /// A request has 1.5 MiB at most.
-pub(crate) const MOST_BYTES: usize = 1024 * 1024;
+pub(crate) const MAX_BATCH_BYTES: usize = 1024 * 1024;
 
-/// Records of a range, in order; at most so many, 0 for all.
+/// Reads up to `limit` records in key order (0: all).
 pub(crate) async fn read<K: Kv>(
     kv: &K,
     range: KeyRange,
@@ -122,10 +127,10 @@ pub(crate) async fn read<K: Kv>(
     Ok(kv.range(request, Consistency::Linearizable).await?.1.kvs)
 }
 
-/// These keys, as far as they are there.
+/// Reads those of `keys` that exist.
 pub(crate) async fn read_each<K: Kv>(kv: &K, keys: &[Bytes]) -> Result<Vec<KeyValue>, ClientError> {
     let mut all = Vec::new();
-    for keys in keys.chunks(BUNDLE) {
+    for keys in keys.chunks(MAX_BUNDLE_TASKS) {
         let read = |key: &Bytes| {
             let range = KeyRange::one(key.clone());
             TxnOp::Range(RangeRequest { range, ..RangeRequest::default() })
@@ -141,7 +146,7 @@ pub(crate) async fn read_each<K: Kv>(kv: &K, keys: &[Bytes]) -> Result<Vec<KeyVa
     Ok(all)
 }
 
-/// How many keys a range has at this revision; 0: now. And which that is.
+/// Returns the store's revision, and the number of keys in a range at `revision` (0: the latest).
 pub(crate) async fn count<K: Kv>(
     kv: &K,
     range: KeyRange,
@@ -152,8 +157,8 @@ pub(crate) async fn count<K: Kv>(
     Ok((header.revision, found.count.unsigned_abs()))
 }
 
-/// The names of the keys of a range at this revision, 0: now; at most so many, 0 for all.
-pub(crate) async fn names<K: Kv>(
+/// Reads up to `limit` keys (0: all) without their values, at `revision` (0: the latest).
+pub(crate) async fn read_keys<K: Kv>(
     kv: &K,
     range: KeyRange,
     revision: Revision,
@@ -169,7 +174,7 @@ fn encode(record: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(record).expect("records have names for keys")
 }
 
-/// What a record says.
+/// Parses a record's JSON.
 pub(crate) fn decode<T: DeserializeOwned>(found: &KeyValue) -> Result<T, TaskError> {
     serde_json::from_slice(&found.value).map_err(|error| TaskError::Damaged {
         key: String::from_utf8_lossy(&found.key).into_owned(),

@@ -1,6 +1,6 @@
-//! A worker: claims tasks, does some at a time, and ends them. It lives as long as its lease; when that is
-//! lost, what it does is dropped at once, because others may begin it anew. A store that has no answer for a
-//! while ends nothing.
+//! A worker claims tasks, runs them concurrently and records their outcomes. If its lease is lost, it
+//! cancels its tasks at once, because other workers may retry them. It tolerates short outages of the
+//! store.
 
 use std::collections::{BTreeSet, HashMap};
 use std::pin::{Pin, pin};
@@ -12,19 +12,19 @@ use synod_request::kv::PutRequest;
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::claim::{Claimed, Held, claim, of_worker};
-use crate::ending;
-use crate::keys::Place;
+use crate::claim::{Claim, ClaimOutcome, claim, claims_of};
+use crate::completion;
+use crate::keys::KeyKind;
+use crate::maintenance;
 use crate::queue::{Queue, TaskError};
 use crate::task::Task;
-use crate::upkeep;
 
-/// How a worker works.
+/// The settings of a worker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WorkerOptions {
-    /// So many tasks at a time.
+    /// The maximum number of concurrent tasks.
     pub slots: usize,
-    /// What it has begun is begun anew so long after its death.
+    /// How long after the worker's death its tasks are retried.
     pub lease_seconds: i64,
 }
 
@@ -35,8 +35,8 @@ impl Default for WorkerOptions {
 }
 
 impl<K: Kv> Queue<K> {
-    /// Does tasks until `stop`, and then those that it has begun. An error of `handle` is a failed attempt;
-    /// so is a panic. The future of a task is dropped when the worker's lease is lost.
+    /// Runs tasks until `stop` completes, then finishes the running ones. An error or panic in `handle` is
+    /// a failed attempt. A task's future is dropped if the worker's lease is lost.
     pub async fn work<F, R>(
         &self,
         options: WorkerOptions,
@@ -52,22 +52,22 @@ impl<K: Kv> Queue<K> {
         while !is_stopped {
             let session = match Session::open(&self.kv, options.lease_seconds).await {
                 Ok(session) => session,
-                Err(error) if !passes(&error) => return Err(error.into()),
+                Err(error) if !is_retryable(&error) => return Err(error.into()),
                 Err(_) => {
                     tokio::select! {
-                        () = sleep(PAUSE) => continue,
+                        () = sleep(RETRY_DELAY) => continue,
                         () = &mut stop => return Ok(()),
                     }
                 }
             };
-            let shift = Shift {
+            let worker = Worker {
                 queue: self,
-                me: session.lease(),
+                lease: session.lease(),
                 slots: options.slots.max(1),
                 tasks: JoinSet::new(),
                 known: HashMap::new(),
-                is_unsure: false,
-                was_unsure: false,
+                has_unknown_claim: false,
+                had_unknown_claim: false,
                 skip: 0,
                 retries: BTreeSet::new(),
                 may_release: false,
@@ -76,9 +76,9 @@ impl<K: Kv> Queue<K> {
             tokio::select! {
                 biased;
                 () = session.lost() => {}
-                worked = shift.work(&handle, stop.as_mut(), &mut is_stopped) => {
+                worked = worker.work(&handle, stop.as_mut(), &mut is_stopped) => {
                     worked?;
-                    // It ends by itself otherwise.
+                    // If this fails, the lease expires.
                     drop(session.close().await);
                 }
             }
@@ -87,30 +87,31 @@ impl<K: Kv> Queue<K> {
     }
 }
 
-/// What a worker does under one lease. Its tasks are dropped with it.
-struct Shift<'a, K: Kv> {
+/// A worker's state during one session. Dropping it cancels its tasks.
+struct Worker<'a, K: Kv> {
     queue: &'a Queue<K>,
-    me: LeaseId,
+    lease: LeaseId,
     slots: usize,
-    /// Each says whether it has succeeded; `None` if the store refuses to hear of it.
+    /// Each returns whether it succeeded, or `None` if the store rejected the outcome.
     tasks: JoinSet<Option<bool>>,
-    known: HashMap<Id, Held>,
-    /// The answer to a claim was lost.
-    is_unsure: bool,
-    /// Such a claim may take effect at any later time, and nobody else gives back what a live worker has.
-    was_unsure: bool,
+    known: HashMap<Id, Claim>,
+    /// The response to a claim was lost.
+    has_unknown_claim: bool,
+    /// Such a claim may be applied at any later time, and maintenance does not requeue a live worker's
+    /// tasks.
+    had_unknown_claim: bool,
     /// Tasks that are left to others who claim at the same time.
     skip: usize,
     /// When tasks that have failed here are due again, if that is soon.
     retries: BTreeSet<Instant>,
     /// A task has succeeded here that others may wait for.
     may_release: bool,
-    /// Those are looked at no earlier: there may be very many.
+    /// Rate-limits the scan of dependent tasks, of which there may be many.
     release_at: Instant,
 }
 
-impl<K: Kv> Shift<'_, K> {
-    /// Works until it is told to stop and nothing is left to end.
+impl<K: Kv> Worker<'_, K> {
+    /// Runs until `stop` has completed and all running tasks have finished.
     async fn work<F, R>(
         mut self,
         handle: &F,
@@ -122,33 +123,33 @@ impl<K: Kv> Shift<'_, K> {
         R: Future<Output = Result<(), String>> + Send + 'static,
     {
         let mut ready: Option<Watcher> = None;
-        let mut next_look = Instant::now();
+        let mut next_poll = Instant::now();
         while !*is_stopped || !self.tasks.is_empty() {
-            let is_due = Instant::now() >= next_look;
-            let mut looks_again = false;
+            let is_due = Instant::now() >= next_poll;
+            let mut polls_again = false;
             self.retries.retain(|at| *at > Instant::now());
             let releases = self.may_release && Instant::now() >= self.release_at;
             self.may_release &= !releases;
             if !*is_stopped {
-                match self.look(&mut ready, is_due, releases).await {
+                match self.poll(&mut ready, is_due, releases).await {
                     Ok((begun, again)) => {
-                        looks_again = again;
+                        polls_again = again;
                         begun.into_iter().for_each(|held| self.begin(handle, held));
                     }
-                    // The lease says how long to wait for a store that has no answer.
-                    Err(TaskError::Client(error)) if passes(&error) => {}
+                    // The session decides how long an outage may last.
+                    Err(TaskError::Client(error)) if is_retryable(&error) => {}
                     Err(error) => return Err(error),
                 }
             }
             if is_due {
-                next_look = Instant::now() + UPKEEP;
+                next_poll = Instant::now() + MAINTENANCE_INTERVAL;
             }
-            if looks_again {
+            if polls_again {
                 continue;
             }
             let release = self.may_release.then_some(self.release_at);
             let times = self.retries.first().copied().into_iter().chain(release);
-            let wake_at = times.fold(next_look, Instant::min);
+            let wake_at = times.fold(next_poll, Instant::min);
             let has_room = self.tasks.len() < self.slots;
             let woken = async {
                 match &mut ready {
@@ -171,23 +172,23 @@ impl<K: Kv> Shift<'_, K> {
             };
             if woken.is_err() {
                 ready = None;
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
         Ok(())
     }
 
-    /// What follows from a task's end is not left to the next upkeep: a chain would take a second a link.
+    /// Schedules retries and dependents directly. Waiting for maintenance would cost a second per step.
     fn on_ended(&mut self, ended: Result<(Id, Option<bool>), JoinError>) {
         let id = ended.as_ref().map_or_else(|error| error.id(), |(id, _)| *id);
         let Some(held) = self.known.remove(&id) else { return };
         match ended {
-            // It is still claimed, and must not be taken for a claim that came late.
+            // Still claimed: remember it, so that it is not mistaken for a delayed claim.
             Ok((_, None)) => drop(self.known.insert(id, held)),
             Ok((_, Some(true))) => self.may_release |= held.task.is_named,
             Ok((_, Some(false))) => {
-                let pause = held.task.next_try(0).map(Duration::from_millis);
-                let soon = pause.filter(|pause| *pause < UPKEEP);
+                let pause = held.task.next_attempt_ms(0).map(Duration::from_millis);
+                let soon = pause.filter(|pause| *pause < MAINTENANCE_INTERVAL);
                 self.retries.extend(soon.map(|pause| Instant::now() + pause));
             }
             Err(_) => self
@@ -195,100 +196,104 @@ impl<K: Kv> Shift<'_, K> {
         }
     }
 
-    /// Claims tasks if there is room; whether there may be more at once.
-    async fn look(
+    /// Claims tasks for the free slots. Also returns whether to poll again immediately.
+    async fn poll(
         &mut self,
         ready: &mut Option<Watcher>,
         is_due: bool,
         releases: bool,
-    ) -> Result<(Vec<Held>, bool), TaskError> {
+    ) -> Result<(Vec<Claim>, bool), TaskError> {
         let Queue { kv, keys, .. } = self.queue;
         let now = self.queue.now();
         if ready.is_none() {
-            let sign =
-                PutRequest { key: keys.worker(self.me), lease: self.me, ..Default::default() };
-            kv.put(sign).await?;
-            let range = keys.range(Place::Ready);
+            let registration = PutRequest {
+                key: keys.worker(self.lease),
+                lease: self.lease,
+                ..Default::default()
+            };
+            kv.put(registration).await?;
+            let range = keys.range(KeyKind::Ready);
             let spec = WatchSpec { range, no_delete: true, ..WatchSpec::default() };
             *ready = Some(kv.watch(spec).await?);
         }
-        if is_due && upkeep::is_due(kv, keys, self.me, now).await? {
-            upkeep::keep(kv, keys, now).await?;
+        if is_due && maintenance::is_due(kv, keys, self.lease, now).await? {
+            maintenance::run(kv, keys, now).await?;
         } else if releases {
             let began = Instant::now();
-            upkeep::release_waiting(kv, keys, now).await?;
-            self.release_at = began + began.elapsed() * RELEASE_SHARE;
+            maintenance::release_waiting(kv, keys, now).await?;
+            self.release_at = began + began.elapsed() * RELEASE_INTERVAL_FACTOR;
         }
-        if self.is_unsure || self.was_unsure && is_due {
-            let mine = of_worker(kv, keys, self.me).await?;
-            self.is_unsure = false;
-            let is_new = |held: &Held| !self.known.values().any(|known| known == held);
-            let begun: Vec<Held> = mine.into_iter().filter(is_new).collect();
+        if self.has_unknown_claim || self.had_unknown_claim && is_due {
+            let mine = claims_of(kv, keys, self.lease).await?;
+            self.has_unknown_claim = false;
+            let is_new = |held: &Claim| !self.known.values().any(|known| known == held);
+            let begun: Vec<Claim> = mine.into_iter().filter(is_new).collect();
             if !begun.is_empty() {
                 return Ok((begun, true));
             }
         }
         let free = self.slots.saturating_sub(self.tasks.len());
-        // One claim for several takes as long as one for one.
+        // Wait for more free slots: claiming several tasks costs the same as claiming one.
         if free == 0 || free <= self.slots / 4 && !is_due {
             return Ok((Vec::new(), false));
         }
-        match claim(kv, keys, self.me, free, self.skip, now).await? {
-            Claimed::Tasks(claimed) => {
+        match claim(kv, keys, self.lease, free, self.skip, now).await? {
+            ClaimOutcome::Tasks(claimed) => {
                 self.skip = 0;
                 Ok((claimed, false))
             }
-            Claimed::Nothing => {
+            ClaimOutcome::Nothing => {
                 self.skip = 0;
                 Ok((Vec::new(), false))
             }
-            Claimed::Again => {
-                self.skip = (self.skip + free) % MOST_SKIPPED;
+            ClaimOutcome::Conflict => {
+                self.skip = (self.skip + free) % MAX_SKIPPED;
                 Ok((Vec::new(), true))
             }
-            Claimed::Perhaps => {
-                (self.is_unsure, self.was_unsure) = (true, true);
-                sleep(PAUSE).await;
+            ClaimOutcome::Unknown => {
+                (self.has_unknown_claim, self.had_unknown_claim) = (true, true);
+                sleep(RETRY_DELAY).await;
                 Ok((Vec::new(), true))
             }
         }
     }
 
-    fn begin<F, R>(&mut self, handle: &F, held: Held)
+    fn begin<F, R>(&mut self, handle: &F, held: Claim)
     where
         F: Fn(Task) -> R,
         R: Future<Output = Result<(), String>> + Send + 'static,
     {
-        let doing = handle(held.task.clone());
+        let execution = handle(held.task.clone());
         let (queue, task) = (self.queue.clone(), held.clone());
-        let doing = self.tasks.spawn(async move {
-            let outcome = doing.await;
+        let execution = self.tasks.spawn(async move {
+            let outcome = execution.await;
             loop {
                 let (kv, keys) = (&queue.kv, &queue.keys);
-                let told = match &outcome {
-                    Ok(()) => ending::succeed(kv, keys, &task).await,
-                    Err(reason) => ending::fail(kv, keys, &task, reason, queue.now()).await,
+                let recorded = match &outcome {
+                    Ok(()) => completion::succeed(kv, keys, &task).await,
+                    Err(reason) => completion::fail(kv, keys, &task, reason, queue.now()).await,
                 };
-                match told {
-                    // As long as the lease lives nobody else will say it.
-                    Err(TaskError::Client(error)) if passes(&error) => sleep(PAUSE).await,
-                    told => return told.ok().map(|()| outcome.is_ok()),
+                match recorded {
+                    // While the lease is alive, only this worker can record the outcome.
+                    Err(TaskError::Client(error)) if is_retryable(&error) => {
+                        sleep(RETRY_DELAY).await
+                    }
+                    recorded => return recorded.ok().map(|()| outcome.is_ok()),
                 }
             }
         });
-        self.known.insert(doing.id(), held);
+        self.known.insert(execution.id(), held);
     }
 }
 
-/// Whether it is worth to go on: not if the worker may not do this, say. A lease that has ended ends the
-/// shift.
-fn passes(error: &ClientError) -> bool {
+/// False for permanent errors such as a missing permission. An expired lease only ends the session.
+fn is_retryable(error: &ClientError) -> bool {
     error.advice() != Advice::Fix || error.is_lease_not_found()
 }
 
-/// Behind an error of the store.
-const PAUSE: Duration = Duration::from_millis(200);
-const UPKEEP: Duration = Duration::from_secs(1);
-/// Of a worker's time one part in so many may go to tasks that wait for others.
-const RELEASE_SHARE: u32 = 10;
-const MOST_SKIPPED: usize = 128;
+/// After a failed request.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Limits scans of dependent tasks to a tenth of a worker's time.
+const RELEASE_INTERVAL_FACTOR: u32 = 10;
+const MAX_SKIPPED: usize = 128;

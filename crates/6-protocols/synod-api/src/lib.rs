@@ -1,8 +1,8 @@
 //! Client APIs as functions: decoded requests in, domain requests out; domain replies in, messages
 //! out.
 //!
-//! `etcd` is the first. Its conversions are pure, so the simulator uses them, too; only
-//! `etcd::service` is async, and no more than glue. Sockets, TLS and HTTP belong to `synod-server`.
+//! The conversions are pure, so the simulator uses them too. Only `etcd::service` is async, and it is only
+//! glue. Sockets, TLS and HTTP belong to the server.
 
 pub mod consul;
 pub mod dns;

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::{Args, Subcommand};
 use hyper::StatusCode;
-use synod::alerts::{Alert, AlertError, Alerts, Board, Rule, State, Webhook};
+use synod::alerts::{Alert, AlertError, Alerts, Overview, Rule, State, Webhook};
 use synod::client::Access;
 use synod_base::address;
 
@@ -178,7 +178,7 @@ pub async fn board(
     endpoints: &[String],
     access: &Access,
     timeout: Duration,
-) -> Result<Option<Board>, String> {
+) -> Result<Option<Overview>, String> {
     let mut reason = String::new();
     for endpoint in address::endpoints(endpoints) {
         let user = access.credentials.as_ref();
@@ -204,7 +204,7 @@ pub async fn board(
     Err(reason)
 }
 
-fn print_alerts(board: &Board) -> io::Result<()> {
+fn print_alerts(board: &Overview) -> io::Result<()> {
     let row = |alert: &Alert| {
         let state = match alert.state {
             State::Pending => "pending",
@@ -228,7 +228,7 @@ fn print_alerts(board: &Board) -> io::Result<()> {
     Ok(())
 }
 
-fn print_rules(board: &Board) -> io::Result<()> {
+fn print_rules(board: &Overview) -> io::Result<()> {
     let mut rows = vec![["NAME", "RULE", "SILENT UNTIL (UTC)"].map(plain).to_vec()];
     for rule in &board.rules {
         let until = rule.silenced_until_ms.map(date).unwrap_or_default();
@@ -240,7 +240,7 @@ fn print_rules(board: &Board) -> io::Result<()> {
 }
 
 /// Of all that keeps an alert from being told.
-fn warn(board: &Board) {
+fn warn(board: &Overview) {
     let webhook =
         board.webhook_error.iter().map(|error| format!("webhook delivery failed: {error}"));
     let blind = board

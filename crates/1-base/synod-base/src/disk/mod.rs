@@ -1,8 +1,7 @@
-//! The `Disk` trait: the one door from Synod's own files to a file system.
+//! The `Disk` trait, through which Synod accesses all of its own files.
 //!
-//! Two worlds implement it: [`RealDisk`] over the operating system, and [`VirtualDisk`], which lives
-//! in memory, is driven by a seed, and can lose what was not synced, tear writes, run full, fail.
-//! What each call makes durable is the contract; the rest of Synod relies on nothing beyond it:
+//! [`RealDisk`] uses the operating system. [`VirtualDisk`] is in memory and driven by a seed; it can lose
+//! unsynced data, tear writes, fill up and fail. Synod relies only on these durability guarantees:
 //!
 //! - `write_at` makes nothing durable. After a crash any subset of 512-byte sectors of un-synced
 //!   writes may have survived.

@@ -1,14 +1,14 @@
-//! A branch page that is being filled: the first key of each page below, and that page.
+//! Builds branch pages, which hold the first key and page ID of each child.
 //!
-//! bbolt wants two pages at least below each branch, or it fails when it later takes keys out there. So a
-//! full one is written without its last entry, which begins the next.
+//! bbolt needs at least two children per branch, or later deletions fail. A full branch is therefore
+//! written without its last entry, which starts the next one.
 
 use std::io::{self, Write};
 
 use super::PAGE_BYTES;
 use super::page::{ELEMENT_BYTES, HEADER_BYTES, PageId, PageKind, PageWriter};
 
-/// One page below.
+/// A reference to a child page.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub first_key: Vec<u8>,
@@ -25,7 +25,7 @@ pub(super) struct Branch {
 }
 
 impl Branch {
-    /// Adds a page below; what comes back is a page of this level that was full, for the level above.
+    /// Adds a child. If that flushes a full page, returns its entry for the parent level.
     pub fn push<W: Write>(
         &mut self,
         entry: Entry,
@@ -43,8 +43,8 @@ impl Branch {
         Ok(full)
     }
 
-    /// What the level above is told at the end: the page of this level, or the only one below. There is an
-    /// entry.
+    /// Returns the last entry for the parent level: this level's page, or its only child. Must not be
+    /// empty.
     pub fn finish<W: Write>(mut self, pages: &mut PageWriter<W>) -> io::Result<Entry> {
         match self.entries.pop() {
             Some(only) if self.entries.is_empty() && !self.has_siblings => Ok(only),
@@ -62,17 +62,17 @@ impl Branch {
 
     fn write<W: Write>(&mut self, pages: &mut PageWriter<W>) -> io::Result<Entry> {
         let count = self.entries.len();
-        let mut heads = Vec::with_capacity(count * ELEMENT_BYTES);
+        let mut headers = Vec::with_capacity(count * ELEMENT_BYTES);
         let mut keys = Vec::with_capacity(self.key_bytes);
         for (number, entry) in self.entries.iter().enumerate() {
             let at = (count - number) * ELEMENT_BYTES + keys.len();
-            // Keys of a branch are few and short.
-            heads.extend_from_slice(&(at as u32).to_le_bytes());
-            heads.extend_from_slice(&(entry.first_key.len() as u32).to_le_bytes());
-            heads.extend_from_slice(&entry.page.0.to_le_bytes());
+            // The casts cannot overflow: a branch's keys are few and short.
+            headers.extend_from_slice(&(at as u32).to_le_bytes());
+            headers.extend_from_slice(&(entry.first_key.len() as u32).to_le_bytes());
+            headers.extend_from_slice(&entry.page.0.to_le_bytes());
             keys.extend_from_slice(&entry.first_key);
         }
-        let page = pages.write(PageKind::Branch, count, &[&heads, &keys])?;
+        let page = pages.write(PageKind::Branch, count, &[&headers, &keys])?;
         self.has_siblings = true;
         self.key_bytes = 0;
         let first_key = self.entries.drain(..).next().map(|entry| entry.first_key);

@@ -1,4 +1,4 @@
-//! A database that is read: its heads, its buckets, its pages, each checked before it is believed.
+//! Reads a database. Meta pages, buckets and pages are untrusted, and validated before use.
 
 use std::io;
 
@@ -7,12 +7,12 @@ use thiserror::Error;
 use super::meta::{META_BYTES, Meta};
 use super::page::{ELEMENT_BYTES, HEADER_BYTES, PageHeader, PageId, PageKind, u32_at, u64_at};
 
-/// Bytes that can be read anywhere.
+/// A source of bytes with random access.
 pub trait ReadAt {
-    /// How many there are.
+    /// The total length in bytes.
     fn length(&self) -> u64;
 
-    /// Fills `into` from this place on; an error if there are fewer.
+    /// Fills `into` from `offset`. A short read is an error.
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()>;
 }
 
@@ -32,28 +32,22 @@ impl ReadAt for [u8] {
 /// Why a database cannot be read.
 #[derive(Debug, Error)]
 pub enum DatabaseError {
-    /// The operating system refused.
     #[error("cannot be read: {0}")]
     Io(#[from] io::Error),
-    /// It has no head, or none that is whole.
+    /// Neither meta page is valid.
     #[error("is not a bbolt database: neither of its two meta pages is valid")]
     NoHead,
-    /// Its end is missing.
+    /// The file is shorter than its meta page specifies.
     #[error("is truncated: it has {there} bytes, but its meta page specifies {expected}")]
     Short {
-        /// Bytes that are there.
+        /// The actual length in bytes.
         there: u64,
-        /// Bytes that there must be.
+        /// The required length in bytes.
         expected: u64,
     },
-    /// A page is not what it should be.
+    /// A page failed validation.
     #[error("is corrupt: page {page} {why}")]
-    Page {
-        /// Its number.
-        page: u64,
-        /// What is wrong with it.
-        why: &'static str,
-    },
+    Page { page: u64, why: &'static str },
 }
 
 /// An open database.
@@ -71,7 +65,7 @@ pub struct Bucket(pub(super) Root);
 #[derive(Clone, Debug)]
 pub(super) enum Root {
     Page(PageId),
-    /// A small bucket lies whole in the value of its name.
+    /// A small bucket is stored inside its parent's value.
     Inline(Vec<u8>),
 }
 
@@ -84,7 +78,7 @@ pub(super) struct Page {
 }
 
 impl<'a> Database<'a> {
-    /// Reads the heads. Behind the database there may be more.
+    /// Reads the meta pages. Bytes after the end of the database are ignored.
     pub fn open(source: &'a dyn ReadAt) -> Result<Self, DatabaseError> {
         let meta = read_meta(source)?.ok_or(DatabaseError::NoHead)?;
         let page_bytes = u64::from(meta.page_bytes);
@@ -106,27 +100,27 @@ impl<'a> Database<'a> {
         Bucket(Root::Page(self.root))
     }
 
-    /// Pages that there are, the heads included.
+    /// Includes the meta pages.
     pub(super) fn page_count(&self) -> u64 {
         self.end.0
     }
 
-    /// Reads a page with all that belongs to it.
+    /// Reads a page and its overflow pages.
     pub(super) fn page(&self, id: PageId) -> Result<Page, DatabaseError> {
-        let wrong = |why| DatabaseError::Page { page: id.0, why };
+        let corrupt = |why| DatabaseError::Page { page: id.0, why };
         if id.0 < 2 || id >= self.end {
-            return Err(wrong("is out of range"));
+            return Err(corrupt("is out of range"));
         }
         let offset = id.0 * self.page_bytes;
         let mut bytes = vec![0; self.page_bytes as usize];
         self.source.read_at(offset, &mut bytes)?;
         let header = PageHeader::decode(&bytes);
         if header.id != id {
-            return Err(wrong("has the wrong page number in its header"));
+            return Err(corrupt("has the wrong page number in its header"));
         }
         let run_bytes = (u64::from(header.overflow) + 1) * self.page_bytes;
         if run_bytes > MAX_RUN_BYTES || offset + run_bytes > self.bytes() {
-            return Err(wrong("has an invalid length"));
+            return Err(corrupt("has an invalid length"));
         }
         if header.overflow > 0 {
             bytes.resize(run_bytes as usize, 0);
@@ -138,24 +132,24 @@ impl<'a> Database<'a> {
 }
 
 impl Page {
-    /// Refuses what has no keys.
+    /// Accepts only branch and leaf pages.
     pub fn new(id: PageId, bytes: Vec<u8>) -> Result<Self, DatabaseError> {
-        let wrong = |why| DatabaseError::Page { page: id.0, why };
+        let corrupt = |why| DatabaseError::Page { page: id.0, why };
         if bytes.len() < HEADER_BYTES {
-            return Err(wrong("has a truncated header"));
+            return Err(corrupt("has a truncated header"));
         }
         let header = PageHeader::decode(&bytes);
         let kinds = [PageKind::Branch, PageKind::Leaf];
         let kind = kinds.into_iter().find(|kind| kind.flags() == header.flags);
-        let kind = kind.ok_or_else(|| wrong("is not a branch or leaf page"))?;
+        let kind = kind.ok_or_else(|| corrupt("is not a branch or leaf page"))?;
         let count = usize::from(header.count);
         if HEADER_BYTES + count * ELEMENT_BYTES > bytes.len() {
-            return Err(wrong("has more keys than fit in the page"));
+            return Err(corrupt("has more keys than fit in the page"));
         }
         Ok(Page { id, kind, count, bytes })
     }
 
-    /// A key and the page below it.
+    /// Returns a branch element's key and child page.
     pub fn branch(&self, number: usize) -> Result<(&[u8], PageId), DatabaseError> {
         let at = HEADER_BYTES + number * ELEMENT_BYTES;
         let key_at = at + u32_at(&self.bytes, at) as usize;
@@ -181,7 +175,7 @@ impl Page {
     }
 }
 
-/// The valid head. Where the second one is depends on the size of a page, which the first may not tell.
+/// The newest valid meta page. If the first is corrupt, the second is searched for at every page size.
 fn read_meta(source: &dyn ReadAt) -> Result<Option<Meta>, DatabaseError> {
     let read = |offset: u64| -> Result<Option<Meta>, DatabaseError> {
         let mut bytes = [0; META_BYTES];
@@ -189,7 +183,7 @@ fn read_meta(source: &dyn ReadAt) -> Result<Option<Meta>, DatabaseError> {
             return Ok(None);
         }
         source.read_at(offset, &mut bytes)?;
-        Ok(Meta::decode(&bytes).filter(is_sound))
+        Ok(Meta::decode(&bytes).filter(is_valid))
     };
     let first = read(0)?;
     let seconds = match first {
@@ -206,13 +200,13 @@ fn read_meta(source: &dyn ReadAt) -> Result<Option<Meta>, DatabaseError> {
     Ok(newest)
 }
 
-fn is_sound(meta: &Meta) -> bool {
+fn is_valid(meta: &Meta) -> bool {
     let has_known_size = PAGE_SIZES.contains(&meta.page_bytes.trailing_zeros());
     meta.page_bytes.is_power_of_two() && has_known_size && meta.end.0 < u64::MAX >> 24
 }
 
-/// 512 bytes to 64 KiB, as powers of two: what operating systems have.
+/// Exponents of the page sizes that operating systems use: 512 bytes to 64 KiB.
 const PAGE_SIZES: std::ops::RangeInclusive<u32> = 9..=16;
 
-/// A page is longer than others if its values are, of which a long one has four at most.
+/// Bounds a page with its overflow. Only large values overflow, and such a page has at most four.
 const MAX_RUN_BYTES: u64 = 64 * 1024 * 1024;

@@ -1,16 +1,15 @@
-//! A leaf page that is being filled: keys and values in their order.
+//! Builds leaf pages from sorted keys and values.
 
 use std::io::{self, Write};
 
 use super::PAGE_BYTES;
 use super::page::{ELEMENT_BYTES, HEADER_BYTES, PageId, PageKind, PageWriter};
 
-/// What a value is.
+/// The type of a leaf element.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ValueKind {
-    /// Bytes.
     Plain,
-    /// A bucket: its root and a counter.
+    /// A bucket header: root page and sequence number.
     Bucket,
 }
 
@@ -32,7 +31,7 @@ pub(super) struct Leaf {
 }
 
 impl Leaf {
-    /// Whether there is room for one more of this length. An empty one has room for any.
+    /// Whether an element of this size fits. An empty leaf accepts any size.
     pub fn has_room(&self, bytes: usize) -> bool {
         let used = HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data.len();
         self.elements.is_empty() || used + ELEMENT_BYTES + bytes <= PAGE_BYTES
@@ -53,27 +52,27 @@ impl Leaf {
         Ok(())
     }
 
-    /// Writes it, and begins the next one. The first key stays known until then.
+    /// Writes the page and resets the leaf. `first_key` stays valid until the next push.
     pub fn write<W: Write>(&mut self, pages: &mut PageWriter<W>) -> io::Result<PageId> {
         let count = self.elements.len();
-        let mut heads = Vec::with_capacity(count * ELEMENT_BYTES);
+        let mut headers = Vec::with_capacity(count * ELEMENT_BYTES);
         let mut data_at = 0;
         for (number, (flags, key, value)) in self.elements.drain(..).enumerate() {
-            // Where the key begins is counted from its element.
+            // The key's offset is relative to its element header.
             let at = (count - number) * ELEMENT_BYTES + data_at;
             let at = u32::try_from(at)
                 .map_err(|_| io::Error::other("the data exceeds the bbolt page limit of 4 GiB"))?;
             for field in [flags, at, key, value] {
-                heads.extend_from_slice(&field.to_le_bytes());
+                headers.extend_from_slice(&field.to_le_bytes());
             }
             data_at += key as usize + value as usize;
         }
-        let id = pages.write(PageKind::Leaf, count, &[&heads, &self.data])?;
+        let id = pages.write(PageKind::Leaf, count, &[&headers, &self.data])?;
         self.data.clear();
         Ok(id)
     }
 
-    /// The first key of what was pushed last.
+    /// The first key of the current page, or of the one just written.
     pub fn first_key(&self) -> &[u8] {
         &self.first_key
     }

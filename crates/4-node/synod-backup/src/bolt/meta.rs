@@ -1,25 +1,25 @@
-//! The head pages 0 and 1: where the tree of buckets begins and how many pages there are. A database that is
-//! changed writes them in turn; the one with the greater transaction that checks out is the valid one.
+//! The meta pages 0 and 1, which hold the root page and the page count. bbolt writes them alternately, and
+//! uses the valid one with the higher transaction ID.
 
 use super::page::{HEADER_BYTES, PageId, u32_at, u64_at};
 
-/// What a head page says.
+/// The fields of a meta page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Meta {
     pub page_bytes: u32,
     /// Root of the tree that holds the buckets.
     pub root: PageId,
-    /// Where the free pages are listed; [`NO_FREE_LIST`] if nowhere.
+    /// The page that lists the free pages.
     pub free_list: PageId,
-    /// Every page of the database is below this one.
+    /// The high-water mark: all page IDs are lower.
     pub end: PageId,
     pub transaction: u64,
 }
 
-/// What is read of a head page.
+/// The used part of a meta page.
 pub(super) const META_BYTES: usize = HEADER_BYTES + CONTENT_BYTES;
 
-/// The content of a head page, its checksum included.
+/// Includes the checksum.
 const CONTENT_BYTES: usize = 64;
 const CHECKED_BYTES: usize = 56;
 const MAGIC: u32 = 0xED0C_DAED;
@@ -41,13 +41,13 @@ impl Meta {
         bytes
     }
 
-    /// From a page's first [`META_BYTES`]; `None` if this is no head page, or a damaged one.
+    /// Decodes a page's first [`META_BYTES`]; `None` if it is not a valid meta page.
     pub fn decode(page: &[u8]) -> Option<Self> {
         let bytes = page.get(HEADER_BYTES..META_BYTES)?;
-        let is_whole = u32_at(bytes, 0) == MAGIC
+        let is_valid = u32_at(bytes, 0) == MAGIC
             && u32_at(bytes, 4) == VERSION
             && u64_at(bytes, CHECKED_BYTES) == fnv(&bytes[..CHECKED_BYTES]);
-        is_whole.then(|| Meta {
+        is_valid.then(|| Meta {
             page_bytes: u32_at(bytes, 8),
             root: PageId(u64_at(bytes, 16)),
             free_list: PageId(u64_at(bytes, 32)),

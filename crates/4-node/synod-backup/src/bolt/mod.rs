@@ -1,7 +1,7 @@
 //! bbolt's file format, version 2: a B+tree in pages, with a tree of its own for each bucket.
 //!
-//! Written here from the first key to the last in one go, read in the same order; there is no changing of a
-//! file. `docs/formats/snapshot.md` says what of the format is relied on.
+//! Files are written and read sequentially in key order, and never modified. `docs/formats/snapshot.md`
+//! lists the parts of the format that Synod relies on.
 
 mod branch;
 mod database;
@@ -14,7 +14,7 @@ mod writer;
 
 pub use database::{Bucket, Database, DatabaseError, ReadAt};
 pub use walk::{Step, Visit};
-pub use writer::{BucketWriter, DatabaseWriter, Shape};
+pub use writer::{BucketWriter, DatabaseWriter, Layout};
 
 #[cfg(test)]
 mod tests;

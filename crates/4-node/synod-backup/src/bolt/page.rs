@@ -1,5 +1,5 @@
-//! A page: 16 bytes that say what it is, then its elements, then what they point to. One with more than
-//! fits a page goes on over the next ones (`overflow`).
+//! The page layout: a 16-byte header, element headers, then their data. Content that does not fit continues
+//! in overflow pages.
 
 use std::io::{self, Write};
 
@@ -12,13 +12,13 @@ pub(super) struct PageId(pub u64);
 /// What a page holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum PageKind {
-    /// Keys and the pages below them.
+    /// Keys and child page IDs.
     Branch,
     /// Keys and values.
     Leaf,
-    /// Where everything begins.
+    /// The root page ID and the page count.
     Meta,
-    /// Pages that may be written anew.
+    /// The IDs of reusable pages.
     FreeList,
 }
 
@@ -38,9 +38,9 @@ impl PageKind {
 pub(super) struct PageHeader {
     pub id: PageId,
     pub flags: u16,
-    /// Elements.
+    /// The number of elements.
     pub count: u16,
-    /// Pages behind the first that belong to it.
+    /// The number of additional pages that follow this one.
     pub overflow: u32,
 }
 
@@ -58,7 +58,7 @@ impl PageHeader {
         bytes
     }
 
-    /// From the first bytes of a page, of which there must be enough.
+    /// `bytes` must have at least `HEADER_BYTES`.
     pub fn decode(bytes: &[u8]) -> Self {
         PageHeader {
             id: PageId(u64_at(bytes, 0)),
@@ -69,7 +69,7 @@ impl PageHeader {
     }
 }
 
-/// Pages on their way out, one behind the other.
+/// Writes pages sequentially and assigns their IDs.
 pub(super) struct PageWriter<W> {
     out: W,
     next: PageId,
@@ -85,7 +85,7 @@ impl<W: Write> PageWriter<W> {
         self.next
     }
 
-    /// Writes a page of so many elements, and fills it up.
+    /// Writes a page with `count` elements, padded with zeros.
     pub fn write(&mut self, kind: PageKind, count: usize, parts: &[&[u8]]) -> io::Result<PageId> {
         let id = self.next;
         let bytes = HEADER_BYTES + parts.iter().map(|part| part.len()).sum::<usize>();
@@ -106,14 +106,14 @@ impl<W: Write> PageWriter<W> {
 
 static ZEROS: [u8; PAGE_BYTES] = [0; PAGE_BYTES];
 
-/// A little-endian number at a place that the caller has checked.
+/// Reads a little-endian integer. The caller must have checked the bounds.
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let mut number = [0; 4];
     number.copy_from_slice(&bytes[at..at + 4]);
     u32::from_le_bytes(number)
 }
 
-/// The same of 64 bits.
+/// Reads a little-endian integer. The caller must have checked the bounds.
 pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     let mut number = [0; 8];
     number.copy_from_slice(&bytes[at..at + 8]);

@@ -1,5 +1,4 @@
-//! What is written is read again, whatever keys there are; and whatever is wrong with a file, reading it
-//! ends.
+//! Databases round-trip with any keys, and reading terminates on any corrupt file.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -12,8 +11,8 @@ use super::*;
 type Keys = BTreeMap<Vec<u8>, Vec<u8>>;
 
 fn write(buckets: &BTreeMap<String, Keys>) -> Vec<u8> {
-    let run = |out: &mut Vec<u8>, shape| {
-        let mut database = DatabaseWriter::begin(out, shape).unwrap();
+    let run = |out: &mut Vec<u8>, layout| {
+        let mut database = DatabaseWriter::begin(out, layout).unwrap();
         for (name, keys) in buckets {
             let mut bucket = database.bucket(name);
             keys.iter().for_each(|(key, value)| bucket.put(key, value).unwrap());
@@ -21,10 +20,10 @@ fn write(buckets: &BTreeMap<String, Keys>) -> Vec<u8> {
         }
         database.finish().unwrap()
     };
-    let shape = run(&mut Vec::new(), Shape::default());
+    let layout = run(&mut Vec::new(), Layout::default());
     let mut file = Vec::new();
-    assert_eq!(run(&mut file, shape), shape);
-    assert_eq!(file.len() as u64, shape.bytes());
+    assert_eq!(run(&mut file, layout), layout);
+    assert_eq!(file.len() as u64, layout.bytes());
     file
 }
 
@@ -78,8 +77,8 @@ fn trees_of_any_height_come_back() {
 fn every_branch_has_two_pages_below_it_or_bbolt_fails_later() {
     for count in (6_900..7_100).chain([60_000]) {
         let file = write(&BTreeMap::from([("key".to_owned(), numbered(count, 100))]));
-        let heads = file.chunks(PAGE_BYTES).map(PageHeader::decode);
-        let mut branches = heads.filter(|head| head.flags == PageKind::Branch.flags());
+        let headers = file.chunks(PAGE_BYTES).map(PageHeader::decode);
+        let mut branches = headers.filter(|head| head.flags == PageKind::Branch.flags());
         assert!(branches.all(|head| head.count >= 2), "{count}");
     }
 }
@@ -116,7 +115,7 @@ fn a_page_that_leads_back_to_itself_ends_the_reading() {
     let mut file = file.clone();
     let page = root.0 as usize * PAGE_BYTES;
     let count = usize::from(PageHeader::decode(&file[page..]).count);
-    // All its pages are itself.
+    // Every child pointer refers to the page itself.
     for element in 0..count {
         let below = page + 16 + element * 16 + 8;
         file[below..below + 8].copy_from_slice(&root.0.to_le_bytes());

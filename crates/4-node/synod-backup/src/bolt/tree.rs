@@ -1,5 +1,5 @@
-//! A tree that grows from its leaves: keys come in their order, each page is written once when it is full,
-//! and what is above it as soon as that is full, too. Memory holds one page of each level.
+//! Bulk-loads a B+tree bottom-up from sorted keys. Each page is written once, when it is full, so only one
+//! page per level is in memory.
 
 use std::io::{self, Write};
 
@@ -7,7 +7,7 @@ use super::branch::{Branch, Entry};
 use super::leaf::{Leaf, ValueKind};
 use super::page::{PageId, PageWriter};
 
-/// A tree on its way out.
+/// A tree that is being written.
 #[derive(Default, Debug)]
 pub(super) struct Tree {
     leaf: Leaf,
@@ -17,7 +17,7 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    /// Adds a key behind all others.
+    /// Appends a key, which must be greater than all previous ones.
     pub fn put<W: Write>(
         &mut self,
         pages: &mut PageWriter<W>,
@@ -35,7 +35,7 @@ impl Tree {
         self.leaf.push(kind, key, value)
     }
 
-    /// Writes what is left; the root.
+    /// Writes the remaining pages and returns the root.
     pub fn finish<W: Write>(mut self, pages: &mut PageWriter<W>) -> io::Result<PageId> {
         if self.branches.is_empty() {
             // The only leaf, which may be empty.
@@ -60,7 +60,7 @@ impl Tree {
         self.push(pages, 0, Entry { first_key: self.leaf.first_key().to_vec(), page })
     }
 
-    /// Tells a level of a page below, and those above it of the pages that this fills.
+    /// Adds a child at `level`, and propagates full pages upward.
     fn push<W: Write>(
         &mut self,
         pages: &mut PageWriter<W>,

@@ -1,5 +1,5 @@
-//! Going through a tree from its first key to its last. Keys must ascend, pages be reached once and lie no
-//! deeper than a tree of them can be: so it ends, whatever the file says.
+//! In-order traversal of a tree. Key order, page count and depth are checked, so it terminates on any
+//! input.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -7,16 +7,16 @@ use std::ops::ControlFlow;
 use super::database::{Bucket, Database, DatabaseError, Page, Root};
 use super::page::{PageId, PageKind, u64_at};
 
-/// What the visitor of a key says: go on, or enough.
+/// A visitor's result: continue, stop or fail.
 pub type Step<E> = Result<ControlFlow<()>, E>;
 
 /// Called with each key of a bucket and its value.
 pub type Visit<'a, E> = dyn FnMut(&[u8], &[u8]) -> Step<E> + 'a;
 
-/// The same, told whether the value is a bucket.
+/// Like [`Visit`], with a flag that the value is a bucket.
 type VisitAny<'a, E> = dyn FnMut(&[u8], bool, &[u8]) -> Step<E> + 'a;
 
-/// Deeper than any tree whose branches have two pages below them at least.
+/// Deeper than any tree with at least two children per branch.
 const MAX_DEPTH: usize = 64;
 
 impl Database<'_> {
@@ -38,7 +38,7 @@ impl Database<'_> {
         Ok(buckets)
     }
 
-    /// Hands over every key of a bucket with its value, in their order, until one is enough or refused.
+    /// Calls `visit` for each key and value in order, until it breaks or fails.
     pub fn visit<E: From<DatabaseError>>(
         &self,
         bucket: &Bucket,
@@ -69,7 +69,7 @@ impl Database<'_> {
         // Each page with the number of its next element.
         let mut path = vec![(root, 0)];
         while let Some((page, next)) = path.last_mut() {
-            let wrong = |why| DatabaseError::Page { page: page.id.0, why };
+            let corrupt = |why| DatabaseError::Page { page: page.id.0, why };
             if *next == page.count {
                 path.pop();
                 continue;
@@ -78,7 +78,7 @@ impl Database<'_> {
             if page.kind == PageKind::Branch {
                 let (_, below) = page.branch(*next - 1)?;
                 pages_left =
-                    pages_left.checked_sub(1).ok_or_else(|| wrong("is part of a cycle"))?;
+                    pages_left.checked_sub(1).ok_or_else(|| corrupt("is part of a cycle"))?;
                 if path.len() == MAX_DEPTH {
                     return Err(DatabaseError::Page {
                         page: below.0,
@@ -92,7 +92,7 @@ impl Database<'_> {
             let (key, is_bucket, value) = page.leaf(*next - 1)?;
             match &mut last_key {
                 Some(last) if **last >= *key => {
-                    return Err(wrong("has keys that are out of order").into());
+                    return Err(corrupt("has keys that are out of order").into());
                 }
                 Some(last) => {
                     last.clear();

@@ -1,7 +1,7 @@
-//! A database on its way out, bucket by bucket, key by key.
+//! Writes a database sequentially.
 //!
-//! The head pages come first and name the last page, so a database is written twice: once to nowhere, which
-//! gives its [`Shape`], and once in earnest. That also tells how long it is before the first byte leaves.
+//! The meta pages come first but refer to the last page, so writing takes two passes. The first discards
+//! its output and yields the [`Layout`], which also gives the file's length in advance.
 
 use std::io::{self, Write};
 
@@ -11,14 +11,14 @@ use super::meta::Meta;
 use super::page::{PageId, PageKind, PageWriter};
 use super::tree::Tree;
 
-/// How large a database is, and where its root is. The default is that of one that was not written yet.
+/// A database's root page and page count. Use the default for the first pass.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Shape {
+pub struct Layout {
     root: PageId,
     end: PageId,
 }
 
-impl Shape {
+impl Layout {
     /// Length of the file.
     #[must_use]
     pub fn bytes(&self) -> u64 {
@@ -26,23 +26,23 @@ impl Shape {
     }
 }
 
-/// A database on its way out.
+/// Writes one database, bucket by bucket.
 pub struct DatabaseWriter<W> {
     pages: PageWriter<W>,
     buckets: Tree,
 }
 
 impl<W: Write> DatabaseWriter<W> {
-    /// Begins one that will have this shape.
-    pub fn begin(out: W, shape: Shape) -> io::Result<Self> {
+    /// Writes the meta pages for `layout`, and an empty free list.
+    pub fn begin(out: W, layout: Layout) -> io::Result<Self> {
         let mut pages = PageWriter::new(out);
-        // The newer of the two heads is the valid one.
+        // Readers use the meta page with the higher transaction ID.
         for transaction in [2, 1] {
             let meta = Meta {
                 page_bytes: PAGE_BYTES as u32,
-                root: shape.root,
+                root: layout.root,
                 free_list: PageId(2),
-                end: shape.end,
+                end: layout.end,
                 transaction,
             };
             pages.write(PageKind::Meta, 0, &[&meta.encode()])?;
@@ -51,19 +51,19 @@ impl<W: Write> DatabaseWriter<W> {
         Ok(DatabaseWriter { pages, buckets: Tree::default() })
     }
 
-    /// Begins a bucket. Buckets come in the order of their names.
+    /// Starts a bucket. Buckets must be written in name order.
     pub fn bucket<'a>(&'a mut self, name: &'a str) -> BucketWriter<'a, W> {
         BucketWriter { database: self, name, keys: Tree::default() }
     }
 
-    /// Ends it: the shape that it has.
-    pub fn finish(mut self) -> io::Result<Shape> {
+    /// Writes the root bucket and returns the actual layout.
+    pub fn finish(mut self) -> io::Result<Layout> {
         let root = self.buckets.finish(&mut self.pages)?;
-        Ok(Shape { root, end: self.pages.next() })
+        Ok(Layout { root, end: self.pages.next() })
     }
 }
 
-/// A bucket on its way out. It is part of the database once it is finished.
+/// Writes one bucket, which becomes part of the database when it is finished.
 pub struct BucketWriter<'a, W> {
     database: &'a mut DatabaseWriter<W>,
     name: &'a str,
@@ -71,16 +71,16 @@ pub struct BucketWriter<'a, W> {
 }
 
 impl<W: Write> BucketWriter<'_, W> {
-    /// Adds a key. They come in their order.
+    /// Appends a key, which must be greater than all previous ones.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         self.keys.put(&mut self.database.pages, ValueKind::Plain, key, value)
     }
 
-    /// Ends it.
+    /// Writes the remaining pages and adds the bucket to the database.
     pub fn finish(self) -> io::Result<()> {
         let DatabaseWriter { pages, buckets } = self.database;
         let root = self.keys.finish(pages)?;
-        // Its root, and a counter that etcd does not use.
+        // The root page, and a sequence number that etcd does not use.
         let mut value = [0; 16];
         value[..8].copy_from_slice(&root.0.to_le_bytes());
         buckets.put(pages, ValueKind::Bucket, self.name.as_bytes(), &value)

@@ -1,65 +1,59 @@
-//! The buckets `auth`, `authUsers` and `authRoles`: users, roles and what they may, as plain types.
+//! The buckets `auth`, `authUsers` and `authRoles`: users, roles and permissions as plain types.
 
 use bytes::Bytes;
 use prost::Message;
 
 use super::{RecordError, bucket};
 
-/// All that a store knows of users and roles.
+/// A store's authentication state.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Auth {
-    /// Whether anybody is asked who they are.
+    /// Whether clients must authenticate.
     pub enabled: bool,
-    /// Counts its changes.
+    /// Incremented by each change of users or roles.
     pub revision: u64,
-    /// By name.
+    /// Sorted by name.
     pub users: Vec<AuthUser>,
-    /// By name.
+    /// Sorted by name.
     pub roles: Vec<AuthRole>,
 }
 
-/// A user.
+/// A record of the bucket `authUsers`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuthUser {
-    /// Its name.
     pub name: Bytes,
     /// Its password's hash, as bcrypt writes it; empty if it has none.
     pub password_hash: Bytes,
     /// Its roles, by name.
     pub roles: Vec<String>,
-    /// It can only come with a certificate.
+    /// The user can authenticate only with a certificate.
     pub no_password: bool,
 }
 
-/// A role.
+/// A record of the bucket `authRoles`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuthRole {
-    /// Its name.
     pub name: Bytes,
-    /// What it may.
+    /// Excludes stored permissions of an unknown type.
     pub permissions: Vec<AuthPermission>,
 }
 
-/// What a role may do with some keys.
+/// A role's access to a key range.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AuthPermission {
-    /// What.
     pub kind: PermissionKind,
     /// The first key.
     pub key: Bytes,
-    /// The first key beyond, as in a range.
+    /// Exclusive, with the same conventions as in a range request.
     pub range_end: Bytes,
 }
 
-/// What can be allowed.
+/// The type of access, with etcd's numbering.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, prost::Enumeration)]
 #[repr(i32)]
 pub enum PermissionKind {
-    /// Reading.
     Read = 0,
-    /// Writing.
     Write = 1,
-    /// Both.
     ReadWrite = 2,
 }
 
@@ -130,8 +124,8 @@ impl AuthRole {
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, RecordError> {
-        let wrong = |why: String| RecordError { bucket: bucket::AUTH_ROLES, why };
-        let role = Role::decode(value).map_err(|error| wrong(error.to_string()))?;
+        let corrupt = |why: String| RecordError { bucket: bucket::AUTH_ROLES, why };
+        let role = Role::decode(value).map_err(|error| corrupt(error.to_string()))?;
         let permission = |permission: Permission| {
             // etcd stores any number as the type, and an unknown one allows nothing.
             let kind = PermissionKind::try_from(permission.kind).ok()?;

@@ -1,5 +1,5 @@
-//! The bucket `key`: what happened to keys, by revision. A deletion has a mark behind its revision, and of
-//! its value only the key.
+//! The bucket `key`: the history of events, by revision. A deletion has a tombstone mark after its
+//! revision, and its value contains only the key.
 
 use bytes::Bytes;
 use prost::Message;
@@ -9,8 +9,8 @@ use synod_state::kv::{Event, EventKind, KeyValue};
 
 use super::{RecordError, bucket, read_revision, revision_value};
 
-/// Behind the revision of a deletion.
-const DELETED: u8 = b't';
+/// Follows the revision in the key of a deletion.
+const TOMBSTONE_MARK: u8 = b't';
 
 /// A record of the bucket.
 pub(crate) enum EventRecord {
@@ -25,12 +25,12 @@ pub(crate) fn event_key(sub: u32, event: &Event) -> Vec<u8> {
     let mut key = revision_value(event.kv.mod_revision).to_vec();
     key[9..].copy_from_slice(&u64::from(sub).to_be_bytes());
     if event.kind == EventKind::Delete {
-        key.push(DELETED);
+        key.push(TOMBSTONE_MARK);
     }
     key
 }
 
-/// Its value.
+/// Encodes an event as an `mvccpb.KeyValue`.
 pub(crate) fn event_value(event: Event) -> Vec<u8> {
     let KeyValue { key, create_revision, mod_revision, version, value, lease } = event.kv;
     let kv = match event.kind {
@@ -47,22 +47,22 @@ pub(crate) fn event_value(event: Event) -> Vec<u8> {
     kv.encode_to_vec()
 }
 
-/// The event of a key and its value.
+/// Decodes a record of this bucket.
 pub(crate) fn read_event(key: &[u8], value: &[u8]) -> Result<EventRecord, RecordError> {
-    let wrong = |why: String| RecordError { bucket: bucket::KEY, why };
+    let corrupt = |why: String| RecordError { bucket: bucket::KEY, why };
     let revision = read_revision(bucket::KEY, key)?;
     let (sub, kind) = match key.get(9..).and_then(|rest| rest.split_first_chunk()) {
         Some((sub, [])) => (u64::from_be_bytes(*sub), EventKind::Put),
-        Some((sub, [DELETED])) => (u64::from_be_bytes(*sub), EventKind::Delete),
-        _ => return Err(wrong(format!("invalid key length: {} bytes", key.len()))),
+        Some((sub, [TOMBSTONE_MARK])) => (u64::from_be_bytes(*sub), EventKind::Delete),
+        _ => return Err(corrupt(format!("invalid key length: {} bytes", key.len()))),
     };
     let sub = u32::try_from(sub)
-        .map_err(|_| wrong(format!("invalid event number {sub} in revision {revision}")))?;
+        .map_err(|_| corrupt(format!("invalid event number {sub} in revision {revision}")))?;
     if value.is_empty() {
         return Ok(EventRecord::Revision(revision));
     }
     let kv = mvccpb::KeyValue::decode(Bytes::copy_from_slice(value))
-        .map_err(|error| wrong(format!("event {revision}.{sub}: {error}")))?;
+        .map_err(|error| corrupt(format!("event {revision}.{sub}: {error}")))?;
     let kv = match kind {
         EventKind::Put => KeyValue {
             key: kv.key,
@@ -79,7 +79,7 @@ pub(crate) fn read_event(key: &[u8], value: &[u8]) -> Result<EventRecord, Record
     if kv.mod_revision != revision {
         let why =
             format!("event {revision}.{sub} has the mismatched mod revision {}", kv.mod_revision);
-        return Err(wrong(why));
+        return Err(corrupt(why));
     }
     Ok(EventRecord::Event(sub, Event { kind, kv }))
 }

@@ -1,5 +1,5 @@
-//! The bucket `lease`: by their ids, with the time that was granted. What is left of it etcd notes only now
-//! and then; whoever leads next grants it anew.
+//! The bucket `lease`: granted TTLs by lease ID. etcd checkpoints the remaining TTL only occasionally, and
+//! a new leader restarts it.
 
 use prost::Message;
 use synod_base::LeaseId;

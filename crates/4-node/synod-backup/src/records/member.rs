@@ -1,5 +1,5 @@
-//! The bucket `members`, and what `meta` says of who votes: JSON, as etcd has it. Who restores a snapshot
-//! throws it away; it is for people who look into a backup.
+//! The bucket `members` and the `confState` record, in etcd's JSON. A restore ignores them; they are for
+//! inspecting a backup.
 
 use serde_json::{Value, json};
 use synod_base::NodeId;
@@ -10,7 +10,7 @@ pub(crate) fn member_key(id: NodeId) -> String {
     format!("{:x}", id.0)
 }
 
-/// Its value.
+/// Encodes a member as JSON.
 pub(crate) fn member_value(member: &Member) -> String {
     let urls = |urls: &[String]| -> Vec<String> {
         let url = |url: &String| match url.contains("://") {
@@ -32,7 +32,7 @@ pub(crate) fn member_value(member: &Member) -> String {
     fields.to_string()
 }
 
-/// Who votes, and who only listens.
+/// The IDs of the voters and learners, as JSON.
 pub(crate) fn conf_state(members: &[Member]) -> String {
     let ids = |is_learner: bool| -> Vec<u64> {
         members.iter().filter(|m| m.is_learner == is_learner).map(|m| m.id.0).collect()

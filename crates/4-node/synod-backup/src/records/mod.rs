@@ -1,5 +1,4 @@
-//! What etcd keeps in the buckets of its database, and its records as plain types. etcd 3.4 knows fewer of
-//! them and passes over the others.
+//! etcd's buckets and records as plain types. etcd 3.4 ignores the ones that it does not know.
 
 mod auth;
 mod event;
@@ -37,12 +36,10 @@ pub(crate) mod meta_key {
     pub const TERM: &str = "term";
 }
 
-/// Why a record is not understood.
+/// A record is corrupt.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a record in bucket {bucket} is corrupt: {why}")]
 pub struct RecordError {
-    /// Where it is.
     pub bucket: &'static str,
-    /// What is wrong.
     pub why: String,
 }

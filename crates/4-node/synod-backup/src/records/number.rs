@@ -1,10 +1,11 @@
-//! Numbers of the buckets `meta` and `auth`: 8 bytes, the highest first; revisions as in the bucket `key`.
+//! Values in the buckets `meta` and `auth`: big-endian 64-bit integers, and revisions as in the bucket
+//! `key`.
 
 use synod_base::Revision;
 
 use super::RecordError;
 
-/// A number that is there.
+/// Decodes exactly eight bytes.
 pub(crate) fn read_number(bucket: &'static str, value: &[u8]) -> Result<u64, RecordError> {
     let why =
         || RecordError { bucket, why: format!("invalid number length: {} bytes", value.len()) };
@@ -19,7 +20,7 @@ pub(crate) fn revision_value(revision: Revision) -> [u8; 17] {
     value
 }
 
-/// The same, read.
+/// Decodes the main revision, and ignores the sub revision.
 pub(crate) fn read_revision(bucket: &'static str, value: &[u8]) -> Result<Revision, RecordError> {
     let main = value.get(..8).filter(|_| value.get(8) == Some(&b'_'));
     let main = main.and_then(|main| main.try_into().ok()).map(i64::from_be_bytes);

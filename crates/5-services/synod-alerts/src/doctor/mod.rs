@@ -1,81 +1,82 @@
-//! What is wrong with a cluster now and what to do about it, from what somebody has asked of it.
+//! The analysis behind `synod doctor`: turns data collected from a cluster into findings with advice.
 //!
-//! Nodes are judged by their metrics (`nodes.rs`), which they give without a leader and without a password.
-//! What runs on them is in `work.rs`.
+//! `nodes.rs` checks the nodes' metrics, which are available without a leader or a password. `workloads.rs`
+//! checks services, task queues and alerts.
 
 mod nodes;
-mod work;
+mod workloads;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::Serialize;
-use synod_registry::{RouterNote, Service};
+use synod_registry::{RouterStatus, Service};
 use synod_request::Member;
 
-use crate::board::Board;
-use crate::page::Page;
+use crate::overview::Overview;
+use crate::scrape::Scrape;
 
-/// All that was found out about a cluster.
+#[allow(deprecated, reason = "re-exports released names")]
+pub use crate::deprecated::{Examination, Examined};
+
+/// The data collected from a cluster.
 #[derive(Debug, Default)]
-pub struct Examination {
-    /// The members; if nobody tells them, the endpoints that were given.
-    pub nodes: Vec<Examined>,
-    /// The registry.
+pub struct Diagnostics {
+    /// The members, or the configured endpoints if the member list is unavailable.
+    pub nodes: Vec<NodeDiagnostics>,
     pub services: BTreeMap<String, Arc<Service>>,
-    /// Ids of instances whose drain did not end while it was watched, and who still uses them.
+    /// The IDs of instances whose drain did not finish during collection, and the routers that use them.
     pub drains: Vec<(String, Vec<String>)>,
-    /// What the nodes say as routers.
-    pub routers: Vec<RouterNote>,
+    /// The router status that each node publishes.
+    pub routers: Vec<RouterStatus>,
     /// Queues that have dead tasks, and how many.
     pub dead_tasks: Vec<(String, u64)>,
-    /// The alerts.
-    pub board: Board,
-    /// What could not be looked at, and why.
+    pub board: Overview,
+    /// What could not be collected, and the error.
     pub unseen: Vec<(&'static str, String)>,
 }
 
-/// One node.
+/// The data collected from one node.
 #[derive(Debug)]
-pub struct Examined {
-    /// Where it was asked; empty if it has never said where it listens.
+pub struct NodeDiagnostics {
+    /// Empty if the member has never published a client URL.
     pub endpoint: String,
-    /// Who it is, if anybody has told.
+    /// `None` if the member list is unavailable.
     pub member: Option<Member>,
-    /// Its metrics, and the same again a second after all nodes had given theirs; or why there are none.
-    pub pages: Result<[Page; 2], String>,
+    /// Two scrapes, the second taken a second after all nodes returned the first; or the error.
+    pub pages: Result<[Scrape; 2], String>,
 }
 
 /// Something that an operator should know.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Finding {
-    /// False for what is worth knowing of a cluster that is well.
+    /// False for an informational note about a healthy cluster.
     pub is_problem: bool,
-    /// What is so.
+    /// The observation, in full sentences.
     pub what: String,
-    /// What to do.
+    /// The recommended action.
     pub advice: String,
 }
 
-impl Examined {
-    /// Whether it answers, and knows a leader.
+impl NodeDiagnostics {
+    /// Whether the node is reachable and knows a leader.
     #[must_use]
     pub fn has_leader(&self) -> bool {
-        self.pages.as_ref().is_ok_and(|[_, page]| page.says("etcd_server_has_leader"))
+        self.pages.as_ref().is_ok_and(|[_, scrape]| scrape.is_set("etcd_server_has_leader"))
     }
 }
 
-impl Examination {
-    /// The answer; or it is noted that this could not be looked at.
-    pub fn seen<T>(&mut self, what: &'static str, answer: Result<T, String>) -> Option<T> {
+impl Diagnostics {
+    /// Returns the value, or records that `what` could not be collected.
+    pub fn record_error<T>(&mut self, what: &'static str, answer: Result<T, String>) -> Option<T> {
         answer.map_err(|why| self.unseen.push((what, why))).ok()
     }
 
-    /// Problems first, and among them causes before what follows from them.
+    /// Analyzes the data. Problems come before notes, and causes before their symptoms.
     #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
         let mut findings = nodes::findings(&self.nodes);
-        findings.extend(work::findings(self));
+        findings.extend(workloads::findings(self));
         findings.sort_by_key(|finding| !finding.is_problem);
         findings
     }

@@ -1,15 +1,14 @@
-//! What the doctor says of the nodes: majority, members, disks, history. It reads metrics by etcd's names
-//! where there are such.
+//! Findings about nodes: quorum, membership, disks and history. Uses etcd's metric names where they exist.
 
 use synod_base::readable::{count, size};
 
-use super::{Examined, Finding, note, problem};
-use crate::page::{Page, Selector};
+use super::{Finding, NodeDiagnostics, note, problem};
+use crate::scrape::{Scrape, Selector};
 
-pub(super) fn findings(nodes: &[Examined]) -> Vec<Finding> {
+pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
     let answers = || nodes.iter().filter_map(|node| node.pages.as_ref().ok());
-    let leader = answers().find(|[_, page]| page.says("etcd_server_is_leader"));
-    let has_leader = nodes.iter().any(Examined::has_leader);
+    let leader = answers().find(|[_, scrape]| scrape.is_set("etcd_server_is_leader"));
+    let has_leader = nodes.iter().any(NodeDiagnostics::has_leader);
     let mut found = Vec::from_iter(lost_data(nodes));
     if !has_leader && answers().next().is_some() {
         found.push(no_leader(nodes));
@@ -17,30 +16,30 @@ pub(super) fn findings(nodes: &[Examined]) -> Vec<Finding> {
     for node in nodes {
         match &node.pages {
             Err(reason) => found.push(down(node, reason)),
-            Ok(pages @ [_, page]) => {
+            Ok(pages @ [_, scrape]) => {
                 let name = name(node);
                 if has_leader && !node.has_leader() {
                     let what = format!("{name} is running but cannot reach the leader.");
-                    found.push(problem(what, PEER_PORTS));
+                    found.push(problem(what, PEER_PORTS_ADVICE));
                 } else if let Some([earlier, _]) = leader {
-                    found.extend(lag(&name, page, earlier));
+                    found.extend(lag(&name, scrape, earlier));
                 }
-                found.extend(room(&name, page));
-                found.extend(slow_log(&name, pages));
+                found.extend(space(&name, scrape));
+                found.extend(slow_wal(&name, pages));
             }
         }
     }
     found.extend(even_voters(voters(nodes).count()));
-    found.extend(leader.or(answers().next()).and_then(|[_, page]| history(page)));
+    found.extend(leader.or(answers().next()).and_then(|[_, scrape]| history(scrape)));
     found
 }
 
-fn lost_data(nodes: &[Examined]) -> Option<Finding> {
-    let is_reported = |node: &&Examined| {
+fn lost_data(nodes: &[NodeDiagnostics]) -> Option<Finding> {
+    let is_reported = |node: &&NodeDiagnostics| {
         let Some(member) = &node.member else { return false };
         let series = format!("synod_member_lost_data{{member=\"{}\"}}", member.id);
         let mut pages = nodes.iter().filter_map(|node| node.pages.as_ref().ok());
-        series.parse().is_ok_and(|series| pages.any(|[_, page]| page.sum(&series) == Some(1.0)))
+        series.parse().is_ok_and(|series| pages.any(|[_, scrape]| scrape.sum(&series) == Some(1.0)))
     };
     let mut lost: Vec<String> = nodes.iter().filter(is_reported).map(name).collect();
     lost.sort();
@@ -65,7 +64,7 @@ fn lost_data(nodes: &[Examined]) -> Option<Finding> {
     }
 }
 
-fn no_leader(nodes: &[Examined]) -> Finding {
+fn no_leader(nodes: &[NodeDiagnostics]) -> Finding {
     let what = "The cluster has no leader and cannot accept writes.";
     let (all, up) = (voters(nodes).count(), voters(nodes).filter(|n| n.pages.is_ok()).count());
     let needed = all / 2 + 1;
@@ -73,9 +72,10 @@ fn no_leader(nodes: &[Examined]) -> Finding {
         snapshot save` against a running member and create a new cluster with `synod restore`.";
     match all {
         0 => problem(what, start),
-        _ if up >= needed => {
-            problem(format!("{what} Enough voters are running to elect a leader."), PEER_PORTS)
-        }
+        _ if up >= needed => problem(
+            format!("{what} Enough voters are running to elect a leader."),
+            PEER_PORTS_ADVICE,
+        ),
         _ => problem(
             format!("{what} It needs {needed} of its {all} voters but has {up} running."),
             start,
@@ -83,7 +83,7 @@ fn no_leader(nodes: &[Examined]) -> Finding {
     }
 }
 
-fn down(node: &Examined, reason: &str) -> Finding {
+fn down(node: &NodeDiagnostics, reason: &str) -> Finding {
     let (name, endpoint) = (name(node), &node.endpoint);
     let Some(member) = &node.member else {
         let advice = "Start the node (`synod up` starts one on this machine), or specify another \
@@ -98,9 +98,9 @@ fn down(node: &Examined, reason: &str) -> Finding {
     problem(what, format!("Start it, or check its log to see why it stopped. {remove}"))
 }
 
-fn lag(name: &str, page: &Page, leader_earlier: &Page) -> Option<Finding> {
+fn lag(name: &str, scrape: &Scrape, leader_earlier: &Scrape) -> Option<Finding> {
     let committed = leader_earlier.value("etcd_server_proposals_committed_total")?;
-    let behind = committed - page.value("etcd_server_proposals_applied_total")?;
+    let behind = committed - scrape.value("etcd_server_proposals_applied_total")?;
     let entries = count(behind as u64);
     let what = format!(
         "{name} is more than a second behind the leader (entries not yet applied: {entries})."
@@ -110,32 +110,36 @@ fn lag(name: &str, page: &Page, leader_earlier: &Page) -> Option<Finding> {
     (behind > 0.0).then(|| problem(what, advice))
 }
 
-/// Without a quota of its own a node has its disk for one, so a problem of the disk stands for both.
-fn room(name: &str, page: &Page) -> impl Iterator<Item = Finding> {
-    let disk = disk(name, page);
-    let is_told = disk.as_ref().is_some_and(|disk| disk.is_problem);
-    disk.into_iter().chain(quota(name, page).filter(|_| !is_told))
+/// The default quota is the disk, so a disk problem suppresses the quota finding.
+fn space(name: &str, scrape: &Scrape) -> impl Iterator<Item = Finding> {
+    let disk = disk(name, scrape);
+    let is_disk_problem = disk.as_ref().is_some_and(|disk| disk.is_problem);
+    disk.into_iter().chain(quota(name, scrape).filter(|_| !is_disk_problem))
 }
 
-fn disk(name: &str, page: &Page) -> Option<Finding> {
+fn disk(name: &str, scrape: &Scrape) -> Option<Finding> {
     let advice = format!(
         "Free up space on that disk, or delete Redis keys, rows, tables or keys. {}",
-        forget_history(page)
+        compaction_advice(scrape)
     );
-    if page.says("synod_disk_full") {
-        let usage = disk_usage(page).unwrap_or_default();
+    if scrape.is_set("synod_disk_full") {
+        let usage = disk_usage(scrape).unwrap_or_default();
         let what = format!("The disk of {name} is full, so the node rejects writes.{usage}");
         return Some(problem(what, advice));
     }
-    let (free, all) = page.disk()?;
-    let room = format!("{} of {} free", size(free as u64), size(all as u64));
-    let what = format!("The disk of {name} is nearly full: {room}.");
-    (free < all * LEAST_FREE).then_some(Finding { is_problem: free < AMPLE_BYTES, what, advice })
+    let (free, all) = scrape.disk()?;
+    let space = format!("{} of {} free", size(free as u64), size(all as u64));
+    let what = format!("The disk of {name} is nearly full: {space}.");
+    (free < all * MIN_FREE_RATIO).then_some(Finding {
+        is_problem: free < AMPLE_BYTES,
+        what,
+        advice,
+    })
 }
 
 /// Shows whether Synod or something else has filled a disk, and why free space may not be enough.
-fn disk_usage(page: &Page) -> Option<String> {
-    let ((free, all), own) = (page.disk()?, page.value("synod_disk_bytes")?);
+fn disk_usage(scrape: &Scrape) -> Option<String> {
+    let ((free, all), own) = (scrape.disk()?, scrape.value("synod_disk_bytes")?);
     let [free, all, own] = [free, all, own].map(|bytes| size(bytes as u64));
     Some(format!(
         " Synod's files take {own} of {all}, and {free} is free: too little for the reserve \
@@ -143,20 +147,24 @@ fn disk_usage(page: &Page) -> Option<String> {
     ))
 }
 
-fn quota(name: &str, page: &Page) -> Option<Finding> {
-    let (stored, quota) = page.quota().filter(|(stored, quota)| *stored > quota * MOST_OF_QUOTA)?;
+fn quota(name: &str, scrape: &Scrape) -> Option<Finding> {
+    let (stored, quota) =
+        scrape.quota().filter(|(stored, quota)| *stored > quota * QUOTA_WARNING_RATIO)?;
     let how = if stored > quota { "over its quota and rejects writes" } else { "near its quota" };
     let what = format!("{name} is {how}: {} of {}.", size(stored as u64), size(quota as u64));
-    Some(problem(what, format!("Delete keys, or raise --quota-bytes. {}", forget_history(page))))
+    Some(problem(
+        what,
+        format!("Delete keys, or raise --quota-bytes. {}", compaction_advice(scrape)),
+    ))
 }
 
-fn slow_log(name: &str, [earlier, page]: &[Page; 2]) -> Option<Finding> {
+fn slow_wal(name: &str, [earlier, scrape]: &[Scrape; 2]) -> Option<Finding> {
     let log = [Selector::all("etcd_disk_wal_fsync_duration_seconds")];
-    let ever = page.buckets(&log)?;
-    let lately = ever.since(&earlier.buckets(&log)?);
+    let total = scrape.buckets(&log)?;
+    let recent = total.since(&earlier.buckets(&log)?);
     let advice = "Every write waits for the WAL. Use a faster disk, or one that nothing else uses.";
     let slow = format!("more than {} ms", SLOW_SECONDS * 1e3);
-    if lately.count() >= FEW_WRITES && lately.percentile(50.0)? > SLOW_SECONDS {
+    if recent.count() >= MIN_SAMPLES_P50 && recent.percentile(50.0)? > SLOW_SECONDS {
         return Some(problem(
             format!("{name} has slow write-ahead log (WAL) writes: most take {slow}."),
             advice,
@@ -164,7 +172,7 @@ fn slow_log(name: &str, [earlier, page]: &[Page; 2]) -> Option<Finding> {
     }
     let what =
         format!("Since {name} started, over 1% of its write-ahead log (WAL) writes took {slow}.");
-    (ever.count() >= MANY_WRITES && ever.percentile(99.0)? > SLOW_SECONDS)
+    (total.count() >= MIN_SAMPLES_P99 && total.percentile(99.0)? > SLOW_SECONDS)
         .then(|| note(what, advice))
 }
 
@@ -179,31 +187,32 @@ fn even_voters(voters: usize) -> Option<Finding> {
     ))
 }
 
-fn history(page: &Page) -> Option<Finding> {
-    let (revision, first) = (page.value("synod_revision")?, page.value("synod_compact_revision")?);
-    // Keys that were written once have no history to forget.
-    let is_long = revision - page.value("synod_keys")? > LONG_HISTORY;
+fn history(scrape: &Scrape) -> Option<Finding> {
+    let (revision, first) =
+        (scrape.value("synod_revision")?, scrape.value("synod_compact_revision")?);
+    // Keys that were written only once have no history to compact.
+    let is_long = revision - scrape.value("synod_keys")? > LONG_HISTORY_REVISIONS;
     let kept = count(revision as u64);
     let what = format!(
         "History has never been compacted: all {kept} revisions use memory and disk space."
     );
     let advice = format!(
         "{} With --keep-history 1h, the nodes compact automatically.",
-        forget_history(page)
+        compaction_advice(scrape)
     );
     (first <= 1.0 && is_long).then(|| problem(what, advice))
 }
 
-fn forget_history(page: &Page) -> String {
-    let revision = page.value("synod_revision").map_or("REVISION".into(), |n| n.to_string());
+fn compaction_advice(scrape: &Scrape) -> String {
+    let revision = scrape.value("synod_revision").map_or("REVISION".into(), |n| n.to_string());
     format!("`synod compact {revision}` discards old revisions of keys.")
 }
 
-fn voters(nodes: &[Examined]) -> impl Iterator<Item = &Examined> {
+fn voters(nodes: &[NodeDiagnostics]) -> impl Iterator<Item = &NodeDiagnostics> {
     nodes.iter().filter(|node| node.member.as_ref().is_some_and(|member| !member.is_learner))
 }
 
-fn name(node: &Examined) -> String {
+fn name(node: &NodeDiagnostics) -> String {
     match &node.member {
         Some(member) if member.name.is_empty() => member.id.to_string(),
         Some(member) => member.name.clone(),
@@ -211,16 +220,16 @@ fn name(node: &Examined) -> String {
     }
 }
 
-const PEER_PORTS: &str = "Check that the members can reach each other's peer ports. Their logs \
-    show the connection errors.";
-/// Of a disk. Less is only worth a note while it is ample.
-const LEAST_FREE: f64 = 0.1;
+const PEER_PORTS_ADVICE: &str = "Check that the members can reach each other's peer ports. \
+    Their logs show the connection errors.";
+/// Less free space is a problem, or only a note if it is still at least `AMPLE_BYTES`.
+const MIN_FREE_RATIO: f64 = 0.1;
 const AMPLE_BYTES: f64 = (2_u64 << 30) as f64;
-const MOST_OF_QUOTA: f64 = 0.8;
-/// The bound of a bucket, so nothing is guessed.
+const QUOTA_WARNING_RATIO: f64 = 0.8;
+/// A histogram bucket boundary, so the comparison does not depend on interpolation.
 const SLOW_SECONDS: f64 = 0.064;
-/// Fewer say nothing of a median, and of a 99th percentile.
-const FEW_WRITES: f64 = 2.0;
-const MANY_WRITES: f64 = 100.0;
-/// In revisions.
-const LONG_HISTORY: f64 = 100_000.0;
+/// A percentile of fewer samples is not meaningful.
+const MIN_SAMPLES_P50: f64 = 2.0;
+const MIN_SAMPLES_P99: f64 = 100.0;
+/// Uncompacted revisions beyond one per key.
+const LONG_HISTORY_REVISIONS: f64 = 100_000.0;

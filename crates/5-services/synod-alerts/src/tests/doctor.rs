@@ -1,32 +1,34 @@
-//! What the doctor says of troubles that real nodes are hard to bring into.
+//! Findings for conditions that are hard to produce on real nodes.
 
 use synod_request::Member;
 
-use crate::Page;
-use crate::doctor::{Examination, Examined};
+use crate::Scrape;
+use crate::doctor::{Diagnostics, NodeDiagnostics};
 
-/// The problems of a node that leads and has these metrics, at the first look and at the second.
+/// The problems of a leader with these two scrapes.
 fn problems(pages: [&str; 2]) -> String {
-    let page = |page| Page(format!("etcd_server_has_leader 1\netcd_server_is_leader 1\n{page}"));
+    let scrape =
+        |scrape| Scrape(format!("etcd_server_has_leader 1\netcd_server_is_leader 1\n{scrape}"));
     let member = Some(Member { name: "n1".into(), ..Member::default() });
-    let nodes = vec![Examined { endpoint: String::new(), member, pages: Ok(pages.map(page)) }];
-    let findings = Examination { nodes, ..Examination::default() }.findings();
+    let nodes =
+        vec![NodeDiagnostics { endpoint: String::new(), member, pages: Ok(pages.map(scrape)) }];
+    let findings = Diagnostics { nodes, ..Diagnostics::default() }.findings();
     findings.into_iter().filter(|one| one.is_problem).map(|one| one.what).collect()
 }
 
 #[test]
-fn each_trouble_is_named_from_its_bound_on() {
+fn each_problem_is_reported_from_its_threshold() {
     let lag = "etcd_server_proposals_committed_total 9\netcd_server_proposals_applied_total";
     let quota = "etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes";
     let history = "synod_revision 200000\nsynod_keys 5\nsynod_compact_revision";
-    for (page, well, ill, words) in [
+    for (scrape, well, ill, words) in [
         (lag, 9, 8, "n1 is more than a second behind"),
         (quota, 80, 81, "near its quota"),
         (history, 7, 0, "never been compacted"),
         ("synod_disk_size_bytes 100\nsynod_disk_free_bytes", 10, 9, "nearly full"),
     ] {
-        assert_eq!(problems([&format!("{page} {well}"); 2].map(String::as_str)), "");
-        assert!(problems([&format!("{page} {ill}"); 2].map(String::as_str)).contains(words));
+        assert_eq!(problems([&format!("{scrape} {well}"); 2].map(String::as_str)), "");
+        assert!(problems([&format!("{scrape} {ill}"); 2].map(String::as_str)).contains(words));
     }
 }
 
@@ -43,7 +45,7 @@ fn a_log_is_a_problem_while_it_is_slow_and_not_afterwards() {
 
 #[test]
 fn a_note_about_the_disk_does_not_hide_the_quota() {
-    let page = "synod_disk_size_bytes 1e13\nsynod_disk_free_bytes 1e11\n\
+    let scrape = "synod_disk_size_bytes 1e13\nsynod_disk_free_bytes 1e11\n\
         etcd_server_quota_backend_bytes 100\netcd_mvcc_db_total_size_in_bytes 101";
-    assert!(problems([page; 2]).contains("over its quota"));
+    assert!(problems([scrape; 2]).contains("over its quota"));
 }

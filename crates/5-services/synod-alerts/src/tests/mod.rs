@@ -1,9 +1,10 @@
-//! The deciding part, without a process or a clock.
+//! Tests of the alerting logic, without processes or clocks.
 
-mod alone;
 mod doctor;
+mod format;
 mod rules;
 mod senders;
+mod single_node;
 
 use synod_base::{Instant, Revision};
 use synod_client::mirror::Records;
@@ -11,7 +12,7 @@ use synod_request::kv::KeyValue;
 
 use crate::{Now, Settings};
 
-/// Of these keys below `synod/alerts/`, and a webhook.
+/// Settings with these keys under `synod/alerts/`, and a webhook.
 fn settings(keys: &[(&str, &str)]) -> Settings {
     let keys = [("webhook", r#"{"url":"http://127.0.0.1:1"}"#)].iter().chain(keys);
     let keys = keys.map(|(key, value)| KeyValue {

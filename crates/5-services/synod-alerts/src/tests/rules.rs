@@ -1,39 +1,41 @@
-//! What rules mean, by what a meter makes of pages.
+//! The meaning of rules, tested by evaluating them on scrapes.
 
 use super::{at, settings};
-use crate::{Meter, Page, Reading, Rule, Webhook};
+use crate::{Evaluation, MetricEvaluator, Rule, Scrape, Webhook};
 
-/// After these pages, each at its second.
-fn reading(rule: &str, pages: &[(u64, &str)]) -> Option<Reading> {
-    let (mut meter, settings, mut last) = (Meter::default(), settings(&[("rules/r", rule)]), None);
+/// The result after these scrapes, each taken at the given second.
+fn reading(rule: &str, pages: &[(u64, &str)]) -> Option<Evaluation> {
+    let (mut metric_evaluator, settings, mut last) =
+        (MetricEvaluator::default(), settings(&[("rules/r", rule)]), None);
     assert_eq!(settings.faults(), [""; 0]);
-    for (second, page) in pages {
-        last =
-            meter.read(at(second * 1_000).instant, &settings, &Page(page.to_string())).remove(rule);
+    for (second, scrape) in pages {
+        last = metric_evaluator
+            .read(at(second * 1_000).instant, &settings, &Scrape(scrape.to_string()))
+            .remove(rule);
     }
     last
 }
 
-fn holds(summary: &str) -> Option<Reading> {
-    Some(Reading::Holds(summary.into()))
+fn holds(summary: &str) -> Option<Evaluation> {
+    Some(Evaluation::Holds(summary.into()))
 }
 
 #[test]
 fn a_metric_is_the_sum_of_the_series_with_those_labels() {
-    let page = [(0, "a{k=\"x\",j=\"\\\"},\"} 2\na{k=\"y\"} 3\na_more 100\n")];
-    assert_eq!(reading("a over 4", &page), holds("a is 5"));
-    assert_eq!(reading("a over 5", &page), Some(Reading::Fine));
-    assert_eq!(reading("a{k=x} under 1K", &page), holds("a{k=\"x\"} is 2"));
-    assert_eq!(reading("a{k=\"z\"} under 1", &page), Some(Reading::NoMetric));
+    let scrape = [(0, "a{k=\"x\",j=\"\\\"},\"} 2\na{k=\"y\"} 3\na_more 100\n")];
+    assert_eq!(reading("a over 4", &scrape), holds("a is 5"));
+    assert_eq!(reading("a over 5", &scrape), Some(Evaluation::Fine));
+    assert_eq!(reading("a{k=x} under 1K", &scrape), holds("a{k=\"x\"} is 2"));
+    assert_eq!(reading("a{k=\"z\"} under 1", &scrape), Some(Evaluation::NoMetric));
 }
 
 #[test]
 fn room_is_a_share_or_a_size() {
-    let page = [(0, "synod_disk_free_bytes 4294967296\nsynod_disk_size_bytes 53687091200\n")];
+    let scrape = [(0, "synod_disk_free_bytes 4294967296\nsynod_disk_size_bytes 53687091200\n")];
     for (fires, rests) in [("disk under 10%", "disk under 8%"), ("disk under 5G", "disk under 4G")]
     {
-        assert_eq!(reading(fires, &page), holds("4.0 GiB of 50.0 GiB free"));
-        assert_eq!(reading(rests, &page), Some(Reading::Fine));
+        assert_eq!(reading(fires, &scrape), holds("4.0 GiB of 50.0 GiB free"));
+        assert_eq!(reading(rests, &scrape), Some(Evaluation::Fine));
     }
 }
 
@@ -45,17 +47,20 @@ fn rates_and_percentiles_are_of_the_last_minute() {
         reading("rate of c over 1", &counts[..2]),
         holds("c is increasing by 10.00 per second")
     );
-    assert_eq!(reading("rate of c over 1", &counts), Some(Reading::Fine));
-    let page = |fast: u32, all: u32| {
+    assert_eq!(reading("rate of c over 1", &counts), Some(Evaluation::Fine));
+    let scrape = |fast: u32, all: u32| {
         let line =
             |(le, n)| format!("synod_request_seconds_bucket{{le=\"{le}\",kind=\"put\"}} {n}\n");
         [("0.05", fast), ("0.1", all), ("+Inf", all)].map(line).concat()
     };
-    let (calm, slow) = (page(9_000, 9_000), page(9_098, 9_100));
+    let (calm, slow) = (scrape(9_000, 9_000), scrape(9_098, 9_100));
     let pages = [(0, &*calm), (10, &*slow), (70, &*slow)];
     assert_eq!(reading("p99 over 50ms", &pages[..2]), holds("p99 of reads and writes is 75.0 ms"));
-    assert_eq!(reading("p90 of synod_request_seconds over 50ms", &pages[..2]), Some(Reading::Fine));
-    assert_eq!(reading("p99 over 50ms", &pages), Some(Reading::Fine));
+    assert_eq!(
+        reading("p90 of synod_request_seconds over 50ms", &pages[..2]),
+        Some(Evaluation::Fine)
+    );
+    assert_eq!(reading("p99 over 50ms", &pages), Some(Evaluation::Fine));
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Clusters of sentries from a seed. Asking each peer, ending a round, the webhook's taking a message and its
-//! answer are steps of their own, in any order, while leaders change and nodes die.
+//! Seeded simulations of a cluster of alert managers. Peer requests, ends of rounds, webhook deliveries and
+//! their responses are separate steps that interleave in any order, while leaders change and nodes crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use fastrand::Rng;
 use synod_base::{ClusterId, NodeId, Term};
 
 use super::{at, settings};
-use crate::{Ledger, Message, Now, Reading, Round, Sentry, Settings};
+use crate::{AlertManager, Evaluation, Notification, NotificationLog, Now, Round, Settings};
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 enum Faults {
@@ -20,7 +20,7 @@ enum Faults {
 }
 
 struct Node {
-    sentry: Sentry,
+    alert_manager: AlertManager,
     is_up: bool,
     side: bool,
     is_full: bool,
@@ -31,19 +31,19 @@ struct Node {
 }
 
 enum Post {
-    Leaving(Message),
+    Leaving(Notification),
     Taken,
 }
 
 struct World {
-    dice: Rng,
+    rng: Rng,
     faults: Option<Faults>,
     ms: u64,
     settings: Settings,
     nodes: Vec<Node>,
     leader: Option<(Term, NodeId)>,
     /// By rule and node: whether it fires, and since when.
-    heard: BTreeMap<String, Vec<(bool, String)>>,
+    received: BTreeMap<String, Vec<(bool, String)>>,
     lost_answers: usize,
 }
 
@@ -52,21 +52,21 @@ impl World {
     fn run(seed: u64, faults: Faults) -> World {
         let rules =
             [("rules/d", "disk full"), ("rules/l", "no leader"), ("rules/m", "member down")];
-        let mut dice = Rng::with_seed(seed);
-        let nodes = (0..dice.usize(3..=5)).map(|n| started(n, &mut dice, Ledger::default()));
+        let mut rng = Rng::with_seed(seed);
+        let nodes = (0..rng.usize(3..=5)).map(|n| started(n, &mut rng, NotificationLog::default()));
         let mut world = World {
             nodes: nodes.collect(),
-            dice,
+            rng,
             faults: Some(faults),
             ms: 0,
             settings: settings(&rules),
             leader: None,
-            heard: BTreeMap::new(),
+            received: BTreeMap::new(),
             lost_answers: 0,
         };
         for _ in 0..60 {
-            world.disturb(faults);
-            (0..world.dice.u32(..150)).for_each(|_| world.step());
+            world.inject_fault(faults);
+            (0..world.rng.u32(..150)).for_each(|_| world.step());
         }
         (world.faults, world.leader) = (None, Some((Term(world.ms + 1), id(1))));
         for is_full in [true, false] {
@@ -74,26 +74,30 @@ impl World {
                 (node.is_up, node.side, node.is_full) = (true, false, is_full);
             }
             (0..2_000).for_each(|_| world.step());
-            let firing = world.heard.iter().filter(|(_, heard)| heard.last().unwrap().0).count();
+            let firing =
+                world.received.iter().filter(|(_, received)| received.last().unwrap().0).count();
             let full = if is_full { world.nodes.len() } else { 0 };
-            assert_eq!(firing, full, "seed {seed}: {:?}", world.heard);
+            assert_eq!(firing, full, "seed {seed}: {:?}", world.received);
         }
-        assert!(world.nodes.iter().all(|node| node.sentry.ledger().is_empty()), "seed {seed}");
+        assert!(
+            world.nodes.iter().all(|node| node.alert_manager.notification_log().is_empty()),
+            "seed {seed}"
+        );
         world
     }
 
-    fn disturb(&mut self, faults: Faults) {
-        let n = self.dice.usize(..self.nodes.len());
+    fn inject_fault(&mut self, faults: Faults) {
+        let n = self.rng.usize(..self.nodes.len());
         let may_die = faults == Faults::Partitions || self.nodes.iter().all(|node| node.is_up);
         let node = &mut self.nodes[n];
         let loses_answer = matches!(node.post, Some(Post::Taken));
-        match self.dice.u8(..10) {
+        match self.rng.u8(..10) {
             0 | 1 => self.leader = Some((Term(self.ms), id(n))),
             2 => self.leader = None,
             3 | 4 if may_die && (faults > Faults::Failovers || !loses_answer) => {
                 self.lost_answers += usize::from(loses_answer);
-                let kept = serde_json::to_string(node.sentry.ledger()).unwrap();
-                let again = started(n, &mut self.dice, serde_json::from_str(&kept).unwrap());
+                let kept = serde_json::to_string(node.alert_manager.notification_log()).unwrap();
+                let again = started(n, &mut self.rng, serde_json::from_str(&kept).unwrap());
                 *node = Node { is_up: false, is_full: node.is_full, ..again };
             }
             5 => self.nodes.iter_mut().for_each(|node| node.is_up = true),
@@ -104,19 +108,18 @@ impl World {
 
     fn step(&mut self) {
         self.ms += 50;
-        let n = self.dice.usize(..self.nodes.len());
+        let n = self.rng.usize(..self.nodes.len());
         if !self.nodes[n].is_up {
             return;
         }
-        let (moves, fails) = (self.dice.u8(..3) == 0, self.dice.u8(..5) == 0);
+        let (moves, fails) = (self.rng.u8(..3) == 0, self.rng.u8(..5) == 0);
         match self.nodes[n].post.take_if(|_| moves) {
             Some(Post::Leaving(_)) if fails && self.faults.is_some() => self.answer(n, false),
             Some(Post::Leaving(message)) => {
                 let alert = &message.body(ClusterId(1), "")["alerts"][0];
-                let subject =
-                    format!("{}{}", alert["labels"]["alertname"], alert["labels"]["node"]);
-                let heard = (alert["status"] == "firing", alert["startsAt"].to_string());
-                self.heard.entry(subject).or_default().push(heard);
+                let key = format!("{}{}", alert["labels"]["alertname"], alert["labels"]["node"]);
+                let received = (alert["status"] == "firing", alert["startsAt"].to_string());
+                self.received.entry(key).or_default().push(received);
                 self.nodes[n].post = Some(Post::Taken);
             }
             Some(Post::Taken) => {
@@ -132,10 +135,10 @@ impl World {
     fn ask(&mut self, n: usize) {
         let other = self.nodes[n].asked;
         self.nodes[n].asked += 1;
-        if other == n && self.dice.bool() {
+        if other == n && self.rng.bool() {
             self.nodes[n].leader = self.leader.filter(|(_, id)| self.reaches(n, id.0 as usize - 1));
         } else if other != n && self.reaches(n, other) {
-            let report = self.nodes[other].sentry.report();
+            let report = self.nodes[other].alert_manager.report();
             self.nodes[n].round.reports.insert(id(other), report);
         }
     }
@@ -143,30 +146,31 @@ impl World {
     fn end_round(&mut self, n: usize) {
         let members = (0..self.nodes.len()).map(|n| (id(n), n.to_string())).collect();
         let (now, node) = (self.now(n), &mut self.nodes[n]);
-        let reading = if node.is_full { Reading::Holds(String::new()) } else { Reading::Fine };
+        let reading =
+            if node.is_full { Evaluation::Holds(String::new()) } else { Evaluation::Fine };
         let (leader, readings) = (node.leader, [("disk full".into(), reading)].into());
         let round = Round { leader, members, readings, ..std::mem::take(&mut node.round) };
         node.asked = 0;
-        let before = node.sentry.ledger().clone();
-        node.sentry.on_round(now, &self.settings, &round);
-        self.go_on(n, &before);
+        let before = node.alert_manager.notification_log().clone();
+        node.alert_manager.on_round(now, &self.settings, &round);
+        self.notify_and_gossip(n, &before);
     }
 
     fn answer(&mut self, n: usize, is_ok: bool) {
-        let (now, before) = (self.now(n), self.nodes[n].sentry.ledger().clone());
-        self.nodes[n].sentry.on_posted(now, if is_ok { Ok(()) } else { Err("no".into()) });
-        self.go_on(n, &before);
+        let (now, before) = (self.now(n), self.nodes[n].alert_manager.notification_log().clone());
+        self.nodes[n].alert_manager.on_posted(now, if is_ok { Ok(()) } else { Err("no".into()) });
+        self.notify_and_gossip(n, &before);
     }
 
-    fn go_on(&mut self, n: usize, before: &Ledger) {
+    fn notify_and_gossip(&mut self, n: usize, before: &NotificationLog) {
         let now = self.now(n);
-        if let Some(message) = self.nodes[n].sentry.next_message(now, &self.settings) {
+        if let Some(message) = self.nodes[n].alert_manager.next_notification(now, &self.settings) {
             self.nodes[n].post = Some(Post::Leaving(message));
         }
-        let ledger = self.nodes[n].sentry.ledger().clone();
-        for other in (0..self.nodes.len()).filter(|_| ledger != *before) {
+        let log = self.nodes[n].alert_manager.notification_log().clone();
+        for other in (0..self.nodes.len()).filter(|_| log != *before) {
             if self.reaches(n, other) {
-                self.nodes[other].sentry.on_ledger(&ledger);
+                self.nodes[other].alert_manager.on_notification_log(&log);
             }
         }
     }
@@ -181,10 +185,10 @@ impl World {
     }
 }
 
-fn started(n: usize, dice: &mut Rng, ledger: Ledger) -> Node {
-    let (sentry, round) = (Sentry::new(id(n), dice.u64(..), ledger), Round::default());
+fn started(n: usize, rng: &mut Rng, log: NotificationLog) -> Node {
+    let (alert_manager, round) = (AlertManager::new(id(n), rng.u64(..), log), Round::default());
     Node {
-        sentry,
+        alert_manager,
         round,
         is_up: true,
         side: false,
@@ -199,19 +203,19 @@ fn id(n: usize) -> NodeId {
     NodeId(n as u64 + 1)
 }
 
-fn assert_once_each(seed: u64, heard: &[(bool, String)]) {
+fn assert_once_each(seed: u64, received: &[(bool, String)]) {
     let is_pair = |pair: &[_]| matches!(pair, [(true, begun), (false, ended)] if begun == ended);
-    let is_new = heard.iter().collect::<BTreeSet<_>>().len() == heard.len();
-    assert!(heard.chunks(2).all(is_pair) && is_new, "seed {seed}: {heard:?}");
+    let is_new = received.iter().collect::<BTreeSet<_>>().len() == received.len();
+    assert!(received.chunks(2).all(is_pair) && is_new, "seed {seed}: {received:?}");
 }
 
 const SEEDS: u64 = 40;
 
 #[test]
-fn over_failovers_and_refusals_each_change_is_told_exactly_once() {
+fn over_failovers_and_refusals_each_change_is_delivered_exactly_once() {
     for seed in 0..SEEDS {
         let world = World::run(seed, Faults::Failovers);
-        world.heard.values().for_each(|heard| assert_once_each(seed, heard));
+        world.received.values().for_each(|received| assert_once_each(seed, received));
     }
 }
 
@@ -219,11 +223,11 @@ fn over_failovers_and_refusals_each_change_is_told_exactly_once() {
 fn a_lost_answer_repeats_that_one_message_and_no_other() {
     for seed in 0..SEEDS {
         let (mut world, mut repeats) = (World::run(seed, Faults::LostAnswers), 0);
-        for heard in world.heard.values_mut() {
-            repeats += heard.len();
-            heard.dedup();
-            repeats -= heard.len();
-            assert_once_each(seed, heard);
+        for received in world.received.values_mut() {
+            repeats += received.len();
+            received.dedup();
+            repeats -= received.len();
+            assert_once_each(seed, received);
         }
         assert_eq!(repeats, world.lost_answers, "seed {seed}");
     }

@@ -1,8 +1,8 @@
-//! What every implementation of [`Kv`] must do, as one suite: the embedded node, a remote Synod and a
-//! real etcd all run it. A failed demand panics.
+//! The conformance suite for implementations of [`Kv`], run against the embedded node, a remote Synod and a
+//! real etcd. A failed check panics.
 //!
-//! Each part works under a prefix of its own, so the suite may run on a store that is in use. Time
-//! passes only where a lease must be missed.
+//! Each part uses its own key prefix, so the suite can run on a store that is in use. It waits in real time
+//! only where a lease must expire.
 
 mod primitives;
 
@@ -216,7 +216,7 @@ async fn locks_pass_on_in_line<K: Kv>(kv: &K, name: &str) {
     let again = lock::lock(kv, name, leases[0]).await.expect("the owner may ask again");
     assert_eq!(again.revision, first.revision);
 
-    // The second contender leaves the line while it waits; the third must not wait for it.
+    // The second waiter leaves the queue; the third must not wait for it.
     let (in_line, joined) = oneshot::channel();
     let leaving = async {
         let mut waiting = pin!(lock::lock(kv, name, leases[1]));

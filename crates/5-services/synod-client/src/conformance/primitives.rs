@@ -1,5 +1,5 @@
-//! The part of the suite that is about what stands on [`Kv`]: shared locks, semaphores, barriers, counters,
-//! channels, ids, and waiting for the first of several.
+//! Conformance tests for the primitives built on [`Kv`]: shared locks, semaphores, barriers, counters,
+//! channels, IDs and `select`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::ids::{IdError, IdSettings, IdSource, Layout};
 use crate::kv::Kv;
 use crate::lock::{self, LockHeld};
 use crate::queue::OwnershipError;
-use crate::select::{Choice, Won, select};
+use crate::select::{Choice, Selected, select};
 use crate::striped::StripedCounter;
 
 pub(super) async fn run_all<K: Kv>(kv: &K, prefix: &str) {
@@ -35,7 +35,7 @@ async fn counters_keep_to_their_word<K: Kv>(kv: &K, key: &str) {
     let counter = Counter::new(kv, key.to_owned());
     assert_eq!(counter.add_within(5, 0..=5).await, Ok(Some(5)));
     assert_eq!(counter.add_within(1, 0..=5).await, Ok(None));
-    // Another client changes it: what this one remembers is old.
+    // Another client's update makes this one's cached value stale.
     let other = Counter::new(kv, key.to_owned());
     assert_eq!(other.replace(5, 3).await, Ok(true));
     assert_eq!(counter.add_within(1, 0..=5).await, Ok(Some(4)));
@@ -74,7 +74,7 @@ async fn locks_are_tried_shared_and_taken_together<K: Kv>(kv: &K, prefix: &str) 
     assert!(alone.revision > other.revision, "the fencing token grows");
     assert_eq!(lock::try_lock(kv, name, first).await, Ok(None));
 
-    // Each takes the same two, named in another order, again and again: none waits for ever.
+    // Taking the same two locks in opposite orders must not deadlock.
     let (a, b) = (format!("{prefix}/a"), format!("{prefix}/b"));
     let take = async |lease: LeaseId, names: [&[u8]; 2]| {
         for _ in 0..5 {
@@ -95,7 +95,7 @@ async fn late_owners_write_nothing<K: Kv>(kv: &K, prefix: &str) {
     let held = lock::lock(kv, name.as_bytes(), early).await.expect("it is free");
     let fence = held.fence(kv);
     fence.put(put(&key, "early")).await.expect("it is held");
-    // Its lease ends while it thinks; the next one writes.
+    // The owner's lease ends during a pause, and the next owner writes.
     kv.lease_revoke(early).await.expect("a lease can be revoked");
     let next = lock::lock(kv, name.as_bytes(), late).await.expect("it came free");
     next.fence(kv).put(put(&key, "late")).await.expect("it is held");
@@ -213,24 +213,26 @@ async fn one_choice_wins<K: Kv>(kv: &K, prefix: &str) {
         ]
     };
     let (short, long) = (Duration::from_millis(50), Duration::from_secs(600));
-    assert_eq!(select(kv, all(short)).await, Ok((4, Won::TimedOut)));
+    assert_eq!(select(kv, all(short)).await, Ok((4, Selected::TimedOut)));
 
-    let (won, sent) = tokio::join!(select(kv, all(long)), channel.send("x"));
-    assert_eq!((won, sent), (Ok((1, Won::Received("x".into()))), Ok(())));
-    let (won, added) = tokio::join!(select(kv, all(long)), counter.add(1));
-    assert_eq!((won, added), (Ok((2, Won::Reached(1))), Ok(1)));
+    let (selected, sent) = tokio::join!(select(kv, all(long)), channel.send("x"));
+    assert_eq!((selected, sent), (Ok((1, Selected::Received("x".into()))), Ok(())));
+    let (selected, added) = tokio::join!(select(kv, all(long)), counter.add(1));
+    assert_eq!((selected, added), (Ok((2, Selected::Reached(1))), Ok(1)));
     assert_eq!(counter.replace(1, 0).await, Ok(true));
-    let (won, written) = tokio::join!(select(kv, all(long)), kv.put(put(&key, "new")));
+    let (selected, written) = tokio::join!(select(kv, all(long)), kv.put(put(&key, "new")));
     written.expect("a put is answered");
-    assert!(matches!(won, Ok((3, Won::Changed(Some(_))))), "{won:?}");
+    assert!(matches!(selected, Ok((3, Selected::Changed(Some(_))))), "{selected:?}");
 
-    // Who has lost stands in no line: the lock is free when its owner leaves.
-    let (won, released) = tokio::join!(
+    // A choice that was not selected leaves no waiter, so the lock is free after its release.
+    let (selected, released) = tokio::join!(
         select(kv, [Choice::Lock(name.clone().into(), waiter), Choice::After(long)]),
         lock::release(kv, &held)
     );
     released.expect("it is held");
-    let Ok((0, Won::Locked(held))) = won else { panic!("the lock came free: {won:?}") };
+    let Ok((0, Selected::Locked(held))) = selected else {
+        panic!("the lock came free: {selected:?}")
+    };
     lock::release(kv, &held).await.expect("it is held");
 }
 

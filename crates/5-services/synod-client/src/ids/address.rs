@@ -1,4 +1,4 @@
-//! This machine's private address, from what Linux tells of its interfaces.
+//! Finds this machine's private IP address in Linux's routing table.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -9,7 +9,7 @@ pub fn private_address() -> Option<Ipv4Addr> {
     first_private(&fs::read_to_string("/proc/net/fib_trie").ok()?)
 }
 
-/// An address of the machine itself stands above a line that says so.
+/// In `fib_trie`, a local address is followed by the line `/32 host LOCAL`.
 fn first_private(routes: &str) -> Option<Ipv4Addr> {
     let mut last = None;
     for line in routes.lines().map(str::trim) {

@@ -1,33 +1,30 @@
-//! How an id is made up: a time, the number of the machine that gave it, and a sequence within both. 63 bits,
-//! so that it fits a signed number of any language, and sorts by time.
+//! The bit layout of an ID: timestamp, machine number and sequence number. An ID has 63 bits, so it fits a
+//! signed integer in any language, and sorts by time.
 
 use std::time::Duration;
 
-/// The parts and where they stand. The time is always first.
+/// The widths and order of an ID's fields. The timestamp always has the highest bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Layout {
-    /// Milliseconds since 1970 at which its time is 0.
+    /// The Unix time of timestamp 0.
     pub epoch_ms: u64,
-    /// What its time counts, in milliseconds.
+    /// The resolution of the timestamp.
     pub unit_ms: u64,
-    /// How many bits the time has.
     pub time_bits: u32,
-    /// How many the machine has.
     pub machine_bits: u32,
-    /// How many the sequence has.
     pub sequence_bits: u32,
-    /// Whether the machine stands before the sequence.
+    /// Whether the machine number has higher bits than the sequence number.
     pub machine_first: bool,
 }
 
-/// What an id says.
+/// The decoded fields of an ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Parts {
-    /// In the units of its layout, since that one's epoch.
+    /// In the layout's units since its epoch.
     pub time: u64,
-    /// Who gave it.
+    /// The machine that generated the ID.
     pub machine: u32,
-    /// Which of those that this machine gave then.
+    /// Distinguishes IDs with the same timestamp and machine.
     pub sequence: u32,
 }
 
@@ -54,26 +51,26 @@ impl Layout {
         machine_first: true,
     };
 
-    /// The same, counting from another time: Sonyflake's `StartTime`.
+    /// Sets the epoch, given as Unix time: Sonyflake's `StartTime`.
     #[must_use]
     pub fn since(self, epoch: Duration) -> Layout {
         Layout { epoch_ms: epoch.as_millis() as u64, ..self }
     }
 
-    /// How many machines it tells apart.
+    /// The number of distinct machine numbers.
     #[must_use]
     pub fn machines(&self) -> u32 {
         1 << self.machine_bits
     }
 
-    /// A time since 1970 in its units; `None` if it has no bits for it.
+    /// Converts Unix time to a timestamp; `None` if it is out of range.
     #[must_use]
     pub fn time(&self, unix_ms: u64) -> Option<u64> {
         let time = unix_ms.checked_sub(self.epoch_ms)? / self.unit_ms;
         (time < 1 << self.time_bits).then_some(time)
     }
 
-    /// The parts as one number.
+    /// Packs the fields into an ID.
     #[must_use]
     pub fn encode(&self, parts: Parts) -> i64 {
         let Parts { time, machine, sequence } = parts;
@@ -85,7 +82,7 @@ impl Layout {
         (time << (self.machine_bits + self.sequence_bits) | rest) as i64
     }
 
-    /// What an id of this layout says; `None` if it is none.
+    /// Unpacks an ID; `None` if it is not valid in this layout.
     #[must_use]
     pub fn decode(&self, id: i64) -> Option<Parts> {
         let id = u64::try_from(id).ok()?;
@@ -98,7 +95,7 @@ impl Layout {
         (time < 1 << self.time_bits).then_some(Parts { time, machine, sequence })
     }
 
-    /// Milliseconds since 1970 of a time in its units.
+    /// Converts a timestamp to Unix time.
     #[must_use]
     pub fn unix_ms(&self, time: u64) -> u64 {
         self.epoch_ms + time * self.unit_ms

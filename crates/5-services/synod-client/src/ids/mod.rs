@@ -1,13 +1,12 @@
-//! Ids that sort by time, given without asking anybody: as Sonyflake and Snowflake lay them out, or as UUIDs
-//! of version 7.
+//! Time-ordered IDs that are generated locally: Sonyflake, Snowflake and version 7 UUIDs.
 //!
-//! The first two need a machine number that nobody else has. An [`IdSource`] borrows one from the store, with
-//! a span of time that is its own (`numbers.rs`), and gives ids within it (`mint.rs`).
+//! The first two need a unique machine number. An [`IdSource`] reserves one in the store for a time range
+//! (`reservations.rs`), and generates IDs within that range (`generator.rs`).
 
 mod address;
+mod generator;
 mod layout;
-mod mint;
-mod numbers;
+mod reservations;
 mod uuid;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -24,50 +23,40 @@ pub use uuid::Uuids;
 
 use crate::error::ClientError;
 use crate::kv::Kv;
-use mint::{Mint, Minted};
-use numbers::{Loan, Numbers};
+use generator::{Generated, Generator};
+use reservations::{Reservation, Reservations};
 
-/// Why there is no id.
+/// An ID could not be generated.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum IdError {
-    /// The store has no answer.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// The clock shows a time for which the layout has no bits.
+    /// The current time does not fit into the layout's timestamp.
     #[error("the system clock is outside the time range of this ID layout; correct the clock")]
     Clock,
-    /// This very number was asked for.
+    /// The explicitly requested machine number is reserved.
     #[error("machine number {machine} is already in use")]
-    MachineTaken {
-        /// Which.
-        machine: u32,
-    },
-    /// All are.
+    MachineTaken { machine: u32 },
+    /// Every machine number is reserved.
     #[error("all {machines} machine numbers are in use")]
-    AllTaken {
-        /// How many there are.
-        machines: u32,
-    },
-    /// Somebody else uses these keys.
+    AllTaken { machines: u32 },
+    /// Another application uses these keys.
     #[error("key `{key}` does not contain a machine number record")]
-    NotOurs {
-        /// Which.
-        key: String,
-    },
+    NotOurs { key: String },
 }
 
-/// What ids are like, and who gives them. Sonyflake's settings, with its meaning: `StartTime` is
-/// [`Layout::since`], `MachineID` is `machine`, `CheckMachineID` is `is_free`.
+/// The settings of an [`IdSource`]. They correspond to Sonyflake's: `StartTime` is [`Layout::since`],
+/// `MachineID` is `machine`, and `CheckMachineID` is `is_free`.
 #[derive(Clone)]
 pub struct IdSettings {
-    /// How ids are made up. All that share a key must have the same.
+    /// Must be the same for all sources that share a key.
     pub layout: Layout,
-    /// The number that this machine must have. If left out, the low bits of its private address are tried
-    /// first, and then whatever is free.
+    /// A fixed machine number. By default, the low bits of the private IP address are tried first, then any
+    /// free number.
     pub machine: Option<u32>,
-    /// False for a number that somebody has who does not ask the store.
+    /// Returns false for numbers that are assigned outside the store.
     pub is_free: Arc<dyn Fn(u32) -> bool + Send + Sync>,
-    /// Milliseconds since 1970.
+    /// Returns Unix time in milliseconds.
     pub clock: Arc<dyn Fn() -> u64 + Send + Sync>,
 }
 
@@ -82,7 +71,7 @@ impl Default for IdSettings {
     }
 }
 
-/// Gives ids that nobody else gives, over restarts, failures and clocks that jump. A clone gives of the same.
+/// Generates IDs that stay unique across restarts, failures and clock jumps. Clones share one sequence.
 #[derive(Debug)]
 pub struct IdSource<K: Kv> {
     shared: Arc<Shared<K>>,
@@ -96,11 +85,11 @@ impl<K: Kv> Clone for IdSource<K> {
 
 #[derive(Debug)]
 struct Shared<K: Kv> {
-    numbers: Numbers<K>,
+    reservations: Reservations<K>,
     settings: IdSettings,
-    giving: Mutex<Giving>,
-    /// Held while the store is asked.
-    loan: tokio::sync::Mutex<Loan>,
+    state: Mutex<State>,
+    /// Locked during requests to the store.
+    reservation: tokio::sync::Mutex<Reservation>,
 }
 
 impl std::fmt::Debug for IdSettings {
@@ -110,144 +99,150 @@ impl std::fmt::Debug for IdSettings {
 }
 
 #[derive(Debug)]
-struct Giving {
-    mint: Mint,
-    clock: SteadyClock,
+struct State {
+    generator: Generator,
+    clock: MonotonicClock,
 }
 
-/// A clock that follows another one, but never goes back: then it goes on by itself.
+/// Follows the wall clock forward, and keeps advancing on its own when that goes back.
 #[derive(Clone, Copy, Debug)]
-struct SteadyClock {
-    shown_ms: u64,
+struct MonotonicClock {
+    wall_clock_ms: u64,
     since: Instant,
 }
 
-impl SteadyClock {
-    fn new(shown_ms: u64) -> Self {
-        SteadyClock { shown_ms, since: Instant::now() }
+impl MonotonicClock {
+    fn new(wall_clock_ms: u64) -> Self {
+        MonotonicClock { wall_clock_ms, since: Instant::now() }
     }
 
-    fn now(&mut self, shown_ms: u64) -> u64 {
-        let steady = self.shown_ms + self.since.elapsed().as_millis() as u64;
-        if shown_ms > steady {
-            *self = SteadyClock::new(shown_ms);
+    fn now(&mut self, wall_clock_ms: u64) -> u64 {
+        let monotonic = self.wall_clock_ms + self.since.elapsed().as_millis() as u64;
+        if wall_clock_ms > monotonic {
+            *self = MonotonicClock::new(wall_clock_ms);
         }
-        shown_ms.max(steady)
+        wall_clock_ms.max(monotonic)
     }
 }
 
 impl<K: Kv> IdSource<K> {
-    /// A source whose machine numbers are kept at `key` and below.
+    /// Reserves a machine number. Reservations are stored at and under `key`.
     pub async fn open(
         kv: &K,
         key: impl Into<Bytes>,
         settings: IdSettings,
     ) -> Result<Self, IdError> {
-        let numbers = Numbers { kv: kv.clone(), key: key.into(), layout: settings.layout };
-        let clock = SteadyClock::new((settings.clock)());
-        let (loan, mint) = borrow(&numbers, &settings, clock).await?;
-        let giving = Mutex::new(Giving::new(mint, clock, &settings));
-        let loan = tokio::sync::Mutex::new(loan);
-        Ok(IdSource { shared: Arc::new(Shared { numbers, settings, giving, loan }) })
+        let reservations =
+            Reservations { kv: kv.clone(), key: key.into(), layout: settings.layout };
+        let clock = MonotonicClock::new((settings.clock)());
+        let (reservation, generator) = reserve(&reservations, &settings, clock).await?;
+        let state = Mutex::new(State::new(generator, clock, &settings));
+        let reservation = tokio::sync::Mutex::new(reservation);
+        Ok(IdSource { shared: Arc::new(Shared { reservations, settings, state, reservation }) })
     }
 
-    /// The number under which it gives ids now.
+    /// The machine number currently in use.
     #[must_use]
     pub fn machine(&self) -> u32 {
-        self.giving().mint.machine()
+        self.state().generator.machine()
     }
 
-    /// An id that nobody else has got or will get. They ascend.
+    /// Returns a unique ID that is greater than this source's previous ones.
     pub async fn next(&self) -> Result<i64, IdError> {
         loop {
-            let (minted, until) = self.mint()?;
-            match minted {
-                Minted::Id(id) => return Ok(id),
-                Minted::Full => {
+            let (generated, until) = self.generate()?;
+            match generated {
+                Generated::Id(id) => return Ok(id),
+                Generated::SequenceExhausted => {
                     let unit = Duration::from_millis(self.shared.settings.layout.unit_ms);
                     tokio::time::sleep(unit).await;
                 }
-                Minted::Over => self.extend(until).await?,
+                Generated::ReservationExpired => self.extend(until).await?,
             }
         }
     }
 
-    /// Gives the machine number back, for whoever comes next.
+    /// Releases the machine number for immediate reuse.
     pub async fn close(self) -> Result<(), IdError> {
-        let loan = *self.shared.loan.lock().await;
-        let spent = {
-            let mut giving = self.giving();
-            let spent = giving.mint.time();
-            // Clones of it must borrow anew.
-            giving.mint = Mint::new(self.shared.settings.layout, giving.mint.machine(), spent, 0);
-            spent
+        let reservation = *self.shared.reservation.lock().await;
+        let last_used = {
+            let mut state = self.state();
+            let last_used = state.generator.time();
+            // Forces remaining clones to make a new reservation.
+            state.generator = Generator::new(
+                self.shared.settings.layout,
+                state.generator.machine(),
+                last_used,
+                0,
+            );
+            last_used
         };
-        self.shared.numbers.give_back(loan, spent).await
+        self.shared.reservations.release(reservation, last_used).await
     }
 
-    fn mint(&self) -> Result<(Minted, u64), IdError> {
+    fn generate(&self) -> Result<(Generated, u64), IdError> {
         let Shared { settings, .. } = &*self.shared;
-        let shown = (settings.clock)();
-        let giving = &mut *self.giving();
-        let now = settings.layout.time(giving.clock.now(shown)).ok_or(IdError::Clock)?;
-        Ok((giving.mint.next(now), giving.mint.until()))
+        let wall_clock_ms = (settings.clock)();
+        let state = &mut *self.state();
+        let now = settings.layout.time(state.clock.now(wall_clock_ms)).ok_or(IdError::Clock)?;
+        Ok((state.generator.next(now), state.generator.until()))
     }
 
-    /// Makes the span longer that ends at `until`, unless another caller has done that.
+    /// Extends the reservation that ends at `until`, unless another caller already has.
     async fn extend(&self, until: u64) -> Result<(), IdError> {
-        let Shared { numbers, settings, loan, .. } = &*self.shared;
-        let mut loan = loan.lock().await;
+        let Shared { reservations, settings, reservation, .. } = &*self.shared;
+        let mut reservation = reservation.lock().await;
         let mut clock = {
-            let giving = self.giving();
-            if giving.mint.until() != until {
+            let state = self.state();
+            if state.generator.until() != until {
                 return Ok(());
             }
-            giving.clock
+            state.clock
         };
         let now = settings.layout.time(clock.now((settings.clock)())).ok_or(IdError::Clock)?;
-        match numbers.extend(*loan, now).await {
+        match reservations.extend(*reservation, now).await {
             Ok(Some((longer, until))) => {
-                *loan = longer;
-                self.giving().mint.extend(until);
+                *reservation = longer;
+                self.state().generator.extend(until);
                 return Ok(());
             }
-            // Lost, or nobody knows: a span that was written and is not used harms nobody.
+            // The reservation is lost or in doubt. Abandoning it is safe.
             Ok(None) => {}
             Err(IdError::Client(error)) if error.happened() == Happened::Unknown => {}
             Err(error) => return Err(error),
         }
-        let (borrowed, mint) = borrow(numbers, settings, clock).await?;
-        *loan = borrowed;
-        *self.giving() = Giving::new(mint, clock, settings);
+        let (reserved, generator) = reserve(reservations, settings, clock).await?;
+        *reservation = reserved;
+        *self.state() = State::new(generator, clock, settings);
         Ok(())
     }
 
-    fn giving(&self) -> MutexGuard<'_, Giving> {
-        self.shared.giving.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Giving {
-    /// Its clock begins behind the times that others have used.
-    fn new(mint: Mint, clock: SteadyClock, settings: &IdSettings) -> Self {
-        let spent = settings.layout.unix_ms(mint.time() + 1);
+impl State {
+    /// Starts the clock after the timestamps that previous owners may have used.
+    fn new(generator: Generator, clock: MonotonicClock, settings: &IdSettings) -> Self {
+        let last_used = settings.layout.unix_ms(generator.time() + 1);
         let mut clock = clock;
         let now = clock.now((settings.clock)());
-        Giving { mint, clock: SteadyClock::new(now.max(spent)) }
+        State { generator, clock: MonotonicClock::new(now.max(last_used)) }
     }
 }
 
-async fn borrow<K: Kv>(
-    numbers: &Numbers<K>,
+async fn reserve<K: Kv>(
+    reservations: &Reservations<K>,
     settings: &IdSettings,
-    mut clock: SteadyClock,
-) -> Result<(Loan, Mint), IdError> {
+    mut clock: MonotonicClock,
+) -> Result<(Reservation, Generator), IdError> {
     let machines = settings.layout.machines();
     let mut now = || settings.layout.time(clock.now((settings.clock)())).ok_or(IdError::Clock);
-    let wish = settings.machine.unwrap_or_else(|| own_number().unwrap_or(0) % machines);
-    if wish < machines && (settings.is_free)(wish) {
-        match numbers.borrow_one(wish, now()?).await {
-            Ok(Some(borrowed)) => return Ok(borrowed),
+    let preferred = settings.machine.unwrap_or_else(|| default_machine().unwrap_or(0) % machines);
+    if preferred < machines && (settings.is_free)(preferred) {
+        match reservations.try_reserve(preferred, now()?).await {
+            Ok(Some(reserved)) => return Ok(reserved),
             Ok(None) => {}
             Err(IdError::Client(error)) if error.happened() == Happened::Unknown => {}
             Err(error) => return Err(error),
@@ -256,18 +251,18 @@ async fn borrow<K: Kv>(
     if let Some(machine) = settings.machine {
         return Err(IdError::MachineTaken { machine });
     }
-    let lent = numbers.lent(now()?).await?;
-    let others = (1..machines).map(|step| (wish + step) % machines);
-    for machine in others.filter(|number| !lent.contains(number) && (settings.is_free)(*number)) {
-        if let Some(borrowed) = numbers.borrow_one(machine, now()?).await? {
-            return Ok(borrowed);
+    let in_use = reservations.in_use(now()?).await?;
+    let others = (1..machines).map(|step| (preferred + step) % machines);
+    for machine in others.filter(|number| !in_use.contains(number) && (settings.is_free)(*number)) {
+        if let Some(reserved) = reservations.try_reserve(machine, now()?).await? {
+            return Ok(reserved);
         }
     }
     Err(IdError::AllTaken { machines })
 }
 
 /// As Sonyflake chooses it: the low 16 bits of the private address.
-fn own_number() -> Option<u32> {
+fn default_machine() -> Option<u32> {
     let [_, _, high, low] = private_address()?.octets();
     Some(u32::from(high) << 8 | u32::from(low))
 }

@@ -8,7 +8,7 @@ use tokio_rustls::rustls::crypto::SecureRandom;
 
 use crate::tls::provider;
 
-/// Gives UUIDs that ascend.
+/// Generates UUIDs in increasing order.
 #[derive(Debug, Default)]
 pub struct Uuids {
     /// Time and counter of the last one, as one number.
@@ -16,17 +16,17 @@ pub struct Uuids {
 }
 
 impl Uuids {
-    /// One more. `None` if the system has no random numbers.
+    /// Returns the next UUID; `None` if the system's random number generator fails.
     pub fn next(&self) -> Option<String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |t| t.as_millis() as u64);
         let mut random = [0; 8];
-        let dice: &dyn SecureRandom = provider().secure_random;
-        dice.fill(&mut random).ok()?;
+        let rng: &dyn SecureRandom = provider().secure_random;
+        rng.fill(&mut random).ok()?;
         Some(text(self.step(now), u64::from_be_bytes(random)))
     }
 
-    /// The counter has the 12 bits behind the time. When it is full, or the clock was set back, it runs on
-    /// into them.
+    /// The counter has the 12 bits below the timestamp. It keeps counting if the clock goes back, and
+    /// carries into the timestamp when it overflows.
     fn step(&self, now: u64) -> u64 {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         *last = (*last + 1).max(now << COUNTER_BITS);

@@ -1,4 +1,4 @@
-//! How a client proves who it is, and how it knows whom it talks to.
+//! The client's TLS settings and credentials.
 
 use std::fmt;
 
@@ -6,25 +6,24 @@ use synod_base::address::{self, AddressError, Scheme};
 
 use crate::tls::{PemError, Tls, Trust};
 
-/// What a client needs beside addresses. Nothing, where servers are open.
+/// How to authenticate servers and this client. The default suits servers without authentication.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
-    /// How to speak TLS: with endpoints that say `https://`, and with those that say nothing. Without it
-    /// those that say nothing are spoken to as they are, and the others must have a certificate that this
-    /// system trusts.
+    /// Used for `https://` endpoints and those without a scheme. If `None`, endpoints without a scheme use
+    /// plain TCP, and `https://` ones are verified with the system's CA certificates.
     pub tls: Option<Tls>,
-    /// Who it is, where users have passwords.
+    /// For clusters with password authentication.
     pub credentials: Option<Credentials>,
 }
 
 impl Access {
-    /// Whether TLS is spoken at this endpoint.
+    /// Whether to use TLS for this endpoint.
     pub(super) fn is_tls(&self, endpoint: &str) -> Result<bool, AddressError> {
         let scheme = address::scheme(endpoint)?;
         Ok(scheme.map_or(self.tls.is_some(), |scheme| scheme == Scheme::Tls))
     }
 
-    /// How, if nothing was said of it.
+    /// The TLS settings, defaulting to the system's CA certificates.
     pub(super) fn tls_or_system(&self) -> Result<Tls, PemError> {
         self.tls.clone().map_or_else(|| Tls::new(&Trust::System, None), Ok)
     }
@@ -33,9 +32,8 @@ impl Access {
 /// A user and its password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// Its name.
     pub user: String,
-    /// Is not printed.
+    /// Omitted from `Debug` output.
     pub password: String,
 }
 

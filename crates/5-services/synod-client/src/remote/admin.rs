@@ -1,5 +1,4 @@
-//! What operators ask of a cluster beside its keys: members, leases, compaction, the state of each
-//! endpoint.
+//! Administrative requests: members, leases, compaction, snapshots and endpoint status.
 
 use synod_base::{LeaseId, LogIndex, NodeId, Revision, Term};
 use synod_proto::etcdserverpb as pb;
@@ -7,22 +6,21 @@ use synod_proto::etcdserverpb::cluster_client::ClusterClient;
 use synod_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use synod_request::{Header, Member};
 
-use super::{MAX_ANSWER_BYTES, Remote, Repeat, kv_client, lease_client};
+use super::{MAX_RESPONSE_BYTES, Remote, RetryPolicy, kv_client, lease_client};
 use crate::error::ClientError;
 use crate::kv::Answer;
 use crate::snapshot::RemoteSnapshot;
 use crate::wire;
 
-/// What one endpoint says of itself.
+/// The status that one endpoint reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndpointStatus {
-    /// Who answers, its revision and term.
+    /// Identifies the member, and has its revision and term.
     pub header: Header,
-    /// Its software's version.
+    /// The server version.
     pub version: String,
     /// The leader it knows, or `NodeId::NONE`.
     pub leader: NodeId,
-    /// Its term.
     pub term: Term,
     /// Highest position known to be committed.
     pub commit_index: LogIndex,
@@ -32,17 +30,17 @@ pub struct EndpointStatus {
     pub disk_bytes: i64,
     /// It does not vote.
     pub is_learner: bool,
-    /// What is wrong with it, if anything.
+    /// Active alarms and other problems.
     pub errors: Vec<String>,
 }
 
 impl Remote {
-    /// The members (linearizable).
+    /// Lists the members, linearizably.
     pub async fn member_list(&self) -> Answer<Vec<Member>> {
         self.list_members(true).await
     }
 
-    /// The members as the asked node knows them, with or without a leader.
+    /// Lists the members from the node's local state, which needs no leader.
     pub async fn known_members(&self) -> Answer<Vec<Member>> {
         self.list_members(false).await
     }
@@ -50,11 +48,11 @@ impl Remote {
     async fn list_members(&self, linearizable: bool) -> Answer<Vec<Member>> {
         let message = pb::MemberListRequest { linearizable };
         let call = |channel| async move { ClusterClient::new(channel).member_list(message).await };
-        let answer = self.send(Repeat::Harmless, call).await?.into_inner();
-        Ok((wire::header(answer.header), members(answer.members)))
+        let response = self.send(RetryPolicy::Idempotent, call).await?.into_inner();
+        Ok((wire::header(response.header), members(response.members)))
     }
 
-    /// Adds a member that will listen for peers at `peer_urls`; the new one and all members.
+    /// Adds a member with these peer URLs. Returns it and the new member list.
     pub async fn member_add(
         &self,
         peer_urls: Vec<String>,
@@ -65,79 +63,79 @@ impl Remote {
             let message = message.clone();
             async move { ClusterClient::new(channel).member_add(message).await }
         };
-        let answer = self.send(Repeat::OnlyIfNotApplied, call).await?.into_inner();
+        let response = self.send(RetryPolicy::OnlyIfNotApplied, call).await?.into_inner();
         let unexpected = ClientError::UnexpectedAnswer { request: "member add" };
-        let added = wire::member(answer.member.ok_or(unexpected)?);
-        Ok((wire::header(answer.header), (added, members(answer.members))))
+        let added = wire::member(response.member.ok_or(unexpected)?);
+        Ok((wire::header(response.header), (added, members(response.members))))
     }
 
-    /// Removes a member; all members afterwards.
+    /// Removes a member. Returns the new member list.
     pub async fn member_remove(&self, id: NodeId) -> Answer<Vec<Member>> {
         let message = pb::MemberRemoveRequest { id: id.0 };
         let call =
             |channel| async move { ClusterClient::new(channel).member_remove(message).await };
-        let answer = self.send(Repeat::OnlyIfNotApplied, call).await?.into_inner();
-        Ok((wire::header(answer.header), members(answer.members)))
+        let response = self.send(RetryPolicy::OnlyIfNotApplied, call).await?.into_inner();
+        Ok((wire::header(response.header), members(response.members)))
     }
 
-    /// Makes a learner a voter; all members afterwards.
+    /// Promotes a learner to a voter. Returns the new member list.
     pub async fn member_promote(&self, id: NodeId) -> Answer<Vec<Member>> {
         let message = pb::MemberPromoteRequest { id: id.0 };
         let call =
             |channel| async move { ClusterClient::new(channel).member_promote(message).await };
-        let answer = self.send(Repeat::OnlyIfNotApplied, call).await?.into_inner();
-        Ok((wire::header(answer.header), members(answer.members)))
+        let response = self.send(RetryPolicy::OnlyIfNotApplied, call).await?.into_inner();
+        Ok((wire::header(response.header), members(response.members)))
     }
 
-    /// Forgets the history before `revision`: reads and watches that begin before it are refused from
-    /// now on. The bytes leave the servers' disks soon after.
+    /// Discards the history before `revision`, so that earlier reads and watches fail. The servers free the
+    /// disk space soon afterward.
     pub async fn compact(&self, revision: Revision) -> Answer<()> {
         let message = pb::CompactionRequest { revision: revision.0, physical: false };
         let call = |channel| async move { kv_client(channel).compact(message).await };
-        let answer = self.send(Repeat::OnlyIfNotApplied, call).await?.into_inner();
-        Ok((wire::header(answer.header), ()))
+        let response = self.send(RetryPolicy::OnlyIfNotApplied, call).await?.into_inner();
+        Ok((wire::header(response.header), ()))
     }
 
-    /// All leases.
+    /// Lists the IDs of all leases.
     pub async fn lease_list(&self) -> Answer<Vec<LeaseId>> {
         let call = |channel| async move {
             lease_client(channel).lease_leases(pb::LeaseLeasesRequest {}).await
         };
-        let answer = self.send(Repeat::Harmless, call).await?.into_inner();
-        let leases = answer.leases.into_iter().map(|lease| LeaseId(lease.id)).collect();
-        Ok((wire::header(answer.header), leases))
+        let response = self.send(RetryPolicy::Idempotent, call).await?.into_inner();
+        let leases = response.leases.into_iter().map(|lease| LeaseId(lease.id)).collect();
+        Ok((wire::header(response.header), leases))
     }
 
-    /// A snapshot of the member behind the endpoint that answered last: a file that `etcdutl` reads, too.
+    /// Streams a snapshot from the endpoint that responded last. `etcdutl` can read the file.
     pub async fn snapshot(&self) -> Result<RemoteSnapshot, ClientError> {
         let index = self.preferred();
         let call = |channel| async move {
             let client = MaintenanceClient::new(channel);
             client
-                .max_decoding_message_size(MAX_ANSWER_BYTES)
+                .max_decoding_message_size(MAX_RESPONSE_BYTES)
                 .snapshot(pb::SnapshotRequest {})
                 .await
         };
-        let pieces = self.send_once(index, Repeat::Harmless, call).await?.into_inner();
-        Ok(RemoteSnapshot { endpoint: self.endpoint(index).url.clone(), pieces })
+        let chunks = self.send_once(index, RetryPolicy::Idempotent, call).await?.into_inner();
+        Ok(RemoteSnapshot { endpoint: self.endpoint(index).url.clone(), chunks })
     }
 
-    /// What endpoint number `index` (in the order given to [`Remote::new`]) says of itself.
+    /// The status of endpoint number `index`, in the order given to [`Remote::new`].
     pub async fn endpoint_status(&self, index: usize) -> Result<EndpointStatus, ClientError> {
         let call = |channel| async move {
             MaintenanceClient::new(channel).status(pb::StatusRequest {}).await
         };
-        let answer = self.send_once(index, Repeat::Harmless, call).await?.into_inner();
+        let response = self.send_once(index, RetryPolicy::Idempotent, call).await?.into_inner();
         Ok(EndpointStatus {
-            header: wire::header(answer.header),
-            version: answer.version,
-            leader: NodeId(answer.leader),
-            term: Term(answer.raft_term),
-            commit_index: LogIndex(answer.raft_index),
-            applied_index: LogIndex(answer.raft_applied_index),
-            disk_bytes: answer.db_size,
-            is_learner: answer.is_learner,
-            errors: answer.errors,
+            header: wire::header(response.header),
+            version: response.version,
+            leader: NodeId(response.leader),
+            term: Term(response.raft_term),
+            commit_index: LogIndex(response.raft_index),
+            applied_index: LogIndex(response.raft_applied_index),
+            disk_bytes: response.db_size,
+            is_learner: response.is_learner,
+            errors: response.errors,
         })
     }
 }

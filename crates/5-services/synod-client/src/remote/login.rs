@@ -1,8 +1,8 @@
-//! Where users have passwords: the token that a server gives for one, which goes with every request.
+//! Password authentication: obtains a token and attaches it to every request.
 //!
-//! A token ends when it was not used for a while, when the server starts anew, or when somebody changes users
-//! or roles. The server refuses it then before it does anything, so the request can be sent again with a new
-//! one, whatever it asks for.
+//! A token becomes invalid when it is unused for a while, when the server restarts, or when users or roles
+//! change. The server rejects it before doing anything else, so any request can be retried with a new
+//! token.
 
 use synod_proto::etcdserverpb::AuthenticateRequest;
 use synod_proto::etcdserverpb::auth_client::AuthClient;
@@ -14,23 +14,22 @@ use tonic::transport;
 
 use super::access::Credentials;
 
-/// A user, and the token that it has.
+/// A user's credentials and cached token.
 #[derive(Debug)]
 pub(super) struct Login {
     credentials: Credentials,
-    /// Held while a new one is asked for: of many requests that need one the first asks.
+    /// Locked during authentication, so that concurrent requests authenticate only once.
     token: Mutex<Token>,
 }
 
-/// What a request has to carry.
+/// The token to attach to requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) enum Token {
-    /// Nobody has asked yet.
+    /// Not requested yet, or invalidated.
     #[default]
     Unknown,
-    /// Nothing: the server asks nobody who it is.
+    /// Authentication is disabled on the server.
     NotNeeded,
-    /// This.
     Given(HeaderValue),
 }
 
@@ -39,7 +38,7 @@ impl Login {
         Login { credentials, token: Mutex::default() }
     }
 
-    /// The token, from this server if there is none. It is good for all of the cluster.
+    /// Returns the cached token, or gets one from `server`. A token is valid on all members.
     pub async fn token(&self, server: &transport::Channel) -> Result<Token, Status> {
         let mut token = self.token.lock().await;
         if *token == Token::Unknown {
@@ -47,10 +46,11 @@ impl Login {
             let request = AuthenticateRequest { name: user, password };
             let mut server = AuthClient::new(server.clone());
             // All requests wait for this one.
-            let answer = tokio::time::timeout(PATIENCE, server.authenticate(request)).await;
+            let response =
+                tokio::time::timeout(AUTHENTICATE_TIMEOUT, server.authenticate(request)).await;
             let late = || Status::unavailable("the authentication request timed out");
-            *token = match answer.unwrap_or_else(|_| Err(late())) {
-                Ok(answer) => Token::of(&answer.into_inner().token)?,
+            *token = match response.unwrap_or_else(|_| Err(late())) {
+                Ok(response) => Token::of(&response.into_inner().token)?,
                 Err(status) if status.message() == NOT_ENABLED => Token::NotNeeded,
                 Err(status) => return Err(status),
             };
@@ -58,15 +58,15 @@ impl Login {
         Ok(token.clone())
     }
 
-    /// The next request asks for a new one.
-    pub async fn forget_any(&self) {
+    /// Makes the next request authenticate again.
+    pub async fn invalidate_any(&self) {
         *self.token.lock().await = Token::Unknown;
     }
 
-    /// The server does not take this one any more.
-    pub async fn forget(&self, refused: &Token) {
+    /// Discards a token that the server has rejected.
+    pub async fn invalidate(&self, refused: &Token) {
         let mut token = self.token.lock().await;
-        // Somebody else may have been faster.
+        // Another request may already have replaced it.
         if *token == *refused {
             *token = Token::Unknown;
         }
@@ -79,28 +79,28 @@ impl Token {
         let mut token = token.map_err(|_| {
             Status::internal("the server returned an auth token that is not valid text")
         })?;
-        // It is not printed, nor kept where headers are remembered.
+        // Keeps it out of `Debug` output and the HPACK table.
         token.set_sensitive(true);
         Ok(Token::Given(token))
     }
 }
 
-/// Whether a server has refused a request because of its token, and would take it with a new one.
-pub(super) fn is_of_token(message: &str) -> bool {
-    STALE.contains(&message)
+/// Whether the error means that a new token is needed.
+pub(super) fn is_token_error(message: &str) -> bool {
+    STALE_TOKEN_ERRORS.contains(&message)
 }
 
-/// Whether it may be the token that a watch was refused for. An etcd before 3.6 does not tell.
-pub(super) fn may_be_of_token(reason: &str) -> bool {
-    is_of_token(reason) || reason == DENIED
+/// Whether a watch may have been rejected for its token. Before 3.6, etcd reports only "permission denied".
+pub(super) fn may_be_token_error(reason: &str) -> bool {
+    is_token_error(reason) || reason == DENIED
 }
 
 const NOT_ENABLED: &str = "etcdserver: authentication is not enabled";
 const DENIED: &str = "etcdserver: permission denied";
-const STALE: [&str; 3] = [
+const STALE_TOKEN_ERRORS: [&str; 3] = [
     "etcdserver: invalid auth token",
     "etcdserver: revision of auth store is old",
-    // Users were turned on after we had asked.
+    // Authentication was enabled after we found it disabled.
     "etcdserver: user name is empty",
 ];
 
@@ -138,4 +138,4 @@ impl Service<Request<tonic::body::Body>> for Channel {
 }
 
 /// Hashing a password takes a server a tenth of a second, and it hashes one at a time.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
+const AUTHENTICATE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);

@@ -1,17 +1,16 @@
 //! `Kv` served over gRPC by a remote Synod or by an etcd cluster, through one or many endpoints.
 //!
-//! Which call may be sent twice is said here ([`Repeat`]) and decided in `round.rs`, once: a read (and a
-//! keep-alive, which is as harmless) goes to the next endpoint after any failure of an endpoint; a write only
-//! after an error that rules out that it happened. What the wire looks like is in `wire.rs` (one level up)
-//! and `status.rs`, connections are in `endpoint.rs`, the resuming of watches is in `watch.rs`, what is not
-//! part of `Kv` in `admin.rs`.
+//! Each call declares a [`RetryPolicy`], which `retry.rs` applies: a read or keep-alive moves to the next
+//! endpoint after any endpoint failure, and a write only if it certainly was not applied. Conversions are
+//! in `../wire.rs` and `status.rs`, connections in `endpoint.rs`, watch resumption in `watch.rs`, and
+//! requests outside `Kv` in `admin.rs`.
 
 mod access;
 mod admin;
+mod connector;
 mod endpoint;
 mod login;
-mod round;
-mod secured;
+mod retry;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -41,27 +40,27 @@ use crate::kv::{Answer, Consistency, Deleted, Kv, LeaseGranted};
 use crate::watcher::Watcher;
 use crate::wire;
 
-use endpoint::{Endpoint, PINGS, Pings};
+use endpoint::{Endpoint, KEEP_ALIVE, KeepAlive};
 use login::{Channel, Login, Token};
-use round::Round;
+use retry::Retry;
 
 pub use access::{Access, Credentials};
 pub use admin::EndpointStatus;
-pub use secured::{Connection, connect, connect_for_http2};
+pub use connector::{Connection, connect, connect_for_http2};
 pub(crate) use watch::RemoteWatch;
 
-/// Largest answer this client takes, in bytes; a range has no other bound on the wire.
-const MAX_ANSWER_BYTES: usize = 256 * 1024 * 1024;
+/// The only bound on the size of a range response.
+const MAX_RESPONSE_BYTES: usize = 256 * 1024 * 1024;
 
-/// Whoever gives up waiting for an endpoint after this long has the next request go elsewhere.
-const SILENCE: Duration = Duration::from_millis(500);
+/// If a caller cancels a request after waiting this long, the next request goes to another endpoint.
+const UNRESPONSIVE_AFTER: Duration = Duration::from_millis(500);
 
-/// How long things may take.
+/// The timeouts of a [`Remote`].
 #[derive(Clone, Debug)]
 pub struct RemoteOptions {
     /// To open a connection.
     pub connect_timeout: Duration,
-    /// From sending a request to one endpoint until its answer. A server gives up on its own before.
+    /// For one attempt at one endpoint. The server's own timeout is shorter.
     pub request_timeout: Duration,
 }
 
@@ -83,17 +82,17 @@ pub struct Remote {
 #[derive(Debug)]
 struct Shared {
     endpoints: Vec<Endpoint>,
-    /// The one that answered last.
+    /// The index of the endpoint that responded last.
     preferred: AtomicUsize,
     options: RemoteOptions,
-    /// If it is a user with a password.
+    /// `None` without credentials.
     login: Option<Login>,
 }
 
-/// Whether a request may be sent again when nobody knows whether it happened.
+/// Whether a request may be retried after an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Repeat {
-    Harmless,
+pub(crate) enum RetryPolicy {
+    Idempotent,
     OnlyIfNotApplied,
 }
 
@@ -107,23 +106,23 @@ impl Remote {
         Remote::with_access(endpoints, options, &Access::default())
     }
 
-    /// The same with certificates, or as a user with a password.
+    /// Like [`Remote::new`], with TLS settings or credentials.
     pub fn with_access<S: AsRef<str>>(
         endpoints: &[S],
         options: RemoteOptions,
         access: &Access,
     ) -> Result<Self, ClientError> {
-        Remote::with_pings(endpoints, options, access, PINGS)
+        Remote::with_keep_alive(endpoints, options, access, KEEP_ALIVE)
     }
 
-    fn with_pings<S: AsRef<str>>(
+    fn with_keep_alive<S: AsRef<str>>(
         endpoints: &[S],
         options: RemoteOptions,
         access: &Access,
-        pings: Pings,
+        keep_alive: KeepAlive,
     ) -> Result<Self, ClientError> {
         let endpoints = address::endpoints(endpoints);
-        let open = |endpoint: &String| Endpoint::open(endpoint, access, &options, pings);
+        let open = |endpoint: &String| Endpoint::open(endpoint, access, &options, keep_alive);
         let endpoints: Result<Vec<Endpoint>, ClientError> = endpoints.iter().map(open).collect();
         let endpoints = endpoints?;
         if endpoints.is_empty() {
@@ -155,31 +154,30 @@ impl Remote {
         self.shared.preferred.store(index, Ordering::Relaxed);
     }
 
-    /// This endpoint has failed: what comes next is asked elsewhere first, also if what failed is not sent
-    /// again.
+    /// Makes later requests start at another endpoint, even if the failed request is not retried.
     fn avoid(&self, index: usize) {
         let next = (index + 1) % self.endpoint_count();
         let preferred = &self.shared.preferred;
-        // If it is not the preferred one any more, somebody else knows better.
+        // Keep the choice if another request has already changed it.
         preferred.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed).ok();
     }
 
-    /// Sends a request to the preferred endpoint and, as far as `repeat` allows, to the others.
+    /// Sends a request to the preferred endpoint, and fails over to the others as `policy` allows.
     async fn send<T, F>(
         &self,
-        repeat: Repeat,
+        policy: RetryPolicy,
         call: impl Fn(Channel) -> F + Send + Sync,
     ) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, tonic::Status>> + Send,
     {
-        self.send_and_read(repeat, call, Ok).await
+        self.send_and_read(policy, call, Ok).await
     }
 
-    /// The same where an answer itself may tell of a failure.
+    /// Like `send`, for responses that can contain an error, which `read` extracts.
     async fn send_and_read<A, T, F>(
         &self,
-        repeat: Repeat,
+        policy: RetryPolicy,
         call: impl Fn(Channel) -> F + Send + Sync,
         read: impl Fn(A) -> Result<T, ClientError> + Send + Sync,
     ) -> Result<T, ClientError>
@@ -187,13 +185,13 @@ impl Remote {
         F: Future<Output = Result<A, tonic::Status>> + Send,
     {
         let first = self.preferred();
-        let mut round = Round::of_request(self.endpoint_count(), first, repeat, Instant::now());
+        let mut retry = Retry::for_request(self.endpoint_count(), first, policy, Instant::now());
         loop {
-            let index = round.endpoint();
-            let error = match self.send_once(index, repeat, &call).await.map(&read) {
-                Ok(Ok(answer)) => {
+            let index = retry.endpoint();
+            let error = match self.send_once(index, policy, &call).await.map(&read) {
+                Ok(Ok(response)) => {
                     self.prefer(index);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Ok(Err(error)) => {
                     self.avoid(index);
@@ -201,32 +199,33 @@ impl Remote {
                 }
                 Err(error) => error,
             };
-            tokio::time::sleep(round.after(error, Instant::now())?).await;
+            tokio::time::sleep(retry.after(error, Instant::now())?).await;
         }
     }
 
     async fn send_once<T, F>(
         &self,
         index: usize,
-        repeat: Repeat,
+        policy: RetryPolicy,
         call: impl Fn(Channel) -> F + Send + Sync,
     ) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, tonic::Status>> + Send,
     {
         let endpoint = self.endpoint(index);
-        let is_read = repeat == Repeat::Harmless;
-        let answer = self.ask(endpoint, &call);
-        let mut asked = Asked { remote: self, index, since: Instant::now(), has_ended: false };
-        let ended = tokio::time::timeout(self.shared.options.request_timeout, answer).await;
-        asked.has_ended = true;
+        let is_read = policy == RetryPolicy::Idempotent;
+        let response = self.call_with_token(endpoint, &call);
+        let mut guard =
+            InFlightGuard { remote: self, index, since: Instant::now(), has_ended: false };
+        let ended = tokio::time::timeout(self.shared.options.request_timeout, response).await;
+        guard.has_ended = true;
         let error = match ended {
-            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Ok(response)) => return Ok(response),
             Ok(Err(status)) => endpoint.to_error(&status, is_read),
             Err(_) if is_read => RequestError::ReadTimedOut.into(),
             Err(_) => RequestError::TimedOut.into(),
         };
-        if error.is_of_endpoint() {
+        if error.is_endpoint_failure() {
             self.avoid(index);
         }
         Err(error)
@@ -234,8 +233,8 @@ impl Remote {
 }
 
 impl Remote {
-    /// What an endpoint answers; asked again if it wants a new token.
-    async fn ask<T, F>(
+    /// Calls one endpoint, and retries once if the token is stale.
+    async fn call_with_token<T, F>(
         &self,
         endpoint: &Endpoint,
         call: &(impl Fn(Channel) -> F + Send + Sync),
@@ -249,19 +248,19 @@ impl Remote {
         };
         let token = login.token(server).await?;
         match call(Channel::new(server.clone(), token.clone())).await {
-            Err(status) if login::is_of_token(status.message()) => {
-                login.forget(&token).await;
+            Err(status) if login::is_token_error(status.message()) => {
+                login.invalidate(&token).await;
                 call(Channel::new(server.clone(), login.token(server).await?)).await
             }
             ended => ended,
         }
     }
 
-    /// Whether a watch that was refused for this reason may be taken with the next token.
-    async fn may_do_with_new_token(&self, reason: &str) -> bool {
+    /// Invalidates the token and returns true if it may be why a watch was rejected.
+    async fn should_retry_with_new_token(&self, reason: &str) -> bool {
         match &self.shared.login {
-            Some(login) if login::may_be_of_token(reason) => {
-                login.forget_any().await;
+            Some(login) if login::may_be_token_error(reason) => {
+                login.invalidate_any().await;
                 true
             }
             _ => false,
@@ -269,37 +268,37 @@ impl Remote {
     }
 }
 
-/// An endpoint from which an answer is awaited.
-struct Asked<'a> {
+/// Detects that a request was canceled while its endpoint was unresponsive.
+struct InFlightGuard<'a> {
     remote: &'a Remote,
     index: usize,
     since: Instant,
     has_ended: bool,
 }
 
-impl Drop for Asked<'_> {
+impl Drop for InFlightGuard<'_> {
     fn drop(&mut self) {
-        // Its caller had less patience than this client; the next request shall not meet the same silence.
-        if !self.has_ended && self.since.elapsed() >= SILENCE {
+        // The caller's timeout was shorter than ours. Do not send the next request to the same endpoint.
+        if !self.has_ended && self.since.elapsed() >= UNRESPONSIVE_AFTER {
             self.remote.avoid(self.index);
         }
     }
 }
 
-/// A request that a member without a leader refuses at once, instead of keeping it until there is one; a
-/// stream that it ends when it loses its leader. etcd's client calls it `WithRequireLeader`.
-fn needing_leader<T>(message: T) -> tonic::Request<T> {
+/// Makes a member without a leader reject the request at once, and end a stream when it loses its leader.
+/// This is `WithRequireLeader` in etcd's client.
+fn require_leader<T>(message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
     request
 }
 
 fn kv_client(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES)
+    KvClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
 fn lease_client(channel: Channel) -> LeaseClient<Channel> {
-    LeaseClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES)
+    LeaseClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES)
 }
 
 impl Kv for Remote {
@@ -309,8 +308,8 @@ impl Kv for Remote {
             let message = message.clone();
             async move { kv_client(channel).range(message).await }
         };
-        let answer = self.send(Repeat::Harmless, call).await?.into_inner();
-        Ok((wire::header(answer.header), wire::range_result(answer)))
+        let response = self.send(RetryPolicy::Idempotent, call).await?.into_inner();
+        Ok((wire::header(response.header), wire::range_result(response)))
     }
 
     async fn put(&self, request: PutRequest) -> Answer<Option<KeyValue>> {
@@ -319,8 +318,8 @@ impl Kv for Remote {
             let message = message.clone();
             async move { kv_client(channel).put(message).await }
         };
-        let answer = self.send(Repeat::OnlyIfNotApplied, call).await?.into_inner();
-        Ok((wire::header(answer.header), answer.prev_kv.map(wire::key_value)))
+        let response = self.send(RetryPolicy::OnlyIfNotApplied, call).await?.into_inner();
+        Ok((wire::header(response.header), response.prev_kv.map(wire::key_value)))
     }
 
     async fn delete(&self, request: DeleteRangeRequest) -> Answer<Deleted> {
@@ -329,60 +328,64 @@ impl Kv for Remote {
             let message = message.clone();
             async move { kv_client(channel).delete_range(message).await }
         };
-        let answer = self.send(Repeat::OnlyIfNotApplied, call).await?.into_inner();
-        let prev_kvs = answer.prev_kvs.into_iter().map(wire::key_value).collect();
-        Ok((wire::header(answer.header), Deleted { deleted: answer.deleted, prev_kvs }))
+        let response = self.send(RetryPolicy::OnlyIfNotApplied, call).await?.into_inner();
+        let prev_kvs = response.prev_kvs.into_iter().map(wire::key_value).collect();
+        Ok((wire::header(response.header), Deleted { deleted: response.deleted, prev_kvs }))
     }
 
     async fn txn(&self, request: TxnRequest) -> Answer<TxnResult> {
-        let repeat =
-            if request.is_read_only() { Repeat::Harmless } else { Repeat::OnlyIfNotApplied };
+        let policy = if request.is_read_only() {
+            RetryPolicy::Idempotent
+        } else {
+            RetryPolicy::OnlyIfNotApplied
+        };
         let message = wire::txn_request(request);
         let call = |channel| {
             let message = message.clone();
             async move { kv_client(channel).txn(message).await }
         };
-        let answer = self.send(repeat, call).await?.into_inner();
-        let header = wire::header(answer.header);
-        Ok((header, wire::txn_result(answer)?))
+        let response = self.send(policy, call).await?.into_inner();
+        let header = wire::header(response.header);
+        Ok((header, wire::txn_result(response)?))
     }
 
     async fn lease_grant(&self, id: LeaseId, ttl_seconds: i64) -> Answer<LeaseGranted> {
         let message = LeaseGrantRequest { id: id.0, ttl: ttl_seconds };
         let call = |channel| async move { lease_client(channel).lease_grant(message).await };
-        let answer = self.send(Repeat::OnlyIfNotApplied, call).await?.into_inner();
-        let granted = LeaseGranted { id: LeaseId(answer.id), ttl_seconds: answer.ttl };
-        Ok((wire::header(answer.header), granted))
+        let response = self.send(RetryPolicy::OnlyIfNotApplied, call).await?.into_inner();
+        let granted = LeaseGranted { id: LeaseId(response.id), ttl_seconds: response.ttl };
+        Ok((wire::header(response.header), granted))
     }
 
     async fn lease_revoke(&self, id: LeaseId) -> Answer<()> {
         let message = LeaseRevokeRequest { id: id.0 };
         let call = |channel| async move { lease_client(channel).lease_revoke(message).await };
-        let answer = self.send(Repeat::OnlyIfNotApplied, call).await?.into_inner();
-        Ok((wire::header(answer.header), ()))
+        let response = self.send(RetryPolicy::OnlyIfNotApplied, call).await?.into_inner();
+        Ok((wire::header(response.header), ()))
     }
 
     async fn lease_keep_alive(&self, id: LeaseId) -> Answer<i64> {
         let call = |channel| async move {
-            let one = needing_leader(tokio_stream::once(LeaseKeepAliveRequest { id: id.0 }));
-            let mut answers = lease_client(channel).lease_keep_alive(one).await?.into_inner();
-            answers.message().await
+            let one = require_leader(tokio_stream::once(LeaseKeepAliveRequest { id: id.0 }));
+            let mut responses = lease_client(channel).lease_keep_alive(one).await?.into_inner();
+            responses.message().await
         };
-        let answer = self.send(Repeat::Harmless, call).await?;
-        let answer = answer.ok_or(ClientError::UnexpectedAnswer { request: "lease keep-alive" })?;
-        Ok((wire::header(answer.header), answer.ttl))
+        let response = self.send(RetryPolicy::Idempotent, call).await?;
+        let response =
+            response.ok_or(ClientError::UnexpectedAnswer { request: "lease keep-alive" })?;
+        Ok((wire::header(response.header), response.ttl))
     }
 
     async fn lease_time_to_live(&self, id: LeaseId, keys: bool) -> Answer<LeaseTimeToLive> {
         let message = LeaseTimeToLiveRequest { id: id.0, keys };
         let call = |channel| async move { lease_client(channel).lease_time_to_live(message).await };
-        let answer = self.send(Repeat::Harmless, call).await?.into_inner();
+        let response = self.send(RetryPolicy::Idempotent, call).await?.into_inner();
         let left = LeaseTimeToLive {
-            remaining_seconds: answer.ttl,
-            granted_seconds: answer.granted_ttl,
-            keys: answer.keys,
+            remaining_seconds: response.ttl,
+            granted_seconds: response.granted_ttl,
+            keys: response.keys,
         };
-        Ok((wire::header(answer.header), left))
+        Ok((wire::header(response.header), left))
     }
 
     async fn watch(&self, spec: WatchSpec) -> Result<Watcher, ClientError> {

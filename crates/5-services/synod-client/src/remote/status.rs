@@ -1,20 +1,20 @@
-//! From a gRPC status to [`ClientError`]. etcd's own words are read in `wire.rs`.
+//! Converts a gRPC status to a [`ClientError`]. etcd's error messages are parsed in `wire.rs`.
 
 use std::error::Error;
 
 use synod_request::{Happened, RequestError};
 use tonic::{Code, Status};
 
-use super::MAX_ANSWER_BYTES;
+use super::MAX_RESPONSE_BYTES;
 use crate::error::ClientError;
 use crate::wire;
 
-/// What the status means. `is_read` tells "timed out" of a read from that of a write, which the wire does
-/// not. Who may answer better is [`ClientError::is_of_endpoint`].
+/// `is_read` distinguishes a read's timeout from a write's, which look the same on the wire.
+/// [`ClientError::is_endpoint_failure`] decides whether to fail over.
 pub(crate) fn to_error(endpoint: &str, status: &Status, is_read: bool) -> ClientError {
-    // Only a status that this process made up has a source: the server's words come without.
+    // Only a locally generated status has a source.
     if let Some(source) = status.source() {
-        return of_transport(endpoint, source);
+        return transport_error(endpoint, source);
     }
     if let Some(error) = wire::request_error(status.message(), is_read) {
         return ClientError::Request(error);
@@ -33,17 +33,16 @@ pub(crate) fn to_error(endpoint: &str, status: &Status, is_read: bool) -> Client
     }
 }
 
-/// Who would not take a message.
+/// The side that rejected an oversized message.
 enum Receiver {
     Client,
     Server,
 }
 
-/// A message over the receiver's limit is refused by its gRPC library, before etcd's words can be
-/// said: tonic's words are the first, those of etcd's library the second. A status of tonic looks the
-/// same when it was this side that refused an answer; only the limit tells.
+/// Recognizes the size limit errors of tonic and of etcd's gRPC library, which occur before the server sees
+/// the request. tonic uses the same text when this client rejects a response; only the limit differs.
 fn over_limit(message: &str) -> Option<Receiver> {
-    let ours = format!("the limit is: {MAX_ANSWER_BYTES} bytes");
+    let ours = format!("the limit is: {MAX_RESPONSE_BYTES} bytes");
     match message {
         _ if message.contains("decoded message length too large") && message.ends_with(&ours) => {
             Some(Receiver::Client)
@@ -56,7 +55,7 @@ fn over_limit(message: &str) -> Option<Receiver> {
     }
 }
 
-fn of_transport(endpoint: &str, source: &(dyn Error + 'static)) -> ClientError {
+fn transport_error(endpoint: &str, source: &(dyn Error + 'static)) -> ClientError {
     let mut deepest = source;
     let mut connecting = source.is::<tonic::ConnectError>();
     while let Some(cause) = deepest.source() {
@@ -77,13 +76,13 @@ fn of_transport(endpoint: &str, source: &(dyn Error + 'static)) -> ClientError {
     }
 }
 
-/// Of the library that reads HTTP/2.
+/// An error message of the `h2` crate.
 const NO_FRAME: &str = "frame with invalid size";
 
-/// Said by etcd before it proposes a change of members.
+/// Returned by etcd before it proposes a membership change.
 const UNHEALTHY: &str = "etcdserver: unhealthy cluster";
 
-/// Whether a status without a meaning of its own rules out that the request was done.
+/// Whether an unrecognized status rules out that the request was applied.
 fn happened(status: &Status) -> Happened {
     match status.code() {
         Code::Unavailable if status.message() == UNHEALTHY => Happened::No,
@@ -112,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_over_a_limit_is_told_by_who_refused_it() {
+    fn an_oversized_message_is_attributed_to_the_side_that_rejected_it() {
         let over = |limit: usize| {
             let words = "Error, decoded message length too large: found 999999999 bytes";
             Status::out_of_range(format!("{words}, the limit is: {limit} bytes"))
@@ -122,7 +121,7 @@ mod tests {
             let error = to_error("e", &refused, false);
             assert_eq!(error, ClientError::Request(RequestError::TooLarge));
         }
-        let own = to_error("e", &over(MAX_ANSWER_BYTES), false);
+        let own = to_error("e", &over(MAX_RESPONSE_BYTES), false);
         assert_eq!(own.happened(), Happened::Unknown, "the answer to a write that was done");
     }
 

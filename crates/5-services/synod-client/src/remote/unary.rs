@@ -1,4 +1,4 @@
-//! Methods whose messages are not etcd's: bytes go out and bytes come back, by the same way as all others.
+//! Unary calls with opaque messages, which share the failover and authentication of etcd's methods.
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::client::Grpc;
@@ -6,12 +6,12 @@ use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Response, Status};
 
-use super::{MAX_ANSWER_BYTES, Remote, Repeat};
+use super::{MAX_RESPONSE_BYTES, Remote, RetryPolicy};
 use crate::error::ClientError;
 
 impl Remote {
-    /// Calls the unary method at this path. An error that `read` finds in an answer counts as if the endpoint
-    /// had failed so. Unless it `only_reads`, a message is sent again only if it has certainly done nothing.
+    /// Calls the unary method at `path`. An error from `read` is treated as an error of the endpoint.
+    /// Unless `only_reads` is set, the request is retried only if it certainly was not applied.
     pub async fn call_unary<T: Send>(
         &self,
         path: &'static str,
@@ -19,39 +19,41 @@ impl Remote {
         only_reads: bool,
         read: impl Fn(Bytes) -> Result<T, ClientError> + Send + Sync,
     ) -> Result<T, ClientError> {
-        let repeat = if only_reads { Repeat::Harmless } else { Repeat::OnlyIfNotApplied };
+        let policy =
+            if only_reads { RetryPolicy::Idempotent } else { RetryPolicy::OnlyIfNotApplied };
         let call = |channel| {
             let request = Request::new(message.clone());
             async move {
-                let mut grpc = Grpc::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
+                let mut grpc = Grpc::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
                 grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
-                let answer = grpc.unary(request, PathAndQuery::from_static(path), Verbatim).await;
-                answer.map(Response::into_inner)
+                let response =
+                    grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await;
+                response.map(Response::into_inner)
             }
         };
-        self.send_and_read(repeat, call, read).await
+        self.send_and_read(policy, call, read).await
     }
 }
 
-/// Leaves messages as they are.
-struct Verbatim;
+/// Passes messages through unchanged.
+struct BytesCodec;
 
-impl Codec for Verbatim {
+impl Codec for BytesCodec {
     type Encode = Bytes;
     type Decode = Bytes;
-    type Encoder = Verbatim;
-    type Decoder = Verbatim;
+    type Encoder = BytesCodec;
+    type Decoder = BytesCodec;
 
-    fn encoder(&mut self) -> Verbatim {
-        Verbatim
+    fn encoder(&mut self) -> BytesCodec {
+        BytesCodec
     }
 
-    fn decoder(&mut self) -> Verbatim {
-        Verbatim
+    fn decoder(&mut self) -> BytesCodec {
+        BytesCodec
     }
 }
 
-impl Encoder for Verbatim {
+impl Encoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -65,7 +67,7 @@ impl Encoder for Verbatim {
     }
 }
 
-impl Decoder for Verbatim {
+impl Decoder for BytesCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -78,5 +80,5 @@ impl Decoder for Verbatim {
     }
 }
 
-/// Most messages are small, and what is read of one keeps its whole buffer alive.
+/// Most messages are small, and a slice of one keeps its whole buffer alive.
 const FIRST_BUFFER_BYTES: usize = 512;

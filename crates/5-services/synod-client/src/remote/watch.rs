@@ -1,5 +1,5 @@
-//! A watch over gRPC that survives its connection: it opens again, at the next endpoint, from the
-//! revision after the last one delivered. So nothing is lost and nothing comes twice.
+//! A gRPC watch that survives connection loss. It resumes at the next endpoint after the last delivered
+//! revision, so no event is lost or repeated.
 
 use synod_base::Revision;
 use synod_proto::etcdserverpb::watch_client::WatchClient;
@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::round::Round;
-use super::{MAX_ANSWER_BYTES, Remote, Repeat, needing_leader};
+use super::retry::Retry;
+use super::{MAX_RESPONSE_BYTES, Remote, RetryPolicy, require_leader};
 use crate::error::ClientError;
 use crate::kv::WatchBatch;
 use crate::wire;
@@ -21,7 +21,7 @@ use crate::wire;
 #[derive(Debug)]
 pub(crate) struct RemoteWatch {
     remote: Remote,
-    /// With the revision to go on from.
+    /// Its start revision is where to resume.
     spec: WatchSpec,
     stream: Stream,
 }
@@ -35,13 +35,12 @@ enum Stream {
 #[derive(Debug)]
 struct OpenStream {
     endpoint: usize,
-    answers: Streaming<WatchResponse>,
+    responses: Streaming<WatchResponse>,
     /// The server ends the stream when the client's half closes.
     requests: mpsc::Sender<WatchRequest>,
 }
 
-/// A task of its own: whoever waits for the next batch may give up and ask again as often as it likes, and
-/// the watch is opened all the same.
+/// Runs in its own task, so that it makes progress even if `next` is canceled repeatedly.
 #[derive(Debug)]
 struct Reopening(JoinHandle<Result<(Revision, OpenStream), ClientError>>);
 
@@ -54,21 +53,21 @@ impl Drop for Reopening {
 impl RemoteWatch {
     pub async fn open(remote: Remote, mut spec: WatchSpec) -> Result<Self, ClientError> {
         let (count, first) = (remote.endpoint_count(), remote.preferred());
-        let round = Round::of_request(count, first, Repeat::Harmless, Instant::now());
-        let (start_revision, stream) = open_in(&remote, &spec, round).await?;
+        let retry = Retry::for_request(count, first, RetryPolicy::Idempotent, Instant::now());
+        let (start_revision, stream) = open_in(&remote, &spec, retry).await?;
         spec.start_revision = start_revision;
         Ok(RemoteWatch { remote, spec, stream: Stream::Open(Box::new(stream)) })
     }
 
-    pub fn ask_progress(&self) {
+    pub fn request_progress(&self) {
         if let Stream::Open(stream) = &self.stream {
             let request_union = Some(RequestUnion::ProgressRequest(Default::default()));
-            // Without room one is on its way.
+            // If the channel is full, a request is already pending.
             drop(stream.requests.try_send(WatchRequest { request_union }));
         }
     }
 
-    /// The next batch. Cancel-safe: what was not given stays on the stream.
+    /// Returns the next batch. Cancel-safe.
     pub async fn next(&mut self) -> Result<WatchBatch, ClientError> {
         loop {
             let stream = match &mut self.stream {
@@ -86,33 +85,33 @@ impl RemoteWatch {
                     continue;
                 }
             };
-            let answer = match stream.answers.message().await {
-                Ok(Some(answer)) => answer,
+            let response = match stream.responses.message().await {
+                Ok(Some(response)) => response,
                 Ok(None) => {
                     self.lose_stream();
                     continue;
                 }
                 Err(status) => {
                     let error = self.remote.endpoint(stream.endpoint).to_error(&status, true);
-                    if !error.is_of_endpoint() {
+                    if !error.is_endpoint_failure() {
                         return Err(error);
                     }
                     self.lose_stream();
                     continue;
                 }
             };
-            if answer.canceled {
-                return Err(canceled(answer));
+            if response.canceled {
+                return Err(canceled(response));
             }
-            if !answer.created {
-                return Ok(self.deliver(answer));
+            if !response.created {
+                return Ok(self.deliver(response));
             }
         }
     }
 
-    fn deliver(&mut self, answer: WatchResponse) -> WatchBatch {
-        let header = wire::header(answer.header);
-        let events: Vec<_> = answer.events.into_iter().map(wire::watch_event).collect();
+    fn deliver(&mut self, response: WatchResponse) -> WatchBatch {
+        let header = wire::header(response.header);
+        let events: Vec<_> = response.events.into_iter().map(wire::watch_event).collect();
         // Without events it is a progress report: all up to its revision has been delivered.
         let last = events.last().map_or(header.revision, |last| last.event.kv.mod_revision);
         self.spec.start_revision = self.spec.start_revision.max(last.next());
@@ -121,7 +120,7 @@ impl RemoteWatch {
 
     fn lose_stream(&mut self) {
         if let Stream::Open(lost) = &self.stream {
-            // Its endpoint is asked last.
+            // Try the failed endpoint last.
             self.remote.avoid(lost.endpoint);
         }
         self.reopen();
@@ -129,23 +128,23 @@ impl RemoteWatch {
 
     fn reopen(&mut self) {
         let (remote, spec) = (self.remote.clone(), self.spec.clone());
-        let round =
-            Round::of_lost_watch(remote.endpoint_count(), remote.preferred(), Instant::now());
-        let reopening = tokio::spawn(async move { open_in(&remote, &spec, round).await });
+        let retry =
+            Retry::for_lost_watch(remote.endpoint_count(), remote.preferred(), Instant::now());
+        let reopening = tokio::spawn(async move { open_in(&remote, &spec, retry).await });
         self.stream = Stream::Lost(Reopening(reopening));
     }
 }
 
-/// Opens a watch at one of the endpoints; the stream, and the revision of the first event that it may give.
+/// Opens a watch at any endpoint. Returns its start revision and its stream.
 async fn open_in(
     remote: &Remote,
     spec: &WatchSpec,
-    mut round: Round,
+    mut retry: Retry,
 ) -> Result<(Revision, OpenStream), ClientError> {
     loop {
-        match open_at(remote, spec, round.endpoint()).await {
+        match open_at(remote, spec, retry.endpoint()).await {
             Ok(opened) => return Ok(opened),
-            Err(error) => tokio::time::sleep(round.after(error, Instant::now())?).await,
+            Err(error) => tokio::time::sleep(retry.after(error, Instant::now())?).await,
         }
     }
 }
@@ -158,7 +157,7 @@ async fn open_at(
     let opened = try_open_at(remote, spec, index).await;
     match &opened {
         Err(ClientError::WatchCanceled { reason, .. })
-            if remote.may_do_with_new_token(reason).await =>
+            if remote.should_retry_with_new_token(reason).await =>
         {
             try_open_at(remote, spec, index).await
         }
@@ -176,13 +175,13 @@ async fn try_open_at(
         // The channel is new and has room for one.
         drop(requests.try_send(wire::watch_create(spec)));
         // A member cut off from its leader ends the watch instead of falling silent.
-        let request = needing_leader(ReceiverStream::new(outbound));
-        let mut client = WatchClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
-        let mut answers = client.watch(request).await?.into_inner();
-        let created = answers.message().await?;
-        Ok((created, OpenStream { endpoint: index, answers, requests }))
+        let request = require_leader(ReceiverStream::new(outbound));
+        let mut client = WatchClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        let mut responses = client.watch(request).await?.into_inner();
+        let created = responses.message().await?;
+        Ok((created, OpenStream { endpoint: index, responses, requests }))
     };
-    let (created, stream) = remote.send_once(index, Repeat::Harmless, call).await?;
+    let (created, stream) = remote.send_once(index, RetryPolicy::Idempotent, call).await?;
     let created = created.ok_or(ClientError::UnexpectedAnswer { request: "watch" })?;
     if created.canceled {
         return Err(canceled(created));
@@ -193,14 +192,14 @@ async fn try_open_at(
     remote.prefer(index);
     let start_revision = match spec.start_revision {
         Revision(0) => wire::header(created.header).revision.next(),
-        told => told,
+        requested => requested,
     };
     Ok((start_revision, stream))
 }
 
-fn canceled(answer: WatchResponse) -> ClientError {
+fn canceled(response: WatchResponse) -> ClientError {
     ClientError::WatchCanceled {
-        compact_revision: Revision(answer.compact_revision),
-        reason: answer.cancel_reason,
+        compact_revision: Revision(response.compact_revision),
+        reason: response.cancel_reason,
     }
 }

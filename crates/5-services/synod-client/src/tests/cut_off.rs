@@ -1,4 +1,4 @@
-//! Watches, locks, elections and sessions whose member is cut off from its cluster go on at another one.
+//! Watches, locks, elections and sessions fail over when their member is partitioned from the cluster.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 const TTL_SECONDS: i64 = 2;
 
 /// The clients of one etcd whose member, the first that `moving` knows, gets cut off.
-struct Bench {
+struct Fixture {
     moving: Remote,
     staying: Remote,
     member: Member,
@@ -20,17 +20,17 @@ struct Bench {
     _data: TempDir,
 }
 
-impl Bench {
-    async fn new() -> Option<Bench> {
+impl Fixture {
+    async fn new() -> Option<Fixture> {
         let data = TempDir::new().unwrap();
         let etcd = Etcd::start(data.path())?;
         let member = Member::start(&etcd.endpoint).await;
-        // What does not say that it needs a leader waits so long at a member that has none.
+        // How long a request that does not require a leader waits at a member without one.
         let options =
             RemoteOptions { request_timeout: Duration::from_secs(1), ..RemoteOptions::default() };
         let moving = Remote::new(&[&member.address, &etcd.endpoint], options.clone()).unwrap();
         let staying = Remote::new(&[&etcd.endpoint], options).unwrap();
-        Some(Bench { moving, staying, member, _etcd: etcd, _data: data })
+        Some(Fixture { moving, staying, member, _etcd: etcd, _data: data })
     }
 
     async fn put(&self, value: i32) {
@@ -43,7 +43,7 @@ impl Bench {
     }
 
     /// Waits until so many keys begin with this.
-    async fn wait_for_line(&self, name: &str, length: i64) {
+    async fn wait_for_waiters(&self, name: &str, length: i64) {
         let range = KeyRange::prefix(name.to_owned());
         let request = synod_request::kv::RangeRequest { range, ..Default::default() };
         while self.staying.range(request.clone(), Default::default()).await.unwrap().1.count
@@ -56,16 +56,16 @@ impl Bench {
 
 #[tokio::test]
 async fn a_watch_neither_loses_nor_doubles_an_event() {
-    let Some(bench) = Bench::new().await else { return };
+    let Some(fixture) = Fixture::new().await else { return };
     let range = KeyRange::one("k");
     let mut watcher =
-        bench.moving.watch(WatchSpec { range, ..WatchSpec::default() }).await.unwrap();
+        fixture.moving.watch(WatchSpec { range, ..WatchSpec::default() }).await.unwrap();
     let mut seen: Vec<i32> = Vec::new();
     for value in 0..300 {
         if value == 100 {
-            bench.member.cut_off();
+            fixture.member.cut_off();
         }
-        bench.put(value).await;
+        fixture.put(value).await;
         // It falls behind now and then, so that the cut meets events on their way.
         while value % 7 == 0 && seen.last() != Some(&value) {
             let batch = watcher.next().await.unwrap();
@@ -81,17 +81,17 @@ async fn a_watch_neither_loses_nor_doubles_an_event() {
 
 #[tokio::test]
 async fn a_lock_and_an_election_that_are_waited_for_are_won_all_the_same() {
-    let Some(bench) = Bench::new().await else { return };
-    let owner = Session::open(&bench.staying, TTL_SECONDS).await.unwrap();
+    let Some(fixture) = Fixture::new().await else { return };
+    let owner = Session::open(&fixture.staying, TTL_SECONDS).await.unwrap();
     let held = owner.lock(b"door").await.unwrap();
     let leads = owner.campaign(b"crown", b"first").await.unwrap();
-    let waiting = Session::open(&bench.moving, TTL_SECONDS).await.unwrap();
+    let waiting = Session::open(&fixture.moving, TTL_SECONDS).await.unwrap();
     let cut_and_release = async {
-        bench.wait_for_line("door/", 2).await;
-        bench.wait_for_line("crown/", 2).await;
-        bench.member.cut_off();
-        assert!(lock::unlock(&bench.staying, &held).await.unwrap());
-        assert!(election::resign(&bench.staying, &leads).await.unwrap().1);
+        fixture.wait_for_waiters("door/", 2).await;
+        fixture.wait_for_waiters("crown/", 2).await;
+        fixture.member.cut_off();
+        assert!(lock::unlock(&fixture.staying, &held).await.unwrap());
+        assert!(election::resign(&fixture.staying, &leads).await.unwrap().1);
     };
     let (next_held, next_leads, ()) =
         tokio::join!(waiting.lock(b"door"), waiting.campaign(b"crown", b"second"), cut_and_release);
@@ -102,11 +102,11 @@ async fn a_lock_and_an_election_that_are_waited_for_are_won_all_the_same() {
 
 #[tokio::test]
 async fn a_session_outlives_the_cut() {
-    let Some(bench) = Bench::new().await else { return };
-    let session = Session::open(&bench.moving, TTL_SECONDS).await.unwrap();
-    bench.member.cut_off();
-    let (header, granted) = bench.moving.lease_keep_alive(session.lease()).await.unwrap();
+    let Some(fixture) = Fixture::new().await else { return };
+    let session = Session::open(&fixture.moving, TTL_SECONDS).await.unwrap();
+    fixture.member.cut_off();
+    let (header, granted) = fixture.moving.lease_keep_alive(session.lease()).await.unwrap();
     assert_eq!(granted, TTL_SECONDS);
-    assert_eq!(header.member, bench.staying.get("k").await.unwrap().0.member);
+    assert_eq!(header.member, fixture.staying.get("k").await.unwrap().0.member);
     assert!(!session.is_lost());
 }

@@ -1,7 +1,7 @@
-//! TLS as a client speaks it: whom it trusts, and who it says it is.
+//! Client-side TLS: server verification and client certificates.
 //!
-//! Certificates come as PEM texts: who reads files, and when anew, is the caller's business. A server needs
-//! the same texts read (`pem.rs`) and the same failures explained (`reason.rs`).
+//! Certificates are passed as PEM text; reading and reloading files is up to the caller. The server shares
+//! the parsing (`pem.rs`) and the error descriptions (`reason.rs`).
 
 mod pem;
 mod reason;
@@ -23,25 +23,25 @@ pub use pem::{PemError, authorities, certified_key, revocations};
 pub use reason::{reason, reason_of_io};
 pub use trust::{Authorities, Trust, system_authorities};
 
-/// How to speak TLS with servers. Cheap to clone.
+/// A client's TLS configuration. Cheap to clone.
 #[derive(Clone)]
 pub struct Tls {
     config: Arc<dyn Fn() -> Arc<ClientConfig> + Send + Sync>,
 }
 
 impl Tls {
-    /// Trusts these servers, and shows this certificate to those that demand one.
+    /// Verifies servers with `trust`, and presents `identity` to those that request a certificate.
     pub fn new(trust: &Trust, identity: Option<Arc<CertifiedKey>>) -> Result<Tls, PemError> {
         let config = Arc::new(client_config(trust.verifier()?, identity));
         Ok(Tls::from_source(move || config.clone()))
     }
 
-    /// Asks for its settings at each new connection: certificates may be replaced meanwhile.
+    /// Calls `source` for each new connection, so that certificates can be rotated.
     pub fn from_source(source: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static) -> Tls {
         Tls { config: Arc::new(source) }
     }
 
-    /// For a new connection. Servers of gRPC want to be told of `h2`, others of nothing.
+    /// The configuration for a new connection, with these ALPN protocols. gRPC servers require `h2`.
     #[must_use]
     pub fn config(&self, protocols: &[&[u8]]) -> Arc<ClientConfig> {
         let mut config = (self.config)();
@@ -59,7 +59,7 @@ impl fmt::Debug for Tls {
     }
 }
 
-/// The settings of a client that has this certificate and trusts the servers that are verified.
+/// Builds a rustls configuration from a server verifier and an optional client certificate.
 #[must_use]
 pub fn client_config(
     verifier: Arc<dyn ServerCertVerifier>,
@@ -76,7 +76,7 @@ pub fn client_config(
         }
         None => builder.with_no_client_auth(),
     };
-    config.resumption = Resumption::in_memory_sessions(SERVERS_REMEMBERED);
+    config.resumption = Resumption::in_memory_sessions(SESSION_CACHE_SIZE);
     config
 }
 
@@ -87,12 +87,12 @@ pub fn server_name(address: &str) -> Result<ServerName<'static>, InvalidDnsNameE
     ServerName::try_from(host.trim_start_matches('[').trim_end_matches(']').to_owned())
 }
 
-/// The cryptography behind all TLS here.
+/// The cryptography provider for all of Synod's TLS connections.
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: OnceLock<Arc<CryptoProvider>> = OnceLock::new();
     PROVIDER.get_or_init(|| Arc::new(ring::default_provider())).clone()
 }
 
-/// With whom a session can be taken up again without a signature.
-const SERVERS_REMEMBERED: usize = 64;
+/// Bounds the cache for TLS session resumption.
+const SESSION_CACHE_SIZE: usize = 64;

@@ -1,4 +1,4 @@
-//! Certificates, keys and lists of revoked certificates, read from PEM texts.
+//! Parses certificates, private keys and certificate revocation lists from PEM.
 
 use std::sync::Arc;
 
@@ -10,33 +10,31 @@ use thiserror::Error;
 
 use super::{Authorities, provider, reason, version1};
 
-/// Why a text is not what it should be.
+/// Certificates or keys could not be loaded.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum PemError {
-    /// Nothing between `-----BEGIN CERTIFICATE-----` and its end.
+    /// There is no `BEGIN CERTIFICATE` section.
     #[error("no certificate in PEM format was found")]
     NoCertificate,
-    /// One of them cannot be read.
+    /// Contains the parser's message.
     #[error("a certificate in the file cannot be parsed: {0}")]
     BadCertificate(String),
-    /// No key without a password.
+    /// There is no unencrypted private key.
     #[error("no private key in PEM format was found, or the key is password-protected")]
     NoKey,
-    /// Of a kind that is not supported.
+    /// The key's type is not supported.
     #[error("the private key cannot be used: {0}")]
     BadKey(String),
-    /// They do not belong together.
     #[error("the private key does not match the certificate")]
     OtherKey,
-    /// Not a list of revoked certificates.
     #[error("not a valid certificate revocation list")]
     NoRevocations,
-    /// This machine trusts nobody.
+    /// The system's trust store is empty.
     #[error("no system CA certificates were found; specify the CA certificates to trust")]
     NoSystemAuthorities,
 }
 
-/// A certificate, those that lead from it to its authority, and its key.
+/// Parses a certificate chain and its private key, and checks that they match.
 pub fn certified_key(certificates: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey>, PemError> {
     let certificates = certificates_in(certificates)?;
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| PemError::NoKey)?;
@@ -47,7 +45,7 @@ pub fn certified_key(certificates: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey
     let parsable = version1::upgrade_certificate(&certificates[0]).into_owned();
     let certified = CertifiedKey::new(certificates, key.clone());
     match CertifiedKey::new(vec![parsable], key).keys_match() {
-        // A key that does not tell its other half can only be tried.
+        // A key that does not expose its public half cannot be checked in advance.
         Ok(()) | Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => {
             Ok(Arc::new(certified))
         }
@@ -56,7 +54,7 @@ pub fn certified_key(certificates: &[u8], key: &[u8]) -> Result<Arc<CertifiedKey
     }
 }
 
-/// The certificates of authorities.
+/// Parses CA certificates, and fails if any is invalid.
 pub fn authorities(certificates: &[u8]) -> Result<Authorities, PemError> {
     let certificates = certificates_in(certificates)?;
     for certificate in &certificates {
@@ -66,7 +64,7 @@ pub fn authorities(certificates: &[u8]) -> Result<Authorities, PemError> {
     Ok(Authorities::readable(certificates))
 }
 
-/// Lists of revoked certificates, as PEM or as the one list that PEM would wrap.
+/// Parses certificate revocation lists: any number in PEM, or one in DER.
 pub fn revocations(list: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
     let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(list).collect();
     match lists.map_err(|_| PemError::NoRevocations)? {

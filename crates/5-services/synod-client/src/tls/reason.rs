@@ -1,16 +1,16 @@
-//! Why a handshake has failed, in words that name the cause. "It" is the other side.
+//! Describes TLS handshake failures in terms of their cause.
 
 use std::io;
 
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
-/// What a TLS error means.
+/// Describes a TLS error for an operator.
 #[must_use]
 pub fn reason(error: &Error) -> String {
     match error {
-        Error::InvalidCertificate(error) => of_certificate(error),
-        Error::AlertReceived(alert) => of_alert(*alert),
+        Error::InvalidCertificate(error) => describe_certificate_error(error),
+        Error::AlertReceived(alert) => describe_alert(*alert),
         Error::NoCertificatesPresented => {
             "the peer presented no certificate, but one is required".into()
         }
@@ -30,13 +30,13 @@ pub fn reason(error: &Error) -> String {
     }
 }
 
-/// The same, of an error that may have come out of a connection with TLS; `None` if TLS is not the cause.
+/// Describes the TLS error inside an IO error; `None` if TLS is not the cause.
 #[must_use]
 pub fn reason_of_io(error: &io::Error) -> Option<String> {
     error.get_ref()?.downcast_ref::<Error>().map(reason)
 }
 
-fn of_certificate(error: &CertificateError) -> String {
+fn describe_certificate_error(error: &CertificateError) -> String {
     match error {
         CertificateError::Expired => "the peer's certificate has expired".into(),
         CertificateError::ExpiredContext { time, not_after } => {
@@ -70,7 +70,7 @@ fn of_certificate(error: &CertificateError) -> String {
         CertificateError::ApplicationVerificationFailure => {
             "the peer's certificate is valid, but its name is not allowed".into()
         }
-        // Of the library that looks at certificates, of which only this one is met in practice.
+        // rustls has no variants for these webpki errors.
         CertificateError::Other(error) if error.to_string().contains("CaUsedAsEndEntity") => {
             "the peer's certificate is a CA certificate (CA:TRUE), which can only sign other \
              certificates"
@@ -92,7 +92,7 @@ fn name_in(presented: &str) -> &str {
     presented.split('"').nth(1).unwrap_or(presented)
 }
 
-fn of_alert(alert: AlertDescription) -> String {
+fn describe_alert(alert: AlertDescription) -> String {
     let what = match alert {
         AlertDescription::CertificateRequired => "the peer requires a certificate",
         AlertDescription::UnknownCA => "the peer does not trust the CA of our certificate",

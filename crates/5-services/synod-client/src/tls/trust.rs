@@ -1,4 +1,4 @@
-//! Whom a client takes for the server that it wants to reach.
+//! Verification of server certificates.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,17 +15,17 @@ use super::{PemError, provider};
 /// Which servers to trust.
 #[derive(Clone, Debug, Default)]
 pub enum Trust {
-    /// Those with a certificate of an authority that this system trusts.
+    /// Those with a certificate from a CA in the system's trust store.
     #[default]
     System,
-    /// Those with a certificate of these authorities.
+    /// Those with a certificate from one of these CAs.
     Authorities(Authorities),
-    /// Whoever answers. What is said to them is encrypted, but nobody knows for whom.
+    /// Any server. The connection is encrypted but not authenticated.
     Anybody,
 }
 
 impl Trust {
-    /// What decides that at a handshake.
+    /// Builds the rustls verifier for this policy.
     pub fn verifier(&self) -> Result<Arc<dyn ServerCertVerifier>, PemError> {
         let authorities = match self {
             Trust::System => system_authorities(),
@@ -34,13 +34,13 @@ impl Trust {
         };
         let roots = authorities.roots.clone();
         let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider()).build();
-        // There are no lists that could be wrong, only none to trust.
+        // Without CRLs, the only possible error is an empty root store.
         let verifier = verifier.map_err(|_| PemError::NoSystemAuthorities)?;
-        Ok(Arc::new(OfAuthorities { verifier, authorities }))
+        Ok(Arc::new(CaVerifier { verifier, authorities }))
     }
 }
 
-/// Certificates of authorities.
+/// A set of trusted CA certificates.
 #[derive(Clone, Debug)]
 pub struct Authorities {
     roots: Arc<RootCertStore>,
@@ -48,7 +48,7 @@ pub struct Authorities {
 }
 
 impl Authorities {
-    /// All of these; one that cannot be read has signed nothing that could be trusted.
+    /// Trusts these certificates, skipping any that cannot be parsed.
     #[must_use]
     pub fn readable(certificates: Vec<CertificateDer<'static>>) -> Authorities {
         let mut roots = RootCertStore::empty();
@@ -56,21 +56,21 @@ impl Authorities {
         Authorities { roots: Arc::new(roots), certificates: Arc::new(certificates) }
     }
 
-    /// These and others.
+    /// Returns a copy that also trusts `more`.
     #[must_use]
     pub fn with(&self, more: &[CertificateDer<'static>]) -> Authorities {
         Authorities::readable([&self.certificates[..], more].concat())
     }
 
-    /// For what verifies chains of certificates.
+    /// The root store for chain verification.
     #[must_use]
     pub fn roots(&self) -> Arc<RootCertStore> {
         self.roots.clone()
     }
 
-    /// Whether a certificate that was refused for this reason is trusted all the same. Who has only one makes
-    /// it its own authority, as tools do unless they are told otherwise, and names it as trusted. By the
-    /// rules an authority only signs others, which is looked at after the dates and before anything else.
+    /// Whether to accept a certificate despite `refusal`, because it is itself a trusted CA. Tools mark
+    /// self-signed certificates as CAs by default, and webpki rejects a CA as an end entity. It makes that
+    /// check after the validity period and before all others.
     #[must_use]
     pub fn trust_itself(&self, certificate: &CertificateDer<'_>, refusal: &Error) -> bool {
         let is_authority = refusal.to_string().contains("CaUsedAsEndEntity");
@@ -78,7 +78,7 @@ impl Authorities {
     }
 }
 
-/// The authorities that this system trusts; they are read once.
+/// The system's CA certificates, loaded once.
 #[must_use]
 pub fn system_authorities() -> Authorities {
     static SYSTEM: OnceLock<Authorities> = OnceLock::new();
@@ -86,14 +86,14 @@ pub fn system_authorities() -> Authorities {
     SYSTEM.get_or_init(read).clone()
 }
 
-/// Trusts servers with a certificate of an authority, or with one that is trusted by itself.
+/// Accepts a certificate that a trusted CA has signed, or that is itself trusted.
 #[derive(Debug)]
-struct OfAuthorities {
+struct CaVerifier {
     verifier: Arc<WebPkiServerVerifier>,
     authorities: Authorities,
 }
 
-impl ServerCertVerifier for OfAuthorities {
+impl ServerCertVerifier for CaVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

@@ -1,5 +1,5 @@
-//! Bodies as Consul's clients write them: fields in any case, with or without underscores, `null` for what is
-//! left out, and times in Go's notation. The keys of maps are users' text and stay as they are.
+//! Decodes request bodies as leniently as Consul: field names in any case and with or without underscores,
+//! `null` for omitted fields, and Go durations. Map keys are user data and stay unchanged.
 //!
 //! A struct must declare every field that Consul's clients send. Those that have no effect here
 //! are declared with a leading underscore, which matching ignores.
@@ -12,48 +12,52 @@ use serde::de::{DeserializeOwned, Error as _, IntoDeserializer, Visitor};
 use serde::{Deserialize, Deserializer, forward_to_deserialize_any};
 use serde_json::{Error, Value, json};
 
-use super::Failure;
+use super::ApiError;
 
 /// Decodes a body and rejects unknown fields, so that a misspelled one is not lost. An empty body
 /// is the same as `{}`.
-pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     decode_with(body, UnknownFields::Reject)
 }
 
 /// For the bodies in which Consul itself ignores unknown fields.
-pub fn decode_ignoring_unknown<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+pub fn decode_ignoring_unknown<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     decode_with(body, UnknownFields::Ignore)
 }
 
-fn decode_with<T: DeserializeOwned>(body: &[u8], unknown: UnknownFields) -> Result<T, Failure> {
+fn decode_with<T: DeserializeOwned>(body: &[u8], unknown: UnknownFields) -> Result<T, ApiError> {
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
     let decoded =
-        serde_json::from_slice(body).and_then(|value| T::deserialize(Loose(value, unknown)));
-    decoded.map_err(|error| Failure::bad(format!("Request decode failed: {error}")))
+        serde_json::from_slice(body).and_then(|value| T::deserialize(Lenient(value, unknown)));
+    decoded.map_err(|error| ApiError::bad_request(format!("Request decode failed: {error}")))
 }
 
-/// A time as text or in nanoseconds; zero if it is left out.
+/// A duration given as text or in nanoseconds; zero if omitted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize)]
 #[serde(try_from = "Value")]
-pub(super) struct Time(pub Duration);
+pub(super) struct GoDuration(pub Duration);
 
-impl Time {
+impl GoDuration {
     /// Rounded up; `None` for zero.
     pub(super) fn millis(self) -> Option<u64> {
         u64::try_from(self.0.as_nanos().div_ceil(1_000_000)).ok().filter(|millis| *millis > 0)
     }
 }
 
-impl TryFrom<Value> for Time {
-    type Error = String;
+#[derive(Debug, thiserror::Error)]
+#[error("invalid duration {0}")]
+pub(super) struct InvalidDuration(Value);
 
-    fn try_from(value: Value) -> Result<Time, String> {
+impl TryFrom<Value> for GoDuration {
+    type Error = InvalidDuration;
+
+    fn try_from(value: Value) -> Result<GoDuration, InvalidDuration> {
         let time = match value.as_str() {
             Some("") => Some(Duration::ZERO),
             Some(text) => duration(text),
             None => value.as_u64().map(Duration::from_nanos),
         };
-        time.map(Time).ok_or_else(|| format!("invalid duration {value}"))
+        time.map(GoDuration).ok_or(InvalidDuration(value))
     }
 }
 
@@ -62,7 +66,7 @@ pub(super) fn duration(text: &str) -> Option<Duration> {
     synod_base::units::go_duration(text)
 }
 
-/// Whole seconds, rounded up, as leases have them.
+/// Rounds up to whole seconds, the resolution of leases.
 pub(super) fn seconds(time: Duration) -> i64 {
     i64::try_from(time.as_nanos().div_ceil(1_000_000_000)).unwrap_or(i64::MAX)
 }
@@ -73,27 +77,27 @@ enum UnknownFields {
     Ignore,
 }
 
-struct Loose(Value, UnknownFields);
+struct Lenient(Value, UnknownFields);
 
-impl Loose {
+impl Lenient {
     /// In a list or a map, Go decodes `null` as the empty value of the element's type.
-    fn or_empty(self, empty: Value) -> Loose {
-        if self.0.is_null() { Loose(empty, self.1) } else { self }
+    fn or_empty(self, empty: Value) -> Lenient {
+        if self.0.is_null() { Lenient(empty, self.1) } else { self }
     }
 }
 
-impl<'de> Deserializer<'de> for Loose {
+impl<'de> Deserializer<'de> for Lenient {
     type Error = Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        let Loose(value, unknown) = self;
+        let Lenient(value, unknown) = self;
         match value {
             Value::Array(list) => {
-                let elements = list.into_iter().map(|value| Loose(value, unknown));
+                let elements = list.into_iter().map(|value| Lenient(value, unknown));
                 visitor.visit_seq(SeqDeserializer::new(elements))
             }
             Value::Object(map) => {
-                let entries = map.into_iter().map(|(key, value)| (key, Loose(value, unknown)));
+                let entries = map.into_iter().map(|(key, value)| (key, Lenient(value, unknown)));
                 visitor.visit_map(MapDeserializer::new(entries))
             }
             plain => plain.deserialize_any(visitor),
@@ -118,14 +122,14 @@ impl<'de> Deserializer<'de> for Loose {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Error> {
-        let Loose(Value::Object(map), unknown) = self.or_empty(json!({})) else {
+        let Lenient(Value::Object(map), unknown) = self.or_empty(json!({})) else {
             return Err(Error::custom("expected an object"));
         };
         let mut entries = BTreeMap::new();
         for (name, value) in map {
             match fields.iter().find(|field| letters(field).eq(letters(&name))) {
                 Some(field) if !value.is_null() => {
-                    entries.insert(*field, Loose(value, unknown));
+                    entries.insert(*field, Lenient(value, unknown));
                 }
                 None if unknown == UnknownFields::Reject => {
                     return Err(Error::custom(format!("unknown field {name:?}")));
@@ -151,7 +155,7 @@ impl<'de> Deserializer<'de> for Loose {
     }
 }
 
-impl IntoDeserializer<'_, Error> for Loose {
+impl IntoDeserializer<'_, Error> for Lenient {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {

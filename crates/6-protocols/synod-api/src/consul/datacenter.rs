@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 use thiserror::Error;
 
-use super::Failure;
+use super::ApiError;
 
 /// The datacenter's name in the Consul API and in DNS: one DNS label, in lower case. The default
 /// is `dc1`.
@@ -23,19 +23,19 @@ pub struct Datacenter(Arc<str>);
 pub struct InvalidDatacenter(String);
 
 impl Datacenter {
-    /// The name.
+    /// The name, in lower case.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// Rejects a request for another datacenter. An empty name means this one.
-    pub(super) fn check(&self, requested: &str) -> Result<(), Failure> {
+    pub(super) fn check(&self, requested: &str) -> Result<(), ApiError> {
         if requested.is_empty() || requested == self.as_str() {
             return Ok(());
         }
         let own = self.as_str();
-        Err(Failure::new(500, format!("No path to datacenter: this is {own} (see --datacenter)")))
+        Err(ApiError::new(500, format!("No path to datacenter: this is {own} (see --datacenter)")))
     }
 }
 

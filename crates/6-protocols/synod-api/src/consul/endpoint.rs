@@ -1,32 +1,28 @@
-//! Which path means what, and by which methods.
+//! Routing: maps URL paths to endpoints and their allowed methods.
 
 use bytes::Bytes;
 use synod_registry::Status;
 
-use super::Failure;
-use super::query::{unescaped, utf8};
-use super::services::Listing;
+use super::ApiError;
+use super::query::{percent_decode, utf8};
+use super::services::CatalogQuery;
 
-/// What a path means.
+/// An endpoint of the Consul API, with its path parameters.
 #[derive(Clone, Debug)]
 pub enum Endpoint {
-    /// A question about the cluster.
-    About(About),
-    /// One about the registry.
-    List(Listing),
-    /// A change of the registry.
-    Edit(Edit),
-    /// A key, or a prefix.
+    ClusterQuery(ClusterQuery),
+    CatalogQuery(CatalogQuery),
+    CatalogWrite(CatalogWrite),
+    /// `kv`, with a key or prefix.
     Kv(Bytes),
-    /// Several operations on keys as one.
+    /// `txn`: several key operations, applied atomically.
     Txn,
-    /// Something about sessions.
     Session(SessionCall),
 }
 
-/// A question about the cluster.
+/// A read of the cluster's membership or configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum About {
+pub enum ClusterQuery {
     /// `agent/self`.
     Agent,
     /// `agent/members`.
@@ -41,9 +37,9 @@ pub enum About {
     RaftConfiguration,
 }
 
-/// A change of the registry, with the id of what it is about.
+/// A write to the registry, with the service or check ID from its path.
 #[derive(Clone, Debug)]
-pub enum Edit {
+pub enum CatalogWrite {
     /// `agent/service/register`.
     Register,
     /// `agent/service/deregister`.
@@ -56,7 +52,7 @@ pub enum Edit {
     AddCheck,
     /// `agent/check/deregister`.
     RemoveCheck(String),
-    /// A heartbeat; without a status, the body has it.
+    /// Updates a TTL check. If the status is `None`, it is in the body.
     Report(String, Option<Status>),
     /// `catalog/register`.
     CatalogRegister,
@@ -64,61 +60,65 @@ pub enum Edit {
     CatalogDeregister,
 }
 
-/// Something about sessions.
+/// A session request, with the session ID from its path.
 #[derive(Clone, Debug)]
 pub enum SessionCall {
-    /// Begins one.
+    /// `session/create`.
     Create,
-    /// Ends this one.
+    /// `session/destroy`.
     Destroy(String),
-    /// Starts its time anew.
+    /// `session/renew`.
     Renew(String),
-    /// Shows this one.
+    /// `session/info`.
     Info(String),
-    /// Shows those of a node, or all.
+    /// `session/node` with a node name, or `session/list`.
     List(Option<String>),
 }
 
 impl Endpoint {
-    /// Where Prometheus' `http_sd` asks.
+    /// The path for Prometheus' `http_sd`.
     pub const PROMETHEUS: &str = "/synod/v1/prometheus";
 
-    /// Of a path as it was sent.
-    pub fn of(path: &str) -> Result<Endpoint, Failure> {
+    /// Parses a path that is still percent-encoded.
+    pub fn of(path: &str) -> Result<Endpoint, ApiError> {
         if path == Endpoint::PROMETHEUS {
-            return Ok(Endpoint::List(Listing::Targets));
+            return Ok(Endpoint::CatalogQuery(CatalogQuery::Targets));
         }
         let path = path.strip_prefix("/v1/").unwrap_or_default();
         if let Some(key) = path.strip_prefix("kv/") {
-            return Ok(Endpoint::Kv(unescaped(key)?.into()));
+            return Ok(Endpoint::Kv(percent_decode(key)?.into()));
         }
         if let Some(endpoint) = fixed(path) {
             return Ok(endpoint);
         }
         for (prefix, endpoint) in NAMED {
             match path.strip_prefix(prefix) {
-                Some("") => return Err(Failure::bad(format!("Missing name or ID after {prefix}"))),
-                Some(name) => return Ok(endpoint(utf8(unescaped(name)?)?)),
+                Some("") => {
+                    return Err(ApiError::bad_request(format!(
+                        "Missing name or ID after {prefix}"
+                    )));
+                }
+                Some(name) => return Ok(endpoint(utf8(percent_decode(name)?)?)),
                 None => {}
             }
         }
-        Err(match ABSENT.iter().find(|(absent, _)| path.starts_with(absent)) {
+        Err(match UNSUPPORTED.iter().find(|(absent, _)| path.starts_with(absent)) {
             Some((absent, advice)) => {
-                Failure::new(501, format!("Synod does not support /v1/{absent}; {advice}"))
+                ApiError::new(501, format!("Synod does not support /v1/{absent}; {advice}"))
             }
-            None => Failure::new(404, "Invalid URL path: not a recognized HTTP API endpoint"),
+            None => ApiError::new(404, "Invalid URL path: not a recognized HTTP API endpoint"),
         })
     }
 
-    /// As in the header `Allow`.
+    /// The value of the `Allow` header.
     #[must_use]
     pub fn methods(&self) -> &'static str {
         match self {
             Endpoint::Kv(_) => "OPTIONS,GET,PUT,DELETE",
-            Endpoint::About(_)
-            | Endpoint::List(_)
+            Endpoint::ClusterQuery(_)
+            | Endpoint::CatalogQuery(_)
             | Endpoint::Session(SessionCall::Info(_) | SessionCall::List(_)) => "OPTIONS,GET",
-            Endpoint::Edit(_) | Endpoint::Txn | Endpoint::Session(_) => "OPTIONS,PUT",
+            Endpoint::CatalogWrite(_) | Endpoint::Txn | Endpoint::Session(_) => "OPTIONS,PUT",
         }
     }
 }
@@ -140,23 +140,23 @@ pub fn clean_path(path: &str) -> Option<String> {
 
 fn fixed(path: &str) -> Option<Endpoint> {
     Some(match path {
-        "agent/self" => Endpoint::About(About::Agent),
-        "agent/members" => Endpoint::About(About::Members),
-        "agent/services" => Endpoint::List(Listing::AgentServices),
-        "agent/checks" => Endpoint::List(Listing::AgentChecks),
-        "agent/maintenance" => Endpoint::Edit(Edit::NodeMaintenance),
-        "agent/service/register" => Endpoint::Edit(Edit::Register),
-        "agent/check/register" => Endpoint::Edit(Edit::AddCheck),
-        "catalog/datacenters" => Endpoint::About(About::Datacenters),
-        "catalog/services" => Endpoint::List(Listing::Services),
-        "catalog/nodes" => Endpoint::List(Listing::Nodes),
-        "catalog/register" => Endpoint::Edit(Edit::CatalogRegister),
-        "catalog/deregister" => Endpoint::Edit(Edit::CatalogDeregister),
-        "operator/raft/configuration" => Endpoint::About(About::RaftConfiguration),
+        "agent/self" => Endpoint::ClusterQuery(ClusterQuery::Agent),
+        "agent/members" => Endpoint::ClusterQuery(ClusterQuery::Members),
+        "agent/services" => Endpoint::CatalogQuery(CatalogQuery::AgentServices),
+        "agent/checks" => Endpoint::CatalogQuery(CatalogQuery::AgentChecks),
+        "agent/maintenance" => Endpoint::CatalogWrite(CatalogWrite::NodeMaintenance),
+        "agent/service/register" => Endpoint::CatalogWrite(CatalogWrite::Register),
+        "agent/check/register" => Endpoint::CatalogWrite(CatalogWrite::AddCheck),
+        "catalog/datacenters" => Endpoint::ClusterQuery(ClusterQuery::Datacenters),
+        "catalog/services" => Endpoint::CatalogQuery(CatalogQuery::Services),
+        "catalog/nodes" => Endpoint::CatalogQuery(CatalogQuery::Nodes),
+        "catalog/register" => Endpoint::CatalogWrite(CatalogWrite::CatalogRegister),
+        "catalog/deregister" => Endpoint::CatalogWrite(CatalogWrite::CatalogDeregister),
+        "operator/raft/configuration" => Endpoint::ClusterQuery(ClusterQuery::RaftConfiguration),
         "session/create" => Endpoint::Session(SessionCall::Create),
         "session/list" => Endpoint::Session(SessionCall::List(None)),
-        "status/leader" => Endpoint::About(About::Leader),
-        "status/peers" => Endpoint::About(About::Peers),
+        "status/leader" => Endpoint::ClusterQuery(ClusterQuery::Leader),
+        "status/peers" => Endpoint::ClusterQuery(ClusterQuery::Peers),
         "kv" => Endpoint::Kv(Bytes::new()),
         "txn" => Endpoint::Txn,
         _ => return None,
@@ -165,33 +165,39 @@ fn fixed(path: &str) -> Option<Endpoint> {
 
 type Named = fn(String) -> Endpoint;
 
-/// Paths that end in a name; the first that fits counts.
+/// Paths that end in a name. The first match wins.
 const NAMED: &[(&str, Named)] = &[
-    ("health/service/", |name| Endpoint::List(Listing::Health(name))),
-    ("health/checks/", |name| Endpoint::List(Listing::ChecksOf(name))),
-    ("health/state/", |state| Endpoint::List(Listing::ChecksIn(state))),
-    ("health/node/", |name| Endpoint::List(Listing::ChecksOn(name))),
-    ("agent/check/pass/", |id| Endpoint::Edit(Edit::Report(id, Some(Status::Passing)))),
-    ("agent/check/warn/", |id| Endpoint::Edit(Edit::Report(id, Some(Status::Warning)))),
-    ("agent/check/fail/", |id| Endpoint::Edit(Edit::Report(id, Some(Status::Critical)))),
-    ("agent/check/update/", |id| Endpoint::Edit(Edit::Report(id, None))),
-    ("agent/check/deregister/", |id| Endpoint::Edit(Edit::RemoveCheck(id))),
-    ("agent/service/deregister/", |id| Endpoint::Edit(Edit::Deregister(id))),
-    ("agent/service/maintenance/", |id| Endpoint::Edit(Edit::Maintenance(id))),
-    ("agent/service/", |id| Endpoint::List(Listing::AgentService(id))),
-    ("agent/health/service/id/", |id| Endpoint::List(Listing::AgentHealthById(id))),
-    ("agent/health/service/name/", |name| Endpoint::List(Listing::AgentHealth(name))),
-    ("catalog/service/", |name| Endpoint::List(Listing::Instances(name))),
-    ("catalog/node/", |name| Endpoint::List(Listing::Node(name))),
-    ("catalog/node-services/", |name| Endpoint::List(Listing::NodeServices(name))),
+    ("health/service/", |name| Endpoint::CatalogQuery(CatalogQuery::Health(name))),
+    ("health/checks/", |name| Endpoint::CatalogQuery(CatalogQuery::ChecksOf(name))),
+    ("health/state/", |state| Endpoint::CatalogQuery(CatalogQuery::ChecksIn(state))),
+    ("health/node/", |name| Endpoint::CatalogQuery(CatalogQuery::ChecksOn(name))),
+    ("agent/check/pass/", |id| {
+        Endpoint::CatalogWrite(CatalogWrite::Report(id, Some(Status::Passing)))
+    }),
+    ("agent/check/warn/", |id| {
+        Endpoint::CatalogWrite(CatalogWrite::Report(id, Some(Status::Warning)))
+    }),
+    ("agent/check/fail/", |id| {
+        Endpoint::CatalogWrite(CatalogWrite::Report(id, Some(Status::Critical)))
+    }),
+    ("agent/check/update/", |id| Endpoint::CatalogWrite(CatalogWrite::Report(id, None))),
+    ("agent/check/deregister/", |id| Endpoint::CatalogWrite(CatalogWrite::RemoveCheck(id))),
+    ("agent/service/deregister/", |id| Endpoint::CatalogWrite(CatalogWrite::Deregister(id))),
+    ("agent/service/maintenance/", |id| Endpoint::CatalogWrite(CatalogWrite::Maintenance(id))),
+    ("agent/service/", |id| Endpoint::CatalogQuery(CatalogQuery::AgentService(id))),
+    ("agent/health/service/id/", |id| Endpoint::CatalogQuery(CatalogQuery::AgentHealthById(id))),
+    ("agent/health/service/name/", |name| Endpoint::CatalogQuery(CatalogQuery::AgentHealth(name))),
+    ("catalog/service/", |name| Endpoint::CatalogQuery(CatalogQuery::Instances(name))),
+    ("catalog/node/", |name| Endpoint::CatalogQuery(CatalogQuery::Node(name))),
+    ("catalog/node-services/", |name| Endpoint::CatalogQuery(CatalogQuery::NodeServices(name))),
     ("session/destroy/", |id| Endpoint::Session(SessionCall::Destroy(id))),
     ("session/renew/", |id| Endpoint::Session(SessionCall::Renew(id))),
     ("session/info/", |id| Endpoint::Session(SessionCall::Info(id))),
     ("session/node/", |name| Endpoint::Session(SessionCall::List(Some(name)))),
 ];
 
-/// Parts of Consul that are not here. Clients would take a 404 for "there are none".
-const ABSENT: &[(&str, &str)] = &[
+/// These return 501 with advice, because clients would interpret a 404 as an empty result.
+const UNSUPPORTED: &[(&str, &str)] = &[
     ("acl", "use users and roles, with NAME:PASSWORD as the token"),
     ("agent/connect", NO_MESH),
     ("agent/force-leave", "use `synod member remove`, or catalog/deregister for a catalog node"),

@@ -1,12 +1,12 @@
-//! Consul's HTTP API as functions: what a request means, what it changes, and how the answer reads.
+//! Consul's HTTP API as pure functions that parse requests, plan writes and build responses.
 //!
-//! The whole cluster is one agent. `services/` shows the registry in Consul's words; `store/` is Consul's KV
-//! with its sessions. Waiting, rights and HTTP itself belong to `synod-server`.
+//! The whole cluster appears as one agent. `services/` maps the registry to Consul's catalog, and `store/`
+//! implements Consul's KV and sessions. The server handles blocking, authorization and HTTP itself.
 
 mod body;
 mod datacenter;
 mod endpoint;
-mod failure;
+mod error;
 mod filter;
 mod query;
 pub mod services;
@@ -14,56 +14,55 @@ pub mod store;
 
 pub use body::{decode, decode_ignoring_unknown};
 pub use datacenter::{Datacenter, InvalidDatacenter};
-pub use endpoint::{About, Edit, Endpoint, SessionCall, clean_path};
-pub use failure::Failure;
-pub use query::{Freshness, Query};
+pub use endpoint::{CatalogWrite, ClusterQuery, Endpoint, SessionCall, clean_path};
+pub use error::ApiError;
+pub use query::{ConsistencyMode, Query};
 
 use bytes::Bytes;
 use serde::Serialize;
 use synod_base::Revision;
 
 /// What a blocking query waits for.
-pub trait Topic: Clone + Ord + Send + Sync + 'static {
-    /// What it is a part of.
+pub trait WatchTarget: Clone + Ord + Send + Sync + 'static {
+    /// The mirrored state that contains the target.
     type Records: synod_client::mirror::Records;
 
-    /// Nothing at all has changed since.
+    /// The revision since which all records are unchanged.
     fn latest(records: &Self::Records) -> Revision;
 
-    /// Nothing of this has changed since.
+    /// The revision since which this target is unchanged.
     fn index(&self, records: &Self::Records) -> Revision;
 
-    /// Whether it has changed after a revision of a moment ago.
-    fn has_moved(&self, records: &Self::Records, since: Revision) -> bool {
+    /// Whether this target has changed after `since`. Implementations may optimize for a recent revision.
+    fn has_changed(&self, records: &Self::Records, since: Revision) -> bool {
         self.index(records) > since
     }
 }
 
-/// An answer, without the headers that all have.
+/// A response, without the headers that all responses share.
 #[derive(Clone, Debug)]
 pub struct Reply {
-    /// Of HTTP.
+    /// The HTTP status code.
     pub status: u16,
-    /// What the body is.
     pub content_type: &'static str,
     /// Cheap to clone.
     pub body: Bytes,
 }
 
 impl Reply {
-    /// All is well, and this is the answer.
+    /// A JSON response with status 200.
     pub fn json(value: &impl Serialize) -> Reply {
         let body = serde_json::to_vec(value).expect("answers have names for keys").into();
         Reply { status: 200, content_type: "application/json", body }
     }
 
-    /// Plain text.
+    /// A plain text response.
     pub fn text(status: u16, text: impl Into<Bytes>) -> Reply {
         Reply { status, content_type: "text/plain; charset=utf-8", body: text.into() }
     }
 }
 
-/// These bits in the form of a UUID.
+/// Formats 128 bits as a UUID.
 #[must_use]
 pub fn uuid(bits: u128) -> String {
     let hex = format!("{bits:032x}");

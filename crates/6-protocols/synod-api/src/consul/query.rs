@@ -1,144 +1,155 @@
-//! What stands behind the `?`: flags, numbers, and what all reads have in common.
+//! Parses the query string, including the blocking and consistency parameters of reads.
 
 use std::time::Duration;
 
 use super::body::duration;
-use super::{Datacenter, Failure};
+use super::{ApiError, Datacenter};
 
 /// The parameters of a request, decoded.
 #[derive(Clone, Debug)]
 pub struct Query(Vec<(String, String)>);
 
-/// How new an answer must be.
+/// Consul's consistency modes for reads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Freshness {
-    /// What this node has.
+pub enum ConsistencyMode {
+    /// Serve this node's local state.
     Stale,
-    /// Nothing was said.
+    /// Neither `stale` nor `consistent` was given.
     Default,
-    /// With every write that was acknowledged before.
+    /// Include every write acknowledged before the request.
     Consistent,
 }
 
 impl Query {
-    /// Refuses one that asks for another place than this.
-    pub fn parse(text: &str, datacenter: &Datacenter) -> Result<Query, Failure> {
-        let decoded = |text: &str| utf8(unescaped(&text.replace('+', " "))?);
+    /// Parses a query string. Rejects another datacenter, namespace, partition or peer.
+    pub fn parse(text: &str, datacenter: &Datacenter) -> Result<Query, ApiError> {
+        let decoded = |text: &str| utf8(percent_decode(&text.replace('+', " "))?);
         let pair = |pair: &str| {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             Ok((decoded(name)?, decoded(value)?))
         };
         let pairs = text.split('&').filter(|pair| !pair.is_empty());
-        if pairs.clone().count() > MOST_PARAMETERS {
-            return Err(Failure::bad(format!(
-                "Request exceeds the limit of {MOST_PARAMETERS} parameters"
+        if pairs.clone().count() > MAX_PARAMETERS {
+            return Err(ApiError::bad_request(format!(
+                "Request exceeds the limit of {MAX_PARAMETERS} parameters"
             )));
         }
-        let query = Query(pairs.map(pair).collect::<Result<_, Failure>>()?);
+        let query = Query(pairs.map(pair).collect::<Result<_, ApiError>>()?);
         datacenter.check(query.text("dc"))?;
-        demand_default(&["ns", "partition", "peer"].map(|name| query.text(name)))?;
+        ensure_default_tenancy(&["ns", "partition", "peer"].map(|name| query.text(name)))?;
         Ok(query)
     }
 
-    /// The first of this name.
+    /// The first value of a parameter.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.iter().find(|pair| pair.0 == name).map(|pair| pair.1.as_str())
     }
 
-    /// Empty if it is not there.
+    /// The first value of a parameter, or an empty string.
     #[must_use]
     pub fn text(&self, name: &str) -> &str {
         self.get(name).unwrap_or_default()
     }
 
-    /// Whether it is there, whatever it says.
+    /// Whether a parameter is present, with any value.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
         self.get(name).is_some()
     }
 
-    /// Those of this name that are not empty.
+    /// All non-empty values of a parameter.
     pub(super) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a str> {
         let named = self.0.iter().filter(move |pair| pair.0 == name && !pair.1.is_empty());
         named.map(|pair| pair.1.as_str())
     }
 
-    /// True by being there, unless it says otherwise.
-    pub fn flag(&self, name: &str) -> Result<bool, Failure> {
+    /// Parses a boolean parameter. One without a value is true.
+    pub fn flag(&self, name: &str) -> Result<bool, ApiError> {
         match self.get(name).map(str::to_ascii_lowercase).as_deref() {
             None | Some("0" | "f" | "false") => Ok(false),
             Some("" | "1" | "t" | "true") => Ok(true),
-            Some(other) => Err(Failure::bad(format!("Invalid value for {name}: {other:?}"))),
+            Some(other) => {
+                Err(ApiError::bad_request(format!("Invalid value for {name}: {other:?}")))
+            }
         }
     }
 
-    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, Failure> {
+    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, ApiError> {
         let number = self.get(name).map(str::parse).transpose();
-        number.map_err(|_| Failure::bad(format!("Invalid {name}")))
+        number.map_err(|_| ApiError::bad_request(format!("Invalid {name}")))
     }
 
-    /// The index that the asker has seen; 0: it does not wait.
-    pub fn index(&self) -> Result<u64, Failure> {
+    /// The index that the client last saw; 0 for a non-blocking query.
+    pub fn index(&self) -> Result<u64, ApiError> {
         if self.text("index").is_empty() {
             return Ok(0);
         }
         Ok(self.number("index")?.unwrap_or_default())
     }
 
-    /// How long it waits for another.
-    pub fn wait(&self) -> Result<Duration, Failure> {
+    /// The maximum time that the query blocks.
+    pub fn wait(&self) -> Result<Duration, ApiError> {
         match self.all("wait").next().map(duration) {
-            None | Some(Some(Duration::ZERO)) => Ok(USUAL_WAIT),
-            Some(Some(wait)) => Ok(wait.min(LONGEST_WAIT)),
-            Some(None) => Err(Failure::bad("Invalid wait time")),
+            None | Some(Some(Duration::ZERO)) => Ok(DEFAULT_WAIT),
+            Some(Some(wait)) => Ok(wait.min(MAX_WAIT)),
+            Some(None) => Err(ApiError::bad_request("Invalid wait time")),
         }
     }
 
-    /// How new the answer must be.
-    pub fn freshness(&self) -> Result<Freshness, Failure> {
+    /// The mode selected by `stale` or `consistent`.
+    pub fn consistency_mode(&self) -> Result<ConsistencyMode, ApiError> {
         match (self.has("stale"), self.has("consistent")) {
-            (true, true) => Err(Failure::bad("Cannot specify ?stale with ?consistent")),
-            (true, false) => Ok(Freshness::Stale),
-            (false, true) => Ok(Freshness::Consistent),
-            (false, false) => Ok(Freshness::Default),
+            (true, true) => Err(ApiError::bad_request("Cannot specify ?stale with ?consistent")),
+            (true, false) => Ok(ConsistencyMode::Stale),
+            (false, true) => Ok(ConsistencyMode::Consistent),
+            (false, false) => Ok(ConsistencyMode::Default),
         }
     }
 
-    /// The same for all queries that get the same body at one index.
+    /// A key that is equal for queries that get the same body at the same index.
     #[must_use]
-    pub fn essence(&self) -> String {
+    pub fn cache_key(&self) -> String {
         let beside = ["index", "wait", "hash", "stale", "consistent", "token"];
         let pairs = self.0.iter().filter(|pair| !beside.contains(&pair.0.as_str()));
         format!("{:?}", pairs.collect::<Vec<_>>())
     }
 }
 
-pub(super) fn demand_default(places: &[&str]) -> Result<(), Failure> {
+pub(super) fn ensure_default_tenancy(places: &[&str]) -> Result<(), ApiError> {
     match places.iter().all(|place| matches!(*place, "" | "default")) {
         true => Ok(()),
-        false => Err(Failure::unsupported("namespaces, partitions or peers")),
+        false => Err(ApiError::unsupported("namespaces, partitions or peers")),
     }
 }
 
-/// With a byte for each `%XX`.
-pub(super) fn unescaped(text: &str) -> Result<Vec<u8>, Failure> {
-    let (mut bytes, mut plain) = (text.bytes(), Vec::with_capacity(text.len()));
-    while let Some(mut byte) = bytes.next() {
-        if byte == b'%' {
-            let mut digit = || char::from(bytes.next()?).to_digit(16);
-            let digits = digit().zip(digit()).ok_or_else(|| Failure::bad("Invalid URL escape"))?;
-            byte = (digits.0 * 16 + digits.1) as u8;
+/// Decodes `%XX` escapes. The result need not be UTF-8.
+pub(super) fn percent_decode(text: &str) -> Result<Vec<u8>, ApiError> {
+    // The library passes a malformed escape through, but Consul rejects it.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return Err(ApiError::bad_request("Invalid URL escape"));
+    }
+    Ok(percent_encoding::percent_decode_str(text).collect())
+}
+
+pub(super) fn utf8(bytes: Vec<u8>) -> Result<String, ApiError> {
+    String::from_utf8(bytes).map_err(|_| ApiError::bad_request("Invalid URL: a name is not UTF-8"))
+}
+
+const DEFAULT_WAIT: Duration = Duration::from_mins(5);
+const MAX_WAIT: Duration = Duration::from_mins(10);
+const MAX_PARAMETERS: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::percent_decode;
+
+    #[test]
+    fn escapes_are_decoded_once_and_malformed_ones_are_rejected() {
+        assert_eq!(percent_decode("a+%2f%2F%2541%ffé").unwrap(), b"a+//%41\xff\xc3\xa9");
+        for text in ["%", "a%4", "%4g", "%%41", "%4%41", "%+1", "%é"] {
+            assert_eq!(percent_decode(text).unwrap_err().status, 400, "{text}");
         }
-        plain.push(byte);
     }
-    Ok(plain)
 }
-
-pub(super) fn utf8(bytes: Vec<u8>) -> Result<String, Failure> {
-    String::from_utf8(bytes).map_err(|_| Failure::bad("Invalid URL: a name is not UTF-8"))
-}
-
-const USUAL_WAIT: Duration = Duration::from_mins(5);
-const LONGEST_WAIT: Duration = Duration::from_mins(10);
-const MOST_PARAMETERS: usize = 256;

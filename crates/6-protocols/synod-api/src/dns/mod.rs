@@ -1,7 +1,7 @@
-//! The registry by DNS, under the names that Consul gives: a packet in, a packet out.
+//! Consul's DNS interface to the registry, as a function from query packet to response packet.
 //!
-//! `wire.rs` is the format, `name.rs` what a name asks for, `zone.rs` the records. Nothing is ever passed
-//! on to another server.
+//! `wire.rs` has the message format, `name.rs` parses names, and `zone.rs` builds records. Queries are
+//! never forwarded to another server.
 
 mod name;
 mod wire;

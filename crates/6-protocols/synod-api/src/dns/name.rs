@@ -1,4 +1,4 @@
-//! What a name asks for.
+//! Parses query names into lookups.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::collections::BTreeSet;
@@ -7,34 +7,33 @@ use synod_registry::Catalog;
 
 use super::Question;
 use crate::consul::Datacenter;
-use crate::consul::services::{AGENT, Part};
+use crate::consul::services::{AGENT, CatalogScope};
 
 /// A name that is answered here, in lower case.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Name {
     /// `consul`.
     Zone,
-    /// `service.consul` and its like. They exist, or resolvers would take all below them for absent.
-    Branch,
+    /// `service.consul` and similar. NXDOMAIN would tell resolvers that no name under them exists.
+    EmptyNonTerminal,
     /// `[TAG.]NAME.service.consul`, `_NAME._TAG.service.consul`.
     Service {
-        /// Which.
         name: String,
-        /// Empty: any.
+        /// Empty matches all instances.
         tag: String,
     },
     /// `NODE.node.consul`.
     Node(String),
     /// `HEX.addr.consul`.
     Address(IpAddr),
-    /// Below `arpa`.
+    /// A name under `in-addr.arpa` or `ip6.arpa`.
     Reverse(IpAddr),
     /// Anything else below `consul`.
     Absent,
 }
 
 impl Name {
-    /// `None` for one of another zone.
+    /// Parses the question's name; `None` if it is in another zone.
     #[must_use]
     pub fn of(question: &Question, catalog: &Catalog, datacenter: &Datacenter) -> Option<Name> {
         Name::of_labels(question.labels.iter().map(String::as_str).collect(), catalog, datacenter)
@@ -66,25 +65,26 @@ impl Name {
         }
     }
 
-    /// What its answer is made of: services may differ in their case alone.
+    /// The scopes needed to answer. There can be several, because service names may differ only in case.
     #[must_use]
-    pub fn parts(&self, catalog: &Catalog) -> BTreeSet<Part> {
+    pub fn scopes(&self, catalog: &Catalog) -> BTreeSet<CatalogScope> {
         match self {
             Name::Service { name, .. } => {
                 let firsts =
                     catalog.services_like(name).filter_map(|s| s.instances.values().next());
-                let parts: BTreeSet<_> =
-                    firsts.map(|first| Part::Service(first.instance.service.clone())).collect();
-                if parts.is_empty() { [Part::Service(name.clone())].into() } else { parts }
+                let parts: BTreeSet<_> = firsts
+                    .map(|first| CatalogScope::Service(first.instance.service.clone()))
+                    .collect();
+                if parts.is_empty() { [CatalogScope::Service(name.clone())].into() } else { parts }
             }
-            Name::Reverse(_) => [Part::All].into(),
-            _ => [Part::Nodes].into(),
+            Name::Reverse(_) => [CatalogScope::All].into(),
+            _ => [CatalogScope::Nodes].into(),
         }
     }
 
-    /// Whether it is of a node that was entered in the catalog.
+    /// Whether it names a node other than the cluster's own.
     #[must_use]
-    pub fn is_of_another_node(&self) -> bool {
+    pub fn is_external_node(&self) -> bool {
         matches!(self, Name::Node(name) if name != AGENT)
     }
 
@@ -92,14 +92,16 @@ impl Name {
         let service = |name: &str, tag: &str| Name::Service { name: name.into(), tag: tag.into() };
         let is_known = |name: &str| catalog.services_like(name).next().is_some();
         match labels {
-            [] | ["service" | "node" | "addr" | "dc"] => Name::Branch,
-            [tag] | [tag, "service"] if tag.starts_with('_') && !is_known(tag) => Name::Branch,
+            [] | ["service" | "node" | "addr" | "dc"] => Name::EmptyNonTerminal,
+            [tag] | [tag, "service"] if tag.starts_with('_') && !is_known(tag) => {
+                Name::EmptyNonTerminal
+            }
             [name, tag] | [name, tag, "service"]
                 if name.starts_with('_') && tag.starts_with('_') =>
             {
                 service(&name[1..], if *tag == "_tcp" { "" } else { &tag[1..] })
             }
-            // Services of gRPC have dots in their names.
+            // gRPC service names contain dots.
             [whole @ .., "service"] if is_known(&whole.join(".")) => service(&whole.join("."), ""),
             [tag @ .., name, "service"] => service(name, &tag.join(".")),
             [name @ .., "node"] => Name::Node(name.join(".")),

@@ -4,35 +4,33 @@ use core::net::IpAddr;
 
 use bytes::{Buf, BufMut};
 
-/// How a question came, which decides how long its answer may be.
+/// The transport of a query, which determines the maximum response size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Transport {
-    /// A datagram.
     Udp,
-    /// A stream.
     Tcp,
 }
 
-/// How it went.
+/// A DNS response code (RCODE).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Code {
-    /// The name is there.
+    /// NOERROR: the name exists.
     NoError = 0,
-    /// The packet makes no sense.
+    /// FORMERR: the query is malformed.
     FormatError = 1,
-    /// This server does not know now.
+    /// SERVFAIL: the answer is temporarily unavailable.
     ServerFailure = 2,
-    /// The name is not there.
+    /// NXDOMAIN: the name does not exist.
     NoSuchName = 3,
-    /// It is no query.
+    /// NOTIMP: the opcode is not QUERY.
     NotImplemented = 4,
-    /// This server does not say.
+    /// REFUSED: this server does not answer such a query.
     Refused = 5,
-    /// Of EDNS.
+    /// BADVERS: the EDNS version is not supported.
     BadVersion = 16,
 }
 
-/// A query.
+/// A parsed DNS query.
 #[derive(Debug, Default)]
 pub struct Question {
     /// In lower case.
@@ -40,26 +38,26 @@ pub struct Question {
     pub(super) kind: u16,
     id: u16,
     flags: u16,
-    /// It goes back as it came: resolvers mix cases on purpose.
+    /// The question section, echoed verbatim because resolvers randomize its case.
     section: Vec<u8>,
     has_edns: bool,
-    most_bytes: usize,
+    max_bytes: usize,
 }
 
 impl Question {
-    /// The error is what to send back, if anything.
+    /// Parses a packet. The error contains the response to send, if any.
     pub fn read(mut packet: &[u8], transport: Transport) -> Result<Question, Option<Vec<u8>>> {
         if packet.len() < HEADER_BYTES {
             return Err(None);
         }
         let (id, flags) = (packet.get_u16(), packet.get_u16());
-        if flags & IS_ANSWER != 0 {
+        if flags & IS_RESPONSE != 0 {
             return Err(None);
         }
-        let mut question = Question { id, flags, most_bytes: PLAIN_BYTES, ..Question::default() };
+        let mut question = Question { id, flags, max_bytes: PLAIN_BYTES, ..Question::default() };
         let code = question.read_sections(packet).unwrap_or(Code::FormatError);
         if transport == Transport::Tcp {
-            question.most_bytes = u16::MAX.into();
+            question.max_bytes = u16::MAX.into();
         }
         match code {
             _ if flags & OPCODE != 0 => Err(Some(question.refusal(Code::NotImplemented))),
@@ -68,7 +66,7 @@ impl Question {
         }
     }
 
-    /// An answer without records.
+    /// Builds a response without records.
     #[must_use]
     pub fn refusal(&self, code: Code) -> Vec<u8> {
         Message::to(self).finish(code)
@@ -81,8 +79,8 @@ impl Question {
         let start = rest;
         while let length @ 1.. = usize::from(rest.try_get_u8().ok()?) {
             let label = rest.split_off(..length)?;
-            // A pointer is too long, too: the first name has nothing to point to.
-            if length > MOST_LABEL_BYTES || start.len() - rest.len() >= MOST_NAME_BYTES {
+            // This also rejects compression pointers: the first name has nothing to point to.
+            if length > MAX_LABEL_BYTES || start.len() - rest.len() >= MAX_NAME_BYTES {
                 return None;
             }
             self.labels.push(String::from_utf8_lossy(label).to_ascii_lowercase());
@@ -102,7 +100,7 @@ impl Question {
                 if ttl.to_be_bytes()[1] != 0 {
                     return Some(Code::BadVersion);
                 }
-                self.most_bytes = usize::from(offered).clamp(PLAIN_BYTES, MOST_DATAGRAM_BYTES);
+                self.max_bytes = usize::from(offered).clamp(PLAIN_BYTES, MAX_DATAGRAM_BYTES);
             }
         }
         let is_served = matches!(class, INTERNET | ANY) && !matches!(self.kind, IXFR | AXFR);
@@ -122,32 +120,32 @@ fn skip_name(rest: &mut &[u8]) -> Option<()> {
 
 /// A record without its owner.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Data {
+pub(super) struct RecordData {
     pub kind: u16,
     pub bytes: Vec<u8>,
 }
 
-impl Data {
-    pub(super) fn address(address: IpAddr) -> Data {
+impl RecordData {
+    pub(super) fn address(address: IpAddr) -> RecordData {
         match address {
-            IpAddr::V4(address) => Data { kind: A, bytes: address.octets().into() },
-            IpAddr::V6(address) => Data { kind: AAAA, bytes: address.octets().into() },
+            IpAddr::V4(address) => RecordData { kind: A, bytes: address.octets().into() },
+            IpAddr::V6(address) => RecordData { kind: AAAA, bytes: address.octets().into() },
         }
     }
 }
 
-/// `None` for what cannot be a name.
+/// Encodes a name in wire format; `None` if it is invalid.
 pub(super) fn encoded(name: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::with_capacity(name.len() + 2);
     for label in name.strip_suffix('.').unwrap_or(name).split('.') {
-        bytes.push((1..=MOST_LABEL_BYTES).contains(&label.len()).then_some(label.len() as u8)?);
+        bytes.push((1..=MAX_LABEL_BYTES).contains(&label.len()).then_some(label.len() as u8)?);
         bytes.put_slice(label.as_bytes());
     }
     bytes.push(0);
-    (bytes.len() <= MOST_NAME_BYTES).then_some(bytes)
+    (bytes.len() <= MAX_NAME_BYTES).then_some(bytes)
 }
 
-/// They are filled in this order.
+/// Sections must be filled in this order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Section {
     Answer,
@@ -155,7 +153,7 @@ pub(super) enum Section {
     Additional,
 }
 
-/// An answer in the making; it never grows beyond what its asker takes.
+/// Builds a response that never exceeds the size that the client accepts.
 #[derive(Debug)]
 pub(super) struct Message<'a> {
     question: &'a Question,
@@ -173,7 +171,13 @@ impl<'a> Message<'a> {
     }
 
     /// False if it does not fit.
-    pub(super) fn add(&mut self, section: Section, owner: &[u8], ttl: u32, data: &Data) -> bool {
+    pub(super) fn add(
+        &mut self,
+        section: Section,
+        owner: &[u8],
+        ttl: u32,
+        data: &RecordData,
+    ) -> bool {
         let reserved = if section == Section::Answer { self.reserved_bytes } else { 0 };
         if !self.has_room(owner.len() + FIXED_BYTES + data.bytes.len() + reserved) {
             self.is_truncated |= section == Section::Answer;
@@ -188,21 +192,21 @@ impl<'a> Message<'a> {
     pub(super) fn add_service(
         &mut self,
         ttl: u32,
-        data: &Data,
+        data: &RecordData,
         address_bytes: Option<usize>,
     ) -> Option<Vec<u8>> {
-        let offset = self.bytes.len() + ASKED.len() + FIXED_BYTES + SRV_NUMBERS_BYTES;
+        let offset = self.bytes.len() + QNAME_POINTER.len() + FIXED_BYTES + SRV_NUMBERS_BYTES;
         let target = match u16::try_from(offset) {
             Ok(offset) if offset & POINTER == 0 => (offset | POINTER).to_be_bytes().into(),
             _ => data.bytes[SRV_NUMBERS_BYTES..].to_vec(),
         };
         self.reserved_bytes += address_bytes.map_or(0, |bytes| target.len() + FIXED_BYTES + bytes);
-        self.add(Section::Answer, ASKED, ttl, data).then_some(target)
+        self.add(Section::Answer, QNAME_POINTER, ttl, data).then_some(target)
     }
 
     fn has_room(&self, bytes: usize) -> bool {
         let options = if self.question.has_edns { OPT_BYTES } else { 0 };
-        self.bytes.len() + bytes + options <= self.question.most_bytes
+        self.bytes.len() + bytes + options <= self.question.max_bytes
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -212,10 +216,10 @@ impl<'a> Message<'a> {
     pub(super) fn finish(mut self, code: Code) -> Vec<u8> {
         let question = self.question;
         if question.has_edns {
-            let options = Data { kind: OPT, bytes: Vec::new() };
+            let options = RecordData { kind: OPT, bytes: Vec::new() };
             self.put(Section::Additional, &[0], EDNS_BYTES, (code as u32 >> 4) << 24, &options);
         }
-        let mut flags = IS_ANSWER | question.flags & (OPCODE | RECURSION) | code as u16 & 0xf;
+        let mut flags = IS_RESPONSE | question.flags & (OPCODE | RECURSION) | code as u16 & 0xf;
         if matches!(code, Code::NoError | Code::NoSuchName) {
             flags |= AUTHORITATIVE;
         }
@@ -229,7 +233,7 @@ impl<'a> Message<'a> {
         self.bytes
     }
 
-    fn put(&mut self, section: Section, owner: &[u8], class: u16, ttl: u32, data: &Data) {
+    fn put(&mut self, section: Section, owner: &[u8], class: u16, ttl: u32, data: &RecordData) {
         self.counts[section as usize] += 1;
         self.bytes.put_slice(owner);
         self.bytes.put_u16(data.kind);
@@ -241,7 +245,7 @@ impl<'a> Message<'a> {
 }
 
 /// A pointer to the name in the question.
-pub(super) const ASKED: &[u8] = &[0xc0, HEADER_BYTES as u8];
+pub(super) const QNAME_POINTER: &[u8] = &[0xc0, HEADER_BYTES as u8];
 
 pub(super) const A: u16 = 1;
 pub(super) const NS: u16 = 2;
@@ -257,7 +261,7 @@ const AXFR: u16 = 252;
 pub(super) const ANY: u16 = 255;
 const INTERNET: u16 = 1;
 
-const IS_ANSWER: u16 = 0x8000;
+const IS_RESPONSE: u16 = 0x8000;
 const OPCODE: u16 = 0x7800;
 const AUTHORITATIVE: u16 = 0x0400;
 const TRUNCATED: u16 = 0x0200;
@@ -271,11 +275,11 @@ const FIXED_BYTES: usize = 10;
 const SRV_NUMBERS_BYTES: usize = 6;
 /// The bits that mark a compression pointer; the others are its offset.
 const POINTER: u16 = 0xc000;
-const MOST_LABEL_BYTES: usize = 63;
-const MOST_NAME_BYTES: usize = 255;
-/// Of a datagram without EDNS.
+const MAX_LABEL_BYTES: usize = 63;
+const MAX_NAME_BYTES: usize = 255;
+/// The maximum UDP payload without EDNS.
 const PLAIN_BYTES: usize = 512;
 /// The largest payload of UDP over IPv4. With EDNS, a response fills what its resolver offers.
-const MOST_DATAGRAM_BYTES: usize = 65_507;
-/// The size that this server offers for queries: what no network cuts into fragments.
+const MAX_DATAGRAM_BYTES: usize = 65_507;
+/// The payload size that this server advertises, which avoids IP fragmentation.
 const EDNS_BYTES: u16 = 1232;

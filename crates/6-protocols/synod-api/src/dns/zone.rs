@@ -1,20 +1,20 @@
-//! The records of a name. None may be remembered: a drained instance would get calls for that long.
+//! Builds the records for a name. Their TTL is 0, because caching would send calls to drained instances.
 
 use core::net::{IpAddr, Ipv6Addr};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use fastrand::Rng;
-use synod_registry::{Catalog, Listed, Status};
+use synod_registry::{Catalog, InstanceRecord, Status};
 
 use super::name::{self, Name};
 use super::wire::{
-    A, AAAA, ANY, ASKED, CNAME, Code, Data, Message, NS, PTR, Question, SOA, SRV, Section, TXT,
-    encoded,
+    A, AAAA, ANY, CNAME, Code, Message, NS, PTR, QNAME_POINTER, Question, RecordData, SOA, SRV,
+    Section, TXT, encoded,
 };
 use crate::consul::Datacenter;
-use crate::consul::services::{AGENT, Scene, inherits_address};
+use crate::consul::services::{AGENT, CatalogSnapshot, inherits_address};
 
-/// An answer in the making.
+/// Builds the response to one question.
 #[derive(Debug)]
 pub struct Answer<'a> {
     message: Message<'a>,
@@ -22,12 +22,12 @@ pub struct Answer<'a> {
     code: Code,
     /// The type of the records that are being added.
     kind: u16,
-    /// Where they are being added.
+    /// The section that they are added to.
     section: Section,
-    /// Whose they are.
+    /// Their owner name, in wire format.
     owner: Vec<u8>,
     /// The records that this owner already has.
-    given: BTreeSet<Data>,
+    added: BTreeSet<RecordData>,
     /// Targets of CNAME and SRV records whose addresses are still to be added: each name in lower
     /// case, and as an owner.
     pending: VecDeque<(String, Vec<u8>)>,
@@ -36,13 +36,13 @@ pub struct Answer<'a> {
 }
 
 impl<'a> Answer<'a> {
-    /// From the scenes of the name's parts. The seed decides the order of instances.
+    /// Starts a response from snapshots of the name's scopes. `seed` shuffles the instances.
     #[must_use]
     pub fn to(
         question: &'a Question,
         datacenter: &'a Datacenter,
         name: &Name,
-        scenes: &[Scene],
+        snapshots: &[CatalogSnapshot],
         seed: u64,
     ) -> Self {
         let mut answer = Answer {
@@ -51,12 +51,12 @@ impl<'a> Answer<'a> {
             code: Code::NoError,
             kind: question.kind,
             section: Section::Answer,
-            owner: ASKED.to_vec(),
-            given: BTreeSet::new(),
+            owner: QNAME_POINTER.to_vec(),
+            added: BTreeSet::new(),
             pending: VecDeque::new(),
             seen: [question.labels.join(".")].into(),
         };
-        answer.code = answer.of_name(name, scenes, seed);
+        answer.code = answer.resolve(name, snapshots, seed);
         if question.kind == SRV {
             (answer.section, answer.kind) = (Section::Additional, ANY);
         }
@@ -67,45 +67,45 @@ impl<'a> Answer<'a> {
     pub fn next_target(&mut self, catalog: &Catalog) -> Option<Name> {
         let (target, owner) = self.pending.pop_front()?;
         self.owner = owner;
-        self.given.clear();
+        self.added.clear();
         Name::of_labels(target.split('.').collect(), catalog, self.datacenter)
     }
 
     /// Adds the records of the name that [`Answer::next_target`] returned.
-    pub fn follow(&mut self, name: &Name, scenes: &[Scene], seed: u64) {
-        self.of_name(name, scenes, seed);
+    pub fn follow(&mut self, name: &Name, snapshots: &[CatalogSnapshot], seed: u64) {
+        self.resolve(name, snapshots, seed);
     }
 
-    /// The packet.
+    /// Encodes the response packet.
     #[must_use]
     pub fn finish(mut self) -> Vec<u8> {
         if self.message.is_empty() && self.code != Code::Refused {
             let record = start_of_authority(self.datacenter.as_str());
-            self.message.add(Section::Authority, &own("consul"), TTL, &record);
+            self.message.add(Section::Authority, &encode_zone_name("consul"), TTL, &record);
         }
         self.message.finish(self.code)
     }
 
-    fn of_name(&mut self, name: &Name, scenes: &[Scene], seed: u64) -> Code {
+    fn resolve(&mut self, name: &Name, snapshots: &[CatalogSnapshot], seed: u64) -> Code {
         let exists = match name {
             Name::Zone => {
                 let datacenter = self.datacenter.as_str();
                 let server = name::of_node(AGENT, datacenter);
-                self.offer(start_of_authority(datacenter));
-                self.offer(Data { kind: NS, bytes: own(&server) });
+                self.add_record(start_of_authority(datacenter));
+                self.add_record(RecordData { kind: NS, bytes: encode_zone_name(&server) });
                 true
             }
-            Name::Branch => true,
-            Name::Service { tag, .. } => self.of_service(scenes, tag, Rng::with_seed(seed)),
+            Name::EmptyNonTerminal => true,
+            Name::Service { tag, .. } => self.resolve_service(snapshots, tag, Rng::with_seed(seed)),
             Name::Node(name) => {
-                let mut nodes = scenes.iter().flat_map(Scene::nodes);
+                let mut nodes = snapshots.iter().flat_map(CatalogSnapshot::nodes);
                 let node = nodes.find(|node| node.instance.id.eq_ignore_ascii_case(name));
                 node.map(|node| self.of_node(node)).is_some()
             }
-            Name::Address(address) => self.offer(Data::address(*address)),
+            Name::Address(address) => self.add_record(RecordData::address(*address)),
             Name::Reverse(address) => {
-                scenes.iter().for_each(|scene| self.of_address(scene, *address));
-                // That zone is somebody else's: what is not known here may well be there.
+                snapshots.iter().for_each(|snapshot| self.of_address(snapshot, *address));
+                // We are not authoritative for `arpa`, so an unknown address is not NXDOMAIN.
                 return if self.message.is_empty() { Code::Refused } else { Code::NoError };
             }
             Name::Absent => false,
@@ -114,20 +114,20 @@ impl<'a> Answer<'a> {
     }
 
     /// Adds the record if it is wanted and new. False when the message is full.
-    fn offer(&mut self, data: Data) -> bool {
+    fn add_record(&mut self, data: RecordData) -> bool {
         let is_wanted = match self.section {
             Section::Additional => matches!(data.kind, A | AAAA | CNAME),
             _ if data.kind == CNAME => matches!(self.kind, A | AAAA | CNAME | ANY),
             _ => self.kind == data.kind || self.kind == ANY,
         };
         !is_wanted
-            || !self.given.insert(data.clone())
+            || !self.added.insert(data.clone())
             || self.message.add(self.section, &self.owner, TTL, &data)
     }
 
-    fn offer_name(&mut self, kind: u16, name: &str) -> bool {
+    fn add_name_record(&mut self, kind: u16, name: &str) -> bool {
         let Some(bytes) = encoded(name) else { return true };
-        let fits = self.offer(Data { kind, bytes: bytes.clone() });
+        let fits = self.add_record(RecordData { kind, bytes: bytes.clone() });
         let wants_addresses = matches!(self.kind, A | AAAA) || self.section == Section::Additional;
         if fits && kind == CNAME && wants_addresses {
             self.look_up_later(name, bytes);
@@ -137,23 +137,25 @@ impl<'a> Answer<'a> {
 
     fn look_up_later(&mut self, name: &str, owner: Vec<u8>) {
         if let Some(name) = in_zone(name)
-            && self.seen.len() <= MOST_TARGETS
+            && self.seen.len() <= MAX_TARGETS
             && self.seen.insert(name.clone())
         {
             self.pending.push_back((name, owner));
         }
     }
 
-    /// Whether there is an instance to go to. Only as many are looked at as fit.
-    fn of_service(&mut self, scenes: &[Scene], tag: &str, mut dice: Rng) -> bool {
+    /// Adds instances until the message is full. Returns whether there is a healthy one.
+    fn resolve_service(&mut self, snapshots: &[CatalogSnapshot], tag: &str, mut rng: Rng) -> bool {
         let mut left = Vec::new();
-        scenes.iter().for_each(|scene| left.extend(scene.instances().map(|one| (scene, one))));
+        snapshots
+            .iter()
+            .for_each(|snapshot| left.extend(snapshot.instances().map(|one| (snapshot, one))));
         let (mut alias, mut has_address, mut targets) = (None, false, BTreeMap::new());
         while !left.is_empty() {
-            let (scene, listed) = left.swap_remove(dice.usize(..left.len()));
-            let instance = &listed.instance;
+            let (snapshot, registered) = left.swap_remove(rng.usize(..left.len()));
+            let instance = &registered.instance;
             let has_tag = || instance.tags.iter().any(|own| own.eq_ignore_ascii_case(tag));
-            if !tag.is_empty() && !has_tag() || scene.status(listed) == Status::Critical {
+            if !tag.is_empty() && !has_tag() || snapshot.status(registered) == Status::Critical {
                 continue;
             }
             let address = instance.host.parse().ok();
@@ -162,16 +164,17 @@ impl<'a> Answer<'a> {
                 None => alias = Some(&instance.host),
             }
             if self.kind != SRV {
-                if address.is_some_and(|address| !self.offer(Data::address(address))) {
+                if address.is_some_and(|address| !self.add_record(RecordData::address(address))) {
                     break;
                 }
-            } else if let Some(target) = target(scene, listed, address) {
-                let numbers = [1, scene.weight(listed), instance.port].map(u16::to_be_bytes);
-                let record = Data { kind: SRV, bytes: [numbers.as_flattened(), &target].concat() };
-                if !self.given.insert(record.clone()) {
+            } else if let Some(target) = target(snapshot, registered, address) {
+                let numbers = [1, snapshot.weight(registered), instance.port].map(u16::to_be_bytes);
+                let record =
+                    RecordData { kind: SRV, bytes: [numbers.as_flattened(), &target].concat() };
+                if !self.added.insert(record.clone()) {
                     continue;
                 }
-                let address = address.map(Data::address);
+                let address = address.map(RecordData::address);
                 let address_bytes = match &address {
                     _ if targets.contains_key(&target) => None,
                     Some(address) => Some(address.bytes.len()),
@@ -185,7 +188,7 @@ impl<'a> Answer<'a> {
         }
         // A name has one alias or addresses, never both.
         if let Some(alias) = alias.filter(|_| !has_address) {
-            self.offer_name(CNAME, alias);
+            self.add_name_record(CNAME, alias);
         }
         for (owner, address, host) in targets.into_values() {
             match address {
@@ -196,10 +199,10 @@ impl<'a> Answer<'a> {
         has_address || alias.is_some()
     }
 
-    fn of_node(&mut self, node: &Listed) {
+    fn of_node(&mut self, node: &InstanceRecord) {
         match node.instance.host.parse() {
-            Ok(address) => self.offer(Data::address(address)),
-            Err(_) => self.offer_name(CNAME, &node.instance.host),
+            Ok(address) => self.add_record(RecordData::address(address)),
+            Err(_) => self.add_name_record(CNAME, &node.instance.host),
         };
         for (key, value) in &node.instance.metadata {
             // As in Consul, this prefix asks for the value alone.
@@ -207,31 +210,39 @@ impl<'a> Answer<'a> {
             let text = if is_bare { value.clone() } else { format!("{key}={value}") };
             let pieces = text.as_bytes().chunks(u8::MAX.into());
             let bytes = pieces.flat_map(|piece| [&[piece.len() as u8], piece].concat()).collect();
-            self.offer(Data { kind: TXT, bytes });
+            self.add_record(RecordData { kind: TXT, bytes });
         }
     }
 
-    fn of_address(&mut self, scene: &Scene, address: IpAddr) {
-        let is_there = |listed: &&Listed| listed.instance.host.parse() == Ok(address);
-        let datacenter = scene.datacenter();
-        let node = scene.nodes().find(is_there);
+    fn of_address(&mut self, snapshot: &CatalogSnapshot, address: IpAddr) {
+        let is_there =
+            |registered: &&InstanceRecord| registered.instance.host.parse() == Ok(address);
+        let datacenter = snapshot.datacenter();
+        let node = snapshot.nodes().find(is_there);
         let node = node.map(|node| name::of_node(&node.instance.id, datacenter));
-        let of_service =
-            |listed: &Listed| format!("{}.service.{datacenter}.consul", listed.instance.service);
-        if let Some(name) = node.or_else(|| scene.instances().find(is_there).map(of_service)) {
-            self.offer_name(PTR, &name);
+        let resolve_service = |registered: &InstanceRecord| {
+            format!("{}.service.{datacenter}.consul", registered.instance.service)
+        };
+        if let Some(name) =
+            node.or_else(|| snapshot.instances().find(is_there).map(resolve_service))
+        {
+            self.add_name_record(PTR, &name);
         }
     }
 }
 
-/// A name for its host that can be asked for by itself.
-fn target(scene: &Scene, listed: &Listed, address: Option<IpAddr>) -> Option<Vec<u8>> {
-    let (instance, node) = (&listed.instance, &scene.home(listed).instance);
+/// The SRV target: a name for the instance's host that also resolves in a separate query.
+fn target(
+    snapshot: &CatalogSnapshot,
+    registered: &InstanceRecord,
+    address: Option<IpAddr>,
+) -> Option<Vec<u8>> {
+    let (instance, node) = (&registered.instance, &snapshot.node_for(registered).instance);
     let Some(address) = address else { return encoded(&instance.host) };
     let is_plain =
         node.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     let is_the_nodes = is_plain && inherits_address(instance) && instance.host == node.host;
-    let datacenter = scene.datacenter();
+    let datacenter = snapshot.datacenter();
     let of_node = is_the_nodes.then(|| encoded(&name::of_node(&node.id, datacenter))).flatten();
     of_node.or_else(|| encoded(&name::of_address(address, datacenter)))
 }
@@ -242,18 +253,22 @@ fn in_zone(name: &str) -> Option<String> {
     name.ends_with(".consul").then_some(name)
 }
 
-/// Nobody copies this zone, so only the last number counts: how long a "no" may be remembered.
-fn start_of_authority(datacenter: &str) -> Data {
+/// There are no zone transfers, so only the last number matters: the negative caching TTL.
+fn start_of_authority(datacenter: &str) -> RecordData {
     let numbers = [1, 3600, 600, 86_400, TTL].map(u32::to_be_bytes).concat();
-    let bytes =
-        [own(&name::of_node(AGENT, datacenter)), own("hostmaster.consul"), numbers].concat();
-    Data { kind: SOA, bytes }
+    let bytes = [
+        encode_zone_name(&name::of_node(AGENT, datacenter)),
+        encode_zone_name("hostmaster.consul"),
+        numbers,
+    ]
+    .concat();
+    RecordData { kind: SOA, bytes }
 }
 
-fn own(name: &str) -> Vec<u8> {
+fn encode_zone_name(name: &str) -> Vec<u8> {
     encoded(name).expect("the zone's own names are short")
 }
 
 const TTL: u32 = 0;
 /// Names in this zone whose addresses are looked up for one answer.
-const MOST_TARGETS: usize = 256;
+const MAX_TARGETS: usize = 256;

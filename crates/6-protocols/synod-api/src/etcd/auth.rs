@@ -1,4 +1,4 @@
-//! Users and roles: requests to the node, its answers to the client.
+//! Conversions for the Auth service: users, roles and permissions.
 
 use synod_proto::authpb::permission::Type;
 use synod_proto::{authpb, etcdserverpb as pb};
@@ -9,7 +9,7 @@ use synod_request::{Header, Reply, RequestError, Response};
 use super::Rejection;
 use super::error::unexpected;
 
-/// What a role is to be granted.
+/// Converts the permission in a `RoleGrantPermission` request.
 pub fn permission(given: Option<authpb::Permission>) -> Result<Permission, Rejection> {
     let given = given.ok_or(RequestError::from(AuthRefusal::PermissionNotGiven))?;
     let access = match given.perm_type() {
@@ -30,7 +30,7 @@ fn permission_message(Permission { access, range }: Permission) -> authpb::Permi
     authpb::Permission { perm_type: perm_type.into(), key, range_end }
 }
 
-/// To a change.
+/// Converts a reply that has no content except its header.
 pub fn done(reply: Reply) -> Result<Header, Rejection> {
     match reply {
         Ok((from, Response::Auth(AuthAnswer::Yes))) => Ok(from),
@@ -38,7 +38,7 @@ pub fn done(reply: Reply) -> Result<Header, Rejection> {
     }
 }
 
-/// Names of users or roles.
+/// Converts a reply that lists user or role names.
 pub fn names(reply: Reply) -> Result<(Header, Vec<String>), Rejection> {
     match reply {
         Ok((from, Response::Auth(AuthAnswer::Names(names)))) => Ok((from, names)),
@@ -46,7 +46,7 @@ pub fn names(reply: Reply) -> Result<(Header, Vec<String>), Rejection> {
     }
 }
 
-/// What a role may do.
+/// Converts a reply that lists a role's permissions.
 pub fn permissions(reply: Reply) -> Result<(Header, Vec<authpb::Permission>), Rejection> {
     match reply {
         Ok((from, Response::Auth(AuthAnswer::Permissions(permissions)))) => {
@@ -56,7 +56,7 @@ pub fn permissions(reply: Reply) -> Result<(Header, Vec<authpb::Permission>), Re
     }
 }
 
-/// Whether clients must say who they are.
+/// Builds the response of `Auth.AuthStatus`.
 pub fn status_response(reply: Reply) -> Result<pb::AuthStatusResponse, Rejection> {
     match reply {
         Ok((from, Response::Auth(AuthAnswer::Status { enabled, revision }))) => {

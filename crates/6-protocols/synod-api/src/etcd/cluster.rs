@@ -1,4 +1,4 @@
-//! Cluster: the members, and their changes. Whether an address can be used is the node's to say.
+//! Conversions for the Cluster service. Peer URLs are validated by the node.
 
 use synod_base::NodeId;
 use synod_proto::etcdserverpb as pb;
@@ -7,13 +7,13 @@ use synod_request::{Header, Member, Reply, Request, Response};
 use super::error::{Rejection, unexpected};
 use super::header::header;
 
-/// Cluster.MemberAdd, to the node.
+/// Converts a `Cluster.MemberAdd` request for the node.
 #[must_use]
 pub fn member_add_request(request: pb::MemberAddRequest) -> Request {
     Request::MemberAdd { peer_urls: request.peer_urls, learner: request.is_learner }
 }
 
-/// Cluster.MemberAdd, from the node.
+/// Builds the response of `Cluster.MemberAdd` from the node's reply.
 pub fn member_add_response(reply: Reply) -> Result<pb::MemberAddResponse, Rejection> {
     match reply {
         Ok((from, Response::Members { members, subject: Some(added) })) => {
@@ -27,49 +27,49 @@ pub fn member_add_response(reply: Reply) -> Result<pb::MemberAddResponse, Reject
     }
 }
 
-/// Cluster.MemberRemove, to the node.
+/// Converts a `Cluster.MemberRemove` request for the node.
 #[must_use]
 pub fn member_remove_request(request: &pb::MemberRemoveRequest) -> Request {
     Request::MemberRemove { id: NodeId(request.id) }
 }
 
-/// Cluster.MemberRemove, from the node.
+/// Builds the response of `Cluster.MemberRemove` from the node's reply.
 pub fn member_remove_response(reply: Reply) -> Result<pb::MemberRemoveResponse, Rejection> {
     let (from, members) = members(reply)?;
     Ok(pb::MemberRemoveResponse { header: header(&from), members })
 }
 
-/// Cluster.MemberUpdate, to the node.
+/// Converts a `Cluster.MemberUpdate` request for the node.
 #[must_use]
 pub fn member_update_request(request: pb::MemberUpdateRequest) -> Request {
     Request::MemberUpdate { id: NodeId(request.id), peer_urls: request.peer_urls }
 }
 
-/// Cluster.MemberUpdate, from the node.
+/// Builds the response of `Cluster.MemberUpdate` from the node's reply.
 pub fn member_update_response(reply: Reply) -> Result<pb::MemberUpdateResponse, Rejection> {
     let (from, members) = members(reply)?;
     Ok(pb::MemberUpdateResponse { header: header(&from), members })
 }
 
-/// Cluster.MemberPromote, to the node.
+/// Converts a `Cluster.MemberPromote` request for the node.
 #[must_use]
 pub fn member_promote_request(request: &pb::MemberPromoteRequest) -> Request {
     Request::MemberPromote { id: NodeId(request.id) }
 }
 
-/// Cluster.MemberPromote, from the node.
+/// Builds the response of `Cluster.MemberPromote` from the node's reply.
 pub fn member_promote_response(reply: Reply) -> Result<pb::MemberPromoteResponse, Rejection> {
     let (from, members) = members(reply)?;
     Ok(pb::MemberPromoteResponse { header: header(&from), members })
 }
 
-/// Cluster.MemberList, to the node.
+/// Converts a `Cluster.MemberList` request for the node.
 #[must_use]
 pub fn member_list_request(request: &pb::MemberListRequest) -> Request {
     Request::MemberList { linearizable: request.linearizable }
 }
 
-/// Cluster.MemberList, from the node.
+/// Builds the response of `Cluster.MemberList` from the node's reply.
 pub fn member_list_response(reply: Reply) -> Result<pb::MemberListResponse, Rejection> {
     let (from, members) = members(reply)?;
     Ok(pb::MemberListResponse { header: header(&from), members })

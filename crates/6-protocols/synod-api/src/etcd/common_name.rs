@@ -1,4 +1,4 @@
-//! Who a client is by its certificate.
+//! The identity in a client's TLS certificate.
 
 /// The common name in the certificate with which a client has connected.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,10 +1,9 @@
-//! Every reason for not answering, as etcd says it: the one table from our errors to gRPC codes and
-//! texts.
+//! Maps our errors to etcd's gRPC codes and messages.
 //!
-//! Clients match both (etcd's own client decides by the text what to retry), so a row that etcd has
-//! must never change. Rows without a model in etcd say so. Whether a refused request happened is
-//! [`RequestError::happened`]; over the wire the text tells it: only "leader changed", "request
-//! timed out" after a write, and "server stopped" leave it open.
+//! Clients match on both (etcd's own client decides by the text what to retry), so a mapping that etcd has
+//! must never change. Those without an equivalent in etcd are marked. [`RequestError::happened`] states
+//! whether a failed request was applied. On the wire, only "leader changed", "server stopped" and a write's
+//! "request timed out" leave the outcome unknown.
 
 use synod_client::{ClientError, OwnershipError};
 use synod_request::auth::AuthRefusal;
@@ -13,52 +12,52 @@ use synod_request::{Reply, RequestError};
 use thiserror::Error;
 use tonic::{Code, Status};
 
-/// Why a call of the etcd API fails: the node's reasons, and those of the API's edge.
+/// An error of the etcd API, from the node or from request validation.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Rejection {
-    /// The node, or the checks it shares with us.
+    /// From the node, or from validation that is shared with it.
     #[error(transparent)]
     Request(#[from] RequestError),
     /// An unknown sort order or target.
     #[error("invalid sort option")]
     InvalidSortOption,
-    /// An unknown target or result of a comparison. etcd takes it for a comparison that holds.
+    /// An unknown target or result of a comparison. etcd treats such a comparison as true.
     #[error("invalid compare in txn request")]
     InvalidCompare,
     /// An unknown alarm action or kind.
     #[error("invalid alarm request")]
     InvalidAlarm,
-    /// A try to clear NOSPACE while the disk is full. etcd lets an operator do that.
+    /// An attempt to clear NOSPACE while the disk is full. etcd allows that.
     #[error("the NOSPACE alarm stays active while the disk is full")]
-    AlarmStands,
-    /// A downgrade to this version, which is none that there is a way to.
+    AlarmActive,
+    /// No version is a valid downgrade target.
     #[error("invalid downgrade target version")]
     DowngradeTarget,
-    /// The end of a downgrade, where none is under way.
+    /// An attempt to cancel a downgrade, but none is in progress.
     #[error("no inflight downgrade job")]
     NoDowngrade,
-    /// An election's call without the leadership that it is about.
+    /// An election request without its leader key.
     #[error("\"leader\" field must be provided")]
     LeaderKeyMissing,
-    /// Nobody leads.
+    /// The election has no candidate.
     #[error("election: no leader")]
     ElectionNoLeader,
-    /// The caller leads no longer.
+    /// The caller is no longer the leader.
     #[error("election: not leader")]
     ElectionNotLeader,
     /// A health check of a service that is not here.
     #[error("unknown service")]
     UnknownService,
-    /// A password of which bcrypt would not see the end.
+    /// bcrypt would ignore the end of the password.
     #[error("password length exceeds 72 bytes")]
     PasswordTooLong,
-    /// What etcd can do and this server cannot.
+    /// An etcd feature that this server does not implement.
     #[error("{0}")]
     Unsupported(&'static str),
     /// The server ended a watch that an answer depended on.
     #[error("watch ended: {0}")]
     WatchEnded(String),
-    /// The node's answer does not fit the request: a bug here.
+    /// The node's response does not match the request, which is a bug.
     #[error("the node's response does not match the request")]
     UnexpectedAnswer,
 }
@@ -102,7 +101,7 @@ impl From<Rejection> for Status {
 }
 
 impl Rejection {
-    /// As it goes over the wire.
+    /// The gRPC code and message to send.
     #[must_use]
     pub fn code_and_message(&self) -> (Code, &str) {
         match self {
@@ -114,7 +113,7 @@ impl Rejection {
                 (Code::InvalidArgument, "etcdserver: invalid compare in txn request")
             }
             Rejection::InvalidAlarm => (Code::InvalidArgument, "etcdserver: invalid alarm request"),
-            Rejection::AlarmStands => (
+            Rejection::AlarmActive => (
                 Code::FailedPrecondition,
                 "synod: the NOSPACE alarm stays active while the disk is full and clears \
                  automatically; free up disk space",
@@ -142,7 +141,7 @@ impl Rejection {
     }
 }
 
-/// The node's errors, as they go over the wire.
+/// The gRPC code and message for an error of the node.
 #[must_use]
 pub fn of_request(error: &RequestError) -> (Code, &'static str) {
     match error {
@@ -171,7 +170,7 @@ pub fn of_request(error: &RequestError) -> (Code, &'static str) {
             "etcdserver: re-configuration failed due to not enough started members",
         ),
         RequestError::Unsteady => (Code::Unavailable, "etcdserver: unhealthy cluster"),
-        // etcd has no row for it: its second change waits until it times out.
+        // No equivalent in etcd, where a second change waits until it times out.
         RequestError::ChangeInProgress => (
             Code::Unavailable,
             "etcdserver: re-configuration failed due to another membership change under way",
@@ -190,7 +189,7 @@ pub fn of_request(error: &RequestError) -> (Code, &'static str) {
     }
 }
 
-/// What users and roles forbid.
+/// The gRPC code and message for an authentication or authorization error.
 #[must_use]
 pub fn of_auth(refusal: AuthRefusal) -> (Code, &'static str) {
     match refusal {
@@ -246,7 +245,7 @@ fn of_refusal(refusal: &Refusal) -> (Code, &'static str) {
         Refusal::TooManyOps => {
             (Code::InvalidArgument, "etcdserver: too many operations in txn request")
         }
-        // etcd has no row for it: there the number of operations ends the depth, too.
+        // No equivalent in etcd, where the operation limit also bounds the depth.
         Refusal::TooDeep => {
             (Code::InvalidArgument, "etcdserver: txn requests are nested too deeply")
         }
@@ -265,7 +264,7 @@ fn of_refusal(refusal: &Refusal) -> (Code, &'static str) {
     }
 }
 
-/// What every conversion of a reply says to an answer of the wrong kind.
+/// The error for a reply that failed or has the wrong type.
 pub(crate) fn unexpected<T>(reply: Reply) -> Result<T, Rejection> {
     reply.map_or_else(|error| Err(error.into()), |_| Err(Rejection::UnexpectedAnswer))
 }

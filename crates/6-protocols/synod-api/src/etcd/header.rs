@@ -14,7 +14,7 @@ pub fn header(header: &Header) -> Option<pb::ResponseHeader> {
     })
 }
 
-/// The header of an answer within a transaction's answer: etcd fills in the revision only.
+/// The header of a response nested in a transaction: etcd fills in only the revision.
 #[must_use]
 pub(crate) fn inner_header(header: &Header) -> Option<pb::ResponseHeader> {
     Some(pb::ResponseHeader { revision: header.revision.0, ..pb::ResponseHeader::default() })

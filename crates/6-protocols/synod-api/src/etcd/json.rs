@@ -1,8 +1,7 @@
-//! The etcd v3 API as JSON: which path is which call, and messages both ways.
+//! The JSON gateway of the etcd v3 API: maps paths to gRPC methods, and transcodes messages.
 //!
-//! As in etcd's own gateway keys and values are base64, numbers of 64 bits are text, fields have the names of
-//! the schema, and those that hold nothing are left out. Nothing here knows a single message: the schema
-//! does.
+//! As in etcd's gateway, keys and values are base64, 64-bit numbers are strings, fields have their protobuf
+//! names, and default values are omitted. Transcoding is driven entirely by the schema.
 
 use bytes::Bytes;
 use prost::Message;
@@ -69,19 +68,26 @@ const PATHS: &[(&str, &str, &str)] = &[
 /// A call of the API.
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// Where it is as JSON.
+    /// The HTTP path in the JSON gateway.
     pub path: &'static str,
-    /// Where it is in gRPC.
+    /// The gRPC path, `/package.Service/Method`.
     pub method: String,
-    /// Whether it takes any number of messages.
-    pub takes_many: bool,
-    /// Whether it is answered with any number of messages.
-    pub gives_many: bool,
+    pub is_client_streaming: bool,
+    pub is_server_streaming: bool,
     input: MessageDescriptor,
     output: MessageDescriptor,
 }
 
-/// All calls.
+/// A message could not be converted between JSON and protobuf.
+#[derive(Debug, thiserror::Error)]
+pub enum TranscodeError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Protobuf(#[from] prost::DecodeError),
+}
+
+/// Every call that the gateway serves.
 #[must_use]
 pub fn calls() -> Vec<Call> {
     let schema = DescriptorPool::decode(synod_proto::SCHEMA).expect("the build has made it");
@@ -91,8 +97,8 @@ pub fn calls() -> Vec<Call> {
         Some(Call {
             path,
             method: format!("/{}/{name}", service.full_name()),
-            takes_many: method.is_client_streaming(),
-            gives_many: method.is_server_streaming(),
+            is_client_streaming: method.is_client_streaming(),
+            is_server_streaming: method.is_server_streaming(),
             input: method.input(),
             output: method.output(),
         })
@@ -101,15 +107,14 @@ pub fn calls() -> Vec<Call> {
 }
 
 impl Call {
-    /// The messages in the body of a request, encoded. An empty body is an empty message; of several a call
-    /// that takes one has the first.
-    pub fn read(&self, body: &[u8]) -> Result<Vec<Bytes>, String> {
+    /// Transcodes a JSON request body to protobuf messages. An empty body is one empty message. A call
+    /// without client streaming uses only the first.
+    pub fn read(&self, body: &[u8]) -> Result<Vec<Bytes>, TranscodeError> {
         let mut messages = Vec::new();
         for value in serde_json::Deserializer::from_slice(body).into_iter::<Value>() {
-            let value = value.map_err(|error| error.to_string())?;
-            let message = DynamicMessage::deserialize(self.input.clone(), value);
-            messages.push(message.map_err(|error| error.to_string())?.encode_to_vec().into());
-            if !self.takes_many {
+            let message = DynamicMessage::deserialize(self.input.clone(), value?)?;
+            messages.push(message.encode_to_vec().into());
+            if !self.is_client_streaming {
                 break;
             }
         }
@@ -119,25 +124,23 @@ impl Call {
         Ok(messages)
     }
 
-    /// The text of an answer, from its encoded message.
-    pub fn write(&self, message: Bytes) -> Result<Vec<u8>, String> {
-        let message = DynamicMessage::decode(self.output.clone(), message);
-        let message = message.map_err(|error| error.to_string())?;
+    /// Transcodes a protobuf response to JSON.
+    pub fn write(&self, message: Bytes) -> Result<Vec<u8>, TranscodeError> {
+        let message = DynamicMessage::decode(self.output.clone(), message)?;
         let options = SerializeOptions::new().use_proto_field_name(true);
         let mut text = Vec::new();
-        let written =
-            message.serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options);
-        written.map(|()| text).map_err(|error| error.to_string())
+        message.serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options)?;
+        Ok(text)
     }
 }
 
-/// What a refused call is answered with.
+/// The JSON body of an error response.
 #[must_use]
 pub fn error(code: Code, message: &str) -> Value {
     json!({ "error": message, "code": code as i32, "message": message })
 }
 
-/// The status of HTTP for a code of gRPC, as gateways have it.
+/// The HTTP status that gRPC gateways use for a code.
 #[must_use]
 pub fn http_status(code: Code) -> u16 {
     match code {

@@ -13,7 +13,7 @@ use synod_request::{Reply, Request, RequestError, Response};
 use super::error::{Rejection, unexpected};
 use super::header::header;
 
-/// KV.Range, to the node.
+/// Converts a `KV.Range` request for the node.
 pub fn range_request(request: pb::RangeRequest) -> Result<Request, Rejection> {
     let linearizable = !request.serializable;
     let request = range(request)?;
@@ -21,7 +21,7 @@ pub fn range_request(request: pb::RangeRequest) -> Result<Request, Rejection> {
     Ok(Request::Range { request, linearizable })
 }
 
-/// The same, for an answer that may be passed on in parts.
+/// Like [`range_request`], but lets the node return a large result in parts.
 pub fn range_in_parts(request: pb::RangeRequest) -> Result<Request, Rejection> {
     let linearizable = !request.serializable;
     let request = range(request)?;
@@ -29,7 +29,7 @@ pub fn range_in_parts(request: pb::RangeRequest) -> Result<Request, Rejection> {
     Ok(Request::RangeInParts { request, linearizable })
 }
 
-/// KV.Range, from the node.
+/// Builds the response of `KV.Range` from the node's reply.
 pub fn range_response(reply: Reply) -> Result<pb::RangeResponse, Rejection> {
     match reply {
         Ok((from, Response::Range(result))) => Ok(range_result(header(&from), result)),
@@ -37,13 +37,13 @@ pub fn range_response(reply: Reply) -> Result<pb::RangeResponse, Rejection> {
     }
 }
 
-/// KV.Put, to the node.
+/// Converts a `KV.Put` request for the node.
 pub fn put_request(request: pb::PutRequest) -> Result<Request, Rejection> {
-    must_fit(&request)?;
+    check_size(&request)?;
     write(Command::Put(put(request)))
 }
 
-/// KV.Put, from the node.
+/// Builds the response of `KV.Put` from the node's reply.
 pub fn put_response(reply: Reply) -> Result<pb::PutResponse, Rejection> {
     match reply {
         Ok((from, Response::Write(CommandResult::Put { prev_kv }))) => {
@@ -53,13 +53,13 @@ pub fn put_response(reply: Reply) -> Result<pb::PutResponse, Rejection> {
     }
 }
 
-/// KV.DeleteRange, to the node.
+/// Converts a `KV.DeleteRange` request for the node.
 pub fn delete_range_request(request: pb::DeleteRangeRequest) -> Result<Request, Rejection> {
-    must_fit(&request)?;
+    check_size(&request)?;
     write(Command::DeleteRange(delete_range(request)))
 }
 
-/// KV.DeleteRange, from the node.
+/// Builds the response of `KV.DeleteRange` from the node's reply.
 pub fn delete_range_response(reply: Reply) -> Result<pb::DeleteRangeResponse, Rejection> {
     match reply {
         Ok((from, Response::Write(CommandResult::DeleteRange { deleted, prev_kvs }))) => {
@@ -69,14 +69,13 @@ pub fn delete_range_response(reply: Reply) -> Result<pb::DeleteRangeResponse, Re
     }
 }
 
-/// KV.Compact, to the node. `physical` has no meaning here: a compaction is answered when it is
-/// replicated, and reads below it fail from then on; when its bytes leave the disk is the engine's
-/// affair.
+/// Converts a `KV.Compact` request. `physical` is ignored: the response is sent once the compaction is
+/// replicated, earlier revisions are unreadable from then on, and the engine frees the space later.
 pub fn compact_request(request: &pb::CompactionRequest) -> Result<Request, Rejection> {
     write(Command::Compact { revision: Revision(request.revision) })
 }
 
-/// KV.Compact, from the node.
+/// Builds the response of `KV.Compact` from the node's reply.
 pub fn compact_response(reply: Reply) -> Result<pb::CompactionResponse, Rejection> {
     match reply {
         Ok((from, Response::Write(CommandResult::Compact))) => {
@@ -86,15 +85,15 @@ pub fn compact_response(reply: Reply) -> Result<pb::CompactionResponse, Rejectio
     }
 }
 
-/// A bound on a request as a whole. The node may have a lower one.
-pub(crate) fn must_fit(message: &impl Message) -> Result<(), Rejection> {
+/// Checks the request's total size. The node may have a lower limit.
+pub(crate) fn check_size(message: &impl Message) -> Result<(), Rejection> {
     if message.encoded_len() > LARGEST_REQUEST_BYTES {
         return Err(RequestError::TooLarge.into());
     }
     Ok(())
 }
 
-/// A checked command, as a request.
+/// Validates a command and wraps it in a request.
 pub(crate) fn write(command: Command) -> Result<Request, Rejection> {
     validate(&command)?;
     Ok(Request::Write(command))
@@ -172,7 +171,7 @@ pub(crate) fn delete_range_result(
     pb::DeleteRangeResponse { header, deleted, prev_kvs: key_values(prev_kvs) }
 }
 
-/// A key with its value.
+/// Converts a key-value pair to its protobuf message.
 #[must_use]
 pub fn key_value(kv: KeyValue) -> mvccpb::KeyValue {
     mvccpb::KeyValue {

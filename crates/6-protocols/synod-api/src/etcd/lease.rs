@@ -8,15 +8,15 @@ use synod_request::{Reply, Request, RequestError, Response};
 use super::error::{Rejection, unexpected};
 use super::header::header;
 
-/// Lease.LeaseGrant, to the node. Id 0 lets the node pick; a TTL below a second becomes one, and the
-/// node makes one longer that is too short for it.
+/// Converts a `Lease.LeaseGrant` request. ID 0 lets the node choose. The TTL is raised to one second here,
+/// and the node may raise it further.
 #[must_use]
 pub fn grant_request(request: &pb::LeaseGrantRequest) -> Request {
     let ttl_seconds = request.ttl.max(1);
     Request::Write(Command::LeaseGrant { id: LeaseId(request.id), ttl_seconds })
 }
 
-/// Lease.LeaseGrant, from the node.
+/// Builds the response of `Lease.LeaseGrant` from the node's reply.
 pub fn grant_response(reply: Reply) -> Result<pb::LeaseGrantResponse, Rejection> {
     match reply {
         Ok((from, Response::Write(CommandResult::LeaseGrant { id, ttl_seconds }))) => {
@@ -31,13 +31,13 @@ pub fn grant_response(reply: Reply) -> Result<pb::LeaseGrantResponse, Rejection>
     }
 }
 
-/// Lease.LeaseRevoke, to the node.
+/// Converts a `Lease.LeaseRevoke` request for the node.
 #[must_use]
 pub fn revoke_request(request: &pb::LeaseRevokeRequest) -> Request {
     Request::Write(Command::LeaseRevoke { id: LeaseId(request.id) })
 }
 
-/// Lease.LeaseRevoke, from the node.
+/// Builds the response of `Lease.LeaseRevoke` from the node's reply.
 pub fn revoke_response(reply: Reply) -> Result<pb::LeaseRevokeResponse, Rejection> {
     match reply {
         Ok((from, Response::Write(CommandResult::LeaseRevoke))) => {
@@ -53,7 +53,7 @@ pub fn keep_alive_request(request: &pb::LeaseKeepAliveRequest) -> Request {
     Request::LeaseKeepAlive { id: LeaseId(request.id) }
 }
 
-/// The answer to it. A lease that is gone is no error but a TTL of 0.
+/// Builds a `Lease.LeaseKeepAlive` response. A missing lease gives a TTL of 0 instead of an error.
 pub fn keep_alive_response(
     request: &pb::LeaseKeepAliveRequest,
     reply: Reply,
@@ -71,7 +71,7 @@ pub fn keep_alive_response(
     }
 }
 
-/// Lease.LeaseTimeToLive, to the node.
+/// Converts a `Lease.LeaseTimeToLive` request for the node.
 #[must_use]
 pub fn time_to_live_request(request: &pb::LeaseTimeToLiveRequest) -> Request {
     Request::LeaseTimeToLive { id: LeaseId(request.id), keys: request.keys }
@@ -99,13 +99,13 @@ pub fn time_to_live_response(
     }
 }
 
-/// Lease.LeaseLeases, to the node.
+/// Converts a `Lease.LeaseLeases` request for the node.
 #[must_use]
 pub fn leases_request() -> Request {
     Request::LeaseList
 }
 
-/// Lease.LeaseLeases, from the node.
+/// Builds the response of `Lease.LeaseLeases` from the node's reply.
 pub fn leases_response(reply: Reply) -> Result<pb::LeaseLeasesResponse, Rejection> {
     match reply {
         Ok((from, Response::LeaseList(ids))) => {

@@ -1,30 +1,29 @@
-//! Maintenance: what operators ask of one member.
+//! Conversions for the Maintenance service, whose requests concern one member.
 //!
-//! Alarms are not kept here: NOSPACE stands as long as the node takes no writes for want of disk, or because
-//! more is stored than the operator allows, and ends by itself. So alarms can be asked for, but not raised by
-//! hand. Clearing one means, as in etcd, that the next refused write raises it again; that the disk is full
-//! cannot be cleared. Each member knows only its own. Defragmentation has nothing to do, the engine
-//! gives space back as it goes.
+//! Alarms are not stored. NOSPACE is active while the node rejects writes because of a full disk or its
+//! quota, and clears automatically. Alarms can therefore be listed but not raised manually. As in etcd, the
+//! next rejected write raises a cleared alarm again; that of a full disk cannot be cleared. Each member
+//! knows only its own alarms. Defragmentation is a no-op, because the engine reclaims space continuously.
 
 use synod_base::{NodeId, Revision};
-use synod_client::SnapshotPiece;
+use synod_client::SnapshotChunk;
 use synod_proto::etcdserverpb as pb;
 use synod_request::{Header, NodeStatus, Reply, Request, Response};
 
 use super::error::{Rejection, unexpected};
 use super::header::header;
 
-/// The refusals of what this server does not do.
+/// The error for a snapshot request to an in-memory node.
 pub const SNAPSHOT_UNSUPPORTED: Rejection = Rejection::Unsupported(
     "synod: Snapshot is not supported because this node does not store its data on disk",
 );
-/// See [`SNAPSHOT_UNSUPPORTED`].
+/// The error for an attempt to raise an alarm.
 pub const ALARM_ACTIVATE_UNSUPPORTED: Rejection = Rejection::Unsupported(
     "synod: alarms cannot be activated manually; NOSPACE is raised and cleared automatically \
      based on disk space",
 );
 
-/// See [`SNAPSHOT_UNSUPPORTED`].
+/// The error for an attempt to clear another member's alarm.
 pub const ALARM_ELSEWHERE_UNSUPPORTED: Rejection = Rejection::Unsupported(
     "synod: each member manages only its own alarms; send this request to the member that raised \
      the alarm",
@@ -77,7 +76,7 @@ pub fn defragment_response(reply: Reply) -> Result<pb::DefragmentResponse, Rejec
     Ok(pb::DefragmentResponse { header: header(&from) })
 }
 
-/// Maintenance.Alarm, to the node.
+/// Converts a `Maintenance.Alarm` request for the node.
 pub fn alarm_request(request: &pb::AlarmRequest) -> Result<Request, Rejection> {
     use pb::alarm_request::AlarmAction;
     let known = pb::AlarmType::try_from(request.alarm).is_ok();
@@ -89,7 +88,7 @@ pub fn alarm_request(request: &pb::AlarmRequest) -> Result<Request, Rejection> {
     }
 }
 
-/// Maintenance.Alarm, from the node: the alarms that stand, or that were cleared.
+/// Builds the response of `Maintenance.Alarm`: the alarms that are active, or that were cleared.
 pub fn alarm_response(
     request: &pb::AlarmRequest,
     reply: Reply,
@@ -97,27 +96,27 @@ pub fn alarm_response(
     use pb::alarm_request::AlarmAction;
     let (from, status) = node_status(reply)?;
     let no_space = pb::AlarmType::Nospace as i32;
-    let stands = (status.disk_full || status.quota_alarm) && is_no_space(request);
+    let is_active = (status.disk_full || status.quota_alarm) && is_no_space(request);
     if request.action == AlarmAction::Deactivate as i32 {
         if ![0, from.member.0].contains(&request.member_id) {
             return Err(ALARM_ELSEWHERE_UNSUPPORTED);
         }
-        if stands && status.disk_full {
-            return Err(Rejection::AlarmStands);
+        if is_active && status.disk_full {
+            return Err(Rejection::AlarmActive);
         }
     }
     let alarm = pb::AlarmMember { member_id: from.member.0, alarm: no_space };
-    let alarms = if stands { vec![alarm] } else { Vec::new() };
+    let alarms = if is_active { vec![alarm] } else { Vec::new() };
     Ok(pb::AlarmResponse { header: header(&from), alarms })
 }
 
-/// Maintenance.Snapshot, piece by piece. The hash at the end does not count as remaining, as in etcd.
+/// Builds one `Maintenance.Snapshot` message. As in etcd, `remaining_bytes` excludes the trailing hash.
 #[must_use]
-pub fn snapshot_response(version: &str, piece: SnapshotPiece) -> pb::SnapshotResponse {
+pub fn snapshot_response(version: &str, chunk: SnapshotChunk) -> pb::SnapshotResponse {
     pb::SnapshotResponse {
         header: None,
-        remaining_bytes: piece.remaining_bytes,
-        blob: piece.bytes,
+        remaining_bytes: chunk.remaining_bytes,
+        blob: chunk.bytes,
         version: version.to_owned(),
     }
 }
@@ -127,13 +126,13 @@ fn is_no_space(request: &pb::AlarmRequest) -> bool {
     [pb::AlarmType::None as i32, pb::AlarmType::Nospace as i32].contains(&request.alarm)
 }
 
-/// Maintenance.HashKV, to the node.
+/// Converts a `Maintenance.HashKV` request for the node.
 #[must_use]
 pub fn hash_kv_request(request: &pb::HashKvRequest) -> Request {
     Request::HashKv { revision: Revision(request.revision) }
 }
 
-/// Maintenance.HashKV, from the node.
+/// Builds the response of `Maintenance.HashKV` from the node's reply.
 pub fn hash_kv_response(reply: Reply) -> Result<pb::HashKvResponse, Rejection> {
     match reply {
         Ok((from, Response::HashKv { hash, compact_revision, hash_revision })) => {
@@ -164,13 +163,13 @@ pub fn downgrade_refusal(request: &pb::DowngradeRequest) -> Rejection {
     }
 }
 
-/// Maintenance.MoveLeader, to the node.
+/// Converts a `Maintenance.MoveLeader` request for the node.
 #[must_use]
 pub fn move_leader_request(request: &pb::MoveLeaderRequest) -> Request {
     Request::MoveLeader { to: NodeId(request.target_id) }
 }
 
-/// Maintenance.MoveLeader, from the node.
+/// Builds the response of `Maintenance.MoveLeader` from the node's reply.
 pub fn move_leader_response(reply: Reply) -> Result<pb::MoveLeaderResponse, Rejection> {
     match reply {
         Ok((from, Response::Moved)) => Ok(pb::MoveLeaderResponse { header: header(&from) }),

@@ -1,9 +1,9 @@
 //! The etcd v3 API over a node.
 //!
-//! One file per family, each with two pure functions per call: message to [`synod_request::Request`],
-//! [`synod_request::Reply`] to message. What etcd refuses at its API's edge is refused here with its
-//! codes and words (`error.rs`), so a bad request never reaches the node. `service/` serves them
-//! over a [`synod_client::NodeHandle`].
+//! There is one file per service, with two pure functions per call: message to [`synod_request::Request`],
+//! and [`synod_request::Reply`] to message. Requests that etcd's API layer rejects are rejected here with
+//! the same codes and messages (`error.rs`), so they never reach the node. `service/` serves the calls over
+//! a [`synod_client::NodeHandle`].
 
 pub mod auth;
 pub mod cluster;
@@ -21,9 +21,9 @@ pub mod watch;
 
 pub use error::Rejection;
 
-/// The etcd release whose API we follow, as clients that look for features want to read it
-/// (kube-apiserver asks for 3.5.13 at least). Synod's own version is not this.
+/// The etcd version reported to clients, which use it to detect features (kube-apiserver requires at least
+/// 3.5.13). It is unrelated to Synod's own version.
 pub const API_VERSION: &str = "3.6.14";
 
-/// The release whose data and protocol between members a cluster has in common, as it is told beside that.
+/// The etcd cluster and storage version reported alongside [`API_VERSION`].
 pub const CLUSTER_VERSION: &str = "3.6.0";

@@ -1,29 +1,26 @@
-//! Every method of the schema, for those who count calls or list them.
+//! Lists the gRPC methods in the schema, for example to label metrics.
 
 use prost_reflect::DescriptorPool;
 
-/// A method.
+/// A gRPC method.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Method {
-    /// Its service, with the package.
+    /// The fully qualified service name.
     pub service: String,
-    /// Its name there.
     pub name: String,
-    /// Whether it takes any number of messages.
-    pub takes_many: bool,
-    /// Whether it is answered with any number of messages.
-    pub gives_many: bool,
+    pub is_client_streaming: bool,
+    pub is_server_streaming: bool,
 }
 
 impl Method {
-    /// Where gRPC calls it.
+    /// The gRPC path, `/package.Service/Method`.
     #[must_use]
     pub fn path(&self) -> String {
         format!("/{}/{}", self.service, self.name)
     }
 }
 
-/// All of them.
+/// Every method of every service in the schema.
 #[must_use]
 pub fn methods() -> Vec<Method> {
     let schema = DescriptorPool::decode(synod_proto::SCHEMA).expect("the build has made it");
@@ -31,8 +28,8 @@ pub fn methods() -> Vec<Method> {
         let methods = service.methods().map(|method| Method {
             service: service.full_name().to_owned(),
             name: method.name().to_owned(),
-            takes_many: method.is_client_streaming(),
-            gives_many: method.is_server_streaming(),
+            is_client_streaming: method.is_client_streaming(),
+            is_server_streaming: method.is_server_streaming(),
         });
         methods.collect::<Vec<_>>()
     });
@@ -44,11 +41,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn methods_are_told_with_their_streams() {
+    fn methods_are_listed_with_their_streaming_modes() {
         let all = methods();
         let watch = all.iter().find(|method| method.path() == "/etcdserverpb.Watch/Watch");
-        assert!(watch.is_some_and(|watch| watch.takes_many && watch.gives_many));
+        assert!(watch.is_some_and(|watch| watch.is_client_streaming && watch.is_server_streaming));
         let range = all.iter().find(|method| method.path() == "/etcdserverpb.KV/Range");
-        assert!(range.is_some_and(|range| !range.takes_many && !range.gives_many));
+        assert!(
+            range.is_some_and(|range| !range.is_client_streaming && !range.is_server_streaming)
+        );
     }
 }

@@ -1,8 +1,7 @@
-//! KV.Txn: conditions and two lists of operations, nested as deep as the state allows.
+//! Conversions for `KV.Txn`: comparisons and two lists of operations, which may nest.
 //!
-//! The decoder bounds how deep a message may nest before this recursion sees it; `validate_txn`
-//! holds it to our own bound. Order of the checks: what the schema cannot say (unknown enums, empty
-//! operations), then what the state refuses unseen.
+//! The decoder limits the depth before this recursion runs, and `validate_txn` then applies our own limit.
+//! Unknown enum values and empty operations are checked first, then the state machine's static rules.
 
 use synod_base::{LeaseId, Revision};
 use synod_proto::etcdserverpb as pb;
@@ -16,11 +15,10 @@ use super::error::{Rejection, unexpected};
 use super::header::{header, inner_header};
 use super::kv;
 
-/// KV.Txn, to the node. A transaction that cannot write is a read: linearizable, unless each of its
-/// operations is a range that asks for less (etcd's rule; without any operation, we keep the
-/// promise).
+/// Converts a `KV.Txn` request. A read-only transaction is linearizable unless all its operations are
+/// serializable ranges, as in etcd. One without operations stays linearizable.
 pub fn txn_request(request: pb::TxnRequest) -> Result<Request, Rejection> {
-    kv::must_fit(&request)?;
+    kv::check_size(&request)?;
     let linearizable = !is_serializable(&request);
     let request = txn(request)?;
     validate_txn(&request)?;
@@ -30,7 +28,7 @@ pub fn txn_request(request: pb::TxnRequest) -> Result<Request, Rejection> {
     Ok(Request::Write(Command::Txn(request)))
 }
 
-/// KV.Txn, from the node.
+/// Builds the response of `KV.Txn` from the node's reply.
 pub fn txn_response(reply: Reply) -> Result<pb::TxnResponse, Rejection> {
     match reply {
         Ok((from, Response::Write(CommandResult::Txn(result)) | Response::Txn(result))) => {
@@ -64,7 +62,7 @@ fn op(op: pb::RequestOp) -> Result<TxnOp, Rejection> {
         Some(Op::RequestPut(request)) => TxnOp::Put(kv::put(request)),
         Some(Op::RequestDeleteRange(request)) => TxnOp::DeleteRange(kv::delete_range(request)),
         Some(Op::RequestTxn(request)) => TxnOp::Txn(txn(request)?),
-        // etcd's answer to an operation that is none.
+        // etcd's error for an empty operation.
         None => return Err(Refusal::KeyNotFound.into()),
     })
 }

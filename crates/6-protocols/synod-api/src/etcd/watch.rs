@@ -1,7 +1,7 @@
-//! Watch: a stream's requests to the node, its deliveries to the client.
+//! Conversions for the Watch service.
 //!
-//! The node does the watching: order, ids, progress, fragments. Here is what etcd refuses at its
-//! edge, and how etcd's messages look.
+//! The node handles ordering, IDs, progress and fragmentation. This module validates requests as etcd does,
+//! and builds its messages.
 
 use bytes::Bytes;
 use synod_base::Revision;
@@ -16,7 +16,7 @@ use super::error::of_auth;
 use super::header::header;
 use super::kv::key_value;
 
-/// The watch id of messages that are about no watch, or about one that never was.
+/// The watch ID in messages that concern no particular watch, or one that was never created.
 pub const NO_WATCH_ID: i64 = -1;
 
 /// Why a watch is refused before the node sees it; goes to the client as `cancel_reason`.
@@ -72,7 +72,7 @@ pub fn watch_response(delivery: WatchDelivery) -> pb::WatchResponse {
     }
 }
 
-/// To a client whose watch was refused here.
+/// The response to a create request that failed validation.
 #[must_use]
 pub fn refused_response(from: &Header, refused: CreateRefused) -> pb::WatchResponse {
     pb::WatchResponse {
@@ -85,14 +85,14 @@ pub fn refused_response(from: &Header, refused: CreateRefused) -> pb::WatchRespo
     }
 }
 
-/// To a client of whom it is not known who it is.
+/// The response to a create request from a client that failed authentication.
 #[must_use]
 pub fn forbidden_response(from: &Header, refusal: AuthRefusal) -> pb::WatchResponse {
     let response = refused_response(from, CreateRefused(""));
     pb::WatchResponse { cancel_reason: forbidden(refusal), ..response }
 }
 
-/// In the words that etcd's client looks for.
+/// Formats the error as etcd's client expects it.
 fn forbidden(refusal: AuthRefusal) -> String {
     let (code, words) = of_auth(refusal);
     format!("rpc error: code = {code:?} desc = {words}")

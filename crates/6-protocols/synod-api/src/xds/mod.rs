@@ -1,6 +1,7 @@
 //! xDS v3, state of the world, for gRPC's clients: `xds:///NAME` is the service of that name in the registry.
 //!
-//! `resources.rs` says a service in Envoy's words, `stream.rs` decides what one client is told when.
+//! `resources.rs` converts a service to Envoy's resources, and `stream.rs` decides what to send to each
+//! client.
 
 mod resources;
 mod stream;

@@ -1,7 +1,7 @@
-//! A service as the four resources of xDS, all of its name. Only its endpoints ever change.
+//! Converts a service to the four xDS resources, all named after it. Only the endpoints ever change.
 //!
-//! A name that nobody has registered is a service without endpoints: calls fail at once instead of after the
-//! client's 15 s, and succeed as soon as an instance comes.
+//! An unregistered name is a service without endpoints, so calls fail at once instead of after the client's
+//! 15 s timeout, and succeed as soon as an instance registers.
 
 use core::net::IpAddr;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,16 +11,16 @@ use synod_base::Revision;
 use synod_proto::xds as pb;
 use synod_registry::{Catalog, Instance, Service};
 
-/// A kind of resource, in the order in which clients are told of changes.
+/// A resource type. Updates are sent in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Kind {
-    /// How to balance.
+    /// CDS: the load balancing policy.
     Cluster,
-    /// Over which addresses.
+    /// EDS: the addresses of the instances.
     Endpoints,
-    /// What a client asks for first.
+    /// LDS: the first resource that a client requests.
     Listener,
-    /// Which calls go to which cluster.
+    /// RDS: maps calls to clusters.
     Routes,
 }
 
@@ -41,12 +41,12 @@ impl Kind {
         all.into_iter().find(|kind| kind.type_url() == type_url)
     }
 
-    /// Whether what is missing in an answer counts as deleted.
-    pub(super) fn is_told_whole(self) -> bool {
+    /// Whether clients treat a resource that is missing from a response as deleted.
+    pub(super) fn requires_full_state(self) -> bool {
         matches!(self, Kind::Cluster | Kind::Listener)
     }
 
-    /// Of a service, for a client in this zone.
+    /// Encodes a service's resource for a client in `zone`.
     pub(super) fn resource(self, name: &str, service: &Service, zone: &str) -> pb::Any {
         let (type_url, name) = (self.type_url(), name.to_owned());
         match self {
@@ -58,24 +58,24 @@ impl Kind {
     }
 }
 
-/// Resources as of one index of the catalog, for all streams: a change is encoded once, not for each client.
+/// A cache of resources at one catalog index. All streams share it, so a change is encoded only once.
 #[derive(Debug, Default)]
 pub struct Resources {
     index: Revision,
-    made: BTreeMap<(Kind, String, String), pb::Any>,
+    cache: BTreeMap<(Kind, String, String), pb::Any>,
 }
 
 impl Resources {
     pub(super) fn get(&mut self, catalog: &Catalog, kind: Kind, name: &str, zone: &str) -> pb::Any {
-        if self.index != catalog.index() || self.made.len() >= MOST_KEPT {
-            *self = Resources { index: catalog.index(), made: BTreeMap::new() };
+        if self.index != catalog.index() || self.cache.len() >= MAX_CACHED {
+            *self = Resources { index: catalog.index(), cache: BTreeMap::new() };
         }
-        let known = self.made.entry((kind, name.to_owned(), zone.to_owned()));
+        let known = self.cache.entry((kind, name.to_owned(), zone.to_owned()));
         known.or_insert_with(|| kind.resource(name, &catalog.service(name), zone)).clone()
     }
 }
 
-/// Clients reject all endpoints for one that is a name.
+/// `None` without an IP address and port: one host name makes clients reject all endpoints.
 pub(super) fn socket_of(instance: &Instance) -> Option<(IpAddr, u16)> {
     Some((instance.host.parse().ok()?, instance.port)).filter(|_| instance.port != 0)
 }
@@ -103,12 +103,12 @@ fn cluster(name: String) -> pb::Cluster {
     pb::Cluster { name, r#type: BY_EDS, eds_cluster_config }
 }
 
-/// Round robin heeds the weights of localities alone, so the instances of a zone that have the same weight
-/// are one. Other zones are used when the client's own has none that it can reach.
+/// Round robin respects only locality weights, so instances with the same zone and weight form one
+/// locality. Other zones are used when the client can reach no instance in its own.
 fn endpoints(cluster_name: String, service: &Service, own: &str) -> pb::ClusterLoadAssignment {
     let mut localities: BTreeMap<(&str, u16), Vec<pb::LbEndpoint>> = BTreeMap::new();
     let mut seen = BTreeSet::new();
-    for instance in service.taking_calls().map(|listed| &listed.instance) {
+    for instance in service.routable().map(|record| &record.instance) {
         let Some((ip, port)) = socket_of(instance).filter(|at| seen.insert(*at)) else { continue };
         let socket = pb::SocketAddress { address: ip.to_string(), port_value: port.into() };
         let address = Some(pb::Address { socket_address: Some(socket) });
@@ -139,7 +139,7 @@ fn packed(type_url: &str, message: &impl Message) -> pb::Any {
     pb::Any { type_url: type_url.to_owned(), value: message.encode_to_vec() }
 }
 
-const MOST_KEPT: usize = 64;
+const MAX_CACHED: usize = 64;
 const BY_EDS: i32 = 3;
 const V3: i32 = 2;
 const ROUTER: &str = "type.googleapis.com/envoy.extensions.filters.http.router.v3.Router";

@@ -1,13 +1,13 @@
-//! One client's stream: what it wants, what it was told, and what of that it has accepted.
+//! The state of one client's stream: its subscriptions, what was sent, and what it has acknowledged.
 //!
-//! Of each kind one answer is on its way at most, so a slow client gets the newest state and no queue. What
-//! was rejected is not told again until it has changed.
+//! At most one response per resource type is in flight, so a slow client gets the latest state instead of a
+//! backlog. A rejected resource is not sent again until it changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use synod_proto::xds::{DiscoveryRequest, DiscoveryResponse};
-use synod_registry::{Catalog, Listed, Service};
+use synod_registry::{Catalog, InstanceRecord, Service};
 use thiserror::Error;
 
 use super::resources::{Kind, Resources, socket_of};
@@ -18,116 +18,116 @@ pub struct Stream {
     client: String,
     zone: String,
     subscriptions: BTreeMap<Kind, Subscription>,
-    answers: u64,
+    responses: u64,
 }
 
 #[derive(Debug, Default)]
 struct Subscription {
-    /// It has never named any.
-    wants_all: bool,
-    /// It is owed an answer although no resource is new.
-    is_owed: bool,
-    names: BTreeMap<String, Known>,
-    /// Nonce and names of the answer on its way.
-    open: Option<(String, Vec<String>)>,
+    /// The client has never named a resource of this type.
+    is_wildcard: bool,
+    /// A response is due even though no resource has changed.
+    needs_response: bool,
+    names: BTreeMap<String, ResourceState>,
+    /// The nonce and resource names of the unacknowledged response.
+    in_flight: Option<(String, Vec<String>)>,
     rejection: String,
 }
 
 #[derive(Debug, Default)]
-struct Known {
-    told: Option<Arc<Service>>,
-    /// `None`: it may go by anything, from another stream or from an answer of which it has taken a part.
-    accepted: Option<Arc<Service>>,
+struct ResourceState {
+    sent: Option<Arc<Service>>,
+    /// `None` if unknown: the client may use state from another stream or from a partly applied response.
+    acked: Option<Arc<Service>>,
     is_rejected: bool,
 }
 
-/// An answer, and the services that it speaks of.
+/// A response and the services that it describes.
 #[derive(Debug)]
 pub struct Update {
     /// The client must be allowed to read them.
     pub services: Vec<String>,
-    /// For the client.
     pub response: DiscoveryResponse,
 }
 
-/// The stream is to be ended.
+/// The client subscribed to too many resources, and its stream must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-#[error("the stream exceeds the limit of {MOST_NAMES} services")]
+#[error("the stream exceeds the limit of {MAX_NAMES} services")]
 pub struct TooManyNames;
 
 impl Stream {
-    /// The client has spoken.
+    /// Processes a subscription change, ACK or NACK.
     pub fn on_request(&mut self, request: DiscoveryRequest) -> Result<(), TooManyNames> {
         if let Some(node) = request.node.filter(|_| self.subscriptions.is_empty()) {
-            self.client = shortened(&node.id);
+            self.client = truncated(&node.id);
             self.zone = node.locality.unwrap_or_default().zone;
         }
-        if request.resource_names.len() > MOST_NAMES {
+        if request.resource_names.len() > MAX_NAMES {
             return Err(TooManyNames);
         }
-        // Of other kinds there is nothing, which the protocol says by silence.
+        // The protocol requires no response for an unknown resource type.
         let Some(kind) = Kind::of(&request.type_url) else { return Ok(()) };
-        let wants_all = kind.is_told_whole() && request.resource_names.is_empty();
-        let first = || Subscription { wants_all, is_owed: wants_all, ..Subscription::default() };
+        let is_wildcard = kind.requires_full_state() && request.resource_names.is_empty();
+        let first =
+            || Subscription { is_wildcard, needs_response: is_wildcard, ..Subscription::default() };
         let subscription = self.subscriptions.entry(kind).or_insert_with(first);
-        let rejection = request.error_detail.map(|error| shortened(&error.message));
+        let rejection = request.error_detail.map(|error| truncated(&error.message));
         subscription.on_reply(&request.response_nonce, rejection);
-        subscription.wants_all &= wants_all;
-        if !subscription.wants_all {
-            // Under an old nonce, too: a name that is dropped and comes back must be answered anew.
-            subscription.want(request.resource_names.into_iter().collect());
+        subscription.is_wildcard &= is_wildcard;
+        if !subscription.is_wildcard {
+            // Even with a stale nonce: a name that is dropped and added again must be sent again.
+            subscription.subscribe(request.resource_names.into_iter().collect());
         }
         Ok(())
     }
 
-    /// What the client is to be told now, if anything; it counts as told.
+    /// Returns the next response, if one is due, and records it as sent.
     pub fn next(&mut self, catalog: &Catalog, resources: &mut Resources) -> Option<Update> {
-        let mut idle = self.subscriptions.iter_mut().filter(|(_, one)| one.open.is_none());
+        let mut idle = self.subscriptions.iter_mut().filter(|(_, one)| one.in_flight.is_none());
         let (kind, services, subscription) =
-            idle.find_map(|(kind, one)| Some((*kind, one.news(*kind, catalog)?, one)))?;
-        self.answers += 1;
+            idle.find_map(|(kind, one)| Some((*kind, one.changed_names(*kind, catalog)?, one)))?;
+        self.responses += 1;
         let resource = |name: &String| resources.get(catalog, kind, name, &self.zone);
         let response = DiscoveryResponse {
             version_info: catalog.index().to_string(),
             resources: services.iter().map(resource).collect(),
             type_url: kind.type_url().to_owned(),
-            nonce: self.answers.to_string(),
+            nonce: self.responses.to_string(),
         };
-        subscription.open = Some((response.nonce.clone(), services.clone()));
+        subscription.in_flight = Some((response.nonce.clone(), services.clone()));
         Some(Update { services, response })
     }
 
     /// Whether the client may send calls to this instance.
     #[must_use]
-    pub fn uses(&self, listed: &Listed) -> bool {
+    pub fn uses(&self, record: &InstanceRecord) -> bool {
         let names = self.subscriptions.get(&Kind::Endpoints).map(|one| &one.names);
-        let known = names.and_then(|names| names.get(&listed.instance.service));
+        let state = names.and_then(|names| names.get(&record.instance.service));
         let offers = |service: &Arc<Service>| {
-            service.instances.get(&listed.instance.id).is_some_and(|then| then.takes_calls())
+            service.instances.get(&record.instance.id).is_some_and(|then| then.is_routable())
         };
-        known.is_some_and(|known| {
-            known.accepted.as_ref().is_none_or(offers) || known.told.as_ref().is_some_and(offers)
+        state.is_some_and(|state| {
+            state.acked.as_ref().is_none_or(offers) || state.sent.as_ref().is_some_and(offers)
         })
     }
 
-    /// What the client rejects, as sentences.
+    /// Warnings about the resources that the client has rejected.
     pub fn rejections(&self) -> impl Iterator<Item = String> {
         self.subscriptions.iter().filter_map(|(kind, subscription)| {
-            let (name, _) = subscription.names.iter().find(|(_, known)| known.is_rejected)?;
-            let (client, name, why) = (&self.client, shortened(name), &subscription.rejection);
+            let (name, _) = subscription.names.iter().find(|(_, state)| state.is_rejected)?;
+            let (client, name, why) = (&self.client, truncated(name), &subscription.rejection);
             Some(format!("xDS client `{client}` rejected the {kind:?} of `{name}`: {why}"))
         })
     }
 
-    /// The services whose endpoints it wants.
+    /// The services whose endpoints the client subscribes to.
     pub fn services(&self) -> impl Iterator<Item = &String> {
         self.subscriptions.get(&Kind::Endpoints).into_iter().flat_map(|one| one.names.keys())
     }
 
-    /// What no client can be told of a service, as a sentence.
+    /// A warning if the service has a routable instance that xDS cannot represent.
     #[must_use]
-    pub fn left_out(service: &Service) -> Option<String> {
-        let mut instances = service.taking_calls().map(|listed| &listed.instance);
+    pub fn skipped_instance_warning(service: &Service) -> Option<String> {
+        let mut instances = service.routable().map(|record| &record.instance);
         let one = instances.find(|instance| socket_of(instance).is_none())?;
         let (id, address) = (&one.id, one.address());
         Some(format!(
@@ -138,58 +138,66 @@ impl Stream {
 
 impl Subscription {
     fn on_reply(&mut self, nonce: &str, rejection: Option<String>) {
-        let Some((_, names)) = self.open.take_if(|(open, _)| open == nonce) else { return };
+        let Some((_, names)) = self.in_flight.take_if(|(in_flight, _)| in_flight == nonce) else {
+            return;
+        };
         for name in names {
-            let Some(known) = self.names.get_mut(&name) else { continue };
-            known.is_rejected = rejection.is_some();
-            known.accepted = known.told.clone().filter(|_| rejection.is_none());
+            let Some(state) = self.names.get_mut(&name) else { continue };
+            state.is_rejected = rejection.is_some();
+            state.acked = state.sent.clone().filter(|_| rejection.is_none());
         }
         if let Some(rejection) = rejection {
             self.rejection = rejection;
         }
     }
 
-    fn want(&mut self, names: BTreeSet<String>) {
+    fn subscribe(&mut self, names: BTreeSet<String>) {
         self.names.retain(|name, _| names.contains(name));
         for name in names {
             self.names.entry(name).or_default();
         }
     }
 
-    /// The names of the next answer.
-    fn news(&mut self, kind: Kind, catalog: &Catalog) -> Option<Vec<String>> {
-        if self.wants_all && self.names.keys().ne(catalog.services().keys()) {
-            self.want(catalog.services().keys().cloned().collect());
-            self.is_owed = true;
+    /// The resource names for the next response; `None` if none is due.
+    fn changed_names(&mut self, kind: Kind, catalog: &Catalog) -> Option<Vec<String>> {
+        if self.is_wildcard && self.names.keys().ne(catalog.services().keys()) {
+            self.subscribe(catalog.services().keys().cloned().collect());
+            self.needs_response = true;
         }
-        let mut news = Vec::new();
-        for (name, known) in &mut self.names {
-            let now = match (kind, &known.told) {
-                (Kind::Endpoints, Some(told)) if told.index == catalog.index_of(name) => continue,
+        let mut changed_names = Vec::new();
+        for (name, state) in &mut self.names {
+            let now = match (kind, &state.sent) {
+                (Kind::Endpoints, Some(sent)) if sent.index == catalog.index_of(name) => continue,
                 (Kind::Endpoints, _) => catalog.service(name),
                 (_, Some(_)) => continue,
                 (_, None) => Arc::default(),
             };
-            if known.told.replace(now.clone()).is_none_or(|told| !offer_the_same(&told, &now)) {
-                news.push(name.clone());
+            if state.sent.replace(now.clone()).is_none_or(|sent| !have_same_endpoints(&sent, &now))
+            {
+                changed_names.push(name.clone());
             }
         }
-        let is_due = std::mem::take(&mut self.is_owed) || !news.is_empty();
-        is_due
-            .then(|| if kind.is_told_whole() { self.names.keys().cloned().collect() } else { news })
+        let is_due = std::mem::take(&mut self.needs_response) || !changed_names.is_empty();
+        is_due.then(|| {
+            if kind.requires_full_state() {
+                self.names.keys().cloned().collect()
+            } else {
+                changed_names
+            }
+        })
     }
 }
 
-fn offer_the_same(a: &Service, b: &Service) -> bool {
-    let mut others = b.taking_calls();
-    let is_next = |one: &Arc<Listed>| {
+fn have_same_endpoints(a: &Service, b: &Service) -> bool {
+    let mut others = b.routable();
+    let is_next = |one: &Arc<InstanceRecord>| {
         others.next().is_some_and(|other| Arc::ptr_eq(one, other) || one.instance == other.instance)
     };
-    a.taking_calls().all(is_next) && others.next().is_none()
+    a.routable().all(is_next) && others.next().is_none()
 }
 
-fn shortened(text: &str) -> String {
+fn truncated(text: &str) -> String {
     text.chars().take(500).collect()
 }
 
-const MOST_NAMES: usize = 10_000;
+const MAX_NAMES: usize = 10_000;

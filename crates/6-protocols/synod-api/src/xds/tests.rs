@@ -37,15 +37,15 @@ fn request(kind: Kind, names: &[&str], nonce: &str) -> pb::DiscoveryRequest {
 fn an_instance_is_in_use_until_an_answer_without_it_is_accepted() {
     let (mut catalog, mut stream) = (Catalog::default(), Stream::default());
     put(&mut catalog, "a", at(1), None);
-    let made = &mut Resources::default();
+    let cache = &mut Resources::default();
     let a = catalog.instance("web", "a").unwrap().clone();
     assert!(!stream.uses(&a));
     stream.on_request(request(Kind::Endpoints, &["web"], "")).unwrap();
-    let first = stream.next(&catalog, made).unwrap().response;
+    let first = stream.next(&catalog, cache).unwrap().response;
     put(&mut catalog, "a", at(1), Some(""));
-    assert!(stream.next(&catalog, made).is_none(), "one is on its way");
+    assert!(stream.next(&catalog, cache).is_none(), "one is on its way");
     stream.on_request(request(Kind::Endpoints, &["web"], &first.nonce)).unwrap();
-    let second = stream.next(&catalog, made).unwrap().response;
+    let second = stream.next(&catalog, cache).unwrap().response;
     stream.on_request(request(Kind::Endpoints, &["web"], &first.nonce)).unwrap();
     assert!(stream.uses(&a), "an old nonce accepts nothing");
 
@@ -53,11 +53,11 @@ fn an_instance_is_in_use_until_an_answer_without_it_is_accepted() {
     let reply = request(Kind::Endpoints, &["web"], &second.nonce);
     stream.on_request(pb::DiscoveryRequest { error_detail, ..reply }).unwrap();
     put(&mut catalog, "a", at(1), Some("another reason"));
-    assert!(stream.next(&catalog, made).is_none() && stream.uses(&a));
+    assert!(stream.next(&catalog, cache).is_none() && stream.uses(&a));
     assert!(stream.rejections().next().unwrap().ends_with("`web`: too empty"));
 
     put(&mut catalog, "b", at(2), None);
-    let third = stream.next(&catalog, made).unwrap().response;
+    let third = stream.next(&catalog, cache).unwrap().response;
     stream.on_request(request(Kind::Endpoints, &["web"], &third.nonce)).unwrap();
     assert!(!stream.uses(&a) && stream.rejections().next().is_none());
 }
@@ -67,11 +67,11 @@ fn names_are_answered_when_they_come_and_when_they_come_back() {
     let mut catalog = Catalog::default();
     put(&mut catalog, "a", at(1), None);
     let story = |kind| {
-        let made = &mut Resources::default();
+        let cache = &mut Resources::default();
         let (mut stream, mut nonce) = (Stream::default(), String::new());
         [&[][..], &[], &["x"], &["x", "y"], &[], &["x"]].map(|names| {
             stream.on_request(request(kind, names, &nonce)).unwrap();
-            let Some(update) = stream.next(&catalog, made) else { return "-".to_owned() };
+            let Some(update) = stream.next(&catalog, cache) else { return "-".to_owned() };
             nonce = update.response.nonce;
             update.services.join(" ")
         })
@@ -88,7 +88,7 @@ fn endpoints_have_nothing_that_clients_reject_and_their_own_zone_first() {
     put(&mut catalog, "twin", at(1), None);
     put(&mut catalog, "named", json!({ "host": "localhost", "port": 3 }), None);
     put(&mut catalog, "z", json!({ "host": "::1", "port": 4, "zone": "z", "weight": 5 }), None);
-    let told = |zone| {
+    let sent = |zone| {
         let packed = Kind::Endpoints.resource("web", &catalog.service("web"), zone);
         let all = pb::ClusterLoadAssignment::decode(&packed.value[..]).unwrap().endpoints;
         let brief = |one: &pb::LocalityLbEndpoints| {
@@ -96,7 +96,7 @@ fn endpoints_have_nothing_that_clients_reject_and_their_own_zone_first() {
         };
         all.iter().map(brief).collect::<Vec<_>>()
     };
-    assert_eq!(told("z"), [(1, 2, 2), (0, 1, 5)]);
-    assert_eq!(told("elsewhere"), [(0, 2, 2), (0, 1, 5)]);
-    assert!(Stream::left_out(&catalog.service("web")).unwrap().contains("`named`"));
+    assert_eq!(sent("z"), [(1, 2, 2), (0, 1, 5)]);
+    assert_eq!(sent("elsewhere"), [(0, 2, 2), (0, 1, 5)]);
+    assert!(Stream::skipped_instance_warning(&catalog.service("web")).unwrap().contains("`named`"));
 }

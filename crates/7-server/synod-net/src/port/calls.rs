@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use hyper::header::HeaderValue;
 use hyper::{Method, Request};
 use synod_api::etcd::common_name::CommonName;
-use synod_api::etcd::service::{ShortCall, is_grpc};
+use synod_api::etcd::service::{FastCall, is_grpc};
 use synod_state::auth::AuthRevision;
 use tonic::Status;
 use tower::Service as _;
@@ -35,7 +35,7 @@ pub struct WithinTls;
 /// Answers the most frequent calls as the routes would, with less work.
 pub trait Bypass: std::fmt::Debug + Send + Sync {
     /// Nothing is done before the answer is polled.
-    fn answer(self: Arc<Self>, call: ShortCall, request: Request<Incoming>) -> BoxedAnswer;
+    fn answer(self: Arc<Self>, call: FastCall, request: Request<Incoming>) -> BoxedAnswer;
 }
 
 /// Answers the requests of one connection.
@@ -110,7 +110,7 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
                 authenticator.reach(revision, &mut request).await;
                 routes.call(request).await
             })
-        } else if let (Some(bypass), Some(call)) = (&self.bypass, ShortCall::of(&request)) {
+        } else if let (Some(bypass), Some(call)) = (&self.bypass, FastCall::of(&request)) {
             bypass.clone().answer(call, request)
         } else {
             Box::pin(self.routes.clone().call(request))

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_backup::{Export, ExportError, Origin, STORAGE_VERSION};
-use synod_client::{NodeHandle, SnapshotPiece, SnapshotPieces, SnapshotSource};
+use synod_client::{NodeHandle, SnapshotChunk, SnapshotChunks, SnapshotSource};
 use synod_node::meta::{Applied, MetaError, RecoveryMarkers};
 use synod_node::{Request, RequestError};
 use synod_state::kv::{FrozenKv, KeyRange, OpenError, RangeRequest};
@@ -76,7 +76,7 @@ impl Snapshots {
         }
     }
 
-    fn send(&self, pieces: mpsc::Sender<SnapshotPiece>) -> Result<(), SendingError> {
+    fn send(&self, pieces: mpsc::Sender<SnapshotChunk>) -> Result<(), SendingError> {
         let view = self.engine.snapshot()?;
         // While another member's state is being moved in, this one is neither the old nor the new.
         if RecoveryMarkers::load(&*view)?.installing.is_some() {
@@ -108,7 +108,7 @@ impl std::fmt::Debug for Snapshots {
 }
 
 impl SnapshotSource for Snapshots {
-    fn snapshot(&self) -> Result<SnapshotPieces, RequestError> {
+    fn snapshot(&self) -> Result<SnapshotChunks, RequestError> {
         let place = self.places.clone().try_acquire_owned();
         let place = place.map_err(|_| RequestError::Overloaded)?;
         let (sender, pieces) = mpsc::channel(WAITING_PIECES);
@@ -122,13 +122,13 @@ impl SnapshotSource for Snapshots {
                 drop(place);
             });
         });
-        Ok(SnapshotPieces::new(STORAGE_VERSION, pieces))
+        Ok(SnapshotChunks::new(STORAGE_VERSION, pieces))
     }
 }
 
 /// Takes what is written to be measured, as long as somebody waits for the snapshot.
 struct Nowhere<'a> {
-    pieces: &'a mpsc::Sender<SnapshotPiece>,
+    pieces: &'a mpsc::Sender<SnapshotChunk>,
 }
 
 impl Write for Nowhere<'_> {
@@ -143,7 +143,7 @@ impl Write for Nowhere<'_> {
 
 /// Cuts what is written into pieces.
 struct Pieces {
-    pieces: mpsc::Sender<SnapshotPiece>,
+    pieces: mpsc::Sender<SnapshotChunk>,
     runtime: Handle,
     held: Vec<u8>,
     remaining_bytes: u64,
@@ -152,7 +152,7 @@ struct Pieces {
 impl Pieces {
     fn send(&mut self, bytes: Vec<u8>, is_last: bool) -> io::Result<()> {
         self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes.len() as u64);
-        let piece = SnapshotPiece {
+        let piece = SnapshotChunk {
             remaining_bytes: self.remaining_bytes,
             bytes: Bytes::from(bytes),
             is_last,

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use synod_api::consul::Datacenter;
-use synod_api::consul::services::{Agent, Part, Scene};
+use synod_api::consul::services::{Agent, CatalogScope, CatalogSnapshot};
 use synod_client::{ClientError, NodeHandle};
 use synod_node::{Request, Response};
 use synod_registry::View;
@@ -27,13 +27,13 @@ impl Directory {
             return Err(ClientError::UnexpectedAnswer { request: "member list" });
         };
         let mut known = locked(&self.agent);
-        known.take_if(|agent| !agent.is_of(&members));
+        known.take_if(|agent| !agent.has_members(&members));
         let new = || Arc::new(Agent::new(header, members, self.datacenter.clone()));
         Ok(known.get_or_insert_with(new).clone())
     }
 
-    pub(super) fn scene(&self, agent: &Agent, part: &Part) -> Scene {
-        self.services.read(|catalog| Scene::of(catalog, agent, part))
+    pub(super) fn snapshot(&self, agent: &Agent, part: &CatalogScope) -> CatalogSnapshot {
+        self.services.read(|catalog| CatalogSnapshot::of(catalog, agent, part))
     }
 }
 

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use hyper::body::Incoming;
-use synod_api::etcd::service::{ShortCall, Shortcut, routes_with_users};
+use synod_api::etcd::service::{FastCall, FastPath, routes_with_users};
 use synod_net::port::{BoxedAnswer, Bypass};
 
 use super::{Context, Face};
@@ -29,26 +29,26 @@ pub(super) fn routes(context: &Context<'_>) -> Router {
 
 /// Put, Range and Txn, without the router.
 pub(crate) fn bypass(context: &Context<'_>) -> Arc<dyn Bypass> {
-    let shortcut = Shortcut::new(context.node, context.options.rules.max_request_bytes);
-    Arc::new(Counted { shortcut, metrics: context.metrics.clone() })
+    let fast_path = FastPath::new(context.node, context.options.rules.max_request_bytes);
+    Arc::new(Counted { fast_path, metrics: context.metrics.clone() })
 }
 
 struct Counted {
-    shortcut: Shortcut,
+    fast_path: FastPath,
     metrics: Arc<Metrics>,
 }
 
 impl std::fmt::Debug for Counted {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.shortcut.fmt(f)
+        self.fast_path.fmt(f)
     }
 }
 
 impl Bypass for Counted {
-    fn answer(self: Arc<Self>, call: ShortCall, request: Request<Incoming>) -> BoxedAnswer {
+    fn answer(self: Arc<Self>, call: FastCall, request: Request<Incoming>) -> BoxedAnswer {
         Box::pin(async move {
             let counted = self.metrics.calls.begin(request.uri().path());
-            let answer = self.shortcut.answer(call, request.map(tonic::body::Body::new)).await;
+            let answer = self.fast_path.answer(call, request.map(tonic::body::Body::new)).await;
             Ok(match counted {
                 Some(counted) => counted.follow(answer),
                 None => answer.map(Body::new),

@@ -73,7 +73,7 @@ async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Requ
     let reader = call.clone();
     let messages = match convert(body.len(), move || reader.read(&body)).await {
         Ok(Ok(messages)) => messages,
-        Ok(Err(what)) => return refused(&Status::invalid_argument(what)),
+        Ok(Err(error)) => return refused(&Status::invalid_argument(error.to_string())),
         Err(status) => return refused(&status),
     };
     let mut request = as_grpc(&call, &messages);
@@ -85,7 +85,7 @@ async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Requ
         return refused(&status);
     }
     let mut answers = Answers { call, body: answer.into_body(), held: BytesMut::new() };
-    if answers.call.gives_many {
+    if answers.call.is_server_streaming {
         return respond(StatusCode::OK, JSON, Body::from_stream(lines(answers)));
     }
     match answers.next().await {
@@ -117,7 +117,7 @@ fn as_grpc(call: &Call, messages: &[Bytes]) -> axum::http::Request<Body> {
         frames.put_slice(message);
     }
     let frames = frames.freeze();
-    let stays_open = call.takes_many && call.method.ends_with("/Watch");
+    let stays_open = call.is_client_streaming && call.method.ends_with("/Watch");
     let body = match stays_open {
         true => Body::from_stream(stream::unfold(Some(frames), async |frames| match frames {
             Some(frames) => Some((Ok::<_, Infallible>(frames), None)),
@@ -147,7 +147,7 @@ impl Answers {
             if let Some(message) = self.take_held() {
                 let call = self.call.clone();
                 let text = convert(message.len(), move || call.write(message)).await?;
-                return text.map(Some).map_err(Status::internal);
+                return text.map(Some).map_err(|error| Status::internal(error.to_string()));
             }
             let Some(frame) = self.body.frame().await else { return Ok(None) };
             let frame = frame.map_err(|error| Status::unavailable(error.to_string()))?;

@@ -75,7 +75,7 @@ impl CallMetrics {
 }
 
 fn labels(method: &schema::Method) -> Labels<3> {
-    let kind = match (method.takes_many, method.gives_many) {
+    let kind = match (method.is_client_streaming, method.is_server_streaming) {
         (false, false) => "unary",
         (true, false) => "client_stream",
         (false, true) => "server_stream",

@@ -9,7 +9,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
-use synod::alerts::doctor::{Examination, Finding};
+use synod::alerts::doctor::{Diagnostics, Finding};
 
 use super::Outcome;
 use super::connect::{Cluster, block_on};
@@ -54,7 +54,7 @@ impl Doctor {
         Ok(printed?)
     }
 
-    fn print(&self, examination: &Examination, findings: &[Finding]) -> io::Result<()> {
+    fn print(&self, examination: &Diagnostics, findings: &[Finding]) -> io::Result<()> {
         let mut out = io::stdout().lock();
         if self.json {
             return findings.iter().try_for_each(|one| writeln!(out, "{}", serde_json::json!(one)));
@@ -63,7 +63,7 @@ impl Doctor {
             let kind = if *is_problem { "PROBLEM" } else { "note" };
             writeln!(out, "{kind:<8} {}\n{:<8} {}\n", plain(what), "", plain(advice))?;
         }
-        let Examination { nodes, services, board, .. } = examination;
+        let Diagnostics { nodes, services, board, .. } = examination;
         let (nodes, services, rules) = (nodes.len(), services.len(), board.rules.len());
         match findings.iter().filter(|finding| finding.is_problem).count() {
             0 => writeln!(

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod::alerts::Page;
-use synod::alerts::doctor::{Examination, Examined};
+use synod::alerts::Scrape;
+use synod::alerts::doctor::{Diagnostics, NodeDiagnostics};
 use synod::client::{Access, Member};
 use synod_base::address;
 
@@ -13,7 +13,7 @@ use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
 use crate::cli::http;
 
-pub(super) async fn examine(cluster: &Cluster) -> Result<Examination, Failure> {
+pub(super) async fn examine(cluster: &Cluster) -> Result<Diagnostics, Failure> {
     let access = cluster.access.read()?;
     let (places, unknown) = find(cluster).await?;
     let page = |endpoint| within(cluster.timeout, metrics(endpoint, &access));
@@ -24,12 +24,12 @@ pub(super) async fn examine(cluster: &Cluster) -> Result<Examination, Failure> {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             Ok([first, page(endpoint).await?])
         };
-        Examined { endpoint: endpoint.clone(), member: member.clone(), pages: pages.await }
+        NodeDiagnostics { endpoint: endpoint.clone(), member: member.clone(), pages: pages.await }
     });
     let nodes = join_all(nodes).await;
     let unknown = unknown.filter(|_| nodes.iter().any(|node| node.pages.is_ok()));
     let unseen = unknown.map(|why| ("the members", why)).into_iter().collect();
-    Ok(Examination { nodes, unseen, ..Examination::default() })
+    Ok(Diagnostics { nodes, unseen, ..Diagnostics::default() })
 }
 
 /// An endpoint, and who is there.
@@ -58,9 +58,9 @@ async fn find(cluster: &Cluster) -> Result<(Vec<Place>, Option<String>), Failure
     Ok((members.iter().map(place).collect(), None))
 }
 
-async fn metrics(endpoint: &str, access: &Access) -> Result<Page, String> {
+async fn metrics(endpoint: &str, access: &Access) -> Result<Scrape, String> {
     match http::ask(endpoint, "/metrics", access, None, MAX_METRICS_BYTES).await? {
-        (status, page) if status.is_success() => Ok(Page(String::from_utf8_lossy(&page).into())),
+        (status, page) if status.is_success() => Ok(Scrape(String::from_utf8_lossy(&page).into())),
         (status, _) => Err(format!("GET /metrics returned {status}")),
     }
 }

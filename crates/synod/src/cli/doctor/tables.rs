@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use synod::alerts::doctor::{Examination, Finding};
+use synod::alerts::doctor::{Diagnostics, Finding};
 use synod::tables::{GroupId, Overview, Tables};
 
 use super::within;
@@ -12,7 +12,7 @@ use crate::cli::partitions::{has_tables, listed, matching_partitions, voters};
 
 pub(super) async fn examine(
     cluster: &Cluster,
-    all: &mut Examination,
+    all: &mut Diagnostics,
 ) -> Result<Vec<Finding>, Failure> {
     // The catalog is read through the leader.
     let led = all.nodes.iter().filter(|node| node.has_leader());
@@ -25,7 +25,7 @@ pub(super) async fn examine(
         tokio::time::timeout(cluster.timeout, has_tables(&remote)).await == Ok(Ok(true));
     let overview = within(cluster.timeout, remote.overview()).await;
     // Without tables the call may fail for harmless reasons: the server may be an etcd.
-    let overview = if has_tables { all.seen("tables", overview) } else { overview.ok() };
+    let overview = if has_tables { all.record_error("tables", overview) } else { overview.ok() };
     let Some(overview) = overview else { return Ok(Vec::new()) };
     let mut findings = findings(&overview);
     let unlisted = unlisted_groups(&overview);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use synod::alerts::doctor::Examination;
+use synod::alerts::doctor::Diagnostics;
 use synod::client::{ClientError, Consistency, Kv, Remote};
 use synod::kv::{KeyRange, RangeRequest};
 use synod::registry::{Registry, RegistryError, View, keys};
@@ -12,7 +12,7 @@ use super::within;
 use crate::cli::connect::Cluster;
 use crate::cli::{Outcome, alerts};
 
-pub(super) async fn examine(cluster: &Cluster, all: &mut Examination) -> Outcome {
+pub(super) async fn examine(cluster: &Cluster, all: &mut Diagnostics) -> Outcome {
     let has_leader = all.nodes.iter().any(|node| node.has_leader());
     let best = all.nodes.iter().filter(|one| one.pages.is_ok() && one.has_leader() == has_leader);
     let endpoints: Vec<String> = best.map(|node| node.endpoint.clone()).collect();
@@ -36,16 +36,16 @@ pub(super) async fn examine(cluster: &Cluster, all: &mut Examination) -> Outcome
         dead_tasks(&kv, cluster.timeout),
         alerts::board(&endpoints, &access, cluster.timeout),
     );
-    if let Some(view) = all.seen("services", view) {
+    if let Some(view) = all.record_error("services", view) {
         all.services = view.read(|catalog| catalog.services().clone());
         if has_leader {
             let drains = within(DRAIN + cluster.timeout, stuck_drains(&registry, &view)).await;
-            all.drains = all.seen("drains", drains).unwrap_or_default();
+            all.drains = all.record_error("drains", drains).unwrap_or_default();
         }
     }
-    all.routers = all.seen("routers", routers).unwrap_or_default();
-    all.dead_tasks = all.seen("tasks", dead_tasks).unwrap_or_default();
-    all.board = all.seen("alerts", board).flatten().unwrap_or_default();
+    all.routers = all.record_error("routers", routers).unwrap_or_default();
+    all.dead_tasks = all.record_error("tasks", dead_tasks).unwrap_or_default();
+    all.board = all.record_error("alerts", board).flatten().unwrap_or_default();
     Ok(())
 }
 

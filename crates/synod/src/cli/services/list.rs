@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use serde_json::{Value, json};
-use synod::registry::{Catalog, Instance, Listed, Registry, Status, View};
+use synod::registry::{Catalog, Instance, InstanceRecord, Registry, Status, View};
 
 use crate::cli::connect::Cluster;
 use crate::cli::failure::Failure;
@@ -31,7 +31,7 @@ pub struct InstanceFilter {
 }
 
 /// By service and id.
-type Instances = BTreeMap<(String, String), Arc<Listed>>;
+type Instances = BTreeMap<(String, String), Arc<InstanceRecord>>;
 
 impl InstanceFilter {
     pub async fn list(self) -> Outcome {
@@ -70,7 +70,7 @@ impl InstanceFilter {
 
     fn of(&self, all: &Catalog) -> Instances {
         all.instances()
-            .filter(|listed| listed.takes_calls() || !self.healthy)
+            .filter(|listed| listed.is_routable() || !self.healthy)
             .filter(|listed| self.tag.iter().all(|tag| listed.instance.tags.contains(tag)))
             .map(|one| ((one.instance.service.clone(), one.instance.id.clone()), one.clone()))
             .collect()
@@ -79,7 +79,7 @@ impl InstanceFilter {
     fn print<'a>(
         &self,
         heading: Option<[&str; 8]>,
-        mut all: impl Iterator<Item = (&'a Listed, &'static str)>,
+        mut all: impl Iterator<Item = (&'a InstanceRecord, &'static str)>,
     ) -> Outcome {
         let mut out = io::BufWriter::new(io::stdout().lock());
         if self.json {
@@ -93,11 +93,11 @@ impl InstanceFilter {
     }
 }
 
-fn state(listed: &Listed) -> &'static str {
-    if listed.draining.is_some() { "draining" } else { listed.status().word() }
+fn state(listed: &InstanceRecord) -> &'static str {
+    if listed.draining.is_some() { "draining" } else { listed.status().as_str() }
 }
 
-fn row(listed: &Listed, state: &str) -> Vec<String> {
+fn row(listed: &InstanceRecord, state: &str) -> Vec<String> {
     let Instance { service, id, zone, weight, tags, checks, .. } = &listed.instance;
     let failing = checks.iter().find_map(|check| match listed.state_of(check) {
         (Status::Passing, _) => None,
@@ -109,7 +109,7 @@ fn row(listed: &Listed, state: &str) -> Vec<String> {
     [service, id, &address, state, zone, &weight, &tags, &why].map(output::plain).to_vec()
 }
 
-fn object(listed: &Listed, state: &str) -> Value {
+fn object(listed: &InstanceRecord, state: &str) -> Value {
     let one = &listed.instance;
     let checks = one.checks.iter().map(|check| {
         let (status, output) = listed.state_of(check);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use synod::client::Remote;
-use synod::registry::{Registry, RegistryError, Status, Verdict, View};
+use synod::registry::{CheckResult, Registry, RegistryError, Status, View};
 use synod::server::Probes;
 
 use super::connect::{Cluster, block_on};
@@ -127,8 +127,8 @@ impl Action {
             Action::Report { status, output, check, which } => {
                 let (registry, service) = which.find().await?;
                 let well = [Status::Passing, Status::Warning];
-                let status = well.into_iter().find(|one| one.word() == status);
-                let verdict = Verdict::new(status.unwrap_or(Status::Critical), &output);
+                let status = well.into_iter().find(|one| one.as_str() == status);
+                let verdict = CheckResult::new(status.unwrap_or(Status::Critical), &output);
                 registry.report(&service, &which.id, &check, &verdict).await?;
             }
             Action::Check { check_commands, cluster } => {

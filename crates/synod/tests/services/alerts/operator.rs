@@ -1,8 +1,8 @@
 //! What an operator types, against some endpoints.
 
-use synod::alerts::Board;
+use synod::alerts::Overview;
 use synod::client::Remote;
-use synod::registry::{Check, Instance, Probe, Registry, Status, Verdict};
+use synod::registry::{Check, CheckResult, Instance, Probe, Registry, Status};
 
 use synod_testkit::load::{remote, runtime};
 use synod_testkit::{TIMEOUT, refused, succeed, synod, wait_for};
@@ -35,7 +35,7 @@ impl Operator {
     }
 
     /// `/alerts` of the one endpoint, once it is like that.
-    pub fn board(&self, what: &str, fits: impl Fn(&Board) -> bool) -> Board {
+    pub fn board(&self, what: &str, fits: impl Fn(&Overview) -> bool) -> Overview {
         wait_for(what, TIMEOUT, || {
             let (_, body) = synod_testkit::http::get(&self.0, "/alerts")?;
             Some(serde_json::from_str(&body).unwrap()).filter(&fits)
@@ -57,7 +57,7 @@ impl Operator {
             runtime().block_on(async {
                 let registry = self.registry();
                 registry.register(&instance).await.ok()?;
-                let verdict = Verdict { status, output: "\"boom\" \u{1b}[2J".into() };
+                let verdict = CheckResult { status, output: "\"boom\" \u{1b}[2J".into() };
                 registry.report(service, "one", "up", &verdict).await.ok()
             })
         });

@@ -9,7 +9,7 @@ use synod::jobs::cluster::names::JobKey;
 use synod::jobs::cluster::records::{Totals, encode};
 use synod::jobs::cluster::{JobId, JobRecord, JobState};
 use synod::kv::{Change, KeyValue};
-use synod::registry::{Check, Instance, Probe, Registry, Status, Verdict};
+use synod::registry::{Check, CheckResult, Instance, Probe, Registry, Status};
 use tokio::runtime::Runtime;
 
 use synod_testkit::cluster::Cluster;
@@ -90,7 +90,7 @@ impl Bench {
         };
         let registry = Registry::new(&self.kv);
         self.run(registry.register(&instance));
-        self.run(registry.report(service, id, words, &Verdict::new(status, words)));
+        self.run(registry.report(service, id, words, &CheckResult::new(status, words)));
     }
 
     pub fn dead_letter(&self, queue: &str, id: &str, words: &str) {

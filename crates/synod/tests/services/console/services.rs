@@ -1,14 +1,14 @@
 //! Services, their instances, and drains.
 
 use serde_json::json;
-use synod::registry::{Listed, Registry, Routes, Status};
+use synod::registry::{InstanceRecord, Registry, Routes, Status};
 
 use super::bench::Bench;
 
 struct Idle;
 
 impl Routes for Idle {
-    fn uses(&self, _: &Listed) -> bool {
+    fn uses(&self, _: &InstanceRecord) -> bool {
         false
     }
 }

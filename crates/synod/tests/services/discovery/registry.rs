@@ -5,7 +5,8 @@ use std::time::Duration;
 use synod::client::{Embedded, Kv, Remote, RemoteOptions};
 use synod::kv::PutRequest;
 use synod::registry::{
-    Catalog, Check, Instance, Listed, Probe, Registry, RegistryError, Status, Verdict, View,
+    Catalog, Check, CheckResult, Instance, InstanceRecord, Probe, Registry, RegistryError, Status,
+    View,
 };
 use synod::server::{Probes, Server, ServerOptions};
 use tempfile::TempDir;
@@ -51,7 +52,7 @@ async fn an_instance_outlasts_a_lost_quorum_and_another_node_probes_it() {
     becomes(&view, &probed, Some(Status::Passing)).await;
     cluster.nodes.iter_mut().for_each(|node| node.kill());
     assert!(registry.view().await.is_err());
-    assert!(listed(&view, &probed).takes_calls());
+    assert!(listed(&view, &probed).is_routable());
     drop(listener);
     cluster.nodes[1..].iter_mut().for_each(|node| node.start());
     becomes(&view, &probed, Some(Status::Critical)).await;
@@ -73,8 +74,8 @@ fn checked(service: &str, probe: Probe) -> Instance {
     Instance { checks, ..Instance::new(service, "127.0.0.1:1").unwrap() }
 }
 
-fn listed(view: &View, one: &Instance) -> Listed {
-    view.read(|all| Listed::clone(all.instance(&one.service, &one.id).unwrap()))
+fn listed(view: &View, one: &Instance) -> InstanceRecord {
+    view.read(|all| InstanceRecord::clone(all.instance(&one.service, &one.id).unwrap()))
 }
 
 async fn becomes(view: &View, one: &Instance, wanted: Option<Status>) {
@@ -116,7 +117,7 @@ async fn reports_hold_for_a_time_and_only_changes_are_written<K: Kv>(
     view: &View,
 ) {
     let report = async |one: &Instance, status| {
-        registry.report(&one.service, &one.id, "c", &Verdict::new(status, "so")).await.unwrap();
+        registry.report(&one.service, &one.id, "c", &CheckResult::new(status, "so")).await.unwrap();
     };
     let [long, short] =
         [("long", 600), ("short", 2)].map(|(name, seconds)| checked(name, Probe::Ttl { seconds }));
@@ -156,14 +157,14 @@ async fn an_announced_instance_comes_back_and_goes_with_its_process<K: Kv>(kv: &
     let (registry, one) = (Registry::new(kv), Instance::new("leased", "h:1").unwrap());
     let former = registry.announce(&one, 2).await.unwrap();
     becomes(view, &one, Some(Status::Passing)).await;
-    let Listed { lease, created, .. } = listed(view, &one);
+    let InstanceRecord { lease, created, .. } = listed(view, &one);
     kv.lease_revoke(lease).await.unwrap();
     let anew = |all: &Catalog| all.find(&one.id).find(|now| now.created > created).map(drop);
     in_time("its return", view.wait_for(anew)).await;
 
     let successor = registry.announce(&one, 3).await.unwrap();
     drop(former.leave(Duration::ZERO).await);
-    assert!(listed(&registry.view().await.unwrap(), &one).takes_calls());
+    assert!(listed(&registry.view().await.unwrap(), &one).is_routable());
     registry.drain("leased", &one.id, "").await.unwrap();
     registry.drained("leased", &one.id, TIMEOUT).await.unwrap();
     drop(successor);

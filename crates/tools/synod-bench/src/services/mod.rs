@@ -92,7 +92,7 @@ async fn fill(registry: &Registry<Remote>, checks: &[Check]) -> Result<()> {
         });
     }
     writers.join_all().await.into_iter().collect::<Result<()>>()?;
-    let are_well = |all: &Catalog| all.instances().all(|one| one.takes_calls()).then_some(());
+    let are_well = |all: &Catalog| all.instances().all(|one| one.is_routable()).then_some(());
     timeout(TIMEOUT, registry.view().await?.wait_for(are_well)).await.context("not all pass")
 }
 

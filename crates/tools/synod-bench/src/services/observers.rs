@@ -46,7 +46,7 @@ impl Observer {
             Observer::Watcher(view, seen) => {
                 let news = |all: &Catalog| {
                     let is_new = std::mem::replace(seen, all.index()) != all.index();
-                    is_new.then(|| all.instances().any(|one| one.takes_calls()))
+                    is_new.then(|| all.instances().any(|one| one.is_routable()))
                 };
                 Ok(view.wait_for(news).await)
             }

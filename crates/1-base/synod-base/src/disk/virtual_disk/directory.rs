@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fastrand::Rng;
 
-/// One file, whatever its names.
+/// Identifies a file independently of its names.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct InodeId(pub(super) u64);
 
@@ -13,7 +13,7 @@ pub(super) fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }
 
-/// One directory.
+/// The entries of one directory. Invariant: applying `unsynced` to `synced` gives `names`.
 #[derive(Default)]
 pub(super) struct Directory {
     names: BTreeMap<String, InodeId>,

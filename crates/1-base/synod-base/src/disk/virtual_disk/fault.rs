@@ -1,6 +1,6 @@
-//! The faults a virtual disk can be told to have, and how often each struck.
+//! The faults that can be injected into a virtual disk, and their counters.
 
-/// A fault that strikes once, at the next call it fits.
+/// A fault that triggers once, at the next applicable call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DiskFault {
     /// The next creation or write fails with `ENOSPC`; of a write, a prefix may have been written.
@@ -20,20 +20,17 @@ pub enum DiskFault {
     MisdirectedWrite,
 }
 
-/// How often each kind of fault has struck a disk.
+/// How often each kind of fault has been triggered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct FaultCounts {
-    /// Crashes.
     pub crashes: u64,
-    /// Calls refused for lack of room, armed or by capacity.
+    /// `ENOSPC` errors, whether injected or caused by the capacity limit.
     pub no_space: u64,
-    /// Failed reads.
     pub read_errors: u64,
     /// Failed writes that wrote nothing.
     pub write_errors: u64,
     /// Failed writes that wrote a part.
     pub torn_writes: u64,
-    /// Failed syncs.
     pub sync_errors: u64,
     /// Writes that silently did nothing.
     pub lost_writes: u64,

@@ -11,7 +11,7 @@ use fastrand::Rng;
 /// The unit that survives a crash whole or not at all.
 pub(super) const SECTOR_BYTES: u64 = 512;
 
-/// A file's content and how to take un-synced changes back.
+/// A file's content, and the undo log of its unsynced changes.
 #[derive(Default)]
 pub(super) struct Inode {
     data: Vec<u8>,
@@ -52,7 +52,7 @@ impl Inode {
             return;
         }
         let (start, end) = (offset as usize, offset as usize + bytes.len());
-        self.remember(offset, bytes.len() as u64);
+        self.record_undo(offset, bytes.len() as u64);
         if self.data.len() < end {
             self.data.resize(end, 0);
         }
@@ -61,7 +61,7 @@ impl Inode {
 
     pub(super) fn set_len(&mut self, bytes: u64) {
         if bytes < self.len() {
-            self.remember(bytes, self.len() - bytes);
+            self.record_undo(bytes, self.len() - bytes);
         }
         self.data.resize(bytes as usize, 0);
     }
@@ -121,7 +121,7 @@ impl Inode {
         self.sync();
     }
 
-    fn remember(&mut self, offset: u64, changed_bytes: u64) {
+    fn record_undo(&mut self, offset: u64, changed_bytes: u64) {
         let start = offset.min(self.len()) as usize;
         let end = (offset + changed_bytes).min(self.len()) as usize;
         self.replaced.extend_from_slice(&self.data[start..end]);

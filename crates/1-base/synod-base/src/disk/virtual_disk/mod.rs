@@ -1,10 +1,9 @@
 //! `VirtualDisk`: a disk in memory, driven by a seed, that fails the way disks fail.
 //!
-//! Files are inodes; what was written to a file since its last sync and which names of a directory
-//! changed since its last sync are remembered apart ([`inode`], [`directory`]). [`VirtualDisk::crash`]
-//! then keeps nothing, everything, or a random subset of that, in 512-byte sectors and single name
-//! changes, as reliability.md section 3 asks. Faults are armed one by one and strike once; each that
-//! struck is counted, so that a run can prove it exercised them.
+//! Unsynced writes to each file and unsynced name changes in each directory are tracked separately
+//! ([`inode`], [`directory`]). [`VirtualDisk::crash`] keeps none, all or a random subset of them, in units
+//! of 512-byte sectors and single name changes. Faults are armed individually and trigger once. They are
+//! counted, so that a run can prove that it exercised them.
 //!
 //! Every decision comes from the seed and the order of calls: same seed, same calls, same bytes.
 //! Directories themselves (not the names in them) are durable as soon as they are created.
@@ -62,17 +61,17 @@ impl VirtualDisk {
         VirtualDisk { state: Arc::new(Mutex::new(state)) }
     }
 
-    /// Stops the machine: un-synced work survives as `crash` says, and every open handle is dead.
+    /// Simulates a crash. `crash` selects which unsynced changes survive. All open handles become invalid.
     pub fn crash(&self, crash: Crash) {
         self.lock().crash(crash);
     }
 
-    /// Arms a fault; it strikes at the next call it fits, once.
+    /// Arms a fault, which triggers once, at the next applicable call.
     pub fn arm(&self, fault: DiskFault) {
         self.lock().armed.push(fault);
     }
 
-    /// Takes back all faults that have not struck yet.
+    /// Removes all faults that have not been triggered yet.
     pub fn disarm_all(&self) {
         self.lock().armed.clear();
     }
@@ -93,7 +92,7 @@ impl VirtualDisk {
         self.lock().used_bytes()
     }
 
-    /// How often each fault has struck.
+    /// How often each kind of fault has been triggered.
     #[must_use]
     pub fn fault_counts(&self) -> FaultCounts {
         self.lock().counts
@@ -111,17 +110,17 @@ impl VirtualDisk {
         self.tamper(path, |inode| inode.flip_bit(offset))
     }
 
-    /// Rot of a whole range: it reads as zeros from now on.
+    /// Silently overwrites a range with zeros.
     pub fn zero_range(&self, path: &str, offset: u64, bytes: u64) -> io::Result<()> {
         self.tamper(path, |inode| inode.zero_range(offset, bytes))
     }
 
-    /// The file loses its end, durably, behind everybody's back.
+    /// Truncates the file silently and durably.
     pub fn truncate_at_rest(&self, path: &str, bytes: u64) -> io::Result<()> {
         self.tamper(path, |inode| inode.truncate_at_rest(bytes))
     }
 
-    /// Puts `bytes` in place of the file's content, durably: an old copy that came back.
+    /// Durably replaces the file's content, as if a stale copy had been restored.
     pub fn replace_at_rest(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         self.tamper(path, |inode| inode.replace_at_rest(bytes))
     }
@@ -208,7 +207,7 @@ impl Disk for VirtualDisk {
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         let mut state = self.lock();
         state.check_writable()?;
-        if state.strike(DiskFault::SyncError) {
+        if state.trigger(DiskFault::SyncError) {
             return Err(Errno::IO.into());
         }
         state.directory(dir)?.sync();
@@ -242,7 +241,7 @@ impl Drop for VirtualFile {
 impl DiskFile for VirtualFile {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize> {
         let mut state = self.state()?;
-        if state.strike(DiskFault::ReadError) {
+        if state.trigger(DiskFault::ReadError) {
             return Err(Errno::IO.into());
         }
         Ok(state.inode(self.inode).read(offset, buf))
@@ -260,7 +259,7 @@ impl DiskFile for VirtualFile {
         let mut state = self.state()?;
         state.check_writable()?;
         let len = state.inode(self.inode).len();
-        if bytes > len && state.room_bytes() < bytes - len {
+        if bytes > len && state.free_bytes() < bytes - len {
             state.counts.no_space += 1;
             return Err(Errno::NOSPC.into());
         }
@@ -270,7 +269,7 @@ impl DiskFile for VirtualFile {
 
     fn sync_data(&mut self) -> io::Result<()> {
         let mut state = self.state()?;
-        if state.strike(DiskFault::SyncError) {
+        if state.trigger(DiskFault::SyncError) {
             // The kernel reports the failure once and forgets the dirty pages (ATC'20).
             state.inode(self.inode).lose_unsynced();
             return Err(Errno::IO.into());
@@ -314,7 +313,7 @@ impl State {
         if self.lookup(path).is_ok() {
             return Err(Errno::EXIST.into());
         }
-        if self.strike(DiskFault::NoSpace) {
+        if self.trigger(DiskFault::NoSpace) {
             return Err(Errno::NOSPC.into());
         }
         let (dir, name) = split(path);
@@ -330,7 +329,7 @@ impl State {
     }
 
     /// Whether `fault` is armed; if so, it is used up and counted.
-    fn strike(&mut self, fault: DiskFault) -> bool {
+    fn trigger(&mut self, fault: DiskFault) -> bool {
         let Some(at) = self.armed.iter().position(|armed| *armed == fault) else {
             return false;
         };
@@ -342,23 +341,23 @@ impl State {
     fn write(&mut self, id: InodeId, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_writable()?;
         if !self.armed.is_empty() {
-            if self.strike(DiskFault::WriteError) {
+            if self.trigger(DiskFault::WriteError) {
                 return Err(Errno::IO.into());
             }
-            if self.strike(DiskFault::NoSpace) {
+            if self.trigger(DiskFault::NoSpace) {
                 let written = self.rng.usize(..=bytes.len());
                 self.inode(id).write(offset, &bytes[..written]);
                 return Err(Errno::NOSPC.into());
             }
-            if self.strike(DiskFault::TornWrite) {
+            if self.trigger(DiskFault::TornWrite) {
                 let written = self.rng.usize(..bytes.len().max(1));
                 self.inode(id).write(offset, &bytes[..written]);
                 return Err(Errno::IO.into());
             }
-            if self.strike(DiskFault::LostWrite) {
+            if self.trigger(DiskFault::LostWrite) {
                 return Ok(());
             }
-            if self.strike(DiskFault::MisdirectedWrite) {
+            if self.trigger(DiskFault::MisdirectedWrite) {
                 let sectors = self.inode(id).len() / inode::SECTOR_BYTES;
                 let elsewhere = self.rng.u64(..=sectors) * inode::SECTOR_BYTES;
                 self.inode(id).write(elsewhere, bytes);
@@ -367,7 +366,7 @@ impl State {
         }
         let grows = (offset + bytes.len() as u64).saturating_sub(self.inode(id).len());
         if grows > 0 {
-            let room = self.room_bytes();
+            let room = self.free_bytes();
             if grows > room {
                 let fits = (bytes.len() as u64).saturating_sub(grows - room) as usize;
                 self.inode(id).write(offset, &bytes[..fits]);
@@ -383,7 +382,7 @@ impl State {
         self.inodes.values().map(Inode::len).sum()
     }
 
-    fn room_bytes(&self) -> u64 {
+    fn free_bytes(&self) -> u64 {
         self.capacity_bytes.map_or(u64::MAX, |limit| limit.saturating_sub(self.used_bytes()))
     }
 

@@ -1,6 +1,6 @@
-//! The remote client against nodes of a made-up cluster, which answer what they are told to.
+//! The remote client against mock nodes with scripted responses.
 
-mod moving_on;
+mod failover;
 mod node;
 mod pings;
 mod watching;

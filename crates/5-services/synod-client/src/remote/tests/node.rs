@@ -1,5 +1,5 @@
-//! A node of a made-up cluster: notes each call, refuses as many as it is told to, and answers the others
-//! with next to nothing. Its watches say what they are given.
+//! A mock node. It records each call, fails a scripted number of them, and returns minimal responses to the
+//! rest. Its watches send scripted messages.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -17,26 +17,26 @@ use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status, Streaming};
 
-/// A call as it came.
+/// A recorded call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Call {
     pub method: &'static str,
-    /// It is for a member that has a leader.
+    /// The call requires a leader.
     pub needs_leader: bool,
-    /// Of a watch.
+    /// Set for a watch.
     pub start_revision: i64,
 }
 
 #[derive(Clone)]
 pub struct Node {
     pub address: String,
-    told: Arc<Mutex<Told>>,
+    script: Arc<Mutex<Script>>,
 }
 
 #[derive(Default)]
-struct Told {
+struct Script {
     refusals: VecDeque<Status>,
-    /// For one watch after the other, behind the message that it is open.
+    /// The messages for successive watches, sent after the creation response.
     watches: VecDeque<Vec<Result<pb::WatchResponse, Status>>>,
     calls: Vec<Call>,
 }
@@ -46,7 +46,7 @@ impl Node {
     pub async fn start() -> Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let node = Node { address, told: Arc::default() };
+        let node = Node { address, script: Arc::default() };
         let server = Server::builder()
             .add_service(KvServer::new(node.clone()))
             .add_service(LeaseServer::new(node.clone()))
@@ -58,18 +58,18 @@ impl Node {
 
     /// Refuses the next calls with this.
     pub fn refuse(&self, status: &Status, calls: usize) -> &Self {
-        self.told.lock().unwrap().refusals.extend(std::iter::repeat_n(status.clone(), calls));
+        self.script.lock().unwrap().refusals.extend(std::iter::repeat_n(status.clone(), calls));
         self
     }
 
-    /// Has its next watch say this, and stay open if that is no end.
+    /// Scripts the next watch, which stays open unless the script ends it.
     pub fn say(&self, messages: Vec<Result<pb::WatchResponse, Status>>) -> &Self {
-        self.told.lock().unwrap().watches.push_back(messages);
+        self.script.lock().unwrap().watches.push_back(messages);
         self
     }
 
     pub fn calls(&self) -> Vec<Call> {
-        self.told.lock().unwrap().calls.clone()
+        self.script.lock().unwrap().calls.clone()
     }
 
     pub fn methods(&self) -> Vec<&'static str> {
@@ -83,13 +83,13 @@ impl Node {
         start_revision: i64,
     ) -> Result<(), Status> {
         let needs_leader = request.metadata().get("hasleader").is_some_and(|value| value == "true");
-        let mut told = self.told.lock().unwrap();
-        told.calls.push(Call { method, needs_leader, start_revision });
-        told.refusals.pop_front().map_or(Ok(()), Err)
+        let mut script = self.script.lock().unwrap();
+        script.calls.push(Call { method, needs_leader, start_revision });
+        script.refusals.pop_front().map_or(Ok(()), Err)
     }
 }
 
-/// What a watch says of a key that was put at these revisions.
+/// A watch response with puts of a key at these revisions.
 pub fn events(revisions: &[i64]) -> Result<pb::WatchResponse, Status> {
     let event = |&mod_revision| {
         let kv = mvccpb::KeyValue { key: "k".into(), mod_revision, ..Default::default() };
@@ -148,7 +148,7 @@ impl watch_server::Watch for Node {
         let first = request.get_mut().message().await?.and_then(|first| first.request_union);
         let Some(RequestUnion::CreateRequest(create)) = first else { return not_here() };
         self.take("watch", &request, create.start_revision)?;
-        let messages = self.told.lock().unwrap().watches.pop_front().unwrap_or_default();
+        let messages = self.script.lock().unwrap().watches.pop_front().unwrap_or_default();
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             let created =

@@ -1,4 +1,4 @@
-//! Pings: none that etcd ends a connection for, and enough to find a dead one.
+//! Keep-alive pings must detect a dead connection without exceeding etcd's limit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,33 +13,33 @@ use tokio::net::{TcpListener, TcpStream};
 use super::node::events;
 use super::*;
 use crate::remote::Access;
-use crate::remote::endpoint::Pings;
+use crate::remote::endpoint::KeepAlive;
 use crate::session::Session;
 use crate::watcher::Watcher;
 
-/// So many pings of others are time enough for as many of one's own; a server bears two.
+/// The number of ping intervals to observe. A server tolerates two excess pings.
 const MANY: usize = 20;
 
-/// A wire to a server, which counts connections and pings, and can be cut without a word.
-struct Wire {
+/// A TCP proxy that counts connections and pings, and can silently drop all traffic.
+struct Proxy {
     address: String,
-    seen: Arc<Seen>,
+    seen: Arc<Counters>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct Counters {
     connections: AtomicUsize,
     pings: AtomicUsize,
     is_cut: AtomicBool,
 }
 
-impl Wire {
-    async fn to(server: &str) -> Wire {
+impl Proxy {
+    async fn to(server: &str) -> Proxy {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let (seen, server) = (Arc::new(Seen::default()), server.to_owned());
+        let (seen, server) = (Arc::new(Counters::default()), server.to_owned());
         tokio::spawn(accept(listener, server, Arc::clone(&seen)));
-        Wire { address, seen }
+        Proxy { address, seen }
     }
 
     fn pings(&self) -> usize {
@@ -55,7 +55,7 @@ impl Wire {
     }
 }
 
-async fn accept(listener: TcpListener, server: String, seen: Arc<Seen>) -> io::Result<()> {
+async fn accept(listener: TcpListener, server: String, seen: Arc<Counters>) -> io::Result<()> {
     loop {
         let client = listener.accept().await?.0.into_split();
         seen.connections.fetch_add(1, Ordering::Relaxed);
@@ -70,7 +70,7 @@ async fn accept(listener: TcpListener, server: String, seen: Arc<Seen>) -> io::R
 async fn requests(
     mut client: OwnedReadHalf,
     mut server: OwnedWriteHalf,
-    seen: Arc<Seen>,
+    seen: Arc<Counters>,
 ) -> io::Result<()> {
     let mut preface = [0; 24];
     client.read_exact(&mut preface).await?;
@@ -94,7 +94,7 @@ async fn requests(
 async fn answers(
     mut server: OwnedReadHalf,
     mut client: OwnedWriteHalf,
-    seen: Arc<Seen>,
+    seen: Arc<Counters>,
 ) -> io::Result<()> {
     let mut bytes = vec![0; 4096];
     loop {
@@ -107,10 +107,11 @@ async fn answers(
 }
 
 fn client(endpoints: &[&str]) -> Remote {
-    let pings = Pings { interval: Duration::from_millis(10), timeout: Duration::from_millis(500) };
+    let pings =
+        KeepAlive { interval: Duration::from_millis(10), timeout: Duration::from_millis(500) };
     // Only pings can find out in time.
     let options = RemoteOptions { request_timeout: Duration::from_secs(600), ..Default::default() };
-    Remote::with_pings(endpoints, options, &Access::default(), pings).unwrap()
+    Remote::with_keep_alive(endpoints, options, &Access::default(), pings).unwrap()
 }
 
 async fn watch(kv: &Remote) -> Watcher {
@@ -121,7 +122,7 @@ async fn watch(kv: &Remote) -> Watcher {
 /// Lets the time of many pings go by, on a watch that is open beside.
 async fn let_pings_pass() {
     let node = Node::start().await;
-    let wire = Wire::to(&node.address).await;
+    let wire = Proxy::to(&node.address).await;
     let _watcher = watch(&client(&[&wire.address])).await;
     while wire.pings() < MANY {
         tokio::task::yield_now().await;
@@ -131,7 +132,7 @@ async fn let_pings_pass() {
 #[tokio::test]
 async fn a_connection_is_pinged_while_a_watch_is_open_and_not_while_it_rests() {
     let node = Node::start().await;
-    let wire = Wire::to(&node.address).await;
+    let wire = Proxy::to(&node.address).await;
     let kv = client(&[&wire.address]);
     kv.get("k").await.unwrap();
     let_pings_pass().await;
@@ -144,7 +145,7 @@ async fn a_connection_is_pinged_while_a_watch_is_open_and_not_while_it_rests() {
 async fn a_real_etcd_keeps_a_connection_that_rests() {
     let data = tempfile::TempDir::new().unwrap();
     let Some(etcd) = Etcd::start(data.path()) else { return };
-    let wire = Wire::to(&etcd.endpoint).await;
+    let wire = Proxy::to(&etcd.endpoint).await;
     let kv = client(&[&wire.address]);
     kv.get("k").await.unwrap();
     let_pings_pass().await;
@@ -156,12 +157,12 @@ async fn a_real_etcd_keeps_a_connection_that_rests() {
 async fn a_dead_connection_is_found_by_a_watch_and_by_the_first_request_after_a_rest() {
     let (first, second) = (Node::start().await, Node::start().await);
     second.say(vec![events(&[2])]);
-    let wires = [Wire::to(&first.address).await, Wire::to(&first.address).await];
+    let wires = [Proxy::to(&first.address).await, Proxy::to(&first.address).await];
     let watching = client(&[&wires[0].address, &second.address]);
     let resting = client(&[&wires[1].address, &second.address]);
     let mut watcher = watch(&watching).await;
     resting.get("k").await.unwrap();
-    wires.iter().for_each(Wire::cut);
+    wires.iter().for_each(Proxy::cut);
     assert_eq!(watcher.next().await.unwrap().events.len(), 1);
     resting.get("k").await.unwrap();
     assert_eq!(second.methods(), ["watch", "range"]);
@@ -170,7 +171,7 @@ async fn a_dead_connection_is_found_by_a_watch_and_by_the_first_request_after_a_
 #[tokio::test]
 async fn a_session_is_kept_alive_elsewhere_before_pings_find_out_that_its_server_is_gone() {
     let (first, second) = (Node::start().await, Node::start().await);
-    let wire = Wire::to(&first.address).await;
+    let wire = Proxy::to(&first.address).await;
     let kv = Remote::new(&[&wire.address, &second.address], RemoteOptions::default()).unwrap();
     let session = Session::open(&kv, 4).await.unwrap();
     wire.cut();

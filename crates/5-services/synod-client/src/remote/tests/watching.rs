@@ -11,7 +11,7 @@ use super::*;
 use crate::watcher::Watcher;
 
 /// Long enough for a machine that is busy.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
@@ -62,7 +62,7 @@ async fn a_watch_that_has_seen_nothing_yet_misses_nothing_when_it_moves() {
 }
 
 #[tokio::test]
-async fn a_single_endpoint_is_told_as_well_that_a_leader_is_needed() {
+async fn a_leader_is_also_required_with_a_single_endpoint() {
     let node = Node::start().await;
     client(&[&node]).watch(spec()).await.unwrap();
     assert_eq!(node.calls(), [watch_from(0)]);
@@ -94,6 +94,6 @@ async fn a_reader_that_never_waits_long_keeps_no_watch_from_opening_again() {
             }
         }
     };
-    let batch = tokio::time::timeout(PATIENCE, impatient).await.expect("the watch goes on");
+    let batch = tokio::time::timeout(TIMEOUT, impatient).await.expect("the watch goes on");
     assert_eq!(batch.events[0].event.kv.mod_revision, Revision(2));
 }

@@ -17,7 +17,7 @@ pub struct Etcd {
 }
 
 impl Etcd {
-    /// Starts one on this folder, or says loudly that it cannot.
+    /// Starts etcd in this directory, or prints why it cannot.
     pub fn start(data: &Path) -> Option<Etcd> {
         Etcd::start_at(data, &free_address())
     }

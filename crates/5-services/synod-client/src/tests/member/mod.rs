@@ -1,6 +1,5 @@
-//! A member of a cluster that can be cut off from the others: it hands calls on to an etcd, until it has no
-//! leader. Then it does as etcd does: refuses at once who needs one, ends the streams of those who said so,
-//! and keeps all others waiting.
+//! A proxy for etcd that simulates a partitioned member. Once cut off, it behaves like etcd without a
+//! leader: it fails requests and streams that require one, and blocks all others.
 
 use std::convert::Infallible;
 use std::marker::PhantomData;
@@ -34,9 +33,9 @@ impl Member {
         let address = listener.local_addr().unwrap().to_string();
         let (cut_off, is_cut_off) = watch::channel(false);
         let server = Server::builder()
-            .add_service(HandOn::<Kv>::new(&etcd, &is_cut_off))
-            .add_service(HandOn::<Lease>::new(&etcd, &is_cut_off))
-            .add_service(HandOn::<Watch>::new(&etcd, &is_cut_off))
+            .add_service(Forwarder::<Kv>::new(&etcd, &is_cut_off))
+            .add_service(Forwarder::<Lease>::new(&etcd, &is_cut_off))
+            .add_service(Forwarder::<Watch>::new(&etcd, &is_cut_off))
             .serve_with_incoming(TcpIncoming::from(listener));
         tokio::spawn(server);
         Member { address, cut_off }
@@ -52,38 +51,38 @@ struct Lease;
 struct Watch;
 
 /// One service of a member.
-struct HandOn<S> {
+struct Forwarder<S> {
     etcd: Channel,
     is_cut_off: watch::Receiver<bool>,
     service: PhantomData<fn() -> S>,
 }
 
-impl<S> HandOn<S> {
+impl<S> Forwarder<S> {
     fn new(etcd: &Channel, is_cut_off: &watch::Receiver<bool>) -> Self {
         let (etcd, is_cut_off) = (etcd.clone(), is_cut_off.clone());
-        HandOn { etcd, is_cut_off, service: PhantomData }
+        Forwarder { etcd, is_cut_off, service: PhantomData }
     }
 }
 
-impl<S> Clone for HandOn<S> {
+impl<S> Clone for Forwarder<S> {
     fn clone(&self) -> Self {
-        HandOn::new(&self.etcd, &self.is_cut_off)
+        Forwarder::new(&self.etcd, &self.is_cut_off)
     }
 }
 
-impl NamedService for HandOn<Kv> {
+impl NamedService for Forwarder<Kv> {
     const NAME: &'static str = "etcdserverpb.KV";
 }
 
-impl NamedService for HandOn<Lease> {
+impl NamedService for Forwarder<Lease> {
     const NAME: &'static str = "etcdserverpb.Lease";
 }
 
-impl NamedService for HandOn<Watch> {
+impl NamedService for Forwarder<Watch> {
     const NAME: &'static str = "etcdserverpb.Watch";
 }
 
-impl<S> Service<Request<Body>> for HandOn<S> {
+impl<S> Service<Request<Body>> for Forwarder<S> {
     type Response = Response<Body>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;

@@ -1,4 +1,4 @@
-//! `?filter=`: an expression that chooses among the rows of an answer, by the names that they have in JSON.
+//! `?filter=`: an expression that selects rows of a response by their JSON fields.
 
 mod parse;
 
@@ -6,24 +6,24 @@ use regex::Regex;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::Failure;
+use super::ApiError;
 
-/// `None` lets all through.
+/// `None` matches every row.
 pub(super) struct Filter(Option<Expression>);
 
 enum Expression {
     Any(Vec<Expression>),
     All(Vec<Expression>),
     Not(Box<Expression>),
-    /// Holds if the test comes out as wanted, for any element of the lists on the way.
+    /// True if the operator returns `wanted` for any element of the lists along the selector's path.
     Match {
         selector: Vec<String>,
-        test: Test,
+        operator: Operator,
         wanted: bool,
     },
 }
 
-enum Test {
+enum Operator {
     Equals(String),
     Contains(String),
     Matches(Regex),
@@ -31,73 +31,78 @@ enum Test {
 }
 
 impl Filter {
-    /// For rows like this one: a selector that they do not have is an error, even if there are no rows.
-    pub(super) fn parse(text: &str, sample: &impl Serialize) -> Result<Filter, Failure> {
+    /// Validates selectors against `sample`, so that an unknown one is an error even if there are no rows.
+    pub(super) fn parse(text: &str, sample: &impl Serialize) -> Result<Filter, ApiError> {
         if text.trim().is_empty() {
             return Ok(Filter(None));
         }
         let parsed = parse::expression(text, &value_of(sample));
-        parsed.map(Some).map(Filter).map_err(|why| Failure::bad(format!("Invalid filter: {why}")))
+        parsed
+            .map(Some)
+            .map(Filter)
+            .map_err(|why| ApiError::bad_request(format!("Invalid filter: {why}")))
     }
 
-    pub(super) fn admits(&self, row: &impl Serialize) -> bool {
-        self.0.as_ref().is_none_or(|expression| expression.holds(&value_of(row)))
+    pub(super) fn matches(&self, row: &impl Serialize) -> bool {
+        self.0.as_ref().is_none_or(|expression| expression.matches(&value_of(row)))
     }
 }
 
 impl Expression {
-    fn holds(&self, row: &Value) -> bool {
+    fn matches(&self, row: &Value) -> bool {
         match self {
-            Expression::Any(parts) => parts.iter().any(|part| part.holds(row)),
-            Expression::All(parts) => parts.iter().all(|part| part.holds(row)),
-            Expression::Not(inner) => !inner.holds(row),
-            Expression::Match { selector, test, wanted } => {
-                any_at(row, selector, &|value| test.holds(value) == *wanted)
+            Expression::Any(parts) => parts.iter().any(|part| part.matches(row)),
+            Expression::All(parts) => parts.iter().all(|part| part.matches(row)),
+            Expression::Not(inner) => !inner.matches(row),
+            Expression::Match { selector, operator, wanted } => {
+                any_at(row, selector, &|value| operator.matches(value) == *wanted)
             }
         }
     }
 }
 
-impl Test {
-    fn holds(&self, value: &Value) -> bool {
+impl Operator {
+    fn matches(&self, value: &Value) -> bool {
         match (self, value) {
-            (Test::Equals(word), Value::String(text)) => word == text,
-            (Test::Equals(word), Value::Number(number)) => word.parse().ok() == number.as_f64(),
-            (Test::Equals(word), Value::Bool(flag)) => word.parse() == Ok(*flag),
-            (Test::Contains(word), Value::String(text)) => text.contains(word),
-            (Test::Contains(word), Value::Array(list)) => list.iter().any(|one| one == word),
-            (Test::Contains(word), Value::Object(map)) => map.contains_key(word),
-            (Test::Matches(pattern), Value::String(text)) => pattern.is_match(text),
-            (Test::IsEmpty, Value::String(text)) => text.is_empty(),
-            (Test::IsEmpty, Value::Array(list)) => list.is_empty(),
-            (Test::IsEmpty, Value::Object(map)) => map.is_empty(),
-            (Test::IsEmpty, Value::Null) => true,
+            (Operator::Equals(word), Value::String(text)) => word == text,
+            (Operator::Equals(word), Value::Number(number)) => word.parse().ok() == number.as_f64(),
+            (Operator::Equals(word), Value::Bool(flag)) => word.parse() == Ok(*flag),
+            (Operator::Contains(word), Value::String(text)) => text.contains(word),
+            (Operator::Contains(word), Value::Array(list)) => list.iter().any(|one| one == word),
+            (Operator::Contains(word), Value::Object(map)) => map.contains_key(word),
+            (Operator::Matches(pattern), Value::String(text)) => pattern.is_match(text),
+            (Operator::IsEmpty, Value::String(text)) => text.is_empty(),
+            (Operator::IsEmpty, Value::Array(list)) => list.is_empty(),
+            (Operator::IsEmpty, Value::Object(map)) => map.is_empty(),
+            (Operator::IsEmpty, Value::Null) => true,
             _ => false,
         }
     }
 
-    /// Whether it can be asked of what the selector names in such a row.
+    /// Whether the selector exists in `sample`, and its type supports this operator.
     fn fits(&self, sample: &Value, selector: &[String]) -> bool {
         match (sample, selector) {
             (Value::Array(list), [_, ..]) => list.iter().any(|one| self.fits(one, selector)),
-            // What is empty in a sample has keys that users choose.
+            // An empty map in the sample has user-defined keys.
             (Value::Object(map), [_, ..]) if map.is_empty() => true,
             (_, [name, rest @ ..]) => sample.get(name).is_some_and(|inner| self.fits(inner, rest)),
             (Value::String(_), []) => true,
             (Value::Array(_) | Value::Object(_), []) => {
-                matches!(self, Test::Contains(_) | Test::IsEmpty)
+                matches!(self, Operator::Contains(_) | Operator::IsEmpty)
             }
-            (Value::Bool(_), []) => matches!(self, Test::Equals(w) if w.parse::<bool>().is_ok()),
-            (_, []) => matches!(self, Test::Equals(word) if word.parse::<f64>().is_ok()),
+            (Value::Bool(_), []) => {
+                matches!(self, Operator::Equals(w) if w.parse::<bool>().is_ok())
+            }
+            (_, []) => matches!(self, Operator::Equals(word) if word.parse::<f64>().is_ok()),
         }
     }
 }
 
-fn any_at(value: &Value, selector: &[String], holds: &impl Fn(&Value) -> bool) -> bool {
+fn any_at(value: &Value, selector: &[String], matches: &impl Fn(&Value) -> bool) -> bool {
     match (value, selector) {
-        (_, []) => holds(value),
-        (Value::Array(list), _) => list.iter().any(|one| any_at(one, selector, holds)),
-        (_, [name, rest @ ..]) => any_at(&value[name], rest, holds),
+        (_, []) => matches(value),
+        (Value::Array(list), _) => list.iter().any(|one| any_at(one, selector, matches)),
+        (_, [name, rest @ ..]) => any_at(&value[name], rest, matches),
     }
 }
 

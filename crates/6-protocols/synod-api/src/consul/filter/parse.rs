@@ -1,13 +1,13 @@
-//! The grammar of filters: `not` binds before `and`, and that before `or`.
+//! The filter parser. `not` binds tighter than `and`, and `and` tighter than `or`.
 
 use regex::RegexBuilder;
 use serde_json::Value;
 
-use super::{Expression, Test};
+use super::{Expression, Operator};
 
-/// Reads a filter for rows like the sample.
-pub(super) fn expression(text: &str, sample: &Value) -> Result<Expression, String> {
-    let mut parser = Parser { rest: text, sample, tests: 0, patterns: 0 };
+/// Parses a filter for rows with the fields of `sample`.
+pub(super) fn expression(text: &str, sample: &Value) -> Result<Expression, ParseError> {
+    let mut parser = Parser { rest: text, sample, comparisons: 0, patterns: 0 };
     let expression = parser.any(0)?;
     match parser.rest.trim() {
         "" => Ok(expression),
@@ -15,110 +15,126 @@ pub(super) fn expression(text: &str, sample: &Value) -> Result<Expression, Strin
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ParseError {
+    #[error("expected {what} at {at:?}")]
+    Expected { what: &'static str, at: String },
+    #[error("selector {selector:?} is unknown or does not support this operator")]
+    InvalidSelector { selector: String },
+    #[error(transparent)]
+    InvalidPattern(regex::Error),
+    #[error("nested more than {MAX_DEPTH} levels deep")]
+    TooDeep,
+    #[error("a selector has more than {MAX_DEPTH} parts")]
+    SelectorTooLong,
+    #[error("more than {MAX_COMPARISONS} comparisons")]
+    TooManyComparisons,
+    #[error("more than {MAX_PATTERNS} regular expressions")]
+    TooManyPatterns,
+}
+
 struct Parser<'a> {
     rest: &'a str,
     sample: &'a Value,
-    tests: usize,
+    comparisons: usize,
     patterns: usize,
 }
 
 impl Parser<'_> {
-    fn any(&mut self, depth: usize) -> Result<Expression, String> {
+    fn any(&mut self, depth: usize) -> Result<Expression, ParseError> {
         let mut parts = vec![self.all(depth)?];
-        while self.word("or") {
+        while self.eat_keyword("or") {
             parts.push(self.all(depth)?);
         }
         Ok(Expression::Any(parts))
     }
 
-    fn all(&mut self, depth: usize) -> Result<Expression, String> {
+    fn all(&mut self, depth: usize) -> Result<Expression, ParseError> {
         let mut parts = vec![self.one(depth)?];
-        while self.word("and") {
+        while self.eat_keyword("and") {
             parts.push(self.one(depth)?);
         }
         Ok(Expression::All(parts))
     }
 
-    fn one(&mut self, depth: usize) -> Result<Expression, String> {
-        if depth > MOST_DEPTH {
-            return Err(format!("nested more than {MOST_DEPTH} levels deep"));
+    fn one(&mut self, depth: usize) -> Result<Expression, ParseError> {
+        if depth > MAX_DEPTH {
+            return Err(ParseError::TooDeep);
         }
-        if self.word("not") {
+        if self.eat_keyword("not") {
             return Ok(Expression::Not(Box::new(self.one(depth + 1)?)));
         }
-        if self.sign("(") {
+        if self.eat_symbol("(") {
             let inner = self.any(depth + 1)?;
-            return if self.sign(")") { Ok(inner) } else { Err(self.expected("`)`")) };
+            return if self.eat_symbol(")") { Ok(inner) } else { Err(self.expected("`)`")) };
         }
-        self.tests += 1;
-        if self.tests > MOST_TESTS {
-            return Err(format!("more than {MOST_TESTS} comparisons"));
+        self.comparisons += 1;
+        if self.comparisons > MAX_COMPARISONS {
+            return Err(ParseError::TooManyComparisons);
         }
-        let (selector, test, wanted) = self.comparison()?;
-        if !test.fits(self.sample, &selector) {
+        let (selector, operator, wanted) = self.comparison()?;
+        if !operator.fits(self.sample, &selector) {
             let selector = selector.join(".");
-            return Err(format!(
-                "selector {selector:?} is unknown or does not support this operator"
-            ));
+            return Err(ParseError::InvalidSelector { selector });
         }
-        Ok(Expression::Match { selector, test, wanted })
+        Ok(Expression::Match { selector, operator, wanted })
     }
 
-    fn comparison(&mut self) -> Result<(Vec<String>, Test, bool), String> {
+    fn comparison(&mut self) -> Result<(Vec<String>, Operator, bool), ParseError> {
         let left = self.operand()?;
-        for (sign, wanted) in [("==", true), ("!=", false)] {
-            if self.sign(sign) {
-                return Ok((left, Test::Equals(self.value()?), wanted));
+        for (symbol, wanted) in [("==", true), ("!=", false)] {
+            if self.eat_symbol(symbol) {
+                return Ok((left, Operator::Equals(self.value()?), wanted));
             }
         }
-        let (is, wanted) = (self.word("is"), !self.word("not"));
-        let (selector, test) = if is && self.word("empty") {
-            (left, Test::IsEmpty)
+        let (is, wanted) = (self.eat_keyword("is"), !self.eat_keyword("not"));
+        let (selector, operator) = if is && self.eat_keyword("empty") {
+            (left, Operator::IsEmpty)
         } else if is {
             return Err(self.expected("`empty`"));
-        } else if self.word("in") {
-            (self.operand()?, Test::Contains(left.join(".")))
-        } else if self.word("contains") {
-            (left, Test::Contains(self.value()?))
-        } else if self.word("matches") {
+        } else if self.eat_keyword("in") {
+            (self.operand()?, Operator::Contains(left.join(".")))
+        } else if self.eat_keyword("contains") {
+            (left, Operator::Contains(self.value()?))
+        } else if self.eat_keyword("matches") {
             (left, self.pattern()?)
         } else {
             return Err(self.expected("an operator"));
         };
-        Ok((selector, test, wanted))
+        Ok((selector, operator, wanted))
     }
 
-    fn pattern(&mut self) -> Result<Test, String> {
+    fn pattern(&mut self) -> Result<Operator, ParseError> {
         self.patterns += 1;
-        if self.patterns > MOST_PATTERNS {
-            return Err(format!("more than {MOST_PATTERNS} regular expressions"));
+        if self.patterns > MAX_PATTERNS {
+            return Err(ParseError::TooManyPatterns);
         }
-        let built = RegexBuilder::new(&self.value()?).size_limit(MOST_PATTERN_BYTES).build();
-        built.map(Test::Matches).map_err(|error| error.to_string())
+        let built = RegexBuilder::new(&self.value()?).size_limit(MAX_PATTERN_BYTES).build();
+        built.map(Operator::Matches).map_err(ParseError::InvalidPattern)
     }
 
-    fn value(&mut self) -> Result<String, String> {
+    fn value(&mut self) -> Result<String, ParseError> {
         Ok(self.operand()?.join("."))
     }
 
     /// The parts of a selector. A bare value looks like one.
-    fn operand(&mut self) -> Result<Vec<String>, String> {
+    fn operand(&mut self) -> Result<Vec<String>, ParseError> {
         let mut parts = vec![self.part()?];
-        while parts.len() <= MOST_DEPTH {
-            let is_bracket = self.sign("[");
-            if !is_bracket && !self.sign(".") {
+        while parts.len() <= MAX_DEPTH {
+            let is_bracket = self.eat_symbol("[");
+            if !is_bracket && !self.eat_symbol(".") {
                 return Ok(parts);
             }
             parts.push(self.part()?);
-            if is_bracket && !self.sign("]") {
+            if is_bracket && !self.eat_symbol("]") {
                 return Err(self.expected("`]`"));
             }
         }
-        Err(format!("a selector has more than {MOST_DEPTH} parts"))
+        Err(ParseError::SelectorTooLong)
     }
 
-    fn part(&mut self) -> Result<String, String> {
-        if self.sign("`") {
+    fn part(&mut self) -> Result<String, ParseError> {
+        if self.eat_symbol("`") {
             let end = self.rest.split_once('`');
             let (raw, rest) = end.ok_or_else(|| self.expected("a closing backtick"))?;
             self.rest = rest;
@@ -135,17 +151,18 @@ impl Parser<'_> {
         if bare.is_empty() { Err(self.expected("a selector or value")) } else { Ok(bare.into()) }
     }
 
-    fn word(&mut self, word: &str) -> bool {
-        split_word(self.rest.trim_start()).0 == word && self.sign(word)
+    fn eat_keyword(&mut self, word: &str) -> bool {
+        split_word(self.rest.trim_start()).0 == word && self.eat_symbol(word)
     }
 
-    fn sign(&mut self, sign: &str) -> bool {
+    fn eat_symbol(&mut self, symbol: &str) -> bool {
         self.rest = self.rest.trim_start();
-        self.rest.strip_prefix(sign).map(|rest| self.rest = rest).is_some()
+        self.rest.strip_prefix(symbol).map(|rest| self.rest = rest).is_some()
     }
 
-    fn expected(&self, what: &str) -> String {
-        format!("expected {what} at {:?}", &self.rest[..self.rest.floor_char_boundary(40)])
+    fn expected(&self, what: &'static str) -> ParseError {
+        let at = self.rest[..self.rest.floor_char_boundary(40)].to_owned();
+        ParseError::Expected { what, at }
     }
 }
 
@@ -154,8 +171,8 @@ fn split_word(text: &str) -> (&str, &str) {
     text.split_at(end.unwrap_or(text.len()))
 }
 
-const MOST_DEPTH: usize = 32;
-const MOST_TESTS: usize = 256;
-const MOST_PATTERNS: usize = 16;
-/// Of one that is compiled.
-const MOST_PATTERN_BYTES: usize = 2 << 20;
+const MAX_DEPTH: usize = 32;
+const MAX_COMPARISONS: usize = 256;
+const MAX_PATTERNS: usize = 16;
+/// The size of one compiled regular expression.
+const MAX_PATTERN_BYTES: usize = 2 << 20;

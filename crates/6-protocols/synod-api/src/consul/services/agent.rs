@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use synod_base::address::host_and_port;
-use synod_registry::{Instance, Listed, Service};
+use synod_registry::{Instance, InstanceRecord, Service};
 use synod_request::{Header, Member, NodeStatus};
 
-use super::foreign::Foreign;
+use super::consul_fields::ConsulFields;
 use super::{AGENT, NODES, SERVERS};
-use crate::consul::{About, Datacenter, Reply, uuid};
+use crate::consul::{ClusterQuery, Datacenter, Reply, uuid};
 
-/// Its answers are the same on every node, except for the statistics in `agent/self`.
+/// The cluster's agent. Its responses are the same on every node, except for the statistics in
+/// `agent/self`.
 #[derive(Debug)]
 pub struct Agent {
     members: Vec<Member>,
@@ -23,14 +24,14 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Its address is that of the first member by name.
+    /// Creates the agent, with the address of the member whose name sorts first.
     #[must_use]
     pub fn new(header: Header, members: Vec<Member>, datacenter: Datacenter) -> Agent {
         let mut servers = Service::default();
         for instance in members.iter().filter_map(server) {
-            let mut listed = Listed::default();
-            listed.instance = instance;
-            servers.instances.insert(listed.instance.id.clone(), Arc::new(listed));
+            let mut record = InstanceRecord::default();
+            record.instance = instance;
+            servers.instances.insert(record.instance.id.clone(), Arc::new(record));
         }
         let first = members.iter().filter_map(|one| Some((&one.name, machine(one)?))).min();
         let uuid = uuid(header.cluster.0.into());
@@ -38,7 +39,8 @@ impl Agent {
             service: NODES.to_owned(),
             id: AGENT.to_owned(),
             host: first.map_or_else(|| "127.0.0.1".to_owned(), |(_, host)| host),
-            foreign: Foreign { node: AGENT.to_owned(), uuid, ..Foreign::default() }.to_value(),
+            foreign: ConsulFields { node: AGENT.to_owned(), uuid, ..ConsulFields::default() }
+                .to_value(),
             ..Instance::default()
         };
         let own = members.iter().find(|member| member.id == header.member).and_then(machine);
@@ -46,13 +48,13 @@ impl Agent {
         Agent { members, node, own_host, datacenter, servers: Arc::new(servers) }
     }
 
-    /// Its node. That is in the registry only once it was given a check.
+    /// The agent's node. It is stored in the registry only after a check is added to it.
     #[must_use]
     pub fn node(&self) -> &Instance {
         &self.node
     }
 
-    /// Where others reach the machine of the member that was asked.
+    /// The externally reachable host of the member that serves the request.
     #[must_use]
     pub fn own_host(&self) -> &str {
         &self.own_host
@@ -64,23 +66,23 @@ impl Agent {
         &self.datacenter
     }
 
-    /// Whether these are its members.
+    /// Whether the agent was built from this member list.
     #[must_use]
-    pub fn is_of(&self, members: &[Member]) -> bool {
+    pub fn has_members(&self, members: &[Member]) -> bool {
         self.members == members
     }
 
-    /// Answers a question about the cluster, given the status of the member that was asked.
+    /// Builds the response to `query` from the serving member's status.
     #[must_use]
-    pub fn tell(&self, about: About, header: Header, status: &NodeStatus) -> Reply {
+    pub fn reply(&self, query: ClusterQuery, header: Header, status: &NodeStatus) -> Reply {
         let (servers, datacenter) = (self.servers.instances.values(), self.datacenter.as_str());
-        Reply::json(&match about {
-            About::Agent => json!({
+        Reply::json(&match query {
+            ClusterQuery::Agent => json!({
                 "Config": {
                     "Datacenter": datacenter,
                     "PrimaryDatacenter": datacenter,
                     "NodeName": AGENT,
-                    "NodeID": Foreign::of(&self.node).uuid,
+                    "NodeID": ConsulFields::of(&self.node).uuid,
                     "Revision": "",
                     "Server": true,
                     "Version": VERSION,
@@ -89,11 +91,11 @@ impl Agent {
                 "Stats": self.stats(header, status),
                 "Meta": {},
             }),
-            About::Members => servers.map(|server| self.member(&server.instance)).collect(),
-            About::Leader => self.leader_address(status).into(),
-            About::Peers => self.voters().filter_map(Member::peer_address).collect(),
-            About::Datacenters => json!([datacenter]),
-            About::RaftConfiguration => {
+            ClusterQuery::Members => servers.map(|server| self.member(&server.instance)).collect(),
+            ClusterQuery::Leader => self.leader_address(status).into(),
+            ClusterQuery::Peers => self.voters().filter_map(Member::peer_address).collect(),
+            ClusterQuery::Datacenters => json!([datacenter]),
+            ClusterQuery::RaftConfiguration => {
                 let servers = self.members.iter().map(|member| {
                     json!({
                         "ID": uuid(member.id.0.into()),
@@ -160,7 +162,7 @@ impl Agent {
     }
 }
 
-/// `None` for one that has never run.
+/// `None` for a member that has never started.
 fn server(member: &Member) -> Option<Instance> {
     let mut server = Instance { id: member.name.clone(), ..at(&member.client_urls)? };
     if matches!(server.host.as_str(), "0.0.0.0" | "::") {
@@ -169,7 +171,7 @@ fn server(member: &Member) -> Option<Instance> {
     Some(server)
 }
 
-/// Where others reach its machine, even if it takes clients on loopback alone.
+/// The member's externally reachable host, even if it serves clients only on loopback.
 fn machine(member: &Member) -> Option<String> {
     let host = server(member)?.host;
     let peer = at(&member.peer_urls).filter(|peer| is_local(&host) && !is_local(&peer.host));
@@ -185,7 +187,7 @@ fn at(urls: &[String]) -> Option<Instance> {
     Instance::new(SERVERS, host_and_port(urls.first()?)).ok()
 }
 
-/// The Consul whose answers these follow; clients choose features by it.
+/// The Consul version that is emulated. Clients select features by it.
 const VERSION: &str = "1.15.0";
 
 #[cfg(test)]

@@ -1,22 +1,22 @@
-//! A check as Consul's clients define it, and what it is in the registry.
+//! Converts Consul's check definitions to registry checks.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use synod_registry::{Check, Instance, Probe, Status, Verdict};
+use synod_registry::{Check, CheckResult, Instance, Probe, Status};
 
-use super::foreign::{Foreign, Label};
-use super::{NODES, is_by_consul};
-use crate::consul::Failure;
-use crate::consul::body::{Time, seconds};
-use crate::consul::query::demand_default;
+use super::consul_fields::{CheckLabel, ConsulFields};
+use super::{NODES, is_consul_instance};
+use crate::consul::ApiError;
+use crate::consul::body::{GoDuration, seconds};
+use crate::consul::query::ensure_default_tenancy;
 
 /// An entry of this name among the headers of an HTTP probe makes the probe follow redirects. It
 /// has no values, so it is never sent, not even by a version that does not know it.
 pub const FOLLOW_REDIRECTS: &str = ":follow-redirects";
 
-/// A check, alone or within a service.
+/// A check definition, standalone or inside a service definition.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct CheckDefinition {
@@ -38,17 +38,17 @@ pub struct CheckDefinition {
     tls_skip_verify: bool,
     #[serde(alias = "args")]
     script_args: Vec<String>,
-    ttl: Time,
-    interval: Time,
-    timeout: Time,
+    ttl: GoDuration,
+    interval: GoDuration,
+    timeout: GoDuration,
     success_before_passing: u32,
     failures_before_warning: u32,
     failures_before_critical: u32,
-    deregister_critical_service_after: Time,
+    deregister_critical_service_after: GoDuration,
     // These belong to checks of the catalog.
     node: String,
     definition: Option<IgnoredAny>,
-    // These are read to be refused.
+    // Unsupported; parsed only to be rejected.
     namespace: String,
     partition: String,
     peer_name: String,
@@ -76,16 +76,16 @@ pub struct CheckDefinition {
     _modify_index: IgnoredAny,
 }
 
-/// A check that an instance can be given.
+/// A validated check that can be added to an instance.
 #[derive(Clone, Debug)]
 pub struct DefinedCheck {
-    /// As the registry has it.
+    /// The registry's form of the definition.
     pub check: Check,
     /// Consul's id of its instance; empty for a check of the node.
     pub service_id: String,
-    /// What it is said to have found.
-    pub verdict: Verdict,
-    label: Label,
+    /// The status and output given in the definition.
+    pub result: CheckResult,
+    label: CheckLabel,
 }
 
 /// The body of `agent/check/update`.
@@ -97,16 +97,16 @@ pub struct Heartbeat {
 }
 
 impl CheckDefinition {
-    /// One that is registered with the agent by itself.
-    pub fn alone(&self, may_run_programs: bool) -> Result<DefinedCheck, Failure> {
+    /// Converts a standalone check for `agent/check/register`.
+    pub fn for_agent(&self, may_run_programs: bool) -> Result<DefinedCheck, ApiError> {
         if self.name.is_empty() {
-            return Err(Failure::bad("Missing check name"));
+            return Err(ApiError::bad_request("Missing check name"));
         }
         self.defined(&self.name, self.probe(may_run_programs)?)
     }
 
-    /// One of the catalog, which nobody probes.
-    pub(super) fn told(&self, node: &str) -> Result<DefinedCheck, Failure> {
+    /// Converts a check for `catalog/register`. Such checks are never probed.
+    pub(super) fn for_catalog(&self, node: &str) -> Result<DefinedCheck, ApiError> {
         self.refuse_unsupported()?;
         let probes = [
             ("HTTP", !self.http.is_empty()),
@@ -117,39 +117,40 @@ impl CheckDefinition {
         ];
         if let Some((name, _)) = probes.iter().find(|(_, is_set)| *is_set) {
             let advice = "checks of the catalog are not run, so register it under /v1/agent/";
-            return Err(Failure::unknown_field(name, advice));
+            return Err(ApiError::unknown_field(name, advice));
         }
         if !self.node.is_empty() && !self.node.eq_ignore_ascii_case(node) {
             let reason = format!("check node {:?} does not match node {node:?}", self.node);
-            return Err(Failure::bad(reason));
+            return Err(ApiError::bad_request(reason));
         }
         self.defined(&self.name, Probe::Told)
     }
 
-    pub(super) fn defined(&self, usual_id: &str, probe: Probe) -> Result<DefinedCheck, Failure> {
+    pub(super) fn defined(&self, default_id: &str, probe: Probe) -> Result<DefinedCheck, ApiError> {
         let id = [&self.check_id, &self.id].into_iter().find(|id| !id.is_empty());
-        let usual = Check::new(id.map_or(usual_id, String::as_str), probe);
-        let millis = |time: Time, usual| time.millis().map_or(usual, |ms| ms.max(LEAST_MS));
+        let default = Check::new(id.map_or(default_id, String::as_str), probe);
+        let millis =
+            |time: GoDuration, default| time.millis().map_or(default, |ms| ms.max(MIN_INTERVAL_MS));
         let deregister_after = self.deregister_critical_service_after.millis();
         let check = Check {
-            interval_ms: millis(self.interval, usual.interval_ms),
-            timeout_ms: millis(self.timeout, usual.timeout_ms),
+            interval_ms: millis(self.interval, default.interval_ms),
+            timeout_ms: millis(self.timeout, default.timeout_ms),
             initial: if self.status.is_empty() { Status::Critical } else { status(&self.status)? },
             successes_before_passing: self.success_before_passing,
             failures_before_warning: self.failures_before_warning,
             failures_before_critical: self.failures_before_critical,
-            deregister_after_ms: deregister_after.map_or(0, |ms| ms.max(LEAST_CRITICAL_MS)),
-            ..usual
+            deregister_after_ms: deregister_after.map_or(0, |ms| ms.max(MIN_DEREGISTER_AFTER_MS)),
+            ..default
         };
         Ok(DefinedCheck {
             service_id: self.service_id.clone(),
-            verdict: Verdict::new(check.initial, &self.output),
-            label: Label { name: self.name.clone(), notes: self.notes.clone() },
+            result: CheckResult::new(check.initial, &self.output),
+            label: CheckLabel { name: self.name.clone(), notes: self.notes.clone() },
             check,
         })
     }
 
-    pub(super) fn probe(&self, may_run_programs: bool) -> Result<Probe, Failure> {
+    pub(super) fn probe(&self, may_run_programs: bool) -> Result<Probe, ApiError> {
         self.refuse_unsupported()?;
         let of_catalog = [
             ("Node", !self.node.is_empty()),
@@ -157,18 +158,20 @@ impl CheckDefinition {
             ("Definition", self.definition.is_some()),
         ];
         if let Some((name, _)) = of_catalog.iter().find(|(_, is_set)| *is_set) {
-            return Err(Failure::unknown_field(name, "it belongs to checks of catalog/register"));
+            return Err(ApiError::unknown_field(name, "it belongs to checks of catalog/register"));
         }
         let Ok([probe]) = <[Probe; 1]>::try_from(self.probes()) else {
             let wanted = "exactly one of HTTP, TCP, GRPC, TTL and ScriptArgs";
-            return Err(Failure::bad(format!("Invalid check: it needs {wanted}")));
+            return Err(ApiError::bad_request(format!("Invalid check: it needs {wanted}")));
         };
         if matches!(probe, Probe::Exec { .. }) && !may_run_programs {
             let advice = "start the nodes with --check-commands to allow them";
-            return Err(Failure::bad(format!("Scripts are disabled on this agent; {advice}")));
+            return Err(ApiError::bad_request(format!(
+                "Scripts are disabled on this agent; {advice}"
+            )));
         }
         if !probe.is_reported() && self.interval.0.is_zero() {
-            return Err(Failure::bad("Invalid check: Interval must be > 0"));
+            return Err(ApiError::bad_request("Invalid check: Interval must be > 0"));
         }
         Ok(probe)
     }
@@ -200,7 +203,7 @@ impl CheckDefinition {
         probes.into_iter().flatten().collect()
     }
 
-    /// With those that Consul adds: services recognize its checks by them.
+    /// Adds Consul's default headers, by which services recognize health checks.
     fn headers(&self) -> BTreeMap<String, Vec<String>> {
         let mut headers = self.header.clone();
         headers.retain(|_, values| !values.is_empty());
@@ -217,8 +220,8 @@ impl CheckDefinition {
         headers
     }
 
-    fn refuse_unsupported(&self) -> Result<(), Failure> {
-        demand_default(&[&self.namespace, &self.partition, &self.peer_name])?;
+    fn refuse_unsupported(&self) -> Result<(), ApiError> {
+        ensure_default_tenancy(&[&self.namespace, &self.partition, &self.peer_name])?;
         let fields = [
             ("UDP", &self.udp),
             ("H2PING", &self.h2ping),
@@ -231,14 +234,15 @@ impl CheckDefinition {
         ];
         let used = fields.iter().find(|(_, value)| !value.is_empty()).map(|(name, _)| *name);
         match used.or(self.tcp_use_tls.then_some("TCPUseTLS")) {
-            Some(name) => Err(Failure::unsupported(&format!("checks with {name}"))),
+            Some(name) => Err(ApiError::unsupported(&format!("checks with {name}"))),
             None => Ok(()),
         }
     }
 }
 
 impl DefinedCheck {
-    /// Gives it to an instance, in the place of one with its id. A mere `:PORT` is on its host.
+    /// Adds the check to an instance, replacing any with the same ID. A bare `:PORT` uses the instance's
+    /// host.
     pub fn add_to(&self, instance: &mut Instance) {
         let mut check = self.check.clone();
         if instance.service == NODES {
@@ -259,8 +263,8 @@ impl DefinedCheck {
             }
             _ => {}
         }
-        let mut foreign = Foreign::of(instance);
-        match self.label == Label::default() && is_by_consul(instance) {
+        let mut foreign = ConsulFields::of(instance);
+        match self.label == CheckLabel::default() && is_consul_instance(instance) {
             true => foreign.labels.remove(&check.id),
             false => foreign.labels.insert(check.id.clone(), self.label.clone()),
         };
@@ -273,9 +277,9 @@ impl DefinedCheck {
 }
 
 impl Heartbeat {
-    /// What it says.
-    pub fn verdict(&self) -> Result<Verdict, Failure> {
-        Ok(Verdict::new(status(&self.status)?, &self.output))
+    /// Parses the reported status and output.
+    pub fn result(&self) -> Result<CheckResult, ApiError> {
+        Ok(CheckResult::new(status(&self.status)?, &self.output))
     }
 }
 
@@ -283,13 +287,13 @@ fn is_only_port(address: &str) -> bool {
     address.strip_prefix(':').is_some_and(|port| port.parse::<u16>().is_ok())
 }
 
-fn status(word: &str) -> Result<Status, Failure> {
+fn status(word: &str) -> Result<Status, ApiError> {
     let mut all = [Status::Passing, Status::Warning, Status::Critical].into_iter();
-    let found = all.find(|status| status.word() == word);
-    found.ok_or_else(|| Failure::bad(format!("Invalid check status: '{word}'")))
+    let found = all.find(|status| status.as_str() == word);
+    found.ok_or_else(|| ApiError::bad_request(format!("Invalid check status: '{word}'")))
 }
 
-/// Shorter intervals and timeouts are raised to what the registry takes.
-const LEAST_MS: u64 = 100;
-/// As in Consul, whose users name shorter times and rely on this one while their service starts.
-const LEAST_CRITICAL_MS: u64 = 60_000;
+/// Shorter intervals and timeouts are raised to the registry's minimum.
+const MIN_INTERVAL_MS: u64 = 100;
+/// Consul's minimum. Users configure shorter times and rely on it while their service starts.
+const MIN_DEREGISTER_AFTER_MS: u64 = 60_000;

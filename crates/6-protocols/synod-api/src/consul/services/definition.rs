@@ -1,4 +1,4 @@
-//! Services and nodes as Consul's clients define them, and what they are in the registry.
+//! Converts Consul's service and node definitions to registry instances.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,18 +7,18 @@ use serde::de::IgnoredAny;
 use serde_json::Value;
 use synod_registry::Instance;
 
-use super::foreign::{Foreign, TaggedAddress, registry_id};
+use super::consul_fields::{ConsulFields, TaggedAddress, registry_id};
 use super::{CheckDefinition, DefinedCheck, NODES, SERVERS};
-use crate::consul::query::demand_default;
-use crate::consul::{Datacenter, Failure};
+use crate::consul::query::ensure_default_tenancy;
+use crate::consul::{ApiError, Datacenter};
 
-/// An instance, for the agent or within an entry of the catalog.
+/// A service definition, for the agent or inside a catalog entry.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct ServiceDefinition {
     id: String,
     name: String,
-    /// The catalog's word for the name.
+    /// Used instead of `name` in the catalog API.
     service: String,
     tags: Vec<String>,
     address: String,
@@ -29,7 +29,7 @@ pub struct ServiceDefinition {
     enable_tag_override: bool,
     check: CheckDefinition,
     checks: Vec<CheckDefinition>,
-    // These are read to be refused.
+    // Unsupported; parsed only to be rejected.
     kind: String,
     connect: Connect,
     socket_path: String,
@@ -69,9 +69,9 @@ struct Connect {
 pub struct CatalogEntry {
     /// The node's name.
     pub node: String,
-    /// An instance on it.
+    /// A service instance to register on the node.
     pub service: Option<ServiceDefinition>,
-    /// A node that is there stays as it is.
+    /// Leaves an existing node unchanged.
     pub skip_node_update: bool,
     id: String,
     address: String,
@@ -80,7 +80,7 @@ pub struct CatalogEntry {
     node_meta: BTreeMap<String, String>,
     check: CheckDefinition,
     checks: Vec<CheckDefinition>,
-    // These are read to be refused.
+    // Unsupported; parsed only to be rejected.
     namespace: String,
     partition: String,
     peer_name: String,
@@ -96,14 +96,14 @@ pub struct CatalogEntry {
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct CatalogRemoval {
-    /// It goes with all that is on it, unless something of that is named.
+    /// Removed with all its services and checks, unless one of the IDs below is set.
     pub node: String,
-    /// An instance.
+    /// The instance to remove, or empty.
     pub service_id: String,
-    /// A check.
+    /// The check to remove, or empty.
     pub check_id: String,
     datacenter: String,
-    // These are read to be refused.
+    // Unsupported; parsed only to be rejected.
     namespace: String,
     partition: String,
     peer_name: String,
@@ -114,7 +114,7 @@ pub struct CatalogRemoval {
 }
 
 impl ServiceDefinition {
-    /// Consul's id of it.
+    /// Consul's service ID, which defaults to the name.
     #[must_use]
     pub fn id(&self) -> &str {
         if self.id.is_empty() { self.name() } else { &self.id }
@@ -124,27 +124,27 @@ impl ServiceDefinition {
         if self.name.is_empty() { &self.service } else { &self.name }
     }
 
-    /// It on this node, at this host unless it names one, with the checks of its former self.
+    /// Builds the instance on `node`. Its address defaults to `host`, and it keeps the checks of `former`.
     pub fn instance(
         &self,
         node: &str,
         host: &str,
         former: Option<&Instance>,
-    ) -> Result<Instance, Failure> {
+    ) -> Result<Instance, ApiError> {
         self.validate()?;
         let former = former.filter(|former| former.service == self.name());
         let (weight, warning) = match self.weights {
             Weights { passing: 0, warning: 0 } => (1, 1),
             Weights { passing, warning } => (passing, warning),
         };
-        let foreign = Foreign {
+        let foreign = ConsulFields {
             node: node.to_owned(),
             inherits_address: self.address.is_empty(),
             addresses: self.tagged_addresses.clone(),
             warning_weight: (warning != weight).then_some(warning),
             tag_override: self.enable_tag_override,
-            labels: former.map(|former| Foreign::of(former).labels).unwrap_or_default(),
-            ..Foreign::default()
+            labels: former.map(|former| ConsulFields::of(former).labels).unwrap_or_default(),
+            ..ConsulFields::default()
         };
         let host = if self.address.is_empty() { host } else { &self.address };
         Ok(Instance {
@@ -162,8 +162,8 @@ impl ServiceDefinition {
         })
     }
 
-    /// Those that come with it, under the ids that clients work out for themselves.
-    pub fn checks(&self, may_run_programs: bool) -> Result<Vec<DefinedCheck>, Failure> {
+    /// The embedded checks. Their default IDs are Consul's, because clients compute them too.
+    pub fn checks(&self, may_run_programs: bool) -> Result<Vec<DefinedCheck>, ApiError> {
         let given = given(&self.check, &self.checks)?;
         let (mut checks, mut ids) = (Vec::new(), BTreeSet::new());
         for (definition, number) in given.iter().zip(1..) {
@@ -173,38 +173,43 @@ impl ServiceDefinition {
             };
             let defined = definition.defined(&id, definition.probe(may_run_programs)?)?;
             if !ids.insert(defined.check.id.clone()) {
-                return Err(Failure::bad(format!("Duplicate check ID {:?}", defined.check.id)));
+                return Err(ApiError::bad_request(format!(
+                    "Duplicate check ID {:?}",
+                    defined.check.id
+                )));
             }
             checks.push(defined);
         }
         Ok(checks)
     }
 
-    fn validate(&self) -> Result<(), Failure> {
+    fn validate(&self) -> Result<(), ApiError> {
         let is_mesh = self.connect.native || self.connect.sidecar_service.is_some();
         if is_mesh || !matches!(self.kind.as_str(), "" | "typical") {
-            return Err(Failure::unsupported("Consul's service mesh (Kind, Connect)"));
+            return Err(ApiError::unsupported("Consul's service mesh (Kind, Connect)"));
         }
         if !self.socket_path.is_empty() || !self.ports.is_empty() {
-            return Err(Failure::unsupported("SocketPath or Ports; use Address and Port"));
+            return Err(ApiError::unsupported("SocketPath or Ports; use Address and Port"));
         }
         if matches!(self.address.as_str(), "0.0.0.0" | "::" | "[::]") {
-            return Err(Failure::bad("Invalid service address"));
+            return Err(ApiError::bad_request("Invalid service address"));
         }
         match self.name() {
-            "" => Err(Failure::bad("Missing service name")),
-            name @ (NODES | SERVERS) => Err(Failure::bad(format!("The name {name} is reserved"))),
-            _ => demand_default(&[&self.namespace, &self.partition, &self.peer_name]),
+            "" => Err(ApiError::bad_request("Missing service name")),
+            name @ (NODES | SERVERS) => {
+                Err(ApiError::bad_request(format!("The name {name} is reserved")))
+            }
+            _ => ensure_default_tenancy(&[&self.namespace, &self.partition, &self.peer_name]),
         }
     }
 }
 
 impl CatalogEntry {
-    /// The node that it describes, with the checks of its former self.
+    /// Builds the node's instance, which keeps the checks of `former`.
     #[must_use]
     pub fn node(&self, former: Option<&Instance>) -> Instance {
         let former = former.cloned().unwrap_or_default();
-        let mut foreign = Foreign::of(&former);
+        let mut foreign = ConsulFields::of(&former);
         foreign.node.clone_from(&self.node);
         foreign.node_addresses.clone_from(&self.tagged_addresses);
         if !self.id.is_empty() {
@@ -220,34 +225,37 @@ impl CatalogEntry {
         }
     }
 
-    /// Refuses one that does not say where.
-    pub fn validate(&self, datacenter: &Datacenter) -> Result<(), Failure> {
+    /// Requires a node and an address in this datacenter.
+    pub fn validate(&self, datacenter: &Datacenter) -> Result<(), ApiError> {
         if self.node.is_empty() || self.address.is_empty() && !self.skip_node_update {
-            return Err(Failure::bad("Must provide node and address"));
+            return Err(ApiError::bad_request("Must provide node and address"));
         }
         if let Some(service) = &self.service
             && !given(&service.check, &service.checks)?.is_empty()
         {
             let name = if service.checks.is_empty() { "Check" } else { "Checks" };
-            return Err(Failure::unknown_field(name, "put it beside Service, with a ServiceID"));
+            return Err(ApiError::unknown_field(name, "put it beside Service, with a ServiceID"));
         }
-        demand_default(&[&self.namespace, &self.partition, &self.peer_name])?;
+        ensure_default_tenancy(&[&self.namespace, &self.partition, &self.peer_name])?;
         datacenter.check(&self.datacenter)
     }
 
-    /// Those of the node and of its instances.
-    pub fn checks(&self) -> Result<Vec<DefinedCheck>, Failure> {
-        given(&self.check, &self.checks)?.into_iter().map(|check| check.told(&self.node)).collect()
+    /// The checks of the node and of its instances.
+    pub fn checks(&self) -> Result<Vec<DefinedCheck>, ApiError> {
+        given(&self.check, &self.checks)?
+            .into_iter()
+            .map(|check| check.for_catalog(&self.node))
+            .collect()
     }
 }
 
 impl CatalogRemoval {
-    /// Refuses one that does not say where.
-    pub fn validate(&self, datacenter: &Datacenter) -> Result<(), Failure> {
+    /// Requires a node in this datacenter.
+    pub fn validate(&self, datacenter: &Datacenter) -> Result<(), ApiError> {
         if self.node.is_empty() {
-            return Err(Failure::bad("Must provide node"));
+            return Err(ApiError::bad_request("Must provide node"));
         }
-        demand_default(&[&self.namespace, &self.partition, &self.peer_name])?;
+        ensure_default_tenancy(&[&self.namespace, &self.partition, &self.peer_name])?;
         datacenter.check(&self.datacenter)
     }
 }
@@ -256,12 +264,14 @@ impl CatalogRemoval {
 fn given<'a>(
     one: &'a CheckDefinition,
     more: &'a [CheckDefinition],
-) -> Result<Vec<&'a CheckDefinition>, Failure> {
-    if more.len() > MOST_CHECKS {
-        return Err(Failure::bad(format!("Request exceeds the limit of {MOST_CHECKS} checks")));
+) -> Result<Vec<&'a CheckDefinition>, ApiError> {
+    if more.len() > MAX_CHECKS {
+        return Err(ApiError::bad_request(format!(
+            "Request exceeds the limit of {MAX_CHECKS} checks"
+        )));
     }
     let none = CheckDefinition::default();
     Ok([one].into_iter().chain(more).filter(|check| **check != none).collect())
 }
 
-const MOST_CHECKS: usize = 32;
+const MAX_CHECKS: usize = 32;

@@ -1,27 +1,27 @@
-//! The registry in Consul's words: definitions become instances, instances become rows of answers.
+//! Maps Consul's catalog to the registry: definitions become instances, and instances become response rows.
 //!
-//! Consul's nodes are instances, too, of the service [`NODES`]. So their checks are probed, reported to and
-//! shown like all others, and a node and its services are always seen at one revision.
+//! Consul's nodes are stored as instances of the service [`NODES`]. Their checks therefore work like all
+//! others, and a node and its services are always read at one revision.
 
 mod agent;
+mod catalog_query;
 mod check_definition;
+mod consul_fields;
 mod definition;
-mod foreign;
-mod listing;
 mod lookup;
 mod prometheus;
 mod rows;
-mod scene;
+mod snapshot;
 
 pub use agent::Agent;
+pub use catalog_query::CatalogQuery;
 pub use check_definition::{CheckDefinition, DefinedCheck, FOLLOW_REDIRECTS, Heartbeat};
+pub use consul_fields::{inherits_address, node_of};
 pub use definition::{CatalogEntry, CatalogRemoval, ServiceDefinition};
-pub use foreign::{inherits_address, node_of};
-pub use listing::Listing;
-pub use lookup::{CheckFinder, CheckPlace, instance_on, is_by_consul};
-pub use scene::{Part, Scene};
+pub use lookup::{CheckFinder, CheckLocation, instance_on, is_consul_instance};
+pub use snapshot::{CatalogScope, CatalogSnapshot};
 
-/// The node that the cluster is.
+/// The name of the Consul node that represents the cluster.
 pub const AGENT: &str = "synod";
 
 /// The service whose instances are Consul's nodes. Consul's clients never see it.
@@ -30,5 +30,5 @@ pub const NODES: &str = "_consul-nodes";
 /// The service whose instances are the members of the cluster.
 pub(crate) const SERVERS: &str = "consul";
 
-/// The check by which Consul says that an agent lives.
+/// The ID of Consul's agent liveness check.
 pub(super) const SERF_HEALTH: &str = "serfHealth";

@@ -1,16 +1,16 @@
-//! Nodes, instances and checks as they stand in Consul's answers.
+//! The JSON representation of nodes, instances and checks in Consul's responses.
 
 use core::net::IpAddr;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use synod_registry::{Listed, Probe, Status};
+use synod_registry::{InstanceRecord, Probe, Status};
 
-use super::foreign::{Foreign, TaggedAddress, check_id, consul_id};
-use super::{AGENT, NODES, SERF_HEALTH, Scene, is_by_consul, node_of};
+use super::consul_fields::{ConsulFields, TaggedAddress, check_id, consul_id};
+use super::{AGENT, CatalogSnapshot, NODES, SERF_HEALTH, is_consul_instance, node_of};
 
-type Words = BTreeMap<String, String>;
+type StringMap = BTreeMap<String, String>;
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -20,8 +20,8 @@ pub(super) struct NodeRow<'a> {
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
-    tagged_addresses: Words,
-    meta: &'a Words,
+    tagged_addresses: StringMap,
+    meta: &'a StringMap,
     create_index: i64,
     modify_index: i64,
 }
@@ -36,7 +36,7 @@ pub(super) struct ServiceRow<'a> {
     tags: &'a [String],
     address: &'a str,
     tagged_addresses: BTreeMap<String, TaggedAddress>,
-    meta: Cow<'a, Words>,
+    meta: Cow<'a, StringMap>,
     port: u16,
     weights: Weights,
     enable_tag_override: bool,
@@ -73,12 +73,12 @@ pub(super) struct CheckRow<'a> {
     #[serde(rename = "Type")]
     kind: &'a str,
     /// Empty, as for an agent's checks in Consul: headers of probes may be secret.
-    definition: Words,
+    definition: StringMap,
     create_index: i64,
     modify_index: i64,
 }
 
-/// Of `health/service`.
+/// A row of `health/service`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct HealthRow<'a> {
@@ -87,7 +87,7 @@ pub(super) struct HealthRow<'a> {
     checks: Vec<CheckRow<'a>>,
 }
 
-/// Of `catalog/service`.
+/// A row of `catalog/service`.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct FlatRow<'a> {
@@ -96,8 +96,8 @@ pub(super) struct FlatRow<'a> {
     node: &'a str,
     address: &'a str,
     datacenter: &'a str,
-    tagged_addresses: Words,
-    node_meta: &'a Words,
+    tagged_addresses: StringMap,
+    node_meta: &'a StringMap,
     service_kind: &'a str,
     #[serde(rename = "ServiceID")]
     service_id: &'a str,
@@ -105,7 +105,7 @@ pub(super) struct FlatRow<'a> {
     pub service_tags: &'a [String],
     service_address: &'a str,
     service_tagged_addresses: BTreeMap<String, TaggedAddress>,
-    service_meta: Cow<'a, Words>,
+    service_meta: Cow<'a, StringMap>,
     service_port: u16,
     service_weights: Weights,
     service_enable_tag_override: bool,
@@ -114,8 +114,8 @@ pub(super) struct FlatRow<'a> {
 }
 
 impl<'a> NodeRow<'a> {
-    pub(super) fn of(node: &'a Listed, scene: &'a Scene) -> Self {
-        let (mut foreign, host) = (Foreign::of(&node.instance), &node.instance.host);
+    pub(super) fn of(node: &'a InstanceRecord, snapshot: &'a CatalogSnapshot) -> Self {
+        let (mut foreign, host) = (ConsulFields::of(&node.instance), &node.instance.host);
         if node.instance.id == AGENT {
             let tags = ["lan", "wan"].iter().chain(default_address_tags(host));
             foreign.node_addresses.extend(tags.map(|tag| ((*tag).to_owned(), host.clone())));
@@ -124,7 +124,7 @@ impl<'a> NodeRow<'a> {
             id: foreign.uuid,
             node: &node.instance.id,
             address: &node.instance.host,
-            datacenter: scene.datacenter(),
+            datacenter: snapshot.datacenter(),
             tagged_addresses: foreign.node_addresses,
             meta: &node.instance.metadata,
             create_index: node.created.0.max(1),
@@ -134,19 +134,19 @@ impl<'a> NodeRow<'a> {
 }
 
 impl<'a> ServiceRow<'a> {
-    pub(super) fn of(listed: &'a Listed, scene: &'a Scene) -> Self {
+    pub(super) fn of(record: &'a InstanceRecord, snapshot: &'a CatalogSnapshot) -> Self {
         ServiceRow {
-            create_index: Some(listed.created.0.max(1)),
-            modify_index: Some(listed.modified.0.max(1)),
-            ..ServiceRow::of_agent(listed, scene)
+            create_index: Some(record.created.0.max(1)),
+            modify_index: Some(record.modified.0.max(1)),
+            ..ServiceRow::of_agent(record, snapshot)
         }
     }
 
-    /// Without indices: it does not change when a check does.
-    pub(super) fn of_agent(listed: &'a Listed, scene: &'a Scene) -> Self {
-        let (instance, mut foreign) = (&listed.instance, Foreign::of(&listed.instance));
+    /// Omits the indexes, so that the row does not change when a check does.
+    pub(super) fn of_agent(record: &'a InstanceRecord, snapshot: &'a CatalogSnapshot) -> Self {
+        let (instance, mut foreign) = (&record.instance, ConsulFields::of(&record.instance));
         let is_the_nodes =
-            foreign.inherits_address && instance.host == scene.home(listed).instance.host;
+            foreign.inherits_address && instance.host == snapshot.node_for(record).instance.host;
         if foreign.node == AGENT && !is_the_nodes {
             let own = || TaggedAddress { address: instance.host.clone(), port: instance.port };
             for tag in default_address_tags(&instance.host) {
@@ -169,7 +169,7 @@ impl<'a> ServiceRow<'a> {
             port: instance.port,
             weights: Weights { passing: instance.weight, warning },
             enable_tag_override: foreign.tag_override,
-            datacenter: scene.datacenter(),
+            datacenter: snapshot.datacenter(),
             create_index: None,
             modify_index: None,
             content_hash: None,
@@ -178,13 +178,13 @@ impl<'a> ServiceRow<'a> {
 }
 
 impl<'a> CheckRow<'a> {
-    /// Those of an instance or of a node; a drain is one of them.
-    pub(super) fn all_of(listed: &'a Listed) -> Vec<Self> {
-        let (instance, mut labels) = (&listed.instance, Foreign::of(&listed.instance).labels);
-        let mut rows = Vec::from_iter(CheckRow::serf_health(listed));
+    /// The checks of an instance or node. A drain appears as a maintenance check.
+    pub(super) fn all_of(record: &'a InstanceRecord) -> Vec<Self> {
+        let (instance, mut labels) = (&record.instance, ConsulFields::of(&record.instance).labels);
+        let mut rows = Vec::from_iter(CheckRow::serf_health(record));
         for check in &instance.checks {
             let label = labels.remove(&check.id).unwrap_or_default();
-            let (status, output) = listed.state_of(check);
+            let (status, output) = record.state_of(check);
             let name = match label.name.is_empty() {
                 true if instance.service == NODES => check.id.clone(),
                 true => format!("Service '{}' check", instance.service),
@@ -197,10 +197,10 @@ impl<'a> CheckRow<'a> {
                 status,
                 output,
                 kind: kind(&check.probe),
-                ..CheckRow::blank(listed)
+                ..CheckRow::blank(record)
             });
         }
-        if let Some(reason) = &listed.draining {
+        if let Some(reason) = &record.draining {
             let (id, of) = match instance.service.as_str() {
                 NODES => ("_node_maintenance".to_owned(), "Node"),
                 _ => (format!("_service_maintenance:{}", consul_id(instance)), "Service"),
@@ -211,14 +211,14 @@ impl<'a> CheckRow<'a> {
                 notes: reason.into(),
                 status: Status::Critical,
                 kind: "maintenance",
-                ..CheckRow::blank(listed)
+                ..CheckRow::blank(record)
             });
         }
         rows
     }
 
-    /// The agent lives, or it would not answer.
-    fn serf_health(node: &'a Listed) -> Option<Self> {
+    /// Always passing: an agent that responds is alive.
+    fn serf_health(node: &'a InstanceRecord) -> Option<Self> {
         (node.instance.service == NODES && node.instance.id == AGENT).then(|| CheckRow {
             id: SERF_HEALTH.into(),
             name: "Serf Health Status".into(),
@@ -227,8 +227,8 @@ impl<'a> CheckRow<'a> {
         })
     }
 
-    pub(super) fn blank(listed: &'a Listed) -> Self {
-        let instance = &listed.instance;
+    pub(super) fn blank(record: &'a InstanceRecord) -> Self {
+        let instance = &record.instance;
         let is_node = instance.service == NODES;
         CheckRow {
             node: node_of(instance),
@@ -241,35 +241,35 @@ impl<'a> CheckRow<'a> {
             service_name: if is_node { "" } else { &instance.service },
             service_tags: &instance.tags,
             kind: "",
-            definition: Words::new(),
-            create_index: listed.created.0.max(1),
-            modify_index: listed.modified.0.max(1),
+            definition: StringMap::new(),
+            create_index: record.created.0.max(1),
+            modify_index: record.modified.0.max(1),
         }
     }
 }
 
 impl<'a> HealthRow<'a> {
-    pub(super) fn of(listed: &'a Listed, scene: &'a Scene) -> Self {
-        let node = scene.home(listed);
-        let mut checks = match is_by_consul(&listed.instance) {
+    pub(super) fn of(record: &'a InstanceRecord, snapshot: &'a CatalogSnapshot) -> Self {
+        let node = snapshot.node_for(record);
+        let mut checks = match is_consul_instance(&record.instance) {
             true => CheckRow::all_of(node),
             false => Vec::from_iter(CheckRow::serf_health(node)),
         };
-        // What stands for a missing node has no name.
-        let (service, name) = (ServiceRow::of(listed, scene), node_of(&listed.instance));
+        // The placeholder for a missing node has no name, so use the one in the instance.
+        let (service, name) = (ServiceRow::of(record, snapshot), node_of(&record.instance));
         checks.iter_mut().for_each(|check| check.node = name);
-        checks.extend(CheckRow::all_of(listed));
-        HealthRow { node: NodeRow { node: name, ..NodeRow::of(node, scene) }, service, checks }
+        checks.extend(CheckRow::all_of(record));
+        HealthRow { node: NodeRow { node: name, ..NodeRow::of(node, snapshot) }, service, checks }
     }
 }
 
 impl<'a> FlatRow<'a> {
-    pub(super) fn of(listed: &'a Listed, scene: &'a Scene) -> Self {
+    pub(super) fn of(record: &'a InstanceRecord, snapshot: &'a CatalogSnapshot) -> Self {
         let (service, node) =
-            (ServiceRow::of(listed, scene), NodeRow::of(scene.home(listed), scene));
+            (ServiceRow::of(record, snapshot), NodeRow::of(snapshot.node_for(record), snapshot));
         FlatRow {
             id: node.id,
-            node: node_of(&listed.instance),
+            node: node_of(&record.instance),
             address: node.address,
             datacenter: node.datacenter,
             tagged_addresses: node.tagged_addresses,
@@ -284,8 +284,8 @@ impl<'a> FlatRow<'a> {
             service_port: service.port,
             service_weights: service.weights,
             service_enable_tag_override: service.enable_tag_override,
-            create_index: listed.created.0.max(1),
-            modify_index: listed.modified.0.max(1),
+            create_index: record.created.0.max(1),
+            modify_index: record.modified.0.max(1),
         }
     }
 }

@@ -1,23 +1,23 @@
-//! Where Consul's KV and sessions stand in the store, below `synod/consul/`.
+//! The key layout of Consul's KV and sessions, under `synod/consul/`.
 //!
-//! | key | what |
+//! | key | value |
 //! |---|---|
-//! | `kv/KEY` | the value; with flags: a mark, the flags in eight bytes, the value |
-//! | `locks/KEY` | JSON: how often it was locked, and by whom it is. Never written without `kv/KEY` |
-//! | `delays/KEY` | there, by a lease, while it may not be locked |
-//! | `sessions/ID` | JSON: a session, until all its keys are let go |
-//! | `alive/ID` | there while the session holds; by a lease, if it has a time to live |
+//! | `kv/KEY` | the value; with flags: a magic prefix, eight bytes of flags, the value |
+//! | `locks/KEY` | the lock index and holder as JSON; never written without `kv/KEY` |
+//! | `delays/KEY` | exists during the lock delay, under a lease |
+//! | `sessions/ID` | a session as JSON, kept until all its locks are released |
+//! | `alive/ID` | exists while the session is valid; under a lease if it has a TTL |
 
 use bytes::Bytes;
 use synod_request::kv::KeyRange;
 
-/// All of them.
+/// The range of all these keys.
 #[must_use]
 pub fn all() -> KeyRange {
     KeyRange::prefix("synod/consul/")
 }
 
-/// Rights to sessions are rights to these.
+/// The range whose permissions control access to sessions.
 #[must_use]
 pub fn sessions() -> KeyRange {
     KeyRange::prefix(SESSIONS)

@@ -1,21 +1,21 @@
 //! Consul's KV and sessions over the store.
 //!
-//! Each node has all of it in memory (`ledger.rs`). A change is worked out there (`draft.rs`) and becomes one
-//! transaction that compares what was seen (`plan.rs`). Where it all stands is in `keys.rs`.
+//! Each node has a full copy in memory (`state.rs`). Operations are evaluated on it (`overlay.rs`), and
+//! become one transaction that validates what they read (`plan.rs`). `keys.rs` has the key layout.
 
-mod draft;
 mod entry;
 pub mod keys;
-mod ledger;
 mod operation;
+mod overlay;
 mod plan;
 mod session;
+mod state;
 
-pub use entry::Found;
-pub use ledger::{Ledger, Subject};
+pub use entry::Entries;
 pub use operation::Operation;
 pub use plan::{Outcome, Plan};
 pub use session::{Session, SessionDefinition};
+pub use state::{KvScope, KvState};
 
-/// Of one value, as in Consul.
-pub const MOST_VALUE_BYTES: usize = 512 * 1024;
+/// Consul's limit on the size of a value.
+pub const MAX_VALUE_BYTES: usize = 512 * 1024;

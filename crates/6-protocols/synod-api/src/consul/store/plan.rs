@@ -1,4 +1,5 @@
-//! Consul's operations as one transaction of the store, which fails if something that they saw has changed.
+//! Translates Consul's operations into one optimistic transaction, which fails if anything they read
+//! changed.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -11,85 +12,85 @@ use synod_request::kv::{
     TxnOp, TxnOpResult, TxnRequest, TxnResult,
 };
 
-use super::draft::{Draft, Objection, PENDING};
-use super::entry::{Found, Hold};
+use super::entry::{Entries, LockState};
 use super::keys::{ALIVE, DELAYS, LOCKS, VALUES, key};
-use super::ledger::{Ledger, below};
 use super::operation::{Operation, Verb};
-use crate::consul::{Failure, Reply};
+use super::overlay::{OperationError, Overlay, PENDING};
+use super::state::{KvState, with_prefix};
+use crate::consul::{ApiError, Reply};
 
-/// What some operations come to.
+/// The transaction and result for a list of operations.
 #[derive(Debug)]
 pub struct Plan {
-    /// `None` if nothing is to be written. If it does not succeed, plan anew.
+    /// `None` if there is nothing to write. If its comparisons fail, plan again.
     pub change: Option<TxnRequest>,
-    /// What is answered then.
+    /// Valid once the transaction has succeeded.
     pub outcome: Outcome,
 }
 
-/// What a transaction gives back.
+/// The results or errors of a list of operations.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    found: Found,
-    /// Which of those each `get-tree` gave.
+    found: Entries,
+    /// The range of `found` that each `get-tree` produced.
     trees: Vec<Range<usize>>,
-    /// By the number of the operation.
-    objections: Vec<(usize, Objection)>,
+    /// Each with the index of its operation.
+    errors: Vec<(usize, OperationError)>,
 }
 
 impl Plan {
-    /// As things stand in this ledger.
-    pub fn of(ledger: &Ledger, operations: &[Operation]) -> Result<Plan, Failure> {
-        let (mut draft, mut outcome) = (Draft::on(ledger), Outcome::default());
+    /// Evaluates the operations against `state`.
+    pub fn of(state: &KvState, operations: &[Operation]) -> Result<Plan, ApiError> {
+        let (mut overlay, mut outcome) = (Overlay::on(state), Outcome::default());
         if let [one @ Operation { verb: Verb::DeleteTree, .. }] = operations {
             return Ok(Plan { change: Some(removal(KeyRange::prefix, &one.key)), outcome });
         }
         let (mut success, mut guarded, mut visited) = (Vec::new(), Vec::new(), 0);
         for (number, operation) in operations.iter().enumerate() {
             let is_tree = matches!(operation.verb, Verb::GetTree | Verb::DeleteTree);
-            // Below a prefix that was cleared, nothing of the store is seen any more.
-            let walks = is_tree && !draft.is_cleared(&operation.key);
+            // Under a deleted prefix, no stored key is visible.
+            let walks = is_tree && !overlay.is_cleared(&operation.key);
             if walks {
-                visited += below(&ledger.values, &operation.key).take(MOST_VISITED + 1).count();
+                visited += with_prefix(&state.values, &operation.key).take(MAX_VISITED + 1).count();
             }
-            if visited > MOST_VISITED {
+            if visited > MAX_VISITED {
                 let reason = format!(
-                    "Tree operations in the transaction exceed the limit of {MOST_VISITED} keys"
+                    "Tree operations in the transaction exceed the limit of {MAX_VISITED} keys"
                 );
-                return Err(Failure::new(413, reason));
+                return Err(ApiError::new(413, reason));
             }
             guarded.extend((walks || !is_tree).then_some(operation));
             let first = outcome.found.entries.len();
-            match draft.apply(operation) {
+            match overlay.apply(operation) {
                 Ok(entries) => entries.into_iter().try_for_each(|one| outcome.found.push(one))?,
-                Err(objection) => outcome.objections.push((number, objection)),
+                Err(error) => outcome.errors.push((number, error)),
             }
             if walks && operation.verb == Verb::GetTree {
-                // No comparison sees that a key has left a range, so the store says which are there.
+                // No comparison detects a deletion within a range, so read which keys still exist.
                 outcome.trees.push(first..outcome.found.entries.len());
-                let (range, keys_only) = (operation.needs().range, true);
+                let (range, keys_only) = (operation.permission().range, true);
                 success.push(TxnOp::Range(RangeRequest { range, keys_only, ..Default::default() }));
             }
         }
-        let is_read = draft.written.is_empty() && draft.cleared.is_empty();
-        if is_read || !outcome.objections.is_empty() {
+        let is_read = overlay.written.is_empty() && overlay.cleared.is_empty();
+        if is_read || !outcome.errors.is_empty() {
             return Ok(Plan { change: None, outcome });
         }
-        success.extend(writes(&draft));
-        // What depends on nothing compares nothing: many may write one key at a time.
+        success.extend(writes(&overlay));
+        // A blind write needs no comparison, so concurrent writers of one key do not conflict.
         let compare = match operations {
             [Operation { verb: Verb::Set, .. }] if success.len() == 1 => Vec::new(),
             [one @ Operation { verb: Verb::Delete, .. }] => {
                 return Ok(Plan { change: Some(removal(KeyRange::one, &one.key)), outcome });
             }
-            _ => guards(ledger, &guarded),
+            _ => guards(state, &guarded),
         };
         Ok(Plan { change: Some(TxnRequest { compare, success, failure: Vec::new() }), outcome })
     }
 }
 
 impl Outcome {
-    /// Its change was made at this revision.
+    /// Completes the results after the transaction has committed at `revision`.
     pub fn confirm(&mut self, revision: Revision, result: &TxnResult) {
         let entries = &mut self.found.entries;
         for (tree, response) in self.trees.iter().zip(&result.responses).rev() {
@@ -106,42 +107,46 @@ impl Outcome {
         }
     }
 
-    /// About how large the answer is.
+    /// The approximate size of the response.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.found.bytes()
     }
 
-    /// The answer to a PUT or a DELETE.
-    pub fn yes_or_no(&self) -> Result<Reply, Failure> {
-        match self.objections.first() {
-            Some((_, Objection::InvalidSession(why))) => Err(Failure::new(500, why)),
-            objection => Ok(Reply::json(&objection.is_none())),
+    /// The response to a PUT or DELETE: `true` or `false`.
+    pub fn boolean_reply(&self) -> Result<Reply, ApiError> {
+        match self.errors.first() {
+            Some((_, OperationError::InvalidSession(why))) => Err(ApiError::new(500, why)),
+            error => Ok(Reply::json(&error.is_none())),
         }
     }
 
-    /// The answer to a transaction.
+    /// The response to a `txn` request.
     #[must_use]
     pub fn reply(&self) -> Reply {
-        if self.objections.is_empty() {
+        if self.errors.is_empty() {
             let results = Vec::from_iter(self.found.entries.iter().map(|kv| json!({ "KV": kv })));
             return Reply::json(&json!({ "Results": results, "Errors": null }));
         }
-        let errors = Vec::from_iter(self.objections.iter().map(|(number, objection)| {
-            let (Objection::Unmet(why) | Objection::InvalidSession(why)) = objection;
-            json!({ "OpIndex": number, "What": why })
-        }));
+        let errors =
+            Vec::from_iter(
+                self.errors.iter().map(|(number, error)| {
+                    let (OperationError::PreconditionFailed(why)
+                    | OperationError::InvalidSession(why)) = error;
+                    json!({ "OpIndex": number, "What": why })
+                }),
+            );
         Reply { status: 409, ..Reply::json(&json!({ "Results": null, "Errors": errors })) }
     }
 }
 
-/// Of whatever is there.
+/// Deletes values and their locks unconditionally.
 fn removal(range: fn(Bytes) -> KeyRange, name: &Bytes) -> TxnRequest {
     let success = [VALUES, LOCKS].map(|space| delete(range(key(space, name)))).into();
     TxnRequest { compare: Vec::new(), success, failure: Vec::new() }
 }
 
-fn guards(ledger: &Ledger, operations: &[&Operation]) -> Vec<Compare> {
+fn guards(state: &KvState, operations: &[&Operation]) -> Vec<Compare> {
     let mut guards = Vec::new();
     let mut guard = |range, result, revision| {
         let compare = Compare { range, result, target: CompareTarget::Mod(revision) };
@@ -150,9 +155,9 @@ fn guards(ledger: &Ledger, operations: &[&Operation]) -> Vec<Compare> {
         }
     };
     for operation in operations {
-        let (range, never) = (operation.needs().range, Revision(0));
-        match ledger.values.get(&operation.key) {
-            _ if !range.is_single() => guard(range, CompareResult::Less, ledger.index.next()),
+        let (range, never) = (operation.permission().range, Revision(0));
+        match state.values.get(&operation.key) {
+            _ if !range.is_single() => guard(range, CompareResult::Less, state.index.next()),
             seen => guard(range, CompareResult::Equal, seen.map_or(never, |seen| seen.modified)),
         }
         if matches!(operation.verb, Verb::Lock | Verb::CheckSession) {
@@ -165,27 +170,31 @@ fn guards(ledger: &Ledger, operations: &[&Operation]) -> Vec<Compare> {
     guards
 }
 
-/// The store takes no put within a range that the same transaction deletes: trees are deleted around them.
-fn writes(draft: &Draft<'_>) -> Vec<TxnOp> {
-    let (ledger, mut writes) = (draft.ledger, Vec::new());
-    for prefix in &draft.cleared {
-        let values = below(&ledger.values, prefix).map(|(name, _)| name).collect();
-        let holds = below(&ledger.holds, prefix).map(|(name, _)| name).collect();
-        for (space, mut names) in [(VALUES, values), (LOCKS, holds)] as [(_, Vec<_>); 2] {
-            names.extend(below(&draft.written, prefix).map(|(name, _)| name));
+/// The store rejects a put inside a range that the same transaction deletes, so deletions skip written
+/// keys.
+fn writes(overlay: &Overlay<'_>) -> Vec<TxnOp> {
+    let (state, mut writes) = (overlay.state, Vec::new());
+    for prefix in &overlay.cleared {
+        let values = with_prefix(&state.values, prefix).map(|(name, _)| name).collect();
+        let locks = with_prefix(&state.locks, prefix).map(|(name, _)| name).collect();
+        for (space, mut names) in [(VALUES, values), (LOCKS, locks)] as [(_, Vec<_>); 2] {
+            names.extend(with_prefix(&overlay.written, prefix).map(|(name, _)| name));
             names.sort();
-            for run in names.split(|name| draft.written.contains_key(*name)) {
+            for run in names.split(|name| overlay.written.contains_key(*name)) {
                 let Some((first, last)) = run.first().zip(run.last()) else { continue };
                 let range_end = [space, last, b"\0"].concat().into();
                 writes.push(delete(KeyRange { key: key(space, first), range_end }));
             }
         }
     }
-    for (name, entry) in &draft.written {
+    for (name, entry) in &overlay.written {
         writes.push(write(key(VALUES, name), entry.as_ref().map(|entry| entry.stored())));
-        let hold = entry.as_ref().map(|entry| entry.hold.clone()).unwrap_or_default();
-        if hold != ledger.hold(name) {
-            writes.push(write(key(LOCKS, name), (hold != Hold::default()).then(|| hold.stored())));
+        let lock = entry.as_ref().map(|entry| entry.lock.clone()).unwrap_or_default();
+        if lock != state.lock(name) {
+            writes.push(write(
+                key(LOCKS, name),
+                (lock != LockState::default()).then(|| lock.stored()),
+            ));
         }
     }
     writes
@@ -202,5 +211,5 @@ fn delete(range: KeyRange) -> TxnOp {
     TxnOp::DeleteRange(DeleteRangeRequest { range, prev_kv: false })
 }
 
-/// Keys in all trees of one plan. The node does nothing else while they are walked.
-const MOST_VISITED: usize = 100_000;
+/// The total for all tree operations of one plan, because scanning them blocks the thread.
+const MAX_VISITED: usize = 100_000;

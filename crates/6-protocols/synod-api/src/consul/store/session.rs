@@ -1,5 +1,7 @@
-//! Sessions, which hold keys. One ends in two steps: its sign of life goes, after which it can lock nothing;
-//! then its keys are let go, and its record goes last. So any node can finish what another has begun.
+//! Sessions, which hold locks on keys.
+//!
+//! A session ends in two steps. First its `alive` key is deleted, after which it cannot acquire locks. Then
+//! its locks are released, and its record is deleted last, so any node can finish an interrupted cleanup.
 
 use std::time::Duration;
 
@@ -10,12 +12,12 @@ use synod_base::{LeaseId, Revision};
 use synod_registry::Catalog;
 use synod_request::kv::{Change, KeyValue, PutRequest, TxnOp, TxnRequest};
 
-use super::Ledger;
-use super::entry::Hold;
+use super::KvState;
+use super::entry::LockState;
 use super::keys::{ALIVE, DELAYS, LOCKS, SESSIONS, VALUES, key};
-use crate::consul::body::{Time, duration, seconds};
-use crate::consul::services::{AGENT, CheckFinder, CheckPlace, NODES, SERF_HEALTH};
-use crate::consul::{Failure, Reply};
+use crate::consul::body::{GoDuration, duration, seconds};
+use crate::consul::services::{AGENT, CheckFinder, CheckLocation, NODES, SERF_HEALTH};
+use crate::consul::{ApiError, Reply};
 
 /// The body of `session/create`.
 #[derive(Debug, Default, Deserialize)]
@@ -23,7 +25,7 @@ use crate::consul::{Failure, Reply};
 pub struct SessionDefinition {
     name: String,
     node: String,
-    lock_delay: Option<Time>,
+    lock_delay: Option<GoDuration>,
     behavior: String,
     ttl: String,
     checks: Option<Vec<String>>,
@@ -37,14 +39,14 @@ struct ServiceCheck {
     id: String,
 }
 
-/// As JSON it is the record in the store.
+/// A session. Its JSON form is the stored record.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Session {
-    /// A UUID.
+    /// A UUID, stored in the key.
     #[serde(skip)]
     pub id: String,
-    /// It ends with this.
+    /// Deregistering this node invalidates the session.
     pub node: String,
     name: String,
     lock_delay_ns: u64,
@@ -52,32 +54,32 @@ pub struct Session {
     ttl: String,
     node_checks: Vec<String>,
     service_checks: Vec<ServiceCheck>,
-    /// Where those checks are.
-    bound_to: Vec<CheckPlace>,
+    /// The resolved node and service checks.
+    bound_to: Vec<CheckLocation>,
     #[serde(skip)]
     created: Revision,
 }
 
 impl SessionDefinition {
-    /// Refuses one whose node or checks are not there and well.
+    /// Builds the session. Fails if its node or a check is missing, or a check is critical.
     pub fn session(
         self,
         id: String,
         catalog: &Catalog,
         finder: &mut CheckFinder,
-    ) -> Result<Session, Failure> {
+    ) -> Result<Session, ApiError> {
         self.validate()?;
         let lock_delay = match self.lock_delay {
-            None => USUAL_DELAY,
-            // Consul takes small numbers for seconds.
-            Some(Time(small)) if small < Duration::from_micros(1) => small * 1_000_000_000,
-            Some(Time(delay)) => delay,
+            None => DEFAULT_DELAY,
+            // Consul interprets small numbers as seconds.
+            Some(GoDuration(small)) if small < Duration::from_micros(1) => small * 1_000_000_000,
+            Some(GoDuration(delay)) => delay,
         };
         let mut session = Session {
             id,
             node: if self.node.is_empty() { AGENT.to_owned() } else { self.node },
             name: self.name,
-            lock_delay_ns: lock_delay.min(LONGEST_DELAY).as_nanos() as u64,
+            lock_delay_ns: lock_delay.min(MAX_DELAY).as_nanos() as u64,
             deletes: self.behavior == "delete",
             ttl: self.ttl,
             node_checks: match (self.checks, self.node_checks) {
@@ -87,40 +89,45 @@ impl SessionDefinition {
             service_checks: self.service_checks,
             ..Session::default()
         };
-        if !session.holds(catalog) {
-            return Err(Failure::new(500, "Missing node registration"));
+        if !session.is_valid(catalog) {
+            return Err(ApiError::new(500, "Missing node registration"));
         }
         let ids = session.node_checks.iter().chain(session.service_checks.iter().map(|c| &c.id));
-        if ids.clone().count() > MOST_CHECKS {
-            return Err(Failure::bad(format!("Session exceeds the limit of {MOST_CHECKS} checks")));
+        if ids.clone().count() > MAX_CHECKS {
+            return Err(ApiError::bad_request(format!(
+                "Session exceeds the limit of {MAX_CHECKS} checks"
+            )));
         }
         for id in ids.filter(|id| session.node != AGENT || *id != SERF_HEALTH) {
-            let missing = || Failure::new(500, format!("Missing check '{id}' registration"));
-            let place = finder.find(catalog, &session.node, id).ok_or_else(missing)?;
-            if !place.is_well(catalog) {
-                return Err(Failure::new(500, format!("Check '{id}' is in critical state")));
+            let missing = || ApiError::new(500, format!("Missing check '{id}' registration"));
+            let location = finder.find(catalog, &session.node, id).ok_or_else(missing)?;
+            if !location.is_healthy(catalog) {
+                return Err(ApiError::new(500, format!("Check '{id}' is in critical state")));
             }
-            session.bound_to.push(place);
+            session.bound_to.push(location);
         }
         Ok(session)
     }
 
-    fn validate(&self) -> Result<(), Failure> {
-        if self.name.len() + self.ttl.len() > MOST_NAME_BYTES {
-            return Err(Failure::bad(format!(
-                "Session name exceeds the limit of {MOST_NAME_BYTES} bytes"
+    fn validate(&self) -> Result<(), ApiError> {
+        if self.name.len() + self.ttl.len() > MAX_NAME_BYTES {
+            return Err(ApiError::bad_request(format!(
+                "Session name exceeds the limit of {MAX_NAME_BYTES} bytes"
             )));
         }
         if !matches!(self.behavior.as_str(), "" | "release" | "delete") {
-            return Err(Failure::bad(format!("Invalid Behavior setting '{}'", self.behavior)));
+            return Err(ApiError::bad_request(format!(
+                "Invalid Behavior setting '{}'",
+                self.behavior
+            )));
         }
         match duration(&self.ttl) {
             None if self.ttl.is_empty() => Ok(()),
-            None => Err(Failure::bad(format!("Invalid Session TTL '{}'", self.ttl))),
+            None => Err(ApiError::bad_request(format!("Invalid Session TTL '{}'", self.ttl))),
             Some(ttl) if ttl.is_zero() || TTLS.contains(&ttl) => Ok(()),
             Some(ttl) => {
                 let (nanos, bounds) = (ttl.as_nanos(), "must be between [10s=24h0m0s]");
-                Err(Failure::new(500, format!("Invalid Session TTL '{nanos}', {bounds}")))
+                Err(ApiError::new(500, format!("Invalid Session TTL '{nanos}', {bounds}")))
             }
         }
     }
@@ -132,40 +139,40 @@ impl Session {
         Some(Session { id: id.to_owned(), created: stored.create_revision, ..session })
     }
 
-    /// Twice its time to live, as in Consul: clients halve what they want because of that.
+    /// The lease's TTL: twice the session's, as in Consul, whose clients halve their TTL to compensate.
     #[must_use]
     pub fn lease_seconds(&self) -> Option<i64> {
         duration(&self.ttl).filter(|ttl| !ttl.is_zero()).map(|ttl| seconds(ttl * 2))
     }
 
-    /// Makes it.
+    /// The transaction that stores the session.
     #[must_use]
-    pub fn beginning(&self, lease: LeaseId) -> TxnRequest {
+    pub fn create_txn(&self, lease: LeaseId) -> TxnRequest {
         let record = Change::new().put(key(SESSIONS, &self.id), Reply::json(self).body);
         record.put_leased(key(ALIVE, &self.id), "", lease).into_txn()
     }
 
-    /// Takes its sign of life away.
+    /// The transaction that deletes the session's `alive` key.
     #[must_use]
-    pub fn ending(&self) -> TxnRequest {
+    pub fn invalidate_txn(&self) -> TxnRequest {
         Change::new().delete(key(ALIVE, &self.id)).into_txn()
     }
 
-    /// Whether the registry can end it.
+    /// Whether a change in the registry can invalidate it.
     pub(super) fn is_bound(&self) -> bool {
         self.node != AGENT || !self.bound_to.is_empty()
     }
 
-    /// Whether its node is there, and its checks are well.
+    /// Whether its node exists and all its checks are healthy.
     #[must_use]
-    pub fn holds(&self, catalog: &Catalog) -> bool {
+    pub fn is_valid(&self, catalog: &Catalog) -> bool {
         (self.node == AGENT || catalog.instance(NODES, &self.node).is_some())
-            && self.bound_to.iter().all(|place| place.is_well(catalog))
+            && self.bound_to.iter().all(|location| location.is_healthy(catalog))
     }
 
-    /// As it stands in answers.
+    /// The session's representation in responses.
     #[must_use]
-    pub fn shown(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         json!({
             "ID": self.id,
             "Name": self.name,
@@ -180,25 +187,26 @@ impl Session {
         })
     }
 
-    /// For how long nobody may lock its keys after its end, if it has any.
+    /// The lock delay after invalidation; `None` if it has no delay or holds no locks.
     #[must_use]
-    pub fn delay_seconds(&self, ledger: &Ledger) -> Option<i64> {
-        let delay = Duration::from_nanos(self.lock_delay_ns).min(LONGEST_DELAY);
-        self.keys(ledger).next().filter(|_| delay > NO_DELAY).map(|_| seconds(delay))
+    pub fn delay_seconds(&self, state: &KvState) -> Option<i64> {
+        let delay = Duration::from_nanos(self.lock_delay_ns).min(MAX_DELAY);
+        self.keys(state).next().filter(|_| delay > NO_DELAY).map(|_| seconds(delay))
     }
 
-    /// The next step after its end, with the lease of the delay; `None` when nothing of it is left.
+    /// The next transaction that releases an invalid session's locks; `None` when cleanup is complete.
+    /// `delay` is the lease for the lock delay.
     #[must_use]
-    pub fn clearing(&self, ledger: &Ledger, delay: Option<LeaseId>) -> Option<TxnRequest> {
-        ledger.sessions.get(&self.id)?;
-        let (mut change, mut touches, mut names) = (Change::new(), Vec::new(), self.keys(ledger));
-        for name in names.by_ref().take(KEYS_AT_ONCE) {
-            let (hold, seen) = &ledger.holds[name];
+    pub fn cleanup_txn(&self, state: &KvState, delay: Option<LeaseId>) -> Option<TxnRequest> {
+        state.sessions.get(&self.id)?;
+        let (mut change, mut touches, mut names) = (Change::new(), Vec::new(), self.keys(state));
+        for name in names.by_ref().take(KEYS_PER_TXN) {
+            let (lock, seen) = &state.locks[name];
             change = change.if_unchanged(key(LOCKS, name), *seen);
-            if self.deletes || !ledger.values.contains_key(name) {
+            if self.deletes || !state.values.contains_key(name) {
                 change = change.delete(key(LOCKS, name)).delete(key(VALUES, name));
             } else {
-                let free = Hold { index: hold.index, session: String::new() };
+                let free = LockState { index: lock.index, session: String::new() };
                 change = change.put(key(LOCKS, name), free.stored());
                 let (key, ignore_value) = (key(VALUES, name), true);
                 touches.push(TxnOp::Put(PutRequest { key, ignore_value, ..Default::default() }));
@@ -215,18 +223,18 @@ impl Session {
         Some(step)
     }
 
-    fn keys<'a>(&self, ledger: &'a Ledger) -> impl Iterator<Item = &'a Bytes> {
-        let from = ledger.held.range((self.id.clone(), Bytes::new())..);
+    fn keys<'a>(&self, state: &'a KvState) -> impl Iterator<Item = &'a Bytes> {
+        let from = state.held.range((self.id.clone(), Bytes::new())..);
         from.take_while(|(session, _)| *session == self.id).map(|(_, name)| name)
     }
 }
 
 const TTLS: std::ops::RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_hours(24);
-const USUAL_DELAY: Duration = Duration::from_secs(15);
-const LONGEST_DELAY: Duration = Duration::from_secs(60);
-/// Go's client cannot say zero, so its users say this.
+const DEFAULT_DELAY: Duration = Duration::from_secs(15);
+const MAX_DELAY: Duration = Duration::from_secs(60);
+/// The Go client cannot send zero, so its users send this instead.
 const NO_DELAY: Duration = Duration::from_millis(1);
-const MOST_CHECKS: usize = 32;
-const MOST_NAME_BYTES: usize = 4096;
+const MAX_CHECKS: usize = 32;
+const MAX_NAME_BYTES: usize = 4096;
 /// With three writes each they fit one transaction.
-const KEYS_AT_ONCE: usize = 32;
+const KEYS_PER_TXN: usize = 32;

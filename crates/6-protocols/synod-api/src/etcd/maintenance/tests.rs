@@ -78,9 +78,9 @@ fn a_full_disk_cannot_be_cleared_by_hand() {
         let wire = pb::AlarmRequest { action: 2, member_id, alarm };
         alarm_response(&wire, status(2, disk_full)).map(|answer| answer.alarms)
     };
-    assert_eq!(clear(0, 1, true), Err(Rejection::AlarmStands));
-    assert_eq!(clear(2, 1, true), Err(Rejection::AlarmStands));
-    assert_eq!(clear(2, 0, true), Err(Rejection::AlarmStands), "all alarms: this one, too");
+    assert_eq!(clear(0, 1, true), Err(Rejection::AlarmActive));
+    assert_eq!(clear(2, 1, true), Err(Rejection::AlarmActive));
+    assert_eq!(clear(2, 0, true), Err(Rejection::AlarmActive), "all alarms: this one, too");
     assert_eq!(clear(2, 2, true), Ok(vec![]), "another kind does not stand");
     assert_eq!(clear(2, 1, false), Ok(vec![]));
     assert_eq!(clear(7, 1, false), Err(ALARM_ELSEWHERE_UNSUPPORTED), "another member's");

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use synod_client::NodeHandle;
 use synod_proto::etcdserverpb as pb;
 use synod_proto::etcdserverpb::auth_server::Auth;
-use synod_request::Request as Ask;
+use synod_request::Request as NodeRequest;
 use synod_request::auth::{AuthCommand, AuthQuestion, PasswordHash, TokenKey};
 use synod_request::kv::KeyRange;
 use tonic::{Request, Response, Status};
@@ -14,20 +14,20 @@ use super::identity::node_for;
 use crate::etcd::header::header;
 use crate::etcd::{Rejection, auth};
 
-/// What needs dice, clocks and much time of a processor: it is the server's.
+/// The operations that need randomness, a clock or much CPU time, which the server provides.
 #[tonic::async_trait]
 pub trait Credentials: Send + Sync + 'static {
-    /// A secret to sign tokens with.
+    /// Generates a secret for signing tokens.
     fn new_token_key(&self) -> Result<TokenKey, Rejection>;
 
-    /// What is stored of a password.
+    /// Hashes a password for storage.
     async fn hash(&self, password: String) -> Result<PasswordHash, Rejection>;
 
-    /// A token for a user who knows its password.
+    /// Verifies a password and issues a token.
     async fn authenticate(&self, name: String, password: String) -> Result<String, Rejection>;
 }
 
-/// Users and roles.
+/// The gRPC service for users and roles.
 #[derive(Clone)]
 pub struct AuthService {
     node: NodeHandle,
@@ -35,19 +35,19 @@ pub struct AuthService {
 }
 
 impl AuthService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle, credentials: Arc<dyn Credentials>) -> Self {
         AuthService { node, credentials }
     }
 
-    /// A password, or the hash that etcd's own members send each other.
+    /// Hashes a password for storage.
     async fn hash(&self, password: String) -> Result<PasswordHash, Rejection> {
         self.credentials.hash(password).await
     }
 }
 
-/// A change that is answered with a header alone, or a list of names.
+/// Generates the methods that return only a header (`changes`) or a list of names (`lists`).
 macro_rules! calls {
     (changes { $($change:ident($request:ident) -> $response:ident: $command:expr;)* }
      lists { $($list:ident($ask:ident) -> $answer:ident { $field:ident }: $question:expr;)* }
@@ -61,7 +61,7 @@ macro_rules! calls {
                 let node = node_for(&self.node, request.extensions())?;
                 let command: fn(pb::$request) -> Result<AuthCommand, Rejection> = $command;
                 let command = command(request.into_inner())?;
-                let from = auth::done(node.request(Ask::ChangeAuth(command)).await)?;
+                let from = auth::done(node.request(NodeRequest::ChangeAuth(command)).await)?;
                 Ok(Response::new(pb::$response { header: header(&from) }))
             })*
             $(async fn $list(
@@ -71,7 +71,8 @@ macro_rules! calls {
                 let node = node_for(&self.node, request.extensions())?;
                 let question: fn(pb::$ask) -> AuthQuestion = $question;
                 let question = question(request.into_inner());
-                let (from, $field) = auth::names(node.request(Ask::AskAuth(question)).await)?;
+                let reply = node.request(NodeRequest::AskAuth(question)).await;
+                let (from, $field) = auth::names(reply)?;
                 Ok(Response::new(pb::$answer { header: header(&from), $field }))
             })*
             $($other)*
@@ -122,7 +123,7 @@ calls! {
     ) -> Result<Response<pb::AuthEnableResponse>, Status> {
         let node = node_for(&self.node, request.extensions())?;
         let token_key = self.credentials.new_token_key()?;
-        let enable = Ask::ChangeAuth(AuthCommand::Enable { token_key });
+        let enable = NodeRequest::ChangeAuth(AuthCommand::Enable { token_key });
         let from = auth::done(node.request(enable).await)?;
         Ok(Response::new(pb::AuthEnableResponse { header: header(&from) }))
     }
@@ -132,7 +133,7 @@ calls! {
         request: Request<pb::AuthStatusRequest>,
     ) -> Result<Response<pb::AuthStatusResponse>, Status> {
         let node = node_for(&self.node, request.extensions())?;
-        let reply = node.request(Ask::AskAuth(AuthQuestion::Status)).await;
+        let reply = node.request(NodeRequest::AskAuth(AuthQuestion::Status)).await;
         Ok(Response::new(auth::status_response(reply)?))
     }
 
@@ -142,7 +143,7 @@ calls! {
     ) -> Result<Response<pb::AuthenticateResponse>, Status> {
         let pb::AuthenticateRequest { name, password } = request.into_inner();
         let token = self.credentials.authenticate(name, password).await?;
-        let (from, _) = self.node.request(Ask::Status).await.map_err(Rejection::from)?;
+        let (from, _) = self.node.request(NodeRequest::Status).await.map_err(Rejection::from)?;
         Ok(Response::new(pb::AuthenticateResponse { header: header(&from), token }))
     }
 
@@ -156,7 +157,7 @@ calls! {
             true => None,
             false => Some(self.hash(password).await?),
         };
-        let add = Ask::ChangeAuth(AuthCommand::UserAdd { name, password });
+        let add = NodeRequest::ChangeAuth(AuthCommand::UserAdd { name, password });
         let from = auth::done(node.request(add).await)?;
         Ok(Response::new(pb::AuthUserAddResponse { header: header(&from) }))
     }
@@ -168,7 +169,7 @@ calls! {
         let node = node_for(&self.node, request.extensions())?;
         let pb::AuthUserChangePasswordRequest { name, password, .. } = request.into_inner();
         let password = self.hash(password).await?;
-        let change = Ask::ChangeAuth(AuthCommand::UserChangePassword { name, password });
+        let change = NodeRequest::ChangeAuth(AuthCommand::UserChangePassword { name, password });
         let from = auth::done(node.request(change).await)?;
         Ok(Response::new(pb::AuthUserChangePasswordResponse { header: header(&from) }))
     }
@@ -179,7 +180,7 @@ calls! {
     ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
         let node = node_for(&self.node, request.extensions())?;
         let question = AuthQuestion::Role { role: request.into_inner().role };
-        let (from, perm) = auth::permissions(node.request(Ask::AskAuth(question)).await)?;
+        let (from, perm) = auth::permissions(node.request(NodeRequest::AskAuth(question)).await)?;
         Ok(Response::new(pb::AuthRoleGetResponse { header: header(&from), perm }))
     }
 }

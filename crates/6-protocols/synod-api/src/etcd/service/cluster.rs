@@ -8,14 +8,14 @@ use tonic::{Request, Response, Status};
 use super::identity::node_for;
 use crate::etcd::cluster;
 
-/// The members.
+/// The gRPC service for cluster membership.
 #[derive(Clone, Debug)]
 pub struct ClusterService {
     node: NodeHandle,
 }
 
 impl ClusterService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         ClusterService { node }

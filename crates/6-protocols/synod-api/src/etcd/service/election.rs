@@ -1,5 +1,4 @@
-//! `v3electionpb.Election`: the client crate's election, with the waiting done here. A caller that
-//! goes away while it waits leaves the line.
+//! `v3electionpb.Election`: runs `synod-client`'s election on the server. A canceled call leaves the queue.
 
 use std::pin::Pin;
 
@@ -16,16 +15,16 @@ use super::identity::node_for;
 use super::lock::session;
 use crate::etcd::Rejection;
 use crate::etcd::header::header;
-use crate::etcd::kv::{key_value, must_fit};
+use crate::etcd::kv::{check_size, key_value};
 
-/// Elections.
+/// The gRPC service for leader elections.
 #[derive(Clone, Debug)]
 pub struct ElectionService {
     node: NodeHandle,
 }
 
 impl ElectionService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         ElectionService { node }
@@ -63,7 +62,7 @@ impl Election for ElectionService {
     ) -> Result<Response<pb::CampaignResponse>, Status> {
         let kv = Embedded::new(node_for(&self.node, request.extensions())?);
         let request = request.into_inner();
-        must_fit(&request)?;
+        check_size(&request)?;
         let lease = session(&kv, request.lease).await?;
         let pb::CampaignRequest { name, value, .. } = request;
         let won = election::campaign(&kv, &name, lease, value).await.map_err(Rejection::from)?;
@@ -79,7 +78,7 @@ impl Election for ElectionService {
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
         let kv = Embedded::new(node_for(&self.node, request.extensions())?);
         let request = request.into_inner();
-        must_fit(&request)?;
+        check_size(&request)?;
         let leadership = leadership(request.leader)?;
         let from =
             election::proclaim(&kv, &leadership, request.value).await.map_err(Rejection::from)?;

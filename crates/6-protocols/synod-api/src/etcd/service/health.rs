@@ -1,7 +1,7 @@
 //! `grpc.health.v1.Health`: a node serves when it knows a leader.
 //!
-//! `Watch` would need a clock to look again; the protocol lets a server leave it out, clients then
-//! take an open connection for health.
+//! `Watch` would need a timer. The protocol allows omitting it, and clients then treat an open connection
+//! as healthy.
 
 use futures_util::stream;
 use synod_client::NodeHandle;
@@ -36,7 +36,7 @@ pub struct HealthService {
 }
 
 impl HealthService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         HealthService { node }

@@ -1,5 +1,5 @@
-//! Whose call it is. The server that carries these routes finds that out, from a token or a certificate, and
-//! puts it in the request's extensions; where it says nothing the call is nobody's.
+//! The caller's identity. The server derives it from a token or certificate and stores it in the request's
+//! extensions. A request without one is anonymous.
 
 use synod_client::NodeHandle;
 use synod_request::auth::{AuthQuestion, AuthRefusal};
@@ -8,23 +8,23 @@ use tonic::Extensions;
 
 use crate::etcd::{Rejection, auth};
 
-/// In a request's extensions: who sends it, or why that is not known.
+/// A request extension with the caller's identity, or the authentication error.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sender(pub Result<Identity, AuthRefusal>);
 
-/// Who sends a request.
+/// The identity in these extensions; anonymous by default.
 pub fn sender(extensions: &Extensions) -> Sender {
     extensions.get().cloned().unwrap_or(Sender(Ok(Identity::Nobody)))
 }
 
-/// Refuses all but `root`, if users are asked for.
-pub(super) async fn only_root(node: &NodeHandle) -> Result<(), Rejection> {
-    // As of now, if there is a leader; else by what this node knows, which must do for a last backup.
+/// Rejects everyone except `root`, if authentication is enabled.
+pub(super) async fn require_root(node: &NodeHandle) -> Result<(), Rejection> {
+    // Catch up if there is a leader. Otherwise use local state, so that a last backup is still possible.
     drop(node.request_by(Identity::Node, Request::AskAuth(AuthQuestion::Status)).await);
     auth::done(node.request(Request::AskAuth(AuthQuestion::IsRoot)).await).map(drop)
 }
 
-/// The node, for what the sender may do there.
+/// A handle with the caller's permissions.
 pub(super) fn node_for(
     node: &NodeHandle,
     extensions: &Extensions,

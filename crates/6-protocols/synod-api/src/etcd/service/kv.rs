@@ -3,7 +3,7 @@
 use synod_client::NodeHandle;
 use synod_proto::etcdserverpb as pb;
 use synod_proto::etcdserverpb::kv_server::Kv;
-use synod_request::Response as Answer;
+use synod_request::Response as NodeResponse;
 use tonic::{Request, Response, Status};
 
 use super::identity::node_for;
@@ -17,7 +17,7 @@ pub struct KvService {
 }
 
 impl KvService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         KvService { node }
@@ -33,7 +33,7 @@ impl Kv for KvService {
         let node = node_for(&self.node, request.extensions())?;
         let request = kv::range_in_parts(request.into_inner())?;
         match node.request(request).await {
-            Ok((from, Answer::LargeRange(range))) => {
+            Ok((from, NodeResponse::LargeRange(range))) => {
                 Ok(large_range::answer(node.clone(), from, range))
             }
             reply => Ok(Response::new(kv::range_response(reply)?)),

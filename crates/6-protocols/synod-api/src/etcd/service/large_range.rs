@@ -1,9 +1,10 @@
-//! The answer to a range that is too large for one piece, as gRPC wants it: one message, whose length comes
-//! first. The node knows that length before it reads a value, so the message is made part by part, as fast
-//! as the client takes it, and never as a whole. A client that does not read costs a place to go on.
+//! Streams a large range response as one gRPC message. The node knows the length prefix before it reads any
+//! value, so the message is encoded in parts as the client reads, and is never in memory as a whole. A
+//! stalled client costs only a cursor.
 //!
-//! A message of protobuf may come in pieces of which each is one itself: header, some keys at a time, the
-//! rest. What the service returns is empty and carries a [`LargeAnswer`]; whoever sends it calls [`stream`].
+//! Concatenated protobuf messages decode as one, so the parts are the header, batches of keys, and the
+//! remaining fields. The service returns an empty response with a [`LargeResponse`] extension, which
+//! [`stream`] turns into the body.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use futures_util::Stream;
@@ -14,7 +15,7 @@ use prost::Message;
 use synod_client::NodeHandle;
 use synod_proto::etcdserverpb as pb;
 use synod_request::kv::{LargeRange, RangePart, RangeRest};
-use synod_request::{Header, Request, Response as Answer};
+use synod_request::{Header, Request, Response as NodeResponse};
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Response, Status};
@@ -23,42 +24,42 @@ use crate::etcd::error::{Rejection, unexpected};
 use crate::etcd::header::header;
 use crate::etcd::kv::key_value;
 
-/// An answer that is still to be read.
+/// A response whose keys have not been read yet.
 #[derive(Clone, Debug)]
-struct LargeAnswer {
+struct LargeResponse {
     node: NodeHandle,
     from: Header,
     range: LargeRange,
 }
 
-/// An empty answer in whose place this one is sent.
+/// Returns a placeholder response for [`stream`] to replace.
 pub(super) fn answer(
     node: NodeHandle,
     from: Header,
     range: LargeRange,
 ) -> Response<pb::RangeResponse> {
     let mut response = Response::new(pb::RangeResponse::default());
-    response.extensions_mut().insert(LargeAnswer { node, from, range });
+    response.extensions_mut().insert(LargeResponse { node, from, range });
     response
 }
 
-/// Puts the large answer that a response carries, if there is one, into its place.
+/// Replaces the body if the response has a [`LargeResponse`] extension.
 pub(super) fn stream(mut response: http::Response<Body>) -> http::Response<Body> {
-    match response.extensions_mut().remove::<LargeAnswer>() {
+    match response.extensions_mut().remove::<LargeResponse>() {
         None => response,
         Some(answer) => response.map(|_| Body::new(StreamBody::new(frames(answer)))),
     }
 }
 
-/// What comes next.
+/// The next frame to send.
 enum Next {
-    Begin(LargeAnswer),
-    Keys { answer: LargeAnswer, rest: RangeRest, bytes_left: u64 },
-    End(LargeAnswer),
+    Begin(LargeResponse),
+    Keys { answer: LargeResponse, rest: RangeRest, bytes_left: u64 },
+    End(LargeResponse),
     Trailers(Status),
 }
 
-fn frames(answer: LargeAnswer) -> impl Stream<Item = Result<Frame<Bytes>, Status>> + Send {
+fn frames(answer: LargeResponse) -> impl Stream<Item = Result<Frame<Bytes>, Status>> + Send {
     unfold(Some(Next::Begin(answer)), async |next| match next? {
         Next::Begin(answer) => Some(match begin(&answer) {
             Ok(data) => {
@@ -90,7 +91,7 @@ fn frames(answer: LargeAnswer) -> impl Stream<Item = Result<Frame<Bytes>, Status
 }
 
 /// The length of the message, and its header.
-fn begin(answer: &LargeAnswer) -> Result<Bytes, Status> {
+fn begin(answer: &LargeResponse) -> Result<Bytes, Status> {
     let first = pb::RangeResponse { header: header(&answer.from), ..Default::default() };
     let others = first.encoded_len() + end(answer).encoded_len();
     let length = answer.range.listed_bytes + others as u64;
@@ -102,17 +103,20 @@ fn begin(answer: &LargeAnswer) -> Result<Bytes, Status> {
     Ok(data.freeze())
 }
 
-/// The refusal of an answer whose length gRPC cannot tell.
+/// The error for a response that overflows gRPC's 32-bit length prefix.
 pub(super) fn too_long() -> Status {
     Status::resource_exhausted(
         "the response exceeds the limit of 4 GiB; request a smaller range or set a limit",
     )
 }
 
-/// The next keys, and those behind them.
-async fn keys(answer: &LargeAnswer, rest: RangeRest) -> Result<(Bytes, Option<RangeRest>), Status> {
+/// Encodes the next batch of keys, and returns the cursor for the rest.
+async fn keys(
+    answer: &LargeResponse,
+    rest: RangeRest,
+) -> Result<(Bytes, Option<RangeRest>), Status> {
     match answer.node.request(Request::RangePart(rest)).await {
-        Ok((_, Answer::RangePart(RangePart { kvs, rest }))) => {
+        Ok((_, NodeResponse::RangePart(RangePart { kvs, rest }))) => {
             let kvs = kvs.into_iter().map(key_value).collect();
             let part = pb::RangeResponse { kvs, ..Default::default() };
             Ok((part.encode_to_vec().into(), rest))
@@ -124,13 +128,13 @@ async fn keys(answer: &LargeAnswer, rest: RangeRest) -> Result<(Bytes, Option<Ra
     }
 }
 
-/// What stands behind the keys.
-fn end(answer: &LargeAnswer) -> pb::RangeResponse {
+/// The fields that follow the keys.
+fn end(answer: &LargeResponse) -> pb::RangeResponse {
     let LargeRange { count, more, .. } = answer.range;
     pb::RangeResponse { count, more, ..Default::default() }
 }
 
-/// The last frame: how it went.
+/// The last frame, with the gRPC status.
 fn trailers(status: &Status) -> (Result<Frame<Bytes>, Status>, Option<Next>) {
     let mut headers = http::HeaderMap::new();
     let added = status.add_header(&mut headers);

@@ -11,14 +11,14 @@ use tonic::{Request, Response, Status, Streaming};
 use super::identity::node_for;
 use crate::etcd::lease;
 
-/// Leases.
+/// The gRPC service for leases.
 #[derive(Clone, Debug)]
 pub struct LeaseService {
     node: NodeHandle,
 }
 
 impl LeaseService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         LeaseService { node }

@@ -1,5 +1,4 @@
-//! `v3lockpb.Lock`: the client crate's lock, with the waiting done here. A caller that goes away
-//! while it waits leaves the line.
+//! `v3lockpb.Lock`: runs `synod-client`'s lock on the server. A canceled call leaves the queue.
 
 use synod_base::LeaseId;
 use synod_client::{Embedded, Kv, NodeHandle, lock};
@@ -15,14 +14,14 @@ use crate::etcd::kv;
 /// Time to live of a lease granted to a caller that brings none, in seconds: etcd's default.
 const DEFAULT_SESSION_TTL_SECONDS: i64 = 60;
 
-/// Locks.
+/// The gRPC service for locks.
 #[derive(Clone, Debug)]
 pub struct LockService {
     node: NodeHandle,
 }
 
 impl LockService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         LockService { node }
@@ -46,7 +45,7 @@ impl Lock for LockService {
     ) -> Result<Response<pb::LockResponse>, Status> {
         let kv = Embedded::new(node_for(&self.node, request.extensions())?);
         let request = request.into_inner();
-        kv::must_fit(&request)?;
+        kv::check_size(&request)?;
         let lease = session(&kv, request.lease).await?;
         let held = lock::lock(&kv, &request.name, lease).await.map_err(Rejection::from)?;
         Ok(Response::new(pb::LockResponse { header: header(&held.header), key: held.key }))

@@ -9,18 +9,18 @@ use synod_proto::etcdserverpb::alarm_request::AlarmAction;
 use synod_proto::etcdserverpb::maintenance_server::Maintenance;
 use tonic::{Request, Response, Status};
 
-use super::identity::{node_for, only_root};
+use super::identity::{node_for, require_root};
 use crate::etcd::Rejection;
 use crate::etcd::maintenance::{self, status_request};
 
-/// For operators.
+/// The gRPC service for status, alarms, hashes, snapshots and leader transfer.
 #[derive(Clone, Debug)]
 pub struct MaintenanceService {
     node: NodeHandle,
 }
 
 impl MaintenanceService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         MaintenanceService { node }
@@ -36,7 +36,7 @@ impl Maintenance for MaintenanceService {
         let node = node_for(&self.node, request.extensions())?;
         let request = request.get_ref();
         if request.action != AlarmAction::Get as i32 {
-            only_root(&node).await?;
+            require_root(&node).await?;
         }
         let reply = node.request(maintenance::alarm_request(request)?).await;
         Ok(Response::new(maintenance::alarm_response(request, reply)?))
@@ -56,7 +56,7 @@ impl Maintenance for MaintenanceService {
         request: Request<pb::DefragmentRequest>,
     ) -> Result<Response<pb::DefragmentResponse>, Status> {
         let node = node_for(&self.node, request.extensions())?;
-        only_root(&node).await?;
+        require_root(&node).await?;
         let reply = node.request(status_request()).await;
         Ok(Response::new(maintenance::defragment_response(reply)?))
     }
@@ -65,7 +65,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<pb::HashRequest>,
     ) -> Result<Response<pb::HashResponse>, Status> {
-        only_root(&node_for(&self.node, request.extensions())?).await?;
+        require_root(&node_for(&self.node, request.extensions())?).await?;
         let everything = maintenance::hash_kv_request(&pb::HashKvRequest::default());
         Ok(Response::new(maintenance::hash_response(self.node.request(everything).await)?))
     }
@@ -85,13 +85,13 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        only_root(&node_for(&self.node, request.extensions())?).await?;
-        let pieces = self.node.snapshot().ok_or(maintenance::SNAPSHOT_UNSUPPORTED)?;
-        let pieces = pieces.map_err(Rejection::from)?;
-        let answers = stream::try_unfold(pieces, async |mut pieces| {
-            let piece = pieces.next().await.map_err(Rejection::from)?;
-            let answer = piece.map(|piece| maintenance::snapshot_response(pieces.version(), piece));
-            Ok(answer.map(|answer| (answer, pieces)))
+        require_root(&node_for(&self.node, request.extensions())?).await?;
+        let chunks = self.node.snapshot().ok_or(maintenance::SNAPSHOT_UNSUPPORTED)?;
+        let chunks = chunks.map_err(Rejection::from)?;
+        let answers = stream::try_unfold(chunks, async |mut chunks| {
+            let chunk = chunks.next().await.map_err(Rejection::from)?;
+            let answer = chunk.map(|chunk| maintenance::snapshot_response(chunks.version(), chunk));
+            Ok(answer.map(|answer| (answer, chunks)))
         });
         Ok(Response::new(Box::pin(answers)))
     }
@@ -109,7 +109,7 @@ impl Maintenance for MaintenanceService {
         &self,
         request: Request<pb::DowngradeRequest>,
     ) -> Result<Response<pb::DowngradeResponse>, Status> {
-        only_root(&node_for(&self.node, request.extensions())?).await?;
+        require_root(&node_for(&self.node, request.extensions())?).await?;
         Err(maintenance::downgrade_refusal(request.get_ref()).into())
     }
 }

@@ -1,14 +1,12 @@
-//! What is refused before a service sees it: what is no call, and messages that are too long or nested too
-//! deep.
+//! Middleware that rejects non-gRPC requests, and messages that are too large or too deeply nested.
 //!
-//! Whoever serves these services serves pages at the same port. A browser lets any page send a form or plain
-//! text there without asking, but nothing that calls itself gRPC: only that is a call, the rest finds
-//! nothing.
+//! These services share a port with web pages. A browser lets any site send a form or plain text there
+//! without a CORS preflight, but not a gRPC content type. All other content types therefore get a 404.
 //!
-//! Each message of a gRPC body is announced by its length. What announces more than `max_bytes`
-//! is refused then, with the code and the words of etcd's own gRPC library; tonic's own bound would say
-//! "out of range", which clients take for a revision that was compacted. And a transaction that is nested
-//! deeper than the decoder goes is told the same as one that the state refuses.
+//! A message whose length prefix exceeds `max_bytes` is rejected with the code and text of etcd's gRPC
+//! library. tonic's own limit would return "out of range", which clients interpret as a compacted revision.
+//! A transaction that exceeds the decoder's recursion limit gets the same error as one that validation
+//! finds too deep.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -25,11 +23,11 @@ use tonic::{Code, Status};
 use super::large_range;
 use crate::etcd::Rejection;
 
-/// A service whose requests are held to the bounds.
+/// Applies these checks to the requests of a service.
 #[derive(Clone, Debug)]
 pub(super) struct MessageLimit<S> {
     pub(super) service: S,
-    /// Of one message.
+    /// Per message, not per stream.
     pub(super) max_bytes: usize,
 }
 
@@ -41,7 +39,7 @@ type Response = http::Response<Body>;
 
 impl<S> Service<http::Request<Body>> for MessageLimit<S>
 where
-    S: Service<http::Request<Measured>, Response = Response>,
+    S: Service<http::Request<LimitedBody>, Response = Response>,
 {
     type Response = Response;
     type Error = S::Error;
@@ -54,23 +52,23 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         if !is_grpc(request.headers()) {
-            return Either::Left(at_once(Ok(nothing_here())));
+            return Either::Left(at_once(Ok(not_found())));
         }
-        let announced = Announced::new(self.max_bytes);
-        let request = request.map(|body| Measured { body, announced });
+        let checker = LengthChecker::new(self.max_bytes);
+        let request = request.map(|body| LimitedBody { body, checker });
         Either::Right(self.service.call(request).map_ok(finish))
     }
 }
 
-/// Whether a request with these headers is a call of gRPC.
+/// Whether the request has a gRPC content type.
 #[must_use]
 pub fn is_grpc(headers: &http::HeaderMap) -> bool {
     let content_type = headers.get(http::header::CONTENT_TYPE);
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// As any path of HTTP that is not there.
-fn nothing_here() -> Response {
+/// The same response as for an unknown HTTP path.
+fn not_found() -> Response {
     let text = "404 page not found\n".to_owned();
     let mut response = http::Response::new(Body::new(text));
     *response.status_mut() = http::StatusCode::NOT_FOUND;
@@ -80,12 +78,12 @@ fn nothing_here() -> Response {
 }
 
 fn finish(response: Response) -> Response {
-    tell_depth(large_range::stream(response))
+    map_recursion_error(large_range::stream(response))
 }
 
-/// The decoder has a code of its own for a message that is nested too deep, and a long list of names.
-fn tell_depth(response: Response) -> Response {
-    // Only an answer that is nothing but a refusal has a status here.
+/// Replaces the decoder's recursion error, which has another code and a long list of field names.
+fn map_recursion_error(response: Response) -> Response {
+    // Only a trailers-only response has a status in its headers.
     match Status::from_header_map(response.headers()) {
         Some(status)
             if status.code() == Code::Internal
@@ -97,13 +95,13 @@ fn tell_depth(response: Response) -> Response {
     }
 }
 
-/// A body that ends with an error where it announces too long a message.
-pub(super) struct Measured {
+/// A body that fails at the first length prefix that exceeds the limit.
+pub(super) struct LimitedBody {
     body: Body,
-    announced: Announced,
+    checker: LengthChecker,
 }
 
-impl HttpBody for Measured {
+impl HttpBody for LimitedBody {
     type Data = Bytes;
     type Error = StdError;
 
@@ -116,7 +114,7 @@ impl HttpBody for Measured {
             None => return Poll::Ready(None),
         };
         if let Some(data) = frame.data_ref() {
-            self.announced.follow(data)?;
+            self.checker.follow(data)?;
         }
         Poll::Ready(Some(Ok(frame)))
     }
@@ -126,19 +124,19 @@ impl HttpBody for Measured {
     }
 }
 
-/// Where in a row of messages a body has got to.
-struct Announced {
+/// Tracks message boundaries across the frames of a body.
+struct LengthChecker {
     max_bytes: usize,
-    /// Whether the message is packed, and its length, as far as they have come.
+    /// The compression flag and length, of which `prefix_bytes` have arrived.
     prefix: [u8; 5],
     prefix_bytes: usize,
-    /// Of the present message.
+    /// Remaining in the current message.
     bytes_left: usize,
 }
 
-impl Announced {
+impl LengthChecker {
     fn new(max_bytes: usize) -> Self {
-        Announced { max_bytes, prefix: [0; 5], prefix_bytes: 0, bytes_left: 0 }
+        LengthChecker { max_bytes, prefix: [0; 5], prefix_bytes: 0, bytes_left: 0 }
     }
 
     fn follow(&mut self, mut data: &[u8]) -> Result<(), Status> {
@@ -188,10 +186,10 @@ mod tests {
         body.extend(vec![0; MAX_DECODED_BYTES]);
         let fits = body.len();
         body.extend(message(MAX_DECODED_BYTES + 1));
-        for piece in [1, 2, 3, 7, 4096, body.len()] {
-            let mut announced = Announced::new(MAX_DECODED_BYTES);
-            assert!(body[..fits].chunks(piece).all(|data| announced.follow(data).is_ok()));
-            let refused = body[fits..].chunks(piece).find_map(|data| announced.follow(data).err());
+        for chunk in [1, 2, 3, 7, 4096, body.len()] {
+            let mut checker = LengthChecker::new(MAX_DECODED_BYTES);
+            assert!(body[..fits].chunks(chunk).all(|data| checker.follow(data).is_ok()));
+            let refused = body[fits..].chunks(chunk).find_map(|data| checker.follow(data).err());
             let refused = refused.expect("one byte too many");
             assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
             assert_eq!(

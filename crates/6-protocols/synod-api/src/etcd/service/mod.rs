@@ -1,13 +1,13 @@
-//! The gRPC services: async glue between tonic and a node, nothing is decided here.
+//! The gRPC services: async glue between tonic and a node, without logic of their own.
 //!
-//! A request is one call of a conversion, one message to the node's inbox, one conversion back; no
-//! task is spawned for it. Streams are driven by whoever polls their responses. What needs a clock is for
-//! the server that carries these routes: deadlines (`grpc-timeout`), and the end of calls that need a
-//! leader (`hasleader`).
+//! A request is converted, sent to the node's inbox, and its reply converted back; no task is spawned.
+//! Streams are driven by polling their responses. The server handles what needs a clock: deadlines
+//! (`grpc-timeout`) and ending calls that require a leader (`hasleader`).
 
 mod auth;
 mod cluster;
 mod election;
+mod fast_path;
 mod health;
 mod identity;
 mod kv;
@@ -16,7 +16,6 @@ mod lease;
 mod lock;
 mod maintenance;
 mod message_limit;
-mod shortcut;
 mod watch;
 
 use std::sync::Arc;
@@ -37,6 +36,7 @@ use tonic::service::Routes;
 pub use auth::{AuthService, Credentials};
 pub use cluster::ClusterService;
 pub use election::ElectionService;
+pub use fast_path::{FastCall, FastPath};
 pub use health::HealthService;
 pub use identity::{Sender, sender};
 pub use kv::KvService;
@@ -44,32 +44,31 @@ pub use lease::LeaseService;
 pub use lock::LockService;
 pub use maintenance::MaintenanceService;
 pub use message_limit::is_grpc;
-pub use shortcut::{ShortCall, Shortcut};
 pub use watch::WatchService;
 
 use message_limit::MessageLimit;
 
-/// A message may be larger than a request by so much, as in etcd, so that a request that is too large gets
-/// our own answer. What declares more is refused unread.
+/// The margin above the request limit, as in etcd, within which a message is still decoded and gets the
+/// "request is too large" error. Larger messages are rejected unread.
 pub const MESSAGE_OVERHEAD_BYTES: usize = 512 * 1024;
 
-/// Largest message that is decoded, in bytes, unless a node takes other requests than by default.
+/// The largest message that is decoded with the default request limit.
 pub const MAX_DECODED_BYTES: usize = MAX_REQUEST_BYTES + MESSAGE_OVERHEAD_BYTES;
 
-/// All services over one node. Methods and services that are not here answer UNIMPLEMENTED, and nothing but
-/// gRPC finds any.
+/// The routes of all services for one node. Unknown methods return UNIMPLEMENTED, and non-gRPC requests
+/// 404.
 #[must_use]
 pub fn routes(node: &NodeHandle) -> Routes {
     routes_for(node, MAX_REQUEST_BYTES)
 }
 
-/// The same for a node that takes requests of so many bytes.
+/// Like [`routes`], with another request size limit.
 #[must_use]
 pub fn routes_for(node: &NodeHandle, max_request_bytes: usize) -> Routes {
     services(node, max_request_bytes).prepare()
 }
 
-/// The same, and users and roles.
+/// Like [`routes_for`], with the Auth service added.
 #[must_use]
 pub fn routes_with_users(
     node: &NodeHandle,

@@ -1,9 +1,9 @@
 //! The services as clients meet them: gRPC frames in and out, without a network, over a loop that
 //! holds the real key-value machine and the real watches.
 
+mod fast_path;
 mod node_loop;
 mod ownership;
-mod shortcut;
 mod streams;
 mod unary;
 

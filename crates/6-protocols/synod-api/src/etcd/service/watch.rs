@@ -1,8 +1,8 @@
 //! `etcdserverpb.Watch`: one node stream per client stream.
 //!
-//! Requests and deliveries are taken by whoever polls the responses, so a client that does not read
-//! is not read from, either, and the node's window for the stream bounds what waits for it. As in
-//! etcd, a client that ends its side keeps its watches; they end with the stream.
+//! Polling the responses drives both requests and deliveries. A client that does not read is therefore not
+//! read from either, and the node's flow control window bounds its backlog. As in etcd, watches survive a
+//! client's half-close, and end with the stream.
 
 use std::pin::Pin;
 
@@ -21,14 +21,14 @@ use crate::etcd::watch::{
     CreateRefused, forbidden_response, refused_response, watch_request, watch_response,
 };
 
-/// Streams of events.
+/// The gRPC service for watches.
 #[derive(Clone, Debug)]
 pub struct WatchService {
     node: NodeHandle,
 }
 
 impl WatchService {
-    /// Over this node.
+    /// Creates a service that sends its requests to `node`.
     #[must_use]
     pub fn new(node: NodeHandle) -> Self {
         WatchService { node }
@@ -49,7 +49,7 @@ impl Watch for WatchService {
     }
 }
 
-/// Everything a client gets; an error ends the stream.
+/// The response stream of one client. An error ends it.
 pub(super) async fn responses<S>(
     node: NodeHandle,
     Sender(who): Sender,
@@ -77,7 +77,7 @@ where
 /// A client stream and its stream of the node. Dropping it ends all its watches.
 struct Session<S> {
     node: NodeHandle,
-    /// Why it is not known whose stream it is. As in etcd each watch is refused for it, not the stream.
+    /// The authentication error, if any. As in etcd, it fails each watch instead of the stream.
     refusal: Option<AuthRefusal>,
     requests: S,
     requests_ended: bool,
@@ -90,8 +90,8 @@ where
 {
     async fn next(&mut self) -> Result<pb::WatchResponse, Status> {
         loop {
-            // Requests first: a cancel must not wait for the events that it wants to be rid of.
-            // Both sides can be dropped while they wait without losing anything.
+            // Requests first, so that a cancellation does not wait behind events. Both branches are
+            // cancel-safe.
             tokio::select! {
                 biased;
                 request = self.requests.next(), if !self.requests_ended => match request {

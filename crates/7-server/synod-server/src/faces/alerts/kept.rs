@@ -14,7 +14,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use synod_alerts::{Ledger, Settings};
+use synod_alerts::{NotificationLog, Settings};
 use synod_base::NodeId;
 use synod_base::checksum::crc32c;
 
@@ -25,7 +25,7 @@ use super::peers::Peer;
 pub(super) struct Kept {
     pub settings: Settings,
     pub members: Vec<Peer>,
-    pub ledger: Ledger,
+    pub ledger: NotificationLog,
 }
 
 /// The two files.

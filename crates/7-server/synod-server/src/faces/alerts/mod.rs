@@ -21,7 +21,7 @@ use axum::http::header::{ACCEPT, CACHE_CONTROL};
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
-use synod_alerts::{Board, Settings, keys};
+use synod_alerts::{Overview, Settings, keys};
 use synod_api::etcd::service::Sender;
 use synod_client::mirror::Mirror;
 use synod_client::{Embedded, NodeHandle, RequestError};
@@ -45,7 +45,7 @@ pub(super) fn face(context: &Context<'_>) -> Option<Face> {
 #[derive(Clone)]
 pub(crate) struct Lookout {
     settings: Mirror<Settings>,
-    board: watch::Sender<Board>,
+    board: watch::Sender<Overview>,
     local: Local,
     dialer: Dialer,
     notes: Arc<Gossip>,
@@ -59,7 +59,7 @@ impl Lookout {
     }
 
     /// All alerts and rules, for where no users are asked for.
-    pub(crate) fn board(&self) -> Board {
+    pub(crate) fn board(&self) -> Overview {
         let board = self.board.borrow().clone();
         self.settings.read(|settings| match settings.is_loaded() {
             // Who has just changed a rule sees that before the next round.
@@ -70,7 +70,7 @@ impl Lookout {
 
     /// What the one may see on whose behalf `node` is asked: nothing without the right to read the rules, and
     /// of services only those that it may read.
-    pub(crate) async fn board_for(&self, node: &NodeHandle) -> Result<Board, RequestError> {
+    pub(crate) async fn board_for(&self, node: &NodeHandle) -> Result<Overview, RequestError> {
         let read = |range| demand(node, Permission { access: Access::Read, range });
         read(keys::rules()).await?;
         let mut board = self.board();

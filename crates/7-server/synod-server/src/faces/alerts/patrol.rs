@@ -1,9 +1,9 @@
-//! The host of this node's [`Sentry`]: rounds by the clock, the disk, the peers and the webhook, in the order
-//! that it asks for. Rounds go on while a message is under way.
+//! The host of this node's [`AlertManager`]: rounds by the clock, the disk, the peers and the webhook, in
+//! the order that it asks for. Rounds go on while a message is under way.
 
 use std::time::Duration;
 
-use synod_alerts::{Ledger, Meter, Now, Sentry, Settings};
+use synod_alerts::{AlertManager, MetricEvaluator, NotificationLog, Now, Settings};
 use synod_base::NodeId;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -58,8 +58,8 @@ struct Patrol {
     /// Where clients reach this node.
     url: String,
     clock: Clock,
-    meter: Meter,
-    sentry: Sentry,
+    meter: MetricEvaluator,
+    alert_manager: AlertManager,
     /// The store's, or until that answers those that were kept.
     settings: Settings,
     members: Vec<Peer>,
@@ -73,14 +73,14 @@ impl Patrol {
     fn new(lookout: Lookout, mut keeper: Keeper, metrics: AlertMetrics, url: String) -> Patrol {
         let Kept { settings, members, ledger } = keeper.load();
         Patrol {
-            sentry: Sentry::new(lookout.local.node, fastrand::u64(..), ledger),
+            alert_manager: AlertManager::new(lookout.local.node, fastrand::u64(..), ledger),
             peers: Peers::new(&lookout),
             lookout,
             keeper,
             metrics,
             url,
             clock: Clock::start(),
-            meter: Meter::default(),
+            meter: MetricEvaluator::default(),
             settings,
             members,
             answering: Vec::new(),
@@ -93,7 +93,9 @@ impl Patrol {
         let (mut resting, mut rounds, mut pause) = (Some(survey), JoinSet::new(), FIRST_PAUSE);
         loop {
             self.keep_and_show();
-            if let Some(mut survey) = resting.take_if(|_| self.sentry.wants_round(&self.settings)) {
+            if let Some(mut survey) =
+                resting.take_if(|_| self.alert_manager.wants_round(&self.settings))
+            {
                 let pause = std::mem::replace(&mut pause, PAUSE);
                 rounds.spawn(async move {
                     sleep(pause).await;
@@ -131,8 +133,8 @@ impl Patrol {
 
     fn take_ledgers(&mut self) {
         for note in self.lookout.notes.take() {
-            match serde_json::from_slice::<Ledger>(&note) {
-                Ok(ledger) => self.sentry.on_ledger(&ledger),
+            match serde_json::from_slice::<NotificationLog>(&note) {
+                Ok(ledger) => self.alert_manager.on_notification_log(&ledger),
                 Err(error) => {
                     tracing::warn!("cannot decode the alert state received from a peer: {error}")
                 }
@@ -147,9 +149,10 @@ impl Patrol {
         }
         self.answering = self.members.clone();
         self.answering.retain(|peer| round.reports.contains_key(&NodeId(peer.id)));
-        let before = self.sentry.ledger().clone();
-        self.sentry.on_round(now, &self.settings, &round);
-        if *self.sentry.ledger() != before || self.sentry.must_wake_others() {
+        let before = self.alert_manager.notification_log().clone();
+        self.alert_manager.on_round(now, &self.settings, &round);
+        if *self.alert_manager.notification_log() != before || self.alert_manager.must_wake_others()
+        {
             self.hand_on().await;
         }
     }
@@ -164,16 +167,18 @@ impl Patrol {
         };
         let now = self.now();
         match outcome {
-            Ok(()) => self.sentry.on_posted(now, Ok(())),
-            Err(PostError::Rejected(reason)) => self.sentry.on_rejected(now, reason),
-            Err(PostError::Failed(reason)) => self.sentry.on_posted(now, Err(reason)),
+            Ok(()) => self.alert_manager.on_posted(now, Ok(())),
+            Err(PostError::Rejected(reason)) => self.alert_manager.on_rejected(now, reason),
+            Err(PostError::Failed(reason)) => self.alert_manager.on_posted(now, Err(reason)),
         }
         self.hand_on().await;
     }
 
     async fn post_next(&mut self) {
         let Some(webhook) = self.settings.webhook().cloned() else { return };
-        let Some(message) = self.sentry.next_message(self.now(), &self.settings) else { return };
+        let Some(message) = self.alert_manager.next_notification(self.now(), &self.settings) else {
+            return;
+        };
         self.hand_on().await;
         self.keep_and_show();
         let body = message.body(self.lookout.local.cluster, &self.url);
@@ -181,16 +186,18 @@ impl Patrol {
     }
 
     async fn hand_on(&mut self) {
-        let answers = self.peers.call(&self.answering, &json(self.sentry.ledger())).await;
+        let answers =
+            self.peers.call(&self.answering, &json(self.alert_manager.notification_log())).await;
         self.answering.retain(|peer| answers.contains_key(&NodeId(peer.id)));
     }
 
     fn keep_and_show(&mut self) {
-        self.lookout.notes.publish(json(&self.sentry.report()).into());
+        self.lookout.notes.publish(json(&self.alert_manager.report()).into());
         let (settings, members) = (self.settings.clone(), self.members.clone());
-        let kept = Kept { settings, members, ledger: self.sentry.ledger().clone() };
+        let kept =
+            Kept { settings, members, ledger: self.alert_manager.notification_log().clone() };
         self.lookout.notes.while_busy(|| self.keeper.keep(kept));
-        let board = self.sentry.board(self.now(), &self.settings);
+        let board = self.alert_manager.overview(self.now(), &self.settings);
         self.metrics.firing.set(board.firing().count() as i64);
         self.lookout.board.send_replace(board);
     }

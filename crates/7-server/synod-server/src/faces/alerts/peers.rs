@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use synod_alerts::Report;
+use synod_alerts::PeerReport;
 use synod_base::NodeId;
 use tokio::time::timeout;
 
@@ -32,7 +32,7 @@ impl Peers {
     }
 
     /// Leaves the note with each, unless it is empty; the reports of those that answer in time.
-    pub async fn call(&mut self, members: &[Peer], note: &[u8]) -> BTreeMap<NodeId, Report> {
+    pub async fn call(&mut self, members: &[Peer], note: &[u8]) -> BTreeMap<NodeId, PeerReport> {
         let (local, dialer) = (self.local, &self.dialer);
         let mut open = std::mem::take(&mut self.open);
         let mut calls = Vec::new();

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_alerts::{Page, Round, Settings};
+use synod_alerts::{Round, Scrape, Settings};
 use synod_base::{NodeId, Term};
 use synod_client::Embedded;
 use synod_client::mirror::Mirror;
@@ -32,7 +32,7 @@ pub(super) struct Survey {
 /// A round without its readings, and the metrics to make them of.
 pub(super) struct Surveyed {
     pub round: Round,
-    pub page: Option<Page>,
+    pub page: Option<Scrape>,
 }
 
 impl Survey {
@@ -72,12 +72,12 @@ impl Survey {
         Surveyed { round, page }
     }
 
-    async fn ask_status(&mut self) -> Option<Page> {
+    async fn ask_status(&mut self) -> Option<Scrape> {
         let (leader, page) = match timeout(PATIENCE, self.kv.node().request(Request::Status)).await
         {
             Ok(Ok((header, Response::Status(status)))) => (
                 (status.leader != NodeId::NONE).then_some((status.term, status.leader)),
-                Some(Page(self.metrics.render(Some((&header, &status))))),
+                Some(Scrape(self.metrics.render(Some((&header, &status))))),
             ),
             // Too busy to say, which changes no leader.
             Ok(_) => (self.leader, None),

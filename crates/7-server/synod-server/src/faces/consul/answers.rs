@@ -4,14 +4,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use synod_api::consul::services::Agent;
-use synod_api::consul::{Failure, Reply};
+use synod_api::consul::{ApiError, Reply};
 use synod_base::Revision;
 use tokio::sync::{OnceCell, Semaphore};
 
 use super::call::Call;
 use crate::faces::directory::locked;
 
-type Answer = Result<Reply, Failure>;
+type Answer = Result<Reply, ApiError>;
 
 /// No answer depends on who asks; whether that one may have it is found out before.
 pub(super) struct Answers {
@@ -68,13 +68,13 @@ impl Answers {
             let _turn = turn;
             make()
         });
-        made.await.map_err(|error| Failure::new(500, error.to_string()))?
+        made.await.map_err(|error| ApiError::new(500, error.to_string()))?
     }
 }
 
 impl Kept {
     fn place(&mut self, call: &Call, index: Revision) -> Arc<Shared> {
-        let question = format!("{} {}", call.uri.path(), call.query.essence());
+        let question = format!("{} {}", call.uri.path(), call.query.cache_key());
         let holds = |one: &&Arc<Shared>| one.index == index && Arc::ptr_eq(&one.agent, &call.agent);
         if let Some(shared) = self.by_question.get(&question).filter(holds) {
             return shared.clone();

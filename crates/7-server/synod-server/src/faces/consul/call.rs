@@ -10,8 +10,8 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use synod_api::consul::services::Agent;
-use synod_api::consul::store::MOST_VALUE_BYTES;
-use synod_api::consul::{Endpoint, Failure, Query};
+use synod_api::consul::store::MAX_VALUE_BYTES;
+use synod_api::consul::{ApiError, Endpoint, Query};
 use synod_api::etcd::service::Sender;
 use synod_client::NodeHandle;
 use synod_net::auth::logins::basic;
@@ -42,14 +42,14 @@ impl Call {
         consul: &Consul,
         endpoint: &Endpoint,
         request: Request,
-    ) -> Result<Call, Failure> {
+    ) -> Result<Call, ApiError> {
         if is_from_another_site(&request) {
-            return Err(Failure::new(403, "Cross-site requests are not allowed"));
+            return Err(ApiError::new(403, "Cross-site requests are not allowed"));
         }
         let (mut parts, body) = request.into_parts();
         if is_of_a_browser(&parts) && !is_rightly_named(&parts, &consul.client_urls) {
             let advice = "use the node's IP address, TLS, or a name listed in --advertise-client";
-            return Err(Failure::new(
+            return Err(ApiError::new(
                 403,
                 format!("Browser requests to this host name are not allowed; {advice}"),
             ));
@@ -69,29 +69,30 @@ impl Call {
         let node = consul.kv.node().on_behalf_of(who);
         let agent = consul.directory.agent(&node).await?;
         let limit_bytes = match endpoint {
-            Endpoint::Kv(_) => MOST_VALUE_BYTES,
+            Endpoint::Kv(_) => MAX_VALUE_BYTES,
             // Room for the largest value in base64.
-            Endpoint::Txn => 2 * MOST_VALUE_BYTES,
+            Endpoint::Txn => 2 * MAX_VALUE_BYTES,
             _ => MOST_DEFINITION_BYTES,
         };
         let body = timeout(BODY_TIMEOUT, read_body(body, limit_bytes)).await;
-        let body = body.map_err(|_| Failure::new(408, "Timed out reading the request body"))??;
+        let body = body.map_err(|_| ApiError::new(408, "Timed out reading the request body"))??;
         let caller = parts.extensions.get().copied();
         Ok(Call { node, agent, caller, uri: parts.uri, query, body })
     }
 
     /// Refuses unless who asks may do this.
-    pub(super) async fn may(&self, access: Access, range: KeyRange) -> Result<(), Failure> {
+    pub(super) async fn may(&self, access: Access, range: KeyRange) -> Result<(), ApiError> {
         Ok(demand(&self.node, Permission { access, range }).await?)
     }
 }
 
 /// Reads to the end, and discards what exceeds the limit. A client that is still sending when the
 /// connection closes sees a reset instead of the refusal, and would not know to split its value.
-async fn read_body(mut body: Body, limit_bytes: usize) -> Result<Bytes, Failure> {
+async fn read_body(mut body: Body, limit_bytes: usize) -> Result<Bytes, ApiError> {
     let (mut kept, mut total_bytes) = (Vec::new(), 0_usize);
     while let Some(frame) = body.frame().await {
-        let frame = frame.map_err(|why| Failure::bad(format!("Cannot read the body: {why}")))?;
+        let frame =
+            frame.map_err(|why| ApiError::bad_request(format!("Cannot read the body: {why}")))?;
         let Some(data) = frame.data_ref() else { continue };
         total_bytes = total_bytes.saturating_add(data.len());
         if total_bytes <= limit_bytes {
@@ -99,7 +100,7 @@ async fn read_body(mut body: Body, limit_bytes: usize) -> Result<Bytes, Failure>
         }
     }
     if total_bytes > limit_bytes {
-        return Err(Failure::body_too_large(total_bytes, limit_bytes));
+        return Err(ApiError::body_too_large(total_bytes, limit_bytes));
     }
     Ok(kept.into())
 }

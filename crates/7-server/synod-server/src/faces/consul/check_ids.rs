@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use synod_api::consul::services::{AGENT, DefinedCheck};
-use synod_api::consul::{Failure, Freshness};
+use synod_api::consul::{ApiError, ConsistencyMode};
 use synod_base::LeaseId;
 use synod_client::{Kv, lock};
 use synod_registry::{Instance, keys};
@@ -26,8 +26,8 @@ impl Consul {
         call: &Call,
         checks: &[DefinedCheck],
         owner: &Instance,
-        write: impl Future<Output = Result<(), Failure>>,
-    ) -> Result<(), Failure> {
+        write: impl Future<Output = Result<(), ApiError>>,
+    ) -> Result<(), ApiError> {
         let mut ids = self.new_ids(checks, owner)?;
         ids.retain(|id| !is_usual(id, owner));
         if ids.is_empty() {
@@ -42,10 +42,10 @@ impl Consul {
                 let name = format!("{LOCKS}{}", URL_SAFE_NO_PAD.encode(id));
                 let held = lock::lock(&self.kv, name.as_bytes(), lease).await;
                 held.map_err(|why| {
-                    Failure::new(500, format!("Cannot reserve check ID {id:?}: {why}"))
+                    ApiError::new(500, format!("Cannot reserve check ID {id:?}: {why}"))
                 })?;
             }
-            self.settle_services(Freshness::Consistent).await?;
+            self.settle_services(ConsistencyMode::Consistent).await?;
             self.new_ids(checks, owner)?;
             write.await
         };
@@ -60,7 +60,7 @@ impl Consul {
         &self,
         checks: &'a [DefinedCheck],
         owner: &Instance,
-    ) -> Result<BTreeSet<&'a str>, Failure> {
+    ) -> Result<BTreeSet<&'a str>, ApiError> {
         let mut new = BTreeSet::new();
         for defined in checks.iter().filter(|one| one.check.probe.is_reported()) {
             let id = defined.check.id.as_str();
@@ -69,7 +69,10 @@ impl Consul {
             if found.as_ref().is_some_and(|twin| twin.id != owner.id) {
                 let why =
                     "the whole cluster acts as one agent, so give each instance a unique check ID";
-                return Err(Failure::new(409, format!("Check ID {id:?} is already in use; {why}")));
+                return Err(ApiError::new(
+                    409,
+                    format!("Check ID {id:?} is already in use; {why}"),
+                ));
             }
             new.extend(found.is_none().then_some(id));
         }

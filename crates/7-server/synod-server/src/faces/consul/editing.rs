@@ -3,42 +3,46 @@
 use std::sync::Arc;
 
 use synod_api::consul::services::{
-    AGENT, CatalogEntry, CatalogRemoval, CheckDefinition, CheckPlace, DefinedCheck, Heartbeat,
-    NODES, ServiceDefinition, inherits_address, instance_on, is_by_consul, node_of,
+    AGENT, CatalogEntry, CatalogRemoval, CheckDefinition, CheckLocation, DefinedCheck, Heartbeat,
+    NODES, ServiceDefinition, inherits_address, instance_on, is_consul_instance, node_of,
 };
-use synod_api::consul::{Edit, Failure, Freshness, Reply, decode};
+use synod_api::consul::{ApiError, CatalogWrite, ConsistencyMode, Reply, decode};
 use synod_client::Embedded;
 use synod_net::port::Caller;
-use synod_registry::{Catalog, Instance, Listed, Registry, Status, Verdict, keys};
+use synod_registry::{Catalog, CheckResult, Instance, InstanceRecord, Registry, Status, keys};
 use synod_state::auth::Access;
 
 use super::Consul;
 use super::call::Call;
 use crate::faces::directory::locked;
 
-type Done = Result<(), Failure>;
+type Done = Result<(), ApiError>;
 
 impl Consul {
-    pub(super) async fn edit(&self, call: &Call, edit: Edit) -> Result<Reply, Failure> {
+    pub(super) async fn edit(&self, call: &Call, edit: CatalogWrite) -> Result<Reply, ApiError> {
         let registry = Registry::new(&Embedded::new(call.node.clone()));
         let editor = Editor { consul: self, call, registry };
         // A heartbeat of a check that is known here need not wait for that.
-        if !matches!(&edit, Edit::Report(id, _) if editor.check(AGENT, id).is_ok()) {
-            self.settle_services(Freshness::Consistent).await?;
+        if !matches!(&edit, CatalogWrite::Report(id, _) if editor.check(AGENT, id).is_ok()) {
+            self.settle_services(ConsistencyMode::Consistent).await?;
         }
         match &edit {
-            Edit::Register => editor.register(&decode(&call.body)?).await,
-            Edit::Deregister(id) => editor.remove(&editor.instance(AGENT, id)?.instance).await,
-            Edit::Maintenance(id) => editor.maintain(&editor.instance(AGENT, id)?.instance).await,
-            Edit::NodeMaintenance => editor.maintain(call.agent.node()).await,
-            Edit::AddCheck => editor.add_check(&decode(&call.body)?).await,
-            Edit::RemoveCheck(id) => editor.remove_check(&editor.check(AGENT, id)?).await,
-            Edit::Report(id, status) => editor.report(id, *status).await,
-            Edit::CatalogRegister => Box::pin(editor.enter(&decode(&call.body)?)).await,
-            Edit::CatalogDeregister => editor.strike(&decode(&call.body)?).await,
+            CatalogWrite::Register => editor.register(&decode(&call.body)?).await,
+            CatalogWrite::Deregister(id) => {
+                editor.remove(&editor.instance(AGENT, id)?.instance).await
+            }
+            CatalogWrite::Maintenance(id) => {
+                editor.maintain(&editor.instance(AGENT, id)?.instance).await
+            }
+            CatalogWrite::NodeMaintenance => editor.maintain(call.agent.node()).await,
+            CatalogWrite::AddCheck => editor.add_check(&decode(&call.body)?).await,
+            CatalogWrite::RemoveCheck(id) => editor.remove_check(&editor.check(AGENT, id)?).await,
+            CatalogWrite::Report(id, status) => editor.report(id, *status).await,
+            CatalogWrite::CatalogRegister => Box::pin(editor.enter(&decode(&call.body)?)).await,
+            CatalogWrite::CatalogDeregister => editor.strike(&decode(&call.body)?).await,
         }?;
         Ok(match edit {
-            Edit::CatalogRegister | Edit::CatalogDeregister => Reply::json(&true),
+            CatalogWrite::CatalogRegister | CatalogWrite::CatalogDeregister => Reply::json(&true),
             _ => Reply::text(200, ""),
         })
     }
@@ -84,7 +88,7 @@ impl Editor<'_> {
     async fn maintain(&self, instance: &Instance) -> Done {
         let (Instance { service, id, .. }, query) = (instance, &self.call.query);
         if query.text("enable").is_empty() {
-            return Err(Failure::bad("Missing value for enable"));
+            return Err(ApiError::bad_request("Missing value for enable"));
         }
         let enable = query.flag("enable")?;
         if service == NODES {
@@ -98,23 +102,23 @@ impl Editor<'_> {
     }
 
     async fn add_check(&self, definition: &CheckDefinition) -> Done {
-        let check = definition.alone(self.consul.may_run_programs)?;
+        let check = definition.for_agent(self.consul.may_run_programs)?;
         let owner = self.owner(self.call.agent.node(), &check)?;
         let write = Box::pin(self.amend(&owner, |owner| check.add_to(owner)));
         self.consul.unless_taken(self.call, std::slice::from_ref(&check), &owner, write).await
     }
 
-    async fn remove_check(&self, place: &CheckPlace) -> Done {
+    async fn remove_check(&self, place: &CheckLocation) -> Done {
         let remove = |owner: &mut Instance| place.remove_from(owner);
         Ok(self.registry.amend(&place.service, &place.id, None, remove).await?)
     }
 
     async fn report(&self, id: &str, status: Option<Status>) -> Done {
         let verdict = match status {
-            Some(status) => Verdict::new(status, self.call.query.text("note")),
-            None => decode::<Heartbeat>(&self.call.body)?.verdict()?,
+            Some(status) => CheckResult::new(status, self.call.query.text("note")),
+            None => decode::<Heartbeat>(&self.call.body)?.result()?,
         };
-        let CheckPlace { service, id, check } = self.check(AGENT, id)?;
+        let CheckLocation { service, id, check } = self.check(AGENT, id)?;
         Ok(self.registry.report(&service, &id, &check, &verdict).await?)
     }
 
@@ -176,7 +180,7 @@ impl Editor<'_> {
     }
 
     async fn tell(&self, owner: &Instance, told: &DefinedCheck) -> Done {
-        Ok(self.registry.report(&owner.service, &owner.id, &told.check.id, &told.verdict).await?)
+        Ok(self.registry.report(&owner.service, &owner.id, &told.check.id, &told.result).await?)
     }
 
     /// What is not there is as good as removed.
@@ -185,7 +189,7 @@ impl Editor<'_> {
         let CatalogRemoval { node, service_id, check_id, .. } = removal;
         if !service_id.is_empty() {
             return match self.instance(node, service_id) {
-                Err(Failure { status: 404, .. }) => Ok(()),
+                Err(ApiError { status: 404, .. }) => Ok(()),
                 found => self.remove(&found?.instance).await,
             };
         }
@@ -194,7 +198,7 @@ impl Editor<'_> {
             return self.remove_check(&place).await;
         }
         if node == AGENT {
-            return Err(Failure::bad(
+            return Err(ApiError::bad_request(
                 "That node represents the whole cluster and cannot be deregistered; specify a \
                  ServiceID",
             ));
@@ -211,7 +215,7 @@ impl Editor<'_> {
         Ok(self.registry.amend(&instance.service, &instance.id, absent, amend).await?)
     }
 
-    fn owner(&self, node: &Instance, check: &DefinedCheck) -> Result<Instance, Failure> {
+    fn owner(&self, node: &Instance, check: &DefinedCheck) -> Result<Instance, ApiError> {
         match check.service_id.as_str() {
             "" => Ok(node.clone()),
             id => Ok(self.instance(&node.id, id)?.instance.clone()),
@@ -220,21 +224,21 @@ impl Editor<'_> {
 
     fn former(&self, node: &str, definition: &ServiceDefinition) -> Option<Instance> {
         let found = self.instance(node, definition.id()).ok();
-        found.map(|found| found.instance.clone()).filter(is_by_consul)
+        found.map(|found| found.instance.clone()).filter(is_consul_instance)
     }
 
-    fn instance(&self, node: &str, id: &str) -> Result<Arc<Listed>, Failure> {
+    fn instance(&self, node: &str, id: &str) -> Result<Arc<InstanceRecord>, ApiError> {
         self.look(|catalog| instance_on(catalog, node, id))
     }
 
-    fn instances_on(&self, node: &str) -> Vec<Arc<Listed>> {
+    fn instances_on(&self, node: &str) -> Vec<Arc<InstanceRecord>> {
         let is_there = |one: &Instance| one.service != NODES && node_of(one) == node;
         self.look(|all| all.instances().filter(|one| is_there(&one.instance)).cloned().collect())
     }
 
-    fn check(&self, node: &str, id: &str) -> Result<CheckPlace, Failure> {
+    fn check(&self, node: &str, id: &str) -> Result<CheckLocation, ApiError> {
         let found = self.look(|catalog| locked(&self.consul.checks).find(catalog, node, id));
-        found.ok_or_else(|| Failure::unknown("check", id))
+        found.ok_or_else(|| ApiError::unknown("check", id))
     }
 
     fn look<T>(&self, look: impl FnOnce(&Catalog) -> T) -> T {

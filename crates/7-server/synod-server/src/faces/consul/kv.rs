@@ -8,8 +8,8 @@ use std::time::Duration;
 use axum::http::Method;
 use axum::response::Response;
 use bytes::Bytes;
-use synod_api::consul::store::{Ledger, Operation, Outcome, Plan, Subject};
-use synod_api::consul::{Endpoint, Failure, Freshness, Reply, Topic, clean_path};
+use synod_api::consul::store::{KvScope, KvState, Operation, Outcome, Plan};
+use synod_api::consul::{ApiError, ConsistencyMode, Endpoint, Reply, WatchTarget, clean_path};
 use synod_client::Kv;
 use synod_state::auth::{Access, Permission};
 use tokio::time::sleep;
@@ -18,8 +18,8 @@ use super::call::Call;
 use super::{Consul, Standing, redirect};
 
 impl Consul {
-    pub(super) async fn get(&self, call: &Call, key: Bytes) -> Result<Response, Failure> {
-        let subject = Subject::of(&key, &call.query)?;
+    pub(super) async fn get(&self, call: &Call, key: Bytes) -> Result<Response, ApiError> {
+        let subject = KvScope::of(&key, &call.query)?;
         if let Some(path) = clean_path(call.uri.path())
             && Box::pin(self.is_found_only_at(&path, call, &subject)).await?
         {
@@ -41,11 +41,11 @@ impl Consul {
         &self,
         clean_path: &str,
         call: &Call,
-        literal: &Subject,
-    ) -> Result<bool, Failure> {
+        literal: &KvScope,
+    ) -> Result<bool, ApiError> {
         let Ok(Endpoint::Kv(key)) = Endpoint::of(clean_path) else { return Ok(false) };
-        let Ok(clean) = Subject::of(&key, &call.query) else { return Ok(false) };
-        self.settle_ledger(call.query.freshness()?).await?;
+        let Ok(clean) = KvScope::of(&key, &call.query) else { return Ok(false) };
+        self.settle_ledger(call.query.consistency_mode()?).await?;
         Ok(self.ledger.read(|all| !all.contains(literal) && all.contains(&clean))
             && call.may(Access::Read, clean.keys()).await.is_ok())
     }
@@ -55,33 +55,34 @@ impl Consul {
         call: &Call,
         method: &Method,
         key: Bytes,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Reply, ApiError> {
         let operation = match *method {
             Method::DELETE => Operation::delete(key, &call.query)?,
             _ => Operation::put(key, &call.query, call.body.clone())?,
         };
-        self.settle_ledger(Freshness::Consistent).await?;
-        self.transact(call, &[operation]).await?.yes_or_no()
+        self.settle_ledger(ConsistencyMode::Consistent).await?;
+        self.transact(call, &[operation]).await?.boolean_reply()
     }
 
-    pub(super) async fn txn(&self, call: &Call) -> Result<Response, Failure> {
+    pub(super) async fn txn(&self, call: &Call) -> Result<Response, ApiError> {
         let operations = Operation::list(&call.body)?;
-        let is_read = operations.iter().all(|one| one.needs().access == Access::Read);
-        let freshness = if is_read { call.query.freshness()? } else { Freshness::Consistent };
+        let is_read = operations.iter().all(|one| one.permission().access == Access::Read);
+        let freshness =
+            if is_read { call.query.consistency_mode()? } else { ConsistencyMode::Consistent };
         let standing = self.settle_ledger(freshness).await?;
-        let index = self.ledger.read(Subject::latest);
+        let index = self.ledger.read(KvScope::latest);
         let outcome = self.transact(call, &operations).await?;
         let reply = self.answers.make(outcome.bytes(), move || Ok(outcome.reply())).await?;
         Ok(self.say_read(reply, index, standing))
     }
 
-    async fn transact(&self, call: &Call, operations: &[Operation]) -> Result<Outcome, Failure> {
+    async fn transact(&self, call: &Call, operations: &[Operation]) -> Result<Outcome, ApiError> {
         for round in 0..MOST_ROUNDS {
             for operation in operations {
-                let Permission { access, range } = operation.needs();
+                let Permission { access, range } = operation.permission();
                 call.may(access, range).await?;
             }
-            let plan = |ledger: &Ledger| Plan::of(ledger, operations);
+            let plan = |ledger: &KvState| Plan::of(ledger, operations);
             let Plan { change, mut outcome } = self.ledger.read(plan)?;
             let Some(change) = change else { return Ok(outcome) };
             let (header, result) = self.kv.txn(change).await?;
@@ -90,18 +91,18 @@ impl Consul {
                 return Ok(outcome);
             }
             sleep(Duration::from_millis(fastrand::u64(..=round))).await;
-            self.settle_ledger(Freshness::Consistent).await?;
+            self.settle_ledger(ConsistencyMode::Consistent).await?;
         }
-        Err(Failure::new(429, "Too many concurrent updates to these keys; nothing was changed"))
+        Err(ApiError::new(429, "Too many concurrent updates to these keys; nothing was changed"))
     }
 
     /// Returns when a read of this may be answered.
     pub(super) async fn wait_for_ledger(
         &self,
         call: &Call,
-        subject: &Subject,
-    ) -> Result<Standing, Failure> {
-        let freshness = call.query.freshness()?;
+        subject: &KvScope,
+    ) -> Result<Standing, ApiError> {
+        let freshness = call.query.consistency_mode()?;
         let standing = self.settle_ledger(freshness).await?;
         call.may(Access::Read, subject.keys()).await?;
         let Some(mut wait) = self.for_ledger.unless_new(subject, &call.query)? else {
@@ -121,9 +122,12 @@ impl Consul {
     }
 
     /// Brings this node's copy as far as is asked for.
-    pub(super) async fn settle_ledger(&self, freshness: Freshness) -> Result<Standing, Failure> {
+    pub(super) async fn settle_ledger(
+        &self,
+        freshness: ConsistencyMode,
+    ) -> Result<Standing, ApiError> {
         self.ledger.loaded().await?;
-        if freshness == Freshness::Stale {
+        if freshness == ConsistencyMode::Stale {
             return Ok(Standing::Stale);
         }
         self.ledger.catch_up(&self.kv).await?;

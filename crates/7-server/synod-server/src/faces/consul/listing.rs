@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use axum::response::{IntoResponse, Response};
-use synod_api::consul::services::{Listing, Part};
-use synod_api::consul::{Failure, Freshness};
+use synod_api::consul::services::{CatalogQuery, CatalogScope};
+use synod_api::consul::{ApiError, ConsistencyMode};
 use synod_state::auth::Access;
 use tokio::time::timeout;
 
@@ -13,13 +13,17 @@ use super::call::Call;
 use super::{Consul, Standing};
 
 impl Consul {
-    pub(super) async fn list(&self, call: &Call, listing: Listing) -> Result<Response, Failure> {
-        let freshness = call.query.freshness()?;
+    pub(super) async fn list(
+        &self,
+        call: &Call,
+        listing: CatalogQuery,
+    ) -> Result<Response, ApiError> {
+        let freshness = call.query.consistency_mode()?;
         let mut standing = self.settle_services(freshness).await?;
-        let part = self.directory.services.read(|catalog| listing.part(catalog, &call.query))?;
+        let part = self.directory.services.read(|catalog| listing.scope(catalog, &call.query))?;
         call.may(Access::Read, part.keys()).await?;
         if self.wait_for_services(call, &listing, &part).await? {
-            if freshness == Freshness::Consistent || standing == Standing::LastKnown {
+            if freshness == ConsistencyMode::Consistent || standing == Standing::LastKnown {
                 standing = self.settle_services(freshness).await?;
             }
             // Rights may have ended meanwhile.
@@ -27,11 +31,12 @@ impl Consul {
         }
         let (index, hash) = (self.for_services.index(&part), self.hash(call, &listing, &part));
         let make = async {
-            let (scene, query) = (self.directory.scene(&call.agent, &part), call.query.clone());
+            let (snapshot, query) =
+                (self.directory.snapshot(&call.agent, &part), call.query.clone());
             // A filter may take long even to read.
-            let rows = if query.has("filter") { usize::MAX } else { scene.size() };
+            let rows = if query.has("filter") { usize::MAX } else { snapshot.size() };
             let bytes = rows.saturating_mul(ROW_BYTES);
-            self.answers.make(bytes, move || listing.answer(&scene, &query)).await
+            self.answers.make(bytes, move || listing.answer(&snapshot, &query)).await
         };
         let reply = self.answers.shared(call, index, make).await?;
         let hash = hash.map(|hash| [("x-consul-contenthash", hash)]);
@@ -39,14 +44,17 @@ impl Consul {
     }
 
     /// Brings this node's copy as far as is asked for.
-    pub(super) async fn settle_services(&self, freshness: Freshness) -> Result<Standing, Failure> {
+    pub(super) async fn settle_services(
+        &self,
+        freshness: ConsistencyMode,
+    ) -> Result<Standing, ApiError> {
         let services = &self.directory.services;
         services.loaded().await?;
         let caught_up = services.catch_up(&self.kv);
         Ok(match freshness {
-            Freshness::Stale => Standing::Stale,
-            Freshness::Consistent => caught_up.await.map(|()| Standing::Fresh)?,
-            Freshness::Default => tokio::select! {
+            ConsistencyMode::Stale => Standing::Stale,
+            ConsistencyMode::Consistent => caught_up.await.map(|()| Standing::Fresh)?,
+            ConsistencyMode::Default => tokio::select! {
                 biased;
                 () = self.leaderless() => Standing::LastKnown,
                 ended = timeout(LEADER_PATIENCE, caught_up) => match ended {
@@ -61,9 +69,9 @@ impl Consul {
     async fn wait_for_services(
         &self,
         call: &Call,
-        listing: &Listing,
-        part: &Part,
-    ) -> Result<bool, Failure> {
+        listing: &CatalogQuery,
+        part: &CatalogScope,
+    ) -> Result<bool, ApiError> {
         let hash = || self.hash(call, listing, part);
         let is_seen = || call.query.has("hash") && hash().as_deref() == call.query.get("hash");
         if is_seen() {
@@ -75,18 +83,19 @@ impl Consul {
             return Ok(false);
         };
         // The index of a service moves with every node; only its own ones end the wait.
-        let scene = || self.directory.scene(&call.agent, part);
-        let mut before = matches!(part, Part::Service(_)).then(scene);
-        while wait.changed().await && before.is_some_and(|before| scene().is_like(&before)) {
+        let snapshot = || self.directory.snapshot(&call.agent, part);
+        let mut before = matches!(part, CatalogScope::Service(_)).then(snapshot);
+        while wait.changed().await && before.is_some_and(|before| snapshot().is_equivalent(&before))
+        {
             // Not to keep old nodes in memory.
-            before = Some(scene());
+            before = Some(snapshot());
         }
         Ok(true)
     }
 
-    fn hash(&self, call: &Call, listing: &Listing, part: &Part) -> Option<String> {
-        let Listing::AgentService(_) = listing else { return None };
-        listing.content_hash(&self.directory.scene(&call.agent, part))
+    fn hash(&self, call: &Call, listing: &CatalogQuery, part: &CatalogScope) -> Option<String> {
+        let CatalogQuery::AgentService(_) = listing else { return None };
+        listing.content_hash(&self.directory.snapshot(&call.agent, part))
     }
 }
 

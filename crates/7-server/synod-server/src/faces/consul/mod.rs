@@ -21,9 +21,9 @@ use axum::http::header::{ALLOW, CONTENT_SECURITY_POLICY, LOCATION, X_CONTENT_TYP
 use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use synod_api::consul::services::{CheckFinder, Part};
-use synod_api::consul::store::{Ledger, Subject, keys};
-use synod_api::consul::{Datacenter, Endpoint, Failure, Reply, clean_path};
+use synod_api::consul::services::{CatalogScope, CheckFinder};
+use synod_api::consul::store::{KvScope, KvState, keys};
+use synod_api::consul::{ApiError, Datacenter, Endpoint, Reply, clean_path};
 use synod_base::Revision;
 use synod_client::Embedded;
 use synod_client::mirror::Mirror;
@@ -81,9 +81,9 @@ struct Consul {
     /// With the node's own rights.
     kv: Embedded,
     directory: Directory,
-    ledger: Mirror<Ledger>,
-    for_services: Waiting<Part>,
-    for_ledger: Waiting<Subject>,
+    ledger: Mirror<KvState>,
+    for_services: Waiting<CatalogScope>,
+    for_ledger: Waiting<KvScope>,
     answers: Answers,
     checks: Mutex<CheckFinder>,
     logins: Logins,
@@ -98,11 +98,11 @@ struct Consul {
 
 async fn serve(State(consul): State<Arc<Consul>>, request: Request) -> Response {
     let answer = consul.answer(request).await;
-    answer.unwrap_or_else(|Failure { status, reason }| say(Reply::text(status, reason)))
+    answer.unwrap_or_else(|ApiError { status, reason }| say(Reply::text(status, reason)))
 }
 
 impl Consul {
-    async fn answer(&self, request: Request) -> Result<Response, Failure> {
+    async fn answer(&self, request: Request) -> Result<Response, ApiError> {
         let (uri, method) = (request.uri(), request.method().clone());
         let endpoint = Endpoint::of(uri.path());
         if endpoint.as_ref().is_err_and(|failure| failure.status == 404)
@@ -121,13 +121,13 @@ impl Consul {
         let call = Call::read(self, &endpoint, request).await?;
         // Writes are boxed, so that reads which wait do not carry their room.
         match endpoint {
-            Endpoint::About(about) => {
+            Endpoint::ClusterQuery(about) => {
                 let (header, status) = self.status().await?;
-                let reply = call.agent.tell(about, header, &status);
+                let reply = call.agent.reply(about, header, &status);
                 Ok(self.say_read(reply, header.revision, Standing::Stale))
             }
-            Endpoint::List(listing) => self.list(&call, listing).await,
-            Endpoint::Edit(edit) => Box::pin(self.edit(&call, edit)).await.map(say),
+            Endpoint::CatalogQuery(listing) => self.list(&call, listing).await,
+            Endpoint::CatalogWrite(edit) => Box::pin(self.edit(&call, edit)).await.map(say),
             Endpoint::Kv(key) if method == Method::GET => self.get(&call, key).await,
             Endpoint::Kv(key) => Box::pin(self.put_or_delete(&call, &method, key)).await.map(say),
             Endpoint::Txn => Box::pin(self.txn(&call)).await,
@@ -136,7 +136,7 @@ impl Consul {
     }
 
     /// Who this node is, and whom it follows.
-    async fn status(&self) -> Result<(synod_client::Header, NodeStatus), Failure> {
+    async fn status(&self) -> Result<(synod_client::Header, NodeStatus), ApiError> {
         match self.kv.node().request(synod_node::Request::Status).await? {
             (header, synod_node::Response::Status(status)) => Ok((header, status)),
             _ => Err(synod_client::ClientError::UnexpectedAnswer { request: "status" }.into()),

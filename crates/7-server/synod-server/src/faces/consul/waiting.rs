@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use synod_api::consul::{Failure, Query, Topic};
+use synod_api::consul::{ApiError, Query, WatchTarget};
 use synod_base::Revision;
 use synod_client::mirror::Mirror;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::faces::directory::locked;
 
 /// Those who wait for something in one mirror.
-pub(super) struct Waiting<T: Topic> {
+pub(super) struct Waiting<T: WatchTarget> {
     mirror: Mirror<T::Records>,
     topics: Mutex<BTreeMap<T, watch::Sender<()>>>,
     places: Semaphore,
@@ -21,7 +21,7 @@ pub(super) struct Waiting<T: Topic> {
 }
 
 /// One of them. It is dropped when its caller leaves.
-pub(super) struct Wait<'a, T: Topic> {
+pub(super) struct Wait<'a, T: WatchTarget> {
     waiting: &'a Waiting<T>,
     topic: &'a T,
     moved: watch::Receiver<()>,
@@ -30,7 +30,7 @@ pub(super) struct Wait<'a, T: Topic> {
     _place: SemaphorePermit<'a>,
 }
 
-impl<T: Topic> Waiting<T> {
+impl<T: WatchTarget> Waiting<T> {
     pub(super) fn new(mirror: Mirror<T::Records>, stop: watch::Receiver<bool>) -> Self {
         Waiting { mirror, topics: Mutex::default(), places: Semaphore::new(MOST_WAITS), stop }
     }
@@ -40,7 +40,7 @@ impl<T: Topic> Waiting<T> {
         let mut since = Revision(0);
         let wake = |records: &T::Records| {
             for (topic, moved) in locked(&self.topics).iter() {
-                if topic.has_moved(records, since) {
+                if topic.has_changed(records, since) {
                     moved.send_replace(());
                 }
             }
@@ -60,16 +60,20 @@ impl<T: Topic> Waiting<T> {
         &'a self,
         topic: &'a T,
         query: &Query,
-    ) -> Result<Option<Wait<'a, T>>, Failure> {
+    ) -> Result<Option<Wait<'a, T>>, ApiError> {
         let (seen, _well_formed) = (query.index()?, query.wait()?);
         let is_new = seen == 0 || self.index(topic).0.unsigned_abs() > seen;
         if is_new { Ok(None) } else { self.begin(topic, query).map(Some) }
     }
 
     /// For changes from now on.
-    pub(super) fn begin<'a>(&'a self, topic: &'a T, query: &Query) -> Result<Wait<'a, T>, Failure> {
+    pub(super) fn begin<'a>(
+        &'a self,
+        topic: &'a T,
+        query: &Query,
+    ) -> Result<Wait<'a, T>, ApiError> {
         let full = |_| {
-            Failure::new(
+            ApiError::new(
                 429,
                 format!("The limit of {MOST_WAITS} concurrent blocking queries is reached"),
             )
@@ -82,7 +86,7 @@ impl<T: Topic> Waiting<T> {
     }
 }
 
-impl<T: Topic> Wait<'_, T> {
+impl<T: WatchTarget> Wait<'_, T> {
     /// False when the time is over, or the server stops. Cancel-safe.
     pub(super) async fn changed(&mut self) -> bool {
         let mut stop = self.waiting.stop.clone();
@@ -101,7 +105,7 @@ impl<T: Topic> Wait<'_, T> {
     }
 }
 
-impl<T: Topic> Drop for Wait<'_, T> {
+impl<T: WatchTarget> Drop for Wait<'_, T> {
     fn drop(&mut self) {
         let mut topics = locked(&self.waiting.topics);
         if topics.get(self.topic).is_some_and(|moved| moved.receiver_count() == 1) {

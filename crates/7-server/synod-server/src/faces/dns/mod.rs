@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_api::consul::Datacenter;
-use synod_api::consul::services::{Part, Scene};
+use synod_api::consul::services::{CatalogScope, CatalogSnapshot};
 use synod_api::dns::{Answer, Code, Name, Question, Transport};
 use synod_client::{ClientError, NodeHandle};
 use synod_net::accept::accept;
@@ -111,26 +111,27 @@ impl Resolver {
             return Ok(question.refusal(Code::Refused));
         };
         let seed = fastrand::u64(..);
-        let mut answer = Answer::to(question, datacenter, &name, &self.scenes(&name).await?, seed);
+        let mut answer =
+            Answer::to(question, datacenter, &name, &self.snapshots(&name).await?, seed);
         while let Some(target) = services.read(|catalog| answer.next_target(catalog)) {
             // A target that the user may not read is given without its addresses.
-            if let Ok(scenes) = self.scenes(&target).await {
-                answer.follow(&target, &scenes, seed);
+            if let Ok(snapshots) = self.snapshots(&target).await {
+                answer.follow(&target, &snapshots, seed);
             }
         }
         Ok(answer.finish())
     }
 
-    async fn scenes(&self, name: &Name) -> Result<Vec<Scene>, ClientError> {
-        let (agent, mut scenes) = (self.directory.agent(&self.node).await?, Vec::new());
-        for part in self.directory.services.read(|catalog| name.parts(catalog)) {
+    async fn snapshots(&self, name: &Name) -> Result<Vec<CatalogSnapshot>, ClientError> {
+        let (agent, mut snapshots) = (self.directory.agent(&self.node).await?, Vec::new());
+        for part in self.directory.services.read(|catalog| name.scopes(catalog)) {
             // The agent's name and those of addresses are the targets of any service.
-            if part != Part::Nodes || name.is_of_another_node() {
+            if part != CatalogScope::Nodes || name.is_external_node() {
                 demand(&self.node, Permission { access: Access::Read, range: part.keys() }).await?;
             }
-            scenes.push(self.directory.scene(&agent, &part));
+            snapshots.push(self.directory.snapshot(&agent, &part));
         }
-        Ok(scenes)
+        Ok(snapshots)
     }
 }
 

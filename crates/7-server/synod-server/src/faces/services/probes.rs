@@ -17,7 +17,7 @@ use synod_client::tls::{Tls, Trust};
 use synod_proto::grpc::health::v1::HealthCheckRequest;
 use synod_proto::grpc::health::v1::health_check_response::ServingStatus;
 use synod_proto::grpc::health::v1::health_client::HealthClient;
-use synod_registry::{Probe, Prober, Status, Verdict};
+use synod_registry::{CheckResult, Probe, Prober, Status};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
@@ -33,7 +33,7 @@ pub struct Probes {
 }
 
 /// Whatever the error is, the check is critical and shows its text.
-type Found = Result<Verdict, Box<dyn Error + Send + Sync>>;
+type Found = Result<CheckResult, Box<dyn Error + Send + Sync>>;
 
 impl Probes {
     /// If it runs commands, whoever may register an instance runs programs with this process's rights.
@@ -49,7 +49,7 @@ impl Probes {
             }
             Probe::Tcp { address } => {
                 TcpStream::connect(address).await?;
-                Ok(Verdict::new(Status::Passing, "connected"))
+                Ok(CheckResult::new(Status::Passing, "connected"))
             }
             Probe::Grpc { address, service, tls, skip_verify } => {
                 grpc(address, service, &self.access(*tls, *skip_verify)?).await
@@ -84,7 +84,7 @@ impl Probes {
             _ if code.is_success() => Status::Passing,
             _ => Status::Critical,
         };
-        Ok(Verdict::new(status, &format!("HTTP {code}")))
+        Ok(CheckResult::new(status, &format!("HTTP {code}")))
     }
 
     fn access(&self, is_tls: bool, skip_verify: bool) -> Result<Access, String> {
@@ -103,9 +103,9 @@ impl Prober for Probes {
         self.runs_commands || !matches!(probe, Probe::Exec { .. })
     }
 
-    async fn probe(&self, probe: &Probe) -> Verdict {
+    async fn probe(&self, probe: &Probe) -> CheckResult {
         let found = self.look(probe).await;
-        found.unwrap_or_else(|error| Verdict::new(Status::Critical, &error.to_string()))
+        found.unwrap_or_else(|error| CheckResult::new(Status::Critical, &error.to_string()))
     }
 }
 
@@ -122,7 +122,7 @@ async fn grpc(address: &str, service: &str, access: &Access) -> Found {
     let answer = answer.map_err(|error| format!("{:?}: {}", error.code(), error.message()))?;
     let said = answer.into_inner().status();
     let status = if said == ServingStatus::Serving { Status::Passing } else { Status::Critical };
-    Ok(Verdict::new(status, said.as_str_name()))
+    Ok(CheckResult::new(status, said.as_str_name()))
 }
 
 /// Drives a connection until the answer is there.
@@ -155,7 +155,7 @@ async fn exec(words: &[String]) -> Found {
         Some(1) => Status::Warning,
         _ => Status::Critical,
     };
-    Ok(Verdict::new(status, String::from_utf8_lossy(&output).trim_end()))
+    Ok(CheckResult::new(status, String::from_utf8_lossy(&output).trim_end()))
 }
 
 /// Killed with its children when its time is over.

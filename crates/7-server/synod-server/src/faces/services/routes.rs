@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use synod_api::xds::{Resources, Stream};
 use synod_base::Revision;
-use synod_registry::{Listed, Routes, View};
+use synod_registry::{InstanceRecord, Routes, View};
 
 /// Where a node sends others.
 pub(super) struct NodeRoutes {
@@ -50,7 +50,7 @@ impl NodeRoutes {
 }
 
 impl Routes for NodeRoutes {
-    fn uses(&self, listed: &Listed) -> bool {
+    fn uses(&self, listed: &InstanceRecord) -> bool {
         let mut state = self.state();
         let which = (listed.instance.service.clone(), listed.instance.id.clone(), listed.modified);
         if !state.unused.contains_key(&which) && state.streams.values().any(|one| one.uses(listed))
@@ -70,8 +70,9 @@ impl Routes for NodeRoutes {
                 });
                 let wanted: BTreeSet<_> =
                     state.streams.values().flat_map(Stream::services).collect();
-                let left_out =
-                    wanted.iter().filter_map(|name| Stream::left_out(&all.service(name)));
+                let left_out = wanted
+                    .iter()
+                    .filter_map(|name| Stream::skipped_instance_warning(&all.service(name)));
                 let rejections = state.streams.values().flat_map(Stream::rejections);
                 let now: Vec<_> = rejections.chain(left_out).take(MOST_COMPLAINTS).collect();
                 for new in now.iter().filter(|one| !state.complaints.contains(one)) {

@@ -23,7 +23,7 @@ fn no_field_of_the_etcd_api_harms_a_node() {
         let (service, name) = call.method[1..].split_once('/').unwrap();
         let service = schema.get_service_by_name(service).unwrap();
         let input = service.methods().find(|method| method.name() == name).unwrap().input();
-        let waits = call.gives_many || ["Lock", "Campaign"].contains(&name);
+        let waits = call.is_server_streaming || ["Lock", "Campaign"].contains(&name);
         let answer = if waits { Answer::Optional } else { Answer::Required };
         let mut fields = Fields {
             id: if service.name() == "Cluster" { add_learner(&mut target) } else { "1".into() },

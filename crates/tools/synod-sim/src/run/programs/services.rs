@@ -10,7 +10,9 @@ use std::time::Duration;
 use fastrand::Rng;
 use synod_base::Revision;
 use synod_client::{Embedded, Kv};
-use synod_registry::{Check, Instance, Listed, Probe, Prober, Registry, Routes, Status, Verdict};
+use synod_registry::{
+    Check, CheckResult, Instance, InstanceRecord, Probe, Prober, Registry, Routes, Status,
+};
 use synod_state::kv::{Event, EventKind};
 use tokio::time::sleep;
 
@@ -29,7 +31,7 @@ pub(in crate::run) struct Observed {
     /// Instances that stay until the end.
     staying: BTreeSet<String>,
     /// What each program that routes has seen last.
-    taking_calls: BTreeMap<u64, BTreeSet<String>>,
+    routable: BTreeMap<u64, BTreeSet<String>>,
 }
 
 impl Observed {
@@ -56,7 +58,7 @@ impl Observed {
                 broken.push(Violation::new("view", format!("{ids:?} at {index}, not {stored:?}")));
             }
         }
-        for seen in self.taking_calls.values().filter(|seen| **seen != self.staying) {
+        for seen in self.routable.values().filter(|seen| **seen != self.staying) {
             let what = format!("in the end {seen:?} take calls, not {:?}", self.staying);
             broken.push(Violation::new("registered", what));
         }
@@ -107,7 +109,7 @@ pub(super) async fn route(kv: &Embedded, observations: &Shared, random: &mut Rng
             loop {
                 let service = view.read(|all| all.service("web"));
                 let ids: BTreeSet<_> =
-                    service.taking_calls().map(|one| one.instance.id.clone()).collect();
+                    service.routable().map(|one| one.instance.id.clone()).collect();
                 open.0.lock().expect("nobody panics").clone_from(&ids);
                 pause(random, 600).await;
                 let observations = &mut *note(observations);
@@ -117,7 +119,7 @@ pub(super) async fn route(kv: &Embedded, observations: &Shared, random: &mut Rng
                     .calls
                     .extend(ids.iter().map(|id| ((name.clone(), id.clone()), observations.now)));
                 if observations.stop && !observations.is_over {
-                    observed.taking_calls.insert(number, ids);
+                    observed.routable.insert(number, ids);
                 }
             }
         };
@@ -133,7 +135,7 @@ pub(super) async fn route(kv: &Embedded, observations: &Shared, random: &mut Rng
 struct OpenCalls(Mutex<BTreeSet<String>>);
 
 impl Routes for OpenCalls {
-    fn uses(&self, listed: &Listed) -> bool {
+    fn uses(&self, listed: &InstanceRecord) -> bool {
         self.0.lock().expect("nobody panics").contains(&listed.instance.id)
     }
 }
@@ -142,10 +144,10 @@ impl Routes for OpenCalls {
 struct FlakyProber(Shared);
 
 impl Prober for FlakyProber {
-    async fn probe(&self, _: &Probe) -> Verdict {
+    async fn probe(&self, _: &Probe) -> CheckResult {
         sleep(Duration::from_millis(20)).await;
         let observations = note(&self.0);
         let fails = Duration::from_nanos(observations.now).as_secs() % 5 == 4 && !observations.stop;
-        Verdict::new(if fails { Status::Critical } else { Status::Passing }, "")
+        CheckResult::new(if fails { Status::Critical } else { Status::Passing }, "")
     }
 }

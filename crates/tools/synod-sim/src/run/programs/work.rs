@@ -10,7 +10,7 @@ use synod_client::barrier;
 use synod_client::channel::{Channel, ChannelError};
 use synod_client::counter::{Counter, NumberError};
 use synod_client::ids::{IdSettings, IdSource, Layout};
-use synod_client::select::{Choice, Won, select};
+use synod_client::select::{Choice, Selected, select};
 use synod_client::{ClientError, Embedded, Happened, Kv, OwnershipError, Session, lock};
 use synod_state::kv::PutRequest;
 use tokio::time::sleep;
@@ -256,7 +256,7 @@ async fn write_once(
     } else {
         let choices = [Choice::Lock(LOCK.into(), session.lease()), Choice::After(RESTLESS)];
         match select(kv, choices).await {
-            Ok((_, Won::Locked(held))) => held,
+            Ok((_, Selected::Locked(held))) => held,
             _ => return Err(OwnershipError::NotOwner),
         }
     };
@@ -365,7 +365,7 @@ async fn receive(kv: &Embedded, observations: &Shared) {
     loop {
         let choices = [Choice::Receive(channel.clone()), Choice::After(RESTLESS)];
         match select(kv, choices).await {
-            Ok((_, Won::Received(message))) => {
+            Ok((_, Selected::Received(message))) => {
                 let mut observed = note(observations);
                 if !observed.received.insert(message.clone()) {
                     let what = format!("{message:?} was received twice");

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 /// What a test may set.
 #[derive(Clone, Default)]
 pub(super) struct TestNode {
-    /// Answers everything, instead of an answer.
+    /// If set, every request fails with this.
     pub fails_with: Option<RequestError>,
     /// Knows no leader.
     pub leaderless: bool,
@@ -131,7 +131,7 @@ impl Loop {
             Request::MemberPromote { .. } => return Err(RequestError::LearnerNotReady),
             Request::MoveLeader { to: NodeId(2) } => Response::Moved,
             Request::MoveLeader { .. } => return Err(RequestError::BadTransferee),
-            // Nobody is asked who it is.
+            // Authentication is disabled.
             Request::ChangeAuth(_) | Request::AskAuth(_) => Response::Auth(AuthAnswer::Yes),
             Request::Groups { .. } => panic!("etcd's API asks nothing of groups"),
         };

@@ -128,7 +128,7 @@ fn a_compacted_start_ends_the_watch_and_says_where_history_begins() {
 }
 
 #[test]
-fn progress_is_told_for_the_stream_as_a_whole() {
+fn progress_is_reported_for_the_whole_stream() {
     run(async {
         let mut watching = Watching::start().await;
         watching.create(key("k")).await;

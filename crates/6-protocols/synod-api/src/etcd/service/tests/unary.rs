@@ -89,7 +89,7 @@ fn nested(depth: usize) -> pb::TxnRequest {
 }
 
 #[test]
-fn transactions_nest_as_deep_as_messages_do_and_deeper_ones_are_told_so() {
+fn transactions_nest_as_deep_as_messages_do_and_deeper_ones_are_rejected() {
     run(async {
         let mut kv = KvClient::new(serve(TestNode::default()));
         for depth in [9, MAX_TXN_DEPTH] {
@@ -237,8 +237,8 @@ fn the_space_alarm_is_listed_and_cannot_be_cleared_while_the_disk_is_full() {
         let clear = pb::AlarmRequest { action: 2, member_id: 1, alarm: 1 };
         let mut full =
             MaintenanceClient::new(serve(TestNode { disk_full: true, ..Default::default() }));
-        let listed = full.alarm(pb::AlarmRequest::default()).await.unwrap().into_inner();
-        assert_eq!(listed.alarms, [pb::AlarmMember { member_id: 1, alarm: 1 }]);
+        let record = full.alarm(pb::AlarmRequest::default()).await.unwrap().into_inner();
+        assert_eq!(record.alarms, [pb::AlarmMember { member_id: 1, alarm: 1 }]);
         let (code, words) = seen(full.alarm(clear).await);
         assert_eq!(code, Code::FailedPrecondition);
         assert!(
@@ -271,7 +271,7 @@ fn health_follows_the_leader() {
 fn nothing_but_grpc_finds_a_service() {
     run(async {
         let mut routes = serve(TestNode::default());
-        // What a page in a browser may send anywhere without asking.
+        // Content types that a browser sends cross-origin without a preflight.
         for content_type in ["text/plain", "application/x-www-form-urlencoded"] {
             let request = http::Request::post("/etcdserverpb.KV/Put")
                 .header(http::header::CONTENT_TYPE, content_type)

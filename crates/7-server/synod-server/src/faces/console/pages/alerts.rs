@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synod_alerts::{Alert, AlertError, Alerts, Board, Rule, ShownRule, State, keys};
+use synod_alerts::{Alert, AlertError, Alerts, Overview, Rule, RuleStatus, State, keys};
 use synod_net::html;
 use synod_net::html::{Html, Section};
 
@@ -39,7 +39,7 @@ pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
 }
 
 /// Why somebody may not be told.
-fn faults(board: &Board) -> impl Iterator<Item = String> {
+fn faults(board: &Overview) -> impl Iterator<Item = String> {
     let webhook =
         board.webhook_error.iter().map(|error| format!("Webhook delivery is failing: {error}"));
     let blind = board
@@ -88,7 +88,7 @@ fn alert_row(alert: &Alert) -> [Html; 4] {
     [text(&alert.name), state, what, text(when(alert.since_ms))]
 }
 
-fn rule_row(rule: &ShownRule, may_change: bool) -> [Html; 4] {
+fn rule_row(rule: &RuleStatus, may_change: bool) -> [Html; 4] {
     let to = |path| about(path, &rule.name);
     let (silence, change) = match rule.silenced_until_ms {
         Some(end) => (html!("ends {}", when(end)), button(to(UNSILENCE), "End silence")),
@@ -168,7 +168,7 @@ async fn ask(visit: &Visit, path: &'static str, verb: &str, more: Html) -> Resul
     Ok(confirmation(verb, what, about(path, name), Section::Alerts.into()))
 }
 
-async fn board(visit: &Visit) -> Result<Board, Refused> {
+async fn board(visit: &Visit) -> Result<Overview, Refused> {
     Ok(visit.console.alerts.board_for(&visit.node).await?)
 }
 

@@ -6,7 +6,7 @@ use synod_api::consul::services::NODES;
 use synod_base::LeaseId;
 use synod_net::html;
 use synod_net::html::Html;
-use synod_registry::{Listed, Probe, Registry, Status, keys};
+use synod_registry::{InstanceRecord, Probe, Registry, Status, keys};
 
 use super::services;
 use crate::faces::console::fields::Link;
@@ -27,7 +27,7 @@ pub(super) fn about(path: &'static str, service: &str, id: &str) -> Link {
     Link::to(path).with("service", service).with("id", id)
 }
 
-pub(super) fn state(listed: &Listed) -> Html {
+pub(super) fn state(listed: &InstanceRecord) -> Html {
     let draining = Tone::Plain.chip("draining").only_if(listed.draining.is_some());
     html!("{}{}", chip(listed.status()), draining)
 }
@@ -38,10 +38,10 @@ fn chip(status: Status) -> Html {
         Status::Warning => Tone::Warn,
         Status::Critical => Tone::Bad,
     };
-    tone.chip(status.word())
+    tone.chip(status.as_str())
 }
 
-pub(super) fn offers(listed: &Listed) -> Html {
+pub(super) fn offers(listed: &InstanceRecord) -> Html {
     let to = |path| about(path, &listed.instance.service, &listed.instance.id);
     let first = match listed.draining {
         Some(_) => button(to(RESUME), "Resume"),
@@ -80,7 +80,7 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     Ok(Page::new(format!("Instance {}", one.id), body))
 }
 
-async fn users(visit: &Visit, listed: &Listed) -> Html {
+async fn users(visit: &Visit, listed: &InstanceRecord) -> Html {
     let one = &listed.instance;
     match Registry::new(&visit.store).users_of(&one.service, &one.id).await {
         Ok(users) if !users.is_empty() => text(cut(&users.join(", "), MOST_CHARS)),
@@ -165,11 +165,11 @@ fn named(visit: &Visit) -> Result<(&str, &str), Refused> {
 }
 
 /// The instance, and whether it alone takes the calls of its service.
-async fn chosen(visit: &Visit) -> Result<(Arc<Listed>, bool), Refused> {
+async fn chosen(visit: &Visit) -> Result<(Arc<InstanceRecord>, bool), Refused> {
     let (service, id) = named(visit)?;
     let service = services::one(visit, service).await?;
     let listed = service.instances.get(id).ok_or_else(|| Refused::absent(ABSENT))?;
-    Ok((listed.clone(), service.taking_calls().eq([listed])))
+    Ok((listed.clone(), service.routable().eq([listed])))
 }
 
 const ABSENT: &str = "Instance not found.";

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use synod_client::Embedded;
 use synod_net::html;
 use synod_net::html::{Html, Section};
-use synod_registry::{Listed, Registry, Service, Status, View, keys};
+use synod_registry::{InstanceRecord, Registry, Service, Status, View, keys};
 
 use super::instance;
 use super::summary::{Finding, Summary};
@@ -48,12 +48,12 @@ impl Tally {
         tally
     }
 
-    fn taking_calls(&self) -> usize {
+    fn routable(&self) -> usize {
         self.passing + self.warning
     }
 
     fn trouble(&self) -> Option<(Tone, String)> {
-        match (self.taking_calls(), self.critical, self.warning) {
+        match (self.routable(), self.critical, self.warning) {
             (0, ..) => Some((Tone::Bad, "no available instances".into())),
             (_, 0, 0) => None,
             (_, 0, some) => Some((Tone::Warn, several(some, "instance") + " with a warning")),
@@ -78,7 +78,7 @@ pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
     let (mut findings, mut instances, mut taking) = (Vec::new(), 0, 0);
     for (name, service, tally) in &all {
         instances += service.instances.len();
-        taking += tally.taking_calls();
+        taking += tally.routable();
         findings.extend(tally.trouble().map(|(tone, what)| Finding {
             tone,
             what: format!("Service {name} has {what}"),
@@ -104,7 +104,7 @@ pub(in crate::faces::console) async fn list(visit: &Visit) -> Result<Page, Refus
             service.tags.keys().take(TAG_CHARS).map(|tag| cut(tag, TAG_CHARS)).collect();
         [
             link(page_of(name), name),
-            html!("{} of {}", tally.taking_calls(), service.instances.len()),
+            html!("{} of {}", tally.routable(), service.instances.len()),
             tally.chips(),
             text(cut(&tags.join(", "), TAG_CHARS)),
         ]
@@ -125,7 +125,7 @@ pub(in crate::faces::console) async fn show(visit: &Visit) -> Result<Page, Refus
     let (name, wanted) = (visit.fields.given("service")?, visit.fields.text("find"));
     let service = one(visit, name).await?;
     let may_change = visit.may_change(keys::of_service(name)).await;
-    let is_wanted = |listed: &&Arc<Listed>| {
+    let is_wanted = |listed: &&Arc<InstanceRecord>| {
         listed.instance.id.contains(wanted) || listed.instance.address().contains(wanted)
     };
     let mut all: Vec<_> = service.instances.values().filter(is_wanted).collect();
