@@ -4,6 +4,7 @@
 //! group's leader and retries.
 
 use bytes::Bytes;
+pub use synod_base::ConsensusProtocol;
 use synod_base::{GroupId, LogStart, NodeId, wire};
 use thiserror::Error;
 
@@ -24,12 +25,6 @@ impl PartitionKind {
     pub const REDIS: Self = PartitionKind(2);
 }
 
-/// How a group is replicated.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ConsensusProtocol {
-    Raft,
-}
-
 /// A request to one node's partition host.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Call {
@@ -46,6 +41,8 @@ pub enum Call {
     HostReport,
     /// Reports the cluster's members.
     ClusterView,
+    /// Reports the replicas on the node that do not run Raft.
+    Protocols,
 }
 
 /// A request that only a group's leader can serve.
@@ -60,6 +57,8 @@ pub enum LeaderCall {
     /// Executes a call on the leader, which replicates its effects. For Redis, a
     /// `synod_resp::partition::Call`.
     Execute(Bytes),
+    /// Takes the next step towards this protocol. All members must be reachable and support it.
+    SetConsensus(ConsensusProtocol),
 }
 
 /// The response to a successful call.
@@ -69,10 +68,12 @@ pub enum Outcome {
     Answer(Bytes),
     /// The requested state has been reached.
     Done,
-    /// `Reconfigure` needs more steps. Repeat the call.
+    /// `Reconfigure` or `SetConsensus` needs more steps. Repeat the call.
     InProgress,
     HostReport(HostReport),
     ClusterView(ClusterView),
+    /// Sorted by group.
+    Protocols(Vec<(GroupId, ConsensusProtocol)>),
 }
 
 /// Why a call failed. Only after `Unknown` can it have taken effect.
@@ -98,6 +99,9 @@ pub enum CallError {
     /// The call was sent, and no response arrived.
     #[error("timed out waiting for a response")]
     Unknown,
+    /// Returned only for calls that older versions never make, because they cannot decode it.
+    #[error("node {0} runs an older version of Synod that supports only Raft: upgrade it first")]
+    OutdatedNode(NodeId),
 }
 
 /// The result of a [`Call`].
@@ -148,18 +152,21 @@ pub struct ClusterView {
 }
 
 wire!(struct PartitionKind { 0 });
-wire!(enum ConsensusProtocol { 0 => Raft });
 wire!(enum Call {
     0 => Leader { group, call }, 1 => CreateUntyped(groups), 2 => Remove(groups), 3 => HostReport,
-    4 => ClusterView, 5 => Create { kind, protocol, groups },
+    4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
 });
-wire!(enum LeaderCall { 0 => Write(command), 1 => Read(query), 2 => Reconfigure(voters), 3 => Execute(call) });
+wire!(enum LeaderCall {
+    0 => Write(command), 1 => Read(query), 2 => Reconfigure(voters), 3 => Execute(call),
+    4 => SetConsensus(protocol),
+});
 wire!(enum Outcome {
-    0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report), 4 => ClusterView(view),
+    0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report),
+    4 => ClusterView(view), 5 => Protocols(groups),
 });
 wire!(enum CallError {
     0 => NotLeader(leader), 1 => NoReplica, 2 => Unreachable, 3 => Overloaded, 4 => DiskFull,
-    5 => Malformed, 6 => Unknown,
+    5 => Malformed, 6 => Unknown, 7 => OutdatedNode(node),
 });
 wire!(struct HostReport { is_full, highest, replicas });
 wire!(struct ReplicaReport { group, leads, rests, remembers, applied, voters, learners, calls, summary });

@@ -1,7 +1,7 @@
 //! What a client can ask of a node and what it gets back. Any node takes any request: it forwards to
 //! the leader what only the leader can decide.
 
-use synod_base::{ClusterId, LeaseId, LogIndex, NodeId, Revision, Term};
+use synod_base::{ClusterId, ConsensusProtocol, LeaseId, LogIndex, NodeId, Revision, Term};
 use thiserror::Error;
 
 use crate::auth::{AuthAnswer, AuthCommand, AuthQuestion, AuthRefusal};
@@ -88,6 +88,10 @@ pub enum Request {
     MoveLeader {
         to: NodeId,
     },
+    /// The protocol that this node's replica of the coordination group runs.
+    Consensus,
+    /// Changes the coordination group's protocol. The leader and the term stay the same.
+    SetConsensus(ConsensusProtocol),
     /// A change of users and roles.
     ChangeAuth(AuthCommand),
     /// A linearizable query about users and roles.
@@ -148,9 +152,30 @@ pub enum Response {
     },
     /// To `MoveLeader`.
     Moved,
+    /// To `Consensus`, and to a `SetConsensus` that has taken effect.
+    Consensus(ConsensusProtocol),
+    /// To a `SetConsensus` that changed nothing. It is not a [`RequestError`], whose variants are released.
+    ConsensusRefused(UnconfirmedMembers),
     /// To `ChangeAuth` and `AskAuth`.
     Auth(AuthAnswer),
     Groups(CallResult),
+}
+
+/// The members that did not confirm that they support a change of the consensus protocol.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[error(
+    "the consensus protocol was not changed, because these members run an older version of Synod \
+     or are unreachable: {}. Upgrade, start or remove them, and try again",
+    self.names()
+)]
+pub struct UnconfirmedMembers(pub Vec<Member>);
+
+impl UnconfirmedMembers {
+    /// A member that has never started has no name.
+    fn names(&self) -> String {
+        let name = |m: &Member| if m.name.is_empty() { m.id.to_string() } else { m.name.clone() };
+        self.0.iter().map(name).collect::<Vec<_>>().join(", ")
+    }
 }
 
 /// How long a lease has left.

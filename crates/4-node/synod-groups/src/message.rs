@@ -8,7 +8,7 @@ use synod_base::{
     wire,
 };
 use synod_consensus::Membership;
-use synod_request::groups::{Call, CallResult, ConsensusProtocol, PartitionKind};
+use synod_request::groups::{Call, CallResult, PartitionKind};
 
 /// The first byte of a host's frame, where the coordination group's frames have their group ID.
 pub const HOST_FRAME_TAG: u8 = 0;
@@ -16,7 +16,7 @@ pub const HOST_FRAME_TAG: u8 = 0;
 /// The format version of this host's messages.
 pub(crate) const VERSION: u64 = 3;
 
-/// This version knows neither `Call::Create` nor `Message::TypedChunk`, and announces no version.
+/// This version knows neither partition kinds nor Paxos, and announces no version.
 pub(crate) const VERSION_WITHOUT_KINDS: u64 = 2;
 
 /// The version is sent as a `ChunkAck` of this transfer. No transfer has that number, so version 2
@@ -70,7 +70,6 @@ pub(crate) enum Message {
     },
     TypedChunk {
         kind: Option<PartitionKind>,
-        protocol: ConsensusProtocol,
         chunk: SnapshotChunk,
     },
 }
@@ -93,7 +92,7 @@ wire!(struct FrameHeader { start_number, has_replicas, is_stopping });
 wire!(enum Message {
     0 => Consensus { group, body }, 1 => Quiesce { group, term, commit }, 2 => NoReplica(group),
     3 => Call { id, start_number, call }, 4 => Answer { id, result }, 5 => Chunk(chunk),
-    6 => ChunkAck { transfer, next }, 7 => TypedChunk { kind, protocol, chunk },
+    6 => ChunkAck { transfer, next }, 7 => TypedChunk { kind, chunk },
 });
 wire!(struct SnapshotChunk {
     group, transfer, sequence, term, applied, membership, pairs, is_last

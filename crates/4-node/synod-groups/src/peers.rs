@@ -67,6 +67,11 @@ impl Peers {
         self.alive.get(&node).is_some_and(|peer| peer.version > VERSION_WITHOUT_KINDS)
     }
 
+    /// Paxos came with the same version as kinds. False for a peer that is not alive.
+    pub fn knows_paxos(&self, node: NodeId) -> bool {
+        node == self.me || self.knows_kinds(node)
+    }
+
     pub fn has_replicas(&self, node: NodeId) -> bool {
         self.alive.get(&node).is_some_and(|peer| peer.header.has_replicas)
     }

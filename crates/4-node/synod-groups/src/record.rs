@@ -10,7 +10,7 @@ use synod_base::{
     DecodeError, Decoder, Encoder, GroupId, HardState, LogIndex, LogStart, Wire, wire,
 };
 use synod_consensus::Membership;
-use synod_request::groups::{ConsensusProtocol, PartitionKind};
+use synod_request::groups::PartitionKind;
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 /// The key prefix of one replica's state. A node never reuses a number.
@@ -27,7 +27,6 @@ pub(crate) enum Record {
 pub(crate) struct ReplicaRecord {
     /// `None` until the kind of a group of format version 2 has been inferred.
     pub kind: Option<PartitionKind>,
-    pub protocol: ConsensusProtocol,
     pub prefix: StatePrefix,
     /// The position at which it was created or received. Only this one may be ahead of the WAL.
     pub installed: LogStart,
@@ -35,7 +34,7 @@ pub(crate) struct ReplicaRecord {
     pub vote: HardState,
     /// The state contains all entries up to here.
     pub applied: LogStart,
-    /// As of `applied`.
+    /// As of `applied`. It includes the consensus protocol.
     pub membership: Membership,
 }
 
@@ -48,7 +47,7 @@ pub(crate) struct Tombstone {
 }
 
 wire!(struct StatePrefix { 0 });
-wire!(struct ReplicaRecord { kind, protocol, prefix, installed, vote, applied, membership });
+wire!(struct ReplicaRecord { kind, prefix, installed, vote, applied, membership });
 wire!(struct Tombstone { index, vote });
 
 const REPLICA_WITHOUT_KIND: u8 = 0;
@@ -64,7 +63,6 @@ impl Record {
         match input.u8("Record")? {
             REPLICA_WITHOUT_KIND => Ok(Record::Replica(ReplicaRecord {
                 kind: None,
-                protocol: ConsensusProtocol::Raft,
                 prefix: Wire::take(input)?,
                 installed: Wire::take(input)?,
                 vote: Wire::take(input)?,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synod_base::disk::VirtualDisk;
 use synod_base::{ClusterId, Decoder, GroupId, Instant, LogStart, NodeId, Wire};
 use synod_request::RequestToken;
-use synod_request::groups::ConsensusProtocol::Raft;
+use synod_request::groups::ConsensusProtocol::{Paxos, Raft};
 use synod_request::groups::{Call, CallError, CallResult, LeaderCall, Outcome, PartitionKind};
 use synod_request::rows::{Command, Span, Txn};
 use synod_resp::partition::{self, Answer, Batch, Ticket};
@@ -280,4 +280,32 @@ fn a_peer_of_version_2_gets_only_messages_that_it_can_decode() {
         assert_eq!(typed.collect::<Vec<_>>(), [knows_kinds; 2]);
         assert_eq!(fixture.call(PEER, create(TOPIC, PEER)).is_none(), knows_kinds);
     }
+}
+
+#[test]
+fn a_partition_changes_its_protocol_and_keeps_it_across_a_restart() {
+    let mut fixture = Fixture::with(create(PartitionKind::REDIS, ME));
+    assert_eq!(fixture.increment(1).unwrap(), ":1\r\n");
+    let change = Call::Leader { group: GROUP, call: LeaderCall::SetConsensus(Paxos) };
+    assert_eq!(fixture.call(ME, change.clone()), Some(Ok(Outcome::InProgress)));
+    assert_eq!(fixture.increment(2).unwrap(), ":2\r\n");
+    assert_eq!(fixture.call(ME, change), Some(Ok(Outcome::Done)));
+    let mut fixture = fixture.restart(KINDS).unwrap();
+    assert_eq!(fixture.increment(3).unwrap(), ":3\r\n");
+    let expected = Outcome::Protocols(vec![(GROUP, Paxos)]);
+    assert_eq!(fixture.call(ME, Call::Protocols), Some(Ok(expected)));
+}
+
+#[test]
+fn paxos_is_refused_while_a_member_is_down_or_of_version_2() {
+    let mut fixture = Fixture::with(create(PartitionKind::ROWS, ME));
+    fixture.call(ME, Call::Leader { group: GROUP, call: LeaderCall::Reconfigure(vec![ME, PEER]) });
+    let change = Call::Leader { group: GROUP, call: LeaderCall::SetConsensus(Paxos) };
+    assert_eq!(fixture.call(ME, change.clone()), Some(Err(CallError::Unreachable)));
+    fixture.host.on_frame(fixture.now, PEER, vec![0, 1, 0, 0].into()).unwrap().unwrap();
+    let create = Call::Create { kind: PartitionKind::ROWS, protocol: Paxos, groups: Vec::new() };
+    for (node, call) in [(ME, change.clone()), (PEER, change), (PEER, create)] {
+        assert_eq!(fixture.call(node, call), Some(Err(CallError::OutdatedNode(PEER))));
+    }
+    assert_eq!(fixture.call(PEER, Call::Protocols), Some(Ok(Outcome::Protocols(Vec::new()))));
 }

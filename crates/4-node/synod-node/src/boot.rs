@@ -12,8 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synod_base::disk::Disk;
-use synod_base::{ClusterId, HardState, Instant, LogIndex, LogStart, NodeId, Term};
-use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, RaftCore};
+use synod_base::{
+    ClusterId, ConsensusProtocol, HardState, Instant, LogIndex, LogStart, NodeId, Term,
+};
+use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, new_core};
 pub use synod_groups::Timing;
 use synod_groups::{HostConfig, KINDS, PartitionHost, term_at};
 use synod_state::auth::Auth;
@@ -89,7 +91,7 @@ impl NodeConfig {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Start {
     /// The first start of a new cluster, with the same initial members on every node. Idempotent.
-    Bootstrap(Vec<Member>),
+    Bootstrap(Vec<Member>, ConsensusProtocol),
     /// The first start of a member that was added to a running cluster. Idempotent.
     Join,
     /// Any later start. Fails if the log is missing. A first start that crashed must be repeated as
@@ -162,7 +164,9 @@ pub fn boot(
     let applied = Applied::load(&*engine)?;
     let mut records = Vec::new();
     match start {
-        Start::Bootstrap(members) => bootstrap(&*engine, &config, members, &recovered)?,
+        Start::Bootstrap(members, protocol) => {
+            bootstrap(&*engine, &config, members, protocol, &recovered)?
+        }
         Start::Join => join(&applied, &recovered, &mut records)?,
         Start::Restart if !recovered.groups.contains_key(&COORDINATION) => {
             return Err(BootError::LogGone { applied: applied.position.index });
@@ -181,7 +185,7 @@ pub fn boot(
     wal.sync()?;
 
     let log_start = group.start.index;
-    let core = RaftCore::new(CoreStart {
+    let core = new_core(CoreStart {
         node: config.node,
         seed: config.seed,
         hard_state: group.hard_state,
@@ -197,7 +201,6 @@ pub fn boot(
     })?;
     let kv = Kv::open(Arc::clone(&engine))?;
     let auth = Auth::open(&*engine)?;
-    let core = Box::new(core);
     let parts = NodeParts { config, start_number, core, engine, kv, auth, applied, log_start };
     let mut node = Node::new(parts, groups, now);
     node.on_log_bytes(wal.disk_bytes());
@@ -208,6 +211,7 @@ fn bootstrap(
     engine: &dyn Engine,
     config: &NodeConfig,
     members: Vec<Member>,
+    protocol: ConsensusProtocol,
     recovered: &Recovered,
 ) -> Result<(), BootError> {
     if recovered.groups.contains_key(&COORDINATION) {
@@ -222,7 +226,8 @@ fn bootstrap(
         return Err(BootError::NotAMember);
     }
     let members: BTreeMap<NodeId, Member> = members.into_iter().map(|m| (m.id, m)).collect();
-    let membership = Membership::of_voters(members.keys().copied().collect());
+    let membership =
+        Membership::of_voters(members.keys().copied().collect()).with_protocol(protocol);
     let applied = Applied { position: BOOTSTRAP, membership, members };
     let mut batch = WriteBatch::default();
     applied.save_position(&mut batch);

@@ -3,8 +3,7 @@
 
 use bytes::Bytes;
 use synod_base::{DecodeError, Decoder, Encoder, LeaseId, NodeId, ProposalId, Term};
-use synod_consensus::raft;
-pub use synod_consensus::raft::Heartbeat;
+pub use synod_consensus::Heartbeat;
 
 use crate::request::RequestError;
 
@@ -94,7 +93,9 @@ const REFUSALS: [RequestError; 9] = [
 #[must_use]
 pub fn heartbeat(frame: &[u8]) -> Option<Heartbeat> {
     match frame {
-        [group, 0, body @ ..] if u32::from(*group) == COORDINATION.0 => raft::heartbeat(body),
+        [group, 0, body @ ..] if u32::from(*group) == COORDINATION.0 => {
+            synod_consensus::heartbeat(body)
+        }
         _ => None,
     }
 }

@@ -70,7 +70,7 @@ impl Node {
     ) -> Result<(), AuthRefusal> {
         let (auth, who) = (&self.state.auth, self.identities.of(token));
         match request {
-            Request::Status => auth.check_known(who),
+            Request::Status | Request::Consensus => auth.check_known(who),
             Request::LeaseKeepAlive { id } => {
                 auth.check_lease(who, *id, Access::Write, &self.state.kv)
             }
@@ -88,6 +88,7 @@ impl Node {
             | Request::MemberUpdate { .. }
             | Request::MemberPromote { .. }
             | Request::MoveLeader { .. }
+            | Request::SetConsensus(_)
             | Request::ChangeAuth(_)
             | Request::Groups { .. }
             | Request::AskAuth(_) => Ok(()),

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
-use synod_base::{DecodeError, Decoder, Encoder, NodeId, ProposalId};
+use synod_base::{ConsensusProtocol, DecodeError, Decoder, Encoder, NodeId, ProposalId, Wire};
 use synod_state::auth::{AuthCommand, Identity};
 use synod_state::kv::Command;
 
@@ -39,6 +39,8 @@ pub enum ChangeOp {
     Remove(NodeId),
     /// A learner becomes a voter.
     Promote(NodeId),
+    /// Older versions cannot decode it (`protocol_change.rs`).
+    SetProtocol(ConsensusProtocol),
 }
 
 impl ChangeOp {
@@ -55,6 +57,7 @@ impl ChangeOp {
             ChangeOp::Promote(node) => {
                 out.u8(2).u64(node.0);
             }
+            ChangeOp::SetProtocol(protocol) => protocol.put(out.u8(3)),
         }
     }
 
@@ -64,6 +67,7 @@ impl ChangeOp {
             0 => ChangeOp::Add(Member::decode(input)?),
             1 => ChangeOp::Remove(NodeId(input.u64("member")?)),
             2 => ChangeOp::Promote(NodeId(input.u64("member")?)),
+            3 => ChangeOp::SetProtocol(Wire::take(input)?),
             v => return Err(DecodeError::Invalid { what: "change kind", value: u64::from(v) }),
         })
     }

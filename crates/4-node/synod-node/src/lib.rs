@@ -21,6 +21,7 @@ mod membership_gate;
 pub mod meta;
 pub mod node;
 mod proposals;
+mod protocol_change;
 mod queue;
 mod ranges;
 mod requests;

@@ -64,8 +64,19 @@ impl Node {
                 return self.consensus.proposals.push(token, deadline, item, None);
             }
             Request::MoveLeader { to } => return self.move_leader(deadline, token, to),
+            Request::SetConsensus(protocol) => return self.change_protocol(token, protocol),
             _ => return Err(RequestError::MemberNotFound),
         };
+        self.submit_change(deadline, token, op)
+    }
+
+    /// Validates a change, and proposes it or forwards it to the leader.
+    pub(crate) fn submit_change(
+        &mut self,
+        deadline: Instant,
+        token: RequestToken,
+        op: ChangeOp,
+    ) -> Result<(), RequestError> {
         self.check_change(&op)?;
         self.check_steady(&op)?;
         let leads = self.consensus.view.role == Role::Leader;
@@ -108,6 +119,7 @@ impl Node {
             ChangeOp::Add(member) => MemberChange::AddVoter(member.id),
             ChangeOp::Promote(node) => MemberChange::AddVoter(*node),
             ChangeOp::Remove(node) => MemberChange::Remove(*node),
+            ChangeOp::SetProtocol(protocol) => MemberChange::SetProtocol(*protocol),
         };
         let mut context = Encoder::new();
         encode_proposal_id(id, &mut context);
@@ -227,7 +239,10 @@ impl Node {
         if let Some((id, subject)) = finished
             && let Some(token) = self.consensus.proposals.finish(id)
         {
-            let response = Response::Members { members: self.members(), subject };
+            let response = match change.changes[..] {
+                [MemberChange::SetProtocol(protocol)] => Response::Consensus(protocol),
+                _ => Response::Members { members: self.members(), subject },
+            };
             self.reply(token, Ok((self.header(), response)));
         }
         let me = self.config.node;
@@ -309,6 +324,7 @@ impl Node {
                 }
                 self.check_caught_up(*node)
             }
+            ChangeOp::SetProtocol(_) => Ok(()),
         }
     }
 
@@ -330,7 +346,7 @@ impl Node {
                 let is_there = *node == self.config.node || self.io.connected.contains_key(node);
                 !voters.contains(node) || !is_there || steady > voters.len().div_ceil(2)
             }
-            ChangeOp::Promote(_) => true,
+            ChangeOp::Promote(_) | ChangeOp::SetProtocol(_) => true,
         };
         if is_steady { Ok(()) } else { Err(RequestError::Unsteady) }
     }
@@ -399,6 +415,7 @@ impl Node {
                 Some(member)
             }
             ChangeOp::Remove(node) => self.state.applied.members.remove(&node),
+            ChangeOp::SetProtocol(_) => None,
             ChangeOp::Promote(node) => {
                 let member = self.state.applied.members.get_mut(&node)?;
                 member.is_learner = false;

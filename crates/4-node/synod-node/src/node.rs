@@ -43,6 +43,7 @@ use crate::membership::LeaderTransfer;
 use crate::membership_gate::HeldOutput;
 use crate::meta::Applied;
 use crate::proposals::Proposals;
+use crate::protocol_change::VersionPoll;
 use crate::ranges::Ranges;
 use crate::request::{Header, NodeStatus, Reply, RequestError, RequestToken, Response};
 use crate::requests::Read;
@@ -155,6 +156,7 @@ pub(crate) struct ConsensusState {
     pub deferred_removal: Option<(ProposalId, NodeId, Instant)>,
     /// Clients that wait until another member leads.
     pub leader_transfers: Vec<LeaderTransfer>,
+    pub version_poll: Option<VersionPoll>,
 
     /// Snapshots being sent, by follower.
     pub outgoing: BTreeMap<NodeId, Outgoing>,
@@ -251,6 +253,7 @@ impl Node {
             own_removal: None,
             deferred_removal: None,
             leader_transfers: Vec::new(),
+            version_poll: None,
             outgoing: BTreeMap::new(),
             incoming: None,
             pending_install: None,
@@ -301,6 +304,7 @@ impl Node {
             Frame::Propose { term, items } => self.on_forwarded(from, term, items),
             Frame::Refuse { items } => {
                 self.on_disk_report(from, &items);
+                self.on_version_poll(from, &items);
                 self.on_refused(items);
             }
             Frame::LeaseRequest { query, op } => self.on_lease_request(now, from, query, op),
@@ -549,6 +553,7 @@ impl Node {
         let end_of_time = Instant::from_nanos(u64::MAX);
         let tokens = self.consensus.proposals.take_all().into_iter();
         let tokens = tokens.chain(self.consensus.lease_queries.take_all());
+        let tokens = tokens.chain(self.consensus.version_poll.take().map(|poll| poll.token));
         let tokens = tokens.chain(self.take_overdue_hashes(end_of_time));
         let tokens = tokens.chain(self.take_overdue_ranges(end_of_time));
         let tokens = tokens.chain(self.take_held_tokens());

@@ -152,6 +152,11 @@ impl Node {
                 let status = Response::Status(self.status());
                 self.reply(token, Ok((self.header(), status)));
             }
+            Request::Consensus => {
+                let protocol = Response::Consensus(self.consensus.core.protocol());
+                self.reply(token, Ok((self.header(), protocol)));
+            }
+            Request::SetConsensus(_) => self.read(deadline, Read::Change(token, request), true)?,
             Request::DisarmQuota => {
                 let before = Response::Status(self.status());
                 self.io.quota_alarm = false;

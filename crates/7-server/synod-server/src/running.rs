@@ -369,7 +369,11 @@ pub(crate) fn found_cluster(options: &ServerOptions, own_urls: Vec<String>) -> O
         peer_urls: own_urls,
         stage: Stage::Starting,
     };
-    Origin { identity, start: Start::Bootstrap(members.clone()), known: members }
+    Origin {
+        identity,
+        start: Start::Bootstrap(members.clone(), synod_base::ConsensusProtocol::Raft),
+        known: members,
+    }
 }
 
 fn open_engine(

@@ -9,13 +9,14 @@ use std::sync::mpsc;
 use std::thread;
 
 use crate::history::Violation;
-use crate::run::{Kind, Report, run};
+use crate::run::{Consensus, Kind, Report, run};
 
 /// What to run.
 #[derive(Clone, Debug)]
 pub struct SimArgs {
     /// Who uses the clusters.
     pub kind: Kind,
+    pub consensus: Consensus,
     /// How many seeds.
     pub seeds: u64,
     /// The first of them; the others follow.
@@ -42,7 +43,7 @@ pub fn run_seeds(args: &SimArgs) -> i32 {
     let mut simulated = 0.0;
     let mut violations = 0;
     let mut seeds = 0;
-    if !is_deterministic(args.kind, args.first) {
+    if !is_deterministic(args, args.first) {
         violations += 1;
     }
     in_order(args, |report| {
@@ -72,7 +73,7 @@ pub fn run_seeds(args: &SimArgs) -> i32 {
 /// Runs one seed per core at a time, and passes the reports to `on_report` in seed order until it asks to
 /// stop.
 fn in_order(args: &SimArgs, mut on_report: impl FnMut(Report) -> bool) {
-    let SimArgs { kind, first, seeds, .. } = *args;
+    let SimArgs { first, seeds, .. } = *args;
     let next = AtomicU64::new(first);
     let threads = thread::available_parallelism().map_or(1, |threads| threads.get() as u64);
     thread::scope(|scope| {
@@ -83,7 +84,7 @@ fn in_order(args: &SimArgs, mut on_report: impl FnMut(Report) -> bool) {
                 let seeds =
                     || Some(next.fetch_add(1, Relaxed)).filter(|seed| *seed < first + seeds);
                 while let Some(seed) = seeds() {
-                    if ended.send(run_or_panic(kind, seed)).is_err() {
+                    if ended.send(run_or_panic(args, seed)).is_err() {
                         break;
                     }
                 }
@@ -105,8 +106,8 @@ fn in_order(args: &SimArgs, mut on_report: impl FnMut(Report) -> bool) {
 }
 
 /// Runs a seed. A panic becomes a violation, so later seeds still run.
-fn run_or_panic(kind: Kind, seed: u64) -> Report {
-    std::panic::catch_unwind(|| run(kind, seed)).unwrap_or_else(|cause| {
+fn run_or_panic(args: &SimArgs, seed: u64) -> Report {
+    std::panic::catch_unwind(|| run(args.kind, args.consensus, seed)).unwrap_or_else(|cause| {
         let words = cause.downcast_ref::<String>().map(String::as_str);
         let words = words.or_else(|| cause.downcast_ref::<&str>().copied());
         let what = words.unwrap_or("with a cause that is no text").to_owned();
@@ -116,10 +117,10 @@ fn run_or_panic(kind: Kind, seed: u64) -> Report {
 }
 
 /// Runs one seed twice and compares the traces. Replaying a failure depends on their being equal.
-fn is_deterministic(kind: Kind, seed: u64) -> bool {
+fn is_deterministic(args: &SimArgs, seed: u64) -> bool {
     let (first, second) = thread::scope(|scope| {
-        let first = scope.spawn(|| run_or_panic(kind, seed));
-        (run_or_panic(kind, seed), first.join().expect("a panic is a report"))
+        let first = scope.spawn(|| run_or_panic(args, seed));
+        (run_or_panic(args, seed), first.join().expect("a panic is a report"))
     });
     let same = first.trace == second.trace && first.counters == second.counters;
     if same {
@@ -152,7 +153,14 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Tables => " --tables",
             Kind::Redis => " --redis",
         };
+        let consensus = match args.consensus {
+            Consensus::Raft => "",
+            Consensus::Paxos => " --consensus paxos",
+            Consensus::Changing => " --consensus changing",
+        };
         let seed = report.seed;
-        println!("sim: replay with: cargo xtask sim{users} --seeds 1 --first {seed} --verbose");
+        println!(
+            "sim: replay with: cargo xtask sim{users}{consensus} --seeds 1 --first {seed} --verbose"
+        );
     }
 }

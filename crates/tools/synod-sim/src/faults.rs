@@ -49,11 +49,13 @@ pub enum Fault {
     EngineFull,
     /// Syncs take up to a hundred times as long for a while.
     SlowDisk,
+    /// Only the links of one host work, and its link to the leader does not.
+    Hub,
 }
 
 impl Fault {
     /// All of them.
-    pub const ALL: [Fault; 14] = [
+    pub const ALL: [Fault; 15] = [
         Fault::Partition,
         Fault::Isolation,
         Fault::OneWay,
@@ -68,6 +70,7 @@ impl Fault {
         Fault::DiskFull,
         Fault::EngineFull,
         Fault::SlowDisk,
+        Fault::Hub,
     ];
 
     /// Its name in the summary.
@@ -88,6 +91,7 @@ impl Fault {
             Fault::DiskFull => "disk_full",
             Fault::EngineFull => "engine_full",
             Fault::SlowDisk => "slow_disk",
+            Fault::Hub => "hub",
         }
     }
 }
@@ -119,8 +123,8 @@ pub struct FaultPlan {
 impl FaultPlan {
     /// Draws a mix.
     #[must_use]
-    pub fn new(mut rng: Rng) -> Self {
-        let mut enabled: Vec<Fault> = Fault::ALL.into_iter().filter(|_| rng.u8(..) < 100).collect();
+    pub fn new(mut rng: Rng, faults: impl Iterator<Item = Fault>) -> Self {
+        let mut enabled: Vec<Fault> = faults.filter(|_| rng.u8(..) < 100).collect();
         if enabled.is_empty() {
             enabled.push(Fault::PowerLoss);
         }
@@ -144,6 +148,13 @@ impl FaultPlan {
         match fault {
             Fault::Partition => self.partition(world, &hosts),
             Fault::Isolation => isolate(world, &hosts, leader.unwrap_or(victim)),
+            Fault::Hub => {
+                let spokes: Vec<NodeId> =
+                    hosts.iter().copied().filter(|id| *id != victim).collect();
+                for spoke in &spokes {
+                    isolate(world, if leader == Some(*spoke) { &hosts } else { &spokes }, *spoke);
+                }
+            }
             Fault::OneWay => {
                 for other in hosts.iter().filter(|id| **id != victim) {
                     if self.rng.bool() {

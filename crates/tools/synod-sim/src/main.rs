@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use synod_sim::cli::{SimArgs, run_seeds};
-use synod_sim::run::Kind;
+use synod_sim::run::{Consensus, Kind};
 
 /// Simulate one cluster per seed under faults, and check every guarantee.
 ///
@@ -36,6 +36,9 @@ struct Arguments {
     /// Workload: Redis clients with registers, counters, a queue, transfers, listings and a lock.
     #[arg(long, group = "workload")]
     redis: bool,
+    /// The consensus protocol of all groups.
+    #[arg(long, value_enum, default_value_t)]
+    consensus: Consensus,
     /// Print one line per seed.
     #[arg(long)]
     verbose: bool,
@@ -53,12 +56,12 @@ fn main() -> ExitCode {
         Arguments { redis: true, .. } => Kind::Redis,
         _ => Kind::Keys,
     };
-    let Arguments { seeds, first, verbose, until_failure, .. } = arguments;
+    let Arguments { consensus, seeds, first, verbose, until_failure, .. } = arguments;
     if first.checked_add(seeds).is_none() {
         eprintln!("sim: --first {first} plus {seeds} seeds overflows; use a smaller first seed");
         return ExitCode::from(2);
     }
-    match run_seeds(&SimArgs { kind, seeds, first, verbose, until_failure }) {
+    match run_seeds(&SimArgs { kind, consensus, seeds, first, verbose, until_failure }) {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
     }

@@ -3,6 +3,7 @@
 //!
 //! This file has the event loop. Each kind of actor has a module in `run/`.
 
+mod consensus;
 mod jobs;
 mod kv_clients;
 mod lease_holders;
@@ -29,6 +30,8 @@ use crate::host::{Clock, Host, members};
 use crate::network::LinkQuality;
 use crate::world::{World, WorldOutput};
 
+pub use consensus::Consensus;
+use consensus::ProtocolChanges;
 use jobs::{JobAlarm, Jobs};
 use kv_clients::KvClient;
 use lease_holders::LeaseHolder;
@@ -86,6 +89,7 @@ enum Alarm {
     Programs(ProgramAlarm),
     Tables,
     RemoveHost(NodeId),
+    ProtocolChange,
     Fault,
     Recovery(Recovery),
 }
@@ -104,6 +108,8 @@ struct Run {
     programs: Programs,
     tables: Tables,
     kind: Kind,
+    consensus: Consensus,
+    protocol_changes: ProtocolChanges,
     /// Each host's log is compacted above so many bytes.
     retention: usize,
     operations: Vec<Operation>,
@@ -133,8 +139,8 @@ pub enum Kind {
 
 /// Runs one seed from beginning to end.
 #[must_use]
-pub fn run(kind: Kind, seed: u64) -> Report {
-    let mut run = Run::new(kind, seed);
+pub fn run(kind: Kind, consensus: Consensus, seed: u64) -> Report {
+    let mut run = Run::new(kind, consensus, seed);
     run.start();
     run.until(run.heal_at);
     run.heal();
@@ -145,7 +151,7 @@ pub fn run(kind: Kind, seed: u64) -> Report {
 }
 
 impl Run {
-    fn new(kind: Kind, seed: u64) -> Self {
+    fn new(kind: Kind, consensus: Consensus, seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         let mut world = World::new(&mut rng, LinkQuality::HEALTHY);
         // Partitions need nodes to move to.
@@ -155,12 +161,12 @@ impl Run {
         let retention = [2_000, 20_000, 1 << 30][rng.usize(..3)];
         for member in members(count) {
             let clock = random_clock(&mut rng);
-            let first_start = Start::Bootstrap(members(count));
+            let first_start = Start::Bootstrap(members(count), consensus.initial(seed));
             let host = Host::new(member.id, rng.u64(..), clock, first_start, retention);
             world.hosts.insert(member.id, host);
         }
         let heal_at = rng.u64(10_000..30_000) * MILLIS;
-        let plan = FaultPlan::new(rng.fork());
+        let plan = FaultPlan::new(rng.fork(), consensus.faults());
         let left = match kind {
             Kind::Keys => 0,
             Kind::Jobs => TASK_RETRY_WINDOW,
@@ -179,6 +185,8 @@ impl Run {
             programs: Programs::default(),
             tables: Tables::default(),
             kind,
+            consensus,
+            protocol_changes: ProtocolChanges::default(),
             retention,
             operations: Vec::new(),
             applied: Applied::default(),
@@ -208,6 +216,7 @@ impl Run {
             Kind::Programs => self.add_programs(),
             Kind::Tables | Kind::Redis => self.tables_tick(),
         }
+        self.change_protocol();
         let at = self.plan.next_at(0);
         self.alarm_at(at, Alarm::Fault);
     }
@@ -251,7 +260,10 @@ impl Run {
                 }
             }
             WorldOutput::Answer(host, token, answer) => self.on_answer(host, token, answer),
-            WorldOutput::Reply(host, token, reply) => self.on_table_reply(host, token, *reply),
+            WorldOutput::Reply(host, token, reply) => {
+                self.protocol_changes.on_reply(token, &reply);
+                self.on_table_reply(host, token, *reply);
+            }
             WorldOutput::Watch { host, stream, message, bytes } => {
                 if !self.on_program_watch(host, stream, &message, bytes)
                     && !self.on_job_watch(host, stream, &message, bytes)
@@ -285,6 +297,7 @@ impl Run {
                 self.world.remove_host(host);
                 self.disconnect_all(host);
             }
+            Alarm::ProtocolChange => self.change_protocol(),
             Alarm::Fault => self.inject_fault(),
             Alarm::Recovery(recovery) => {
                 if let Some(host) = recovery.apply(&mut self.world) {

@@ -1,11 +1,11 @@
 //! A few seeds in every test run; `cargo xtask sim` runs as many as one likes.
 
-use crate::run::{Kind, run};
+use crate::run::{Consensus, Kind, run};
 
 #[test]
 fn a_few_seeds_keep_every_promise() {
     for seed in 1..=4 {
-        let report = run(Kind::Keys, seed);
+        let report = run(Kind::Keys, Consensus::Raft, seed);
         assert_eq!(report.violations, [], "cargo xtask sim --seeds 1 --first {seed} --verbose");
         assert!(report.counters["answered"] > 100, "seed {seed} hardly did anything");
     }
@@ -13,16 +13,16 @@ fn a_few_seeds_keep_every_promise() {
 
 #[test]
 fn seeds_that_broke_a_promise_once_keep_it() {
-    let report = run(Kind::Keys, 196_510_578);
+    let report = run(Kind::Keys, Consensus::Raft, 196_510_578);
     assert_eq!(report.violations, [], "cargo xtask sim --seeds 1 --first 196510578 --verbose");
 }
 
 #[test]
 fn a_seed_run_twice_gives_the_same_trace() {
     for kind in [Kind::Keys, Kind::Jobs, Kind::Programs, Kind::Tables, Kind::Redis] {
-        let (first, second) = (run(kind, 5), run(kind, 5));
+        let (first, second) = (run(kind, Consensus::Raft, 5), run(kind, Consensus::Raft, 5));
         assert_eq!((first.trace, first.counters), (second.trace, second.counters), "{kind:?}");
-        assert_ne!(first.trace, run(kind, 6).trace);
+        assert_ne!(first.trace, run(kind, Consensus::Raft, 6).trace);
     }
 }
 
@@ -30,7 +30,7 @@ fn a_seed_run_twice_gives_the_same_trace() {
 fn jobs_of_a_few_seeds_end_as_they_should() {
     let mut done = 0;
     for seed in 1..=4 {
-        let report = run(Kind::Jobs, seed);
+        let report = run(Kind::Jobs, Consensus::Raft, seed);
         let replay = format!("cargo xtask sim --jobs --seeds 1 --first {seed} --verbose");
         assert_eq!(report.violations, [], "{replay}");
         done += report.counters["jobs_done"];

@@ -75,6 +75,9 @@ impl PartitionHost {
             self.serve(now, id, call)?;
         } else if let Some(start_number) = self.peers.callable(node) {
             match self.for_version_of(node, call) {
+                Ok(Call::Protocols) if !self.peers.knows_paxos(node) => {
+                    self.calls.finish(counter, Ok(Outcome::Protocols(Vec::new())));
+                }
                 Ok(call) => self.out.send(node, Message::Call { id, start_number, call }),
                 Err(error) => self.calls.finish(counter, Err(error)),
             }
@@ -93,8 +96,14 @@ impl PartitionHost {
     /// The call in a form that the peer understands.
     fn for_version_of(&self, peer: NodeId, call: Call) -> Result<Call, CallError> {
         match call {
-            Call::Create { kind, protocol, groups } if !self.peers.knows_kinds(peer) => {
-                let is_inferable = inference::is_inferable(Some(kind), protocol);
+            Call::Create { protocol: ConsensusProtocol::Paxos, .. }
+            | Call::Leader { call: LeaderCall::SetConsensus(_), .. }
+                if !self.peers.knows_paxos(peer) =>
+            {
+                Err(CallError::OutdatedNode(peer))
+            }
+            Call::Create { kind, groups, .. } if !self.peers.knows_kinds(peer) => {
+                let is_inferable = inference::is_inferable(Some(kind));
                 is_inferable.then_some(Call::CreateUntyped(groups)).ok_or(CallError::Malformed)
             }
             call => Ok(call),
@@ -116,6 +125,12 @@ impl PartitionHost {
                 Some(self.create(None, ConsensusProtocol::Raft, groups)?)
             }
             Call::Remove(groups) => return self.remove((id, groups)),
+            Call::Protocols => {
+                let all =
+                    self.replicas.iter().map(|(id, one)| (*id, one.membership.epoch.protocol));
+                let others = all.filter(|(_, protocol)| *protocol != ConsensusProtocol::Raft);
+                Some(Ok(Outcome::Protocols(others.collect())))
+            }
             Call::HostReport => Some(Ok(Outcome::HostReport(self.host_report()))),
             // The node answers that before it comes here.
             Call::ClusterView => Some(Err(CallError::Malformed)),
@@ -166,6 +181,9 @@ impl PartitionHost {
                 Err(CallError::Malformed)
             }
             LeaderCall::Reconfigure(voters) => Ok(Some(replica.reconfigure(&voters, &self.peers))),
+            LeaderCall::SetConsensus(protocol) => {
+                replica.set_protocol(protocol, &self.peers).map(Some)
+            }
         }
     }
 }

@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use synod_base::{GroupId, HardState, LogIndex, LogStart, NodeId, ProposalId, Term};
-use synod_consensus::{Core, CoreStart, CoreStartError, CoreTicks, Membership, RaftCore};
+use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, new_core};
 use synod_request::groups::{CallError, CallResult, ConsensusProtocol, Outcome, PartitionKind};
 use synod_storage::engine::{EngineError, Scope, WriteBatch};
 use synod_storage::wal::{LogRecord, RecoveredGroup};
@@ -83,7 +83,7 @@ impl PartitionHost {
     ) -> Result<CallResult, StopReason> {
         for (group, voters) in groups {
             let is_first_leader = voters.first() == Some(&self.config.node);
-            let membership = Membership::of_voters(voters);
+            let membership = Membership::of_voters(voters).with_protocol(protocol);
             if !self.can_host(group, kind, &membership) {
                 return Ok(Err(CallError::Malformed));
             }
@@ -92,15 +92,8 @@ impl PartitionHost {
             }
             let (prefix, applied) = (StatePrefix(self.next_number()), INITIAL_POSITION);
             let vote = HardState { term: applied.term, voted_for: NodeId::NONE };
-            let record = ReplicaRecord {
-                kind,
-                protocol,
-                prefix,
-                installed: applied,
-                vote,
-                applied,
-                membership,
-            };
+            let record =
+                ReplicaRecord { kind, prefix, installed: applied, vote, applied, membership };
             if !self.install(group, record)? {
                 return Ok(Err(CallError::DiskFull));
             }
@@ -256,9 +249,7 @@ impl PartitionHost {
             applied: record.applied.index,
             ticks: CoreTicks { heartbeat: timing.heartbeat_ticks, election: timing.election_ticks },
         };
-        let core: Box<dyn Core + Send> = match record.protocol {
-            ConsensusProtocol::Raft => Box::new(RaftCore::new(start)?),
-        };
+        let core = new_core(start)?;
         let kind = self.kind_of(group, &record)?;
         record.kind = kind.map(|kind| kind.id);
         let kind = kind.unwrap_or(inference::WHILE_UNKNOWN);

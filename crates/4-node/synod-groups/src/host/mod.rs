@@ -21,7 +21,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::{DecodeError, GroupId, Instant, NodeId};
-use synod_request::groups::ConsensusProtocol;
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
 use crate::config::HostConfig;
@@ -154,11 +153,9 @@ impl PartitionHost {
                     self.calls.finish(id.counter, result);
                 }
             }
-            Message::Chunk(chunk) => {
-                self.on_chunk(now, from, None, ConsensusProtocol::Raft, chunk)?
-            }
-            Message::TypedChunk { kind, protocol, chunk } => {
-                self.on_chunk(now, from, kind, protocol, chunk)?;
+            Message::Chunk(chunk) => self.on_chunk(now, from, None, chunk)?,
+            Message::TypedChunk { kind, chunk } => {
+                self.on_chunk(now, from, kind, chunk)?;
             }
             Message::ChunkAck { transfer, next } => self.on_chunk_ack(transfer, next)?,
         }

@@ -7,8 +7,7 @@
 
 use bytes::Bytes;
 use synod_base::{GroupId, LogIndex, NodeId, Term};
-use synod_consensus::raft::{self, Heartbeat};
-use synod_consensus::{Role, StepError};
+use synod_consensus::{Heartbeat, Role, StepError};
 
 use super::PartitionHost;
 use super::lifecycle::INITIAL_POSITION;
@@ -85,7 +84,7 @@ impl PartitionHost {
             return Ok(());
         };
         replica.thrifty.on_message(from);
-        let heartbeat = raft::heartbeat(&body);
+        let heartbeat = synod_consensus::heartbeat(&body);
         if replica.is_backlogged() && heartbeat.is_none() && from == replica.core.status().leader {
             // Backpressure: the leader sends these entries again.
             return Ok(());

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::{GroupId, HardState, Instant, NodeId};
-use synod_request::groups::{ConsensusProtocol, PartitionKind};
+use synod_request::groups::PartitionKind;
 use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
 
 use super::{PartitionHost, had_space};
@@ -68,11 +68,11 @@ impl PartitionHost {
                 failed.push(*transfer);
             } else if outgoing.send_at <= now {
                 (outgoing.attempts, outgoing.send_at) = (outgoing.attempts + 1, now + RESEND_AFTER);
-                let ReplicaRecord { kind, protocol, .. } = outgoing.record;
+                let kind = outgoing.record.kind;
                 let chunk = outgoing.chunk.clone();
                 if self.peers.knows_kinds(outgoing.to) {
-                    self.out.send(outgoing.to, Message::TypedChunk { kind, protocol, chunk });
-                } else if inference::is_inferable(kind, protocol) {
+                    self.out.send(outgoing.to, Message::TypedChunk { kind, chunk });
+                } else if inference::is_inferable(kind) && chunk.membership.epoch.is_original() {
                     self.out.send(outgoing.to, Message::Chunk(chunk));
                 }
             }
@@ -146,7 +146,6 @@ impl PartitionHost {
         now: Instant,
         from: NodeId,
         kind: Option<PartitionKind>,
-        protocol: ConsensusProtocol,
         chunk: SnapshotChunk,
     ) -> Result<(), StopReason> {
         if chunk.is_last && self.is_task_running(chunk.group) {
@@ -154,7 +153,7 @@ impl PartitionHost {
             return Ok(());
         }
         let (transfer, key) = (chunk.transfer, (from, chunk.transfer));
-        let next = self.store_chunk(now, key, kind, protocol, chunk)?;
+        let next = self.store_chunk(now, key, kind, chunk)?;
         if next.is_none()
             && let Some(incoming) = self.transfers.incoming.remove(&key)
         {
@@ -170,7 +169,6 @@ impl PartitionHost {
         now: Instant,
         key: (NodeId, u64),
         kind: Option<PartitionKind>,
-        protocol: ConsensusProtocol,
         chunk: SnapshotChunk,
     ) -> Result<Option<u64>, StopReason> {
         let SnapshotChunk { group, term, applied, membership, .. } = chunk;
@@ -203,8 +201,7 @@ impl PartitionHost {
             return Ok(Some(incoming.next));
         }
         let vote = HardState { term, voted_for: NodeId::NONE };
-        let record =
-            ReplicaRecord { kind, protocol, prefix, installed: applied, vote, applied, membership };
+        let record = ReplicaRecord { kind, prefix, installed: applied, vote, applied, membership };
         if self.install(group, record)? {
             self.transfers.incoming.remove(&key);
         }

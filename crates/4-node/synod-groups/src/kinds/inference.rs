@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use synod_base::{Decoder, Wire};
 use synod_keyspace::Cells;
-use synod_request::groups::{ConsensusProtocol, LeaderCall, PartitionKind};
+use synod_request::groups::{LeaderCall, PartitionKind};
 use synod_request::rows::Command;
 use synod_storage::engine::{Engine, EngineError};
 
@@ -15,10 +15,9 @@ use crate::partition::Kind;
 
 pub(crate) const WHILE_UNKNOWN: Kind = rows::KIND;
 
-/// Whether a node of format version 2 can host such a group.
-pub(crate) fn is_inferable(kind: Option<PartitionKind>, protocol: ConsensusProtocol) -> bool {
+/// Whether a node of format version 2 can host a group of this kind.
+pub(crate) fn is_inferable(kind: Option<PartitionKind>) -> bool {
     matches!(kind, None | Some(PartitionKind::ROWS | PartitionKind::REDIS))
-        && protocol == ConsensusProtocol::Raft
 }
 
 /// The absence of Redis's head cell proves nothing: cells are flushed late and not atomically.

@@ -1,11 +1,11 @@
 //! A leader moves its group by single membership changes: add a learner, wait until it has caught up,
-//! promote it, remove an old voter.
+//! promote it, remove an old voter. A change of the consensus protocol is a membership change too.
 //!
 //! Each step depends only on the current state, so the target may change between steps.
 
 use synod_base::NodeId;
 use synod_consensus::{MemberChange, MembershipChange};
-use synod_request::groups::Outcome;
+use synod_request::groups::{CallError, ConsensusProtocol, Outcome};
 
 use super::Replica;
 use crate::peers::Peers;
@@ -13,11 +13,7 @@ use crate::peers::Peers;
 impl Replica {
     /// One step towards these voters, with the first as the leader.
     pub fn reconfigure(&mut self, wanted: &[NodeId], peers: &Peers) -> Outcome {
-        let applied = (self.applied.term, self.applied.index);
-        if applied.0 != self.core.status().term
-            || applied < self.last_change
-            || self.is_proposing_batch()
-        {
+        if !self.may_propose_change() {
             return Outcome::InProgress;
         }
         let members = self.membership.clone();
@@ -26,7 +22,8 @@ impl Replica {
         let change = if let Some(learner) = members.learners.iter().find(is_unwanted) {
             Some(MemberChange::Remove(*learner))
         } else if let Some(new) = wanted.iter().find(|node| !members.contains(**node)) {
-            Some(MemberChange::AddLearner(*new))
+            let can_host = members.epoch.is_original() || peers.knows_paxos(*new);
+            can_host.then_some(MemberChange::AddLearner(*new))
         } else if !members.learners.is_empty() {
             let ready = members.learners.iter().find(|node| self.is_caught_up(**node, peers));
             ready.map(|learner| MemberChange::AddVoter(*learner))
@@ -48,6 +45,37 @@ impl Replica {
             let _accepted = self.core.propose_change(&MembershipChange::of(vec![change]));
         }
         Outcome::InProgress
+    }
+
+    /// One step towards this protocol. A member of an older version would stop at the change's entry.
+    pub fn set_protocol(
+        &mut self,
+        protocol: ConsensusProtocol,
+        peers: &Peers,
+    ) -> Result<Outcome, CallError> {
+        if !self.may_propose_change() {
+            return Ok(Outcome::InProgress);
+        }
+        if self.membership.epoch.protocol == protocol {
+            return Ok(Outcome::Done);
+        }
+        match self.membership.all().into_iter().find(|node| !peers.knows_paxos(*node)) {
+            Some(node) if peers.is_alive(node) => Err(CallError::OutdatedNode(node)),
+            Some(_) => Err(CallError::Unreachable),
+            None => {
+                let change = MembershipChange::of(vec![MemberChange::SetProtocol(protocol)]);
+                let _accepted = self.core.propose_change(&change);
+                Ok(Outcome::InProgress)
+            }
+        }
+    }
+
+    /// Whether the applied membership is the latest, and an entry would not split a batch.
+    fn may_propose_change(&self) -> bool {
+        let applied = (self.applied.term, self.applied.index);
+        applied.0 == self.core.status().term
+            && applied >= self.last_change
+            && !self.is_proposing_batch()
     }
 
     /// Transfers to the first of these voters that has caught up. Returns whether there is one.

@@ -34,6 +34,7 @@ impl Node {
         self.detect_log_stall(now);
         self.expire_leases(now);
         self.advance_own_removal();
+        self.advance_version_poll(now);
         self.resolve_deferred_removal();
         self.report_disk(now);
         self.transfer_leader_if_full(now);

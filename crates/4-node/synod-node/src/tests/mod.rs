@@ -11,6 +11,7 @@ mod keyspace;
 mod leases;
 mod limits;
 mod membership;
+mod protocols;
 mod ranges;
 mod requests;
 mod reserved;

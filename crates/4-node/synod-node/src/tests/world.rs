@@ -94,7 +94,10 @@ impl World {
         };
         let members: Vec<Member> = (1..=count).map(member).collect();
         for member in &members {
-            world.add_host(member.id, Start::Bootstrap(members.clone()));
+            world.add_host(
+                member.id,
+                Start::Bootstrap(members.clone(), synod_base::ConsensusProtocol::Raft),
+            );
         }
         world.until("a leader", |world| world.leader().is_some());
         world.advance(Duration::from_secs(3));
@@ -267,6 +270,14 @@ impl World {
             let Some((from, to, frame)) = self.wire.pop_front() else { return };
             self.transmit(from, to, frame);
         }
+    }
+
+    /// Delivers the frames in flight, but not those that they cause.
+    pub fn deliver_one_hop(&mut self) {
+        for (from, to, frame) in std::mem::take(&mut self.wire) {
+            self.transmit(from, to, frame);
+        }
+        self.hosts.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.drive(id));
     }
 
     fn transmit(&mut self, from: NodeId, to: NodeId, frame: Bytes) {

@@ -120,7 +120,9 @@ impl RetryContext<'_> {
                     return Err(TableError::Unknown(error.to_string()));
                 }
                 CallError::DiskFull => return Err(TableError::NoRoom),
-                CallError::Malformed => return Err(TableError::Invalid(error.to_string())),
+                CallError::Malformed | CallError::OutdatedNode(_) => {
+                    return Err(TableError::Invalid(error.to_string()));
+                }
                 CallError::NotLeader(named) => {
                     search.found_replica = true;
                     search.next = Some(named).filter(|n| *n != NodeId::NONE && search.is_new(n));

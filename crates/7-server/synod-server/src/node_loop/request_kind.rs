@@ -82,6 +82,8 @@ impl RequestKind {
             Request::HashKv { .. }
             | Request::Status
             | Request::DisarmQuota
+            | Request::Consensus
+            | Request::SetConsensus(_)
             | Request::MoveLeader { .. } => RequestKind::Maintenance,
             Request::ChangeAuth(_) | Request::AskAuth(_) => RequestKind::Auth,
             Request::Groups { .. } => RequestKind::Groups,

@@ -57,6 +57,8 @@ pub fn call(request: &Request) -> Option<Call> {
         | Request::AskAuth(_)
         | Request::Status
         | Request::DisarmQuota
+        | Request::Consensus
+        | Request::SetConsensus(_)
         | Request::Groups { .. }
         | Request::MemberUpdate { .. } => None,
     }

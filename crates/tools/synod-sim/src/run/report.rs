@@ -10,7 +10,6 @@ use synod_state::kv::{Event, EventKind};
 use super::{ELECTION, Kind, LEASE_BOUND, Report, Run};
 use crate::check;
 use crate::check::leases::Watched;
-use crate::faults::Fault;
 use crate::history::{LeaseLog, Violation, WatchLog};
 use crate::host::Host;
 
@@ -68,7 +67,8 @@ impl Run {
         }
         let network = self.world.network.counts;
         let mut counters: BTreeMap<&'static str, u64> = BTreeMap::new();
-        for fault in Fault::ALL {
+        self.count_protocol_changes(&mut counters);
+        for fault in self.consensus.faults() {
             counters.insert(fault.name(), self.plan.injected.get(&fault).copied().unwrap_or(0));
         }
         let operator = self.operator.counts;

@@ -128,7 +128,8 @@ impl Run {
             tokio::task::yield_now().await;
         });
         for (host, site) in &mut self.tables.sites {
-            while let Ok(Inbound::Request(request, reply)) = site.inbox.try_recv() {
+            while let Ok(Inbound::Request(mut request, reply)) = site.inbox.try_recv() {
+                self.protocol_changes.intercept(&mut request, self.consensus.initial(self.seed));
                 self.next_number += 1;
                 let token = RequestToken(self.next_number);
                 if self.world.ask(*host, token, request) {

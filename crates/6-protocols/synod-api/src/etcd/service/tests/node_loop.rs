@@ -133,7 +133,9 @@ impl Loop {
             Request::MoveLeader { .. } => return Err(RequestError::BadTransferee),
             // Authentication is disabled.
             Request::ChangeAuth(_) | Request::AskAuth(_) => Response::Auth(AuthAnswer::Yes),
-            Request::Groups { .. } => panic!("etcd's API asks nothing of groups"),
+            Request::Groups { .. } | Request::Consensus | Request::SetConsensus(_) => {
+                panic!("etcd's API asks nothing of groups")
+            }
         };
         Ok((self.header(), response))
     }
