@@ -7,5 +7,7 @@ mod der;
 pub mod html;
 pub mod listen;
 pub mod log_limit;
+pub mod origin;
 pub mod port;
+pub mod response;
 pub mod tls;

@@ -81,23 +81,33 @@ pub fn bind_all(
     let mut sockets = Vec::new();
     for url in address::urls(urls) {
         let is_tls = tls.is_for(&url);
-        if tls.is_on() && !is_tls && wanted != Protection::None {
-            tracing::warn!(
-                "{url} does not use TLS although a certificate is configured; use https:// to \
-                 enable it"
-            );
-        }
-        let may_be_open = match wanted {
-            Protection::None => true,
-            Protection::Tls => is_tls,
-            Protection::Certificates => is_tls && tls.demands_certificates(),
-        };
-        for address in listen_addresses(&url, may_be_open)? {
+        for address in resolve_protected(&url, tls, wanted)? {
             let socket = bind(address).map_err(|source| not_bound(address, source))?;
             sockets.push(Bound { socket, is_tls });
         }
     }
     Ok(sockets)
+}
+
+/// Resolves `url`. Refuses it if other machines can reach it and it lacks the `wanted` protection.
+pub fn resolve_protected(
+    url: &str,
+    tls: &TlsOptions,
+    wanted: Protection,
+) -> Result<Vec<SocketAddr>, BindError> {
+    let is_tls = tls.is_for(url);
+    if tls.is_on() && !is_tls && wanted != Protection::None {
+        tracing::warn!(
+            "{url} does not use TLS although a certificate is configured; use https:// to \
+             enable it"
+        );
+    }
+    let may_be_open = match wanted {
+        Protection::None => true,
+        Protection::Tls => is_tls,
+        Protection::Certificates => is_tls && tls.demands_certificates(),
+    };
+    listen_addresses(url, may_be_open)
 }
 
 /// The addresses behind `host:port` or a URL; refuses what is open to other machines unless it `may_be_open`.

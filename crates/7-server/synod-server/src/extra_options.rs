@@ -2,15 +2,71 @@
 //!
 //! Programs may construct `ServerOptions` with a struct literal, so it cannot gain fields.
 
-use synod_api::consul::Datacenter;
-use synod_redis::RedisMode;
+use std::num::NonZeroUsize;
+
+use synod_protocol::{Listener, Protocol, SettingError, Settings};
+
+use crate::error::OptionsError;
+use crate::options::{ServerOptions, check_certificate, check_url};
+use crate::protocols::PROTOCOLS;
 
 /// Further settings of a server. Start from the default and assign fields.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ExtraOptions {
-    /// The datacenter's name in the Consul API and in DNS. Use the same on all nodes.
-    pub datacenter: Datacenter,
-    /// Whether Redis clients see a standalone server or a Redis Cluster.
-    pub redis_mode: RedisMode,
+    /// [`PROTOCOLS`] by default. A program may add its own.
+    pub protocols: Vec<Protocol>,
+    /// The protocols' settings. They override the fields of `ServerOptions` with the same names.
+    pub settings: Settings,
+    /// Threads that run table and Redis partitions; `None`: one per core. Capped at
+    /// [`MAX_PARTITION_THREADS`].
+    pub partition_threads: Option<NonZeroUsize>,
+}
+
+/// The upper limit of [`ExtraOptions::partition_threads`].
+pub const MAX_PARTITION_THREADS: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
+
+impl Default for ExtraOptions {
+    fn default() -> Self {
+        ExtraOptions {
+            protocols: PROTOCOLS.to_vec(),
+            settings: Settings::default(),
+            partition_threads: None,
+        }
+    }
+}
+
+impl ExtraOptions {
+    /// Sets a protocol's setting as its flag would: `set("redis-mode", "cluster")`.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), SettingError> {
+        let mut declared = self.protocols.iter().flat_map(Protocol::all_settings);
+        match declared.find(|setting| setting.name == name) {
+            Some(setting) => self.settings.set(setting, value),
+            None => Err(SettingError::UnknownName { name: name.to_owned() }),
+        }
+    }
+
+    /// The listeners of all protocols, including those without addresses.
+    pub fn listeners(&self) -> impl Iterator<Item = &'static Listener> {
+        self.protocols.iter().flat_map(|protocol| protocol.listeners)
+    }
+
+    /// Adds the protocol settings that `options` has as fields.
+    pub(crate) fn merged(self, options: &ServerOptions) -> Self {
+        ExtraOptions { settings: self.settings.or(options.protocol_settings()), ..self }
+    }
+
+    /// As `merged`, and validates the listeners' addresses without resolving them.
+    pub(crate) fn checked(self, options: &ServerOptions) -> Result<Self, OptionsError> {
+        let extra = self.merged(options);
+        for listener in extra.listeners() {
+            let urls = listener.listen_urls(&extra.settings);
+            let advertised = listener.advertised_url(&extra.settings);
+            urls.iter().chain(&advertised).try_for_each(|url| check_url(url))?;
+            if listener.uses_client_tls() {
+                check_certificate(&options.client_tls, &urls)?;
+            }
+        }
+        Ok(extra)
+    }
 }

@@ -5,17 +5,18 @@
 //! this machine.
 
 mod backup;
+mod bootstrap;
 mod cluster_naming;
 mod data_folder;
 mod engine_watch;
 mod error;
 mod extra_options;
-mod faces;
 mod listeners;
 mod metrics;
 mod node_loop;
 mod options;
 mod peer;
+mod protocols;
 mod running;
 mod server;
 mod threads;
@@ -27,16 +28,19 @@ pub use backup::{
 };
 pub use data_folder::{WalDirError, set_wal_dir};
 pub use error::{FolderError, JoinError, OptionsError, ServerError};
-pub use extra_options::ExtraOptions;
-pub use faces::services::Probes;
-pub use listeners::{DiscoveryAddresses, Listeners};
+pub use extra_options::{ExtraOptions, MAX_PARTITION_THREADS};
+pub use listeners::Listeners;
 pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, KeepHistory, ServerOptions};
+pub use protocols::PROTOCOLS;
+pub use protocols::released::DiscoveryAddresses;
+pub use protocols::services::Probes;
 pub use server::{ReadyInfo, Server, run, run_and_tell, run_with};
 pub use synod_api::consul::{Datacenter, InvalidDatacenter};
 pub use synod_api::etcd::API_VERSION;
 pub use synod_net::auth::JwtOptions;
 pub use synod_net::tls::{AllowedNames, IdentityFiles, TlsError, TlsOptions, TlsRules, TlsVersion};
 pub use synod_node::{Rules, Timing};
+pub use synod_protocol as protocol;
 pub use synod_redis::RedisMode;
 pub use synod_worker::{
     Cancelling, JobsOptions, SubmitError, cancel_job, follow_job, local_stores, local_stores_with,

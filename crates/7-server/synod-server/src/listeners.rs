@@ -3,57 +3,56 @@
 use std::io;
 use std::net::SocketAddr;
 
-use synod_base::address;
 use synod_net::listen::{
-    BindError, Bound, Protection, TokioBound, addresses, are_loopback, bind_all, listen_addresses,
-    not_bound, urls,
+    BindError, Bound, Protection, TokioBound, addresses, are_loopback, bind_all, urls,
 };
+use synod_protocol::{Listener, Sockets};
 
 use crate::error::ServerError;
-use crate::faces::dns::DnsPort;
+use crate::extra_options::ExtraOptions;
 use crate::options::ServerOptions;
+use crate::protocols::released::DiscoveryAddresses;
 
-/// Bound sockets for clients, for peers, for those who read metrics alone, for Consul's API, Redis's and DNS.
+/// The bound sockets of the client, peer and metrics ports, and of the protocols' own listeners.
 #[derive(Debug)]
 pub struct Listeners {
-    client: Vec<Bound>,
+    pub(crate) client: Vec<Bound>,
     peer: Vec<Bound>,
-    metrics: Vec<Bound>,
-    consul: Vec<Bound>,
-    redis: Vec<Bound>,
-    dns: Vec<DnsPort>,
-}
-
-/// Where a server listens beside its client port.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct DiscoveryAddresses {
-    /// Consul's HTTP API.
-    pub consul: Vec<SocketAddr>,
-    /// DNS, over UDP and TCP.
-    pub dns: Vec<SocketAddr>,
-    /// Redis's protocol.
-    pub redis: Vec<SocketAddr>,
+    pub(crate) metrics: Vec<Bound>,
+    pub(crate) protocols: Sockets,
+    declared: Vec<&'static Listener>,
 }
 
 impl Listeners {
-    /// Binds what the options name.
+    /// Binds the addresses in the options.
     pub fn bind(options: &ServerOptions) -> Result<Self, ServerError> {
+        Self::bind_with(options, &ExtraOptions::default().merged(options))
+    }
+
+    pub(crate) fn bind_with(
+        options: &ServerOptions,
+        extra: &ExtraOptions,
+    ) -> Result<Self, ServerError> {
         let wanted = |protection| if options.insecure { Protection::None } else { protection };
         let (client, peer) = (&options.client_tls, &options.peer_tls);
-        let listeners = Listeners {
-            // Clients may have users with passwords.
-            client: bind_all(&options.listen_client, client, wanted(Protection::Tls))?,
+        // Clients need no certificates, because they can authenticate with passwords.
+        let protection = wanted(Protection::Tls);
+        let mut listeners = Listeners {
+            client: bind_all(&options.listen_client, client, protection)?,
             peer: bind_all(&options.listen_peer, peer, wanted(Protection::Certificates))?,
             metrics: bind_all(&options.listen_metrics, client, Protection::None)?,
-            consul: bind_free(options, &options.listen_consul, |url| {
-                bind_all(&[url], client, wanted(Protection::Tls))
-            })?,
-            redis: bind_free(options, &options.redis_urls(), |url| {
-                bind_all(&[url], client, wanted(Protection::Tls))
-            })?,
-            dns: bind_free(options, &options.listen_dns, |url| bind_dns(&url, options.open_dns))?,
+            protocols: Sockets::default(),
+            declared: extra.listeners().collect(),
         };
+        for listener in extra.listeners() {
+            for url in listener.listen_urls(&extra.settings) {
+                match listeners.protocols.bind(listener, &url, &extra.settings, client, protection)
+                {
+                    Err(BindError::AddressInUse { .. }) if options.skip_taken_ports => {}
+                    bound => bound?,
+                }
+            }
+        }
         if !options.client_tls.demands_certificates() {
             listeners.warn_of_strangers();
         }
@@ -65,7 +64,7 @@ impl Listeners {
         let is_open = |bound: &&Bound| {
             bound.is_tls && !bound.socket.local_addr().is_ok_and(|a| a.ip().is_loopback())
         };
-        let mut sockets = self.client.iter().chain(&self.consul).chain(&self.redis);
+        let mut sockets = self.for_clients().flatten();
         if let Some(url) = sockets.find(is_open).map(Bound::url) {
             tracing::warn!(
                 "anyone who can reach {url} can read and write all data unless password \
@@ -97,31 +96,22 @@ impl Listeners {
         urls(&self.peer)
     }
 
-    /// Where Consul's API, Redis's protocol and DNS are.
+    /// Where the protocols' own listeners are bound.
     #[must_use]
     pub fn discovery_addresses(&self) -> DiscoveryAddresses {
-        let dns = self.dns.iter().map(|port| port.address).collect();
-        DiscoveryAddresses { consul: addresses(&self.consul), dns, redis: addresses(&self.redis) }
+        let bound = |listener: &&Listener| (listener.name, addresses(self.protocols.tcp(listener)));
+        DiscoveryAddresses::new(self.declared.iter().map(bound).collect())
     }
 
-    /// Those for Consul's API alone, for the runtime this is called in.
-    pub(crate) fn consul_to_tokio(&mut self) -> io::Result<Vec<TokioBound>> {
-        self.consul.drain(..).map(Bound::into_tokio).collect()
-    }
-
-    /// Those for Redis's clients, for the runtime this is called in.
-    pub(crate) fn redis_to_tokio(&mut self) -> io::Result<Vec<TokioBound>> {
-        self.redis.drain(..).map(Bound::into_tokio).collect()
-    }
-
-    /// Those for DNS.
-    pub(crate) fn take_dns(&mut self) -> Vec<DnsPort> {
-        std::mem::take(&mut self.dns)
-    }
-
-    /// Whether only this machine can reach them.
+    /// Whether only this machine can reach the ports that accept writes.
     pub(crate) fn are_loopback(&self) -> bool {
-        [&self.client, &self.peer, &self.consul, &self.redis].iter().all(|own| are_loopback(own))
+        are_loopback(&self.peer) && self.for_clients().all(are_loopback)
+    }
+
+    /// The sockets of the client port, and of each listener that follows its TLS rules.
+    fn for_clients(&self) -> impl Iterator<Item = &[Bound]> {
+        let listeners = self.declared.iter().filter(|listener| listener.uses_client_tls());
+        std::iter::once(&self.client[..]).chain(listeners.map(|own| self.protocols.tcp(own)))
     }
 
     /// Second handles on the peers' sockets, for the runtime this is called in.
@@ -131,52 +121,7 @@ impl Listeners {
         };
         self.peer.iter().map(again).collect()
     }
-
-    /// Those for metrics alone, for the runtime this is called in.
-    pub(crate) fn metrics_to_tokio(&mut self) -> io::Result<Vec<TokioBound>> {
-        self.metrics.drain(..).map(Bound::into_tokio).collect()
-    }
-
-    /// The sockets, for the runtime this is called in: clients', then peers'.
-    pub(crate) fn into_tokio(self) -> io::Result<(Vec<TokioBound>, Vec<TokioBound>)> {
-        let convert = |sockets: Vec<Bound>| sockets.into_iter().map(Bound::into_tokio).collect();
-        let (client, peer): (io::Result<_>, io::Result<_>) =
-            (convert(self.client), convert(self.peer));
-        Ok((client?, peer?))
-    }
 }
-
-/// Binds each of these, but for those that are taken if the options allow that.
-fn bind_free<S>(
-    options: &ServerOptions,
-    urls: &[String],
-    bind: impl Fn(String) -> Result<Vec<S>, BindError>,
-) -> Result<Vec<S>, BindError> {
-    let mut sockets = Vec::new();
-    for url in address::urls(urls) {
-        match bind(url) {
-            Err(BindError::AddressInUse { .. }) if options.skip_taken_ports => {}
-            bound => sockets.extend(bound?),
-        }
-    }
-    Ok(sockets)
-}
-
-fn bind_dns(url: &str, may_be_open: bool) -> Result<Vec<DnsPort>, BindError> {
-    let bad = |why: &str| BindError::BadAddress { address: url.to_owned(), why: why.to_owned() };
-    if address::scheme(url) != Ok(None) {
-        return Err(bad("a DNS address must have the form host:port"));
-    }
-    let addresses = listen_addresses(url, may_be_open).map_err(|error| match error {
-        BindError::InsecureAddress { .. } => bad(DNS_IS_OPEN),
-        error => error,
-    })?;
-    let bind = |address| DnsPort::bind(address).map_err(|source| not_bound(address, source));
-    addresses.into_iter().map(bind).collect()
-}
-
-const DNS_IS_OPEN: &str = "it is reachable from other machines, and DNS reveals service addresses \
-    without authentication; listen on 127.0.0.1, or allow this with --open-dns";
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,6 @@ mod etcd;
 mod format;
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use prometheus_client::encoding::EncodeLabelSet;
@@ -16,6 +15,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use synod_node::{Header, NodeStatus};
+use synod_protocol::MetricRegistry;
 
 use crate::node_loop::RequestKind;
 pub(crate) use calls::CallMetrics;
@@ -25,7 +25,7 @@ pub(crate) use format::Format;
 /// All metrics of one server.
 pub(crate) struct Metrics {
     /// Changed while a server starts, then only read.
-    registry: Mutex<Registry>,
+    pub(crate) registry: MetricRegistry,
     requests: Vec<RequestMetrics>,
     /// One log write: append and sync.
     pub(crate) log_write_seconds: Histogram,
@@ -157,7 +157,7 @@ impl Metrics {
         let etcd = EtcdMetrics::register(&mut registry, &leader_changes);
         let calls = CallMetrics::register(&mut registry);
         Metrics {
-            registry: Mutex::new(registry),
+            registry: MetricRegistry::new(registry),
             requests,
             log_write_seconds,
             log_records,
@@ -177,9 +177,9 @@ impl Metrics {
         }
     }
 
-    /// With those of a face, as `register` makes them.
+    /// Registers further metrics.
     pub(crate) fn with<T>(&self, register: impl FnOnce(&mut Registry) -> T) -> T {
-        register(&mut self.registry.lock().unwrap_or_else(PoisonError::into_inner))
+        self.registry.with(register)
     }
 
     /// A request was answered.
@@ -201,8 +201,8 @@ impl Metrics {
             self.gauges.memory_bytes.set(bytes);
         }
         let mut text = String::new();
-        let registry = self.registry.lock().unwrap_or_else(PoisonError::into_inner);
-        prometheus_client::encoding::text::encode(&mut text, &registry)
+        self.registry
+            .with(|registry| prometheus_client::encoding::text::encode(&mut text, registry))
             .expect("writing to a string does not fail");
         text
     }

@@ -57,7 +57,7 @@ pub struct ServerOptions {
     pub listen_dns: Vec<String>,
     /// DNS may listen beyond loopback, although it cannot ask anybody who they are.
     pub open_dns: bool,
-    /// Addresses of `listen_consul`, `listen_redis` and `listen_dns` that are taken are left out.
+    /// Skip the addresses of protocols' own listeners, such as `listen_redis`, that are in use.
     pub skip_taken_ports: bool,
     /// URLs that clients are told; empty: where it listens.
     pub advertise_client: Vec<String>,
@@ -152,15 +152,11 @@ impl ServerOptions {
             &mut self.listen_client,
             &mut self.listen_peer,
             &mut self.listen_metrics,
-            &mut self.listen_consul,
-            &mut self.listen_dns,
             &mut self.advertise_client,
             &mut self.advertise_peer,
         ] {
             *urls = address::urls(urls);
         }
-        self.listen_redis = self.redis_urls();
-        self.advertise_redis = self.advertise_redis.as_deref().map(with_http_scheme);
         // Nobody listens at these, so an entry that is empty means what leaving it out does.
         self.advertise_client.retain(|url| !url.is_empty());
         for (_, url) in &mut self.initial_cluster {
@@ -168,12 +164,6 @@ impl ServerOptions {
         }
         self.check()?;
         Ok(self)
-    }
-
-    /// `listen_redis` as the other addresses are written: `https://` for `rediss://`.
-    #[must_use]
-    pub fn redis_urls(&self) -> Vec<String> {
-        address::urls(&self.listen_redis).iter().map(|url| with_http_scheme(url)).collect()
     }
 
     fn check(&self) -> Result<(), OptionsError> {
@@ -197,10 +187,9 @@ impl ServerOptions {
         }
         let heard = self.listen_client.iter().chain(&self.listen_peer).chain(&self.listen_metrics);
         let told = self.initial_cluster.iter().map(|(_, url)| url).chain(&self.advertise_peer);
-        for url in heard.chain(told).chain(&self.listen_consul).chain(&self.listen_dns) {
+        for url in heard.chain(told) {
             check_url(url)?;
         }
-        self.listen_redis.iter().chain(&self.advertise_redis).try_for_each(|url| check_url(url))?;
         self.check_tls()?;
         Ok(self.jobs.check()?)
     }
@@ -212,17 +201,10 @@ impl ServerOptions {
         for (tls, urls) in [
             (&self.client_tls, &self.listen_client),
             (&self.client_tls, &self.listen_metrics),
-            (&self.client_tls, &self.listen_consul),
-            (&self.client_tls, &self.listen_redis),
             (&self.peer_tls, &self.listen_peer),
         ] {
             tls.check().map_err(refused)?;
-            let is_tls = |url: &&String| address::scheme(url) == Ok(Some(Scheme::Tls));
-            if let Some(url) = urls.iter().find(is_tls)
-                && !tls.is_on()
-            {
-                return Err(OptionsError::NoCertificate { address: url.clone() });
-            }
+            check_certificate(tls, urls)?;
         }
         Ok(())
     }
@@ -237,15 +219,15 @@ impl ServerOptions {
     }
 }
 
-fn with_http_scheme(url: &str) -> String {
-    match url.split_once("://") {
-        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("redis") => format!("http://{rest}"),
-        Some((scheme, rest)) if scheme.eq_ignore_ascii_case("rediss") => format!("https://{rest}"),
-        _ => url.to_owned(),
+/// Refuses an `https://` address on a port without a certificate.
+pub(crate) fn check_certificate(tls: &TlsOptions, urls: &[String]) -> Result<(), OptionsError> {
+    match urls.iter().find(|url| address::scheme(url) == Ok(Some(Scheme::Tls))) {
+        Some(url) if !tls.is_on() => Err(OptionsError::NoCertificate { address: url.clone() }),
+        _ => Ok(()),
     }
 }
 
-fn check_url(url: &str) -> Result<(), OptionsError> {
+pub(crate) fn check_url(url: &str) -> Result<(), OptionsError> {
     let bad = |error: AddressError| OptionsError::BadAddress {
         address: url.to_owned(),
         why: error.to_string(),

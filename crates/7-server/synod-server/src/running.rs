@@ -5,40 +5,41 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_base::ClusterId;
 use synod_base::disk::RealDisk;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_client::{Embedded, NodeHandle};
 use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer};
 use synod_net::listen::Bound;
-use synod_net::port::{ClientPort, NeedsLeader, PortOptions};
-use synod_net::tls::{Port, PortTls};
-use synod_node::{
-    LogRetention, Member, NodeConfig, PieceSize, Request, Start, boot, member::host_and_port,
-};
+use synod_net::port::PortOptions;
+use synod_net::tls::{Acceptor, Port, PortTls};
+use synod_node::{LogRetention, NodeConfig, PieceSize, Request, Start, boot};
+use synod_protocol::Context;
+use synod_protocol::objects::Objects;
 use synod_registry::View;
 use synod_state::kv::{KeyRange, RangeRequest};
 use synod_storage::engine::{Engine, FjallEngine, FjallOptions};
 use synod_storage::wal::WalLimits;
+use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use crate::backup::Snapshots;
-use crate::cluster_naming::{cluster_id, first_members};
+use crate::bootstrap::{Origin, find_origin};
 use crate::data_folder::{DataFolder, Identity, Stage};
 use crate::engine_watch::WatchedEngine;
 use crate::error::{OptionsError, ServerError};
-use crate::extra_options::ExtraOptions;
-use crate::faces;
+use crate::extra_options::{ExtraOptions, MAX_PARTITION_THREADS};
 use crate::listeners::Listeners;
 use crate::metrics::Metrics;
 use crate::node_loop::{Clock, LoopParts, NodeLoop};
-use crate::options::{InitialState, ServerOptions};
+use crate::options::ServerOptions;
 use crate::peer::{
     Dialer, Directories, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Topic, Transport,
-    check_founder, join_cluster, refuse_all,
+    refuse_all,
 };
+use crate::protocols::alerts::Lookout;
+use crate::protocols::{self, PeerPort, ServerContext};
 use crate::server::ReadyInfo;
 
 /// A node with its ports open, about to run.
@@ -46,22 +47,14 @@ pub(crate) struct Running {
     info: ReadyInfo,
     node: NodeHandle,
     node_loop: NodeLoop,
-    /// The client port, and what the faces run beside it.
-    faces: JoinSet<()>,
+    /// The client port, and the protocols' tasks.
+    protocol_tasks: JoinSet<()>,
     /// Tells them to end: when the server is to stop, and when the node has ended by itself.
-    end_faces: watch::Sender<bool>,
+    stop_protocols: watch::Sender<bool>,
     /// Turns true with the first linearizable read.
     is_ready: watch::Sender<bool>,
     /// Held until the end.
     _folder: DataFolder,
-}
-
-/// What the folder, or the first start, says.
-pub(crate) struct Origin {
-    pub(crate) identity: Identity,
-    pub(crate) start: Start,
-    /// Members that are known before the node knows any.
-    pub(crate) known: Vec<Member>,
 }
 
 impl Running {
@@ -71,188 +64,50 @@ impl Running {
         options: ServerOptions,
         extra: ExtraOptions,
         folder: DataFolder,
-        mut listeners: Listeners,
+        listeners: Listeners,
         mut stop: watch::Receiver<bool>,
         on_stuck: fn(),
     ) -> Result<Option<Self>, ServerError> {
-        let client_tls = client_tls(&options, &folder)?;
+        let client_tls = client_tls(&options, &extra, &folder)?;
         let peer_tls = peer_tls(&options, &folder)?;
-        let acceptor_of = |tls: &Option<PortTls>, is_tls| {
-            tls.as_ref().filter(|_| is_tls).map(|tls| tls.acceptor.clone())
-        };
         let dialer = Dialer::new(peer_tls.as_ref().map(|tls| tls.dialing.clone()));
-        let early = listeners.peers_to_tokio().map_err(ServerError::Runtime)?;
-        let early =
-            early.into_iter().map(|b| (b.socket, acceptor_of(&peer_tls, b.is_tls))).collect();
+        let early = peer_sockets(&listeners, peer_tls.as_ref())?;
         let origin = tokio::select! {
-            // A restart has nobody to ask: then no peer meets the early port.
+            // A restart knows its identity at once, so it refuses no peer.
             biased;
             origin = find_origin(&options, &folder, &listeners, &dialer) => origin?,
             never = refuse_all(early) => match never {},
             _ = stop.wait_for(|stop| *stop) => return Ok(None),
         };
-        let identity = origin.identity;
-        let directories = Directories::open(folder.path(), origin.start != Start::Restart)?;
-        let directories = Arc::new(directories);
         let info = ReadyInfo {
             name: options.name.clone(),
-            node: identity.node,
-            cluster: identity.cluster,
+            node: origin.identity.node,
+            cluster: origin.identity.cluster,
             client_addresses: listeners.client_addresses(),
             peer_addresses: listeners.peer_addresses(),
         };
-        let clock = Clock::start();
-        let metrics = Arc::new(Metrics::new());
-        let engine = open_engine(&folder, &options, &metrics, on_stuck)?;
-        let urls = client_urls(&options, &listeners);
-        let config = NodeConfig {
-            node: identity.node,
-            cluster: identity.cluster,
-            name: options.name.clone(),
-            client_urls: urls.clone(),
-            seed: fastrand::u64(..),
-            timing: options.timing,
-            rules: options.rules,
-            log_retention: LogRetention::default(),
-            wal_limits: WalLimits::default(),
-            piece: PieceSize::default(),
-        };
-        let disk = Arc::new(RealDisk::new(folder.path()));
-        let (node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
-        if identity.stage != Stage::Started {
-            folder.store(&Identity { stage: Stage::Started, ..identity.clone() })?;
-        }
-
-        let is_loopback = listeners.are_loopback();
-        let metrics_sockets = listeners.metrics_to_tokio().map_err(ServerError::Runtime)?;
-        let consul_sockets = listeners.consul_to_tokio().map_err(ServerError::Runtime)?;
-        let redis_sockets = listeners.redis_to_tokio().map_err(ServerError::Runtime)?;
-        let dns_ports = listeners.take_dns();
-        let (client_sockets, peer_sockets) =
-            listeners.into_tokio().map_err(ServerError::Runtime)?;
-        let (peer_event, peer_events) = mpsc::channel(PEER_EVENTS_WAITING);
-        let peer_url = identity.peer_urls.first().cloned().unwrap_or_default();
-        let local = Local { cluster: identity.cluster, node: identity.node };
-        let peers = Listener::new(local, directories.clone(), peer_event.clone());
-        let mut transport =
-            Transport::new(local, peer_url, dialer.clone(), directories.clone(), peer_event);
-        for member in origin.known.iter().filter(|m| m.id != identity.node) {
-            transport.learn(member.id, member.peer_urls.first().map_or("", String::as_str));
-        }
-        let (handle, inbox) = NodeHandle::new(MAX_WAITING_PROPOSALS);
-        let snapshots = Snapshots::new(engine.clone(), handle.clone());
-        let handle = handle.with_snapshots(Arc::new(snapshots));
-        let (end_faces, end) = watch::channel(false);
-        let (mut stopped, ends) = (stop.clone(), end_faces.clone());
-        tokio::spawn(async move {
-            if stopped.wait_for(|stop| *stop).await.is_ok() {
-                ends.send_replace(true);
-            }
-        });
-        let (users, known) = watch::channel(AuthSnapshot::of(node.auth()));
-        let jwt = options.jwt.as_ref().map(Signer::load).transpose();
-        let jwt = jwt.map_err(OptionsError::BadTokenKey)?;
-        let authenticator = Arc::new(Authenticator::new(known, options.auth_token_ttl, jwt));
-        let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost);
-        let passwords = Arc::new(passwords);
-        let services = View::start(&Embedded::new(handle.clone()), synod_registry::keys::all());
-        let context = faces::Context {
+        let startup = Startup {
             options: &options,
-            node: &handle,
-            services: &services,
-            tables: &synod_tables::Router::new(handle.clone()),
-            alerts: &faces::alerts::Lookout::new(
-                &handle,
-                local,
-                dialer.clone(),
-                peers.gossip(Topic::Alerts),
-            ),
-            objects: &faces::Objects::new(&handle),
-            metrics: &metrics,
-            passwords: &passwords,
+            extra: &extra,
             folder: &folder,
-            client_urls: &urls,
-            tls: client_tls.as_ref().map(|tls| &tls.dialing),
-            is_loopback,
-            stop: &end,
+            client_urls: client_urls(&options, &listeners),
+            client_tls,
+            is_ready: watch::Sender::new(false),
+            stop_protocols: forward_stop(stop.clone()),
         };
-        let mut faces = JoinSet::new();
-        let routes = faces::start(&context, &mut faces);
-        let metrics_routes = faces::for_metrics(&context);
-        let node_loop = NodeLoop::new(LoopParts {
-            node,
-            wal,
-            engine,
-            transport,
-            inbox,
-            peer_events,
-            metrics: metrics.clone(),
-            data: folder.path().to_owned(),
-            disk_reserve_bytes: options.disk_reserve_bytes,
-            stop,
-            users,
-            clock,
-            partition_threads: crate::threads::core_count(),
-        });
-        tokio::spawn(directories.run(
-            folder.path().into(),
-            metrics.clone(),
-            node_loop.has_leader(),
-        ));
-        let election_timeout = options.timing.election_timeout();
-        let port = PortOptions {
-            name: "client port",
-            max_connections: options.max_client_connections,
-            first_request_timeout: options.first_request_timeout,
-            bypass: None,
-            authenticator: Some(authenticator.clone()),
-            needs_leader: Some(NeedsLeader::new(node_loop.has_leader(), election_timeout)),
-            connections: metrics.connections.clone(),
-            connections_refused: metrics.connections_refused.clone(),
-            bytes: metrics.etcd.client_bytes.clone(),
-        };
-        let only_metrics = PortOptions { name: "metrics port", needs_leader: None, ..port.clone() };
-        let readers = ClientPort::new(metrics_routes, only_metrics, end.clone());
-        for Bound { socket, is_tls } in metrics_sockets {
-            faces.spawn(readers.clone().run(socket, acceptor_of(&client_tls, is_tls)));
+        let node = startup.boot_node(origin, dialer, stop, on_stuck)?;
+        for (socket, acceptor) in peer_sockets(&listeners, peer_tls.as_ref())? {
+            tokio::spawn(node.peers.listener.clone().run(socket, acceptor));
         }
-        for dns_port in dns_ports {
-            let dns = faces::dns::serve(&context, dns_port, extra.datacenter.clone());
-            faces.spawn(dns.map_err(ServerError::Runtime)?);
-        }
-        let consul = faces::consul::face(&context, node_loop.has_leader(), extra.datacenter);
-        faces.spawn(consul.task);
-        let only_consul = PortOptions { name: "Consul port", needs_leader: None, ..port.clone() };
-        let agent = ClientPort::new(consul.routes.clone(), only_consul, end.clone());
-        for Bound { socket, is_tls } in consul_sockets {
-            faces.spawn(agent.clone().run(socket, acceptor_of(&client_tls, is_tls)));
-        }
-        let is_ready = watch::Sender::new(false);
-        let redis = faces::redis::Parts {
-            sockets: redis_sockets,
-            mode: extra.redis_mode,
-            acceptor: acceptor_of(&client_tls, true),
-            users: authenticator.known(),
-            is_ready: is_ready.subscribe(),
-            local,
-            dialer,
-            notes: peers.gossip(Topic::Redis),
-        };
-        faces::redis::start(&context, redis, &mut faces).map_err(ServerError::Runtime)?;
-        let port = PortOptions { bypass: Some(faces::etcd::bypass(&context)), ..port };
-        let clients = ClientPort::new(routes.merge(consul.routes), port, end);
-        for Bound { socket, is_tls } in peer_sockets {
-            tokio::spawn(peers.clone().run(socket, acceptor_of(&peer_tls, is_tls)));
-        }
-        for Bound { socket, is_tls } in client_sockets {
-            faces.spawn(clients.clone().run(socket, acceptor_of(&client_tls, is_tls)));
-        }
+        let protocol_tasks = startup.start_protocols(&node, listeners)?;
+        let Startup { is_ready, stop_protocols, .. } = startup;
+        let BootedNode { handle: node, node_loop, .. } = node;
         Ok(Some(Running {
             info,
-            node: handle,
+            node,
             node_loop,
-            faces,
-            end_faces,
+            protocol_tasks,
+            stop_protocols,
             is_ready,
             _folder: folder,
         }))
@@ -289,87 +144,191 @@ impl Running {
         let ended = ended.unwrap_or_else(|| {
             takeover.block_on(runtime, node_loop).map_err(ServerError::Runtime)?
         });
-        self.end_faces.send_replace(true);
+        self.stop_protocols.send_replace(true);
         // Requests under way have been answered, by an error at worst, and these answers leave. All waits for
         // others have limits.
-        runtime.block_on(async { while self.faces.join_next().await.is_some() {} });
+        runtime.block_on(async { while self.protocol_tasks.join_next().await.is_some() {} });
         ended
     }
 }
 
-/// Whose folder is it? A new one gets an identity, worked out or asked for.
-async fn find_origin(
-    options: &ServerOptions,
-    folder: &DataFolder,
-    listeners: &Listeners,
-    dialer: &Dialer,
-) -> Result<Origin, ServerError> {
-    if let Some(identity) = folder.identity()? {
-        identity.check(folder.path(), &options.name, &options.cluster_token)?;
-        return Ok(Origin { identity, start: Start::Restart, known: Vec::new() });
-    }
-    let mut own_urls = options.told_peer_urls();
-    if own_urls.is_empty() {
-        own_urls = listeners.peer_urls();
-    }
-    let others: Vec<String> = options
-        .initial_cluster
-        .iter()
-        .filter(|(name, _)| *name != options.name)
-        .map(|(_, url)| url.clone())
-        .filter(|url| own_urls.iter().all(|u| host_and_port(u) != host_and_port(url)))
-        .collect();
-    let origin = match options.initial_state {
-        InitialState::New => {
-            let origin = found_cluster(options, own_urls);
-            check_founder(origin.identity.cluster, origin.identity.node, &others, dialer).await?;
-            origin
-        }
-        InitialState::Existing => {
-            let patience = options.join_timeout;
-            let (answer, member) = join_cluster(&own_urls, &others, dialer, patience).await?;
-            let identity = Identity {
-                cluster: answer.cluster,
-                cluster_token: options.cluster_token.clone(),
-                node: member.id,
-                name: options.name.clone(),
-                peer_urls: own_urls,
-                stage: Stage::Starting,
-            };
-            Origin { identity, start: Start::Join, known: answer.members }
-        }
-    };
-    folder.store(&origin.identity)?;
-    Ok(origin)
+/// What the steps of [`Running::boot`] share.
+struct Startup<'a> {
+    options: &'a ServerOptions,
+    extra: &'a ExtraOptions,
+    folder: &'a DataFolder,
+    client_urls: Vec<String>,
+    client_tls: Option<PortTls>,
+    is_ready: watch::Sender<bool>,
+    stop_protocols: watch::Sender<bool>,
 }
 
-/// The cluster that these options found, and this member of it.
-pub(crate) fn found_cluster(options: &ServerOptions, own_urls: Vec<String>) -> Origin {
-    let mut initial = options.initial_cluster.clone();
-    if initial.is_empty() {
-        initial = own_urls.iter().map(|url| (options.name.clone(), url.clone())).collect();
+/// A recovered node whose loop does not run yet.
+struct BootedNode {
+    node_loop: NodeLoop,
+    handle: NodeHandle,
+    metrics: Arc<Metrics>,
+    users: watch::Receiver<AuthSnapshot>,
+    peers: PeerPort,
+}
+
+impl Startup<'_> {
+    /// Opens the engine and the WAL, recovers the node, and connects it to its transport and loop.
+    fn boot_node(
+        &self,
+        origin: Origin,
+        dialer: Dialer,
+        stop: watch::Receiver<bool>,
+        on_stuck: fn(),
+    ) -> Result<BootedNode, ServerError> {
+        let Startup { options, extra, folder, .. } = *self;
+        let identity = origin.identity;
+        let directories = Directories::open(folder.path(), origin.start != Start::Restart)?;
+        let directories = Arc::new(directories);
+        let clock = Clock::start();
+        let metrics = Arc::new(Metrics::new());
+        let engine = open_engine(folder, options, &metrics, on_stuck)?;
+        let config = NodeConfig {
+            node: identity.node,
+            cluster: identity.cluster,
+            name: options.name.clone(),
+            client_urls: self.client_urls.clone(),
+            seed: fastrand::u64(..),
+            timing: options.timing,
+            rules: options.rules,
+            log_retention: LogRetention::default(),
+            wal_limits: WalLimits::default(),
+            piece: PieceSize::default(),
+        };
+        let disk = Arc::new(RealDisk::new(folder.path()));
+        let (node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
+        if identity.stage != Stage::Started {
+            folder.store(&Identity { stage: Stage::Started, ..identity.clone() })?;
+        }
+
+        let (peer_event, peer_events) = mpsc::channel(PEER_EVENTS_WAITING);
+        let peer_url = identity.peer_urls.first().cloned().unwrap_or_default();
+        let local = Local { cluster: identity.cluster, node: identity.node };
+        let peers = Listener::new(local, directories.clone(), peer_event.clone());
+        let mut transport =
+            Transport::new(local, peer_url, dialer.clone(), directories.clone(), peer_event);
+        for member in origin.known.iter().filter(|m| m.id != identity.node) {
+            transport.learn(member.id, member.peer_urls.first().map_or("", String::as_str));
+        }
+        let (handle, inbox) = NodeHandle::new(MAX_WAITING_PROPOSALS);
+        let snapshots = Snapshots::new(engine.clone(), handle.clone());
+        let handle = handle.with_snapshots(Arc::new(snapshots));
+        let (users, known) = watch::channel(AuthSnapshot::of(node.auth()));
+        let node_loop = NodeLoop::new(LoopParts {
+            node,
+            wal,
+            engine,
+            transport,
+            inbox,
+            peer_events,
+            metrics: metrics.clone(),
+            data: folder.path().to_owned(),
+            disk_reserve_bytes: options.disk_reserve_bytes,
+            stop,
+            users,
+            clock,
+            partition_threads: extra
+                .partition_threads
+                .unwrap_or_else(crate::threads::core_count)
+                .min(MAX_PARTITION_THREADS),
+        });
+        tokio::spawn(directories.run(
+            folder.path().into(),
+            metrics.clone(),
+            node_loop.has_leader(),
+        ));
+        let peers = PeerPort { local, dialer, listener: peers };
+        Ok(BootedNode { node_loop, handle, metrics, users: known, peers })
     }
-    let members = first_members(&options.cluster_token, &initial);
-    let own = members
-        .iter()
-        .find(|member| member.name == options.name)
-        .expect("checked options name this member");
-    let cluster = match &members[..] {
-        // Nobody else has to work it out, and a later cluster with these flags is another one: members
-        // that were added to this one must not take its founder back if it lost its folder, since it
-        // would have nobody to ask.
-        [_] => ClusterId(fastrand::u64(1..)),
-        _ => cluster_id(&options.cluster_token, &members),
-    };
-    let identity = Identity {
-        cluster,
-        cluster_token: options.cluster_token.clone(),
-        node: own.id,
-        name: options.name.clone(),
-        peer_urls: own_urls,
-        stage: Stage::Starting,
-    };
-    Origin { identity, start: Start::Bootstrap(members.clone()), known: members }
+
+    fn start_protocols(
+        &self,
+        node: &BootedNode,
+        listeners: Listeners,
+    ) -> Result<JoinSet<()>, ServerError> {
+        let PeerPort { local, dialer, listener } = &node.peers;
+        let alerts =
+            Lookout::new(&node.handle, *local, dialer.clone(), listener.gossip(Topic::Alerts));
+        let context = ServerContext {
+            shared: self.context(node, alerts.clone())?,
+            options: self.options,
+            folder: self.folder,
+            node_metrics: &node.metrics,
+            alert_state: &alerts,
+            is_loopback: listeners.are_loopback(),
+        };
+        protocols::start(&context, &self.extra.protocols, listeners).map_err(ServerError::Runtime)
+    }
+
+    fn context(&self, node: &BootedNode, alerts: Lookout) -> Result<Context, OptionsError> {
+        let (options, BootedNode { handle, metrics, users, .. }) = (self.options, node);
+        let jwt = options.jwt.as_ref().map(Signer::load).transpose();
+        let jwt = jwt.map_err(OptionsError::BadTokenKey)?;
+        let authenticator =
+            Arc::new(Authenticator::new(users.clone(), options.auth_token_ttl, jwt));
+        let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost);
+        Ok(Context {
+            settings: self.extra.settings.clone(),
+            name: options.name.clone(),
+            node_id: node.peers.local.node,
+            node: handle.clone(),
+            services: View::start(&Embedded::new(handle.clone()), synod_registry::keys::all()),
+            tables: synod_tables::Router::new(handle.clone()),
+            alerts: Arc::new(alerts),
+            objects: Objects::new(handle),
+            peers: Arc::new(node.peers.clone()),
+            metrics: metrics.registry.clone(),
+            passwords: Arc::new(passwords),
+            users: users.clone(),
+            client_urls: self.client_urls.clone(),
+            peer_urls: options.told_peer_urls(),
+            acceptor: self.client_tls.as_ref().map(|tls| tls.acceptor.clone()),
+            tls: self.client_tls.as_ref().map(|tls| tls.dialing.clone()),
+            port_options: PortOptions {
+                name: "client port",
+                max_connections: options.max_client_connections,
+                first_request_timeout: options.first_request_timeout,
+                bypass: None,
+                authenticator: Some(authenticator),
+                needs_leader: None,
+                connections: metrics.connections.clone(),
+                connections_refused: metrics.connections_refused.clone(),
+                bytes: metrics.etcd.client_bytes.clone(),
+            },
+            max_request_bytes: options.rules.max_request_bytes,
+            check_commands: options.check_commands,
+            has_leader: node.node_loop.has_leader(),
+            is_ready: self.is_ready.subscribe(),
+            stop: self.stop_protocols.subscribe(),
+        })
+    }
+}
+
+/// A signal that becomes true when `stop` does, and that can also be set directly.
+fn forward_stop(mut stop: watch::Receiver<bool>) -> watch::Sender<bool> {
+    let signal = watch::Sender::new(false);
+    let forwarded = signal.clone();
+    tokio::spawn(async move {
+        if stop.wait_for(|stop| *stop).await.is_ok() {
+            forwarded.send_replace(true);
+        }
+    });
+    signal
+}
+
+/// New handles on the peer port's sockets, each with an acceptor if it uses TLS.
+fn peer_sockets(
+    listeners: &Listeners,
+    tls: Option<&PortTls>,
+) -> Result<Vec<(TcpListener, Option<Acceptor>)>, ServerError> {
+    let sockets = listeners.peers_to_tokio().map_err(ServerError::Runtime)?;
+    let acceptor = |is_tls| tls.filter(|_| is_tls).map(|tls| tls.acceptor.clone());
+    Ok(sockets.into_iter().map(|Bound { socket, is_tls }| (socket, acceptor(is_tls))).collect())
 }
 
 fn open_engine(
@@ -398,16 +357,14 @@ fn client_urls(options: &ServerOptions, listeners: &Listeners) -> Vec<String> {
 /// TLS of the clients' port, if it has a certificate.
 fn client_tls(
     options: &ServerOptions,
+    extra: &ExtraOptions,
     folder: &DataFolder,
 ) -> Result<Option<PortTls>, ServerError> {
-    let addresses = [
-        &options.listen_client[..],
-        &options.advertise_client,
-        &options.listen_consul,
-        &options.listen_redis,
-        options.advertise_redis.as_slice(),
-    ]
-    .concat();
+    let mut addresses = [&options.listen_client[..], &options.advertise_client].concat();
+    for listener in extra.listeners().filter(|listener| listener.uses_client_tls()) {
+        addresses.extend(listener.listen_urls(&extra.settings));
+        addresses.extend(listener.advertised_url(&extra.settings));
+    }
     let (tls, rules) = (&options.client_tls, &options.tls_rules);
     let patience = options.first_request_timeout;
     Ok(PortTls::open(Port::Client, tls, rules, folder.path(), &addresses, patience)?)

@@ -18,8 +18,9 @@ use crate::backup::MAX_SNAPSHOTS;
 use crate::data_folder::DataFolder;
 use crate::error::ServerError;
 use crate::extra_options::ExtraOptions;
-use crate::listeners::{DiscoveryAddresses, Listeners};
+use crate::listeners::Listeners;
 use crate::options::ServerOptions;
+use crate::protocols::released::DiscoveryAddresses;
 use crate::running::Running;
 
 /// Who a running server is, and where.
@@ -43,7 +44,7 @@ pub fn run(options: ServerOptions, ready: impl FnOnce(ReadyInfo)) -> Result<(), 
     run_and_tell(options, |info, _| ready(info))
 }
 
-/// As [`run`], and `ready` is also told where Consul's API, Redis's protocol and DNS are.
+/// As [`run`], and `ready` also gets the addresses of the protocols' own listeners.
 pub fn run_and_tell(
     options: ServerOptions,
     ready: impl FnOnce(ReadyInfo, DiscoveryAddresses),
@@ -59,8 +60,9 @@ pub fn run_with(
 ) -> Result<(), ServerError> {
     let (stop, stopped) = watch::channel(false);
     let options = options.checked()?;
+    let extra = extra.checked(&options)?;
     let folder = DataFolder::open(&options.data)?;
-    let listeners = Listeners::bind(&options)?;
+    let listeners = Listeners::bind_with(&options, &extra)?;
     let discovery = listeners.discovery_addresses();
     let runtime = make_runtime()?;
     let booted = runtime.block_on(async {
@@ -80,6 +82,7 @@ pub fn run_with(
 pub struct Server {
     node: NodeHandle,
     info: ReadyInfo,
+    discovery: DiscoveryAddresses,
     stop: watch::Sender<bool>,
     ready: std_mpsc::Receiver<()>,
     thread: Option<JoinHandle<Result<(), ServerError>>>,
@@ -95,16 +98,18 @@ impl Server {
     /// As [`Server::start`], with further settings.
     pub fn start_with(options: ServerOptions, extra: ExtraOptions) -> Result<Self, ServerError> {
         let options = options.checked()?;
+        let extra = extra.checked(&options)?;
         let folder = DataFolder::open(&options.data)?;
-        let listeners = Listeners::bind(&options)?;
+        let listeners = Listeners::bind_with(&options, &extra)?;
         Self::spawn(options, extra, folder, listeners)
     }
 
     /// As [`Server::start`], on sockets that are bound already.
     pub fn start_on(options: ServerOptions, listeners: Listeners) -> Result<Self, ServerError> {
         let options = options.checked()?;
+        let extra = ExtraOptions::default().checked(&options)?;
         let folder = DataFolder::open(&options.data)?;
-        Self::spawn(options, ExtraOptions::default(), folder, listeners)
+        Self::spawn(options, extra, folder, listeners)
     }
 
     fn spawn(
@@ -116,6 +121,7 @@ impl Server {
         let (stop, stopped) = watch::channel(false);
         let (started, on_started) = std_mpsc::channel();
         let (ready, on_ready) = std_mpsc::channel();
+        let discovery = listeners.discovery_addresses();
         let body = move || {
             let runtime = make_runtime()?;
             let boot = Running::boot(options, extra, folder, listeners, stopped, tell_stuck);
@@ -138,7 +144,7 @@ impl Server {
             .map_err(ServerError::Runtime)?;
         match on_started.recv() {
             Ok((node, info)) => {
-                Ok(Server { node, info, stop, ready: on_ready, thread: Some(thread) })
+                Ok(Server { node, info, discovery, stop, ready: on_ready, thread: Some(thread) })
             }
             // It ended before it ran.
             Err(_) => match join(thread) {
@@ -158,6 +164,12 @@ impl Server {
     #[must_use]
     pub fn info(&self) -> &ReadyInfo {
         &self.info
+    }
+
+    /// Where the protocols' own listeners are bound.
+    #[must_use]
+    pub fn discovery_addresses(&self) -> &DiscoveryAddresses {
+        &self.discovery
     }
 
     /// Waits until the server has answered a linearizable read; false if that takes longer than

@@ -18,11 +18,11 @@ use thiserror::Error;
 
 use super::file::{SnapshotError, SnapshotFile};
 use super::users;
+use crate::bootstrap::{Origin, found_cluster};
 use crate::cluster_naming::restored_cluster_id;
 use crate::data_folder::{DataFolder, Identity, Stage};
 use crate::error::{FolderError, OptionsError};
 use crate::options::ServerOptions;
-use crate::running::{Origin, found_cluster};
 
 /// What is restored, and for whom.
 #[derive(Clone, Debug)]

@@ -17,7 +17,7 @@ pub(crate) struct Local {
 /// The subject of a gossip connection. The number is the kind byte of its hello.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Topic {
-    /// See `faces/alerts`.
+    /// See `protocols/alerts`.
     Alerts = 2,
     /// Where a node takes Redis's clients.
     Redis = 3,

@@ -8,6 +8,7 @@ mod etcd_metrics;
 mod job_permissions;
 mod key_outputs;
 mod key_ranges;
+mod protocols;
 mod single_node;
 mod unread;
 mod users;

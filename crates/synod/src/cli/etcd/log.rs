@@ -10,11 +10,12 @@ use clap::ValueEnum;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, MakeWriter};
 use tracing_subscriber::registry::LookupSpan;
+
+use crate::cli::server::log_filter;
 
 /// What is logged: this and worse.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -102,7 +103,7 @@ pub fn start(outputs: &Outputs, level: Level, format: Format) {
         Level::Warn => "warn",
         Level::Error => "error",
     };
-    let filter = EnvFilter::try_from_env("SYNOD_LOG").unwrap_or_else(|_| EnvFilter::new(events));
+    let filter = log_filter(events);
     let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(outputs.clone());
     // Either fails if there is a log already, and then there is one.
     drop(match format {

@@ -1,25 +1,27 @@
 //! `synod server`: one node, told by flags and a settings file. A flag outdoes the file.
 
-mod redis_mode;
+pub mod protocol_flags;
 mod settings;
 mod tls;
 
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use synod::jobs::size::parse_memory;
 use synod::server::{
-    Datacenter, ExtraOptions, InitialState, KeepHistory, ReadyInfo, ServerOptions,
+    ExtraOptions, InitialState, KeepHistory, MAX_PARTITION_THREADS, ReadyInfo, ServerOptions,
 };
 use synod_base::address;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
+use tracing_subscriber::EnvFilter;
 
 use super::failure::Failure;
 use super::{Outcome, parse, threads};
-pub use redis_mode::RedisModeFlag;
+use protocol_flags::ProtocolFlags;
 use settings::{JobMemory, Settings, Time};
 pub use tls::{TlsFlags, identity};
 
@@ -47,7 +49,7 @@ pub struct ServerCommand {
     /// Stop when standard input ends: the parent process is gone
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
-    /// Go on without Consul's port, Redis's or DNS where their addresses are taken
+    /// Skip the protocols' own ports if their addresses are in use
     #[arg(long, hide = true)]
     skip_taken_ports: bool,
 }
@@ -70,29 +72,8 @@ pub struct Flags {
     /// Addresses to listen on for peer traffic [default: 127.0.0.1:2380]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     listen_peer: Option<Vec<String>>,
-    /// Addresses that serve only the Consul HTTP API, such as 127.0.0.1:8500; the client port
-    /// always serves it too
-    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
-    listen_consul: Option<Vec<String>>,
-    /// Addresses to listen on for Redis clients, such as 127.0.0.1:6379 [default: disabled]
-    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
-    listen_redis: Option<Vec<String>>,
-    /// Address to advertise to Redis Cluster clients [default: the listen address]
-    #[arg(long, value_name = "HOST:PORT")]
-    advertise_redis: Option<String>,
-    /// How this node presents itself to Redis clients; use the same on all nodes [default: auto]
-    #[arg(long, value_name = "MODE")]
-    redis_mode: Option<RedisModeFlag>,
-    /// Addresses to serve DNS service discovery on, over UDP and TCP, such as 127.0.0.1:8600
-    /// [default: disabled]
-    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
-    listen_dns: Option<Vec<String>>,
-    /// Allow DNS to listen on non-loopback addresses; anyone who can reach it can look up services
-    #[arg(long)]
-    open_dns: bool,
-    /// Name of the datacenter in the Consul API and DNS; use the same on all nodes [default: dc1]
-    #[arg(long, value_name = "NAME")]
-    datacenter: Option<Datacenter>,
+    #[command(flatten)]
+    protocols: ProtocolFlags,
     /// Addresses to advertise to clients [default: the listen addresses]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     advertise_client: Option<Vec<String>>,
@@ -125,6 +106,9 @@ pub struct Flags {
     /// Maximum number of concurrent client connections
     #[arg(long, value_name = "N")]
     max_client_connections: Option<usize>,
+    /// Number of threads that run table and Redis partitions [default: the number of cores]
+    #[arg(long, value_name = "N", value_parser = parse_partition_threads)]
+    partition_threads: Option<NonZeroUsize>,
     /// How long a joining node tries to reach its cluster, in milliseconds
     #[arg(long, value_name = "MS", value_parser = parse::milliseconds)]
     join_timeout_ms: Option<u64>,
@@ -176,9 +160,8 @@ impl ServerCommand {
             None => Settings::default(),
         };
         let mut extra = ExtraOptions::default();
-        let datacenter = self.flags.datacenter.as_ref().or(settings.datacenter.as_ref());
-        extra.datacenter = datacenter.cloned().unwrap_or_default();
-        extra.redis_mode = self.flags.redis_mode.or(settings.redis_mode).unwrap_or_default().into();
+        extra.settings = self.flags.protocols.0.clone().or(settings.protocols.clone());
+        extra.partition_threads = self.flags.partition_threads.or(settings.partition_threads);
         let tls = self.flags.tls.clone().or(settings.tls());
         let wal_dir = self.flags.wal_dir.clone().or(settings.wal_dir.clone());
         let mut options = settings.overridden(self.flags).into_options()?;
@@ -204,20 +187,22 @@ pub fn serve_and_tell(
     start_log: impl FnOnce(),
     tell: impl FnOnce(),
 ) -> Outcome {
-    refuse_the_world(&options)?;
+    refuse_the_world(&options, &extra)?;
     start_log();
     if let Some(wal_dir) = wal_dir {
         synod::server::set_wal_dir(&options.data, &wal_dir)
             .map_err(|error| Failure::Failed(error.to_string()))?;
     }
-    let (consul, dns) = (options.listen_consul.clone(), options.listen_dns.clone());
-    let redis = options.listen_redis.clone();
+    let requested: Vec<_> = extra
+        .listeners()
+        .filter_map(|listener| Some((listener, extra.settings.get(&listener.listen)?.to_owned())))
+        .collect();
     synod::server::run_with(options, extra, |ready, opened| {
         tell();
         print_ready(&ready);
-        print_port(&ready, "Redis's protocol", &redis, &opened.redis);
-        print_port(&ready, "Consul's API", &consul, &opened.consul);
-        print_port(&ready, "DNS", &dns, &opened.dns);
+        for (listener, addresses) in requested {
+            print_port(&ready, listener.name, &addresses, opened.of(listener));
+        }
         super::systemd::notify_ready();
     })?;
     Ok(())
@@ -225,14 +210,30 @@ pub fn serve_and_tell(
 
 /// Warnings and worse on stderr; SYNOD_LOG (for example `info` or `synod_server=debug`) says else.
 pub fn start_log() {
-    use tracing_subscriber::EnvFilter;
-    let filter = EnvFilter::try_from_env("SYNOD_LOG").unwrap_or_else(|_| EnvFilter::new("warn"));
+    let filter = log_filter("warn");
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())
         .with_writer(std::io::stderr);
     // It fails if there is a log already, and then there is one.
     drop(log.try_init());
+}
+
+/// The filter in SYNOD_LOG, or `default` if that is unset or invalid.
+pub fn log_filter(default: &str) -> EnvFilter {
+    let given = std::env::var("SYNOD_LOG").ok();
+    let filter = given.and_then(|given| EnvFilter::try_new(with_server_crates(&given)).ok());
+    filter.unwrap_or_else(|| EnvFilter::new(default))
+}
+
+/// Extends a directive for `synod_server` to the other crates of the server. The given directives come
+/// last, so that they take precedence.
+fn with_server_crates(filter: &str) -> String {
+    let crates = ["net", "protocol", "worker", "console", "redis_server"];
+    let levels = filter.split(',').filter_map(|directive| directive.strip_prefix("synod_server"));
+    let levels = levels.filter(|level| level.is_empty() || level.starts_with('='));
+    let added = levels.flat_map(|level| crates.map(|name| format!("synod_{name}{level},")));
+    added.chain([filter.to_owned()]).collect()
 }
 
 fn print_ready(ready: &ReadyInfo) {
@@ -244,20 +245,21 @@ fn print_ready(ready: &ReadyInfo) {
 }
 
 /// A line of its own for what was wanted beside the client port.
-fn print_port(ready: &ReadyInfo, what: &str, wanted: &[String], opened: &[SocketAddr]) {
+fn print_port(ready: &ReadyInfo, what: &str, wanted: &str, opened: &[SocketAddr]) {
     let opened: Vec<String> = opened.iter().map(ToString::to_string).collect();
-    let place = match (wanted, &opened[..]) {
-        ([], _) => return,
-        (wanted, []) => format!("not at {} (address in use)", wanted.join(",")),
-        (_, opened) => format!("at {}", opened.join(",")),
+    let place = match opened.is_empty() {
+        true => format!("not at {wanted} (address in use)"),
+        false => format!("at {}", opened.join(",")),
     };
     drop(writeln!(std::io::stdout(), "synod {}: {what} {place}", ready.name));
 }
 
 /// What other machines can reach speaks TLS, unless the operator insists.
-fn refuse_the_world(options: &ServerOptions) -> Outcome {
-    let clients =
-        [&options.listen_client[..], &options.listen_consul, &options.redis_urls()].concat();
+fn refuse_the_world(options: &ServerOptions, extra: &ExtraOptions) -> Outcome {
+    let mut clients = options.listen_client.clone();
+    for listener in extra.listeners().filter(|listener| listener.uses_client_tls()) {
+        clients.extend(listener.listen_urls(&extra.settings));
+    }
     let [clients, peers] = [&clients, &options.listen_peer].map(|a| address::urls(a));
     let mut clients = clients.iter().filter(|address| !options.client_tls.is_for(address));
     // Who is let in there is a member, who may read and write everything.
@@ -306,11 +308,6 @@ impl Settings {
             data: flags.data.or(self.data),
             listen_client: flags.listen_client.or(self.listen_client),
             listen_peer: flags.listen_peer.or(self.listen_peer),
-            listen_consul: flags.listen_consul.or(self.listen_consul),
-            listen_redis: flags.listen_redis.or(self.listen_redis),
-            advertise_redis: flags.advertise_redis.or(self.advertise_redis),
-            listen_dns: flags.listen_dns.or(self.listen_dns),
-            open_dns: Some(flags.open_dns || self.open_dns.unwrap_or(false)),
             advertise_client: flags.advertise_client.or(self.advertise_client),
             advertise_peer: flags.advertise_peer.or(self.advertise_peer),
             initial_cluster: flags.initial_cluster.or(self.initial_cluster),
@@ -340,11 +337,6 @@ impl Settings {
         let mut options = ServerOptions::new(data, name);
         options.listen_client = self.listen_client.unwrap_or_else(|| vec![DEFAULT_CLIENT.into()]);
         options.listen_peer = self.listen_peer.unwrap_or_else(|| vec![DEFAULT_PEER.into()]);
-        options.listen_consul = self.listen_consul.unwrap_or_default();
-        options.listen_redis = self.listen_redis.unwrap_or_default();
-        options.advertise_redis = self.advertise_redis;
-        options.listen_dns = self.listen_dns.unwrap_or_default();
-        options.open_dns = self.open_dns.unwrap_or(false);
         options.advertise_client = self.advertise_client.unwrap_or_default();
         options.advertise_peer = self.advertise_peer.unwrap_or_default();
         if let Some(cluster) = self.initial_cluster {
@@ -394,6 +386,11 @@ impl Settings {
         options.check_commands = self.check_commands.unwrap_or(false);
         Ok(options)
     }
+}
+
+pub fn parse_partition_threads(text: &str) -> Result<NonZeroUsize, String> {
+    let count = text.parse().ok().filter(|count| *count <= MAX_PARTITION_THREADS);
+    count.ok_or_else(|| format!("expected a number from 1 to {MAX_PARTITION_THREADS}"))
 }
 
 /// `new` unless it is said otherwise.
@@ -449,8 +446,11 @@ mod tests {
     fn a_world_wide_address_needs_to_be_insisted_on() {
         let mut options = ServerOptions::new("unused", "n1");
         options.listen_peer = vec!["0.0.0.0:2380".into()];
-        assert!(matches!(refuse_the_world(&options), Err(Failure::WrongUse(_))));
+        assert!(matches!(
+            refuse_the_world(&options, &ExtraOptions::default()),
+            Err(Failure::WrongUse(_))
+        ));
         options.insecure = true;
-        assert!(refuse_the_world(&options).is_ok());
+        assert!(refuse_the_world(&options, &ExtraOptions::default()).is_ok());
     }
 }

@@ -1,14 +1,17 @@
 //! The settings file of `synod server`: plain data, unknown keys refused, the unit in the key.
 
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use synod::jobs::size::parse_memory;
-use synod::server::Datacenter;
+use synod::server::protocol::{self, SettingKind};
+use toml::de::{DeTable, ValueDeserializer};
 
-use super::{ClusterState, RedisModeFlag, TlsFlags};
+use super::protocol_flags::declared;
+use super::{ClusterState, TlsFlags, parse_partition_threads};
 use crate::cli::parse::{self, duration};
 
 /// What the file may say; the flags of the same names explain it.
@@ -20,13 +23,11 @@ pub struct Settings {
     pub wal_dir: Option<PathBuf>,
     pub listen_client: Option<Vec<String>>,
     pub listen_peer: Option<Vec<String>>,
-    pub listen_consul: Option<Vec<String>>,
-    pub listen_redis: Option<Vec<String>>,
-    pub advertise_redis: Option<String>,
-    pub redis_mode: Option<RedisModeFlag>,
-    pub listen_dns: Option<Vec<String>>,
-    pub open_dns: Option<bool>,
-    pub datacenter: Option<Datacenter>,
+    /// The keys that protocols declare.
+    #[serde(skip)]
+    pub protocols: protocol::Settings,
+    #[serde(default, deserialize_with = "partition_threads")]
+    pub partition_threads: Option<NonZeroUsize>,
     pub advertise_client: Option<Vec<String>>,
     pub advertise_peer: Option<Vec<String>>,
     pub initial_cluster: Option<String>,
@@ -85,6 +86,14 @@ impl TryFrom<String> for JobMemory {
     }
 }
 
+fn partition_threads<'de, D: Deserializer<'de>>(
+    value: D,
+) -> Result<Option<NonZeroUsize>, D::Error> {
+    parse_partition_threads(&i64::deserialize(value)?.to_string())
+        .map(Some)
+        .map_err(D::Error::custom)
+}
+
 fn size<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u64>, D::Error> {
     integer_or_string(value, parse::size)
 }
@@ -134,12 +143,47 @@ impl Settings {
 
     /// Reads a file's text.
     pub fn parse(text: &str) -> Result<Settings, String> {
-        toml::from_str(text).map_err(|error| {
-            let before = error.span().and_then(|span| text.get(..span.start));
-            let line = before.map_or(1, |before| before.matches('\n').count() + 1);
-            format!("line {line}: {}", error.message())
-        })
+        let at = |offset: usize, message: &str| {
+            let line = text.get(..offset).map_or(1, |before| before.matches('\n').count() + 1);
+            format!("line {line}: {message}")
+        };
+        let located = |error: toml::de::Error| {
+            let mut message = error.message().to_owned();
+            // The list of expected keys lacks those of the protocols.
+            if message.starts_with("unknown field") {
+                message.extend(declared().map(|setting| format!(", `{}`", setting.config_key())));
+            }
+            at(error.span().map_or(0, |span| span.start), &message)
+        };
+        let mut table = DeTable::parse(text).map_err(located)?;
+        let mut protocols = protocol::Settings::default();
+        for setting in declared() {
+            let Some(value) = table.get_mut().remove(setting.config_key().as_str()) else {
+                continue;
+            };
+            let offset = value.span().start;
+            if let Some(value) = as_flag_value(setting.kind, value.into()).map_err(located)? {
+                protocols.set(setting, &value).map_err(|error| at(offset, &error.to_string()))?;
+            }
+        }
+        let rest = Settings::deserialize(toml::Deserializer::from(table)).map_err(located)?;
+        Ok(Settings { protocols, ..rest })
     }
+}
+
+/// `None` for an empty list.
+fn as_flag_value(
+    kind: SettingKind,
+    value: ValueDeserializer<'_>,
+) -> Result<Option<String>, toml::de::Error> {
+    Ok(match kind {
+        SettingKind::Switch => Some(bool::deserialize(value)?.to_string()),
+        SettingKind::Addresses => {
+            let addresses = Vec::<String>::deserialize(value)?;
+            (!addresses.is_empty()).then(|| addresses.join(","))
+        }
+        _ => Some(String::deserialize(value)?),
+    })
 }
 
 #[cfg(test)]
@@ -171,6 +215,19 @@ mod tests {
         let read = Settings::parse(text).unwrap();
         let values = [read.quota_bytes, read.disk_reserve_bytes, read.join_timeout_ms];
         assert_eq!(values, [8 << 30, 4096, 60_000].map(Some));
+    }
+
+    #[test]
+    fn protocol_keys_and_thread_counts_are_validated_with_their_line() {
+        for bad in
+            ["redis_mode = 'x'", "open_dns = 1", "listen_dns = 'a:1'", "partition_threads = 65"]
+        {
+            let error = Settings::parse(&format!("name = 'a'\n{bad}")).unwrap_err();
+            assert!(error.starts_with("line 2: "), "{error}");
+        }
+        let read = Settings::parse("listen_redis = []\npartition_threads = 64").unwrap();
+        assert_eq!(read.protocols, protocol::Settings::default());
+        assert_eq!(read.partition_threads, NonZeroUsize::new(64));
     }
 
     #[test]

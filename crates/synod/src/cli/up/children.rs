@@ -16,6 +16,7 @@ use super::NodePlan;
 use crate::cli::Outcome;
 use crate::cli::connect::block_on;
 use crate::cli::failure::Failure;
+use crate::cli::server::protocol_flags;
 use crate::cli::signals::{self, StopSignals};
 use crate::cli::{systemd, threads};
 
@@ -43,7 +44,7 @@ struct NodeProcess {
 impl Children {
     /// Starts one process for each node, each with these arguments, too.
     pub fn start(plan: &[NodePlan], more: &[OsString]) -> Result<Self, Failure> {
-        // A node prints four lines at most.
+        // A node prints one line, and one more per listener.
         let (sender, lines) = mpsc::unbounded_channel();
         let mut children = Children { nodes: Vec::new(), lines };
         let cluster: Vec<String> =
@@ -183,15 +184,9 @@ impl NodeProcess {
             "--initial-cluster",
             initial_cluster,
             "--skip-taken-ports",
-            "--listen-redis",
-            &node.redis,
         ];
-        if let Some(address) = &node.consul {
-            arguments.extend(["--listen-consul", address]);
-        }
-        if let Some(address) = &node.dns {
-            arguments.extend(["--listen-dns", address]);
-        }
+        let of_protocols = protocol_flags::arguments(&node.settings);
+        arguments.extend(of_protocols.iter().map(String::as_str));
         let mut child = Command::new(&program)
             .args(&arguments)
             .args(more)

@@ -5,25 +5,25 @@
 
 mod children;
 mod layout;
+mod protocols;
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Args;
-use synod::server::{Datacenter, ExtraOptions, ServerOptions};
+use synod::server::protocol::Settings;
+use synod::server::{ExtraOptions, ServerOptions};
 
 use super::Outcome;
-use super::failure::Failure;
-use super::server::{DEFAULT_DATA, RedisModeFlag, TlsFlags, serve};
+use super::server::{DEFAULT_DATA, TlsFlags, parse_partition_threads, serve};
 use children::Children;
+use protocols::UpProtocolFlags;
 
 /// Nodes that one machine is asked to run at most.
 const MAX_NODES: u16 = 9;
 
 /// Ports from one node to the next.
 const PORT_STEP: u16 = 10;
-
-/// Where Consul's users expect it.
-const DNS_PORT: u16 = 8600;
 
 /// Run a node or a whole cluster on this machine until Ctrl-C
 #[derive(Args, Debug)]
@@ -42,23 +42,11 @@ pub struct Up {
     #[arg(long, value_name = "P", default_value_t = 2379,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(HIGHEST_PORT)))]
     client_port: u16,
-    /// Consul HTTP API port of the first node, skipped if in use; 0 picks a free port
-    #[arg(long, value_name = "PORT", default_value_t = 8500)]
-    consul_port: u16,
-    /// DNS port of the first node, skipped if in use; 0 picks a free port [default: 8600; disabled
-    /// with --client-ca, because DNS cannot verify client certificates]
-    #[arg(long, value_name = "PORT")]
-    dns_port: Option<u16>,
-    /// Name of the datacenter in the Consul API and DNS
-    #[arg(long, value_name = "NAME", default_value = "dc1")]
-    datacenter: Datacenter,
-    /// Redis port of the first node, skipped if in use; each further node adds 10; 0 picks free ports
-    #[arg(long, value_name = "PORT", default_value_t = 6379,
-        value_parser = clap::value_parser!(u16).range(..=i64::from(HIGHEST_PORT)))]
-    redis_port: u16,
-    /// How the nodes present themselves to Redis clients
-    #[arg(long, value_name = "MODE", default_value = "auto")]
-    redis_mode: RedisModeFlag,
+    #[command(flatten)]
+    protocols: UpProtocolFlags,
+    /// Number of threads that run table and Redis partitions [default: the number of cores]
+    #[arg(long, value_name = "N", value_parser = parse_partition_threads)]
+    partition_threads: Option<NonZeroUsize>,
     #[command(flatten)]
     tls: TlsFlags,
 }
@@ -70,28 +58,27 @@ impl Up {
     pub fn run(self) -> Outcome {
         layout::check(&self.data, self.nodes)?;
         if self.nodes == 1 {
-            let mut extra = ExtraOptions::default();
-            extra.datacenter = self.datacenter.clone();
-            extra.redis_mode = self.redis_mode.into();
-            return serve(self.single()?, extra);
+            return self.run_single();
         }
         super::server::start_log();
-        let mut arguments = [self.tls.arguments(), self.redis_mode.arguments()].concat();
-        arguments.push(format!("--datacenter={}", self.datacenter.as_str()).into());
+        let mut arguments = self.tls.arguments();
+        arguments.extend(
+            self.partition_threads.map(|count| format!("--partition-threads={count}").into()),
+        );
         Children::start(&self.plan(), &arguments)?.supervise()
     }
 
-    fn single(&self) -> Result<ServerOptions, Failure> {
+    fn run_single(&self) -> Outcome {
         let plan = NodePlan::of(self, 1);
         let mut options = ServerOptions::new(&self.data, plan.name);
         options.listen_client = vec![plan.client];
         options.listen_peer = vec![plan.peer];
-        options.listen_consul.extend(plan.consul);
-        options.listen_dns.extend(plan.dns);
-        options.listen_redis = vec![plan.redis];
         options.skip_taken_ports = true;
         self.tls.clone().apply(&mut options)?;
-        Ok(options)
+        let mut extra = ExtraOptions::default();
+        extra.settings = plan.settings;
+        extra.partition_threads = self.partition_threads;
+        serve(options, extra)
     }
 
     fn plan(&self) -> Vec<NodePlan> {
@@ -107,9 +94,7 @@ struct NodePlan {
     peer: String,
     /// As the others know it.
     peer_url: String,
-    consul: Option<String>,
-    dns: Option<String>,
-    redis: String,
+    settings: Settings,
     data: PathBuf,
 }
 
@@ -119,19 +104,11 @@ impl NodePlan {
         let name = layout::node_name(number);
         let peer = format!("127.0.0.1:{}", client_port + 1);
         let scheme = if up.tls.has_peer_tls() { "https" } else { "http" };
-        let of_first = |port| (number == 1).then(|| format!("127.0.0.1:{port}"));
-        let dns_port = up.dns_port.or(up.tls.client_ca.is_none().then_some(DNS_PORT));
-        let redis_port = match up.redis_port {
-            0 => 0,
-            first => first + PORT_STEP * (number - 1),
-        };
         NodePlan {
             client: format!("127.0.0.1:{client_port}"),
             peer_url: format!("{scheme}://{peer}"),
             peer,
-            consul: of_first(up.consul_port),
-            dns: dns_port.and_then(of_first),
-            redis: format!("127.0.0.1:{redis_port}"),
+            settings: up.protocols.of_node(number, up.tls.client_ca.is_some()),
             data: up.data.join(&name),
             name,
         }
@@ -146,14 +123,11 @@ mod tests {
     fn nodes_stand_ten_ports_apart() {
         let tls = TlsFlags::default();
         let up = Up {
-            redis_mode: RedisModeFlag::Auto,
             nodes: 3,
             data: "d".into(),
             client_port: 2379,
-            consul_port: 8500,
-            dns_port: None,
-            datacenter: Datacenter::default(),
-            redis_port: 6379,
+            protocols: UpProtocolFlags::default(),
+            partition_threads: None,
             tls,
         };
         let plan = up.plan();
@@ -166,5 +140,7 @@ mod tests {
         ];
         assert_eq!(places, want);
         assert_eq!(plan[2].data, PathBuf::from("d/n3"));
+        let flags = crate::cli::server::protocol_flags::arguments(&plan[2].settings);
+        assert_eq!(flags, ["--listen-redis", "127.0.0.1:6399"]);
     }
 }

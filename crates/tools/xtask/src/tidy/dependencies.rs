@@ -22,7 +22,8 @@ const LEVELS: &[&[&str]] = &[
     &["synod-jobs", "synod-tasks", "synod-registry", "synod-tables"],
     &["synod-api", "synod-rpc", "synod-alerts", "synod-redis"],
     &["synod-net"],
-    &["synod-worker"],
+    &["synod-protocol", "synod-worker"],
+    &["synod-redis-server", "synod-console"],
     &["synod-server", "synod-sim"],
     &["synod", "synod-bench"],
 ];

@@ -1,0 +1,92 @@
+//! Jobs in a list, and cancelling one. All else about a job is on its page below `/jobs`.
+
+use synod_jobs::cluster::JobId;
+use synod_jobs::cluster::names::PREFIX;
+use synod_jobs::cluster::shown::JobRow;
+use synod_net::html;
+use synod_net::html::{Html, Section};
+use synod_state::kv::KeyRange;
+use synod_worker::{Cancelling, cancel_job, read_job, read_jobs};
+
+use super::summary::Summary;
+use crate::fields::Link;
+use crate::frame::Page;
+use crate::refused::Refused;
+use crate::visit::Visit;
+use crate::widgets::{
+    actions, aside, card, confirmation, link, next_page, offer, table, text, when,
+};
+
+pub(crate) const CANCEL: &str = "/console/jobs/cancel";
+
+/// A job that has failed is no finding: whoever ran it was told, and nothing makes it well again.
+pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
+    let all = all(visit).await?;
+    let are = |state| all.iter().filter(|job| job.state == state).count();
+    Ok(Summary {
+        figure: format!("{} active", all.iter().filter(|job| !has_ended(job)).count()),
+        detail: format!("{} done, {} failed", are("done"), are("failed")),
+        findings: Vec::new(),
+    })
+}
+
+pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
+    let (all, may_change) = (all(visit).await?, visit.may_change(KeyRange::prefix(PREFIX)).await);
+    let (shown, next) = visit.fields.page_of(&all)?;
+    let rows = shown.iter().map(|job| {
+        let state = if job.cancelling { "cancelling" } else { job.state };
+        let message: Html = job.message.iter().map(aside).collect();
+        let cancel = offer(Link::to(CANCEL).with("id", &job.id), "Cancel");
+        [
+            html!("<a href='/jobs/{}'>{}</a>{}", job.id, job.name, aside(&job.id)),
+            html!("<span class='chip chip-{}'>{}</span>{}", job.state, state, message),
+            html!("{} of {}", job.progress.maps_done, job.progress.maps_total),
+            html!("{} of {}", job.progress.reduces_done, job.progress.reduces_total),
+            text(when(job.submitted_ms)).only_if(job.submitted_ms > 0),
+            actions([cancel]).only_if(may_change && !has_ended(job) && !job.cancelling),
+        ]
+    });
+    let none = html!("There are no jobs. Start one with <code>synod run</code>.");
+    let mut list = table(["Job", "State", "Maps", "Reduces", "Submitted", ""], rows, none);
+    list += next_page(Section::Jobs.into(), next);
+    let live = link(Link::to("/jobs"), "Live progress and workers");
+    Ok(Page::new("Jobs", html!("<p>{}</p>{}", live, card("", list))))
+}
+
+/// Those that have not ended first; the newest first.
+async fn all(visit: &Visit) -> Result<Vec<JobRow>, Refused> {
+    let view = read_jobs(&visit.store).await?;
+    let mut all: Vec<_> =
+        view.jobs.iter().rev().filter_map(|(id, job)| JobRow::of(id, job, None)).collect();
+    all.sort_by_key(has_ended);
+    Ok(all)
+}
+
+fn has_ended(job: &JobRow) -> bool {
+    matches!(job.state, "done" | "failed" | "cancelled")
+}
+
+pub(crate) async fn ask_cancel(visit: &Visit) -> Result<Page, Refused> {
+    let id = named(visit)?;
+    let view = read_job(&visit.store, &id).await?;
+    let job = view.jobs.get(&id).and_then(|job| JobRow::of(&id, job, None)).ok_or_else(absent)?;
+    let what =
+        html!("<p><b>{}</b> ({}) will be stopped and will produce no output.</p>", job.name, id);
+    Ok(confirmation("Cancel job", what, Link::to(CANCEL).with("id", id), Section::Jobs.into()))
+}
+
+pub(crate) async fn cancel(visit: &Visit) -> Result<Link, Refused> {
+    match cancel_job(&visit.kv, &named(visit)?).await? {
+        Cancelling::Asked => Ok(Section::Jobs.into()),
+        Cancelling::Ended => Err(Refused::conflict("The job has already finished.")),
+        Cancelling::Unknown => Err(absent()),
+    }
+}
+
+fn named(visit: &Visit) -> Result<JobId, Refused> {
+    visit.fields.given("id")?.parse().map_err(|_| absent())
+}
+
+fn absent() -> Refused {
+    Refused::absent("Job not found.")
+}

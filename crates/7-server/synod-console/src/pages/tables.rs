@@ -1,0 +1,222 @@
+//! Tables, their partitions, and what each node has of them. Rows are not shown, and nothing is changed here.
+
+use std::collections::BTreeMap;
+
+use synod_base::NodeId;
+use synod_base::readable::{count, size};
+use synod_net::auth::pages::demand;
+use synod_net::html;
+use synod_net::html::{Html, Section};
+use synod_node::Member;
+use synod_state::auth::{Access, Permission};
+use synod_state::kv::KeyRange;
+use synod_tables::{
+    CATALOG_PREFIX, GroupId, GroupStatus, Overview, Partition, Scheme, Table, Tables,
+};
+
+use crate::fields::Link;
+use crate::frame::Page;
+use crate::refused::Refused;
+use crate::visit::Visit;
+use crate::widgets::{
+    Tone, actions, aside, card, code, facts, link, next_page, offer, several, table, text,
+};
+
+pub(crate) const VIEW: &str = "/console/tables/view";
+
+pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
+    let Some(overview) = overview(visit).await? else { return Ok(leaderless()) };
+    let look = Look::at(&overview);
+    let (tables, next) = visit.fields.page_of(&overview.catalog.tables)?;
+    let headings = ["Table", "Partitioning", "Partitions", "Rows", "Size", "State"];
+    let none = html!("There are no tables. Create one with <code>synod table create</code>.");
+    let mut body = card("", table(headings, tables.iter().map(|own| look.table_row(own)), none));
+    body += next_page(Section::Tables.into(), next);
+    let nodes = overview.members.iter().map(|member| look.node_row(member));
+    let headings = ["Node", "Zone", "Weight", "Replicas", "Leaders", "State"];
+    body += card("Nodes", table(headings, nodes, "")).only_if(!overview.surveys.is_empty());
+    Ok(Page::new("Tables", body))
+}
+
+pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
+    let Some(overview) = overview(visit).await? else { return Ok(leaderless()) };
+    let (look, own) = (Look::at(&overview), overview.catalog.table(visit.fields.given("name")?)?);
+    let [_, scheme, partitions, rows, bytes, state] = look.table_row(own);
+    let splits = match own.settings.scheme {
+        Scheme::Range(at) => html!("{}, or {} requests per second", size(at.bytes), count(at.rate)),
+        Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => Html::default(),
+    };
+    let across = if own.settings.cross_partition { "atomic" } else { "rejected" };
+    let about = facts([
+        ("Partitioning", scheme),
+        ("Split threshold", splits),
+        ("Partitions", partitions),
+        ("Replication factor", text(own.settings.replicas)),
+        ("Transactions", html!("{} across partitions", across)),
+        ("Rows", rows),
+        ("Size", bytes),
+        ("State", state),
+    ]);
+    let places = Vec::from_iter(0..own.partitions.len());
+    let (places, next) = visit.fields.page_of(&places)?;
+    let rows = places.iter().map(|place| look.partition_row(own, *place));
+    let headings = ["Partition", "Leader", "Replicas", "Rows", "Size", "State"];
+    let mut body = card("", about);
+    body += card("Partitions", table(headings, rows, "No more partitions."));
+    body += next_page(Link::to(VIEW).with("name", &own.name), next);
+    Ok(Page::new(format!("Table {}", own.name), body))
+}
+
+/// Why a member cannot be removed, if its partitions are a reason.
+pub(super) async fn in_the_way(visit: &Visit, member: &Member) -> Option<Refused> {
+    let overview = overview(visit).await.ok()??;
+    let held = overview.survey(member.id)?.replicas.len();
+    let reason = format!(
+        "{} still holds replicas of {}. Drain it first to move them to other nodes.",
+        member.name,
+        several(held, "partition")
+    );
+    let mut way = html!("<p><code>synod member drain {}</code></p>", member.name);
+    way += actions([offer(Section::Tables.into(), "Show tables")]);
+    (held > 0).then(|| Refused::conflict(reason).offering(way))
+}
+
+/// `None` without a leader.
+async fn overview(visit: &Visit) -> Result<Option<Overview>, Refused> {
+    let range = KeyRange::prefix(CATALOG_PREFIX);
+    demand(&visit.node, Permission { access: Access::Read, range }).await?;
+    Ok(if visit.is_current { Some(visit.console.tables.overview().await?) } else { None })
+}
+
+fn leaderless() -> Page {
+    Page::new(
+        "Tables",
+        card(
+            "",
+            html!("<p class='empty'>Tables cannot be listed while this node has no leader.</p>"),
+        ),
+    )
+}
+
+struct Look<'a> {
+    overview: &'a Overview,
+    standings: BTreeMap<GroupId, GroupStatus<'a>>,
+}
+
+impl<'a> Look<'a> {
+    fn at(overview: &'a Overview) -> Self {
+        Look { overview, standings: overview.group_statuses() }
+    }
+
+    fn table_row(&self, own: &Table) -> [Html; 6] {
+        let scheme = match own.settings.scheme {
+            Scheme::Hash(_) => text("hash"),
+            Scheme::Modulo(count) => html!("id % {}", count),
+            Scheme::Range(_) => text("range"),
+            Scheme::Slots(_) => text("slots"),
+        };
+        let mut states = BTreeMap::new();
+        for partition in &own.partitions {
+            *states.entry(self.state(own, partition)).or_insert(0) += 1;
+        }
+        let chip = |((tone, word), of): ((Tone, _), _)| tone.chip(format!("{} {word}", count(of)));
+        let [rows, bytes] = self.amount(&own.partitions);
+        let name = link(Link::to(VIEW).with("name", &own.name), &own.name);
+        let partitions = text(count(own.partitions.len() as u64));
+        [name, scheme, partitions, rows, bytes, states.into_iter().rev().map(chip).collect()]
+    }
+
+    fn partition_row(&self, own: &Table, place: usize) -> [Html; 6] {
+        let (partition, span) = (&own.partitions[place], own.span(place));
+        let keys = match (own.settings.scheme, place, span.to) {
+            (Scheme::Range(_), 0, None) => text("all keys"),
+            (Scheme::Range(_), 0, Some(to)) => html!("below {}", code(to)),
+            (Scheme::Range(_), _, None) => html!("from {}", code(span.from)),
+            (Scheme::Range(_), _, Some(to)) => {
+                html!("from {}, below {}", code(span.from), code(to))
+            }
+            (Scheme::Slots(count), ..) => {
+                let slots = synod_resp::slot::span(place as u32, count);
+                html!("slots {} to {}", slots.start, slots.end - 1)
+            }
+            _ => text(place),
+        };
+        let standing = self.standings.get(&partition.group);
+        let leader = standing.filter(|standing| standing.report.leads);
+        let voters = standing.map_or(&partition.nodes, |standing| &standing.report.voters);
+        let goal = aside(format!("moving to {}", self.names(&partition.nodes)));
+        let goal = goal.only_if(standing.is_some_and(|standing| is_moving(partition, standing)));
+        let [rows, bytes] = self.amount(std::slice::from_ref(partition));
+        let (tone, word) = self.state(own, partition);
+        [
+            html!("{}{}", keys, aside(format!("group {}", partition.group.0))),
+            leader.map(|leader| text(self.overview.name(leader.node))).unwrap_or_default(),
+            html!("{}{}", self.names(voters), goal),
+            rows,
+            bytes,
+            tone.chip(word),
+        ]
+    }
+
+    fn node_row(&self, member: &Member) -> [Html; 6] {
+        let site = self.overview.catalog.site(&member.name);
+        let survey = self.overview.survey(member.id);
+        let is_drained = site.drained == Some(member.id);
+        let state = match survey {
+            None => Tone::Warn.chip("unreachable"),
+            Some(survey) if survey.is_full => Tone::Bad.chip("out of space"),
+            Some(_) if !is_drained => Tone::Good.chip("up"),
+            Some(_) if self.overview.held_by(member.id) == 0 => Tone::Plain.chip("drained"),
+            Some(_) => Tone::Plain.chip("draining"),
+        };
+        let led = self.standings.values().filter(|s| s.report.leads && s.node == member.id);
+        [
+            text(self.overview.name(member.id)),
+            text(site.zone),
+            text(site.weight),
+            survey.map(|own| text(count(own.replicas.len() as u64))).unwrap_or_default(),
+            text(count(led.count() as u64)).only_if(survey.is_some()),
+            state,
+        ]
+    }
+
+    fn state(&self, own: &Table, partition: &Partition) -> (Tone, &'static str) {
+        if !own.is_founded {
+            return (Tone::Plain, "starting");
+        }
+        let Some(standing) = self.standings.get(&partition.group) else {
+            return (Tone::Bad, "without a quorum");
+        };
+        let voters = &standing.report.voters;
+        let up = voters.iter().filter(|node| self.overview.survey(**node).is_some()).count();
+        match own.handover.as_ref().filter(|handover| handover.giver == partition.group) {
+            _ if 2 * up <= voters.len() => (Tone::Bad, "without a quorum"),
+            _ if !standing.report.leads => (Tone::Warn, "without a leader"),
+            _ if up < voters.len() => (Tone::Warn, "under-replicated"),
+            Some(handover) if handover.is_split() => (Tone::Plain, "splitting"),
+            Some(_) => (Tone::Plain, "merging"),
+            None if is_moving(partition, standing) => (Tone::Plain, "moving"),
+            None => (Tone::Good, "serving"),
+        }
+    }
+
+    /// Rows and size, as far as replicas have answered.
+    fn amount(&self, partitions: &[Partition]) -> [Html; 2] {
+        let known = partitions.iter().filter_map(|partition| self.standings.get(&partition.group));
+        let known: Vec<_> = known.map(GroupStatus::summary).collect();
+        let bound = if known.len() < partitions.len() { "at least " } else { "" };
+        [count(known.iter().map(|own| own.rows).sum()), size(known.iter().map(|o| o.bytes).sum())]
+            .map(|figure| html!("{}{}", bound, figure).only_if(!known.is_empty()))
+    }
+
+    fn names(&self, nodes: &[NodeId]) -> String {
+        let mut names: Vec<_> = nodes.iter().map(|node| self.overview.name(*node)).collect();
+        names.sort();
+        names.join(", ")
+    }
+}
+
+fn is_moving(partition: &Partition, standing: &GroupStatus<'_>) -> bool {
+    standing.members().any(|node| !partition.nodes.contains(&node))
+        || partition.nodes.iter().any(|node| !standing.report.voters.contains(node))
+}

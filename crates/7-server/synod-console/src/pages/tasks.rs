@@ -1,0 +1,193 @@
+//! Queues of tasks: how many stand where, the dead letters; retrying and cancelling.
+
+use bytes::Bytes;
+use synod_base::readable::count;
+use synod_net::html;
+use synod_net::html::{Html, Section};
+use synod_state::kv::KeyRange;
+use synod_tasks::{Queue, Task, TaskCounts, TaskState};
+
+use super::summary::{Finding, Summary};
+use crate::fields::Link;
+use crate::frame::Page;
+use crate::refused::Refused;
+use crate::spelling::spell;
+use crate::store::Child;
+use crate::visit::Visit;
+use crate::widgets::{
+    ROWS, Tone, actions, aside, button, card, code, confirmation, cut, link, next_page, offer,
+    several, table, text, when,
+};
+
+pub(crate) const VIEW: &str = "/console/tasks/view";
+pub(crate) const RETRY: &str = "/console/tasks/retry";
+pub(crate) const CANCEL: &str = "/console/tasks/cancel";
+
+pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
+    let (all, next) = queues(visit, Bytes::new(), MOST_SUMMED).await?;
+    if next.is_some() {
+        visit.store.note_cut();
+    }
+    let with_dead = all.iter().filter(|(_, counts)| counts.dead > 0);
+    let findings = with_dead.map(|(name, counts)| Finding {
+        tone: Tone::Warn,
+        what: format!("Queue {name} has {}", several(counts.dead as usize, "dead task")),
+        page: page_of(name),
+    });
+    let sum = |of: fn(&TaskCounts) -> u64| count(all.iter().map(|(_, counts)| of(counts)).sum());
+    let first = if next.is_some() { "the first " } else { "" };
+    Ok(Summary {
+        figure: format!("{} ready", sum(|counts| counts.ready)),
+        detail: format!(
+            "{} running, in {first}{}",
+            sum(|counts| counts.running),
+            several(all.len(), "queue")
+        ),
+        findings: findings.collect(),
+    })
+}
+
+pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
+    let (all, next) = queues(visit, visit.fields.key("from")?, ROWS).await?;
+    let rows = all.iter().map(|(name, counts)| {
+        let number = |number| text(count(number));
+        [
+            link(page_of(name), name),
+            number(counts.ready),
+            number(counts.running),
+            number(counts.later),
+            number(counts.waiting),
+            if counts.dead > 0 { Tone::Bad.chip(count(counts.dead)) } else { number(0) },
+            number(counts.workers),
+        ]
+    });
+    let headings = ["Queue", "Ready", "Running", "Later", "Waiting", "Dead", "Workers"];
+    let mut list = table(headings, rows, "No queue has tasks or workers.");
+    list += next_page(Section::Tasks.into(), next.map(|next| spell(&next)));
+    Ok(Page::new("Tasks", card("", list)))
+}
+
+/// The first that the visitor may read, and where the next one begins.
+async fn queues(
+    visit: &Visit,
+    from: Bytes,
+    most: usize,
+) -> Result<(Vec<(String, TaskCounts)>, Option<Bytes>), Refused> {
+    let parts = visit.rights.within(KeyRange::prefix(PREFIX)).await?;
+    let (children, next) = visit.store.children(PREFIX.as_bytes(), &parts, from, most).await?;
+    let mut all = Vec::new();
+    for child in children {
+        let Child::Folder(folder) = child else { continue };
+        let name = spell(&folder[PREFIX.len()..folder.len() - 1]);
+        if let Ok(queue) = Queue::new(&visit.store, &name)
+            && visit.rights.cover(KeyRange::prefix(folder)).await
+        {
+            all.push((name, queue.counts().await?));
+        }
+    }
+    Ok((all, next))
+}
+
+pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
+    let name = visit.fields.given("queue")?;
+    let queue = Queue::new(&visit.store, name)?;
+    let counts = queue.counts().await?;
+    let states = [
+        ("dead", TaskState::Dead, counts.dead),
+        ("ready", TaskState::Ready, counts.ready),
+        ("later", TaskState::Later, counts.later),
+        ("waiting", TaskState::Waiting, counts.waiting),
+    ];
+    let asked = states.iter().find(|(word, ..)| *word == visit.fields.text("state"));
+    let (chosen, state, total) =
+        *asked.or(states.iter().find(|(.., total)| *total > 0)).unwrap_or(&states[0]);
+    let tabs = states.map(|(word, _, total)| {
+        let current = html!(" aria-current='true'").only_if(word == chosen);
+        let page = page_of(name).with("state", word);
+        html!("<a class='button' href='{}'{}>{} {}</a>", page, current, count(total), word)
+    });
+    let may_change = visit.may_change(KeyRange::prefix(format!("{PREFIX}{name}/"))).await;
+    let most = visit.fields.position()?.saturating_add(ROWS + 1).min(MOST_LISTED);
+    let tasks = queue.list(state, most).await?;
+    let (shown, next) = visit.fields.page_of(&tasks)?;
+    let rows = shown.iter().map(|task| row(name, task, state, may_change));
+    let mut list = table(["Task", "Payload", "Attempts", "Due", "Last error", ""], rows, "None.");
+    list += next_page(page_of(name).with("state", chosen), next);
+    if next.is_none() && total > tasks.len() as u64 {
+        list += aside(format!("Only the first {} are listed.", count(tasks.len() as u64)));
+    }
+    let body = html!(
+        "<p class='quiet'>{} running, {}</p><nav class='tabs' aria-label='State'>{}</nav>{}",
+        count(counts.running),
+        several(counts.workers as usize, "worker"),
+        Html::from_iter(tabs),
+        card("", list),
+    );
+    Ok(Page::new(format!("Queue {name}"), body))
+}
+
+fn row(queue: &str, task: &Task, state: TaskState, may_change: bool) -> [Html; 6] {
+    let id = cut(&task.id, MOST_CHARS);
+    let retry = button(about(RETRY, queue, &id), "Retry").only_if(state == TaskState::Dead);
+    let due = match state {
+        TaskState::Waiting => cut(&format!("after {}", task.after.join(", ")), MOST_CHARS),
+        _ => when(task.due_ms),
+    };
+    [
+        text(&id),
+        code(cut(&task.payload, MOST_CHARS)),
+        html!("{} of {}", task.begun, task.attempts),
+        text(due),
+        text(cut(&task.error, MOST_CHARS)),
+        actions([retry, offer(about(CANCEL, queue, &id), "Cancel")]).only_if(may_change),
+    ]
+}
+
+pub(crate) async fn retry(visit: &Visit) -> Result<Link, Refused> {
+    let (queue, id) = named(visit)?;
+    match Queue::new(&visit.kv, queue)?.retry(id).await? {
+        true => Ok(page_of(queue)),
+        false => {
+            Err(Refused::conflict("The task is not in the dead state, so it cannot be retried."))
+        }
+    }
+}
+
+pub(crate) async fn ask_cancel(visit: &Visit) -> Result<Page, Refused> {
+    let (queue, id) = named(visit)?;
+    let what = html!("<p><b>{}</b> and its payload will be removed from queue {}.</p>", id, queue);
+    Ok(confirmation("Cancel task", what, about(CANCEL, queue, id), page_of(queue)))
+}
+
+pub(crate) async fn cancel(visit: &Visit) -> Result<Link, Refused> {
+    let (queue, id) = named(visit)?;
+    // It searches the queue, so within the bounds of a page.
+    match Queue::new(&visit.store, queue)?.cancel(id).await? {
+        true => Ok(page_of(queue)),
+        false if visit.store.was_cut() => Err(Refused::conflict(
+            "The queue is too long to search in the console. Use `synod tasks` instead.",
+        )),
+        false => Err(Refused::conflict(
+            "The task has started, finished or changed state in the meantime.",
+        )),
+    }
+}
+
+fn named(visit: &Visit) -> Result<(&str, &str), Refused> {
+    Ok((visit.fields.given("queue")?, visit.fields.given("id")?))
+}
+
+fn page_of(queue: &str) -> Link {
+    Link::to(VIEW).with("queue", queue)
+}
+
+fn about(path: &'static str, queue: &str, id: &str) -> Link {
+    Link::to(path).with("queue", queue).with("id", id)
+}
+
+const PREFIX: &str = "synod/tasks/";
+/// Queues that the overview looks into.
+const MOST_SUMMED: usize = 200;
+/// Tasks of one state, on all pages together.
+const MOST_LISTED: usize = 1_000;
+const MOST_CHARS: usize = 300;

@@ -1,0 +1,118 @@
+//! What a server provides to its protocols.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::Router;
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use prometheus_client::registry::Registry;
+use synod_alerts::Overview;
+use synod_base::NodeId;
+use synod_client::NodeHandle;
+use synod_client::tls::Tls;
+use synod_net::auth::{AuthSnapshot, Passwords};
+use synod_net::listen::Bound;
+use synod_net::port::{ClientPort, PortOptions};
+use synod_net::tls::Acceptor;
+use synod_node::{Member, RequestError};
+use synod_registry::View;
+use tokio::sync::watch;
+
+use crate::objects::Objects;
+use crate::{Service, Settings};
+
+/// The node, its limits, and the state that all protocols share. A protocol clones what it needs.
+pub struct Context {
+    pub settings: Settings,
+    /// This member's name.
+    pub name: String,
+    pub node_id: NodeId,
+    /// Has all permissions; act for a client with [`NodeHandle::on_behalf_of`].
+    pub node: NodeHandle,
+    /// This node's copy of the service registry.
+    pub services: View,
+    /// Routes requests to partitions. It checks no permissions.
+    pub tables: synod_tables::Router,
+    pub alerts: Arc<dyn AlertSource>,
+    pub objects: Objects,
+    pub peers: Arc<dyn PeerExchange>,
+    pub metrics: MetricRegistry,
+    pub passwords: Arc<Passwords>,
+    pub users: watch::Receiver<AuthSnapshot>,
+    /// The advertised URLs of the client port.
+    pub client_urls: Vec<String>,
+    /// The advertised URLs of the peer port; empty if none are configured.
+    pub peer_urls: Vec<String>,
+    /// Accepts TLS with the client port's certificate, if there is one.
+    pub acceptor: Option<Acceptor>,
+    /// For connections to the client ports of other nodes, if they use TLS.
+    pub tls: Option<Tls>,
+    /// The limits, authentication and connection metrics that all HTTP ports have in common.
+    pub port_options: PortOptions,
+    pub max_request_bytes: usize,
+    /// Whether health checks may run programs.
+    pub check_commands: bool,
+    pub has_leader: watch::Receiver<bool>,
+    /// Becomes true once the node has caught up with its cluster after starting.
+    pub is_ready: watch::Receiver<bool>,
+    /// Becomes true when the server stops.
+    pub stop: watch::Receiver<bool>,
+}
+
+impl Context {
+    /// The tasks that serve `routes` on `sockets`, which share one connection limit.
+    pub fn serve_http(
+        &self,
+        options: PortOptions,
+        routes: Router,
+        sockets: Vec<Bound>,
+    ) -> io::Result<Service> {
+        let port = ClientPort::new(routes, options, self.stop.clone());
+        sockets.into_iter().try_fold(Service::default(), |service, bound| {
+            let Bound { socket, is_tls } = bound.into_tokio()?;
+            let acceptor = self.acceptor.clone().filter(|_| is_tls);
+            Ok(service.with_task(port.clone().run(socket, acceptor)))
+        })
+    }
+}
+
+/// The registry behind `/metrics`. Clones share it.
+#[derive(Clone)]
+pub struct MetricRegistry(Arc<Mutex<Registry>>);
+
+impl MetricRegistry {
+    /// Shares a registry, with the metrics that it already has.
+    pub fn new(registry: Registry) -> Self {
+        MetricRegistry(Arc::new(Mutex::new(registry)))
+    }
+
+    /// Locks the registry, to register or encode metrics.
+    pub fn with<T>(&self, access: impl FnOnce(&mut Registry) -> T) -> T {
+        access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+/// The cluster's alerts as this node knows them, with or without a leader.
+pub trait AlertSource: Send + Sync {
+    /// The alerts and rules that the user behind `node` may read.
+    fn visible_to<'a>(
+        &'a self,
+        node: &'a NodeHandle,
+    ) -> BoxFuture<'a, Result<Overview, RequestError>>;
+}
+
+/// Values that nodes read from each other over the peer port. This needs neither a leader nor the log.
+pub trait PeerExchange: Send + Sync {
+    /// Replaces the value that peers read from this node.
+    fn publish(&self, topic: Topic, value: Bytes);
+
+    /// The member's value, which is empty if it has published none; `None` if it cannot be reached.
+    fn fetch<'a>(&'a self, topic: Topic, member: &'a Member) -> BoxFuture<'a, Option<Bytes>>;
+}
+
+/// The subject of a [`PeerExchange`] value. Each has its own handshake kind in the peer protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    RedisAddress,
+}

@@ -1,0 +1,18 @@
+//! The interface between a server and the protocols that it serves.
+//!
+//! A [`Protocol`] declares its listeners and settings as data. From these the server derives flags,
+//! configuration keys, address checks, certificate names and start-up output. It binds the sockets before
+//! the node starts, and then starts the protocol with a [`Context`].
+
+mod context;
+mod listener;
+pub mod objects;
+mod protocol;
+mod settings;
+mod sockets;
+
+pub use context::{AlertSource, Context, MetricRegistry, PeerExchange, Topic};
+pub use listener::{DefaultPort, Listener, Security, Transport};
+pub use protocol::{Protocol, Service};
+pub use settings::{Setting, SettingError, SettingKind, Settings};
+pub use sockets::Sockets;

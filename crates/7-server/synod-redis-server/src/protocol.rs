@@ -1,0 +1,62 @@
+//! Declares the Redis port and settings.
+
+use synod_protocol::{
+    DefaultPort, Listener, Protocol, Security, Setting, SettingKind, Settings, Transport,
+};
+use synod_redis::RedisMode;
+
+use crate::server::start;
+
+/// The entry in a server's list of protocols.
+pub const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: &[MODE], start };
+
+/// The port for Redis clients.
+pub const LISTENER: Listener = Listener {
+    name: "Redis's protocol",
+    listen: Setting::new(
+        "listen-redis",
+        SettingKind::Addresses,
+        "Addresses to listen on for Redis clients, such as 127.0.0.1:6379 [default: disabled]",
+    ),
+    advertise: Some(Setting::new(
+        "advertise-redis",
+        SettingKind::Address,
+        "Address to advertise to Redis Cluster clients [default: the listen address]",
+    )),
+    schemes: &[("redis", "http"), ("rediss", "https")],
+    transport: Transport::Tcp,
+    security: Security::ClientTls,
+    default_port: Some(DefaultPort {
+        flag: "redis-port",
+        help: "Redis port of the first node, skipped if in use; each further node adds 10; 0 picks \
+               free ports [default: 6379]",
+        port: 6379,
+        on_every_node: true,
+    }),
+};
+
+const MODE: Setting = Setting {
+    name: "redis-mode",
+    kind: SettingKind::Choice { value_name: "MODE", choices: MODES },
+    help: "How this node presents itself to Redis clients; use the same on all nodes \
+           [default: auto]",
+    env: None,
+    up_help: Some("How the nodes present themselves to Redis clients [default: auto]"),
+};
+
+const MODES: &[(&str, &str)] = &[
+    (
+        "auto",
+        "Serve standalone and cluster clients; known clients that detect the mode see standalone",
+    ),
+    ("standalone", "Reject CLUSTER commands, as a standalone Redis does"),
+    ("cluster", "Appear as a Redis Cluster whose masters are the partition leaders"),
+];
+
+pub(crate) fn mode(settings: &Settings) -> RedisMode {
+    match settings.get(&MODE) {
+        Some("standalone") => RedisMode::Standalone,
+        Some("cluster") => RedisMode::Cluster,
+        _ => RedisMode::Auto,
+    }
+}

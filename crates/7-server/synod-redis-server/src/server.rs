@@ -1,0 +1,162 @@
+//! Accepts Redis connections: socket options, TLS, and the wait for the node to catch up.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use rustix::net::sockopt;
+use synod_client::NodeHandle;
+use synod_net::accept::{AcceptError, accept};
+use synod_net::auth::logins::Logins;
+use synod_net::auth::{AuthSnapshot, Passwords};
+use synod_net::listen::Bound;
+use synod_net::log_limit::LogLimit;
+use synod_net::tls::{Acceptor, Stream};
+use synod_protocol::objects::Objects;
+use synod_protocol::{Context, Service, Sockets};
+use synod_redis::{ConnectionAddrs, RedisMode, RedisService};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::addresses::Addresses;
+use crate::guest::Guest;
+use crate::metrics;
+use crate::protocol::{LISTENER, mode};
+
+/// One task per socket. Without sockets, nothing is started and no metric is registered.
+pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
+    let sockets = sockets.take_tcp(&LISTENER);
+    let Some(first) = sockets.first() else { return Ok(Service::default()) };
+    let most = context.port_options.max_connections;
+    let front = RedisService::new(context.tables.clone(), context.node_id, most);
+    context.metrics.with(|registry| metrics::register(registry, &front));
+    let slots = most.saturating_add(TURNED_AWAY_AT_ONCE).min(Semaphore::MAX_PERMITS);
+    let door = Arc::new(Door {
+        front,
+        mode: mode(&context.settings),
+        addresses: Addresses::new(context, first.socket.local_addr()?),
+        node: context.node.clone(),
+        name: context.name.clone(),
+        objects: context.objects.clone(),
+        passwords: context.passwords.clone(),
+        logins: Logins::new(context.passwords.clone()),
+        users: context.users.clone(),
+        is_ready: context.is_ready.clone(),
+        acceptor: context.acceptor.clone(),
+        slots: Arc::new(Semaphore::new(slots)),
+        started: Instant::now(),
+        complaints: Mutex::new(LogLimit::new()),
+    });
+    let listen = |socket| door.clone().listen(socket, context.stop.clone());
+    Ok(sockets.into_iter().map(listen).fold(Service::default(), Service::with_task))
+}
+
+/// What the connections share.
+pub(crate) struct Door {
+    front: Arc<RedisService>,
+    pub mode: RedisMode,
+    pub addresses: Arc<Addresses>,
+    pub node: NodeHandle,
+    pub name: String,
+    pub objects: Objects,
+    pub passwords: Arc<Passwords>,
+    pub logins: Logins,
+    pub users: watch::Receiver<AuthSnapshot>,
+    is_ready: watch::Receiver<bool>,
+    acceptor: Option<Acceptor>,
+    slots: Arc<Semaphore>,
+    pub started: Instant,
+    complaints: Mutex<LogLimit>,
+}
+
+impl Door {
+    /// The socket and its connections belong to the runtime that runs this task.
+    async fn listen(self: Arc<Self>, bound: Bound, stop: watch::Receiver<bool>) {
+        let Bound { socket, is_tls } = match bound.into_tokio() {
+            Ok(bound) => bound,
+            Err(error) => return tracing::error!("Redis port: cannot listen: {error}"),
+        };
+        let on_refused = |refused| match refused {
+            AcceptError::CannotAccept(error) => {
+                self.complain(&format!("cannot accept a connection: {error}"))
+            }
+            AcceptError::TooMany => self.complain("too many connections"),
+        };
+        let serve = |socket| self.clone().serve(socket, is_tls);
+        let goodbye = async {
+            turned_true(&stop).await;
+            self.front.stop();
+            sleep(GOODBYE_TIMEOUT).await;
+        };
+        tokio::select! {
+            biased;
+            () = goodbye => {}
+            _ = accept(socket, self.slots.clone(), turned_true(&stop), on_refused, serve) => {}
+        }
+    }
+
+    async fn serve(self: Arc<Self>, socket: TcpStream, is_tls: bool) {
+        // It fails if the client is gone already.
+        let Ok((ends, port)) = prepare(&socket) else { return };
+        let (mut stream, certified) = match self.acceptor.as_ref().filter(|_| is_tls) {
+            None => (Stream::Plain(socket), None),
+            // Boxed, so that connections without TLS do not carry its room.
+            Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
+                Ok(client) => (client.stream, client.common_name),
+                Err(error) if error.should_log() => {
+                    return self.complain(&format!("{} is not served: {error}", ends.remote));
+                }
+                Err(_) => return,
+            },
+        };
+        // A node that has not caught up may not know yet that users are asked for.
+        if timeout(READY_TIMEOUT, turned_true(&self.is_ready)).await != Ok(true) {
+            let farewell = async {
+                stream
+                    .write_all(b"-LOADING this node has not caught up with its cluster yet\r\n")
+                    .await?;
+                stream.shutdown().await?;
+                // To close with a request unread would reset the connection, and lose the answer.
+                tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+            };
+            return drop(timeout(GOODBYE_TIMEOUT, farewell).await);
+        }
+        let guest = Guest::new(self.clone(), certified, port);
+        self.front.clone().serve(stream, ends, Box::new(guest)).await;
+    }
+
+    fn complain(&self, what: &str) {
+        let passed = self.complaints.lock().unwrap_or_else(PoisonError::into_inner).pass();
+        if let Some(suppressed) = passed {
+            tracing::warn!(suppressed, "Redis port: {what}");
+        }
+    }
+}
+
+/// False if it never will.
+async fn turned_true(flag: &watch::Receiver<bool>) -> bool {
+    flag.clone().wait_for(|flag| *flag).await.is_ok()
+}
+
+/// Its ends, and the port on this side.
+fn prepare(socket: &TcpStream) -> io::Result<(ConnectionAddrs, u16)> {
+    socket.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(socket, true)?;
+    sockopt::set_tcp_keepidle(socket, KEEP_ALIVE)?;
+    sockopt::set_tcp_keepintvl(socket, KEEP_ALIVE / KEEP_ALIVE_PROBES)?;
+    sockopt::set_tcp_keepcnt(socket, KEEP_ALIVE_PROBES)?;
+    let (remote, local) = (socket.peer_addr()?, socket.local_addr()?);
+    Ok((ConnectionAddrs { remote: remote.to_string(), local: local.to_string() }, local.port()))
+}
+
+/// A client that has vanished is noticed after twice this time.
+const KEEP_ALIVE: Duration = Duration::from_secs(60);
+const KEEP_ALIVE_PROBES: u32 = 3;
+/// So many above the limit are told that they are too many; the rest is closed without a word.
+const TURNED_AWAY_AT_ONCE: usize = 64;
+/// How long a client waits for a node that starts.
+const READY_TIMEOUT: Duration = Duration::from_secs(3);
+/// For the last answers of a connection that is closed from here.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,0 +1,96 @@
+//! Determines a node's identity: read from its data directory, derived for a new cluster, or obtained by
+//! joining one.
+
+use synod_base::ClusterId;
+use synod_node::member::host_and_port;
+use synod_node::{Member, Start};
+
+use crate::cluster_naming::{cluster_id, first_members};
+use crate::data_folder::{DataFolder, Identity, Stage};
+use crate::error::ServerError;
+use crate::listeners::Listeners;
+use crate::options::{InitialState, ServerOptions};
+use crate::peer::{Dialer, check_founder, join_cluster};
+
+/// What the folder, or the first start, says.
+pub(crate) struct Origin {
+    pub(crate) identity: Identity,
+    pub(crate) start: Start,
+    /// Members that are known before the node knows any.
+    pub(crate) known: Vec<Member>,
+}
+
+/// Whose folder is it? A new one gets an identity, worked out or asked for.
+pub(crate) async fn find_origin(
+    options: &ServerOptions,
+    folder: &DataFolder,
+    listeners: &Listeners,
+    dialer: &Dialer,
+) -> Result<Origin, ServerError> {
+    if let Some(identity) = folder.identity()? {
+        identity.check(folder.path(), &options.name, &options.cluster_token)?;
+        return Ok(Origin { identity, start: Start::Restart, known: Vec::new() });
+    }
+    let mut own_urls = options.told_peer_urls();
+    if own_urls.is_empty() {
+        own_urls = listeners.peer_urls();
+    }
+    let others: Vec<String> = options
+        .initial_cluster
+        .iter()
+        .filter(|(name, _)| *name != options.name)
+        .map(|(_, url)| url.clone())
+        .filter(|url| own_urls.iter().all(|u| host_and_port(u) != host_and_port(url)))
+        .collect();
+    let origin = match options.initial_state {
+        InitialState::New => {
+            let origin = found_cluster(options, own_urls);
+            check_founder(origin.identity.cluster, origin.identity.node, &others, dialer).await?;
+            origin
+        }
+        InitialState::Existing => {
+            let patience = options.join_timeout;
+            let (answer, member) = join_cluster(&own_urls, &others, dialer, patience).await?;
+            let identity = Identity {
+                cluster: answer.cluster,
+                cluster_token: options.cluster_token.clone(),
+                node: member.id,
+                name: options.name.clone(),
+                peer_urls: own_urls,
+                stage: Stage::Starting,
+            };
+            Origin { identity, start: Start::Join, known: answer.members }
+        }
+    };
+    folder.store(&origin.identity)?;
+    Ok(origin)
+}
+
+/// The cluster that these options found, and this member of it.
+pub(crate) fn found_cluster(options: &ServerOptions, own_urls: Vec<String>) -> Origin {
+    let mut initial = options.initial_cluster.clone();
+    if initial.is_empty() {
+        initial = own_urls.iter().map(|url| (options.name.clone(), url.clone())).collect();
+    }
+    let members = first_members(&options.cluster_token, &initial);
+    let own = members
+        .iter()
+        .find(|member| member.name == options.name)
+        .expect("checked options name this member");
+    let cluster = match &members[..] {
+        // Nobody else has to work it out, and a later cluster with these flags is another one: members
+        // that were added to this one must not take its founder back if it lost its folder, since it
+        // would have nobody to ask.
+        [_] => ClusterId(fastrand::u64(1..)),
+        _ => cluster_id(&options.cluster_token, &members),
+    };
+    let identity = Identity {
+        cluster,
+        cluster_token: options.cluster_token.clone(),
+        node: own.id,
+        name: options.name.clone(),
+        peer_urls: own_urls,
+        stage: Stage::Starting,
+    };
+    Origin { identity, start: Start::Bootstrap(members.clone()), known: members }
+}

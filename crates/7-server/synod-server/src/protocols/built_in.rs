@@ -1,0 +1,73 @@
+//! Starts the built-in services and the protocols, and serves their routes on the client port.
+
+use std::io;
+use std::ops::Deref;
+use std::sync::Arc;
+
+use synod_net::port::{NeedsLeader, PortOptions};
+use synod_net::response::nothing_here;
+use synod_protocol::{Context, Protocol, Service};
+use tokio::task::JoinSet;
+
+use super::{alerts, compaction, etcd, health, jobs, json};
+use crate::data_folder::DataFolder;
+use crate::listeners::Listeners;
+use crate::metrics::Metrics;
+use crate::options::ServerOptions;
+
+/// Each returns `None` if the options disable it.
+const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
+    etcd::start,
+    json::start,
+    health::start,
+    compaction::start,
+    alerts::start,
+    jobs::pages,
+    jobs::worker,
+];
+
+/// A [`Context`], and the internals that only built-in services may use.
+pub(crate) struct ServerContext<'a> {
+    pub shared: Context,
+    pub options: &'a ServerOptions,
+    pub folder: &'a DataFolder,
+    pub node_metrics: &'a Arc<Metrics>,
+    pub alert_state: &'a alerts::Lookout,
+    /// Whether only this machine can reach the server.
+    pub is_loopback: bool,
+}
+
+impl Deref for ServerContext<'_> {
+    type Target = Context;
+
+    fn deref(&self) -> &Context {
+        &self.shared
+    }
+}
+
+/// Spawns everything that serves clients on the current runtime.
+pub(crate) fn start(
+    context: &ServerContext<'_>,
+    protocols: &[Protocol],
+    mut listeners: Listeners,
+) -> io::Result<JoinSet<()>> {
+    let built_in = BUILT_IN.iter().filter_map(|start| start(context));
+    let mut all = built_in.fold(Service::default(), Service::merge);
+    for protocol in protocols {
+        all = all.merge((protocol.start)(context, &mut listeners.protocols)?);
+    }
+
+    let election_timeout = context.options.timing.election_timeout();
+    let options = PortOptions {
+        bypass: Some(etcd::bypass(context)),
+        needs_leader: Some(NeedsLeader::new(context.has_leader.clone(), election_timeout)),
+        ..context.port_options.clone()
+    };
+    let client_port =
+        context.serve_http(options, all.routes.fallback(nothing_here), listeners.client)?;
+
+    let options = PortOptions { name: "metrics port", ..context.port_options.clone() };
+    let routes = health::routes(context).fallback(nothing_here);
+    let metrics_port = context.serve_http(options, routes, listeners.metrics)?;
+    Ok([all.tasks, client_port.tasks, metrics_port.tasks].into_iter().flatten().collect())
+}

@@ -1,0 +1,120 @@
+//! Forgets the history of keys by itself, as far as the options say.
+//!
+//! Every node looks how far the revisions are, the leader alone compacts: a new leader has seen enough to go
+//! on.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use axum::Router;
+use synod_base::Revision;
+use synod_client::NodeHandle;
+use synod_node::{Request, Response};
+use synod_protocol::Service;
+use synod_state::kv::Command;
+use tokio::time::Instant;
+
+use super::ServerContext;
+use crate::options::KeepHistory;
+
+/// In the time that is kept it looks so often, ..
+const LOOKS: u32 = 10;
+/// ..but no more often than this,..
+const MOST_OFTEN: Duration = Duration::from_millis(500);
+/// ..and no less.
+const LEAST_OFTEN: Duration = Duration::from_mins(5);
+
+pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
+    let keep = context.options.keep_history?;
+    let (node, mut stop) = (context.node.clone(), context.stop.clone());
+    let task = async move {
+        tokio::select! {
+            () = compact(node, keep) => {}
+            _ = stop.wait_for(|stop| *stop) => {}
+        }
+    };
+    Some(Service::new(Router::new()).with_task(task))
+}
+
+async fn compact(node: NodeHandle, keep: KeepHistory) {
+    let mut history = History { keep, seen: VecDeque::new() };
+    let mut look = tokio::time::interval(history.interval());
+    let began = Instant::now();
+    loop {
+        look.tick().await;
+        let status = node.request(Request::Status).await;
+        let Ok((header, Response::Status(status))) = status else { continue };
+        let Some(revision) = history.look(began.elapsed(), header.revision) else { continue };
+        if status.leader != header.member || revision <= status.compact_revision {
+            continue;
+        }
+        let command = Command::Compact { revision };
+        if let Err(error) = node.request(Request::Write(command)).await {
+            // Leadership has gone, or there is no quorum: the next look comes anyway.
+            tracing::info!(
+                "automatic compaction to revision {revision} failed and will be retried: {error}"
+            );
+        }
+    }
+}
+
+/// What it has seen of the revisions.
+struct History {
+    keep: KeepHistory,
+    /// When which revision was the newest, oldest first.
+    seen: VecDeque<(Duration, Revision)>,
+}
+
+impl History {
+    fn interval(&self) -> Duration {
+        match self.keep {
+            KeepHistory::For(time) => (time / LOOKS).clamp(MOST_OFTEN, LEAST_OFTEN),
+            KeepHistory::Revisions(_) => LEAST_OFTEN,
+        }
+    }
+
+    /// Up to where history may go, at this time and with this newest revision.
+    fn look(&mut self, now: Duration, newest: Revision) -> Option<Revision> {
+        match self.keep {
+            KeepHistory::Revisions(count) => {
+                Some(Revision(newest.0 - count)).filter(|revision| revision.0 > 0)
+            }
+            KeepHistory::For(time) => {
+                self.seen.push_back((now, newest));
+                let is_old = |(at, _): &(Duration, Revision)| now.saturating_sub(*at) >= time;
+                while self.seen.get(1).is_some_and(is_old) {
+                    self.seen.pop_front();
+                }
+                self.seen.front().filter(|seen| is_old(seen)).map(|(_, revision)| *revision)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_there_within_the_time_stays() {
+        let seconds = Duration::from_secs;
+        let mut history = History { keep: KeepHistory::For(seconds(60)), seen: VecDeque::new() };
+        assert_eq!(history.interval(), seconds(6));
+        for (now, newest, gone) in
+            [(0, 5, None), (30, 9, None), (60, 20, Some(5)), (89, 21, Some(5)), (90, 21, Some(9))]
+        {
+            let found = history.look(seconds(now), Revision(newest));
+            assert_eq!(found, gone.map(Revision), "after {now} s");
+        }
+        // After a long pause only the last one that is old enough counts.
+        assert_eq!(history.look(seconds(1_000), Revision(22)), Some(Revision(21)));
+        assert_eq!(history.seen.len(), 2);
+    }
+
+    #[test]
+    fn so_many_revisions_stay() {
+        let mut history = History { keep: KeepHistory::Revisions(100), seen: VecDeque::new() };
+        let mut look = |newest| history.look(Duration::ZERO, Revision(newest));
+        assert_eq!([look(1), look(100), look(101)], [None, None, Some(Revision(1))]);
+    }
+}

@@ -1,0 +1,93 @@
+//! A change wakes many who ask the same: their answer is made once, and a large one beside the node's thread.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+
+use synod_api::consul::services::Agent;
+use synod_api::consul::{ApiError, Reply};
+use synod_base::Revision;
+use tokio::sync::{OnceCell, Semaphore};
+
+use super::call::Call;
+use crate::protocols::directory::locked;
+
+type Answer = Result<Reply, ApiError>;
+
+/// No answer depends on who asks; whether that one may have it is found out before.
+pub(super) struct Answers {
+    kept: Mutex<Kept>,
+    /// One at a time: the store needs the other threads.
+    beside: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct Kept {
+    by_question: HashMap<String, Arc<Shared>>,
+    /// Of all that were made since it was last emptied.
+    bytes: usize,
+}
+
+struct Shared {
+    index: Revision,
+    agent: Arc<Agent>,
+    reply: OnceCell<Reply>,
+}
+
+impl Answers {
+    pub(super) fn new() -> Self {
+        Answers { kept: Mutex::default(), beside: Arc::new(Semaphore::new(1)) }
+    }
+
+    /// The answer to this call, of this index or newer.
+    pub(super) async fn shared(
+        &self,
+        call: &Call,
+        index: Revision,
+        make: impl Future<Output = Answer>,
+    ) -> Answer {
+        let shared = locked(&self.kept).place(call, index);
+        let counted = || async {
+            let reply = make.await?;
+            locked(&self.kept).bytes += reply.body.len();
+            Ok(reply)
+        };
+        shared.reply.get_or_try_init(counted).await.cloned()
+    }
+
+    /// Makes an answer, here if it has about so few bytes that this holds up nobody.
+    pub(super) async fn make(
+        &self,
+        bytes: usize,
+        make: impl FnOnce() -> Answer + Send + 'static,
+    ) -> Answer {
+        if bytes <= SMALL_BYTES {
+            return make();
+        }
+        let turn = self.beside.clone().acquire_owned().await;
+        let made = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            make()
+        });
+        made.await.map_err(|error| ApiError::new(500, error.to_string()))?
+    }
+}
+
+impl Kept {
+    fn place(&mut self, call: &Call, index: Revision) -> Arc<Shared> {
+        let question = format!("{} {}", call.uri.path(), call.query.cache_key());
+        let holds = |one: &&Arc<Shared>| one.index == index && Arc::ptr_eq(&one.agent, &call.agent);
+        if let Some(shared) = self.by_question.get(&question).filter(holds) {
+            return shared.clone();
+        }
+        if self.bytes > MOST_KEPT_BYTES {
+            *self = Kept::default();
+        }
+        self.bytes += question.len() + 2 * size_of::<Shared>();
+        let shared = Arc::new(Shared { index, agent: call.agent.clone(), reply: OnceCell::new() });
+        self.by_question.insert(question, shared.clone());
+        shared
+    }
+}
+
+const SMALL_BYTES: usize = 64 * 1024;
+const MOST_KEPT_BYTES: usize = 16 << 20;

@@ -1,0 +1,127 @@
+//! A request that was read: who asks, and what it brings.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::Uri;
+use axum::http::request::Parts;
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use synod_api::consul::services::Agent;
+use synod_api::consul::store::MAX_VALUE_BYTES;
+use synod_api::consul::{ApiError, Endpoint, Query};
+use synod_api::etcd::service::Sender;
+use synod_client::NodeHandle;
+use synod_net::auth::logins::basic;
+use synod_net::auth::pages::demand;
+use synod_net::origin::{is_from_another_site, is_rightly_named};
+use synod_net::port::Caller;
+use synod_node::Identity;
+use synod_state::auth::{Access, Permission};
+use synod_state::kv::KeyRange;
+use tokio::time::timeout;
+
+use super::Consul;
+
+pub(super) struct Call {
+    /// On behalf of who asks.
+    pub node: NodeHandle,
+    pub agent: Arc<Agent>,
+    pub caller: Option<Caller>,
+    pub uri: Uri,
+    pub query: Query,
+    pub body: Bytes,
+}
+
+impl Call {
+    /// Refuses who is no user, where users are asked for.
+    pub(super) async fn read(
+        consul: &Consul,
+        endpoint: &Endpoint,
+        request: Request,
+    ) -> Result<Call, ApiError> {
+        if is_from_another_site(&request) {
+            return Err(ApiError::new(403, "Cross-site requests are not allowed"));
+        }
+        let (mut parts, body) = request.into_parts();
+        if is_of_a_browser(&parts) && !is_rightly_named(&parts, &consul.client_urls) {
+            let advice = "use the node's IP address, TLS, or a name listed in --advertise-client";
+            return Err(ApiError::new(
+                403,
+                format!("Browser requests to this host name are not allowed; {advice}"),
+            ));
+        }
+        let query =
+            Query::parse(parts.uri.query().unwrap_or_default(), &consul.directory.datacenter)?;
+        let written = password_as_token(&parts, &query);
+        if let Some(sender) = parts.extensions.get_mut::<Sender>()
+            && written.is_some()
+            && consul.passwords.are_asked_for()
+        {
+            // It counts before a certificate, and the gate may have taken it for one of its own tokens.
+            *sender = Sender(Ok(Identity::Nobody));
+        }
+        let written = written.or_else(|| basic(&parts.headers));
+        let who = consul.logins.who(&parts.extensions, written).await?;
+        let node = consul.kv.node().on_behalf_of(who);
+        let agent = consul.directory.agent(&node).await?;
+        let limit_bytes = match endpoint {
+            Endpoint::Kv(_) => MAX_VALUE_BYTES,
+            // Room for the largest value in base64.
+            Endpoint::Txn => 2 * MAX_VALUE_BYTES,
+            _ => MOST_DEFINITION_BYTES,
+        };
+        let body = timeout(BODY_TIMEOUT, read_body(body, limit_bytes)).await;
+        let body = body.map_err(|_| ApiError::new(408, "Timed out reading the request body"))??;
+        let caller = parts.extensions.get().copied();
+        Ok(Call { node, agent, caller, uri: parts.uri, query, body })
+    }
+
+    /// Refuses unless who asks may do this.
+    pub(super) async fn may(&self, access: Access, range: KeyRange) -> Result<(), ApiError> {
+        Ok(demand(&self.node, Permission { access, range }).await?)
+    }
+}
+
+/// Reads to the end, and discards what exceeds the limit. A client that is still sending when the
+/// connection closes sees a reset instead of the refusal, and would not know to split its value.
+async fn read_body(mut body: Body, limit_bytes: usize) -> Result<Bytes, ApiError> {
+    let (mut kept, mut total_bytes) = (Vec::new(), 0_usize);
+    while let Some(frame) = body.frame().await {
+        let frame =
+            frame.map_err(|why| ApiError::bad_request(format!("Cannot read the body: {why}")))?;
+        let Some(data) = frame.data_ref() else { continue };
+        total_bytes = total_bytes.saturating_add(data.len());
+        if total_bytes <= limit_bytes {
+            kept.extend_from_slice(data);
+        }
+    }
+    if total_bytes > limit_bytes {
+        return Err(ApiError::body_too_large(total_bytes, limit_bytes));
+    }
+    Ok(kept.into())
+}
+
+/// Libraries may ask by any name, such as `consul:8500`.
+fn is_of_a_browser(request: &Parts) -> bool {
+    request.headers.iter().any(|(name, value)| match name.as_str() {
+        "user-agent" => value.as_bytes().starts_with(b"Mozilla"),
+        // Node's `fetch` sends this one, too.
+        "sec-fetch-mode" => false,
+        name => name == "referer" || name.starts_with("sec-fetch-"),
+    })
+}
+
+/// `NAME:PASSWORD`, in any of the places where Consul's clients send their token.
+fn password_as_token(request: &Parts, query: &Query) -> Option<(String, String)> {
+    let header = |name| std::str::from_utf8(request.headers.get(name)?.as_bytes()).ok();
+    let bearer = header("authorization").and_then(|value| value.strip_prefix("Bearer "));
+    let tokens = [header("x-consul-token"), bearer, query.get("token")];
+    let (name, password) = tokens.into_iter().flatten().find_map(|token| token.split_once(':'))?;
+    Some((name.to_owned(), password.to_owned()))
+}
+
+const MOST_DEFINITION_BYTES: usize = 128 * 1024;
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);

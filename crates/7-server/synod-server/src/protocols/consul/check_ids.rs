@@ -1,0 +1,91 @@
+//! Keeps the ids of TTL checks unique. Heartbeats name nothing but the check: with one id for two, one
+//! instance would keep another alive.
+//!
+//! Who brings a new id of its own choice holds a lock on it while it looks and writes, since another may
+//! bring the same to another node. Ids that are made of their instance's take no lock.
+
+use std::collections::BTreeSet;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use synod_api::consul::services::{AGENT, DefinedCheck};
+use synod_api::consul::{ApiError, ConsistencyMode};
+use synod_base::LeaseId;
+use synod_client::{Kv, lock};
+use synod_registry::{Instance, keys};
+use synod_state::auth::Access;
+
+use super::Consul;
+use super::call::Call;
+use crate::protocols::directory::locked;
+
+impl Consul {
+    /// Does what gives these checks to their owner, unless another has one of their ids.
+    pub(super) async fn unless_taken(
+        &self,
+        call: &Call,
+        checks: &[DefinedCheck],
+        owner: &Instance,
+        write: impl Future<Output = Result<(), ApiError>>,
+    ) -> Result<(), ApiError> {
+        let mut ids = self.new_ids(checks, owner)?;
+        ids.retain(|id| !is_usual(id, owner));
+        if ids.is_empty() {
+            return write.await;
+        }
+        owner.validate()?;
+        call.may(Access::ReadWrite, keys::of_service(&owner.service)).await?;
+        let lease = self.kv.lease_grant(LeaseId::NONE, LOCK_SECONDS).await?.1.id;
+        let under_locks = async {
+            // In order, so that no two wait for each other.
+            for id in ids {
+                let name = format!("{LOCKS}{}", URL_SAFE_NO_PAD.encode(id));
+                let held = lock::lock(&self.kv, name.as_bytes(), lease).await;
+                held.map_err(|why| {
+                    ApiError::new(500, format!("Cannot reserve check ID {id:?}: {why}"))
+                })?;
+            }
+            self.settle_services(ConsistencyMode::Consistent).await?;
+            self.new_ids(checks, owner)?;
+            write.await
+        };
+        let done = under_locks.await;
+        // Otherwise it runs out.
+        drop(self.kv.lease_revoke(lease).await);
+        done
+    }
+
+    /// Those that nobody has yet. Refuses one that another has.
+    fn new_ids<'a>(
+        &self,
+        checks: &'a [DefinedCheck],
+        owner: &Instance,
+    ) -> Result<BTreeSet<&'a str>, ApiError> {
+        let mut new = BTreeSet::new();
+        for defined in checks.iter().filter(|one| one.check.probe.is_reported()) {
+            let id = defined.check.id.as_str();
+            let found =
+                self.directory.services.read(|all| locked(&self.checks).find(all, AGENT, id));
+            if found.as_ref().is_some_and(|twin| twin.id != owner.id) {
+                let why =
+                    "the whole cluster acts as one agent, so give each instance a unique check ID";
+                return Err(ApiError::new(
+                    409,
+                    format!("Check ID {id:?} is already in use; {why}"),
+                ));
+            }
+            new.extend(found.is_none().then_some(id));
+        }
+        Ok(new)
+    }
+}
+
+/// `service:ID` or `service:ID:NUMBER`.
+fn is_usual(id: &str, owner: &Instance) -> bool {
+    let Some(rest) = id.strip_prefix(&format!("service:{}", owner.id)) else { return false };
+    rest.is_empty() || rest.strip_prefix(':').is_some_and(|number| number.parse::<u8>().is_ok())
+}
+
+const LOCKS: &str = "synod/check-ids/";
+/// A request that is broken off holds up others with its id for so long.
+const LOCK_SECONDS: i64 = 30;

@@ -1,0 +1,79 @@
+//! Counters.
+
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use synod_client::Embedded;
+use synod_client::counter::Counter;
+use synod_protocol::objects::ObjectError;
+
+use super::{Asked, Door, say};
+
+/// What to do with one.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Change {
+    add: Option<i64>,
+    at_least: Option<i64>,
+    at_most: Option<i64>,
+    /// The request's own name: it counts once.
+    once: Option<String>,
+    replace: Option<i64>,
+    with: Option<i64>,
+}
+
+#[derive(Deserialize)]
+struct Nothing {}
+
+pub(super) async fn value(State(door): State<Door>, request: Request) -> Response {
+    let value = async {
+        let asked: Asked<Nothing> = door.read(request).await?;
+        Ok(json!({ "value": counter(&asked).value().await? }))
+    };
+    say(value.await)
+}
+
+pub(super) async fn change(State(door): State<Door>, request: Request) -> Response {
+    let changed = async {
+        let asked: Asked<Change> = door.read(request).await?;
+        make(&door.objects.counters.of(&asked.who, &asked.kv, asked.name()), asked.body).await
+    };
+    say(changed.await)
+}
+
+async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, ObjectError> {
+    let Change { add, at_least, at_most, once, replace, with } = change;
+    let changed = match (add, replace, with) {
+        (Some(delta), None, None) => match once {
+            Some(request) if at_least.is_none() && at_most.is_none() => {
+                Some(counter.add_once(&request, delta).await?)
+            }
+            Some(_) => return Err(wrong("`once` cannot be combined with `at_least` or `at_most`")),
+            None => {
+                let bounds = at_least.unwrap_or(i64::MIN)..=at_most.unwrap_or(i64::MAX);
+                counter.add_within(delta, bounds).await?
+            }
+        },
+        (None, Some(expected), Some(number)) => {
+            counter.replace(expected, number).await?.then_some(number)
+        }
+        _ => return Err(wrong("specify either `add`, or both `replace` and `with`")),
+    };
+    match changed {
+        Some(value) => Ok(json!({ "value": value })),
+        None => Err(ObjectError::conflict(format!(
+            "counter not changed: its current value is {}",
+            counter.value().await?
+        ))),
+    }
+}
+
+fn counter<B>(asked: &Asked<B>) -> Counter<Embedded> {
+    Counter::new(&asked.kv, asked.name().to_owned())
+}
+
+fn wrong(what: &str) -> ObjectError {
+    ObjectError::new(StatusCode::BAD_REQUEST, what)
+}

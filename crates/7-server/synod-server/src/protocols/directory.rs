@@ -1,0 +1,60 @@
+//! What Consul's API and DNS both answer from: the registry, and the cluster as one agent.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use synod_api::consul::Datacenter;
+use synod_api::consul::services::{Agent, CatalogScope, CatalogSnapshot};
+use synod_client::{ClientError, NodeHandle};
+use synod_node::{Request, Response};
+use synod_protocol::{Context, Setting, SettingError, SettingKind};
+use synod_registry::View;
+
+pub(super) const DATACENTER: Setting = Setting {
+    name: "datacenter",
+    kind: SettingKind::Text { value_name: "NAME", validate: validate_datacenter },
+    help: "Name of the datacenter in the Consul API and DNS; use the same on all nodes \
+           [default: dc1]",
+    env: None,
+    up_help: Some("Name of the datacenter in the Consul API and DNS [default: dc1]"),
+};
+
+fn validate_datacenter(name: &str) -> Result<(), SettingError> {
+    let parsed = name.parse::<Datacenter>();
+    parsed.map(drop).map_err(|error| SettingError::InvalidText { reason: error.to_string() })
+}
+
+/// Nothing here takes a leader.
+pub(super) struct Directory {
+    pub services: View,
+    pub datacenter: Datacenter,
+    agent: Mutex<Option<Arc<Agent>>>,
+}
+
+impl Directory {
+    pub(super) fn new(context: &Context) -> Self {
+        let parse = |name: &str| name.parse().expect("settings are validated when they are set");
+        let datacenter = context.settings.get(&DATACENTER).map(parse).unwrap_or_default();
+        Directory { services: context.services.clone(), datacenter, agent: Mutex::default() }
+    }
+
+    /// The very same one until the members change. Where users are asked for, it is refused to who is none.
+    pub(super) async fn agent(&self, asker: &NodeHandle) -> Result<Arc<Agent>, ClientError> {
+        let reply = asker.request(Request::MemberList { linearizable: false }).await?;
+        let (header, Response::Members { members, .. }) = reply else {
+            return Err(ClientError::UnexpectedAnswer { request: "member list" });
+        };
+        let mut known = locked(&self.agent);
+        known.take_if(|agent| !agent.has_members(&members));
+        let new = || Arc::new(Agent::new(header, members, self.datacenter.clone()));
+        Ok(known.get_or_insert_with(new).clone())
+    }
+
+    pub(super) fn snapshot(&self, agent: &Agent, part: &CatalogScope) -> CatalogSnapshot {
+        self.services.read(|catalog| CatalogSnapshot::of(catalog, agent, part))
+    }
+}
+
+/// For what is only remembered, and is whole after a panic, too.
+pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,180 @@
+//! DNS over UDP and TCP. It answers from this node's copy of the registry, with or without a leader.
+//!
+//! A query cannot say who sends it. Where users are asked for, all have the rights of the user `dns`.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_api::consul::services::{CatalogScope, CatalogSnapshot};
+use synod_api::dns::{Answer, Code, Name, Question, Transport};
+use synod_client::{ClientError, NodeHandle};
+use synod_net::accept::accept;
+use synod_net::auth::pages::demand;
+use synod_node::{Identity, RequestError};
+use synod_protocol::{
+    Context, DefaultPort, Listener, Protocol, Security, Service, Setting, SettingKind, Sockets,
+};
+use synod_state::auth::{Access, AuthRevision, Permission};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::directory::Directory;
+
+pub(super) const PROTOCOL: Protocol = Protocol { listeners: &[LISTENER], settings: &[], start };
+
+pub(super) const LISTENER: Listener = Listener {
+    name: "DNS",
+    listen: Setting::new(
+        "listen-dns",
+        SettingKind::Addresses,
+        "Addresses to serve DNS service discovery on, over UDP and TCP, such as 127.0.0.1:8600 \
+         [default: disabled]",
+    ),
+    advertise: None,
+    schemes: &[],
+    transport: synod_protocol::Transport::TcpAndUdp,
+    security: Security::Plaintext {
+        allow_remote: ALLOW_REMOTE,
+        risk: "DNS reveals service addresses without authentication",
+    },
+    default_port: Some(DefaultPort {
+        flag: "dns-port",
+        help: "DNS port of the first node, skipped if in use; 0 picks a free port [default: 8600; \
+               disabled with --client-ca, because DNS cannot verify client certificates]",
+        port: 8600,
+        on_every_node: false,
+    }),
+};
+
+pub(super) const ALLOW_REMOTE: Setting = Setting::new(
+    "open-dns",
+    SettingKind::Switch,
+    "Allow DNS to listen on non-loopback addresses; anyone who can reach it can look up services",
+);
+
+fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
+    let mut service = Service::default();
+    for (tcp, udp) in sockets.take_tcp(&LISTENER).into_iter().zip(sockets.take_udp(&LISTENER)) {
+        let (tcp, udp) = (TcpListener::from_std(tcp.socket)?, UdpSocket::from_std(udp)?);
+        service = service.with_task(serve(context, tcp, udp));
+    }
+    Ok(service)
+}
+
+/// Answers on one address until the server stops.
+fn serve(context: &Context, tcp: TcpListener, udp: UdpSocket) -> impl Future<Output = ()> + use<> {
+    let user = Identity::User { name: USER.into(), proved_at: AuthRevision(u64::MAX) };
+    let directory = Directory::new(context);
+    let resolver = Arc::new(Resolver { node: context.node.on_behalf_of(user), directory });
+    let mut stop = context.stop.clone();
+    async move {
+        let slots = Arc::new(Semaphore::new(MOST_CONNECTIONS));
+        let converse = |stream| resolver.clone().converse(stream);
+        let refused = |refused| tracing::debug!("DNS port: {refused:?}");
+        tokio::select! {
+                    _ = stop.wait_for(|stop| *stop) => {}
+                    () = resolver.clone().receive(Arc::new(udp)) => {}
+                    () = accept(tcp, slots, std::future::pending(), refused, converse) => {}
+        }
+    }
+}
+
+struct Resolver {
+    node: NodeHandle,
+    directory: Directory,
+}
+
+impl Resolver {
+    async fn receive(self: Arc<Self>, socket: Arc<UdpSocket>) {
+        let (mut buffer, mut open) = (vec![0; MOST_QUERY_BYTES], JoinSet::new());
+        loop {
+            // Beyond the limit they wait in the system's buffer, which drops what is too much.
+            let received = tokio::select! {
+                Some(_) = open.join_next() => continue,
+                received = socket.recv_from(&mut buffer), if open.len() < MOST_OPEN => received,
+            };
+            let Ok((length, from)) = received else { continue };
+            let (this, socket, packet) = (self.clone(), socket.clone(), buffer[..length].to_vec());
+            open.spawn(async move {
+                if let Some(answer) = this.answer(&packet, Transport::Udp).await {
+                    // Who gets none asks again.
+                    drop(socket.send_to(&answer, from).await);
+                }
+            });
+        }
+    }
+
+    async fn converse(self: Arc<Self>, mut stream: TcpStream) {
+        drop(stream.set_nodelay(true));
+        while let Ok(Some(())) = timeout(IDLE_TIMEOUT, self.exchange(&mut stream)).await {}
+    }
+
+    /// `None` ends the connection.
+    async fn exchange(&self, stream: &mut TcpStream) -> Option<()> {
+        let length = usize::from(stream.read_u16().await.ok()?);
+        let mut packet = (length <= MOST_QUERY_BYTES).then(|| vec![0; length])?;
+        stream.read_exact(&mut packet).await.ok()?;
+        let answer = self.answer(&packet, Transport::Tcp).await?;
+        let length = u16::try_from(answer.len()).ok()?.to_be_bytes();
+        stream.write_all(&[&length[..], &answer].concat()).await.ok()
+    }
+
+    async fn answer(&self, packet: &[u8], transport: Transport) -> Option<Vec<u8>> {
+        let question = match Question::read(packet, transport) {
+            Ok(question) => question,
+            Err(refusal) => return refusal,
+        };
+        Some(match timeout(PATIENCE, self.resolve(&question)).await {
+            Ok(Ok(answer)) => answer,
+            Ok(Err(ClientError::Request(RequestError::Forbidden(_)))) => {
+                question.refusal(Code::Refused)
+            }
+            // Never "no such name" for what is not known: resolvers then try another node.
+            _ => question.refusal(Code::ServerFailure),
+        })
+    }
+
+    async fn resolve(&self, question: &Question) -> Result<Vec<u8>, ClientError> {
+        let Directory { services, datacenter, .. } = &self.directory;
+        services.loaded().await?;
+        let Some(name) = services.read(|catalog| Name::of(question, catalog, datacenter)) else {
+            return Ok(question.refusal(Code::Refused));
+        };
+        let seed = fastrand::u64(..);
+        let mut answer =
+            Answer::to(question, datacenter, &name, &self.snapshots(&name).await?, seed);
+        while let Some(target) = services.read(|catalog| answer.next_target(catalog)) {
+            // A target that the user may not read is given without its addresses.
+            if let Ok(snapshots) = self.snapshots(&target).await {
+                answer.follow(&target, &snapshots, seed);
+            }
+        }
+        Ok(answer.finish())
+    }
+
+    async fn snapshots(&self, name: &Name) -> Result<Vec<CatalogSnapshot>, ClientError> {
+        let (agent, mut snapshots) = (self.directory.agent(&self.node).await?, Vec::new());
+        for part in self.directory.services.read(|catalog| name.scopes(catalog)) {
+            // The agent's name and those of addresses are the targets of any service.
+            if part != CatalogScope::Nodes || name.is_external_node() {
+                demand(&self.node, Permission { access: Access::Read, range: part.keys() }).await?;
+            }
+            snapshots.push(self.directory.snapshot(&agent, &part));
+        }
+        Ok(snapshots)
+    }
+}
+
+const USER: &str = "dns";
+const MOST_QUERY_BYTES: usize = 4096;
+/// Datagrams that are being answered.
+const MOST_OPEN: usize = 64;
+const MOST_CONNECTIONS: usize = 1024;
+/// For a query to come and its answer to be taken.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// For the node, which may be starting.
+const PATIENCE: Duration = Duration::from_secs(2);

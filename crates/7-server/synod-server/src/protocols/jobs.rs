@@ -1,0 +1,31 @@
+//! MapReduce on this node: the status pages, and the worker.
+
+use synod_protocol::Service;
+use synod_worker::{JobMetrics, Worker, status_pages};
+
+use super::ServerContext;
+
+pub(super) fn pages(context: &ServerContext<'_>) -> Option<Service> {
+    let name = context.options.name.clone();
+    Some(Service::new(status_pages(&context.node, context.passwords.clone(), name)))
+}
+
+pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
+    // All nodes export the same metrics; without a worker they stay at zero.
+    let metrics = context.metrics.with(JobMetrics::register);
+    if !context.options.jobs.enabled {
+        return None;
+    }
+    let worker = Worker {
+        name: context.options.name.clone(),
+        url: context.client_urls.first().cloned().unwrap_or_default(),
+        tls: context.tls.clone(),
+        folder: context.folder.jobs_path(),
+        is_loopback: context.is_loopback,
+        options: context.options.jobs.clone(),
+        stop: context.stop.clone(),
+    };
+    let (routes, task) =
+        worker.in_node(context.node.clone(), context.folder.state_paths(), metrics);
+    Some(Service::new(routes).with_task(task))
+}

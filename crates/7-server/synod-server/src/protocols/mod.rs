@@ -1,0 +1,37 @@
+//! The list of protocols, and those that are too small for a crate of their own.
+//!
+//! `built_in.rs` starts the parts that need the server's internals and are always present.
+
+pub(crate) mod alerts;
+mod built_in;
+mod compaction;
+mod consul;
+mod coordination;
+mod directory;
+mod dns;
+mod etcd;
+mod health;
+mod jobs;
+mod json;
+mod peer_exchange;
+mod reflection;
+pub(crate) mod released;
+pub(crate) mod services;
+mod tables;
+
+use synod_protocol::Protocol;
+
+pub(crate) use built_in::{ServerContext, start};
+pub(crate) use peer_exchange::PeerPort;
+
+/// The protocols that a server runs by default. Flags and start-up lines appear in this order.
+pub const PROTOCOLS: &[Protocol] = &[
+    synod_redis_server::PROTOCOL,
+    consul::PROTOCOL,
+    dns::PROTOCOL,
+    coordination::PROTOCOL,
+    services::PROTOCOL,
+    tables::PROTOCOL,
+    reflection::PROTOCOL,
+    synod_console::PROTOCOL,
+];

@@ -1,0 +1,156 @@
+//! xDS on the client port. What is said is decided in `synod_api::xds`; here is who may hear it.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::http::Extensions;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use synod_client::{NodeHandle, RequestError};
+use synod_net::auth::logins::Logins;
+use synod_net::auth::pages::demand;
+use synod_proto::xds::aggregated_discovery_service_server::{
+    AggregatedDiscoveryService, AggregatedDiscoveryServiceServer,
+};
+use synod_proto::xds::{DiscoveryRequest, DiscoveryResponse};
+use synod_protocol::Context;
+use synod_registry::{View, keys};
+use synod_state::auth::{Access, AuthRefusal, Permission};
+use tokio::sync::watch;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::routes::{NodeRoutes, OpenStream};
+
+pub(super) fn routes(context: &Context, routes: Arc<NodeRoutes>) -> Router {
+    let (streams, rejections) = (Gauge::default(), Counter::default());
+    context.metrics.with(|registry| {
+        registry.register(
+            "synod_xds_streams",
+            "Number of open xDS client streams",
+            streams.clone(),
+        );
+        registry.register(
+            "synod_xds_rejections",
+            "xDS responses rejected by clients",
+            rejections.clone(),
+        );
+    });
+    let discovery = Discovery {
+        node: context.node.clone(),
+        view: context.services.clone(),
+        logins: Logins::new(context.passwords.clone()),
+        stop: context.stop.clone(),
+        routes,
+        streams,
+        rejections,
+    };
+    let service = AggregatedDiscoveryServiceServer::new(discovery);
+    let service = service.max_decoding_message_size(MOST_REQUEST_BYTES);
+    tonic::service::Routes::new(service).into_axum_router().reset_fallback()
+}
+
+#[derive(Clone)]
+struct Discovery {
+    node: NodeHandle,
+    view: View,
+    logins: Logins,
+    stop: watch::Receiver<bool>,
+    routes: Arc<NodeRoutes>,
+    streams: Gauge,
+    rejections: Counter,
+}
+
+#[tonic::async_trait]
+impl AggregatedDiscoveryService for Discovery {
+    type StreamAggregatedResourcesStream = BoxStream<'static, Result<DiscoveryResponse, Status>>;
+
+    async fn stream_aggregated_resources(
+        &self,
+        request: Request<Streaming<DiscoveryRequest>>,
+    ) -> Result<Response<Self::StreamAggregatedResourcesStream>, Status> {
+        // An empty catalog would take away what the client knows.
+        self.view.loaded().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let (_, extensions, requests) = request.into_parts();
+        self.streams.inc();
+        let (server, stream) = (self.clone(), self.routes.open());
+        let client = Client { server, stream, requests, unknown: Some(extensions) };
+        let answers = stream::try_unfold(client, |mut client| async move {
+            Ok(client.next().await?.map(|answer| (answer, client)))
+        });
+        Ok(Response::new(answers.boxed()))
+    }
+}
+
+struct Client {
+    /// From the first request on, its node is asked on the client's behalf.
+    server: Discovery,
+    stream: OpenStream,
+    requests: Streaming<DiscoveryRequest>,
+    /// Until then: what the port knows of the sender.
+    unknown: Option<Extensions>,
+}
+
+impl Client {
+    async fn next(&mut self) -> Result<Option<DiscoveryResponse>, Status> {
+        loop {
+            let (Discovery { view, node, stop, .. }, stream) = (&mut self.server, &self.stream);
+            let stopped = async { drop(stop.wait_for(|stop| *stop).await) };
+            let request = tokio::select! {
+                biased;
+                () = stopped => return Err(Status::unavailable("the node is stopping")),
+                update = view.wait_for(|all| stream.with(|own, made| own.next(all, made))) => {
+                    may_read(node, &update.services).await.map_err(refusal)?;
+                    return Ok(Some(update.response));
+                }
+                request = self.requests.message() => request?,
+            };
+            let Some(request) = request else { return Ok(None) };
+            if let Some(extensions) = self.unknown.take() {
+                let who = self.server.logins.who(&extensions, credentials(&request)).await;
+                self.server.node = self.server.node.on_behalf_of(who.map_err(refusal)?);
+            }
+            self.server.rejections.inc_by(request.error_detail.is_some().into());
+            // Who names a service is waited for by its drains.
+            may_read(&self.server.node, &request.resource_names).await.map_err(refusal)?;
+            let taken = self.stream.with(|stream, _| stream.on_request(request));
+            taken.map_err(|error| Status::resource_exhausted(error.to_string()))?;
+        }
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.server.streams.dec();
+    }
+}
+
+/// A bootstrap file has no other place for them that all clients know.
+fn credentials(request: &DiscoveryRequest) -> Option<(String, String)> {
+    let fields = &request.node.as_ref()?.metadata.as_ref()?.fields;
+    let text = |name| Some(fields.get(name)?.string_value.clone());
+    text("user").zip(text("password"))
+}
+
+async fn may_read(node: &NodeHandle, services: &[String]) -> Result<(), RequestError> {
+    let may = |range| demand(node, Permission { access: Access::Read, range });
+    match may(keys::all()).await {
+        Err(RequestError::Forbidden(AuthRefusal::PermissionDenied)) => {}
+        all => return all,
+    }
+    for service in services {
+        may(keys::of_service(service)).await?;
+    }
+    Ok(())
+}
+
+fn refusal(error: RequestError) -> Status {
+    let text = error.to_string();
+    match error {
+        RequestError::Forbidden(AuthRefusal::PermissionDenied) => Status::permission_denied(text),
+        RequestError::Forbidden(_) => Status::unauthenticated(text),
+        _ => Status::unavailable(text),
+    }
+}
+
+const MOST_REQUEST_BYTES: usize = 1024 * 1024;

@@ -1,0 +1,108 @@
+//! Tables as JSON over plain HTTP. What is asked and answered is in `docs/tables-http.md`.
+
+mod catalog;
+mod refused;
+mod rows;
+mod spelling;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::to_bytes;
+use axum::extract::{FromRequest, FromRequestParts, Path, Request};
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::{get, post};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use synod_api::etcd::service::Sender;
+use synod_net::auth::logins::basic;
+use synod_net::origin::is_from_another_site;
+use synod_net::response::{JSON, respond};
+use synod_node::Identity;
+use synod_tables::{Ask, Key, Reply, Tables};
+
+use super::{Door, rights};
+use refused::Refused;
+
+pub(super) fn routes() -> Router<Arc<Door>> {
+    let table = get(catalog::describe).put(catalog::create).delete(catalog::remove);
+    let row = get(rows::get).put(rows::put).delete(rows::delete);
+    Router::new()
+        .route("/synod/v1/tables", get(catalog::list))
+        .route("/synod/v1/tables/{table}", table)
+        .route("/synod/v1/tables/{table}/split", post(catalog::split))
+        .route("/synod/v1/tables/{table}/merge", post(catalog::merge))
+        .route("/synod/v1/tables/{table}/locate/{*key}", get(catalog::locate))
+        .route("/synod/v1/tables/{table}/rows", get(rows::scan))
+        .route("/synod/v1/tables/{table}/rows/{*key}", row)
+        .route("/synod/v1/tables/{table}/txn", post(rows::transact))
+}
+
+type Answer = Result<Response, Refused>;
+
+/// A request with its body; an empty one says nothing, as `{}` does.
+struct Asked<B = Nothing>(Call, B);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Nothing {}
+
+/// Who asks, and about what.
+struct Call {
+    door: Arc<Door>,
+    who: Option<Identity>,
+    table: String,
+    key: Key,
+}
+
+/// Those of the path; not every route has both.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Names {
+    table: String,
+    key: String,
+}
+
+impl<B: DeserializeOwned> FromRequest<Arc<Door>> for Asked<B> {
+    type Rejection = Refused;
+
+    async fn from_request(request: Request, door: &Arc<Door>) -> Result<Self, Refused> {
+        if is_from_another_site(&request) {
+            let reason = "cross-site requests are not allowed";
+            return Err(Refused::new(StatusCode::FORBIDDEN, "forbidden", reason));
+        }
+        let (mut parts, body) = request.into_parts();
+        let who = door.logins.who(&parts.extensions, basic(&parts.headers)).await?;
+        let who = rights::asker(parts.extensions.get::<Sender>().map(|_| Sender(Ok(who))))?;
+        let names = Path::<Names>::from_request_parts(&mut parts, &()).await;
+        let Path(Names { table, key }) = names.map_err(Refused::invalid)?;
+        let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| {
+            let reason = format!("the request body exceeds the limit of {MAX_BODY_BYTES} bytes");
+            Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", reason)
+        })?;
+        let body = if body.trim_ascii().is_empty() { b"{}" } else { &body[..] };
+        let body = serde_json::from_slice(body).map_err(Refused::invalid)?;
+        Ok(Asked(Call { door: door.clone(), who, table, key: key.into() }, body))
+    }
+}
+
+impl Call {
+    /// The tables, if the caller may ask this of them.
+    async fn allowed(&self, ask: &Ask) -> Result<&super::Counted, Refused> {
+        rights::check(&self.door.node, self.who.as_ref(), ask).await?;
+        Ok(&self.door.router)
+    }
+
+    async fn ask(&self, ask: Ask) -> Result<Reply, Refused> {
+        Ok(self.allowed(&ask).await?.ask(ask).await?)
+    }
+}
+
+fn say(answer: &Value) -> Response {
+    respond(StatusCode::OK, JSON, format!("{answer}\n"))
+}
+
+/// The largest transaction fits in Base64.
+const MAX_BODY_BYTES: usize = 5 * 1024 * 1024;

@@ -1,0 +1,76 @@
+//! The flags of `synod up` that protocols declare, and each node's settings that follow from them.
+
+use std::collections::BTreeMap;
+
+use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches, value_parser};
+use synod::server::PROTOCOLS;
+use synod::server::protocol::{DefaultPort, Listener, Settings};
+
+use super::{HIGHEST_PORT, PORT_STEP};
+use crate::cli::server::protocol_flags::{declared, flag, read};
+
+#[derive(Debug, Default)]
+pub struct UpProtocolFlags {
+    /// The ports that were given, by flag.
+    ports: BTreeMap<&'static str, u16>,
+    /// The same for all nodes.
+    settings: Settings,
+}
+
+impl UpProtocolFlags {
+    /// Nodes are numbered from 1.
+    pub fn of_node(&self, number: u16, requires_certificates: bool) -> Settings {
+        let mut settings = self.settings.clone();
+        for (listener, default) in listeners().filter(|(_, port)| port.on_every_node || number == 1)
+        {
+            let opens_by_default = listener.uses_client_tls() || !requires_certificates;
+            let given = self.ports.get(default.flag).copied();
+            let port = match given.or(opens_by_default.then_some(default.port)) {
+                None => continue,
+                Some(0) => 0,
+                Some(first) => first + PORT_STEP * (number - 1),
+            };
+            let address = format!("127.0.0.1:{port}");
+            settings.set(&listener.listen, &address).expect("a listener accepts any address");
+        }
+        settings
+    }
+}
+
+impl Args for UpProtocolFlags {
+    fn augment_args(command: Command) -> Command {
+        let ports = listeners().map(|(_, port)| {
+            let highest = if port.on_every_node { HIGHEST_PORT } else { u16::MAX };
+            let parser = value_parser!(u16).range(..=i64::from(highest));
+            Arg::new(port.flag)
+                .long(port.flag)
+                .value_name("PORT")
+                .help(port.help)
+                .value_parser(parser)
+        });
+        let settings = declared().filter_map(|setting| Some(flag(setting).help(setting.up_help?)));
+        command.args(ports).args(settings)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for UpProtocolFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let ports = listeners()
+            .filter_map(|(_, port)| Some((port.flag, *matches.get_one::<u16>(port.flag)?)));
+        let settings = read(matches, declared().filter(|setting| setting.up_help.is_some()))?;
+        Ok(UpProtocolFlags { ports: ports.collect(), settings })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        Self::from_arg_matches(matches).map(|flags| *self = flags)
+    }
+}
+
+fn listeners() -> impl Iterator<Item = (&'static Listener, DefaultPort)> {
+    let all = PROTOCOLS.iter().flat_map(|protocol| protocol.listeners);
+    all.filter_map(|listener| Some((listener, listener.default_port?)))
+}
