@@ -59,6 +59,14 @@ impl ProtocolChanges {
         }
     }
 
+    /// Adds the changes that were observed, which are a lower bound.
+    pub(super) fn count(&self, kind: Kind, counters: &mut BTreeMap<&'static str, u64>) {
+        counters.insert("protocol_changes", self.coordination_count);
+        if matches!(kind, Kind::Tables | Kind::Redis) {
+            counters.insert("partition_protocol_changes", self.partition_count);
+        }
+    }
+
     pub(super) fn on_reply(&mut self, token: RequestToken, reply: &Reply) {
         let (group, protocol, count) = match (reply, self.calls.remove(&token)) {
             (Ok((_, Response::Consensus(protocol))), _) => {
@@ -89,16 +97,5 @@ impl Run {
             self.world.ask(host, token, Request::Groups { node, call });
         }
         self.alarm_in(200, Alarm::ProtocolChange);
-    }
-
-    /// Adds the changes that were observed, which are a lower bound.
-    pub(super) fn count_protocol_changes(&self, counters: &mut BTreeMap<&'static str, u64>) {
-        if self.consensus == Consensus::Changing {
-            counters.insert("protocol_changes", self.protocol_changes.coordination_count);
-            if matches!(self.kind, Kind::Tables | Kind::Redis) {
-                counters
-                    .insert("partition_protocol_changes", self.protocol_changes.partition_count);
-            }
-        }
     }
 }

@@ -7,7 +7,7 @@ use synod_base::{NodeId, Revision};
 use synod_node::Member;
 use synod_state::kv::{Event, EventKind};
 
-use super::{ELECTION, Kind, LEASE_BOUND, Report, Run};
+use super::{Consensus, ELECTION, Kind, LEASE_BOUND, Report, Run};
 use crate::check;
 use crate::check::leases::Watched;
 use crate::history::{LeaseLog, Violation, WatchLog};
@@ -67,7 +67,9 @@ impl Run {
         }
         let network = self.world.network.counts;
         let mut counters: BTreeMap<&'static str, u64> = BTreeMap::new();
-        self.count_protocol_changes(&mut counters);
+        if self.consensus == Consensus::Changing {
+            self.protocol_changes.count(self.kind, &mut counters);
+        }
         for fault in self.consensus.faults() {
             counters.insert(fault.name(), self.plan.injected.get(&fault).copied().unwrap_or(0));
         }

@@ -1,5 +1,5 @@
-//! Bugs that are planted to see whether they are noticed: by the simulator (`simulator.rs`), or by the
-//! tests of jobs (`jobs.rs`). Each patch in a folder (`patch.rs`) plants one, behind a switch (`switch.rs`):
+//! Bugs that are planted to see whether they are noticed: by the simulator (`simulator.rs`), or by unit
+//! tests (`unit_tests.rs`). Each patch in a folder (`patch.rs`) plants one, behind a switch (`switch.rs`):
 //!
 //! ```text
 //! if synod_base::planted("two-winners") { .. }
@@ -8,11 +8,11 @@
 //! All bugs are planted in one copy of the workspace, which is built once and run with one bug switched on
 //! at a time. A control run with no bug comes first: a failure there would say nothing about the bugs.
 
-mod jobs;
 mod mirror;
 mod patch;
 mod simulator;
 mod switch;
+mod unit_tests;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -28,15 +28,17 @@ use patch::Patch;
 enum Detector {
     Simulator,
     JobTests,
+    ConsensusTests,
 }
 
 impl Detector {
-    const ALL: [Detector; 2] = [Detector::Simulator, Detector::JobTests];
+    const ALL: [Detector; 3] = [Detector::Simulator, Detector::JobTests, Detector::ConsensusTests];
 
     fn patches(self) -> Result<Vec<Patch>> {
         Patch::all(&root().join(match self {
             Detector::Simulator => "crates/tools/synod-sim/planted",
             Detector::JobTests => "crates/5-services/synod-jobs/planted",
+            Detector::ConsensusTests => "crates/2-replication/synod-consensus/planted",
         }))
     }
 
@@ -44,7 +46,7 @@ impl Detector {
     fn control(self, copy: &Path, patches: &[&Patch]) -> Result<()> {
         match self {
             Detector::Simulator => simulator::control(copy),
-            Detector::JobTests => jobs::control(copy, patches),
+            Detector::JobTests | Detector::ConsensusTests => unit_tests::control(copy, patches),
         }
     }
 
@@ -52,14 +54,14 @@ impl Detector {
     fn detect(self, copy: &Path, patch: &Patch) -> Result<String> {
         match self {
             Detector::Simulator => simulator::detect_bug(copy, patch),
-            Detector::JobTests => jobs::detect_bug(copy, patch),
+            Detector::JobTests | Detector::ConsensusTests => unit_tests::detect_bug(copy, patch),
         }
     }
 }
 
 /// Plants all bugs, switches on each whose name contains `only`, and prints what was found.
 pub fn planted(only: Option<&str>) -> Result<()> {
-    let patches = [Detector::Simulator.patches()?, Detector::JobTests.patches()?];
+    let patches = Detector::ALL.into_iter().map(Detector::patches).collect::<Result<Vec<_>>>()?;
     let copy = plant(&target().join("planted"), patches.iter().flatten())?;
     let (mut tried, mut missed) = (0, Vec::new());
     for (detector, patches) in Detector::ALL.into_iter().zip(&patches) {

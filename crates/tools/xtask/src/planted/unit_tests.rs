@@ -1,4 +1,4 @@
-//! Planted bugs that the tests of jobs must detect. A patch says which tests must fail with it:
+//! Planted bugs that a crate's unit tests must detect. A patch says which tests must fail with it:
 //!
 //! ```text
 //! package: synod-jobs
