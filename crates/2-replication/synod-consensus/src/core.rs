@@ -391,7 +391,7 @@ pub enum CoreStartError {
         /// The last entry's term.
         last_term: Term,
     },
-    /// A group starts above 0 (see [`new_core`](crate::new_core)), and its membership is one a group can have.
+    /// The membership is invalid, or the log of a group with members starts at 0.
     #[error("invalid membership: {0}")]
     Membership(&'static str),
     /// The node ID or the timing is invalid.

@@ -44,7 +44,7 @@ impl PeerCommits {
         }
         let change = MembershipChange::from_payload(entry.payload.clone()).ok();
         let Some(after) = change.and_then(|change| membership.after(&change)) else { return false };
-        // Another leader has applied this change if it proposed a later one, which may add this replica again.
+        // Whoever proposed a later change has applied this one. That change may add this replica again.
         let is_superseded = log.changes_members(entry.index, log.last());
         let knows = |voter| self.reported.get(voter).is_some_and(|commit| *commit >= entry.index);
         !after.contains(self.me) && !after.voters.iter().any(knows) && !is_superseded

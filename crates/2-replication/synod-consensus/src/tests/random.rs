@@ -1,5 +1,8 @@
 //! Seeded runs with every kind of fault and change at once. Safety is checked after each step, and liveness
 //! after the faults end. `SYNOD_CONSENSUS_SEEDS` sets the number of runs.
+//!
+//! Very long runs can hit a stall of Raft: a leader demotes itself, and the other voters miss that commit and
+//! still need its vote, which its longer log denies them. No host demotes a voter.
 
 use synod_base::{ConsensusProtocol, LogIndex, NodeId};
 
