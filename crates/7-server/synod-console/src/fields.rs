@@ -1,4 +1,4 @@
-//! Named values as links and forms carry them: reading them, and making links.
+//! Parses query strings and forms, and builds links.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,24 +8,24 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_
 use synod_base::Revision;
 use synod_net::html::Section;
 
-use super::refused::Refused;
-use super::spelling;
+use super::error::PageError;
+use super::key_text;
 use super::widgets::ROWS;
 
 /// What a request says in its query and its form.
 pub(super) struct Fields(BTreeMap<String, String>);
 
 impl Fields {
-    pub(super) fn read(query: &str, form: &[u8]) -> Result<Fields, Refused> {
+    pub(super) fn read(query: &str, form: &[u8]) -> Result<Fields, PageError> {
         let pairs = [query.as_bytes(), form].into_iter().flat_map(|all| all.split(|c| *c == b'&'));
         let mut fields = BTreeMap::new();
         for pair in pairs.filter(|pair| !pair.is_empty()) {
             let mut halves = pair.splitn(2, |c| *c == b'=');
             let mut next = || decoded(halves.next().unwrap_or_default());
             fields.insert(next()?, next()?);
-            if fields.len() > MOST_FIELDS {
-                return Err(Refused::wrong(format!(
-                    "The form exceeds the limit of {MOST_FIELDS} fields."
+            if fields.len() > MAX_FIELDS {
+                return Err(PageError::invalid(format!(
+                    "The form exceeds the limit of {MAX_FIELDS} fields."
                 )));
             }
         }
@@ -38,39 +38,42 @@ impl Fields {
     }
 
     /// One that must be there, though it may be empty.
-    pub(super) fn given(&self, name: &str) -> Result<&str, Refused> {
-        let missing = || Refused::wrong(format!("The field “{name}” is missing."));
+    pub(super) fn given(&self, name: &str) -> Result<&str, PageError> {
+        let missing = || PageError::invalid(format!("The field “{name}” is missing."));
         self.0.get(name).map(String::as_str).ok_or_else(missing)
     }
 
     /// A key, or the beginning of some.
-    pub(super) fn key(&self, name: &str) -> Result<Bytes, Refused> {
-        spelling::read(self.text(name))
+    pub(super) fn key(&self, name: &str) -> Result<Bytes, PageError> {
+        key_text::read(self.text(name))
     }
 
-    pub(super) fn revision(&self, name: &str) -> Result<Revision, Refused> {
-        let wrong = |_| Refused::wrong(format!("The field “{name}” must be a number."));
-        self.given(name)?.parse().map(Revision).map_err(wrong)
+    pub(super) fn revision(&self, name: &str) -> Result<Revision, PageError> {
+        let invalid = |_| PageError::invalid(format!("The field “{name}” must be a number."));
+        self.given(name)?.parse().map(Revision).map_err(invalid)
     }
 
     /// With which row of a list the page begins.
-    pub(super) fn position(&self) -> Result<usize, Refused> {
+    pub(super) fn position(&self) -> Result<usize, PageError> {
         let from = self.0.get("from").map_or(Ok(0), |from| from.parse());
-        from.map_err(|_| Refused::wrong("The field “from” must be a number."))
+        from.map_err(|_| PageError::invalid("The field “from” must be a number."))
     }
 
     /// The rows of the page that is asked for, and where the next one begins.
-    pub(super) fn page_of<'a, T>(&self, all: &'a [T]) -> Result<(&'a [T], Option<usize>), Refused> {
+    pub(super) fn page_of<'a, T>(
+        &self,
+        all: &'a [T],
+    ) -> Result<(&'a [T], Option<usize>), PageError> {
         let from = self.position()?.min(all.len());
         let end = all.len().min(from + ROWS);
         Ok((&all[from..end], (end < all.len()).then_some(end)))
     }
 }
 
-fn decoded(written: &[u8]) -> Result<String, Refused> {
+fn decoded(written: &[u8]) -> Result<String, PageError> {
     let written: Vec<u8> = written.iter().map(|c| if *c == b'+' { b' ' } else { *c }).collect();
     String::from_utf8(percent_decode(&written).collect())
-        .map_err(|_| Refused::wrong("A field is not valid UTF-8."))
+        .map_err(|_| PageError::invalid("A field is not valid UTF-8."))
 }
 
 /// An address on this node. Users' text gets into its query only, so it leads nowhere else.
@@ -93,7 +96,7 @@ impl Link {
     }
 
     pub(super) fn with_key(self, name: &'static str, key: &[u8]) -> Link {
-        self.with(name, spelling::spell(key))
+        self.with(name, key_text::escape(key))
     }
 }
 
@@ -110,4 +113,4 @@ impl fmt::Display for Link {
 }
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
-const MOST_FIELDS: usize = 32;
+const MAX_FIELDS: usize = 32;

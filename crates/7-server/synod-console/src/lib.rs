@@ -1,22 +1,22 @@
-//! The console: pages for operators at `/` and below `/console/`, which need no script.
+//! The web console: pages for operators at `/` and under `/console/`, without JavaScript.
 //!
-//! A request is let in by `site.rs`, becomes a `visit.rs` of somebody with `rights.rs`, and goes to one
-//! of `pages/`, as `routes.rs` lists them. That happens on a thread of its own (`serving.rs`), so that the
-//! node's loop never waits for a page. Pages read through `store.rs`, which bounds their work and needs no
-//! leader. A GET changes nothing, and nothing runs while nobody looks.
+//! A request passes `cross_site.rs`, gets its user's permissions (`request.rs`), and goes to one of
+//! `pages/` as listed in `routes.rs`. Each page is rendered on its own thread (`server.rs`), so the
+//! node's loop never waits for it. Pages read through `store.rs`, which bounds their work and needs no
+//! leader. A GET changes nothing, and there is no background task.
 
+mod cross_site;
+mod error;
 mod fields;
-mod frame;
+mod key_text;
+mod layout;
 mod pages;
 mod peers;
-mod refused;
-mod rights;
+mod permissions;
+mod request;
 mod routes;
-mod serving;
-mod site;
-mod spelling;
+mod server;
 mod store;
-mod visit;
 mod widgets;
 
-pub use serving::PROTOCOL;
+pub use server::PROTOCOL;

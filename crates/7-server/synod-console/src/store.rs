@@ -1,9 +1,9 @@
-//! The store as one page reads it: what this node has at one revision, and no more than a bounded part.
+//! The key-value store as one page reads it: local, at one revision, and with a budget.
 //!
-//! An ordinary range counts all its keys whatever its limit, a million for a page of fifty. Here they are
-//! taken as parts of a large answer are, each a short step of the node's loop. The node does not judge those
-//! steps, so each read demands its right first. It is a [`Kv`], so queues, jobs and the registry are read
-//! by their own code; all but plain ranges goes to the node as it is.
+//! An ordinary range request counts all matching keys regardless of its limit. This reads them in parts
+//! instead, each a short step of the node's loop. The node does not authorize those steps, so each read
+//! checks its permission first. It implements [`Kv`], so queues, jobs and the registry are read by their
+//! own code. Everything except plain ranges is passed to the node unchanged.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,7 +15,7 @@ use synod_client::{
     Answer, ClientError, Consistency, Deleted, Embedded, Header, Kv, LeaseGranted, LeaseTimeToLive,
     NodeHandle, WatchSpec, Watcher,
 };
-use synod_net::auth::pages::demand;
+use synod_net::auth::pages::authorize;
 use synod_node::{Request, Response};
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::{
@@ -23,7 +23,7 @@ use synod_state::kv::{
     TxnRequest, TxnResult,
 };
 
-use super::spelling::{MOST_KEY_BYTES, linkable};
+use super::key_text::{MAX_KEY_BYTES, linkable};
 
 /// What one page reads. Its clones share the bounds.
 #[derive(Clone)]
@@ -31,14 +31,14 @@ pub(super) struct Store {
     node: NodeHandle,
     kv: Embedded,
     hold: Arc<Hold>,
-    spent: Arc<Spent>,
+    usage: Arc<Usage>,
 }
 
 #[derive(Default)]
-struct Spent {
+struct Usage {
     steps: AtomicUsize,
     bytes: AtomicUsize,
-    was_cut: AtomicBool,
+    was_truncated: AtomicBool,
 }
 
 /// What is directly below a prefix.
@@ -54,17 +54,17 @@ pub(super) enum Child {
 impl Store {
     pub(super) fn new(node: NodeHandle, revision: Revision) -> Store {
         let (kv, hold) = (Embedded::new(node.clone()), Arc::new(Hold { revision }));
-        Store { node, kv, hold, spent: Arc::default() }
+        Store { node, kv, hold, usage: Arc::default() }
     }
 
     /// Whether some read got less than it asked for.
-    pub(super) fn was_cut(&self) -> bool {
-        self.spent.was_cut.load(Relaxed)
+    pub(super) fn was_truncated(&self) -> bool {
+        self.usage.was_truncated.load(Relaxed)
     }
 
     /// The page has left something unread by a limit of its own.
-    pub(super) fn note_cut(&self) {
-        self.spent.was_cut.store(true, Relaxed);
+    pub(super) fn mark_truncated(&self) {
+        self.usage.was_truncated.store(true, Relaxed);
     }
 
     /// The first keys of these ranges that are not before `from`, without values.
@@ -100,7 +100,7 @@ impl Store {
             }
             let child = match name[prefix.len()..].iter().position(|c| *c == b'/') {
                 Some(slash) => Child::Folder(name.slice(..=prefix.len() + slash)),
-                None if found.key.len() > MOST_KEY_BYTES => Child::Long(name),
+                None if found.key.len() > MAX_KEY_BYTES => Child::Long(name),
                 None => Child::Key(found),
             };
             from = match &child {
@@ -122,14 +122,14 @@ impl Store {
         most: usize,
         keys_only: bool,
     ) -> Result<Vec<KeyValue>, ClientError> {
-        demand(&self.node, Permission { access: Access::Read, range: range.clone() }).await?;
-        let Spent { steps, bytes, was_cut } = &*self.spent;
+        authorize(&self.node, Permission { access: Access::Read, range: range.clone() }).await?;
+        let Usage { steps, bytes, was_truncated } = &*self.usage;
         let mut next =
             Some(RangeRest { range, keys: most as u64, keys_only, hold: self.hold.clone() });
         let mut found = Vec::new();
         while let Some(rest) = next {
-            if steps.fetch_add(1, Relaxed) >= MOST_STEPS || bytes.load(Relaxed) >= MOST_BYTES {
-                was_cut.store(true, Relaxed);
+            if steps.fetch_add(1, Relaxed) >= MAX_STEPS || bytes.load(Relaxed) >= MAX_BYTES {
+                was_truncated.store(true, Relaxed);
                 break;
             }
             let (_, answer) = self.node.request(Request::RangePart(rest)).await?;
@@ -151,11 +151,11 @@ impl Kv for Store {
         if request != plain || ![Revision(0), self.hold.revision].contains(&revision) {
             return self.kv.range(request, Consistency::Serializable).await;
         }
-        let wanted = usize::try_from(limit).ok().filter(|limit| (1..=MOST_KEYS).contains(limit));
-        let most = wanted.unwrap_or(MOST_KEYS);
+        let wanted = usize::try_from(limit).ok().filter(|limit| (1..=MAX_KEYS).contains(limit));
+        let most = wanted.unwrap_or(MAX_KEYS);
         let mut kvs = self.first(plain.range, most, keys_only || count_only).await?;
         let (count, more) = (kvs.len() as i64, kvs.len() == most);
-        self.spent.was_cut.fetch_or(more && wanted.is_none(), Relaxed);
+        self.usage.was_truncated.fetch_or(more && wanted.is_none(), Relaxed);
         if count_only {
             kvs.clear();
         }
@@ -197,8 +197,8 @@ impl Kv for Store {
 }
 
 /// Of one range.
-const MOST_KEYS: usize = 20_000;
+const MAX_KEYS: usize = 20_000;
 /// Of one page; a step gives some hundred keys at most.
-const MOST_STEPS: usize = 4_000;
+const MAX_STEPS: usize = 4_000;
 /// Keys and values that one page reads.
-const MOST_BYTES: usize = 32 << 20;
+const MAX_BYTES: usize = 32 << 20;

@@ -1,4 +1,4 @@
-//! The pieces that pages are put together from. All are plain elements, which a keyboard reaches.
+//! The building blocks of pages. All are plain HTML elements that work with a keyboard.
 
 use std::fmt::Display;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -8,27 +8,27 @@ use synod_net::html;
 use synod_net::html::{Html, ToHtml};
 
 use super::fields::Link;
-use super::frame::Page;
+use super::layout::Page;
 
 /// Of a list on one page.
 pub(super) const ROWS: usize = 50;
 
 /// How something is; the worst comes last.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Tone {
+pub(super) enum Severity {
     Plain,
     Good,
     Warn,
     Bad,
 }
 
-impl Tone {
+impl Severity {
     pub(super) fn class(self) -> &'static str {
         match self {
-            Tone::Plain => "plain",
-            Tone::Good => "good",
-            Tone::Warn => "warn",
-            Tone::Bad => "bad",
+            Severity::Plain => "plain",
+            Severity::Good => "good",
+            Severity::Warn => "warn",
+            Severity::Bad => "bad",
         }
     }
 
@@ -158,13 +158,13 @@ pub(super) fn several(number: usize, noun: &str) -> String {
     format!("{} {noun}{}", count(number as u64), if number == 1 { "" } else { "s" })
 }
 
-pub(super) fn since_1970() -> Duration {
+pub(super) fn unix_time() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// A moment in milliseconds since 1970, as seen from now.
 pub(super) fn when(moment_ms: u64) -> String {
-    let now = since_1970();
+    let now = unix_time();
     let moment = Duration::from_millis(moment_ms);
     let apart = match now.abs_diff(moment).as_secs() / 86_400 {
         days @ 2.. => format!("{} days", count(days)),

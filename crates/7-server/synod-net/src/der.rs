@@ -1,4 +1,4 @@
-//! DER, as far as certificates and keys are looked into here: values one after the other, some within others.
+//! A minimal DER reader, for the few fields that are read from certificates and keys.
 
 /// The body of the first value in DER, which is of this kind, and what is behind it.
 pub(crate) fn value(der: &[u8], kind: u8) -> Option<(&[u8], &[u8])> {

@@ -1,10 +1,11 @@
 //! Networking that servers, workers and protocols share: listening sockets, TLS, authentication, the port
-//! that serves HTTP and gRPC, and HTML.
+//! that serves HTTP and gRPC, an HTTP client, and HTML.
 
 pub mod accept;
 pub mod auth;
 mod der;
 pub mod html;
+pub mod http_client;
 pub mod listen;
 pub mod log_limit;
 pub mod origin;

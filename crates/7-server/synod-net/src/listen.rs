@@ -21,7 +21,7 @@ pub enum BindError {
     Listen { address: String, source: io::Error },
 }
 
-/// A socket, and how to speak there.
+/// A non-blocking listening socket.
 #[derive(Debug)]
 pub struct Bound<S = TcpListener> {
     pub socket: S,
@@ -40,7 +40,7 @@ impl Bound {
         format!("{scheme}://{}", address.unwrap_or_default())
     }
 
-    /// For the runtime this is called in.
+    /// Registers the socket with the current runtime.
     pub fn into_tokio(self) -> io::Result<TokioBound> {
         Ok(Bound { socket: tokio::net::TcpListener::from_std(self.socket)?, is_tls: self.is_tls })
     }
@@ -64,7 +64,7 @@ pub fn are_loopback(sockets: &[Bound]) -> bool {
 /// What an address needs that other machines can reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Protection {
-    /// Nothing: the operator insists.
+    /// No protection is required (`--insecure`).
     None,
     /// TLS.
     Tls,

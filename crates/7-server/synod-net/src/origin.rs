@@ -11,11 +11,11 @@ use axum::http::header::{HOST, ORIGIN};
 use axum::http::request::Parts;
 use axum::http::uri::Authority;
 
-use crate::port::WithinTls;
+use crate::port::OverTls;
 
 /// Whether a request comes from a page of the host that it is sent to, or from no browser at all.
 pub fn is_same_origin(request: &Parts) -> bool {
-    let is_tls = request.extensions.get::<WithinTls>().is_some();
+    let is_tls = request.extensions.get::<OverTls>().is_some();
     let scheme = if is_tls { "https://" } else { "http://" };
     match (header(request, "sec-fetch-site"), header(request, "origin")) {
         (Some(site), _) => site == "same-origin",
@@ -27,7 +27,7 @@ pub fn is_same_origin(request: &Parts) -> bool {
 
 /// Whether a browser sends this for a page that is not from here. That a page has this node's very name
 /// proves nothing, because whoever owns a name decides where it leads: only addresses count.
-pub fn is_from_another_site(request: &Request) -> bool {
+pub fn is_cross_site(request: &Request) -> bool {
     let Some(origin) = request.headers().get(ORIGIN) else { return false };
     let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
     let host = host.or_else(|| request.uri().authority().map(Authority::as_str));
@@ -47,10 +47,10 @@ fn is_address(host: &str) -> bool {
 }
 
 /// Whether a browser has asked by a name that no other site can have led here.
-pub fn is_rightly_named(request: &Parts, client_urls: &[String]) -> bool {
+pub fn is_trusted_host(request: &Parts, client_urls: &[String]) -> bool {
     // No page can set this, and browsers send it only to their own machine or within TLS, be it a proxy's.
     header(request, "sec-fetch-site").is_some()
-        || request.extensions.get::<WithinTls>().is_some()
+        || request.extensions.get::<OverTls>().is_some()
         || is_own(host(request), client_urls)
 }
 
@@ -64,9 +64,10 @@ fn header<'a>(request: &'a Parts, name: &str) -> Option<&'a str> {
 
 fn is_own(host: &str, client_urls: &[String]) -> bool {
     let Ok(asked) = host.parse::<Authority>() else { return false };
-    let mut told = client_urls.iter().filter_map(|url| url.parse::<Uri>().ok());
+    let mut advertised = client_urls.iter().filter_map(|url| url.parse::<Uri>().ok());
     is_address(asked.host())
-        || told.any(|url| url.host().is_some_and(|own| own.eq_ignore_ascii_case(asked.host())))
+        || advertised
+            .any(|url| url.host().is_some_and(|own| own.eq_ignore_ascii_case(asked.host())))
 }
 
 #[cfg(test)]
@@ -82,7 +83,7 @@ mod tests {
             if let Some(origin) = origin {
                 request = request.header(ORIGIN, origin);
             }
-            !is_from_another_site(&request.body(Body::empty()).unwrap())
+            !is_cross_site(&request.body(Body::empty()).unwrap())
         };
         assert!(asks(None, "db.example:2379"));
         for own in ["127.0.0.1:2379", "localhost:2379", "[::1]:2379"] {

@@ -8,7 +8,7 @@ use synod_api::etcd::service::is_grpc;
 use tonic::Status;
 
 /// The response to a request that matches no route.
-pub async fn nothing_here(headers: HeaderMap) -> Response {
+pub async fn not_found(headers: HeaderMap) -> Response {
     if is_grpc(&headers) {
         return Status::unimplemented("").into_http();
     }

@@ -1,7 +1,8 @@
-//! `ACL`, on Synod's users. The keys that it grants to the user U are those of the role `redis:U`.
+//! The `ACL` command, on Synod's users. The keys granted to user U are those of the role `redis:U`.
 //!
-//! Every change is made on the asker's behalf. A command is checked as a whole and then made step by step,
-//! taking before giving: cut short, it leaves no right that was neither there before nor asked for.
+//! Every change is made with the caller's permissions. A command is validated as a whole and then applied
+//! in steps, revoking before granting: if it is interrupted, the user has no permission that was neither
+//! held before nor requested.
 
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::Credentials;
@@ -11,28 +12,28 @@ use synod_resp::Reply;
 use synod_resp::partition::Permissions;
 use synod_state::auth::{Access, AuthCommand, AuthQuestion, AuthRefusal, Permission, ROOT};
 
-use super::guest::DEFAULT_USER;
+use super::args::{Answer, Args, failed, not_applied, outcome_unknown, syntax};
+use super::client::DEFAULT_USER;
 use super::rules::{self, CHANNELS, ONE_PASSWORD, Rules, refusal};
-use super::words::{Answer, Words, failed, maybe_done, nothing_done, syntax};
-use super::{Door, rights};
+use super::{RedisServer, permissions};
 
 pub(super) async fn run(
-    door: &Door,
+    server: &RedisServer,
     who: &Identity,
     command: &str,
-    mut words: Words<'_>,
+    mut args: Args<'_>,
 ) -> Answer {
     // Only root is answered, and linearizably: what this node knows afterwards is current.
-    match door.node.request_by(who.clone(), Request::AskAuth(AuthQuestion::Users)).await {
+    match server.node.request_by(who.clone(), Request::AskAuth(AuthQuestion::Users)).await {
         Ok(_) => {}
         Err(RequestError::Forbidden(_)) => {
             return Err(Reply::error(format!(
                 "NOPERM this user has no permissions to run the 'acl|{command}' command"
             )));
         }
-        Err(error) => return Err(nothing_done(error)),
+        Err(error) => return Err(not_applied(error)),
     }
-    let mut known = door.users.borrow().clone();
+    let mut known = server.users.borrow().clone();
     if !known.enabled {
         let roles = [ROOT.to_owned()].into();
         let everybody = User { password: None, roles, since: Default::default() };
@@ -43,11 +44,11 @@ pub(super) async fn run(
         "users" => Ok(Reply::array(known.users.keys().cloned())),
         "list" => Ok(Reply::array(known.users.iter().map(|(name, user)| line(known, name, user)))),
         "getuser" => {
-            let name = words.text()?;
+            let name = args.text()?;
             Ok(known.users.get(name).map(|user| fields(known, name, user)).into())
         }
-        "setuser" => set(door, who, known, words).await,
-        "deluser" => delete(door, who, known, words).await,
+        "setuser" => set(server, who, known, args).await,
+        "deluser" => delete(server, who, known, args).await,
         _ => Err(syntax()),
     }
 }
@@ -61,7 +62,7 @@ fn flags(known: &AuthSnapshot, name: &str) -> &'static str {
 }
 
 fn line(known: &AuthSnapshot, name: &str, user: &User) -> Vec<u8> {
-    let [keys, channels] = rules::written(&rights::granted(known, &user.roles));
+    let [keys, channels] = rules::written(&permissions::granted(known, &user.roles));
     let head = format!("user {name} {}", flags(known, name));
     let mut parts = vec![head.as_bytes(), &keys, &channels, b"+@all"];
     parts.retain(|part| !part.is_empty());
@@ -69,7 +70,7 @@ fn line(known: &AuthSnapshot, name: &str, user: &User) -> Vec<u8> {
 }
 
 fn fields(known: &AuthSnapshot, name: &str, user: &User) -> Reply {
-    let [keys, channels] = rules::written(&rights::granted(known, &user.roles));
+    let [keys, channels] = rules::written(&permissions::granted(known, &user.roles));
     Reply::fields([
         ("flags", Reply::Set(flags(known, name).split(' ').map(Reply::from).collect())),
         ("passwords", Reply::Array(Vec::new())),
@@ -80,8 +81,13 @@ fn fields(known: &AuthSnapshot, name: &str, user: &User) -> Reply {
     ])
 }
 
-async fn set(door: &Door, who: &Identity, known: &AuthSnapshot, mut words: Words<'_>) -> Answer {
-    let name = words.text()?;
+async fn set(
+    server: &RedisServer,
+    who: &Identity,
+    known: &AuthSnapshot,
+    mut args: Args<'_>,
+) -> Answer {
+    let name = args.text()?;
     if name.is_empty() || name.contains(|sign: char| sign.is_whitespace() || sign == '\0') {
         return Err(Reply::error("ERR Usernames can't contain spaces or null characters"));
     }
@@ -92,21 +98,21 @@ async fn set(door: &Door, who: &Identity, known: &AuthSnapshot, mut words: Words
         ));
     }
     let user = known.users.get(name);
-    let rules = Rules::read(words.0, user.is_none())?;
+    let rules = Rules::read(args.0, user.is_none())?;
     let [taking, giving] = key_steps(known, name, &rules)?;
-    let password = Vec::from_iter(password_step(door, name, user, rules).await?);
+    let password = Vec::from_iter(password_step(server, name, user, rules).await?);
     // A new password ends the asker's own authority.
-    let steps = if is_asker(who, name) && user.is_some() {
+    let steps = if is_caller(who, name) && user.is_some() {
         [taking, giving, password]
     } else {
         [taking, password, giving]
     };
-    make(door, who, steps.concat()).await.map(|()| Reply::OK)
+    make(server, who, steps.concat()).await.map(|()| Reply::OK)
 }
 
 /// For a new user it is the step that adds it.
 async fn password_step(
-    door: &Door,
+    server: &RedisServer,
     name: &str,
     user: Option<&User>,
     rules: Rules,
@@ -125,15 +131,15 @@ async fn password_step(
         }
         // Redis would keep the old one beside it, which is the same only if they are equal.
         (Some(password), Some(true)) if !rules.resets_password => {
-            return match door.logins.log_in(name, password).await {
+            return match server.logins.log_in(name, password).await {
                 Ok(_) => Ok(None),
                 Err(RequestError::Forbidden(_)) => Err(refusal(ONE_PASSWORD)),
-                Err(error) => Err(nothing_done(error)),
+                Err(error) => Err(not_applied(error)),
             };
         }
         (Some(password), _) => password,
     };
-    let password = door.passwords.hash(password).await.map_err(|error| match error {
+    let password = server.passwords.hash(password).await.map_err(|error| match error {
         Rejection::PasswordTooLong => refusal("the password exceeds the limit of 72 bytes"),
         _ => refusal("the password could not be hashed"),
     })?;
@@ -149,7 +155,7 @@ fn key_steps(known: &AuthSnapshot, name: &str, rules: &Rules) -> Answer<[Vec<Aut
     let roles = known.users.get(name).into_iter().flat_map(|user| &user.roles);
     let (own, others): (Vec<_>, Vec<_>) = roles.partition(|held| **held == role);
     let has_role = !own.is_empty();
-    let (before, others) = (rights::granted(known, own), rights::granted(known, others));
+    let (before, others) = (permissions::granted(known, own), permissions::granted(known, others));
     let after = wanted(&before, &others, rules)?;
     let (mut taking, mut giving) = (Vec::new(), Vec::new());
     if after == before {
@@ -182,13 +188,13 @@ fn key_steps(known: &AuthSnapshot, name: &str, rules: &Rules) -> Answer<[Vec<Aut
 fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer<Vec<Permission>> {
     let mut after = before.to_vec();
     if rules.resets_keys {
-        if rights::merged(others) != Permissions::default() {
+        if permissions::merged(others) != Permissions::default() {
             return Err(refusal(
                 "this user has key permissions from other roles; revoke them with 'etcdctl user \
                  revoke-role'",
             ));
         }
-        after.retain(|old| rights::span(&old.range).is_none());
+        after.retain(|old| permissions::span(&old.range).is_none());
     }
     for new in &rules.keys {
         match after.iter_mut().find(|old| old.range == new.range) {
@@ -197,17 +203,22 @@ fn wanted(before: &[Permission], others: &[Permission], rules: &Rules) -> Answer
         }
     }
     let mut all = [&after, others].concat();
-    let by_keys = rights::merged(&all);
+    let by_keys = permissions::merged(&all);
     let channels = rules.channels.iter().cloned();
     all.extend(channels.map(|range| Permission { access: Access::ReadWrite, range }));
-    if rights::merged(&all) == by_keys { Ok(after) } else { Err(refusal(CHANNELS)) }
+    if permissions::merged(&all) == by_keys { Ok(after) } else { Err(refusal(CHANNELS)) }
 }
 
-async fn delete(door: &Door, who: &Identity, known: &AuthSnapshot, words: Words<'_>) -> Answer {
-    let named = words.0.iter().filter_map(|word| str::from_utf8(word).ok());
+async fn delete(
+    server: &RedisServer,
+    who: &Identity,
+    known: &AuthSnapshot,
+    args: Args<'_>,
+) -> Answer {
+    let named = args.0.iter().filter_map(|word| str::from_utf8(word).ok());
     let mut names: Vec<&str> = named.filter(|name| known.users.contains_key(*name)).collect();
     // The asker goes last, and its authority with it.
-    names.sort_by_key(|name| (is_asker(who, name), *name));
+    names.sort_by_key(|name| (is_caller(who, name), *name));
     names.dedup();
     let mut steps = Vec::new();
     for &name in &names {
@@ -220,12 +231,12 @@ async fn delete(door: &Door, who: &Identity, known: &AuthSnapshot, words: Words<
         }
         steps.push(AuthCommand::UserDelete { name: name.to_owned() });
     }
-    make(door, who, steps).await.map(|()| names.len().into())
+    make(server, who, steps).await.map(|()| names.len().into())
 }
 
-async fn make(door: &Door, who: &Identity, steps: Vec<AuthCommand>) -> Answer<()> {
+async fn make(server: &RedisServer, who: &Identity, steps: Vec<AuthCommand>) -> Answer<()> {
     for (done, step) in steps.into_iter().enumerate() {
-        match door.node.request_by(who.clone(), Request::ChangeAuth(step)).await {
+        match server.node.request_by(who.clone(), Request::ChangeAuth(step)).await {
             Ok(_) => {}
             Err(RequestError::Forbidden(why))
                 if done > 0 || why != AuthRefusal::PermissionDenied =>
@@ -236,7 +247,7 @@ async fn make(door: &Door, who: &Identity, steps: Vec<AuthCommand>) -> Answer<()
                 )));
             }
             Err(error) if done == 0 => return Err(failed(error)),
-            Err(error) => return Err(maybe_done(error)),
+            Err(error) => return Err(outcome_unknown(error)),
         }
     }
     Ok(())
@@ -252,6 +263,6 @@ fn is_shared(known: &AuthSnapshot, name: &str) -> bool {
     known.users.iter().any(|(other, user)| other != name && user.roles.contains(&role))
 }
 
-fn is_asker(who: &Identity, wanted: &str) -> bool {
+fn is_caller(who: &Identity, wanted: &str) -> bool {
     matches!(who, Identity::User { name, .. } if **name == *wanted)
 }

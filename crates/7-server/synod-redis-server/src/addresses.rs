@@ -1,5 +1,5 @@
-//! Where the nodes take Redis's clients. Peers are asked when a client wants to know, so nothing is stored
-//! or watched. One that does not answer keeps the address that it had.
+//! The Redis addresses of all nodes. Peers are queried on demand, so nothing is stored or watched. A peer
+//! that does not respond keeps its last known address.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -23,15 +23,16 @@ pub(super) struct Addresses {
     peers: Arc<dyn PeerExchange>,
     others: Mutex<BTreeMap<NodeId, Address>>,
     /// Held by the client that asks for all.
-    asked_at: tokio::sync::Mutex<Option<Instant>>,
+    fetched_at: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Addresses {
     /// From now on peers are told this node's.
     pub fn new(context: &Context, listening: SocketAddr) -> Arc<Self> {
         let node = context.node_id;
-        let told = LISTENER.advertised_url(&context.settings).and_then(|url| parse(node, &url));
-        let mut own = told.unwrap_or_else(|| {
+        let advertised =
+            LISTENER.advertised_url(&context.settings).and_then(|url| parse(node, &url));
+        let mut own = advertised.unwrap_or_else(|| {
             let urls =
                 [&[listening.to_string()][..], &context.client_urls, &context.peer_urls].concat();
             let mut hosts = urls.iter().filter_map(|url| Some(parse(node, url)?.host));
@@ -54,23 +55,23 @@ impl Addresses {
 
             peers: context.peers.clone(),
             others: Mutex::default(),
-            asked_at: tokio::sync::Mutex::default(),
+            fetched_at: tokio::sync::Mutex::default(),
         })
     }
 
     /// This node's first.
     pub async fn all(self: &Arc<Self>) -> Vec<Address> {
-        let mut asked_at = self.asked_at.lock().await;
-        if asked_at.is_none_or(|at| at.elapsed() > FRESH) {
-            let wait = if asked_at.is_none() { PATIENCE } else { BRIEFLY };
+        let mut fetched_at = self.fetched_at.lock().await;
+        if fetched_at.is_none_or(|at| at.elapsed() > CACHE_TTL) {
+            let wait = if fetched_at.is_none() { TIMEOUT } else { REFRESH_WAIT };
             // What comes later is there for the next client.
-            drop(timeout(wait, tokio::spawn(timeout(PATIENCE, self.clone().ask_all()))).await);
-            *asked_at = Some(Instant::now());
+            drop(timeout(wait, tokio::spawn(timeout(TIMEOUT, self.clone().fetch_all()))).await);
+            *fetched_at = Some(Instant::now());
         }
         [&self.own].into_iter().chain(self.others().values()).cloned().collect()
     }
 
-    async fn ask_all(self: Arc<Self>) {
+    async fn fetch_all(self: Arc<Self>) {
         let listed = self.node.request(Request::MemberList { linearizable: false }).await;
         let Ok((_, Response::Members { mut members, .. })) = listed else { return };
         members.retain(|member| member.id != self.own.node);
@@ -102,8 +103,8 @@ fn parse(node: NodeId, url: &str) -> Option<Address> {
 const CLUSTER_SCHEME: &str = "cluster://";
 
 /// Peers are not asked more often.
-const FRESH: Duration = Duration::from_secs(1);
-/// Connecting, TLS, the greeting and a call are four round trips, maybe around the world.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CACHE_TTL: Duration = Duration::from_secs(1);
+/// Connecting, TLS, the handshake and a call are four round trips, maybe around the world.
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Once addresses are known, a peer that hangs holds up no client for longer.
-const BRIEFLY: Duration = Duration::from_millis(100);
+const REFRESH_WAIT: Duration = Duration::from_millis(100);

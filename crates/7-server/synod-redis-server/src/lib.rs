@@ -4,14 +4,14 @@
 
 mod acl;
 mod addresses;
-mod guest;
+mod args;
+mod client;
 mod metrics;
 mod objects;
+mod permissions;
 mod protocol;
-mod rights;
 mod rules;
 mod server;
-mod words;
 
 pub use protocol::{LISTENER, PROTOCOL};
-use server::Door;
+use server::RedisServer;

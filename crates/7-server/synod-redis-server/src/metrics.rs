@@ -1,4 +1,4 @@
-//! What the connections have counted, read when somebody looks.
+//! Exports the connection and command counts at scrape time.
 
 use std::sync::{Arc, Weak};
 
@@ -9,17 +9,17 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use synod_redis::{RedisService, ServiceStats};
 
-pub(super) fn register(registry: &mut Registry, front: &Arc<RedisService>) {
-    registry.register_collector(Box::new(Counted(Arc::downgrade(front))));
+pub(super) fn register(registry: &mut Registry, service: &Arc<RedisService>) {
+    registry.register_collector(Box::new(RedisCollector(Arc::downgrade(service))));
 }
 
 #[derive(Debug)]
-struct Counted(Weak<RedisService>);
+struct RedisCollector(Weak<RedisService>);
 
-impl Collector for Counted {
+impl Collector for RedisCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> std::fmt::Result {
-        let Some(front) = self.0.upgrade() else { return Ok(()) };
-        let ServiceStats { connections, blocked, commands, unavailable } = front.counts();
+        let Some(service) = self.0.upgrade() else { return Ok(()) };
+        let ServiceStats { connections, blocked, commands, unavailable } = service.counts();
         for (name, help, now) in [
             ("synod_redis_connections", "Number of open Redis client connections.", connections),
             ("synod_redis_blocked", "Number of Redis clients blocked waiting for a key.", blocked),

@@ -6,8 +6,8 @@ use synod_resp::commands::printable;
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
 
-use super::rights::{self, PREFIX, Span};
-use super::words::Answer;
+use super::args::Answer;
+use super::permissions::{self, PREFIX, Span};
 
 /// What the rules of one `ACL SETUSER` come to.
 #[derive(Default)]
@@ -23,12 +23,12 @@ pub(super) struct Rules {
 
 impl Rules {
     /// As in Redis a new user is off and has no commands, unless the rules say else. Here they must.
-    pub fn read(words: &[Bytes], is_new: bool) -> Answer<Rules> {
-        if words.len() > MOST_RULES {
-            return Err(refusal(&format!("the command exceeds the limit of {MOST_RULES} rules")));
+    pub fn read(args: &[Bytes], is_new: bool) -> Answer<Rules> {
+        if args.len() > MAX_RULES {
+            return Err(refusal(&format!("the command exceeds the limit of {MAX_RULES} rules")));
         }
         let mut rules = Rules { is_on: !is_new, has_commands: !is_new, ..Rules::default() };
-        for word in words {
+        for word in args {
             rules.add(word).map_err(|why| {
                 // Errors end up in logs.
                 let is_secret = matches!(word.first(), Some(b'>' | b'<' | b'#' | b'!'));
@@ -109,7 +109,7 @@ fn range(mut pattern: &[u8]) -> Result<KeyRange, &'static str> {
 pub(super) fn written(permissions: &[Permission]) -> [Vec<u8>; 2] {
     let mut spans = std::collections::BTreeMap::new();
     for Permission { access, range } in permissions {
-        let Some(span) = rights::span(range) else { continue };
+        let Some(span) = permissions::span(range) else { continue };
         let known = spans.entry(span).or_insert(*access);
         *known = both(*known, *access);
     }
@@ -136,7 +136,7 @@ fn pattern(span @ (from, to): &Span) -> Vec<u8> {
     let escaped = |byte: &u8| br"*?[\".contains(byte).then_some(b'\\').into_iter().chain([*byte]);
     let name: Vec<u8> = from.iter().flat_map(escaped).collect();
     let fits =
-        |own: &Vec<u8>| range(own).is_ok_and(|own| rights::span(&own).as_ref() == Some(span));
+        |own: &Vec<u8>| range(own).is_ok_and(|own| permissions::span(&own).as_ref() == Some(span));
     let found = [[&name[..], b"*"].concat(), name].into_iter().find(fits);
     found.unwrap_or_else(|| {
         [b"[", &from[..], b",", to.as_deref().unwrap_or_default(), b")"].concat()
@@ -149,4 +149,4 @@ pub(super) const CHANNELS: &str =
     "a Synod user's channel permissions are always the same as its key permissions";
 
 /// Each may be a write of its own.
-const MOST_RULES: usize = 256;
+const MAX_RULES: usize = 256;

@@ -21,7 +21,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::addresses::Addresses;
-use crate::guest::Guest;
+use crate::client::Client;
 use crate::metrics;
 use crate::protocol::{LISTENER, mode};
 
@@ -30,11 +30,11 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     let sockets = sockets.take_tcp(&LISTENER);
     let Some(first) = sockets.first() else { return Ok(Service::default()) };
     let most = context.port_options.max_connections;
-    let front = RedisService::new(context.tables.clone(), context.node_id, most);
-    context.metrics.with(|registry| metrics::register(registry, &front));
-    let slots = most.saturating_add(TURNED_AWAY_AT_ONCE).min(Semaphore::MAX_PERMITS);
-    let door = Arc::new(Door {
-        front,
+    let service = RedisService::new(context.tables.clone(), context.node_id, most);
+    context.metrics.with(|registry| metrics::register(registry, &service));
+    let slots = most.saturating_add(MAX_REJECTING).min(Semaphore::MAX_PERMITS);
+    let server = Arc::new(RedisServer {
+        service,
         mode: mode(&context.settings),
         addresses: Addresses::new(context, first.socket.local_addr()?),
         node: context.node.clone(),
@@ -47,15 +47,15 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         acceptor: context.acceptor.clone(),
         slots: Arc::new(Semaphore::new(slots)),
         started: Instant::now(),
-        complaints: Mutex::new(LogLimit::new()),
+        log_limit: Mutex::new(LogLimit::new()),
     });
-    let listen = |socket| door.clone().listen(socket, context.stop.clone());
+    let listen = |socket| server.clone().listen(socket, context.stop.clone());
     Ok(sockets.into_iter().map(listen).fold(Service::default(), Service::with_task))
 }
 
 /// What the connections share.
-pub(crate) struct Door {
-    front: Arc<RedisService>,
+pub(crate) struct RedisServer {
+    service: Arc<RedisService>,
     pub mode: RedisMode,
     pub addresses: Arc<Addresses>,
     pub node: NodeHandle,
@@ -68,10 +68,10 @@ pub(crate) struct Door {
     acceptor: Option<Acceptor>,
     slots: Arc<Semaphore>,
     pub started: Instant,
-    complaints: Mutex<LogLimit>,
+    log_limit: Mutex<LogLimit>,
 }
 
-impl Door {
+impl RedisServer {
     /// The socket and its connections belong to the runtime that runs this task.
     async fn listen(self: Arc<Self>, bound: Bound, stop: watch::Receiver<bool>) {
         let Bound { socket, is_tls } = match bound.into_tokio() {
@@ -80,20 +80,20 @@ impl Door {
         };
         let on_refused = |refused| match refused {
             AcceptError::CannotAccept(error) => {
-                self.complain(&format!("cannot accept a connection: {error}"))
+                self.log_warning(&format!("cannot accept a connection: {error}"))
             }
-            AcceptError::TooMany => self.complain("too many connections"),
+            AcceptError::TooMany => self.log_warning("too many connections"),
         };
         let serve = |socket| self.clone().serve(socket, is_tls);
-        let goodbye = async {
-            turned_true(&stop).await;
-            self.front.stop();
-            sleep(GOODBYE_TIMEOUT).await;
+        let shutdown = async {
+            wait_until_true(&stop).await;
+            self.service.stop();
+            sleep(CLOSE_TIMEOUT).await;
         };
         tokio::select! {
             biased;
-            () = goodbye => {}
-            _ = accept(socket, self.slots.clone(), turned_true(&stop), on_refused, serve) => {}
+            () = shutdown => {}
+            _ = accept(socket, self.slots.clone(), wait_until_true(&stop), on_refused, serve) => {}
         }
     }
 
@@ -106,14 +106,14 @@ impl Door {
             Some(acceptor) => match Box::pin(acceptor.accept(socket)).await {
                 Ok(client) => (client.stream, client.common_name),
                 Err(error) if error.should_log() => {
-                    return self.complain(&format!("{} is not served: {error}", ends.remote));
+                    return self.log_warning(&format!("{} is not served: {error}", ends.remote));
                 }
                 Err(_) => return,
             },
         };
         // A node that has not caught up may not know yet that users are asked for.
-        if timeout(READY_TIMEOUT, turned_true(&self.is_ready)).await != Ok(true) {
-            let farewell = async {
+        if timeout(READY_TIMEOUT, wait_until_true(&self.is_ready)).await != Ok(true) {
+            let reject = async {
                 stream
                     .write_all(b"-LOADING this node has not caught up with its cluster yet\r\n")
                     .await?;
@@ -121,14 +121,14 @@ impl Door {
                 // To close with a request unread would reset the connection, and lose the answer.
                 tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
             };
-            return drop(timeout(GOODBYE_TIMEOUT, farewell).await);
+            return drop(timeout(CLOSE_TIMEOUT, reject).await);
         }
-        let guest = Guest::new(self.clone(), certified, port);
-        self.front.clone().serve(stream, ends, Box::new(guest)).await;
+        let host = Client::new(self.clone(), certified, port);
+        self.service.clone().serve(stream, ends, Box::new(host)).await;
     }
 
-    fn complain(&self, what: &str) {
-        let passed = self.complaints.lock().unwrap_or_else(PoisonError::into_inner).pass();
+    fn log_warning(&self, what: &str) {
+        let passed = self.log_limit.lock().unwrap_or_else(PoisonError::into_inner).pass();
         if let Some(suppressed) = passed {
             tracing::warn!(suppressed, "Redis port: {what}");
         }
@@ -136,7 +136,7 @@ impl Door {
 }
 
 /// False if it never will.
-async fn turned_true(flag: &watch::Receiver<bool>) -> bool {
+async fn wait_until_true(flag: &watch::Receiver<bool>) -> bool {
     flag.clone().wait_for(|flag| *flag).await.is_ok()
 }
 
@@ -155,8 +155,8 @@ fn prepare(socket: &TcpStream) -> io::Result<(ConnectionAddrs, u16)> {
 const KEEP_ALIVE: Duration = Duration::from_secs(60);
 const KEEP_ALIVE_PROBES: u32 = 3;
 /// So many above the limit are told that they are too many; the rest is closed without a word.
-const TURNED_AWAY_AT_ONCE: usize = 64;
+const MAX_REJECTING: usize = 64;
 /// How long a client waits for a node that starts.
 const READY_TIMEOUT: Duration = Duration::from_secs(3);
 /// For the last answers of a connection that is closed from here.
-const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -31,7 +31,7 @@ pub(crate) async fn find_origin(
         identity.check(folder.path(), &options.name, &options.cluster_token)?;
         return Ok(Origin { identity, start: Start::Restart, known: Vec::new() });
     }
-    let mut own_urls = options.told_peer_urls();
+    let mut own_urls = options.advertised_peer_urls();
     if own_urls.is_empty() {
         own_urls = listeners.peer_urls();
     }
@@ -44,13 +44,13 @@ pub(crate) async fn find_origin(
         .collect();
     let origin = match options.initial_state {
         InitialState::New => {
-            let origin = found_cluster(options, own_urls);
+            let origin = bootstrap_cluster(options, own_urls);
             check_founder(origin.identity.cluster, origin.identity.node, &others, dialer).await?;
             origin
         }
         InitialState::Existing => {
-            let patience = options.join_timeout;
-            let (answer, member) = join_cluster(&own_urls, &others, dialer, patience).await?;
+            let timeout = options.join_timeout;
+            let (answer, member) = join_cluster(&own_urls, &others, dialer, timeout).await?;
             let identity = Identity {
                 cluster: answer.cluster,
                 cluster_token: options.cluster_token.clone(),
@@ -67,7 +67,7 @@ pub(crate) async fn find_origin(
 }
 
 /// The cluster that these options found, and this member of it.
-pub(crate) fn found_cluster(options: &ServerOptions, own_urls: Vec<String>) -> Origin {
+pub(crate) fn bootstrap_cluster(options: &ServerOptions, own_urls: Vec<String>) -> Origin {
     let mut initial = options.initial_cluster.clone();
     if initial.is_empty() {
         initial = own_urls.iter().map(|url| (options.name.clone(), url.clone())).collect();

@@ -1,7 +1,8 @@
-//! A watch on the store's writes. fjall makes a writer wait until its background threads have caught up,
-//! also when they have ended over an error and never will. The thread that waits is the one that runs the
-//! node, its sockets and its log: nothing in it could tell. So another thread looks, from time to time,
-//! whether it is still the same write; a process that was merely stopped for a while passes.
+//! A watchdog for writes to the storage engine.
+//!
+//! fjall stalls a writer until its background threads catch up, even if they have died of an error. The
+//! stalled thread runs the node and cannot report that. So another thread samples whether the same write
+//! is still in progress; a process that was only suspended does not trigger it.
 
 use std::convert::Infallible;
 use std::io;
@@ -29,10 +30,10 @@ pub(crate) struct WatchedEngine {
 
 impl WatchedEngine {
     /// Notes the time of each write. Calls `on_stuck`, once and in a thread of its own, when one takes longer
-    /// than `patience`.
+    /// than `timeout`.
     pub(crate) fn new(
         engine: Arc<dyn Engine>,
-        patience: Duration,
+        timeout: Duration,
         seconds: Histogram,
         on_stuck: impl FnOnce() + Send + 'static,
     ) -> io::Result<Self> {
@@ -40,8 +41,8 @@ impl WatchedEngine {
         let watched = Arc::clone(&writes);
         let (alive, ended) = channel();
         let watch = move || {
-            let mut look = Look::default();
-            while ended.recv_timeout(patience / LOOKS) == Err(RecvTimeoutError::Timeout) {
+            let mut look = StallDetector::default();
+            while ended.recv_timeout(timeout / SAMPLES) == Err(RecvTimeoutError::Timeout) {
                 if look.is_stuck(watched.load(Ordering::Relaxed)) {
                     return on_stuck();
                 }
@@ -54,17 +55,17 @@ impl WatchedEngine {
 
 /// What the last looks saw.
 #[derive(Default)]
-struct Look {
+struct StallDetector {
     writes: u64,
     same: u32,
 }
 
-impl Look {
+impl StallDetector {
     fn is_stuck(&mut self, writes: u64) -> bool {
         let same = writes == self.writes && !writes.is_multiple_of(FINISHED);
         self.same = if same { self.same + 1 } else { 0 };
         self.writes = writes;
-        self.same >= LOOKS
+        self.same >= SAMPLES
     }
 }
 
@@ -116,7 +117,7 @@ impl Engine for WatchedEngine {
 }
 
 /// A write is stuck when so many looks in a row, after a first one, have seen it.
-const LOOKS: u32 = 8;
+const SAMPLES: u32 = 8;
 
 /// More than the number of threads that can write.
 const FINISHED: u64 = 1 << 16;
@@ -171,12 +172,12 @@ mod tests {
     #[test]
     fn a_write_that_never_returns_is_told_once_and_may_still_return() {
         let (go_on, gate) = channel();
-        let (told, stuck) = channel();
+        let (sender, stuck) = channel();
         let engine = Arc::new(Gated(MemoryEngine::new(), Mutex::new(gate)));
-        let tell = move || told.send(()).unwrap();
-        let patience = Duration::from_millis(40);
+        let report = move || sender.send(()).unwrap();
+        let timeout = Duration::from_millis(40);
         let watched =
-            WatchedEngine::new(engine.clone(), patience, Histogram::new([1.0]), tell).unwrap();
+            WatchedEngine::new(engine.clone(), timeout, Histogram::new([1.0]), report).unwrap();
         let mut batch = WriteBatch::default();
         batch.put(Space::Meta, "a", "1");
         let writer = std::thread::spawn(move || watched.write(batch));
@@ -192,7 +193,7 @@ mod tests {
     #[test]
     fn one_long_write_is_stuck_and_many_short_ones_and_rest_are_not() {
         let stuck = |seen: &[u64]| {
-            let mut look = Look::default();
+            let mut look = StallDetector::default();
             seen.iter().filter(|writes| look.is_stuck(**writes)).count()
         };
         assert_eq!(stuck(&[FINISHED + 2; 9]), 1);

@@ -26,17 +26,13 @@ pub enum OptionsError {
     #[error("member '{name}' is not in the initial cluster ({}); add it, or correct the name",
         names.join(", "))]
     NotInInitialCluster {
-        /// This member.
         name: String,
         /// Those that are named.
         names: Vec<String>,
     },
     /// Two members cannot share an address.
     #[error("peer address {url} appears twice in the initial cluster")]
-    PeerUrlTwice {
-        /// Which.
-        url: String,
-    },
+    PeerUrlTwice { url: String },
     /// Less memory for jobs than their tasks need.
     #[error(
         "{given_bytes} bytes of memory is not enough for {slots} concurrent job tasks; set \
@@ -44,7 +40,6 @@ pub enum OptionsError {
          worker)"
     )]
     TooLittleJobMemory {
-        /// As given.
         given_bytes: u64,
         /// Tasks at a time.
         slots: u32,
@@ -54,7 +49,6 @@ pub enum OptionsError {
     /// Not an address.
     #[error("cannot use address '{address}': {why}")]
     BadAddress {
-        /// As given.
         address: String,
         /// What is wrong.
         why: String,
@@ -64,26 +58,17 @@ pub enum OptionsError {
         "{address} requires a certificate and its key; provide them, or use --auto-tls to generate \
          a self-signed certificate"
     )]
-    NoCertificate {
-        /// As given.
-        address: String,
-    },
+    NoCertificate { address: String },
     /// What is said of TLS makes no sense.
     #[error("{what}")]
-    Tls {
-        /// Why.
-        what: String,
-    },
+    Tls { what: String },
     /// Open to other machines.
     #[error(
         "{address} is reachable from other machines, but traffic is not encrypted or \
          authenticated; configure a certificate, listen on 127.0.0.1, or accept the risk with \
          --insecure"
     )]
-    InsecureAddress {
-        /// As given.
-        address: String,
-    },
+    InsecureAddress { address: String },
 }
 
 /// Why a data folder cannot be used.
@@ -94,7 +79,6 @@ pub enum FolderError {
     Unusable {
         /// The folder, or the file in it.
         path: PathBuf,
-        /// Its answer.
         source: io::Error,
     },
     /// Another process has it.
@@ -102,59 +86,42 @@ pub enum FolderError {
         another directory",
         pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default())]
     Locked {
-        /// Which folder.
         path: PathBuf,
         /// Who, if it said so.
         pid: Option<u32>,
     },
     /// Its identity file does not say what it should.
     #[error(
-        "{path} is corrupt: {why}; restore that file from a copy, or replace the member. {ANEW}"
+        "{path} is corrupt: {why}; restore that file from a copy, or replace the member. {REJOIN_ADVICE}"
     )]
     DamagedIdentity {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         why: String,
     },
     /// It is to be made anew, but there is something.
     #[error("data directory {path} is not empty; empty it, or choose another directory")]
-    NotEmpty {
-        /// Which folder.
-        path: PathBuf,
-    },
+    NotEmpty { path: PathBuf },
     /// There is data, but nobody knows whose.
     #[error(
         "data directory {path} contains data but no identity.toml; if a restore was interrupted, \
          empty the directory and restore again; otherwise restore that file from a copy, or \
-         replace the member. {ANEW}"
+         replace the member. {REJOIN_ADVICE}"
     )]
-    LostIdentity {
-        /// Which folder.
-        path: PathBuf,
-    },
+    LostIdentity { path: PathBuf },
     /// Written by a newer Synod.
     #[error(
         "data directory {path} has format version {found}, but this release supports only up to \
          version {known}; use a newer release of Synod"
     )]
-    NewerFormat {
-        /// Which folder.
-        path: PathBuf,
-        /// Its version.
-        found: u32,
-        /// Ours.
-        known: u32,
-    },
+    NewerFormat { path: PathBuf, found: u32, known: u32 },
     /// It belongs to another member.
     #[error(
         "data directory {path} belongs to member '{stored}', not '{given}'; start the node with \
          the original name, or choose another directory"
     )]
     OtherName {
-        /// Which folder.
         path: PathBuf,
-        /// Its member.
         stored: String,
         /// The one asked for.
         given: String,
@@ -165,7 +132,6 @@ pub enum FolderError {
          the original cluster token, or choose another directory"
     )]
     OtherCluster {
-        /// Which folder.
         path: PathBuf,
         /// Its cluster's token.
         stored: String,
@@ -194,29 +160,27 @@ pub enum JoinError {
     #[error(
         "{peer} reports that this member ({member}) has run before, but its data directory is new: \
          its acknowledged writes and votes are lost, so it must not rejoin under its old ID. \
-         {ANEW}"
+         {REJOIN_ADVICE}"
     )]
     RanBefore {
         /// Who said so.
         peer: String,
-        /// The member.
         member: NodeId,
     },
     /// The cluster went on without it.
     #[error(
         "this member ({member}) was removed from the cluster that it is configured to bootstrap: \
-         {peer} is running that cluster and no longer lists it. {ANEW}"
+         {peer} is running that cluster and no longer lists it. {REJOIN_ADVICE}"
     )]
     Removed {
         /// Who said so.
         peer: String,
-        /// The member.
         member: NodeId,
     },
 }
 
 /// How a member that lost what it had becomes one again.
-const ANEW: &str = "Remove the member with `member remove` if it is still listed, add it again \
+const REJOIN_ADVICE: &str = "Remove the member with `member remove` if it is still listed, add it again \
     with `member add`, and start it with an empty data directory and --initial-cluster-state \
     existing";
 
@@ -234,14 +198,10 @@ pub enum ServerError {
         "address {address} is already in use; stop the process that is using it, or choose another \
          port"
     )]
-    AddressInUse {
-        /// Which.
-        address: String,
-    },
+    AddressInUse { address: String },
     /// The address cannot be listened on.
     #[error("cannot listen on {address}: {source}; {}", advice_on_address(source))]
     Listen {
-        /// Which.
         address: String,
         /// The operating system's answer.
         source: io::Error,

@@ -1,13 +1,13 @@
-//! The real world around a node: options, data folder, sockets, clock, disk, signals, metrics.
+//! Runs a node on a real machine: options, data directory, sockets, threads, clock, signals and metrics.
 //!
-//! Everything that decides lives below, in `synod-node` and what it stands on; everything that decodes
-//! a client's protocol lives in `synod-api`, what jobs are in `synod-jobs`. Here is what drives them on
-//! this machine.
+//! The node's decisions are made in `synod-node` and below. [`PROTOCOLS`] lists what clients can connect
+//! to, and [`protocol`] is the interface for adding to it.
 
 mod backup;
 mod bootstrap;
 mod cluster_naming;
 mod data_folder;
+mod deprecated;
 mod engine_watch;
 mod error;
 mod extra_options;
@@ -27,6 +27,8 @@ pub use backup::{
     SnapshotStatus, restore, save_snapshot, snapshot_status,
 };
 pub use data_folder::{WalDirError, set_wal_dir};
+#[allow(deprecated, reason = "a released name")]
+pub use deprecated::run_and_tell;
 pub use error::{FolderError, JoinError, OptionsError, ServerError};
 pub use extra_options::{ExtraOptions, MAX_PARTITION_THREADS};
 pub use listeners::Listeners;
@@ -34,7 +36,7 @@ pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, KeepHistory, ServerOption
 pub use protocols::PROTOCOLS;
 pub use protocols::released::DiscoveryAddresses;
 pub use protocols::services::Probes;
-pub use server::{ReadyInfo, Server, run, run_and_tell, run_with};
+pub use server::{ReadyInfo, Server, run, run_with};
 pub use synod_api::consul::{Datacenter, InvalidDatacenter};
 pub use synod_api::etcd::API_VERSION;
 pub use synod_net::auth::JwtOptions;

@@ -1,4 +1,5 @@
-//! The sockets a server listens on, bound before anything else can go wrong with them.
+//! A server's listening sockets. They are bound before the node starts, so that address errors come
+//! first.
 
 use std::io;
 use std::net::SocketAddr;
@@ -54,13 +55,13 @@ impl Listeners {
             }
         }
         if !options.client_tls.demands_certificates() {
-            listeners.warn_of_strangers();
+            listeners.warn_if_unauthenticated();
         }
         Ok(listeners)
     }
 
-    /// TLS alone tells clients who the node is, and not the node who they are.
-    fn warn_of_strangers(&self) {
+    /// Without client certificates, TLS authenticates only the server.
+    fn warn_if_unauthenticated(&self) {
         let is_open = |bound: &&Bound| {
             bound.is_tls && !bound.socket.local_addr().is_ok_and(|a| a.ip().is_loopback())
         };

@@ -1,6 +1,5 @@
-//! `ServerOptions`: everything a server is told before it starts, as plain data. Parsing flags and
-//! files into it is the binary's business; checking that it makes sense is done here, before a port
-//! opens or a file is touched.
+//! [`ServerOptions`]: a server's settings as plain data. The binary parses flags and files into it. It is
+//! validated here, before a port is opened or a file is touched.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -31,7 +30,7 @@ pub enum KeepHistory {
     Revisions(i64),
 }
 
-/// What a server is told. Only the first start of a data folder looks at `initial_cluster` and
+/// A server's settings. Only the first start of a data folder looks at `initial_cluster` and
 /// `initial_state`; later ones know their cluster from the folder.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
@@ -185,9 +184,11 @@ impl ServerOptions {
         if let Some(twice) = urls.windows(2).find(|pair| pair[0] == pair[1]) {
             return Err(OptionsError::PeerUrlTwice { url: twice[0].to_owned() });
         }
-        let heard = self.listen_client.iter().chain(&self.listen_peer).chain(&self.listen_metrics);
-        let told = self.initial_cluster.iter().map(|(_, url)| url).chain(&self.advertise_peer);
-        for url in heard.chain(told) {
+        let listened =
+            self.listen_client.iter().chain(&self.listen_peer).chain(&self.listen_metrics);
+        let advertised =
+            self.initial_cluster.iter().map(|(_, url)| url).chain(&self.advertise_peer);
+        for url in listened.chain(advertised) {
             check_url(url)?;
         }
         self.check_tls()?;
@@ -210,7 +211,7 @@ impl ServerOptions {
     }
 
     /// The peer URLs that this member is known by; empty if only its listeners can tell.
-    pub(crate) fn told_peer_urls(&self) -> Vec<String> {
+    pub(crate) fn advertised_peer_urls(&self) -> Vec<String> {
         if !self.advertise_peer.is_empty() {
             return self.advertise_peer.clone();
         }
@@ -251,7 +252,7 @@ mod tests {
         let checked = options.clone().checked().unwrap();
         assert_eq!(checked.listen_client, ["127.0.0.1:0", "http://127.0.0.1:0", "[::1]:0"]);
         assert_eq!(checked.advertise_client, ["http://a:1", "https://front:443"]);
-        assert_eq!(checked.told_peer_urls(), ["http://a:2"]);
+        assert_eq!(checked.advertised_peer_urls(), ["http://a:2"]);
         let lists: [fn(&mut ServerOptions) -> &mut Vec<String>; 3] = [
             |options| &mut options.listen_client,
             |options| &mut options.listen_peer,
@@ -288,6 +289,6 @@ mod tests {
         assert!(matches!(options.check(), Err(OptionsError::PeerUrlTwice { .. })));
         options.initial_cluster[1].1 = "http://127.0.0.1:2".into();
         assert!(options.check().is_ok());
-        assert_eq!(options.told_peer_urls(), ["http://127.0.0.1:2"]);
+        assert_eq!(options.advertised_peer_urls(), ["http://127.0.0.1:2"]);
     }
 }

@@ -1,5 +1,4 @@
-//! From options, folder and sockets to a running node: whose folder is it, which kind of start is
-//! this, boot, wire everything together, serve.
+//! Starts a server: determines its identity, boots the node, starts the protocols, and serves.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -38,7 +37,7 @@ use crate::peer::{
     Dialer, Directories, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Topic, Transport,
     refuse_all,
 };
-use crate::protocols::alerts::Lookout;
+use crate::protocols::alerts::AlertState;
 use crate::protocols::{self, PeerPort, ServerContext};
 use crate::server::ReadyInfo;
 
@@ -253,7 +252,7 @@ impl Startup<'_> {
     ) -> Result<JoinSet<()>, ServerError> {
         let PeerPort { local, dialer, listener } = &node.peers;
         let alerts =
-            Lookout::new(&node.handle, *local, dialer.clone(), listener.gossip(Topic::Alerts));
+            AlertState::new(&node.handle, *local, dialer.clone(), listener.gossip(Topic::Alerts));
         let context = ServerContext {
             shared: self.context(node, alerts.clone())?,
             options: self.options,
@@ -265,10 +264,10 @@ impl Startup<'_> {
         protocols::start(&context, &self.extra.protocols, listeners).map_err(ServerError::Runtime)
     }
 
-    fn context(&self, node: &BootedNode, alerts: Lookout) -> Result<Context, OptionsError> {
+    fn context(&self, node: &BootedNode, alerts: AlertState) -> Result<Context, OptionsError> {
         let (options, BootedNode { handle, metrics, users, .. }) = (self.options, node);
         let jwt = options.jwt.as_ref().map(Signer::load).transpose();
-        let jwt = jwt.map_err(OptionsError::BadTokenKey)?;
+        let jwt = jwt.map_err(|error| OptionsError::BadTokenKey(error.to_string()))?;
         let authenticator =
             Arc::new(Authenticator::new(users.clone(), options.auth_token_ttl, jwt));
         let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost);
@@ -286,7 +285,7 @@ impl Startup<'_> {
             passwords: Arc::new(passwords),
             users: users.clone(),
             client_urls: self.client_urls.clone(),
-            peer_urls: options.told_peer_urls(),
+            peer_urls: options.advertised_peer_urls(),
             acceptor: self.client_tls.as_ref().map(|tls| tls.acceptor.clone()),
             tls: self.client_tls.as_ref().map(|tls| tls.dialing.clone()),
             port_options: PortOptions {
@@ -366,13 +365,13 @@ fn client_tls(
         addresses.extend(listener.advertised_url(&extra.settings));
     }
     let (tls, rules) = (&options.client_tls, &options.tls_rules);
-    let patience = options.first_request_timeout;
-    Ok(PortTls::open(Port::Client, tls, rules, folder.path(), &addresses, patience)?)
+    let timeout = options.first_request_timeout;
+    Ok(PortTls::open(Port::Client, tls, rules, folder.path(), &addresses, timeout)?)
 }
 
 /// TLS of the peers' port, if it has a certificate.
 fn peer_tls(options: &ServerOptions, folder: &DataFolder) -> Result<Option<PortTls>, ServerError> {
-    let addresses = [&options.listen_peer[..], &options.told_peer_urls()].concat();
+    let addresses = [&options.listen_peer[..], &options.advertised_peer_urls()].concat();
     let (tls, rules) = (&options.peer_tls, &options.tls_rules);
     Ok(PortTls::open(Port::Peer, tls, rules, folder.path(), &addresses, HELLO_TIMEOUT)?)
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use synod_base::{ClusterId, NodeId};
 use synod_client::NodeHandle;
-use synod_net::auth::passwords_at_once;
+use synod_net::auth::max_concurrent_hashes;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
@@ -26,11 +26,8 @@ use crate::running::Running;
 /// Who a running server is, and where.
 #[derive(Clone, Debug)]
 pub struct ReadyInfo {
-    /// Its name.
     pub name: String,
-    /// Its id.
     pub node: NodeId,
-    /// Its cluster.
     pub cluster: ClusterId,
     /// Where clients connect.
     pub client_addresses: Vec<SocketAddr>,
@@ -41,18 +38,10 @@ pub struct ReadyInfo {
 /// Runs a server in this thread until SIGINT or SIGTERM, or until it fails. `ready` is called once it
 /// serves: when it has answered a linearizable read, which takes a majority of its cluster.
 pub fn run(options: ServerOptions, ready: impl FnOnce(ReadyInfo)) -> Result<(), ServerError> {
-    run_and_tell(options, |info, _| ready(info))
+    run_with(options, ExtraOptions::default(), |info, _| ready(info))
 }
 
-/// As [`run`], and `ready` also gets the addresses of the protocols' own listeners.
-pub fn run_and_tell(
-    options: ServerOptions,
-    ready: impl FnOnce(ReadyInfo, DiscoveryAddresses),
-) -> Result<(), ServerError> {
-    run_with(options, ExtraOptions::default(), ready)
-}
-
-/// As [`run_and_tell`], with further settings.
+/// As [`run`], with further settings. `ready` also gets the addresses of the protocols' own listeners.
 pub fn run_with(
     options: ServerOptions,
     extra: ExtraOptions,
@@ -124,16 +113,16 @@ impl Server {
         let discovery = listeners.discovery_addresses();
         let body = move || {
             let runtime = make_runtime()?;
-            let boot = Running::boot(options, extra, folder, listeners, stopped, tell_stuck);
+            let boot = Running::boot(options, extra, folder, listeners, stopped, log_stuck);
             let ended = runtime.block_on(boot).and_then(|running| {
                 let Some(running) = running else { return Ok(()) };
                 // Whoever started this may have gone; the server runs all the same.
                 drop(started.send((running.node().clone(), running.info().clone())));
-                let tell = |_| {
+                let notify = |_| {
                     // Nobody may be waiting for it.
-                    let _told: Result<(), _> = ready.send(());
+                    let _sent: Result<(), _> = ready.send(());
                 };
-                running.serve(&runtime, tell)
+                running.serve(&runtime, notify)
             });
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             ended
@@ -173,10 +162,10 @@ impl Server {
     }
 
     /// Waits until the server has answered a linearizable read; false if that takes longer than
-    /// `patience`, or never comes because it has stopped. True once only.
+    /// `timeout`, or never comes because it has stopped. True once only.
     #[must_use]
-    pub fn wait_ready(&self, patience: Duration) -> bool {
-        self.ready.recv_timeout(patience).is_ok()
+    pub fn wait_ready(&self, timeout: Duration) -> bool {
+        self.ready.recv_timeout(timeout).is_ok()
     }
 
     /// Stops the server in order, and says how it ended.
@@ -205,7 +194,7 @@ fn exit_stuck() {
 }
 
 /// The process is somebody else's.
-fn tell_stuck() {
+fn log_stuck() {
     tracing::error!("{STUCK}; restart the process");
 }
 
@@ -217,7 +206,7 @@ fn make_runtime() -> Result<Runtime, ServerError> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_name("synod-blocking")
-        .max_blocking_threads(BLOCKING_THREADS + passwords_at_once())
+        .max_blocking_threads(BLOCKING_THREADS + max_concurrent_hashes())
         .build()
         .map_err(ServerError::Runtime)
 }

@@ -1,8 +1,8 @@
-//! A worker that is a process of its own: it has no node, and follows the records of a Synod or an etcd
-//! cluster as a client does. It may be elected coordinator like any other.
+//! A dedicated worker process. It has no node, and watches the job records of a Synod or etcd cluster as
+//! a client. Like any worker, it may be elected coordinator.
 //!
-//! Told to stop, it takes nothing new, ends what it runs, and serves its map outputs until no running job
-//! needs them; then it leaves. Told twice, or after a limit, it leaves at once.
+//! On the first stop signal it drains: it takes no new tasks, finishes the running ones, and serves its
+//! map outputs until no job needs them. On a second signal, or after a timeout, it exits at once.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -18,7 +18,7 @@ use tokio::sync::{oneshot, watch};
 use crate::data_folder::DataFolder;
 use crate::error::{OptionsError, ServerError};
 
-/// What a worker is told.
+/// The settings of a dedicated worker.
 #[derive(Clone, Debug)]
 pub struct WorkerOptions {
     /// Its name, for people.
@@ -66,7 +66,6 @@ impl WorkerOptions {
 /// Where a worker is, once it follows the records.
 #[derive(Clone, Debug)]
 pub struct WorkerReady {
-    /// Its name.
     pub name: String,
     /// Where its outputs are fetched.
     pub address: SocketAddr,
@@ -84,7 +83,7 @@ pub fn run_worker(
         .build()
         .map_err(ServerError::Runtime)?;
     let ended = runtime.block_on(async {
-        let (drain, stop) = halt_on_signals(options.drain_limit).map_err(ServerError::Runtime)?;
+        let (drain, stop) = stop_on_signals(options.drain_limit).map_err(ServerError::Runtime)?;
         let bad = |error: synod_client::ClientError| OptionsError::BadAddress {
             address: options.endpoints.join(","),
             why: error.to_string(),
@@ -113,23 +112,24 @@ async fn serve(
 ) -> Result<(), ServerError> {
     let wanted = if options.insecure { Protection::None } else { Protection::Certificates };
     let sockets = bind_all(std::slice::from_ref(&options.listen), &options.tls, wanted)?;
-    let only_here = are_loopback(&sockets);
+    let is_loopback = are_loopback(&sockets);
     let none = || OptionsError::BadAddress {
         address: options.listen.clone(),
         why: "it does not resolve to an address of this machine".into(),
     };
     let first = sockets.first().ok_or_else(none)?;
     let (address, url) = (first.socket.local_addr().map_err(ServerError::Runtime)?, first.url());
-    let told = options.advertise.as_ref().map(|told| match address::scheme(told) {
-        Ok(None) if first.is_tls => format!("https://{told}"),
-        _ => told.clone(),
-    });
+    let advertised =
+        options.advertise.as_ref().map(|advertised| match address::scheme(advertised) {
+            Ok(None) if first.is_tls => format!("https://{advertised}"),
+            _ => advertised.clone(),
+        });
     let worker = Worker {
         name: options.name.clone(),
-        url: told.unwrap_or(url),
+        url: advertised.unwrap_or(url),
         tls: tls.as_ref().map(|tls| tls.dialing.clone()),
         folder: folder.jobs_path(),
-        is_loopback: only_here,
+        is_loopback: is_loopback,
         options: options.jobs,
         stop,
     };
@@ -155,13 +155,13 @@ async fn serve(
 
 /// TLS of its port, if it has a certificate.
 fn port_tls(options: &WorkerOptions, folder: &DataFolder) -> Result<Option<PortTls>, ServerError> {
-    let (rules, patience) = (TlsRules::default(), FIRST_REQUEST_TIMEOUT);
+    let (rules, timeout) = (TlsRules::default(), FIRST_REQUEST_TIMEOUT);
     let addresses = [options.listen.clone()];
-    Ok(PortTls::open(Port::Client, &options.tls, &rules, folder.path(), &addresses, patience)?)
+    Ok(PortTls::open(Port::Client, &options.tls, &rules, folder.path(), &addresses, timeout)?)
 }
 
 /// The first signal drains, the second one or the end of the limit stops, a third one ends the process.
-fn halt_on_signals(
+fn stop_on_signals(
     limit: Duration,
 ) -> std::io::Result<(watch::Receiver<bool>, watch::Receiver<bool>)> {
     use tokio::signal::unix::{SignalKind, signal};

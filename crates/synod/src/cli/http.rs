@@ -1,12 +1,10 @@
 //! Plain HTTP, as far as commands need it: one GET, an answer of a bounded size.
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Empty, Limited};
 use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
-use synod::client::remote::connect;
 use synod::client::{Access, Credentials};
 use synod_base::address::host_and_port;
+use synod_net::http_client::HttpClient;
 
 use super::output::base64;
 
@@ -28,27 +26,14 @@ pub async fn ask(
     user: Option<&Credentials>,
     max_bytes: usize,
 ) -> Result<(StatusCode, Bytes), String> {
-    let stream = connect(endpoint, access).await.map_err(text)?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
     let mut get = Request::get(path).header("host", host_and_port(endpoint));
     if let Some(Credentials { user, password }) = user {
         let written = base64(format!("{user}:{password}").as_bytes());
         get = get.header("authorization", format!("Basic {written}"));
     }
-    let get = get.body(Empty::<Bytes>::new()).map_err(text)?;
-    let answer = async {
-        let answer = sender.send_request(get).await.map_err(text)?;
-        let status = answer.status();
-        let body = Limited::new(answer.into_body(), max_bytes).collect().await.map_err(text)?;
-        Ok((status, body.to_bytes()))
-    };
-    tokio::pin!(answer);
-    tokio::select! {
-        answer = &mut answer => answer,
-        // It goes on until the answer is there, which may be now.
-        _ = connection => answer.await,
-    }
+    let get = get.body(Bytes::new()).map_err(text)?;
+    let response = HttpClient::new(access).fetch(endpoint, get, max_bytes).await.map_err(text)?;
+    Ok((response.status(), response.into_body()))
 }
 
 fn text(error: impl ToString) -> String {

@@ -8,13 +8,13 @@ use synod_net::html::{Html, Section};
 
 use super::instance;
 use super::summary::{Finding, Summary};
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::visit::Visit;
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::widgets::{
-    Tone, actions, aside, button, card, code, confirmation, cut, input, link, next_page, offer,
-    select, several, since_1970, table, text, when,
+    Severity, actions, aside, button, card, code, confirmation, cut, input, link, next_page, offer,
+    select, several, table, text, unix_time, when,
 };
 
 pub(crate) const ADD: &str = "/console/alerts/add";
@@ -22,18 +22,18 @@ pub(crate) const REMOVE: &str = "/console/alerts/remove";
 pub(crate) const SILENCE: &str = "/console/alerts/silence";
 pub(crate) const UNSILENCE: &str = "/console/alerts/unsilence";
 
-pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
-    let board = board(visit).await?;
+pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError> {
+    let board = board(request).await?;
     let firing = board.firing().map(|alert| match alert.silenced {
-        true => (Tone::Warn, format!("Alert {} (silenced): {}", alert.name, alert.summary)),
-        false => (Tone::Bad, format!("Alert {}: {}", alert.name, alert.summary)),
+        true => (Severity::Warn, format!("Alert {} (silenced): {}", alert.name, alert.summary)),
+        false => (Severity::Bad, format!("Alert {}: {}", alert.name, alert.summary)),
     });
-    let all = firing.chain(faults(&board).map(|fault| (Tone::Warn, fault)));
+    let all = firing.chain(faults(&board).map(|fault| (Severity::Warn, fault)));
     Ok(Summary {
         figure: format!("{} firing", board.firing().count()),
         detail: several(board.rules.len(), "rule"),
         findings: all
-            .map(|(tone, what)| Finding { tone, what, page: Section::Alerts.into() })
+            .map(|(severity, what)| Finding { severity, what, page: Section::Alerts.into() })
             .collect(),
     })
 }
@@ -49,11 +49,11 @@ fn faults(board: &Overview) -> impl Iterator<Item = String> {
     webhook.chain(blind).chain(board.faults.iter().cloned())
 }
 
-pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
-    let (board, may_change) = (board(visit).await?, visit.may_change(keys::rules()).await);
-    let banner = |fault: String| html!("<p class='banner warn'>{}</p>", cut(&fault, MOST_CHARS));
+pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+    let (board, may_change) = (board(request).await?, request.may_change(keys::rules()).await);
+    let banner = |fault: String| html!("<p class='banner warn'>{}</p>", cut(&fault, MAX_CHARS));
     let mut body: Html = faults(&board).map(banner).collect();
-    let (shown, next) = visit.fields.page_of(&board.alerts)?;
+    let (shown, next) = request.fields.page_of(&board.alerts)?;
     let mut alerts = table(
         ["Alert", "State", "Summary", "Since"],
         shown.iter().map(alert_row),
@@ -76,11 +76,11 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
 
 fn alert_row(alert: &Alert) -> [Html; 4] {
     let mut state = match alert.state {
-        State::Firing => Tone::Bad.chip("firing"),
-        State::Pending => Tone::Warn.chip("pending"),
+        State::Firing => Severity::Bad.chip("firing"),
+        State::Pending => Severity::Warn.chip("pending"),
     };
-    state += Tone::Plain.chip("silenced").only_if(alert.silenced);
-    let what = cut(&alert.summary, MOST_CHARS);
+    state += Severity::Plain.chip("silenced").only_if(alert.silenced);
+    let what = cut(&alert.summary, MAX_CHARS);
     let what = match alert.labels.get("service").zip(alert.labels.get("instance")) {
         Some((service, id)) => link(instance::about(instance::VIEW, service, id), what),
         None => text(what),
@@ -110,18 +110,18 @@ fn rule_form(rule: &str, name: &str) -> Html {
     card("New rule", form)
 }
 
-pub(crate) async fn add(visit: &Visit) -> Result<Link, Refused> {
-    let (typed, name) = (visit.fields.given("rule")?, visit.fields.text("name").trim());
-    let again = |error: AlertError| Refused::from(error).offering(rule_form(typed, name));
+pub(crate) async fn add(request: &PageRequest) -> Result<Link, PageError> {
+    let (typed, name) = (request.fields.given("rule")?, request.fields.text("name").trim());
+    let again = |error: AlertError| PageError::from(error).offering(rule_form(typed, name));
     let rule: Rule = typed.parse().map_err(again)?;
     let name = if name.is_empty() { rule.name() } else { name.to_owned() };
-    Alerts::new(&visit.kv).add_rule(&name, &rule).await.map_err(again)?;
+    Alerts::new(&request.kv).add_rule(&name, &rule).await.map_err(again)?;
     Ok(Section::Alerts.into())
 }
 
-pub(crate) async fn ask_remove(visit: &Visit) -> Result<Page, Refused> {
+pub(crate) async fn confirm_remove(request: &PageRequest) -> Result<Page, PageError> {
     ask(
-        visit,
+        request,
         REMOVE,
         "Remove rule",
         html!("<p>Alerts that are firing for this rule will be marked as resolved.</p>"),
@@ -129,12 +129,12 @@ pub(crate) async fn ask_remove(visit: &Visit) -> Result<Page, Refused> {
     .await
 }
 
-pub(crate) async fn remove(visit: &Visit) -> Result<Link, Refused> {
-    Alerts::new(&visit.kv).remove_rule(visit.fields.given("name")?).await?;
+pub(crate) async fn remove(request: &PageRequest) -> Result<Link, PageError> {
+    Alerts::new(&request.kv).remove_rule(request.fields.given("name")?).await?;
     Ok(Section::Alerts.into())
 }
 
-pub(crate) async fn ask_silence(visit: &Visit) -> Result<Page, Refused> {
+pub(crate) async fn confirm_silence(request: &PageRequest) -> Result<Page, PageError> {
     let times = [
         ("15", "15 minutes"),
         ("60", "1 hour"),
@@ -143,33 +143,38 @@ pub(crate) async fn ask_silence(visit: &Visit) -> Result<Page, Refused> {
         ("10080", "1 week"),
     ];
     let choice = select("Suppress webhook notifications for", "minutes", &times, "60");
-    ask(visit, SILENCE, "Silence rule", choice).await
+    ask(request, SILENCE, "Silence rule", choice).await
 }
 
-pub(crate) async fn silence(visit: &Visit) -> Result<Link, Refused> {
-    let Ok(minutes @ 1..=MOST_MINUTES) = visit.fields.given("minutes")?.parse::<u64>() else {
-        return Err(Refused::wrong(format!("A silence must last 1 to {MOST_MINUTES} minutes.")));
+pub(crate) async fn silence(request: &PageRequest) -> Result<Link, PageError> {
+    let Ok(minutes @ 1..=MAX_MINUTES) = request.fields.given("minutes")?.parse::<u64>() else {
+        return Err(PageError::invalid(format!("A silence must last 1 to {MAX_MINUTES} minutes.")));
     };
-    let until_ms = (since_1970() + Duration::from_mins(minutes)).as_millis() as u64;
-    Alerts::new(&visit.kv).silence(visit.fields.given("name")?, until_ms).await?;
+    let until_ms = (unix_time() + Duration::from_mins(minutes)).as_millis() as u64;
+    Alerts::new(&request.kv).silence(request.fields.given("name")?, until_ms).await?;
     Ok(Section::Alerts.into())
 }
 
-pub(crate) async fn unsilence(visit: &Visit) -> Result<Link, Refused> {
-    Alerts::new(&visit.kv).end_silence(visit.fields.given("name")?).await?;
+pub(crate) async fn unsilence(request: &PageRequest) -> Result<Link, PageError> {
+    Alerts::new(&request.kv).end_silence(request.fields.given("name")?).await?;
     Ok(Section::Alerts.into())
 }
 
-async fn ask(visit: &Visit, path: &'static str, verb: &str, more: Html) -> Result<Page, Refused> {
-    let name = visit.fields.given("name")?;
-    let rule = board(visit).await?.rules.into_iter().find(|rule| rule.name == name);
-    let rule = rule.ok_or_else(|| Refused::absent("Rule not found."))?;
+async fn ask(
+    request: &PageRequest,
+    path: &'static str,
+    verb: &str,
+    more: Html,
+) -> Result<Page, PageError> {
+    let name = request.fields.given("name")?;
+    let rule = board(request).await?.rules.into_iter().find(|rule| rule.name == name);
+    let rule = rule.ok_or_else(|| PageError::absent("Rule not found."))?;
     let what = html!("<p><b>{}</b>: {}</p>{}", name, code(&rule.rule), more);
     Ok(confirmation(verb, what, about(path, name), Section::Alerts.into()))
 }
 
-async fn board(visit: &Visit) -> Result<Overview, Refused> {
-    Ok(visit.console.alerts.visible_to(&visit.node).await?)
+async fn board(request: &PageRequest) -> Result<Overview, PageError> {
+    Ok(request.console.alerts.visible_to(&request.node).await?)
 }
 
 fn about(path: &'static str, name: &str) -> Link {
@@ -177,5 +182,5 @@ fn about(path: &'static str, name: &str) -> Link {
 }
 
 /// Thirty days.
-const MOST_MINUTES: u64 = 43_200;
-const MOST_CHARS: usize = 1_000;
+const MAX_MINUTES: u64 = 43_200;
+const MAX_CHARS: usize = 1_000;

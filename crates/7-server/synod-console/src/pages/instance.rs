@@ -9,12 +9,13 @@ use synod_net::html::Html;
 use synod_registry::{InstanceRecord, Probe, Registry, Status, keys};
 
 use super::services;
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::visit::Visit;
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::widgets::{
-    Tone, actions, button, card, code, confirmation, cut, facts, input, link, offer, table, text,
+    Severity, actions, button, card, code, confirmation, cut, facts, input, link, offer, table,
+    text,
 };
 
 pub(crate) const VIEW: &str = "/console/services/instance";
@@ -27,17 +28,17 @@ pub(super) fn about(path: &'static str, service: &str, id: &str) -> Link {
 }
 
 pub(super) fn state(listed: &InstanceRecord) -> Html {
-    let draining = Tone::Plain.chip("draining").only_if(listed.draining.is_some());
+    let draining = Severity::Plain.chip("draining").only_if(listed.draining.is_some());
     html!("{}{}", chip(listed.status()), draining)
 }
 
 fn chip(status: Status) -> Html {
-    let tone = match status {
-        Status::Passing => Tone::Good,
-        Status::Warning => Tone::Warn,
-        Status::Critical => Tone::Bad,
+    let severity = match status {
+        Status::Passing => Severity::Good,
+        Status::Warning => Severity::Warn,
+        Status::Critical => Severity::Bad,
     };
-    tone.chip(status.as_str())
+    severity.chip(status.as_str())
 }
 
 pub(super) fn offers(listed: &InstanceRecord) -> Html {
@@ -49,11 +50,11 @@ pub(super) fn offers(listed: &InstanceRecord) -> Html {
     actions([first, offer(to(DEREGISTER), "Deregister").only_if(listed.instance.service != NODES)])
 }
 
-pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
-    let (listed, _) = chosen(visit).await?;
+pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let (listed, _) = chosen(request).await?;
     let one = &listed.instance;
     let pair = |(name, value)| html!("<div><code>{} = {}</code></div>", name, value);
-    let mut said = facts([
+    let mut details = facts([
         ("Service", link(services::page_of(&one.service), &one.service)),
         ("State", state(&listed)),
         ("Address", code(one.address())),
@@ -64,30 +65,30 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
         ("Metadata", one.metadata.iter().map(pair).collect()),
         ("Lease", code(listed.lease).only_if(listed.lease != LeaseId::NONE)),
     ]);
-    said += offers(&listed).only_if(visit.may_change(keys::of_service(&one.service)).await);
-    let mut body = card("", said);
+    details += offers(&listed).only_if(request.may_change(keys::of_service(&one.service)).await);
+    let mut body = card("", details);
     if let Some(reason) = &listed.draining {
-        let (reason, users) = (text(cut(reason, MOST_CHARS)), users(visit, &listed).await);
+        let (reason, users) = (text(cut(reason, MAX_CHARS)), users(request, &listed).await);
         body += card("Drain", facts([("Reason", reason), ("Still used by", users)]));
     }
     let rows = one.checks.iter().map(|check| {
         let (status, output) = listed.state_of(check);
-        [text(&check.id), chip(status), text(how(&check.probe)), text(cut(output, MOST_CHARS))]
+        [text(&check.id), chip(status), text(how(&check.probe)), text(cut(output, MAX_CHARS))]
     });
     let none = "This instance has no health checks, so it counts as passing.";
     body += card("Checks", table(["Check", "State", "Probe", "Output"], rows, none));
     Ok(Page::new(format!("Instance {}", one.id), body))
 }
 
-async fn users(visit: &Visit, listed: &InstanceRecord) -> Html {
+async fn users(request: &PageRequest, listed: &InstanceRecord) -> Html {
     let one = &listed.instance;
-    match Registry::new(&visit.store).users_of(&one.service, &one.id).await {
-        Ok(users) if !users.is_empty() => text(cut(&users.join(", "), MOST_CHARS)),
-        Ok(_) if visit.is_current && !visit.store.was_cut() => {
+    match Registry::new(&request.store).users_of(&one.service, &one.id).await {
+        Ok(users) if !users.is_empty() => text(cut(&users.join(", "), MAX_CHARS)),
+        Ok(_) if request.is_current && !request.store.was_truncated() => {
             text("No clients. The instance can be stopped.")
         }
         Ok(_) => text("Currently unknown."),
-        Err(error) => html!("Unknown. {}", Refused::from(error).reason),
+        Err(error) => html!("Unknown. {}", PageError::from(error).reason),
     }
 }
 
@@ -103,46 +104,46 @@ fn how(probe: &Probe) -> String {
     }
 }
 
-pub(crate) async fn ask_drain(visit: &Visit) -> Result<Page, Refused> {
+pub(crate) async fn confirm_drain(request: &PageRequest) -> Result<Page, PageError> {
     let what = "will receive no new requests until it is resumed.";
-    ask(visit, DRAIN, "Drain instance", what, input("Reason (optional)", "reason", "")).await
+    ask(request, DRAIN, "Drain instance", what, input("Reason (optional)", "reason", "")).await
 }
 
-pub(crate) async fn drain(visit: &Visit) -> Result<Link, Refused> {
-    let (service, id) = named(visit)?;
-    Registry::new(&visit.kv).drain(service, id, visit.fields.text("reason")).await?;
+pub(crate) async fn drain(request: &PageRequest) -> Result<Link, PageError> {
+    let (service, id) = named(request)?;
+    Registry::new(&request.kv).drain(service, id, request.fields.text("reason")).await?;
     Ok(about(VIEW, service, id))
 }
 
-pub(crate) async fn resume(visit: &Visit) -> Result<Link, Refused> {
-    let (service, id) = named(visit)?;
-    Registry::new(&visit.kv).resume(service, id).await?;
+pub(crate) async fn resume(request: &PageRequest) -> Result<Link, PageError> {
+    let (service, id) = named(request)?;
+    Registry::new(&request.kv).resume(service, id).await?;
     Ok(about(VIEW, service, id))
 }
 
-pub(crate) async fn ask_deregister(visit: &Visit) -> Result<Page, Refused> {
-    removable(visit)?;
+pub(crate) async fn confirm_deregister(request: &PageRequest) -> Result<Page, PageError> {
+    removable(request)?;
     let what = "will be removed immediately. If it is still running, it may register again; in \
         that case, drain it instead.";
-    ask(visit, DEREGISTER, "Deregister instance", what, Html::default()).await
+    ask(request, DEREGISTER, "Deregister instance", what, Html::default()).await
 }
 
-pub(crate) async fn deregister(visit: &Visit) -> Result<Link, Refused> {
-    let (service, id) = removable(visit)?;
-    match Registry::new(&visit.kv).deregister(service, id).await? {
+pub(crate) async fn deregister(request: &PageRequest) -> Result<Link, PageError> {
+    let (service, id) = removable(request)?;
+    match Registry::new(&request.kv).deregister(service, id).await? {
         true => Ok(services::page_of(service)),
-        false => Err(Refused::absent(ABSENT)),
+        false => Err(PageError::absent(ABSENT)),
     }
 }
 
 async fn ask(
-    visit: &Visit,
+    request: &PageRequest,
     path: &'static str,
     verb: &str,
     what: &str,
     inputs: Html,
-) -> Result<Page, Refused> {
-    let ((service, id), (_, is_last)) = (named(visit)?, chosen(visit).await?);
+) -> Result<Page, PageError> {
+    let ((service, id), (_, is_last)) = (named(request)?, chosen(request).await?);
     let last = html!("<p class='banner warn'>This is the last instance that accepts requests.</p>");
     let what =
         html!("<p><b>{}</b> of {} {}</p>{}{}", id, service, what, last.only_if(is_last), inputs);
@@ -150,29 +151,29 @@ async fn ask(
 }
 
 /// A node of Consul's would leave its instances behind.
-fn removable(visit: &Visit) -> Result<(&str, &str), Refused> {
-    match named(visit)? {
-        (NODES, _) => {
-            Err(Refused::conflict("To remove a node, use the Consul API: /v1/catalog/deregister."))
-        }
+fn removable(request: &PageRequest) -> Result<(&str, &str), PageError> {
+    match named(request)? {
+        (NODES, _) => Err(PageError::conflict(
+            "To remove a node, use the Consul API: /v1/catalog/deregister.",
+        )),
         named => Ok(named),
     }
 }
 
-fn named(visit: &Visit) -> Result<(&str, &str), Refused> {
-    Ok((visit.fields.given("service")?, visit.fields.given("id")?))
+fn named(request: &PageRequest) -> Result<(&str, &str), PageError> {
+    Ok((request.fields.given("service")?, request.fields.given("id")?))
 }
 
 /// The instance, and whether it alone takes the calls of its service.
-async fn chosen(visit: &Visit) -> Result<(Arc<InstanceRecord>, bool), Refused> {
-    let (service, id) = named(visit)?;
-    let service = services::one(visit, service).await?;
-    let listed = service.instances.get(id).ok_or_else(|| Refused::absent(ABSENT))?;
+async fn chosen(request: &PageRequest) -> Result<(Arc<InstanceRecord>, bool), PageError> {
+    let (service, id) = named(request)?;
+    let service = services::one(request, service).await?;
+    let listed = service.instances.get(id).ok_or_else(|| PageError::absent(ABSENT))?;
     Ok((listed.clone(), service.routable().eq([listed])))
 }
 
 const ABSENT: &str = "Instance not found.";
-const MOST_CHARS: usize = 4_096;
+const MAX_CHARS: usize = 4_096;
 
 /// The URL with `***` for its name and password.
 fn redacted(url: &str) -> String {

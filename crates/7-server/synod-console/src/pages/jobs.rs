@@ -9,10 +9,10 @@ use synod_state::kv::KeyRange;
 use synod_worker::{Cancelling, cancel_job, read_job, read_jobs};
 
 use super::summary::Summary;
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::visit::Visit;
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::widgets::{
     actions, aside, card, confirmation, link, next_page, offer, table, text, when,
 };
@@ -20,8 +20,8 @@ use crate::widgets::{
 pub(crate) const CANCEL: &str = "/console/jobs/cancel";
 
 /// A job that has failed is no finding: whoever ran it was told, and nothing makes it well again.
-pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
-    let all = all(visit).await?;
+pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError> {
+    let all = all(request).await?;
     let are = |state| all.iter().filter(|job| job.state == state).count();
     Ok(Summary {
         figure: format!("{} active", all.iter().filter(|job| !has_ended(job)).count()),
@@ -30,9 +30,10 @@ pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
     })
 }
 
-pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
-    let (all, may_change) = (all(visit).await?, visit.may_change(KeyRange::prefix(PREFIX)).await);
-    let (shown, next) = visit.fields.page_of(&all)?;
+pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+    let (all, may_change) =
+        (all(request).await?, request.may_change(KeyRange::prefix(PREFIX)).await);
+    let (shown, next) = request.fields.page_of(&all)?;
     let rows = shown.iter().map(|job| {
         let state = if job.cancelling { "cancelling" } else { job.state };
         let message: Html = job.message.iter().map(aside).collect();
@@ -54,8 +55,8 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
 }
 
 /// Those that have not ended first; the newest first.
-async fn all(visit: &Visit) -> Result<Vec<JobRow>, Refused> {
-    let view = read_jobs(&visit.store).await?;
+async fn all(request: &PageRequest) -> Result<Vec<JobRow>, PageError> {
+    let view = read_jobs(&request.store).await?;
     let mut all: Vec<_> =
         view.jobs.iter().rev().filter_map(|(id, job)| JobRow::of(id, job, None)).collect();
     all.sort_by_key(has_ended);
@@ -66,27 +67,27 @@ fn has_ended(job: &JobRow) -> bool {
     matches!(job.state, "done" | "failed" | "cancelled")
 }
 
-pub(crate) async fn ask_cancel(visit: &Visit) -> Result<Page, Refused> {
-    let id = named(visit)?;
-    let view = read_job(&visit.store, &id).await?;
+pub(crate) async fn confirm_cancel(request: &PageRequest) -> Result<Page, PageError> {
+    let id = named(request)?;
+    let view = read_job(&request.store, &id).await?;
     let job = view.jobs.get(&id).and_then(|job| JobRow::of(&id, job, None)).ok_or_else(absent)?;
     let what =
         html!("<p><b>{}</b> ({}) will be stopped and will produce no output.</p>", job.name, id);
     Ok(confirmation("Cancel job", what, Link::to(CANCEL).with("id", id), Section::Jobs.into()))
 }
 
-pub(crate) async fn cancel(visit: &Visit) -> Result<Link, Refused> {
-    match cancel_job(&visit.kv, &named(visit)?).await? {
+pub(crate) async fn cancel(request: &PageRequest) -> Result<Link, PageError> {
+    match cancel_job(&request.kv, &named(request)?).await? {
         Cancelling::Asked => Ok(Section::Jobs.into()),
-        Cancelling::Ended => Err(Refused::conflict("The job has already finished.")),
+        Cancelling::Ended => Err(PageError::conflict("The job has already finished.")),
         Cancelling::Unknown => Err(absent()),
     }
 }
 
-fn named(visit: &Visit) -> Result<JobId, Refused> {
-    visit.fields.given("id")?.parse().map_err(|_| absent())
+fn named(request: &PageRequest) -> Result<JobId, PageError> {
+    request.fields.given("id")?.parse().map_err(|_| absent())
 }
 
-fn absent() -> Refused {
-    Refused::absent("Job not found.")
+fn absent() -> PageError {
+    PageError::absent("Job not found.")
 }

@@ -11,12 +11,12 @@ use synod_net::html;
 use synod_net::html::Html;
 use synod_state::kv::{Change, KeyRange, KeyValue};
 
-use super::keys::{below, folder_of, preview, trail};
+use super::keys::{below, breadcrumbs, folder_of, preview};
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::spelling::spell;
-use crate::visit::Visit;
+use crate::key_text::escape;
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::widgets::{actions, card, code, confirmation, facts, input, offer, select, text};
 
 pub(crate) const VIEW: &str = "/console/keys/view";
@@ -28,10 +28,10 @@ pub(super) fn page_of(key: &[u8]) -> Link {
     Link::to(VIEW).with_key("key", key)
 }
 
-pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
-    let found = chosen(visit).await?;
+pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let found = chosen(request).await?;
     let KeyValue { key, value, mod_revision, .. } = &found;
-    let may_change = visit.may_change(KeyRange::one(key.clone())).await;
+    let may_change = request.may_change(KeyRange::one(key.clone())).await;
     let mut about = shown(value);
     about += facts([
         ("Size", text(size(value.len() as u64))),
@@ -44,9 +44,9 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
         offer(Link::to(DOWNLOAD).with_key("key", key), "Download"),
         offer(Link::to(DELETE).with_key("key", key), "Delete").only_if(may_change),
     ]);
-    let form = |value: &str, format| editor(&spell(key), *mod_revision, value, format);
+    let form = |value: &str, format| editor(&escape(key), *mod_revision, value, format);
     let edit = match as_text(value) {
-        _ if value.len() > MOST_EDITED_BYTES => html!(
+        _ if value.len() > MAX_EDITED_BYTES => html!(
             "<details class='card'><summary>Too large to edit: replace the \
              value</summary>{}</details>",
             form("", "text")
@@ -54,8 +54,8 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
         Some(value) if !value.contains('\r') => card("Edit", form(value, "text")),
         _ => card("Edit", form(&STANDARD.encode(value), "base64")),
     };
-    let body = html!("{}{}{}", trail(key), card("", about), edit.only_if(may_change));
-    Ok(Page::new(spell(key), body))
+    let body = html!("{}{}{}", breadcrumbs(key), card("", about), edit.only_if(may_change));
+    Ok(Page::new(escape(key), body))
 }
 
 /// `None` if a page cannot show it as it is.
@@ -67,11 +67,11 @@ pub(super) fn as_text(value: &[u8]) -> Option<&str> {
 fn shown(value: &[u8]) -> Html {
     let (lines, end) = match as_text(value) {
         Some(value) => {
-            let end = value.floor_char_boundary(MOST_SHOWN_BYTES);
+            let end = value.floor_char_boundary(MAX_SHOWN_BYTES);
             (value[..end].replace("\r\n", "\n"), end)
         }
         None => {
-            let end = value.len().min(MOST_DUMPED_BYTES);
+            let end = value.len().min(MAX_DUMPED_BYTES);
             (value[..end].iter().map(|byte| format!("{byte:02x} ")).collect(), end)
         }
     };
@@ -103,29 +103,30 @@ fn editor(key: &str, seen: Revision, value: &str, format: &str) -> Html {
     )
 }
 
-pub(crate) async fn download(visit: &Visit) -> Result<Page, Refused> {
-    Ok(Page::Download(chosen(visit).await?.value))
+pub(crate) async fn download(request: &PageRequest) -> Result<Page, PageError> {
+    Ok(Page::Download(chosen(request).await?.value))
 }
 
-pub(crate) async fn ask_new(visit: &Visit) -> Result<Page, Refused> {
-    Ok(Page::new("New key", card("", editor(visit.fields.text("key"), Revision(0), "", "text"))))
+pub(crate) async fn new_form(request: &PageRequest) -> Result<Page, PageError> {
+    Ok(Page::new("New key", card("", editor(request.fields.text("key"), Revision(0), "", "text"))))
 }
 
-pub(crate) async fn put(visit: &Visit) -> Result<Link, Refused> {
-    let fields = &visit.fields;
+pub(crate) async fn put(request: &PageRequest) -> Result<Link, PageError> {
+    let fields = &request.fields;
     let (seen, format) = (fields.revision("revision")?, fields.text("format"));
     // Browsers send every line break so.
     let typed = fields.given("value")?.replace("\r\n", "\n");
     // Whatever goes wrong, what was typed is not lost.
     let again = |seen| card("Your value", editor(fields.text("key"), seen, &typed, format));
-    let written = write(visit, seen, &typed, format).await;
-    let (key, is_done) = written.map_err(|refused| refused.offering(again(seen)))?;
+    let written = write(request, seen, &typed, format).await;
+    let (key, is_done) = written.map_err(|failure| failure.offering(again(seen)))?;
     if is_done {
         return Ok(page_of(&key));
     }
-    let now = visit.kv.get(key).await.map_err(|error| Refused::from(error).offering(again(seen)));
+    let now =
+        request.kv.get(key).await.map_err(|error| PageError::from(error).offering(again(seen)));
     Err(match now?.1 {
-        Some(now) => Refused::conflict(
+        Some(now) => PageError::conflict(
             "Another client has modified this key. Save again to overwrite its value.",
         )
         .offering(html!(
@@ -133,58 +134,60 @@ pub(crate) async fn put(visit: &Visit) -> Result<Link, Refused> {
             card("Current value", shown(&now.value)),
             again(now.mod_revision)
         )),
-        None => Refused::conflict("Another client has deleted this key. Save again to create it.")
-            .offering(again(Revision(0))),
+        None => {
+            PageError::conflict("Another client has deleted this key. Save again to create it.")
+                .offering(again(Revision(0)))
+        }
     })
 }
 
 /// The key, and whether it was still as seen.
 async fn write(
-    visit: &Visit,
+    request: &PageRequest,
     seen: Revision,
     typed: &str,
     format: &str,
-) -> Result<(Bytes, bool), Refused> {
-    let key = visit.fields.key("key")?;
+) -> Result<(Bytes, bool), PageError> {
+    let key = request.fields.key("key")?;
     let value = match format {
         "" | "text" => typed.as_bytes().to_vec(),
         "base64" => STANDARD
             .decode(typed.split_whitespace().collect::<String>())
-            .map_err(|_| Refused::wrong("The value is not valid Base64."))?,
-        _ => return Err(Refused::wrong("The format must be text or base64.")),
+            .map_err(|_| PageError::invalid("The value is not valid Base64."))?,
+        _ => return Err(PageError::invalid("The format must be text or base64.")),
     };
     let change = Change::new().if_unchanged(key.clone(), seen);
     let change = match seen {
         Revision(0) => change.put(key.clone(), value),
         _ => change.replace(key.clone(), value),
     };
-    Ok((key, visit.kv.txn(change.into_txn()).await?.1.succeeded))
+    Ok((key, request.kv.txn(change.into_txn()).await?.1.succeeded))
 }
 
-pub(crate) async fn ask_delete(visit: &Visit) -> Result<Page, Refused> {
-    let KeyValue { key, value, mod_revision, .. } = chosen(visit).await?;
-    let what = facts([("Key", code(spell(&key))), ("Value", preview(&value))]);
+pub(crate) async fn confirm_delete(request: &PageRequest) -> Result<Page, PageError> {
+    let KeyValue { key, value, mod_revision, .. } = chosen(request).await?;
+    let what = facts([("Key", code(escape(&key))), ("Value", preview(&value))]);
     let action = Link::to(DELETE).with_key("key", &key).with("revision", mod_revision);
     Ok(confirmation("Delete key", what, action, page_of(&key)))
 }
 
-pub(crate) async fn delete(visit: &Visit) -> Result<Link, Refused> {
-    let (key, seen) = (visit.fields.key("key")?, visit.fields.revision("revision")?);
+pub(crate) async fn delete(request: &PageRequest) -> Result<Link, PageError> {
+    let (key, seen) = (request.fields.key("key")?, request.fields.revision("revision")?);
     let change = Change::new().if_unchanged(key.clone(), seen).delete(key.clone());
-    if !visit.kv.txn(change.into_txn()).await?.1.succeeded {
-        let refused = Refused::conflict("The key has changed since you loaded it.");
-        return Err(refused.offering(offer(page_of(&key), "Reload")));
+    if !request.kv.txn(change.into_txn()).await?.1.succeeded {
+        let failure = PageError::conflict("The key has changed since you loaded it.");
+        return Err(failure.offering(offer(page_of(&key), "Reload")));
     }
     Ok(below(folder_of(&key)))
 }
 
-async fn chosen(visit: &Visit) -> Result<KeyValue, Refused> {
-    let (_, found) = visit.store.get(visit.fields.key("key")?).await?;
-    found.ok_or_else(|| Refused::absent("Key not found."))
+async fn chosen(request: &PageRequest) -> Result<KeyValue, PageError> {
+    let (_, found) = request.store.get(request.fields.key("key")?).await?;
+    found.ok_or_else(|| PageError::absent("Key not found."))
 }
 
-const MOST_EDITED_BYTES: usize = 128 << 10;
+const MAX_EDITED_BYTES: usize = 128 << 10;
 /// Of a text.
-const MOST_SHOWN_BYTES: usize = 8 << 10;
+const MAX_SHOWN_BYTES: usize = 8 << 10;
 /// Of what is none.
-const MOST_DUMPED_BYTES: usize = 1 << 10;
+const MAX_DUMPED_BYTES: usize = 1 << 10;

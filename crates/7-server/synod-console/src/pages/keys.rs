@@ -8,38 +8,38 @@ use synod_state::kv::KeyRange;
 
 use super::key;
 use super::summary::{Finding, Summary};
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::spelling::spell;
+use crate::key_text::escape;
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::store::Child;
-use crate::visit::Visit;
 use crate::widgets::{
-    ROWS, Tone, aside, card, code, cut, input, link, next_page, offer, search, table, text,
+    ROWS, Severity, aside, card, code, cut, input, link, next_page, offer, search, table, text,
 };
 
-pub(super) fn summary(visit: &Visit) -> Summary {
-    let (stored, quota) = (visit.status.stored_bytes, visit.status.quota_bytes);
+pub(super) fn summary(request: &PageRequest) -> Summary {
+    let (stored, quota) = (request.status.stored_bytes, request.status.quota_bytes);
     let detail = format!("{} of {} used", size(stored), size(quota));
     let finding = (stored > quota / 100 * NEARLY_FULL_PERCENT).then(|| Finding {
-        tone: Tone::Warn,
+        severity: Severity::Warn,
         what: format!(
             "The key-value store is nearly full ({detail}): compact its history or add capacity"
         ),
         page: Section::Nodes.into(),
     });
-    Summary { figure: count(visit.status.key_count), detail, findings: Vec::from_iter(finding) }
+    Summary { figure: count(request.status.key_count), detail, findings: Vec::from_iter(finding) }
 }
 
-pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
-    let (prefix, from) = (visit.fields.key("prefix")?, visit.fields.key("from")?);
-    let form = search(Section::Keys.into(), input("Prefix", "prefix", &spell(&prefix)));
-    let parts = visit.rights.within(KeyRange::prefix(prefix.clone())).await;
-    let parts = parts.map_err(|refused| refused.offering(form.clone()))?;
-    let (children, next) = visit.store.children(&prefix, &parts, from, ROWS).await?;
+pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+    let (prefix, from) = (request.fields.key("prefix")?, request.fields.key("from")?);
+    let form = search(Section::Keys.into(), input("Prefix", "prefix", &escape(&prefix)));
+    let parts = request.permissions.within(KeyRange::prefix(prefix.clone())).await;
+    let parts = parts.map_err(|failure| failure.offering(form.clone()))?;
+    let (children, next) = request.store.children(&prefix, &parts, from, ROWS).await?;
     let name = |key: &[u8]| match &key[folder_of(&prefix).len()..] {
-        [] => code(spell(key)),
-        rest => code(cut(&spell(rest), NAME_CHARS)),
+        [] => code(escape(key)),
+        rest => code(cut(&escape(rest), NAME_CHARS)),
     };
     let (mut rows, mut read_bytes, none) = (Vec::new(), 0, Html::default);
     for child in children {
@@ -56,8 +56,8 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
                     none(),
                     text(found.mod_revision),
                 ];
-                if read_bytes < MOST_PREVIEWED_BYTES
-                    && let (_, Some(found)) = visit.store.get(found.key).await?
+                if read_bytes < MAX_PREVIEWED_BYTES
+                    && let (_, Some(found)) = request.store.get(found.key).await?
                 {
                     read_bytes += found.value.len();
                     row[1] = preview(&found.value);
@@ -68,9 +68,9 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
         });
     }
     let new = offer(Link::to(key::PUT).with_key("key", &prefix), "New key");
-    let mut list = trail(&prefix).only_if(!prefix.is_empty());
+    let mut list = breadcrumbs(&prefix).only_if(!prefix.is_empty());
     list += table(["Key", "Value", "Size", "Revision"], rows, "No keys found.");
-    list += next_page(below(&prefix), next.map(|next| spell(&next)));
+    list += next_page(below(&prefix), next.map(|next| escape(&next)));
     Ok(Page::new("Keys", html!("<div class='bar'>{}{}</div>{}", form, new, card("", list))))
 }
 
@@ -79,16 +79,16 @@ pub(super) fn preview(value: &[u8]) -> Html {
     match key::as_text(value) {
         Some("") => Html::default(),
         Some(value) => code(cut(value, PREVIEW_CHARS).replace(['\n', '\r'], " ")),
-        None => Tone::Plain.chip("binary"),
+        None => Severity::Plain.chip("binary"),
     }
 }
 
 /// Links to the folders that a key is in.
-pub(super) fn trail(key: &[u8]) -> Html {
+pub(super) fn breadcrumbs(key: &[u8]) -> Html {
     let (mut links, mut end) = (link(below(b""), "All keys"), 0);
-    for name in folder_of(key).split_inclusive(|c| *c == b'/').take(MOST_FOLDERS) {
+    for name in folder_of(key).split_inclusive(|c| *c == b'/').take(MAX_FOLDERS) {
         end += name.len();
-        links += html!(" › {}", link(below(&key[..end]), spell(name)));
+        links += html!(" › {}", link(below(&key[..end]), escape(name)));
     }
     html!("<p class='quiet'>{}</p>", links)
 }
@@ -106,6 +106,6 @@ const NEARLY_FULL_PERCENT: u64 = 90;
 const NAME_CHARS: usize = 200;
 const PREVIEW_CHARS: usize = 60;
 /// Values that are read for one list.
-const MOST_PREVIEWED_BYTES: usize = 8 << 20;
+const MAX_PREVIEWED_BYTES: usize = 8 << 20;
 /// In a trail.
-const MOST_FOLDERS: usize = 16;
+const MAX_FOLDERS: usize = 16;

@@ -1,7 +1,7 @@
-//! Locks, semaphores and elections: who holds, who waits; breaking one.
+//! Locks, semaphores and elections: holders, waiters, and breaking a lock.
 //!
-//! No list of them is kept. By etcd's recipe a place in a line is any key `NAME/LEASE` that has this very
-//! lease, so they are found by going through keys: a bounded number a page.
+//! There is no index of locks. In etcd's recipe, a holder or waiter is any key `NAME/LEASE` attached to
+//! that lease, so each page scans a bounded number of keys.
 
 use std::collections::BTreeSet;
 
@@ -14,26 +14,27 @@ use synod_net::html::{Html, Section};
 use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
 
 use super::keys::preview;
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::spelling::{MOST_KEY_BYTES, linkable, spell};
-use crate::visit::Visit;
+use crate::key_text::{MAX_KEY_BYTES, escape, linkable};
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::widgets::{
-    ROWS, Tone, actions, aside, card, code, confirmation, input, link, next_page, offer, search,
-    table, text,
+    ROWS, Severity, actions, aside, card, code, confirmation, input, link, next_page, offer,
+    search, table, text,
 };
 
 pub(crate) const VIEW: &str = "/console/locks/view";
 pub(crate) const BREAK: &str = "/console/locks/break";
 
-pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
-    let (prefix, from) = (visit.fields.key("prefix")?, visit.fields.key("from")?);
-    let form = search(Section::Locks.into(), input("Prefix", "prefix", &spell(&prefix)));
-    let parts = visit.rights.within(KeyRange::prefix(prefix.clone())).await;
-    let parts = parts.map_err(|refused| refused.offering(form.clone()))?;
-    let keys = visit.store.names(&parts, &from, MOST_SEARCHED).await?;
-    let mut next = keys.last().filter(|_| keys.len() == MOST_SEARCHED || visit.store.was_cut());
+pub(crate) async fn list(page_request: &PageRequest) -> Result<Page, PageError> {
+    let (prefix, from) = (page_request.fields.key("prefix")?, page_request.fields.key("from")?);
+    let form = search(Section::Locks.into(), input("Prefix", "prefix", &escape(&prefix)));
+    let parts = page_request.permissions.within(KeyRange::prefix(prefix.clone())).await;
+    let parts = parts.map_err(|failure| failure.offering(form.clone()))?;
+    let keys = page_request.store.names(&parts, &from, MAX_SEARCHED).await?;
+    let mut next =
+        keys.last().filter(|_| keys.len() == MAX_SEARCHED || page_request.store.was_truncated());
     let mut names = BTreeSet::new();
     for (found, name) in keys.iter().filter_map(|found| Some((found, lock_of(found)?))) {
         if names.len() == ROWS && !names.contains(name) {
@@ -44,18 +45,18 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
     }
     let mut rows = Vec::new();
     for name in names {
-        if !visit.rights.cover(range_of(name)).await {
+        if !page_request.permissions.cover(range_of(name)).await {
             continue;
         }
         // Anew: the search may have seen only a part of the line.
-        let line = line(visit, name).await?;
+        let line = line(page_request, name).await?;
         let Some(first) = line.first() else { continue };
         rows.push([
-            link(page_of(name), code(spell(name))),
+            link(page_of(name), code(escape(name))),
             code(first.lease),
             text(first.create_revision),
             text(line.len() - 1),
-            offers(first).only_if(visit.may_change(range_of(name)).await),
+            offers(first).only_if(page_request.may_change(range_of(name)).await),
         ]);
     }
     let none = match next {
@@ -68,33 +69,34 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
         None => "No locks found.".to_owned(),
     };
     let mut list = table(["Lock", "Holder's lease", "Token", "Others in queue", ""], rows, none);
-    let next = next.map(|next| spell(linkable(&next.key)));
+    let next = next.map(|next| escape(linkable(&next.key)));
     list += next_page(Link::from(Section::Locks).with_key("prefix", &prefix), next);
     Ok(Page::new("Locks", html!("{}{}", form, card("", list))))
 }
 
-pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
-    let name = visit.fields.key("name")?;
-    let (line, may_change) = (line(visit, &name).await?, visit.may_change(range_of(&name)).await);
+pub(crate) async fn show(page_request: &PageRequest) -> Result<Page, PageError> {
+    let name = page_request.fields.key("name")?;
+    let (line, may_change) =
+        (line(page_request, &name).await?, page_request.may_change(range_of(&name)).await);
     let (mut rows, mut all_read, mut all_count) = (Vec::new(), true, true);
     for (index, place) in line.iter().take(ROWS).enumerate() {
-        let value = visit.store.get(place.key.clone()).await?.1.unwrap_or_default().value;
+        let value = page_request.store.get(place.key.clone()).await?.1.unwrap_or_default().value;
         all_read &= value == "read";
         all_count &= !value.is_empty() && value.iter().all(u8::is_ascii_digit);
-        let (tone, state) = match index {
-            _ if all_read => (Tone::Good, "held (shared)"),
-            0 => (Tone::Good, "held"),
+        let (severity, state) = match index {
+            _ if all_read => (Severity::Good, "held (shared)"),
+            0 => (Severity::Good, "held"),
             // How many permits a semaphore has is known only to those who use it.
-            _ if all_count => (Tone::Warn, "held if permits allow"),
-            _ => (Tone::Plain, "waiting"),
+            _ if all_count => (Severity::Warn, "held if permits allow"),
+            _ => (Severity::Plain, "waiting"),
         };
         rows.push([
             code(place.lease),
-            tone.chip(state),
+            severity.chip(state),
             text(place.create_revision),
             preview(&value),
-            time_left(visit, place.lease).await,
-            offers(place).only_if(may_change && tone != Tone::Plain),
+            time_left(page_request, place.lease).await,
+            offers(place).only_if(may_change && severity != Severity::Plain),
         ]);
     }
     let headings = ["Lease", "State", "Token", "Value", "Lease expires", ""];
@@ -102,51 +104,51 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
     if line.len() > ROWS {
         list += aside(format!("and {} more in the queue", line.len() - ROWS));
     }
-    Ok(Page::new(format!("Lock {}", spell(&name)), card("", list)))
+    Ok(Page::new(format!("Lock {}", escape(&name)), card("", list)))
 }
 
 /// Only a leader knows.
-async fn time_left(visit: &Visit, lease: LeaseId) -> Html {
-    if visit.is_current
-        && let Ok((_, time)) = visit.kv.lease_time_to_live(lease, false).await
+async fn time_left(page_request: &PageRequest, lease: LeaseId) -> Html {
+    if page_request.is_current
+        && let Ok((_, time)) = page_request.kv.lease_time_to_live(lease, false).await
     {
         return html!("in {} s, unless renewed", time.remaining_seconds.max(0));
     }
     Html::default()
 }
 
-pub(crate) async fn ask_break(visit: &Visit) -> Result<Page, Refused> {
-    let (name, place) = chosen(visit).await?;
+pub(crate) async fn confirm_break(page_request: &PageRequest) -> Result<Page, PageError> {
+    let (name, place) = chosen(page_request).await?;
     let what = html!(
         "<p><b>{}</b> will be revoked from lease {} (token {}) and granted to the next \
          waiter.</p><p>The holder may keep working, unaware that it lost the lock. Only its fenced \
          writes are rejected.</p>",
-        spell(&name),
+        escape(&name),
         code(place.lease),
         place.create_revision,
     );
     Ok(confirmation("Break lock", what, breaking(&place), page_of(&name)))
 }
 
-pub(crate) async fn break_it(visit: &Visit) -> Result<Link, Refused> {
-    let (name, place) = chosen(visit).await?;
-    lock::release_key(&visit.kv, &place.key, place.create_revision).await?;
+pub(crate) async fn break_lock(page_request: &PageRequest) -> Result<Link, PageError> {
+    let (name, place) = chosen(page_request).await?;
+    lock::release_key(&page_request.kv, &place.key, place.create_revision).await?;
     Ok(page_of(&name))
 }
 
 /// The lock, and that very place in its line which the visitor saw.
-async fn chosen(visit: &Visit) -> Result<(Bytes, KeyValue), Refused> {
-    let token = visit.fields.revision("token")?;
-    let (_, place) = visit.store.get(visit.fields.key("key")?).await?;
+async fn chosen(page_request: &PageRequest) -> Result<(Bytes, KeyValue), PageError> {
+    let token = page_request.fields.revision("token")?;
+    let (_, place) = page_request.store.get(page_request.fields.key("key")?).await?;
     let place = place.filter(|place| place.create_revision == token);
     let both = place.and_then(|place| Some((Bytes::copy_from_slice(lock_of(&place)?), place)));
     Ok(both.ok_or(lock::OwnershipError::NotOwner)?)
 }
 
 /// The holder first.
-async fn line(visit: &Visit, name: &[u8]) -> Result<Vec<KeyValue>, Refused> {
+async fn line(page_request: &PageRequest, name: &[u8]) -> Result<Vec<KeyValue>, PageError> {
     let request = RangeRequest { range: range_of(name), keys_only: true, ..Default::default() };
-    let mut line = visit.store.range(request, Consistency::Serializable).await?.1.kvs;
+    let mut line = page_request.store.range(request, Consistency::Serializable).await?.1.kvs;
     line.retain(|found| lock_of(found) == Some(name));
     line.sort_by_key(|place| place.create_revision);
     Ok(line)
@@ -155,7 +157,7 @@ async fn line(visit: &Visit, name: &[u8]) -> Result<Vec<KeyValue>, Refused> {
 /// The lock in whose line this key is a place.
 fn lock_of(found: &KeyValue) -> Option<&[u8]> {
     let KeyValue { key, lease, .. } = found;
-    if *lease == LeaseId::NONE || key.len() > MOST_KEY_BYTES {
+    if *lease == LeaseId::NONE || key.len() > MAX_KEY_BYTES {
         return None;
     }
     let name = key.strip_suffix(format!("/{lease}").as_bytes())?;
@@ -181,4 +183,4 @@ fn breaking(place: &KeyValue) -> Link {
 /// Records of ours that are named after their lease, and stand in no line.
 const LOOK_ALIKES: [&str; 3] = ["synod/routers/", "synod/tasks/", "synod/jobs/worker/"];
 /// Keys that one page goes through.
-const MOST_SEARCHED: usize = 100_000;
+const MAX_SEARCHED: usize = 100_000;

@@ -9,50 +9,52 @@ use synod_node::{Member, Request, RequestError};
 
 use super::summary::{Finding, Summary};
 use super::tables;
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::peers::{Vitals, ask_all};
-use crate::refused::Refused;
-use crate::visit::Visit;
-use crate::widgets::{Tone, actions, aside, card, code, confirmation, facts, offer, table, text};
+use crate::layout::Page;
+use crate::peers::{MemberHealth, ask_all};
+use crate::request::PageRequest;
+use crate::widgets::{
+    Severity, actions, aside, card, code, confirmation, facts, offer, table, text,
+};
 
 pub(crate) const LEAD: &str = "/console/nodes/lead";
 pub(crate) const PROMOTE: &str = "/console/nodes/promote";
 pub(crate) const REMOVE: &str = "/console/nodes/remove";
 
-pub(super) async fn summary(visit: &Visit) -> Summary {
-    let all = ask_all(visit).await;
-    let finding = |(member, vitals): &(&Member, _)| {
-        let (tone, what) = trouble(vitals)?;
+pub(super) async fn summary(request: &PageRequest) -> Summary {
+    let all = ask_all(request).await;
+    let finding = |(member, health): &(&Member, _)| {
+        let (severity, what) = problem(health)?;
         let what = format!("Node {} {what}", name(member));
-        Some(Finding { tone, what, page: Section::Nodes.into() })
+        Some(Finding { severity, what, page: Section::Nodes.into() })
     };
-    let up = all.iter().filter(|(_, vitals)| vitals.is_ok()).count();
+    let up = all.iter().filter(|(_, health)| health.is_ok()).count();
     Summary {
         figure: format!("{up} of {} up", all.len()),
-        detail: leader(visit).map_or("no leader".into(), |one| format!("leader: {}", name(one))),
+        detail: leader(request).map_or("no leader".into(), |one| format!("leader: {}", name(one))),
         findings: all.iter().filter_map(finding).collect(),
     }
 }
 
-fn trouble(vitals: &io::Result<Vitals>) -> Option<(Tone, &'static str)> {
-    match vitals {
-        Err(_) => Some((Tone::Warn, "is unreachable")),
-        Ok(vitals) if !vitals.has_leader => Some((Tone::Bad, "has no leader")),
-        Ok(vitals) if vitals.is_full => Some((Tone::Bad, "is out of storage space")),
+fn problem(health: &io::Result<MemberHealth>) -> Option<(Severity, &'static str)> {
+    match health {
+        Err(_) => Some((Severity::Warn, "is unreachable")),
+        Ok(health) if !health.has_leader => Some((Severity::Bad, "has no leader")),
+        Ok(health) if health.is_full => Some((Severity::Bad, "is out of storage space")),
         Ok(_) => None,
     }
 }
 
-pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
-    let (all, is_root) = (ask_all(visit).await, visit.is_root().await);
-    let rows = all.iter().map(|(member, vitals)| row(visit, member, vitals, is_root));
+pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+    let (all, is_root) = (ask_all(request).await, request.is_root().await);
+    let rows = all.iter().map(|(member, health)| row(request, member, health, is_root));
     let headings = ["Member", "Role", "State", "Addresses", "Revision", "Disk usage", ""];
     let mut body = card("", table(headings, rows, "This node does not know of any members yet."));
-    let status = &visit.status;
+    let status = &request.status;
     let own = facts([
         ("Version", text(env!("CARGO_PKG_VERSION"))),
-        ("Cluster", code(visit.header.cluster)),
+        ("Cluster", code(request.header.cluster)),
         ("Term", text(status.term)),
         (
             "Raft log",
@@ -65,53 +67,58 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
     Ok(Page::new("Nodes", body))
 }
 
-fn row(visit: &Visit, member: &Member, vitals: &io::Result<Vitals>, is_root: bool) -> [Html; 7] {
+fn row(
+    request: &PageRequest,
+    member: &Member,
+    health: &io::Result<MemberHealth>,
+    is_root: bool,
+) -> [Html; 7] {
     let (role, step_up) = match member.is_learner {
-        _ if leader(visit) == Some(member) => (html!("<b>leader</b>"), Html::default()),
+        _ if leader(request) == Some(member) => (html!("<b>leader</b>"), Html::default()),
         true => (text("learner"), offer(about(PROMOTE, member), "Promote")),
         false => (text("follower"), offer(about(LEAD, member), "Make leader")),
     };
-    let (tone, word) = trouble(vitals).unwrap_or((Tone::Good, "up"));
+    let (severity, word) = problem(health).unwrap_or((Severity::Good, "up"));
     let own = html!(" <span class='quiet'>(this node)</span>");
-    let own = own.only_if(member.id == visit.header.member);
+    let own = own.only_if(member.id == request.header.member);
     let peers = aside(format!("peers: {}", member.peer_urls.join(", ")));
-    let removal = offer(about(REMOVE, member), "Remove").only_if(visit.members.len() > 1);
+    let removal = offer(about(REMOVE, member), "Remove").only_if(request.members.len() > 1);
     [
         html!("{}{}{}", name(member), own, aside(code(member.id))),
         role,
-        html!("{}{}", tone.chip(word), vitals.as_ref().err().map(aside).unwrap_or_default()),
+        html!("{}{}", severity.chip(word), health.as_ref().err().map(aside).unwrap_or_default()),
         html!("{}{}", member.client_urls.join(", "), peers),
-        vitals.iter().map(|vitals| text(count(vitals.revision))).collect(),
-        vitals.iter().map(|vitals| text(size(vitals.disk_bytes))).collect(),
+        health.iter().map(|health| text(count(health.revision))).collect(),
+        health.iter().map(|health| text(size(health.disk_bytes))).collect(),
         actions([step_up, removal]).only_if(is_root),
     ]
 }
 
-pub(crate) async fn ask_lead(visit: &Visit) -> Result<Page, Refused> {
-    if visit.status.leader != visit.header.member {
-        let way = way_to_leader(visit, chosen(visit)?)?;
+pub(crate) async fn confirm_lead(request: &PageRequest) -> Result<Page, PageError> {
+    if request.status.leader != request.header.member {
+        let way = way_to_leader(request, chosen(request)?)?;
         return Ok(Page::new(
             "Transfer leadership?",
             card("", html!("<p>{}</p>{}", ONLY_LEADER, way)),
         ));
     }
-    ask(visit, LEAD, "Transfer leadership", "will become the leader. Writes will pause briefly.")
+    ask(request, LEAD, "Transfer leadership", "will become the leader. Writes will pause briefly.")
 }
 
-pub(crate) async fn lead(visit: &Visit) -> Result<Link, Refused> {
-    let member = chosen(visit)?;
-    match visit.node.request(Request::MoveLeader { to: member.id }).await {
+pub(crate) async fn lead(request: &PageRequest) -> Result<Link, PageError> {
+    let member = chosen(request)?;
+    match request.node.request(Request::MoveLeader { to: member.id }).await {
         Ok(_) => Ok(Section::Nodes.into()),
         Err(RequestError::NotLeader) => {
-            Err(Refused::conflict(ONLY_LEADER).offering(way_to_leader(visit, member)?))
+            Err(PageError::conflict(ONLY_LEADER).offering(way_to_leader(request, member)?))
         }
         Err(error) => Err(error.into()),
     }
 }
 
 /// The visitor goes there in person: a node cannot prove to another who has asked.
-fn way_to_leader(visit: &Visit, to: &Member) -> Result<Html, Refused> {
-    let leader = leader(visit).ok_or(RequestError::NoLeader)?;
+fn way_to_leader(request: &PageRequest, to: &Member) -> Result<Html, PageError> {
+    let leader = leader(request).ok_or(RequestError::NoLeader)?;
     let is_web = |url: &&String| url.starts_with("http://") || url.starts_with("https://");
     Ok(actions(leader.client_urls.iter().find(is_web).map(|url| {
         let (url, page) = (url.trim_end_matches('/'), about(LEAD, to));
@@ -119,51 +126,56 @@ fn way_to_leader(visit: &Visit, to: &Member) -> Result<Html, Refused> {
     })))
 }
 
-pub(crate) async fn ask_promote(visit: &Visit) -> Result<Page, Refused> {
+pub(crate) async fn confirm_promote(request: &PageRequest) -> Result<Page, PageError> {
     ask(
-        visit,
+        request,
         PROMOTE,
         "Promote member",
         "will become a voter. A voter cannot become a learner again.",
     )
 }
 
-pub(crate) async fn promote(visit: &Visit) -> Result<Link, Refused> {
-    visit.node.request(Request::MemberPromote { id: chosen(visit)?.id }).await?;
+pub(crate) async fn promote(request: &PageRequest) -> Result<Link, PageError> {
+    request.node.request(Request::MemberPromote { id: chosen(request)?.id }).await?;
     Ok(Section::Nodes.into())
 }
 
-pub(crate) async fn ask_remove(visit: &Visit) -> Result<Page, Refused> {
+pub(crate) async fn confirm_remove(request: &PageRequest) -> Result<Page, PageError> {
     let what = "will leave the cluster and stop, along with its console. It can rejoin only as a \
         new member, with an empty data directory.";
-    ask(visit, REMOVE, "Remove member", what)
+    ask(request, REMOVE, "Remove member", what)
 }
 
-pub(crate) async fn remove(visit: &Visit) -> Result<Link, Refused> {
-    let member = chosen(visit)?;
-    match visit.node.request(Request::MemberRemove { id: member.id }).await {
+pub(crate) async fn remove(request: &PageRequest) -> Result<Link, PageError> {
+    let member = chosen(request)?;
+    match request.node.request(Request::MemberRemove { id: member.id }).await {
         Ok(_) => Ok(Section::Nodes.into()),
         Err(error @ RequestError::NotEnoughMembers) => {
-            Err(tables::in_the_way(visit, member).await.unwrap_or_else(|| error.into()))
+            Err(tables::problems(request, member).await.unwrap_or_else(|| error.into()))
         }
         Err(error) => Err(error.into()),
     }
 }
 
-fn ask(visit: &Visit, path: &'static str, verb: &str, what: &str) -> Result<Page, Refused> {
-    let member = chosen(visit)?;
+fn ask(
+    request: &PageRequest,
+    path: &'static str,
+    verb: &str,
+    what: &str,
+) -> Result<Page, PageError> {
+    let member = chosen(request)?;
     let what = html!("<p><b>{}</b> {}</p>", name(member), what);
     Ok(confirmation(verb, what, about(path, member), Section::Nodes.into()))
 }
 
-fn chosen(visit: &Visit) -> Result<&Member, Refused> {
-    let id = visit.fields.given("id")?;
-    let member = visit.members.iter().find(|member| member.id.to_string() == id);
-    member.ok_or_else(|| Refused::absent("Member not found."))
+fn chosen(request: &PageRequest) -> Result<&Member, PageError> {
+    let id = request.fields.given("id")?;
+    let member = request.members.iter().find(|member| member.id.to_string() == id);
+    member.ok_or_else(|| PageError::absent("Member not found."))
 }
 
-fn leader(visit: &Visit) -> Option<&Member> {
-    visit.members.iter().find(|member| visit.is_current && member.id == visit.status.leader)
+fn leader(request: &PageRequest) -> Option<&Member> {
+    request.members.iter().find(|member| request.is_current && member.id == request.status.leader)
 }
 
 fn about(path: &'static str, member: &Member) -> Link {

@@ -11,12 +11,12 @@ use synod_registry::{InstanceRecord, Registry, Service, Status, View, keys};
 
 use super::instance;
 use super::summary::{Finding, Summary};
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::visit::Visit;
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::widgets::{
-    ROWS, Tone, card, code, cut, hidden, input, link, next_page, search, several, table, text,
+    ROWS, Severity, card, code, cut, hidden, input, link, next_page, search, several, table, text,
 };
 
 pub(crate) const VIEW: &str = "/console/services/view";
@@ -27,110 +27,110 @@ pub(super) fn page_of(service: &str) -> Link {
 
 /// The instances of a service, counted; each counts once.
 #[derive(Default)]
-struct Tally {
+struct HealthCounts {
     passing: usize,
     warning: usize,
     critical: usize,
     draining: usize,
 }
 
-impl Tally {
-    fn of(service: &Service) -> Tally {
-        let mut tally = Tally::default();
+impl HealthCounts {
+    fn of(service: &Service) -> HealthCounts {
+        let mut counts = HealthCounts::default();
         for listed in service.instances.values() {
             match listed.status() {
-                _ if listed.draining.is_some() => tally.draining += 1,
-                Status::Passing => tally.passing += 1,
-                Status::Warning => tally.warning += 1,
-                Status::Critical => tally.critical += 1,
+                _ if listed.draining.is_some() => counts.draining += 1,
+                Status::Passing => counts.passing += 1,
+                Status::Warning => counts.warning += 1,
+                Status::Critical => counts.critical += 1,
             }
         }
-        tally
+        counts
     }
 
     fn routable(&self) -> usize {
         self.passing + self.warning
     }
 
-    fn trouble(&self) -> Option<(Tone, String)> {
+    fn problem(&self) -> Option<(Severity, String)> {
         match (self.routable(), self.critical, self.warning) {
-            (0, ..) => Some((Tone::Bad, "no available instances".into())),
+            (0, ..) => Some((Severity::Bad, "no available instances".into())),
             (_, 0, 0) => None,
-            (_, 0, some) => Some((Tone::Warn, several(some, "instance") + " with a warning")),
-            (_, some, _) => Some((Tone::Warn, several(some, "critical instance"))),
+            (_, 0, some) => Some((Severity::Warn, several(some, "instance") + " with a warning")),
+            (_, some, _) => Some((Severity::Warn, several(some, "critical instance"))),
         }
     }
 
     fn chips(&self) -> Html {
         let all = [
-            (Tone::Bad, self.critical, "critical"),
-            (Tone::Warn, self.warning, "warning"),
-            (Tone::Plain, self.draining, "draining"),
-            (Tone::Good, self.passing, "passing"),
+            (Severity::Bad, self.critical, "critical"),
+            (Severity::Warn, self.warning, "warning"),
+            (Severity::Plain, self.draining, "draining"),
+            (Severity::Good, self.passing, "passing"),
         ];
         let some = all.into_iter().filter(|(_, number, _)| *number > 0);
-        some.map(|(tone, number, word)| tone.chip(format!("{number} {word}"))).collect()
+        some.map(|(severity, number, word)| severity.chip(format!("{number} {word}"))).collect()
     }
 }
 
-pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
-    let all = readable(visit).await?;
+pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError> {
+    let all = readable(request).await?;
     let (mut findings, mut instances, mut taking) = (Vec::new(), 0, 0);
-    for (name, service, tally) in &all {
+    for (name, service, counts) in &all {
         instances += service.instances.len();
-        taking += tally.routable();
-        findings.extend(tally.trouble().map(|(tone, what)| Finding {
-            tone,
+        taking += counts.routable();
+        findings.extend(counts.problem().map(|(severity, what)| Finding {
+            severity,
             what: format!("Service {name} has {what}"),
             page: page_of(name),
         }));
     }
-    for (router, complaint) in complaints(visit).await? {
-        let what = format!("{router}: {complaint}");
-        findings.push(Finding { tone: Tone::Warn, what, page: Section::Services.into() });
+    for (router, message) in router_errors(request).await? {
+        let what = format!("{router}: {message}");
+        findings.push(Finding { severity: Severity::Warn, what, page: Section::Services.into() });
     }
     let detail = format!("{}, {taking} available", several(instances, "instance"));
     Ok(Summary { figure: several(all.len(), "service"), detail, findings })
 }
 
-pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
-    let wanted = visit.fields.text("find");
-    let mut all = readable(visit).await?;
+pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+    let wanted = request.fields.text("find");
+    let mut all = readable(request).await?;
     all.retain(|(name, service, _)| name.contains(wanted) || service.tags.contains_key(wanted));
-    all.sort_by_cached_key(|(.., tally)| Reverse(tally.trouble().map(|(tone, _)| tone)));
-    let (shown, next) = visit.fields.page_of(&all)?;
-    let rows = shown.iter().map(|(name, service, tally)| {
+    all.sort_by_cached_key(|(.., counts)| Reverse(counts.problem().map(|(severity, _)| severity)));
+    let (shown, next) = request.fields.page_of(&all)?;
+    let rows = shown.iter().map(|(name, service, counts)| {
         let tags: Vec<_> =
             service.tags.keys().take(TAG_CHARS).map(|tag| cut(tag, TAG_CHARS)).collect();
         [
             link(page_of(name), name),
-            html!("{} of {}", tally.routable(), service.instances.len()),
-            tally.chips(),
+            html!("{} of {}", counts.routable(), service.instances.len()),
+            counts.chips(),
             text(cut(&tags.join(", "), TAG_CHARS)),
         ]
     });
     let none = html!("No services found. Register one with <code>synod services register</code>.");
     let mut list = table(["Service", "Available", "Instances", "Tags"], rows, none);
     list += next_page(Link::from(Section::Services).with("find", wanted), next);
-    let complaints = complaints(visit).await?;
-    let rows = complaints.iter().map(|(router, complaint)| [text(router), text(complaint)]);
+    let router_errors = router_errors(request).await?;
+    let rows = router_errors.iter().map(|(router, message)| [text(router), text(message)]);
     let mut body = card("Rejected by xDS clients", table(["Reported by", "Error"], rows, ""))
-        .only_if(!complaints.is_empty());
+        .only_if(!router_errors.is_empty());
     body += search(Section::Services.into(), input("Name or tag", "find", wanted));
     body += card("", list);
     Ok(Page::new("Services", body))
 }
 
-pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
-    let (name, wanted) = (visit.fields.given("service")?, visit.fields.text("find"));
-    let service = one(visit, name).await?;
-    let may_change = visit.may_change(keys::of_service(name)).await;
+pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let (name, wanted) = (request.fields.given("service")?, request.fields.text("find"));
+    let service = one(request, name).await?;
+    let may_change = request.may_change(keys::of_service(name)).await;
     let is_wanted = |listed: &&Arc<InstanceRecord>| {
         listed.instance.id.contains(wanted) || listed.instance.address().contains(wanted)
     };
     let mut all: Vec<_> = service.instances.values().filter(is_wanted).collect();
     all.sort_by_cached_key(|listed| Reverse((listed.status(), listed.draining.is_some())));
-    let (shown, next) = visit.fields.page_of(&all)?;
+    let (shown, next) = request.fields.page_of(&all)?;
     let rows = shown.iter().map(|listed| {
         let one = &listed.instance;
         [
@@ -146,52 +146,54 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
     let mut list = table(headings, rows, "No instances found.");
     list += next_page(page_of(name).with("find", wanted), next);
     let inputs = html!("{}{}", hidden("service", name), input("ID or address", "find", wanted));
-    let (chips, form) = (Tally::of(&service).chips(), search(Link::to(VIEW), inputs));
+    let (chips, form) = (HealthCounts::of(&service).chips(), search(Link::to(VIEW), inputs));
     Ok(Page::new(format!("Service {name}"), html!("<p>{}</p>{}{}", chips, form, card("", list))))
 }
 
 /// A service, if the visitor may read it.
-pub(super) async fn one(visit: &Visit, name: &str) -> Result<Arc<Service>, Refused> {
-    if !visit.rights.cover(keys::of_service(name)).await {
-        return Err(Refused::denied());
+pub(super) async fn one(request: &PageRequest, name: &str) -> Result<Arc<Service>, PageError> {
+    if !request.permissions.cover(keys::of_service(name)).await {
+        return Err(PageError::denied());
     }
-    Ok(view(visit).await?.read(|catalog| catalog.service(name)))
+    Ok(view(request).await?.read(|catalog| catalog.service(name)))
 }
 
 /// All that the visitor may read.
-async fn readable(visit: &Visit) -> Result<Vec<(String, Arc<Service>, Tally)>, Refused> {
-    visit.rights.within(keys::all()).await?;
+async fn readable(
+    request: &PageRequest,
+) -> Result<Vec<(String, Arc<Service>, HealthCounts)>, PageError> {
+    request.permissions.within(keys::all()).await?;
     let mut all = Vec::new();
-    for (name, service) in view(visit).await?.read(|catalog| catalog.services().clone()) {
-        if visit.rights.cover(keys::of_service(&name)).await {
-            let tally = Tally::of(&service);
-            all.push((name, service, tally));
+    for (name, service) in view(request).await?.read(|catalog| catalog.services().clone()) {
+        if request.permissions.cover(keys::of_service(&name)).await {
+            let counts = HealthCounts::of(&service);
+            all.push((name, service, counts));
         }
     }
     Ok(all)
 }
 
 /// With what the visitor has just done in it.
-async fn view(visit: &Visit) -> Result<&View, Refused> {
-    let view = &visit.console.services;
-    match visit.is_current {
-        true => view.catch_up(&Embedded::new(visit.console.node.clone())).await?,
+async fn view(request: &PageRequest) -> Result<&View, PageError> {
+    let view = &request.console.services;
+    match request.is_current {
+        true => view.catch_up(&Embedded::new(request.console.node.clone())).await?,
         false => view.loaded().await?,
     }
     Ok(view)
 }
 
 /// Who complains, and of what; none for a visitor who may not read that.
-async fn complaints(visit: &Visit) -> Result<Vec<(String, String)>, Refused> {
-    let notes = match Registry::new(&visit.store).routers(None).await.map_err(Refused::from) {
-        Err(refused) if refused.status == StatusCode::FORBIDDEN => Vec::new(),
+async fn router_errors(request: &PageRequest) -> Result<Vec<(String, String)>, PageError> {
+    let notes = match Registry::new(&request.store).routers(None).await.map_err(PageError::from) {
+        Err(failure) if failure.status == StatusCode::FORBIDDEN => Vec::new(),
         notes => notes?,
     };
     let all = notes.iter().flat_map(|note| {
-        note.complaints.iter().map(|one| (cut(&note.name, TAG_CHARS), cut(one, COMPLAINT_CHARS)))
+        note.complaints.iter().map(|one| (cut(&note.name, TAG_CHARS), cut(one, ROUTER_ERROR_CHARS)))
     });
     Ok(all.take(ROWS).collect())
 }
 
 const TAG_CHARS: usize = 100;
-const COMPLAINT_CHARS: usize = 1_000;
+const ROUTER_ERROR_CHARS: usize = 1_000;

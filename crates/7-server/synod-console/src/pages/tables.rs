@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use synod_base::NodeId;
 use synod_base::readable::{count, size};
-use synod_net::auth::pages::demand;
+use synod_net::auth::pages::authorize;
 use synod_net::html;
 use synod_net::html::{Html, Section};
 use synod_node::Member;
@@ -14,20 +14,20 @@ use synod_tables::{
     CATALOG_PREFIX, GroupId, GroupStatus, Overview, Partition, Scheme, Table, Tables,
 };
 
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::visit::Visit;
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::widgets::{
-    Tone, actions, aside, card, code, facts, link, next_page, offer, several, table, text,
+    Severity, actions, aside, card, code, facts, link, next_page, offer, several, table, text,
 };
 
 pub(crate) const VIEW: &str = "/console/tables/view";
 
-pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
-    let Some(overview) = overview(visit).await? else { return Ok(leaderless()) };
-    let look = Look::at(&overview);
-    let (tables, next) = visit.fields.page_of(&overview.catalog.tables)?;
+pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+    let Some(overview) = overview(request).await? else { return Ok(leaderless()) };
+    let look = TableStatus::at(&overview);
+    let (tables, next) = request.fields.page_of(&overview.catalog.tables)?;
     let headings = ["Table", "Partitioning", "Partitions", "Rows", "Size", "State"];
     let none = html!("There are no tables. Create one with <code>synod table create</code>.");
     let mut body = card("", table(headings, tables.iter().map(|own| look.table_row(own)), none));
@@ -38,9 +38,10 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
     Ok(Page::new("Tables", body))
 }
 
-pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
-    let Some(overview) = overview(visit).await? else { return Ok(leaderless()) };
-    let (look, own) = (Look::at(&overview), overview.catalog.table(visit.fields.given("name")?)?);
+pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let Some(overview) = overview(request).await? else { return Ok(leaderless()) };
+    let (look, own) =
+        (TableStatus::at(&overview), overview.catalog.table(request.fields.given("name")?)?);
     let [_, scheme, partitions, rows, bytes, state] = look.table_row(own);
     let splits = match own.settings.scheme {
         Scheme::Range(at) => html!("{}, or {} requests per second", size(at.bytes), count(at.rate)),
@@ -58,7 +59,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
         ("State", state),
     ]);
     let places = Vec::from_iter(0..own.partitions.len());
-    let (places, next) = visit.fields.page_of(&places)?;
+    let (places, next) = request.fields.page_of(&places)?;
     let rows = places.iter().map(|place| look.partition_row(own, *place));
     let headings = ["Partition", "Leader", "Replicas", "Rows", "Size", "State"];
     let mut body = card("", about);
@@ -68,8 +69,8 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
 }
 
 /// Why a member cannot be removed, if its partitions are a reason.
-pub(super) async fn in_the_way(visit: &Visit, member: &Member) -> Option<Refused> {
-    let overview = overview(visit).await.ok()??;
+pub(super) async fn problems(request: &PageRequest, member: &Member) -> Option<PageError> {
+    let overview = overview(request).await.ok()??;
     let held = overview.survey(member.id)?.replicas.len();
     let reason = format!(
         "{} still holds replicas of {}. Drain it first to move them to other nodes.",
@@ -78,14 +79,14 @@ pub(super) async fn in_the_way(visit: &Visit, member: &Member) -> Option<Refused
     );
     let mut way = html!("<p><code>synod member drain {}</code></p>", member.name);
     way += actions([offer(Section::Tables.into(), "Show tables")]);
-    (held > 0).then(|| Refused::conflict(reason).offering(way))
+    (held > 0).then(|| PageError::conflict(reason).offering(way))
 }
 
 /// `None` without a leader.
-async fn overview(visit: &Visit) -> Result<Option<Overview>, Refused> {
+async fn overview(request: &PageRequest) -> Result<Option<Overview>, PageError> {
     let range = KeyRange::prefix(CATALOG_PREFIX);
-    demand(&visit.node, Permission { access: Access::Read, range }).await?;
-    Ok(if visit.is_current { Some(visit.console.tables.overview().await?) } else { None })
+    authorize(&request.node, Permission { access: Access::Read, range }).await?;
+    Ok(if request.is_current { Some(request.console.tables.overview().await?) } else { None })
 }
 
 fn leaderless() -> Page {
@@ -98,14 +99,14 @@ fn leaderless() -> Page {
     )
 }
 
-struct Look<'a> {
+struct TableStatus<'a> {
     overview: &'a Overview,
-    standings: BTreeMap<GroupId, GroupStatus<'a>>,
+    groups: BTreeMap<GroupId, GroupStatus<'a>>,
 }
 
-impl<'a> Look<'a> {
+impl<'a> TableStatus<'a> {
     fn at(overview: &'a Overview) -> Self {
-        Look { overview, standings: overview.group_statuses() }
+        TableStatus { overview, groups: overview.group_statuses() }
     }
 
     fn table_row(&self, own: &Table) -> [Html; 6] {
@@ -119,7 +120,9 @@ impl<'a> Look<'a> {
         for partition in &own.partitions {
             *states.entry(self.state(own, partition)).or_insert(0) += 1;
         }
-        let chip = |((tone, word), of): ((Tone, _), _)| tone.chip(format!("{} {word}", count(of)));
+        let chip = |((severity, word), of): ((Severity, _), _)| {
+            severity.chip(format!("{} {word}", count(of)))
+        };
         let [rows, bytes] = self.amount(&own.partitions);
         let name = link(Link::to(VIEW).with("name", &own.name), &own.name);
         let partitions = text(count(own.partitions.len() as u64));
@@ -141,20 +144,20 @@ impl<'a> Look<'a> {
             }
             _ => text(place),
         };
-        let standing = self.standings.get(&partition.group);
-        let leader = standing.filter(|standing| standing.report.leads);
-        let voters = standing.map_or(&partition.nodes, |standing| &standing.report.voters);
+        let status = self.groups.get(&partition.group);
+        let leader = status.filter(|status| status.report.leads);
+        let voters = status.map_or(&partition.nodes, |status| &status.report.voters);
         let goal = aside(format!("moving to {}", self.names(&partition.nodes)));
-        let goal = goal.only_if(standing.is_some_and(|standing| is_moving(partition, standing)));
+        let goal = goal.only_if(status.is_some_and(|status| is_moving(partition, status)));
         let [rows, bytes] = self.amount(std::slice::from_ref(partition));
-        let (tone, word) = self.state(own, partition);
+        let (severity, word) = self.state(own, partition);
         [
             html!("{}{}", keys, aside(format!("group {}", partition.group.0))),
             leader.map(|leader| text(self.overview.name(leader.node))).unwrap_or_default(),
             html!("{}{}", self.names(voters), goal),
             rows,
             bytes,
-            tone.chip(word),
+            severity.chip(word),
         ]
     }
 
@@ -163,13 +166,13 @@ impl<'a> Look<'a> {
         let survey = self.overview.survey(member.id);
         let is_drained = site.drained == Some(member.id);
         let state = match survey {
-            None => Tone::Warn.chip("unreachable"),
-            Some(survey) if survey.is_full => Tone::Bad.chip("out of space"),
-            Some(_) if !is_drained => Tone::Good.chip("up"),
-            Some(_) if self.overview.held_by(member.id) == 0 => Tone::Plain.chip("drained"),
-            Some(_) => Tone::Plain.chip("draining"),
+            None => Severity::Warn.chip("unreachable"),
+            Some(survey) if survey.is_full => Severity::Bad.chip("out of space"),
+            Some(_) if !is_drained => Severity::Good.chip("up"),
+            Some(_) if self.overview.held_by(member.id) == 0 => Severity::Plain.chip("drained"),
+            Some(_) => Severity::Plain.chip("draining"),
         };
-        let led = self.standings.values().filter(|s| s.report.leads && s.node == member.id);
+        let led = self.groups.values().filter(|s| s.report.leads && s.node == member.id);
         [
             text(self.overview.name(member.id)),
             text(site.zone),
@@ -180,29 +183,29 @@ impl<'a> Look<'a> {
         ]
     }
 
-    fn state(&self, own: &Table, partition: &Partition) -> (Tone, &'static str) {
+    fn state(&self, own: &Table, partition: &Partition) -> (Severity, &'static str) {
         if !own.is_founded {
-            return (Tone::Plain, "starting");
+            return (Severity::Plain, "starting");
         }
-        let Some(standing) = self.standings.get(&partition.group) else {
-            return (Tone::Bad, "without a quorum");
+        let Some(status) = self.groups.get(&partition.group) else {
+            return (Severity::Bad, "without a quorum");
         };
-        let voters = &standing.report.voters;
+        let voters = &status.report.voters;
         let up = voters.iter().filter(|node| self.overview.survey(**node).is_some()).count();
         match own.handover.as_ref().filter(|handover| handover.giver == partition.group) {
-            _ if 2 * up <= voters.len() => (Tone::Bad, "without a quorum"),
-            _ if !standing.report.leads => (Tone::Warn, "without a leader"),
-            _ if up < voters.len() => (Tone::Warn, "under-replicated"),
-            Some(handover) if handover.is_split() => (Tone::Plain, "splitting"),
-            Some(_) => (Tone::Plain, "merging"),
-            None if is_moving(partition, standing) => (Tone::Plain, "moving"),
-            None => (Tone::Good, "serving"),
+            _ if 2 * up <= voters.len() => (Severity::Bad, "without a quorum"),
+            _ if !status.report.leads => (Severity::Warn, "without a leader"),
+            _ if up < voters.len() => (Severity::Warn, "under-replicated"),
+            Some(handover) if handover.is_split() => (Severity::Plain, "splitting"),
+            Some(_) => (Severity::Plain, "merging"),
+            None if is_moving(partition, status) => (Severity::Plain, "moving"),
+            None => (Severity::Good, "serving"),
         }
     }
 
     /// Rows and size, as far as replicas have answered.
     fn amount(&self, partitions: &[Partition]) -> [Html; 2] {
-        let known = partitions.iter().filter_map(|partition| self.standings.get(&partition.group));
+        let known = partitions.iter().filter_map(|partition| self.groups.get(&partition.group));
         let known: Vec<_> = known.map(GroupStatus::summary).collect();
         let bound = if known.len() < partitions.len() { "at least " } else { "" };
         [count(known.iter().map(|own| own.rows).sum()), size(known.iter().map(|o| o.bytes).sum())]
@@ -216,7 +219,7 @@ impl<'a> Look<'a> {
     }
 }
 
-fn is_moving(partition: &Partition, standing: &GroupStatus<'_>) -> bool {
-    standing.members().any(|node| !partition.nodes.contains(&node))
-        || partition.nodes.iter().any(|node| !standing.report.voters.contains(node))
+fn is_moving(partition: &Partition, status: &GroupStatus<'_>) -> bool {
+    status.members().any(|node| !partition.nodes.contains(&node))
+        || partition.nodes.iter().any(|node| !status.report.voters.contains(node))
 }

@@ -8,14 +8,14 @@ use synod_state::kv::KeyRange;
 use synod_tasks::{Queue, Task, TaskCounts, TaskState};
 
 use super::summary::{Finding, Summary};
+use crate::error::PageError;
 use crate::fields::Link;
-use crate::frame::Page;
-use crate::refused::Refused;
-use crate::spelling::spell;
+use crate::key_text::escape;
+use crate::layout::Page;
+use crate::request::PageRequest;
 use crate::store::Child;
-use crate::visit::Visit;
 use crate::widgets::{
-    ROWS, Tone, actions, aside, button, card, code, confirmation, cut, link, next_page, offer,
+    ROWS, Severity, actions, aside, button, card, code, confirmation, cut, link, next_page, offer,
     several, table, text, when,
 };
 
@@ -23,14 +23,14 @@ pub(crate) const VIEW: &str = "/console/tasks/view";
 pub(crate) const RETRY: &str = "/console/tasks/retry";
 pub(crate) const CANCEL: &str = "/console/tasks/cancel";
 
-pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
-    let (all, next) = queues(visit, Bytes::new(), MOST_SUMMED).await?;
+pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError> {
+    let (all, next) = queues(request, Bytes::new(), MAX_SUMMED).await?;
     if next.is_some() {
-        visit.store.note_cut();
+        request.store.mark_truncated();
     }
     let with_dead = all.iter().filter(|(_, counts)| counts.dead > 0);
     let findings = with_dead.map(|(name, counts)| Finding {
-        tone: Tone::Warn,
+        severity: Severity::Warn,
         what: format!("Queue {name} has {}", several(counts.dead as usize, "dead task")),
         page: page_of(name),
     });
@@ -47,8 +47,8 @@ pub(super) async fn summary(visit: &Visit) -> Result<Summary, Refused> {
     })
 }
 
-pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
-    let (all, next) = queues(visit, visit.fields.key("from")?, ROWS).await?;
+pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
+    let (all, next) = queues(request, request.fields.key("from")?, ROWS).await?;
     let rows = all.iter().map(|(name, counts)| {
         let number = |number| text(count(number));
         [
@@ -57,30 +57,30 @@ pub(crate) async fn list(visit: &Visit) -> Result<Page, Refused> {
             number(counts.running),
             number(counts.later),
             number(counts.waiting),
-            if counts.dead > 0 { Tone::Bad.chip(count(counts.dead)) } else { number(0) },
+            if counts.dead > 0 { Severity::Bad.chip(count(counts.dead)) } else { number(0) },
             number(counts.workers),
         ]
     });
     let headings = ["Queue", "Ready", "Running", "Later", "Waiting", "Dead", "Workers"];
     let mut list = table(headings, rows, "No queue has tasks or workers.");
-    list += next_page(Section::Tasks.into(), next.map(|next| spell(&next)));
+    list += next_page(Section::Tasks.into(), next.map(|next| escape(&next)));
     Ok(Page::new("Tasks", card("", list)))
 }
 
 /// The first that the visitor may read, and where the next one begins.
 async fn queues(
-    visit: &Visit,
+    request: &PageRequest,
     from: Bytes,
     most: usize,
-) -> Result<(Vec<(String, TaskCounts)>, Option<Bytes>), Refused> {
-    let parts = visit.rights.within(KeyRange::prefix(PREFIX)).await?;
-    let (children, next) = visit.store.children(PREFIX.as_bytes(), &parts, from, most).await?;
+) -> Result<(Vec<(String, TaskCounts)>, Option<Bytes>), PageError> {
+    let parts = request.permissions.within(KeyRange::prefix(PREFIX)).await?;
+    let (children, next) = request.store.children(PREFIX.as_bytes(), &parts, from, most).await?;
     let mut all = Vec::new();
     for child in children {
         let Child::Folder(folder) = child else { continue };
-        let name = spell(&folder[PREFIX.len()..folder.len() - 1]);
-        if let Ok(queue) = Queue::new(&visit.store, &name)
-            && visit.rights.cover(KeyRange::prefix(folder)).await
+        let name = escape(&folder[PREFIX.len()..folder.len() - 1]);
+        if let Ok(queue) = Queue::new(&request.store, &name)
+            && request.permissions.cover(KeyRange::prefix(folder)).await
         {
             all.push((name, queue.counts().await?));
         }
@@ -88,9 +88,9 @@ async fn queues(
     Ok((all, next))
 }
 
-pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
-    let name = visit.fields.given("queue")?;
-    let queue = Queue::new(&visit.store, name)?;
+pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let name = request.fields.given("queue")?;
+    let queue = Queue::new(&request.store, name)?;
     let counts = queue.counts().await?;
     let states = [
         ("dead", TaskState::Dead, counts.dead),
@@ -98,7 +98,7 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
         ("later", TaskState::Later, counts.later),
         ("waiting", TaskState::Waiting, counts.waiting),
     ];
-    let asked = states.iter().find(|(word, ..)| *word == visit.fields.text("state"));
+    let asked = states.iter().find(|(word, ..)| *word == request.fields.text("state"));
     let (chosen, state, total) =
         *asked.or(states.iter().find(|(.., total)| *total > 0)).unwrap_or(&states[0]);
     let tabs = states.map(|(word, _, total)| {
@@ -106,10 +106,10 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
         let page = page_of(name).with("state", word);
         html!("<a class='button' href='{}'{}>{} {}</a>", page, current, count(total), word)
     });
-    let may_change = visit.may_change(KeyRange::prefix(format!("{PREFIX}{name}/"))).await;
-    let most = visit.fields.position()?.saturating_add(ROWS + 1).min(MOST_LISTED);
+    let may_change = request.may_change(KeyRange::prefix(format!("{PREFIX}{name}/"))).await;
+    let most = request.fields.position()?.saturating_add(ROWS + 1).min(MAX_LISTED);
     let tasks = queue.list(state, most).await?;
-    let (shown, next) = visit.fields.page_of(&tasks)?;
+    let (shown, next) = request.fields.page_of(&tasks)?;
     let rows = shown.iter().map(|task| row(name, task, state, may_change));
     let mut list = table(["Task", "Payload", "Attempts", "Due", "Last error", ""], rows, "None.");
     list += next_page(page_of(name).with("state", chosen), next);
@@ -127,54 +127,54 @@ pub(crate) async fn show(visit: &Visit) -> Result<Page, Refused> {
 }
 
 fn row(queue: &str, task: &Task, state: TaskState, may_change: bool) -> [Html; 6] {
-    let id = cut(&task.id, MOST_CHARS);
+    let id = cut(&task.id, MAX_CHARS);
     let retry = button(about(RETRY, queue, &id), "Retry").only_if(state == TaskState::Dead);
     let due = match state {
-        TaskState::Waiting => cut(&format!("after {}", task.after.join(", ")), MOST_CHARS),
+        TaskState::Waiting => cut(&format!("after {}", task.after.join(", ")), MAX_CHARS),
         _ => when(task.due_ms),
     };
     [
         text(&id),
-        code(cut(&task.payload, MOST_CHARS)),
+        code(cut(&task.payload, MAX_CHARS)),
         html!("{} of {}", task.begun, task.attempts),
         text(due),
-        text(cut(&task.error, MOST_CHARS)),
+        text(cut(&task.error, MAX_CHARS)),
         actions([retry, offer(about(CANCEL, queue, &id), "Cancel")]).only_if(may_change),
     ]
 }
 
-pub(crate) async fn retry(visit: &Visit) -> Result<Link, Refused> {
-    let (queue, id) = named(visit)?;
-    match Queue::new(&visit.kv, queue)?.retry(id).await? {
+pub(crate) async fn retry(request: &PageRequest) -> Result<Link, PageError> {
+    let (queue, id) = named(request)?;
+    match Queue::new(&request.kv, queue)?.retry(id).await? {
         true => Ok(page_of(queue)),
         false => {
-            Err(Refused::conflict("The task is not in the dead state, so it cannot be retried."))
+            Err(PageError::conflict("The task is not in the dead state, so it cannot be retried."))
         }
     }
 }
 
-pub(crate) async fn ask_cancel(visit: &Visit) -> Result<Page, Refused> {
-    let (queue, id) = named(visit)?;
+pub(crate) async fn confirm_cancel(request: &PageRequest) -> Result<Page, PageError> {
+    let (queue, id) = named(request)?;
     let what = html!("<p><b>{}</b> and its payload will be removed from queue {}.</p>", id, queue);
     Ok(confirmation("Cancel task", what, about(CANCEL, queue, id), page_of(queue)))
 }
 
-pub(crate) async fn cancel(visit: &Visit) -> Result<Link, Refused> {
-    let (queue, id) = named(visit)?;
+pub(crate) async fn cancel(request: &PageRequest) -> Result<Link, PageError> {
+    let (queue, id) = named(request)?;
     // It searches the queue, so within the bounds of a page.
-    match Queue::new(&visit.store, queue)?.cancel(id).await? {
+    match Queue::new(&request.store, queue)?.cancel(id).await? {
         true => Ok(page_of(queue)),
-        false if visit.store.was_cut() => Err(Refused::conflict(
+        false if request.store.was_truncated() => Err(PageError::conflict(
             "The queue is too long to search in the console. Use `synod tasks` instead.",
         )),
-        false => Err(Refused::conflict(
+        false => Err(PageError::conflict(
             "The task has started, finished or changed state in the meantime.",
         )),
     }
 }
 
-fn named(visit: &Visit) -> Result<(&str, &str), Refused> {
-    Ok((visit.fields.given("queue")?, visit.fields.given("id")?))
+fn named(request: &PageRequest) -> Result<(&str, &str), PageError> {
+    Ok((request.fields.given("queue")?, request.fields.given("id")?))
 }
 
 fn page_of(queue: &str) -> Link {
@@ -187,7 +187,7 @@ fn about(path: &'static str, queue: &str, id: &str) -> Link {
 
 const PREFIX: &str = "synod/tasks/";
 /// Queues that the overview looks into.
-const MOST_SUMMED: usize = 200;
+const MAX_SUMMED: usize = 200;
 /// Tasks of one state, on all pages together.
-const MOST_LISTED: usize = 1_000;
-const MOST_CHARS: usize = 300;
+const MAX_LISTED: usize = 1_000;
+const MAX_CHARS: usize = 300;

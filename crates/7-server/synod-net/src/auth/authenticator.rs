@@ -1,7 +1,7 @@
-//! In front of every route: finds out who sends a request, and notes it there.
+//! Identifies the sender of each request, and attaches the identity to it.
 //!
-//! A token counts before a certificate. While nobody need say who it is, requests pass untouched. Nothing
-//! here refuses: what a call is about decides whether it matters who asks.
+//! A token takes precedence over a certificate. Nothing is rejected here: each handler decides whether
+//! the sender matters. While authentication is disabled, tokens are ignored.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,31 +19,31 @@ use super::AuthSnapshot;
 use super::jwt::{self, Signer};
 use super::tokens::{self, Claims};
 
-/// A token is of a revision that this node has not seen yet: [`Authenticator::reach`] it first.
+/// A token is of a revision that this node has not seen yet: [`Authenticator::wait_for_revision`] it first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Early(pub AuthRevision);
+pub struct RevisionAhead(pub AuthRevision);
 
-/// Knows who is who.
+/// Issues and verifies tokens.
 pub struct Authenticator {
     known: watch::Receiver<AuthSnapshot>,
     token_ttl: Duration,
     /// Signs users' tokens instead of the cluster's secret.
     jwt: Option<Signer>,
-    seen: Mutex<Seen>,
+    cache: Mutex<TokenCache>,
     /// The last revision that was waited for and did not come.
-    in_vain: Mutex<AuthRevision>,
+    timed_out_revision: Mutex<AuthRevision>,
 }
 
 /// Tokens that were read here before: to check a signature may take longer than the whole request.
 #[derive(Debug, Default)]
-struct Seen {
+struct TokenCache {
     key: TokenKey,
-    tokens: HashMap<String, (Identity, Good)>,
+    tokens: HashMap<String, (Identity, Validity)>,
 }
 
 /// How long a token that was read is good.
 #[derive(Clone, Copy, Debug)]
-enum Good {
+enum Validity {
     /// For a while after this use.
     SinceUsed(Instant),
     /// Until then, in seconds since 1970.
@@ -57,38 +57,44 @@ impl Authenticator {
         token_ttl: Duration,
         jwt: Option<Signer>,
     ) -> Self {
-        Authenticator { known, token_ttl, jwt, seen: Mutex::default(), in_vain: Mutex::default() }
+        Authenticator {
+            known,
+            token_ttl,
+            jwt,
+            cache: Mutex::default(),
+            timed_out_revision: Mutex::default(),
+        }
     }
 
     /// Notes in a request who sends it.
-    pub fn admit<B>(&self, request: &mut Request<B>) -> Result<(), Early> {
+    pub fn admit<B>(&self, request: &mut Request<B>) -> Result<(), RevisionAhead> {
         let revision = token(request.headers()).and_then(tokens::revision_of).unwrap_or_default();
-        if revision > self.known.borrow().revision && revision > *self.in_vain() {
-            return Err(Early(revision));
+        if revision > self.known.borrow().revision && revision > *self.timed_out_revision() {
+            return Err(RevisionAhead(revision));
         }
-        self.note(request);
+        self.attach_sender(request);
         Ok(())
     }
 
     /// The same, once this node knows users as of that revision, or after a while: somebody may have made it
     /// up.
-    pub async fn reach<B>(&self, revision: AuthRevision, request: &mut Request<B>) {
+    pub async fn wait_for_revision<B>(&self, revision: AuthRevision, request: &mut Request<B>) {
         let mut known = self.known.clone();
         let reached = known.wait_for(|known| known.revision >= revision);
-        if tokio::time::timeout(REACH_TIMEOUT, reached).await.is_err() {
+        if tokio::time::timeout(REVISION_TIMEOUT, reached).await.is_err() {
             // It may be from before a backup was restored: nobody else waits for it.
-            let mut in_vain = self.in_vain();
-            *in_vain = revision.max(*in_vain);
+            let mut timed_out_revision = self.timed_out_revision();
+            *timed_out_revision = revision.max(*timed_out_revision);
         }
         // Either way what is known now counts.
-        self.note(request);
+        self.attach_sender(request);
     }
 
-    fn in_vain(&self) -> MutexGuard<'_, AuthRevision> {
-        self.in_vain.lock().unwrap_or_else(PoisonError::into_inner)
+    fn timed_out_revision(&self) -> MutexGuard<'_, AuthRevision> {
+        self.timed_out_revision.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note<B>(&self, request: &mut Request<B>) {
+    fn attach_sender<B>(&self, request: &mut Request<B>) {
         let known = self.known.borrow();
         let certified = request.extensions().get::<CommonName>();
         let who = match (token(request.headers()), certified) {
@@ -104,11 +110,11 @@ impl Authenticator {
     }
 
     /// A token for a user who has proved it; `None` where only others give them.
-    pub fn give(&self, name: String, proved_at: AuthRevision) -> Option<String> {
-        let given_at = seconds_since_1970();
-        let claims = Claims { name, proved_at, given_at };
+    pub fn issue_token(&self, name: String, proved_at: AuthRevision) -> Option<String> {
+        let issued_at = unix_seconds();
+        let claims = Claims { name, proved_at, issued_at };
         match &self.jwt {
-            Some(Signer { keys, ttl }) => jwt::sign(keys, &claims, given_at + ttl.as_secs()),
+            Some(Signer { keys, ttl }) => jwt::sign(keys, &claims, issued_at + ttl.as_secs()),
             None => Some(tokens::sign(&self.known.borrow().token_key, &claims)),
         }
     }
@@ -123,7 +129,7 @@ impl Authenticator {
         self.known.borrow().revision
     }
 
-    /// Whether users are asked for.
+    /// Whether authentication is enabled.
     pub fn is_enabled(&self) -> bool {
         self.known.borrow().enabled
     }
@@ -135,53 +141,53 @@ impl Authenticator {
     }
 
     fn identity(&self, known: &AuthSnapshot, token: &str) -> Result<Identity, AuthRefusal> {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        if seen.key != known.token_key {
-            *seen = Seen { key: known.token_key.clone(), tokens: HashMap::new() };
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.key != known.token_key {
+            *cache = TokenCache { key: known.token_key.clone(), tokens: HashMap::new() };
         }
-        if let Some((who, good)) = seen.tokens.get_mut(token)
-            && self.is_good(*good)
+        if let Some((who, validity)) = cache.tokens.get_mut(token)
+            && self.is_valid(*validity)
         {
-            if let Good::SinceUsed(used) = good {
+            if let Validity::SinceUsed(used) = validity {
                 *used = Instant::now();
             }
             return Ok(who.clone());
         }
-        let Some((claims, good)) = self.read(known, token) else {
-            seen.tokens.remove(token);
+        let Some((claims, validity)) = self.read(known, token) else {
+            cache.tokens.remove(token);
             return Err(AuthRefusal::InvalidToken);
         };
-        if seen.tokens.len() >= MAX_SEEN {
-            seen.tokens.retain(|_, (_, good)| self.is_good(*good));
+        if cache.tokens.len() >= MAX_CACHED_TOKENS {
+            cache.tokens.retain(|_, (_, validity)| self.is_valid(*validity));
         }
         let who = Identity::User { name: Arc::from(claims.name), proved_at: claims.proved_at };
         // One more than that is read anew each time, and ends by its age.
-        if seen.tokens.len() < MAX_SEEN {
-            seen.tokens.insert(token.to_owned(), (who.clone(), good));
+        if cache.tokens.len() < MAX_CACHED_TOKENS {
+            cache.tokens.insert(token.to_owned(), (who.clone(), validity));
         }
         Ok(who)
     }
 
-    fn is_good(&self, good: Good) -> bool {
-        match good {
-            Good::SinceUsed(used) => used.elapsed() <= self.token_ttl,
-            Good::Until(end) => seconds_since_1970() < end,
+    fn is_valid(&self, validity: Validity) -> bool {
+        match validity {
+            Validity::SinceUsed(used) => used.elapsed() <= self.token_ttl,
+            Validity::Until(end) => unix_seconds() < end,
         }
     }
 
     /// What a token says, if it is signed and its time is not over.
-    fn read(&self, known: &AuthSnapshot, token: &str) -> Option<(Claims, Good)> {
-        let now = seconds_since_1970();
+    fn read(&self, known: &AuthSnapshot, token: &str) -> Option<(Claims, Validity)> {
+        let now = unix_seconds();
         if let Some(Signer { keys, .. }) = &self.jwt {
             let (claims, expires_at) = jwt::read(keys, token, now)?;
-            return Some((claims, Good::Until(expires_at)));
+            return Some((claims, Validity::Until(expires_at)));
         }
         if known.token_key.0.is_empty() {
             return None;
         }
         let claims = tokens::read(&known.token_key, token)?;
-        let is_young = now.saturating_sub(claims.given_at) <= self.token_ttl.as_secs();
-        is_young.then_some((claims, Good::SinceUsed(Instant::now())))
+        let is_young = now.saturating_sub(claims.issued_at) <= self.token_ttl.as_secs();
+        is_young.then_some((claims, Validity::SinceUsed(Instant::now())))
     }
 }
 
@@ -206,14 +212,14 @@ fn token(headers: &HeaderMap) -> Option<&str> {
     Some(value.strip_prefix("Bearer ").unwrap_or(value))
 }
 
-fn seconds_since_1970() -> u64 {
+fn unix_seconds() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
 /// Tokens remembered at once.
-const MAX_SEEN: usize = 100_000;
+const MAX_CACHED_TOKENS: usize = 100_000;
 /// A node that is further behind than this answers as it can.
-const REACH_TIMEOUT: Duration = Duration::from_secs(5);
+const REVISION_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,5 @@
-//! JSON web tokens, with the claims that etcd's have: who has proved what is said by a key that the operator
-//! has made, so others may give such tokens, too.
+//! JSON web tokens with etcd's claims. They are signed with the operator's key, so other systems can
+//! issue them too.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 use synod_state::auth::AuthRevision;
 
-use super::keys::Keys;
+use super::keys::{KeyError, Keys};
 use super::tokens::Claims;
 
 /// How users' tokens are signed by a key of the operator's.
@@ -33,7 +33,7 @@ pub struct Signer {
 
 impl Signer {
     /// With the keys in these files; the error says what is wrong with them.
-    pub fn load(options: &JwtOptions) -> Result<Self, String> {
+    pub fn load(options: &JwtOptions) -> Result<Self, KeyError> {
         let JwtOptions { sign_method, private_key, public_key, ttl } = options;
         let keys = Keys::load(sign_method, private_key.as_deref(), public_key.as_deref())?;
         Ok(Signer { keys, ttl: *ttl })
@@ -45,15 +45,15 @@ pub(super) fn sign(keys: &Keys, claims: &Claims, expires_at: u64) -> Option<Stri
     let header = json!({ "alg": keys.method, "typ": "JWT" }).to_string();
     let Claims { name, proved_at, .. } = claims;
     let body = json!({ "username": name, "revision": proved_at.0, "exp": expires_at }).to_string();
-    let said = format!("{}.{}", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(body));
-    let signature = keys.sign(said.as_bytes())?;
-    Some(format!("{said}.{}", URL_SAFE_NO_PAD.encode(signature)))
+    let payload = format!("{}.{}", URL_SAFE_NO_PAD.encode(header), URL_SAFE_NO_PAD.encode(body));
+    let signature = keys.sign(payload.as_bytes())?;
+    Some(format!("{payload}.{}", URL_SAFE_NO_PAD.encode(signature)))
 }
 
 /// What a token says and when it ends, if the key has signed it and it has not ended.
 pub(super) fn read(keys: &Keys, token: &str, now: u64) -> Option<(Claims, u64)> {
-    let (said, signature) = token.rsplit_once('.')?;
-    let (header, body) = said.split_once('.')?;
+    let (payload, signature) = token.rsplit_once('.')?;
+    let (header, body) = payload.split_once('.')?;
     let part = |text: &str| -> Option<Value> {
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()
     };
@@ -61,7 +61,7 @@ pub(super) fn read(keys: &Keys, token: &str, now: u64) -> Option<(Claims, u64)> 
     if part(header)?.get("alg")? != keys.method {
         return None;
     }
-    if !keys.verify(said.as_bytes(), &URL_SAFE_NO_PAD.decode(signature).ok()?) {
+    if !keys.verify(payload.as_bytes(), &URL_SAFE_NO_PAD.decode(signature).ok()?) {
         return None;
     }
     let body = part(body)?;
@@ -72,7 +72,7 @@ pub(super) fn read(keys: &Keys, token: &str, now: u64) -> Option<(Claims, u64)> 
     }
     let name = body.get("username")?.as_str()?.to_owned();
     let proved_at = AuthRevision(body.get("revision")?.as_f64()? as u64);
-    Some((Claims { name, proved_at, given_at: now }, expires_at))
+    Some((Claims { name, proved_at, issued_at: now }, expires_at))
 }
 
 #[cfg(test)]
@@ -82,10 +82,10 @@ mod tests {
     use super::*;
 
     fn claims() -> Claims {
-        Claims { name: "ann".to_owned(), proved_at: AuthRevision(7), given_at: 1_000 }
+        Claims { name: "ann".to_owned(), proved_at: AuthRevision(7), issued_at: 1_000 }
     }
 
-    fn keys(folder: &Path, method: &str, file: &[u8]) -> Result<Keys, String> {
+    fn keys(folder: &Path, method: &str, file: &[u8]) -> Result<Keys, KeyError> {
         let path = folder.join("key");
         std::fs::write(&path, file).unwrap();
         Keys::load(method, Some(&path), None)
@@ -109,12 +109,12 @@ mod tests {
     #[test]
     fn a_key_signs_and_its_public_half_checks() {
         let folder = tempfile::tempdir().unwrap();
-        let dice = ring::rand::SystemRandom::new();
+        let rng = ring::rand::SystemRandom::new();
         let ecdsa = ring::signature::EcdsaKeyPair::generate_pkcs8(
             &ring::signature::ECDSA_P256_SHA256_FIXED_SIGNING,
-            &dice,
+            &rng,
         );
-        let ed25519 = ring::signature::Ed25519KeyPair::generate_pkcs8(&dice);
+        let ed25519 = ring::signature::Ed25519KeyPair::generate_pkcs8(&rng);
         for (method, pkcs8) in [("ES256", ecdsa.unwrap()), ("EdDSA", ed25519.unwrap())] {
             let text = base64::engine::general_purpose::STANDARD.encode(pkcs8.as_ref());
             let pem = format!("-----BEGIN PRIVATE KEY-----\n{text}\n-----END PRIVATE KEY-----\n");
@@ -127,8 +127,8 @@ mod tests {
     #[test]
     fn a_file_that_is_no_key_is_named() {
         let folder = tempfile::tempdir().unwrap();
-        let refused = keys(folder.path(), "RS256", b"not a key").err().unwrap();
+        let refused = keys(folder.path(), "RS256", b"not a key").err().unwrap().to_string();
         assert!(refused.contains("key is not a valid PEM file"), "{refused}");
-        assert!(keys(folder.path(), "none", b"").err().unwrap().contains("HS256"));
+        assert!(keys(folder.path(), "none", b"").err().unwrap().to_string().contains("HS256"));
     }
 }

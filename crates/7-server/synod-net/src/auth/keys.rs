@@ -1,6 +1,6 @@
-//! Keys of JSON web tokens, from files as `openssl` writes them: what signs, and what checks.
+//! Loads the keys that sign and verify JSON web tokens, from files as `openssl` writes them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ring::rand::SystemRandom;
 use ring::signature::{
@@ -13,6 +13,32 @@ use rustls::pki_types::pem::{PemObject, SectionKind};
 use webpki::EndEntityCert;
 
 use crate::der::{BIT_STRING, SEQUENCE, value};
+
+/// Why the keys for JSON web tokens cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyError {
+    #[error("unknown token signing method `{method}`; supported methods: {}", supported.join(", "))]
+    UnknownMethod { method: String, supported: Vec<&'static str> },
+    #[error("{path}: {source}")]
+    Unreadable { path: PathBuf, source: std::io::Error },
+    #[error("{method} requires a private key")]
+    NoPrivateKey { method: &'static str },
+    #[error("{method} requires a private key or a public key")]
+    NoKey { method: &'static str },
+    #[error("the private key does not match the public key")]
+    Mismatch,
+    #[error(
+        "{path} is an EC key in SEC1 format; convert it to PKCS#8 with: openssl pkcs8 -topk8 \
+         -nocrypt -in {path}"
+    )]
+    Sec1 { path: PathBuf },
+    #[error("{path}: no public key found in the file")]
+    NoPublicKey { path: PathBuf },
+    #[error("{path} is not a valid PEM file: {reason}")]
+    InvalidPem { path: PathBuf, reason: rustls::pki_types::pem::Error },
+    #[error("{path}: not a valid private key for this signing method: {reason}")]
+    InvalidKey { path: PathBuf, reason: ring::error::KeyRejected },
+}
 
 /// A way to sign, by its name in JSON web tokens.
 struct Method {
@@ -77,7 +103,7 @@ pub(super) struct Keys {
     /// How, as tokens name it.
     pub method: &'static str,
     signer: Signer,
-    checker: Option<UnparsedPublicKey<Vec<u8>>>,
+    verifier: Option<UnparsedPublicKey<Vec<u8>>>,
 }
 
 enum Signer {
@@ -95,24 +121,21 @@ impl Keys {
         method: &str,
         private: Option<&Path>,
         public: Option<&Path>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, KeyError> {
         let Some(Method { name, kind }) = METHODS.iter().find(|known| known.name == method) else {
             let names: Vec<_> = METHODS.iter().map(|known| known.name).collect();
-            return Err(format!(
-                "unknown token signing method `{method}`; supported methods: {}",
-                names.join(", ")
-            ));
+            return Err(KeyError::UnknownMethod { method: method.to_owned(), supported: names });
         };
         let read = |path: &Path| {
-            std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
+            std::fs::read(path).map_err(|source| KeyError::Unreadable { path: path.into(), source })
         };
         let (signer, own, check): (_, Option<Vec<u8>>, &'static dyn VerificationAlgorithm) =
             match (kind, private) {
                 (Kind::Hmac(algorithm), Some(path)) => {
                     let key = hmac::Key::new(*algorithm, &read(path)?);
-                    return Ok(Keys { method: name, signer: Signer::Hmac(key), checker: None });
+                    return Ok(Keys { method: name, signer: Signer::Hmac(key), verifier: None });
                 }
-                (Kind::Hmac(_), None) => return Err(format!("{name} requires a private key")),
+                (Kind::Hmac(_), None) => return Err(KeyError::NoPrivateKey { method: name }),
                 (Kind::Rsa(encoding, check), Some(path)) => {
                     let pair = rsa_pair(path, &read(path)?)?;
                     let own = pair.public_key().as_ref().to_vec();
@@ -126,7 +149,7 @@ impl Keys {
                 (Kind::Ed25519, Some(path)) => {
                     let (_, der) = section(path, &read(path)?)?;
                     let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der)
-                        .map_err(|error| no_key(path, &error))?;
+                        .map_err(|error| invalid_key(path, &error))?;
                     let own = pair.public_key().as_ref().to_vec();
                     (Signer::Ed25519(pair), Some(own), &signature::ED25519)
                 }
@@ -139,85 +162,81 @@ impl Keys {
         };
         let public = match (own, given) {
             (Some(own), Some(given)) if own != given => {
-                return Err("the private key does not match the public key".to_owned());
+                return Err(KeyError::Mismatch);
             }
             (Some(key), _) | (None, Some(key)) => key,
-            (None, None) => return Err(format!("{name} requires a private key or a public key")),
+            (None, None) => return Err(KeyError::NoKey { method: name }),
         };
-        let checker = Some(UnparsedPublicKey::new(check, public));
-        Ok(Keys { method: name, signer, checker })
+        let verifier = Some(UnparsedPublicKey::new(check, public));
+        Ok(Keys { method: name, signer, verifier })
     }
 
     /// The signature; `None` without a private key.
-    pub(super) fn sign(&self, said: &[u8]) -> Option<Vec<u8>> {
-        let dice = SystemRandom::new();
+    pub(super) fn sign(&self, payload: &[u8]) -> Option<Vec<u8>> {
+        let rng = SystemRandom::new();
         match &self.signer {
-            Signer::Hmac(key) => Some(hmac::sign(key, said).as_ref().to_vec()),
+            Signer::Hmac(key) => Some(hmac::sign(key, payload).as_ref().to_vec()),
             Signer::Rsa(pair, encoding) => {
                 let mut signature = vec![0; pair.public().modulus_len()];
-                pair.sign(*encoding, &dice, said, &mut signature).ok()?;
+                pair.sign(*encoding, &rng, payload, &mut signature).ok()?;
                 Some(signature)
             }
-            Signer::Ecdsa(pair) => Some(pair.sign(&dice, said).ok()?.as_ref().to_vec()),
-            Signer::Ed25519(pair) => Some(pair.sign(said).as_ref().to_vec()),
+            Signer::Ecdsa(pair) => Some(pair.sign(&rng, payload).ok()?.as_ref().to_vec()),
+            Signer::Ed25519(pair) => Some(pair.sign(payload).as_ref().to_vec()),
             Signer::None => None,
         }
     }
 
     /// Whether this key has signed that.
-    pub(super) fn verify(&self, said: &[u8], signature: &[u8]) -> bool {
-        match (&self.signer, &self.checker) {
-            (Signer::Hmac(key), _) => hmac::verify(key, said, signature).is_ok(),
-            (_, Some(checker)) => checker.verify(said, signature).is_ok(),
+    pub(super) fn verify(&self, payload: &[u8], signature: &[u8]) -> bool {
+        match (&self.signer, &self.verifier) {
+            (Signer::Hmac(key), _) => hmac::verify(key, payload, signature).is_ok(),
+            (_, Some(verifier)) => verifier.verify(payload, signature).is_ok(),
             (_, None) => false,
         }
     }
 }
 
-fn rsa_pair(path: &Path, file: &[u8]) -> Result<RsaKeyPair, String> {
+fn rsa_pair(path: &Path, file: &[u8]) -> Result<RsaKeyPair, KeyError> {
     let pair = match section(path, file)? {
         (SectionKind::RsaPrivateKey, der) => RsaKeyPair::from_der(&der),
         (_, der) => RsaKeyPair::from_pkcs8(&der),
     };
-    pair.map_err(|error| no_key(path, &error))
+    pair.map_err(|error| invalid_key(path, &error))
 }
 
 fn ecdsa_pair(
     algorithm: &'static EcdsaSigningAlgorithm,
     path: &Path,
     file: &[u8],
-) -> Result<EcdsaKeyPair, String> {
-    let dice = SystemRandom::new();
+) -> Result<EcdsaKeyPair, KeyError> {
+    let rng = SystemRandom::new();
     let pair = match section(path, file)? {
         (SectionKind::EcPrivateKey, _) => {
-            let name = path.display();
-            return Err(format!(
-                "{name} is an EC key in SEC1 format; convert it to PKCS#8 with: openssl pkcs8 \
-                 -topk8 -nocrypt -in {name}"
-            ));
+            return Err(KeyError::Sec1 { path: path.into() });
         }
-        (_, der) => EcdsaKeyPair::from_pkcs8(algorithm, &der, &dice),
+        (_, der) => EcdsaKeyPair::from_pkcs8(algorithm, &der, &rng),
     };
-    pair.map_err(|error| no_key(path, &error))
+    pair.map_err(|error| invalid_key(path, &error))
 }
 
 /// From a public key or a certificate: the bits that are the key itself.
-fn public_key(path: &Path, file: &[u8]) -> Result<Vec<u8>, String> {
+fn public_key(path: &Path, file: &[u8]) -> Result<Vec<u8>, KeyError> {
     let (kind, der) = section(path, file)?;
     let key = match kind {
         SectionKind::Certificate => key_in_certificate(&der),
         _ => key_bits(&der),
     };
-    key.ok_or_else(|| format!("{}: no public key found in the file", path.display()))
+    key.ok_or_else(|| KeyError::NoPublicKey { path: path.into() })
 }
 
-fn section(path: &Path, file: &[u8]) -> Result<(SectionKind, Vec<u8>), String> {
+fn section(path: &Path, file: &[u8]) -> Result<(SectionKind, Vec<u8>), KeyError> {
     <(SectionKind, Vec<u8>)>::from_pem_slice(file)
-        .map_err(|error| format!("{} is not a valid PEM file: {error}", path.display()))
+        .map_err(|reason| KeyError::InvalidPem { path: path.into(), reason })
 }
 
-fn no_key(path: &Path, error: &ring::error::KeyRejected) -> String {
-    format!("{}: not a valid private key for this signing method: {error}", path.display())
+fn invalid_key(path: &Path, error: &ring::error::KeyRejected) -> KeyError {
+    KeyError::InvalidKey { path: path.into(), reason: *error }
 }
 
 fn key_in_certificate(certificate: &[u8]) -> Option<Vec<u8>> {

@@ -1,5 +1,5 @@
-//! Users who send name and password with every request, as browsers do (HTTP's `Basic`). A password that was
-//! right is remembered for a while: to compare it takes longer than many requests.
+//! Authenticates requests that carry a name and password (HTTP `Basic`). Correct passwords are cached for
+//! a while, because verifying one takes longer than many requests.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 
 use super::Passwords;
 
-/// Finds out who asks. Cheap to clone.
+/// Authenticates requests, with a cache of verified passwords. Cheap to clone.
 #[derive(Clone)]
 pub struct Logins {
     passwords: Arc<Passwords>,
@@ -28,6 +28,7 @@ pub struct Logins {
 type Login = Arc<OnceCell<(Result<Identity, RequestError>, Instant)>>;
 
 impl Logins {
+    /// Starts with an empty cache.
     pub fn new(passwords: Arc<Passwords>) -> Self {
         Logins { passwords, known: Arc::default() }
     }
@@ -38,7 +39,7 @@ impl Logins {
         extensions: &Extensions,
         written: Option<(String, String)>,
     ) -> Result<Identity, RequestError> {
-        // The gate notes a sender wherever users are asked for.
+        // A sender is always attached if authentication is enabled.
         let Some(Sender(who)) = extensions.get().cloned() else { return Ok(Identity::Nobody) };
         match (who, written) {
             (Ok(Identity::Nobody), Some((name, password))) => self.log_in(name, password).await,
@@ -46,15 +47,15 @@ impl Logins {
         }
     }
 
-    /// Who knows this password.
+    /// Verifies the password, and returns the identity of its user.
     pub async fn log_in(&self, name: String, password: String) -> Result<Identity, RequestError> {
         let written = format!("{}:{name}{password}", name.len());
         let hash = digest::digest(&digest::SHA256, written.as_bytes());
         let hash: [u8; 32] = hash.as_ref().try_into().unwrap_or_default();
         let login = {
             let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-            if !known.get(&hash).is_some_and(|login| self.holds(login)) {
-                known.retain(|_, login| self.holds(login));
+            if !known.get(&hash).is_some_and(|login| self.is_reusable(login)) {
+                known.retain(|_, login| self.is_reusable(login));
             }
             known.entry(hash).or_default().clone()
         };
@@ -63,9 +64,9 @@ impl Logins {
     }
 
     /// Whether it was right a short while ago, or is being compared.
-    fn holds(&self, login: &Login) -> bool {
+    fn is_reusable(&self, login: &Login) -> bool {
         match login.get() {
-            Some((Ok(who), since)) => since.elapsed() < REMEMBERED && self.passwords.is_recent(who),
+            Some((Ok(who), since)) => since.elapsed() < CACHE_TTL && self.passwords.is_recent(who),
             Some((Err(_), _)) => false,
             None => Arc::strong_count(login) > 1,
         }
@@ -81,4 +82,4 @@ pub fn basic(headers: &HeaderMap) -> Option<(String, String)> {
 }
 
 /// Then the password is compared again.
-const REMEMBERED: Duration = Duration::from_secs(300);
+const CACHE_TTL: Duration = Duration::from_secs(300);

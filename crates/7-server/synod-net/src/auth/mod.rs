@@ -1,20 +1,21 @@
-//! Who is asking: tokens, passwords and certificates become the one [`Identity`](synod_node::Identity) that
-//! the node knows. What that one may do is decided there.
+//! Authentication: turns tokens, passwords and certificates into an [`Identity`](synod_node::Identity).
+//! The node decides what that identity may do.
 //!
-//! `authenticator.rs` stands in front of every route of the client port, `tokens.rs` signs and reads tokens, `jwt.rs`
-//! those of an operator's own keys, `passwords.rs` hashes and compares where it holds up nothing else.
+//! `authenticator.rs` runs before every route. `tokens.rs` and `jwt.rs` sign and verify tokens, with the
+//! cluster's secret or the operator's keys. `passwords.rs` hashes on blocking threads.
 
 mod authenticator;
 mod jwt;
 mod keys;
-mod known;
 pub mod logins;
 pub mod pages;
 mod passwords;
+mod snapshot;
 mod tokens;
 
-pub use authenticator::{Authenticator, Early};
+pub use authenticator::{Authenticator, RevisionAhead};
 pub use jwt::{JwtOptions, Signer};
-pub use known::{AuthSnapshot, User};
+pub use keys::KeyError;
 pub use pages::Guard;
-pub use passwords::{Passwords, at_once as passwords_at_once};
+pub use passwords::{Passwords, max_concurrent_hashes};
+pub use snapshot::{AuthSnapshot, User};

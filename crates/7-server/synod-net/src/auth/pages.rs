@@ -1,5 +1,5 @@
-//! Pages for people: where users are asked for, a browser asks for name and password (HTTP's `Basic`), and
-//! shows what that user may read.
+//! Access control for web pages. If authentication is enabled, the browser is challenged for a name and
+//! password (HTTP `Basic`), and the user must have the page's permission.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use synod_state::auth::{AuthQuestion, AuthRefusal, Permission};
 use super::Passwords;
 use super::logins::{Logins, basic};
 
-/// Lets through who may do this.
+/// Middleware that requires one permission.
 pub struct Guard {
     node: NodeHandle,
     logins: Logins,
@@ -31,23 +31,23 @@ impl Guard {
         Arc::new(Guard { node, logins: Logins::new(passwords), needs })
     }
 
-    /// These pages behind it.
+    /// Puts the pages behind this guard.
     pub fn before(self: Arc<Self>, pages: Router) -> Router {
         pages.layer(from_fn_with_state(self, admit))
     }
 
     async fn check(&self, request: &Parts) -> Result<(), RequestError> {
-        // The gate notes a sender wherever users are asked for.
+        // A sender is always attached if authentication is enabled.
         if request.extensions.get::<Sender>().is_none() {
             return Ok(());
         }
         let who = self.logins.who(&request.extensions, basic(&request.headers)).await?;
-        demand(&self.node.on_behalf_of(who), self.needs.clone()).await
+        authorize(&self.node.on_behalf_of(who), self.needs.clone()).await
     }
 }
 
-/// Refuses unless the one on whose behalf the node is asked may do this. It takes no leader.
-pub async fn demand(node: &NodeHandle, needs: Permission) -> Result<(), RequestError> {
+/// Fails unless the user behind `node` has the permission. This needs no leader.
+pub async fn authorize(node: &NodeHandle, needs: Permission) -> Result<(), RequestError> {
     node.request(synod_node::Request::AskAuth(AuthQuestion::IsPermitted(needs))).await.map(drop)
 }
 

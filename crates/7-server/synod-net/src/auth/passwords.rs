@@ -1,5 +1,5 @@
-//! Passwords: hashed slowly, on threads that hold up nothing else, and by half of the processors at most, so
-//! that whoever tries many does not take them from the node.
+//! Hashes and verifies passwords on blocking threads. At most half of the cores are used, so that a flood
+//! of login attempts cannot starve the node.
 
 use std::sync::Arc;
 
@@ -14,40 +14,46 @@ use tokio::sync::Semaphore;
 
 use super::Authenticator;
 
-/// Hashes and compares.
+/// Hashes and verifies passwords.
 pub struct Passwords {
     node: NodeHandle,
     authenticator: Arc<Authenticator>,
     /// bcrypt's: each one more takes twice the time.
     cost: u32,
-    at_work: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Passwords {
     /// Whether users are switched on.
-    pub fn are_asked_for(&self) -> bool {
+    pub fn is_auth_enabled(&self) -> bool {
         self.authenticator.is_enabled()
     }
 
     /// Whether no user or role has changed since this one proved who it is.
     pub fn is_recent(&self, who: &Identity) -> bool {
-        matches!(who, Identity::User { proved_at, .. } if *proved_at >= self.authenticator.revision())
+        let revision = self.authenticator.revision();
+        matches!(who, Identity::User { proved_at, .. } if *proved_at >= revision)
     }
 
     /// For the users of this node.
     pub fn new(node: NodeHandle, authenticator: Arc<Authenticator>, cost: u32) -> Self {
-        Passwords { node, authenticator, cost, at_work: Arc::new(Semaphore::new(at_once())) }
+        Passwords {
+            node,
+            authenticator,
+            cost,
+            permits: Arc::new(Semaphore::new(max_concurrent_hashes())),
+        }
     }
 
     async fn work<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T, bcrypt::BcryptError> + Send + 'static,
     ) -> Result<T, RequestError> {
-        let place = self.at_work.clone().acquire_owned().await;
-        let place = place.map_err(|_| RequestError::Stopped)?;
+        let permit = self.permits.clone().acquire_owned().await;
+        let permit = permit.map_err(|_| RequestError::Stopped)?;
         let done = tokio::task::spawn_blocking(move || {
             let done = work();
-            drop(place);
+            drop(permit);
             done
         });
         match done.await {
@@ -65,8 +71,8 @@ impl Passwords {
 impl Credentials for Passwords {
     fn new_token_key(&self) -> Result<TokenKey, Rejection> {
         let mut key = vec![0; TOKEN_KEY_BYTES];
-        let dice = ring::rand::SystemRandom::new();
-        ring::rand::SecureRandom::fill(&dice, &mut key).map_err(|_| RequestError::Overloaded)?;
+        let rng = ring::rand::SystemRandom::new();
+        ring::rand::SecureRandom::fill(&rng, &mut key).map_err(|_| RequestError::Overloaded)?;
         Ok(TokenKey(key.into()))
     }
 
@@ -86,7 +92,7 @@ impl Credentials for Passwords {
         }
         match who {
             Identity::User { name, proved_at } => {
-                self.authenticator.give(name.to_string(), proved_at).ok_or(CANNOT_SIGN)
+                self.authenticator.issue_token(name.to_string(), proved_at).ok_or(CANNOT_SIGN)
             }
             _ => Err(Rejection::UnexpectedAnswer),
         }
@@ -94,7 +100,7 @@ impl Credentials for Passwords {
 }
 
 impl Passwords {
-    /// Who knows this password.
+    /// Verifies the password, and returns the identity of its user.
     pub(super) async fn check(
         &self,
         name: String,
@@ -131,7 +137,7 @@ impl Passwords {
 }
 
 /// How many passwords are worked on at a time.
-pub fn at_once() -> usize {
+pub fn max_concurrent_hashes() -> usize {
     std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2))
 }
 

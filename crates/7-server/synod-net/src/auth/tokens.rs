@@ -1,5 +1,5 @@
-//! Tokens: a name, the revision of users at which it was proved, and when, signed with the cluster's secret.
-//! Every node can read those of every other, so giving one writes nothing.
+//! Tokens signed with the cluster's secret. They hold the user name, the auth revision and the time of
+//! issue. Every node can verify them, so issuing one needs no write.
 
 use ring::hmac;
 use synod_state::auth::{AuthRevision, TokenKey};
@@ -12,26 +12,26 @@ pub(super) struct Claims {
     /// As of which revision of users.
     pub proved_at: AuthRevision,
     /// When it was given, in seconds since 1970.
-    pub given_at: u64,
+    pub issued_at: u64,
 }
 
 /// `REVISION.SECONDS.NAME.SIGNATURE`, all in hexadecimal.
 pub(super) fn sign(key: &TokenKey, claims: &Claims) -> String {
-    let Claims { name, proved_at, given_at } = claims;
-    let said = format!("{:x}.{given_at:x}.{}", proved_at.0, hex(name.as_bytes()));
-    let signature = hmac::sign(&hmac_key(key), said.as_bytes());
-    format!("{said}.{}", hex(signature.as_ref()))
+    let Claims { name, proved_at, issued_at } = claims;
+    let payload = format!("{:x}.{issued_at:x}.{}", proved_at.0, hex(name.as_bytes()));
+    let signature = hmac::sign(&hmac_key(key), payload.as_bytes());
+    format!("{payload}.{}", hex(signature.as_ref()))
 }
 
 /// What a token says, if the secret has signed it.
 pub(super) fn read(key: &TokenKey, token: &str) -> Option<Claims> {
-    let (said, signature) = token.rsplit_once('.')?;
-    hmac::verify(&hmac_key(key), said.as_bytes(), &unhex(signature)?).ok()?;
-    let mut parts = said.split('.');
+    let (payload, signature) = token.rsplit_once('.')?;
+    hmac::verify(&hmac_key(key), payload.as_bytes(), &unhex(signature)?).ok()?;
+    let mut parts = payload.split('.');
     let mut number = || u64::from_str_radix(parts.next()?, 16).ok();
-    let (proved_at, given_at) = (AuthRevision(number()?), number()?);
+    let (proved_at, issued_at) = (AuthRevision(number()?), number()?);
     let name = String::from_utf8(unhex(parts.next()?)?).ok()?;
-    Some(Claims { name, proved_at, given_at })
+    Some(Claims { name, proved_at, issued_at })
 }
 
 /// The revision that a token names, whoever has signed it.
@@ -67,7 +67,7 @@ mod tests {
         let claims = Claims {
             name: "ann ü.".to_owned(),
             proved_at: AuthRevision(17),
-            given_at: 1_700_000_000,
+            issued_at: 1_700_000_000,
         };
         let token = sign(&key, &claims);
         assert_eq!(read(&key, &token), Some(claims));

@@ -1,4 +1,4 @@
-//! Markup that is safe by the way it is made: tags come from literals of ours, all else is escaped.
+//! HTML that is safe by construction: tags come from string literals, and everything else is escaped.
 
 use std::borrow::Cow;
 use std::fmt::{Arguments, Display};
@@ -31,10 +31,12 @@ impl Html {
         if holds { self } else { Html::default() }
     }
 
+    /// The markup, which is safe to send as it is.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
+    /// Whether it renders nothing.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

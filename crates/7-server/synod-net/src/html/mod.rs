@@ -1,4 +1,4 @@
-//! What all pages for people share: how text becomes markup, the menu, and the look.
+//! What all web pages share: escaping, the menu and the style sheet.
 
 mod markup;
 mod section;

@@ -1,5 +1,5 @@
-//! What holds for every call of gRPC, whatever it calls: it may have a deadline (`grpc-timeout`), and need a
-//! leader. Requests that are no calls go to the routes as they are.
+//! Dispatches the requests of one connection. A gRPC call may have a deadline (`grpc-timeout`) and may
+//! require a leader; other requests go straight to the routes.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -22,15 +22,15 @@ use tower::Service as _;
 
 use super::PortOptions;
 use super::needs_leader::NeedsLeader;
-use crate::auth::{Authenticator, Early};
+use crate::auth::{Authenticator, RevisionAhead};
 
 /// Where a request comes from. Noted in PUTs alone: it costs an allocation, and no others need it.
 #[derive(Clone, Copy, Debug)]
-pub struct Caller(pub IpAddr);
+pub struct ClientIp(pub IpAddr);
 
 /// Noted in a request that came within TLS and is no call of gRPC.
 #[derive(Clone, Copy)]
-pub struct WithinTls;
+pub struct OverTls;
 
 /// Answers the most frequent calls as the routes would, with less work.
 pub trait Bypass: std::fmt::Debug + Send + Sync {
@@ -47,26 +47,36 @@ pub(super) struct Calls {
     needs_leader: Option<NeedsLeader>,
     /// Who the client is by its certificate; every request tells its route.
     common_name: Option<CommonName>,
-    caller: Caller,
+    caller: ClientIp,
     is_tls: bool,
-    spoken: Arc<AtomicBool>,
+    has_request: Arc<AtomicBool>,
 }
 
 pub(super) type Answer = Result<Response, Infallible>;
+/// A response that is computed when it is polled.
 pub type BoxedAnswer = Pin<Box<dyn Future<Output = Answer> + Send>>;
 
 impl Calls {
-    /// For a new connection; `spoken` turns true with its first request.
+    /// For a new connection; `has_request` turns true with its first request.
     pub(super) fn new(
         routes: Router,
         options: &PortOptions,
         common_name: Option<CommonName>,
-        caller: Caller,
+        caller: ClientIp,
         is_tls: bool,
-        spoken: Arc<AtomicBool>,
+        has_request: Arc<AtomicBool>,
     ) -> Self {
         let PortOptions { bypass, authenticator, needs_leader, .. } = options.clone();
-        Calls { routes, bypass, authenticator, needs_leader, common_name, caller, is_tls, spoken }
+        Calls {
+            routes,
+            bypass,
+            authenticator,
+            needs_leader,
+            common_name,
+            caller,
+            is_tls,
+            has_request,
+        }
     }
 }
 
@@ -74,7 +84,10 @@ impl Calls {
     /// Has it noted who sends a request. A revision: that must be reached before.
     fn admit(&self, request: &mut Request<Incoming>) -> Option<(Arc<Authenticator>, AuthRevision)> {
         let authenticator = self.authenticator.as_ref()?;
-        authenticator.admit(request).err().map(|Early(revision)| (authenticator.clone(), revision))
+        authenticator
+            .admit(request)
+            .err()
+            .map(|RevisionAhead(revision)| (authenticator.clone(), revision))
     }
 }
 
@@ -85,7 +98,7 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
     type Future = BoxedAnswer;
 
     fn call(&self, mut request: Request<Incoming>) -> Self::Future {
-        self.spoken.store(true, Ordering::Relaxed);
+        self.has_request.store(true, Ordering::Relaxed);
         if let Some(name) = &self.common_name {
             request.extensions_mut().insert(name.clone());
         }
@@ -93,12 +106,12 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
             request.extensions_mut().insert(self.caller);
         }
         let headers = request.headers();
-        let (patience, leader) = if is_grpc(headers) {
-            let leader = self.needs_leader.as_ref().filter(|_| NeedsLeader::is_asked(headers));
+        let (timeout, leader) = if is_grpc(headers) {
+            let leader = self.needs_leader.as_ref().filter(|_| NeedsLeader::is_required(headers));
             (headers.get("grpc-timeout").and_then(grpc_timeout), leader.cloned())
         } else {
             if self.is_tls {
-                request.extensions_mut().insert(WithinTls);
+                request.extensions_mut().insert(OverTls);
             }
             (None, None)
         };
@@ -107,7 +120,7 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
         {
             let mut routes = self.routes.clone();
             Box::pin(async move {
-                authenticator.reach(revision, &mut request).await;
+                authenticator.wait_for_revision(revision, &mut request).await;
                 routes.call(request).await
             })
         } else if let (Some(bypass), Some(call)) = (&self.bypass, FastCall::of(&request)) {
@@ -115,19 +128,21 @@ impl hyper::service::Service<Request<Incoming>> for Calls {
         } else {
             Box::pin(self.routes.clone().call(request))
         };
-        match (patience, leader) {
+        match (timeout, leader) {
             (None, None) => answer,
-            (Some(patience), None) => Box::pin(in_time(patience, answer)),
+            (Some(timeout), None) => Box::pin(with_deadline(timeout, answer)),
             (None, Some(leader)) => Box::pin(leader.answer(answer)),
-            (Some(patience), Some(leader)) => Box::pin(in_time(patience, leader.answer(answer))),
+            (Some(timeout), Some(leader)) => {
+                Box::pin(with_deadline(timeout, leader.answer(answer)))
+            }
         }
     }
 }
 
 /// The answer, or gRPC's word for one that came too late. A stream is in time once it has begun; its
 /// client ends it.
-async fn in_time(patience: Duration, answer: impl Future<Output = Answer>) -> Answer {
-    match tokio::time::timeout(patience, answer).await {
+async fn with_deadline(timeout: Duration, answer: impl Future<Output = Answer>) -> Answer {
+    match tokio::time::timeout(timeout, answer).await {
         Ok(answer) => answer,
         Err(_) => Ok(Status::deadline_exceeded("context deadline exceeded").into_http()),
     }
@@ -155,7 +170,7 @@ mod tests {
 
     #[tokio::test(flavor = "current_thread")]
     async fn an_answer_that_takes_longer_than_the_client_waits_is_deadline_exceeded() {
-        let answer = in_time(Duration::from_millis(1), std::future::pending()).await;
+        let answer = with_deadline(Duration::from_millis(1), std::future::pending()).await;
         assert_eq!(answer.unwrap().headers().get("grpc-status").unwrap(), "4");
     }
 }

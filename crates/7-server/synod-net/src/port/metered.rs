@@ -10,9 +10,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// Bytes on clients' connections, with all that is around their calls.
 #[derive(Clone, Debug, Default)]
 pub struct ClientBytes {
-    /// From clients.
     pub received: Counter,
-    /// To clients.
     pub sent: Counter,
 }
 

@@ -1,10 +1,8 @@
-//! The client port: gRPC and plain HTTP on one socket, put together by one router.
+//! Serves gRPC and plain HTTP on one socket, for nodes and dedicated workers.
 //!
-//! HTTP/2 (with prior knowledge, as gRPC does) and HTTP/1.1 are told apart by a connection's first
-//! bytes. What is behind a path is the business of the faces whose routes are served here; what holds for
-//! every call of gRPC is in `calls.rs`. Every wait for a client has a limit: for its first words, for a
-//! request's headers, for an answer to a ping. Clients of gRPC connect ahead and ask later: with HTTP/2's
-//! preface they have spoken. Workers without a node have such a port, too.
+//! The first bytes of a connection distinguish HTTP/2 (with prior knowledge, as in gRPC) from HTTP/1.1.
+//! There are timeouts for the first request, for request headers and for ping responses. gRPC clients
+//! connect long before their first call, so the HTTP/2 preface counts as a first request.
 
 mod authority;
 mod calls;
@@ -28,9 +26,9 @@ use crate::accept::{AcceptError, accept};
 use crate::auth::Authenticator;
 use crate::log_limit::LogLimit;
 use crate::tls::{Acceptor, Stream};
-use authority::Mended;
+use authority::AuthorityRewriter;
 use calls::Calls;
-pub use calls::{BoxedAnswer, Bypass, Caller, WithinTls};
+pub use calls::{BoxedAnswer, Bypass, ClientIp, OverTls};
 pub use metered::ClientBytes;
 use metered::Metered;
 pub use needs_leader::NeedsLeader;
@@ -38,11 +36,11 @@ pub use needs_leader::NeedsLeader;
 /// How a port treats its clients.
 #[derive(Clone, Debug)]
 pub struct PortOptions {
-    /// For people who read the log.
+    /// Prefixes log messages.
     pub name: &'static str,
     /// Connections open at once; one more is closed at once.
     pub max_connections: usize,
-    /// Who connects speaks within this time, or is disconnected.
+    /// A client that sends no request within this time is disconnected.
     pub first_request_timeout: Duration,
     /// Comes before the routes.
     pub bypass: Option<Arc<dyn Bypass>>,
@@ -50,7 +48,6 @@ pub struct PortOptions {
     pub authenticator: Option<Arc<Authenticator>>,
     /// For calls that are worth something only where there is a leader; `None`: nothing here is called.
     pub needs_leader: Option<NeedsLeader>,
-    /// Connections now.
     pub connections: Gauge,
     /// Connections turned away because there were too many.
     pub connections_refused: Counter,
@@ -69,7 +66,7 @@ struct Shared {
     options: PortOptions,
     http: auto::Builder<TokioExecutor>,
     slots: Arc<Semaphore>,
-    complaints: Mutex<LogLimit>,
+    log_limit: Mutex<LogLimit>,
     stop: watch::Receiver<bool>,
 }
 
@@ -79,12 +76,12 @@ impl ClientPort {
         let slots = Arc::new(Semaphore::new(options.max_connections.min(Semaphore::MAX_PERMITS)));
         // All handlers get their state now, and not with each request.
         let routes = routes.with_state(());
-        let (http, complaints) = (http_settings(), Mutex::new(LogLimit::new()));
-        ClientPort { shared: Arc::new(Shared { routes, options, http, slots, complaints, stop }) }
+        let (http, log_limit) = (http_settings(), Mutex::new(LogLimit::new()));
+        ClientPort { shared: Arc::new(Shared { routes, options, http, slots, log_limit, stop }) }
     }
 
     /// Accepts until the server stops, and returns when the answers under way have left, or their time is
-    /// over. If somebody greets the clients they speak TLS.
+    /// over. With an acceptor, clients must use TLS.
     pub async fn run(self, socket: TcpListener, acceptor: Option<Acceptor>) {
         let shared = self.shared;
         let mut stop = shared.stop.clone();
@@ -101,7 +98,7 @@ impl ClientPort {
             let (shared, acceptor) = (shared.clone(), acceptor.clone());
             async move {
                 shared.options.connections.inc();
-                shared.greet_and_serve(stream, acceptor).await;
+                shared.handshake_and_serve(stream, acceptor).await;
                 shared.options.connections.dec();
             }
         };
@@ -110,12 +107,12 @@ impl ClientPort {
 }
 
 impl Shared {
-    async fn greet_and_serve(&self, stream: TcpStream, acceptor: Option<Acceptor>) {
+    async fn handshake_and_serve(&self, stream: TcpStream, acceptor: Option<Acceptor>) {
         let Ok(from) = stream.set_nodelay(true).and_then(|()| stream.peer_addr()) else {
             // It is gone already.
             return;
         };
-        let caller = Caller(from.ip().to_canonical());
+        let caller = ClientIp(from.ip().to_canonical());
         let Some(acceptor) = acceptor else {
             return self.serve(Stream::Plain(stream), None, caller).await;
         };
@@ -123,32 +120,33 @@ impl Shared {
         match Box::pin(acceptor.accept(stream)).await {
             Ok(client) => self.serve(client.stream, client.common_name, caller).await,
             Err(error) if error.should_log() => {
-                self.complain(&format!("{from} is not served: {error}"));
+                self.log_warning(&format!("{from} is not served: {error}"));
             }
             Err(_) => {}
         }
     }
 
-    fn complain(&self, what: &str) {
-        let passed = self.complaints.lock().unwrap_or_else(PoisonError::into_inner).pass();
+    fn log_warning(&self, what: &str) {
+        let passed = self.log_limit.lock().unwrap_or_else(PoisonError::into_inner).pass();
         if let Some(suppressed) = passed {
             tracing::warn!(suppressed, "{}: {what}", self.options.name);
         }
     }
 
-    async fn serve(&self, stream: Stream, common_name: Option<CommonName>, caller: Caller) {
-        let spoken = Arc::new(AtomicBool::new(false));
+    async fn serve(&self, stream: Stream, common_name: Option<CommonName>, caller: ClientIp) {
+        let has_request = Arc::new(AtomicBool::new(false));
         let routes = self.routes.clone();
         let is_tls = matches!(stream, Stream::Tls(_));
-        let calls = Calls::new(routes, &self.options, common_name, caller, is_tls, spoken.clone());
-        let stream = Mended::new(stream, spoken.clone());
+        let calls =
+            Calls::new(routes, &self.options, common_name, caller, is_tls, has_request.clone());
+        let stream = AuthorityRewriter::new(stream, has_request.clone());
         let stream = Metered::new(stream, self.options.bytes.clone());
         let connection = self.http.serve_connection(TokioIo::new(stream), calls);
         tokio::pin!(connection);
         let mut stop = self.stop.clone();
         let silent = async {
             tokio::time::sleep(self.options.first_request_timeout).await;
-            if spoken.load(Ordering::Relaxed) {
+            if has_request.load(Ordering::Relaxed) {
                 std::future::pending().await
             }
         };
@@ -159,7 +157,7 @@ impl Shared {
             _ = stop.wait_for(|stop| *stop) => {}
         }
         connection.as_mut().graceful_shutdown();
-        drop(tokio::time::timeout(GOODBYE_TIMEOUT, connection).await);
+        drop(tokio::time::timeout(CLOSE_TIMEOUT, connection).await);
     }
 }
 
@@ -191,7 +189,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(30);
 /// And answers within this time.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// A connection that is closed from here may take this long to end, and its requests under way with it.
-const GOODBYE_TIMEOUT: Duration = Duration::from_millis(500);
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// One request of the largest size without a window update.
 const STREAM_WINDOW_BYTES: u32 = 2 * 1024 * 1024;
 /// All requests of one connection that were not read yet.

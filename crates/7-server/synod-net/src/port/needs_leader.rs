@@ -1,9 +1,8 @@
-//! Calls that are worth something only where there is a leader: their metadata says `hasleader: true`.
+//! gRPC calls that require a leader, by the metadata `hasleader: true`.
 //!
-//! As in etcd such a call is refused at once on a node without one, and an open stream ends when there has
-//! been none for three election timeouts: its client would hear nothing, and can go to another member.
-//! Lock and Campaign, which wait for others without being streams, go on waiting: their place in the line is
-//! worth keeping.
+//! As in etcd, a node without a leader rejects such a call at once, and ends an open stream after three
+//! election timeouts so that the client can move to another member. Lock and Campaign are not streams and
+//! keep waiting, which preserves their position in the queue.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -25,17 +24,17 @@ use super::calls::Answer;
 #[derive(Clone, Debug)]
 pub struct NeedsLeader {
     has_leader: watch::Receiver<bool>,
-    patience: Duration,
+    grace_period: Duration,
 }
 
 impl NeedsLeader {
     /// `has_leader` follows the node; `election_timeout` is the shortest one.
     pub fn new(has_leader: watch::Receiver<bool>, election_timeout: Duration) -> Self {
-        NeedsLeader { has_leader, patience: election_timeout * ELECTIONS_WITHOUT_LEADER }
+        NeedsLeader { has_leader, grace_period: election_timeout * ELECTIONS_WITHOUT_LEADER }
     }
 
     /// Whether a call with these headers asks for it.
-    pub(super) fn is_asked(headers: &HeaderMap) -> bool {
+    pub(super) fn is_required(headers: &HeaderMap) -> bool {
         headers.get("hasleader").is_some_and(|value| value == "true")
     }
 
@@ -46,7 +45,7 @@ impl NeedsLeader {
         }
         let answer = answer.await?;
         let lost: Lost = Box::pin(self.lost());
-        Ok(answer.map(|body| Body::new(WhileLed { body, lost: Some(lost) })))
+        Ok(answer.map(|body| Body::new(LeaderBoundBody { body, lost: Some(lost) })))
     }
 
     /// Returns when there has been no leader for too long.
@@ -56,7 +55,7 @@ impl NeedsLeader {
                 break;
             }
             let back = self.has_leader.wait_for(|has| *has);
-            match tokio::time::timeout(self.patience, back).await {
+            match tokio::time::timeout(self.grace_period, back).await {
                 Err(_) => return,
                 Ok(Err(_)) => break,
                 Ok(Ok(_)) => {}
@@ -70,13 +69,13 @@ impl NeedsLeader {
 type Lost = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The body of an answer, which ends early if the leader is lost while there is nothing to send.
-struct WhileLed {
+struct LeaderBoundBody {
     body: Body,
     /// Until it has ended.
     lost: Option<Lost>,
 }
 
-impl HttpBody for WhileLed {
+impl HttpBody for LeaderBoundBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -96,8 +95,8 @@ impl HttpBody for WhileLed {
         // What served the stream ends now, and not when the client has read this.
         this.body = Body::empty();
         let mut trailers = HeaderMap::new();
-        let told = no_leader().add_header(&mut trailers).map_err(axum::Error::new);
-        Poll::Ready(Some(told.map(|()| Frame::trailers(trailers))))
+        let status = no_leader().add_header(&mut trailers).map_err(axum::Error::new);
+        Poll::Ready(Some(status.map(|()| Frame::trailers(trailers))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -130,7 +129,7 @@ mod tests {
         NeedsLeader::new(has_leader.subscribe(), ELECTION)
     }
 
-    fn told(answer: Response<Body>) -> Option<String> {
+    fn status(answer: Response<Body>) -> Option<String> {
         let status = Status::from_header_map(answer.headers())?;
         Some(format!("{:?}: {}", status.code(), status.message()))
     }
@@ -140,7 +139,7 @@ mod tests {
         let has_leader = watch::Sender::new(false);
         let never = std::future::pending();
         let refused = streams(&has_leader).answer(never).await.unwrap();
-        assert_eq!(told(refused).as_deref(), Some("Unavailable: etcdserver: no leader"));
+        assert_eq!(status(refused).as_deref(), Some("Unavailable: etcdserver: no leader"));
     }
 
     #[tokio::test(flavor = "current_thread")]

@@ -1,12 +1,12 @@
-//! How a node speaks TLS where it connects itself: to its peers, and to the client ports of others for jobs.
+//! TLS for outgoing connections: to peers, and to the client ports of other nodes.
 
 use std::sync::Arc;
 
 use rustls::ClientConfig;
 use synod_client::tls::{Tls, Trust, authorities, client_config, system_authorities};
 
-use super::files::{FromFiles, read};
-use super::names::OnlyAllowedServers;
+use super::files::{Reloadable, read};
+use super::names::AllowedServers;
 use super::{AllowedNames, IdentityFiles, TlsError, TlsOptions};
 
 /// It shows the certificate of its own port, whose files these are, and asks of others what it asks of those
@@ -16,7 +16,7 @@ pub(super) fn dialing(identity: &IdentityFiles, options: &TlsOptions) -> Result<
     let mut files = vec![identity.certificate.clone(), identity.key.clone()];
     files.extend(options.authorities.clone());
     let options = options.clone();
-    let source = FromFiles::new(files, move || config(&identity, &options))?;
+    let source = Reloadable::new(files, move || config(&identity, &options))?;
     Ok(Tls::from_source(move || source.current()))
 }
 
@@ -36,7 +36,7 @@ fn config(identity: &IdentityFiles, options: &TlsOptions) -> Result<ClientConfig
     let verifier = trust.verifier().map_err(unusable)?;
     let verifier = match &options.allowed {
         AllowedNames::Any => verifier,
-        allowed => Arc::new(OnlyAllowedServers { verifier, allowed: allowed.clone() }),
+        allowed => Arc::new(AllowedServers { verifier, allowed: allowed.clone() }),
     };
     Ok(client_config(verifier, Some(own)))
 }

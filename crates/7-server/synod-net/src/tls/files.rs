@@ -10,13 +10,13 @@ use synod_client::tls::PemError;
 use super::TlsError;
 
 /// Something that is made from files. Its `current` blocks: it asks the file system.
-pub(super) struct FromFiles<T> {
+pub(super) struct Reloadable<T> {
     files: Vec<PathBuf>,
     make: Box<dyn Fn() -> Result<T, TlsError> + Send + Sync>,
-    made: Mutex<Made<T>>,
+    loaded: Mutex<Loaded<T>>,
 }
 
-struct Made<T> {
+struct Loaded<T> {
     value: Arc<T>,
     /// As the files were when it was made, or could not be made anew.
     stamps: Vec<Option<Stamp>>,
@@ -30,7 +30,7 @@ struct Stamp {
     modified: (i64, i64),
 }
 
-impl<T> FromFiles<T> {
+impl<T> Reloadable<T> {
     /// Makes it for the first time; what cannot be used now is an error.
     pub(super) fn new(
         files: Vec<PathBuf>,
@@ -38,20 +38,20 @@ impl<T> FromFiles<T> {
     ) -> Result<Self, TlsError> {
         // Before they are read: a change in between is noticed.
         let stamps = stamps(&files);
-        let made = Made { value: Arc::new(make()?), stamps };
-        Ok(FromFiles { files, make: Box::new(make), made: Mutex::new(made) })
+        let loaded = Loaded { value: Arc::new(make()?), stamps };
+        Ok(Reloadable { files, make: Box::new(make), loaded: Mutex::new(loaded) })
     }
 
     /// As the files say now. As long as they make no sense it stays what it was: one may have been replaced a
     /// moment before the other.
     pub(super) fn current(&self) -> Arc<T> {
         let now = stamps(&self.files);
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-        if made.stamps != now {
-            made.stamps = now;
+        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        if loaded.stamps != now {
+            loaded.stamps = now;
             match (self.make)() {
                 Ok(value) => {
-                    made.value = Arc::new(value);
+                    loaded.value = Arc::new(value);
                     tracing::info!("certificates changed and were reloaded");
                 }
                 Err(error) => {
@@ -62,7 +62,7 @@ impl<T> FromFiles<T> {
                 }
             }
         }
-        made.value.clone()
+        loaded.value.clone()
     }
 }
 

@@ -1,9 +1,8 @@
-//! Greets who connects to a port with TLS, beside the node's loop.
+//! Runs the server side of TLS handshakes without blocking the node's loop.
 //!
-//! A signature with a key of RSA takes about a millisecond, and after a failure all clients come back at
-//! once. So this thread only reads and writes bytes here. What they mean is worked out on another one, for
-//! one client at a time: a storm of them takes no more than one core, and the node goes on. There the files
-//! are looked at, too, since that may wait for a disk.
+//! An RSA signature takes about a millisecond, and after a failure all clients reconnect at once. So the
+//! calling thread only does the socket IO. A blocking thread processes the messages, one client at a
+//! time, which limits a reconnect storm to one core. It also checks the certificate files for changes.
 
 use std::io;
 use std::sync::Arc;
@@ -20,22 +19,22 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
-use super::files::FromFiles;
+use super::files::Reloadable;
 use super::names::common_name;
-use super::serving::Serving;
+use super::serving::ServerTls;
 use super::stream::Stream;
 use super::{IdentityFiles, TlsError, TlsOptions, TlsRules};
 
-/// Greets the clients of one port. Cheap to clone.
+/// Accepts TLS connections for one port. Cheap to clone.
 #[derive(Clone)]
 pub struct Acceptor {
-    serving: Arc<FromFiles<Serving>>,
-    /// Whose turn it is on the other thread.
-    turn: Arc<Semaphore>,
-    patience: Duration,
+    serving: Arc<Reloadable<ServerTls>>,
+    /// Admits one handshake step at a time to the blocking thread.
+    permit: Arc<Semaphore>,
+    handshake_timeout: Duration,
 }
 
-/// A client that has been greeted.
+/// A connection whose handshake is complete.
 #[derive(Debug)]
 pub struct Accepted {
     pub stream: Stream,
@@ -46,7 +45,7 @@ pub struct Accepted {
 /// Why a client is not served.
 #[derive(Debug, Error)]
 pub enum HandshakeError {
-    /// It has gone without a word, as those do who only want to know whether somebody listens.
+    /// The client disconnected at once, as TCP health checks do.
     #[error("the client sent no data")]
     Silent,
     /// It began and did not go on.
@@ -61,27 +60,27 @@ pub enum HandshakeError {
 }
 
 /// The state of a handshake, between this thread and the other one.
-struct Greeting {
-    serving: Arc<Serving>,
+struct Handshake {
+    serving: Arc<ServerTls>,
     session: ServerConnection,
 }
 
 impl Acceptor {
-    /// That of a port whose certificate is in these files. Who needs longer than `patience` is sent away.
+    /// Loads the certificate. A client that exceeds `handshake_timeout` is disconnected.
     pub fn new(
         identity: &IdentityFiles,
         options: &TlsOptions,
         rules: &TlsRules,
-        patience: Duration,
+        handshake_timeout: Duration,
     ) -> Result<Self, TlsError> {
-        let serving = Arc::new(Serving::from_files(identity, options, rules)?);
-        Ok(Acceptor { serving, turn: Arc::new(Semaphore::new(1)), patience })
+        let serving = Arc::new(ServerTls::from_files(identity, options, rules)?);
+        Ok(Acceptor { serving, permit: Arc::new(Semaphore::new(1)), handshake_timeout })
     }
 
-    /// Shakes hands.
+    /// Runs the handshake, within the timeout.
     pub async fn accept(&self, mut stream: TcpStream) -> Result<Accepted, HandshakeError> {
-        let greeting = timeout(self.patience, self.shake_hands(&mut stream)).await;
-        let Greeting { serving, session } = greeting.map_err(|_| HandshakeError::TooSlow)??;
+        let handshake = timeout(self.handshake_timeout, self.run_handshake(&mut stream)).await;
+        let Handshake { serving, session } = handshake.map_err(|_| HandshakeError::TooSlow)??;
         let certificate = session.peer_certificates().and_then(|chain| chain.first());
         let common_name = certificate.and_then(common_name);
         // The acceptor has nothing left to do but to send what is waiting.
@@ -90,19 +89,19 @@ impl Acceptor {
         Ok(Accepted { stream: Stream::Tls(Box::new(stream.into())), common_name })
     }
 
-    async fn shake_hands(&self, stream: &mut TcpStream) -> Result<Greeting, HandshakeError> {
+    async fn run_handshake(&self, stream: &mut TcpStream) -> Result<Handshake, HandshakeError> {
         let mut bytes = vec![0; READ_BYTES];
-        let mut greeting = None;
+        let mut handshake = None;
         loop {
             let read = stream.read(&mut bytes).await?;
             if read == 0 {
-                return Err(match greeting {
+                return Err(match handshake {
                     None => HandshakeError::Silent,
                     Some(_) => io::Error::from(io::ErrorKind::UnexpectedEof).into(),
                 });
             }
-            let said = bytes[..read].to_vec();
-            let (mut next, outcome) = self.think(greeting, said).await?;
+            let input = bytes[..read].to_vec();
+            let (mut next, outcome) = self.process_in_background(handshake, input).await?;
             let mut answer = Vec::new();
             while next.session.wants_write() {
                 next.session.write_tls(&mut answer)?;
@@ -110,50 +109,50 @@ impl Acceptor {
             let written = stream.write_all(&answer).await;
             if let Err(refused) = outcome {
                 // The answer says why, and would be lost if this side closed with words of the client unread.
-                drop(timeout(FAREWELL, say_farewell(stream, &mut bytes)).await);
+                drop(timeout(CLOSE_TIMEOUT, close_gracefully(stream, &mut bytes)).await);
                 return Err(refused.into());
             }
             written?;
             if !next.session.is_handshaking() {
                 return Ok(next);
             }
-            greeting = Some(next);
+            handshake = Some(next);
         }
     }
 
     /// Works out on another thread what these bytes mean.
-    async fn think(
+    async fn process_in_background(
         &self,
-        greeting: Option<Greeting>,
-        said: Vec<u8>,
-    ) -> Result<(Greeting, Result<(), rustls::Error>), HandshakeError> {
-        let turn = self.turn.clone().acquire_owned().await.map_err(io::Error::other)?;
+        handshake: Option<Handshake>,
+        input: Vec<u8>,
+    ) -> Result<(Handshake, Result<(), rustls::Error>), HandshakeError> {
+        let permit = self.permit.clone().acquire_owned().await.map_err(io::Error::other)?;
         let serving = self.serving.clone();
-        let thought = tokio::task::spawn_blocking(move || {
+        let task = tokio::task::spawn_blocking(move || {
             // Until it is done, also if nobody waits for it any more.
-            let _turn = turn;
-            let mut greeting = match greeting {
-                Some(greeting) => greeting,
-                None => Greeting::new(serving.current())?,
+            let _permit = permit;
+            let mut handshake = match handshake {
+                Some(handshake) => handshake,
+                None => Handshake::new(serving.current())?,
             };
-            let outcome = greeting.hear(&said);
-            Ok((greeting, outcome))
+            let outcome = handshake.process(&input);
+            Ok((handshake, outcome))
         });
-        thought.await.map_err(io::Error::other)?
+        task.await.map_err(io::Error::other)?
     }
 }
 
-impl Greeting {
-    fn new(serving: Arc<Serving>) -> Result<Self, rustls::Error> {
+impl Handshake {
+    fn new(serving: Arc<ServerTls>) -> Result<Self, rustls::Error> {
         let session = ServerConnection::new(serving.config.clone())?;
-        Ok(Greeting { serving, session })
+        Ok(Handshake { serving, session })
     }
 
-    fn hear(&mut self, mut said: &[u8]) -> Result<(), rustls::Error> {
-        while !said.is_empty() {
+    fn process(&mut self, mut input: &[u8]) -> Result<(), rustls::Error> {
+        while !input.is_empty() {
             // It takes all that was read at once, and from memory nothing else can fail.
-            let taken = self.session.read_tls(&mut said);
-            // Behind its goodbye nothing is taken any more.
+            let taken = self.session.read_tls(&mut input);
+            // Nothing is read after `close_notify`.
             if taken.map_err(|error| rustls::Error::General(error.to_string()))? == 0 {
                 break;
             }
@@ -179,14 +178,14 @@ impl Greeting {
 }
 
 /// Ends this half of a connection, and waits until the client has ended its own.
-async fn say_farewell(stream: &mut TcpStream, bytes: &mut [u8]) -> io::Result<()> {
+async fn close_gracefully(stream: &mut TcpStream, bytes: &mut [u8]) -> io::Result<()> {
     stream.shutdown().await?;
     while stream.read(bytes).await? > 0 {}
     Ok(())
 }
 
-/// Whether there is anything to say of a failed greeting: others only look whether somebody listens.
 impl HandshakeError {
+    /// False for port probes and network errors, which tell an operator nothing.
     pub fn should_log(&self) -> bool {
         match self {
             HandshakeError::Silent => false,
@@ -197,8 +196,8 @@ impl HandshakeError {
     }
 }
 
-/// For a client that is not let in to hear why.
-const FAREWELL: Duration = Duration::from_millis(500);
+/// How long a rejected client gets to read the alert.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A client's first words fit in here, mostly. Less than what may wait in a session after its handshake.
+/// Fits most ClientHellos, and is less than a session can buffer after its handshake.
 const READ_BYTES: usize = 4 * 1024;

@@ -1,9 +1,8 @@
-//! TLS on the ports of a node or worker, and where it connects itself.
+//! TLS for the incoming and outgoing connections of a node or worker.
 //!
-//! `options.rs` is what an operator says, `files.rs` reads the files behind it and notices when they change.
-//! `serving.rs` makes of both what a port needs, with the names that `names.rs` allows and the suites of
-//! `suites.rs`; `handshake.rs` greets a client without holding up the node's loop. `dialing.rs` is the other
-//! side. `self_signed.rs` makes certificates for those who have none.
+//! `options.rs` has the settings, and `files.rs` loads and reloads their files. `serving.rs` builds the
+//! server configuration, with `names.rs` and `suites.rs`; `handshake.rs` accepts clients with it.
+//! `dialing.rs` is the client side. `self_signed.rs` generates certificates.
 
 mod dialing;
 mod files;
@@ -30,7 +29,6 @@ pub enum TlsError {
     /// A file cannot be read.
     #[error("cannot read {path}: {source}", path = path.display())]
     Unreadable {
-        /// Which.
         path: std::path::PathBuf,
         /// The operating system's answer.
         source: std::io::Error,
@@ -38,19 +36,13 @@ pub enum TlsError {
     /// A file is not what it should be.
     #[error("cannot use {path}: {what}", path = path.display())]
     Unusable {
-        /// Which.
         path: std::path::PathBuf,
         /// What is wrong.
         what: String,
     },
     /// A certificate of its own cannot be made.
     #[error("cannot generate a certificate in {path}: {what}", path = path.display())]
-    NotMade {
-        /// Its folder.
-        path: std::path::PathBuf,
-        /// Why.
-        what: String,
-    },
+    NotMade { path: std::path::PathBuf, what: String },
     /// Options that do not go together, or mean nothing.
     #[error("{0}")]
     Options(String),

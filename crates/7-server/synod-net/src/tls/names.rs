@@ -71,13 +71,13 @@ impl AllowedNames {
 /// Lets in who has a certificate of an authority, or one that is trusted by itself, with a name that is
 /// allowed.
 #[derive(Debug)]
-pub(super) struct OnlyAllowed {
+pub(super) struct AllowedClients {
     pub(super) verifier: Arc<dyn ClientCertVerifier>,
     pub(super) authorities: Authorities,
     pub(super) allowed: AllowedNames,
 }
 
-impl ClientCertVerifier for OnlyAllowed {
+impl ClientCertVerifier for AllowedClients {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.verifier.root_hint_subjects()
     }
@@ -123,12 +123,12 @@ impl ClientCertVerifier for OnlyAllowed {
 
 /// The same for servers that this node connects to.
 #[derive(Debug)]
-pub(super) struct OnlyAllowedServers {
+pub(super) struct AllowedServers {
     pub(super) verifier: Arc<dyn ServerCertVerifier>,
     pub(super) allowed: AllowedNames,
 }
 
-impl ServerCertVerifier for OnlyAllowedServers {
+impl ServerCertVerifier for AllowedServers {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! What an operator says of certificates, as plain data.
+//! The TLS settings, as plain data.
 
 use std::path::PathBuf;
 
@@ -35,7 +35,6 @@ pub struct IdentityFiles {
 /// Which certificates are let in if their authority is trusted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum AllowedNames {
-    /// All.
     #[default]
     Any,
     /// Those with one of these common names.

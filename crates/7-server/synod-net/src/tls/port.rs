@@ -1,4 +1,4 @@
-//! TLS of one port: the certificate that its options name, or that the node makes, and both sides of it.
+//! The TLS state of one port, for both directions, from a configured or generated certificate.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::{Acceptor, TlsError, TlsOptions, TlsRules};
 /// What a port with a certificate has.
 #[derive(Clone)]
 pub struct PortTls {
-    /// Greets who connects.
+    /// For incoming connections.
     pub acceptor: Acceptor,
     /// For connections from this node to such ports of others.
     pub dialing: Tls,
@@ -20,14 +20,14 @@ pub struct PortTls {
 
 impl PortTls {
     /// Reads the files behind it, or makes a certificate in the data folder for these addresses; `None`
-    /// without a certificate. Who is greeted for longer than `patience` is sent away.
+    /// without a certificate.
     pub fn open(
         port: Port,
         options: &TlsOptions,
         rules: &TlsRules,
         data: &Path,
         addresses: &[String],
-        patience: Duration,
+        handshake_timeout: Duration,
     ) -> Result<Option<PortTls>, TlsError> {
         let identity = match &options.identity {
             Some(identity) => identity.clone(),
@@ -35,7 +35,7 @@ impl PortTls {
             None => return Ok(None),
         };
         Ok(Some(PortTls {
-            acceptor: Acceptor::new(&identity, options, rules, patience)?,
+            acceptor: Acceptor::new(&identity, options, rules, handshake_timeout)?,
             dialing: dialing(&identity, options)?,
         }))
     }

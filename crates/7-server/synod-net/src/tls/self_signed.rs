@@ -1,5 +1,5 @@
-//! Certificates that a node makes itself, where etcd keeps them: `fixtures/client/cert.pem` in the data
-//! folder, say. They encrypt; who wants to know whom it talks to takes that very file for an authority.
+//! Generates self-signed certificates where etcd stores them, such as `fixtures/client/cert.pem` in the
+//! data directory. To authenticate the node, a client uses that file as its CA.
 
 use std::fs::{self, OpenOptions};
 use std::io::Write;
@@ -18,9 +18,7 @@ use super::{IdentityFiles, TlsError};
 /// What a certificate is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Port {
-    /// Clients.
     Client,
-    /// Peers.
     Peer,
 }
 
@@ -41,7 +39,7 @@ pub fn self_signed(
         return Ok(files);
     }
     make(&folder, &files, addresses, years)
-        .map_err(|what| TlsError::NotMade { path: folder, what })?;
+        .map_err(|error| TlsError::NotMade { path: folder, what: error.to_string() })?;
     tracing::info!("generated a self-signed certificate: {}", files.certificate.display());
     Ok(files)
 }
@@ -75,7 +73,7 @@ fn make(
     files: &IdentityFiles,
     addresses: &[String],
     years: u32,
-) -> Result<(), String> {
+) -> std::io::Result<()> {
     let mut hosts = vec!["localhost".to_owned(), "127.0.0.1".to_owned(), "::1".to_owned()];
     for address in addresses {
         let host = host_and_port(address).rsplit_once(':').map_or("", |(host, _)| host);
@@ -84,8 +82,7 @@ fn make(
             hosts.push(host);
         }
     }
-    let text = |error: rcgen::Error| error.to_string();
-    let mut parameters = CertificateParams::new(hosts).map_err(text)?;
+    let mut parameters = CertificateParams::new(hosts).map_err(std::io::Error::other)?;
     parameters.distinguished_name.remove(DnType::CommonName);
     parameters.distinguished_name.push(DnType::OrganizationName, "synod");
     // Peers show theirs on both sides.
@@ -94,10 +91,9 @@ fn make(
     let now = SystemTime::now();
     parameters.not_before = now.into();
     parameters.not_after = (now + YEAR * years).into();
-    let key = KeyPair::generate().map_err(text)?;
-    let certificate = parameters.self_signed(&key).map_err(text)?;
+    let key = KeyPair::generate().map_err(std::io::Error::other)?;
+    let certificate = parameters.self_signed(&key).map_err(std::io::Error::other)?;
     write(folder, files, &certificate.pem(), &key.serialize_pem())
-        .map_err(|error| error.to_string())
 }
 
 fn write(

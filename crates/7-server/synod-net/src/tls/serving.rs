@@ -1,4 +1,4 @@
-//! What a port needs to greet clients: its certificate, whom it lets in, how sessions are taken up again.
+//! The server-side TLS configuration of a port: certificate, client verification and session resumption.
 
 use std::sync::Arc;
 
@@ -9,35 +9,35 @@ use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use rustls::sign::SingleCertAndKey;
 use synod_client::tls::{authorities, certified_key, revocations, version1};
 
-use super::files::{FromFiles, read};
-use super::names::OnlyAllowed;
+use super::files::{Reloadable, read};
+use super::names::AllowedClients;
 use super::{IdentityFiles, TlsError, TlsOptions, TlsRules};
 
 /// The side of TLS that is connected to.
-pub(super) struct Serving {
+pub(super) struct ServerTls {
     pub(super) config: Arc<ServerConfig>,
     /// Whom it lets in, if it demands certificates.
     pub(super) verifier: Option<Arc<dyn ClientCertVerifier>>,
 }
 
-impl Serving {
+impl ServerTls {
     /// That of a port with these options, whose certificate is in these files.
     pub(super) fn from_files(
         identity: &IdentityFiles,
         options: &TlsOptions,
         rules: &TlsRules,
-    ) -> Result<FromFiles<Serving>, TlsError> {
+    ) -> Result<Reloadable<ServerTls>, TlsError> {
         let mut files = vec![identity.certificate.clone(), identity.key.clone()];
         files.extend(options.authorities.iter().chain(&options.revocations).cloned());
         let (identity, options, rules) = (identity.clone(), options.clone(), rules.clone());
-        FromFiles::new(files, move || Serving::read(&identity, &options, &rules))
+        Reloadable::new(files, move || ServerTls::read(&identity, &options, &rules))
     }
 
     fn read(
         identity: &IdentityFiles,
         options: &TlsOptions,
         rules: &TlsRules,
-    ) -> Result<Serving, TlsError> {
+    ) -> Result<ServerTls, TlsError> {
         let verifier = verifier(options)?;
         let builder = ServerConfig::builder_with_provider(rules.provider()?)
             .with_protocol_versions(&rules.versions()?)
@@ -52,7 +52,7 @@ impl Serving {
         // Sessions rest with the clients, however many there are. They end with these settings: what has
         // changed since holds for everybody who comes back.
         config.ticketer = Ticketer::new().map_err(|error| TlsError::Options(error.to_string()))?;
-        Ok(Serving { config: Arc::new(config), verifier })
+        Ok(ServerTls { config: Arc::new(config), verifier })
     }
 }
 
@@ -93,5 +93,5 @@ fn verifier(options: &TlsOptions) -> Result<Option<Arc<dyn ClientCertVerifier>>,
             .allow_unknown_revocation_status();
     }
     let verifier = builder.build().map_err(unusable)?;
-    Ok(Some(Arc::new(OnlyAllowed { verifier, authorities, allowed: options.allowed.clone() })))
+    Ok(Some(Arc::new(AllowedClients { verifier, authorities, allowed: options.allowed.clone() })))
 }

@@ -1,4 +1,4 @@
-//! A connection with TLS or without: to who reads and writes it is one type.
+//! One stream type for connections with and without TLS.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

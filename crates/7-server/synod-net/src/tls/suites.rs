@@ -32,9 +32,9 @@ impl TlsRules {
     /// The versions that are spoken.
     pub(super) fn versions(&self) -> Result<Vec<&'static SupportedProtocolVersion>, TlsError> {
         let all = [(TlsVersion::Tls12, &TLS12), (TlsVersion::Tls13, &TLS13)];
-        let spoken =
+        let enabled =
             all.into_iter().filter(|(version, _)| (self.least..=self.most).contains(version));
-        let versions: Vec<_> = spoken.map(|(_, version)| version).collect();
+        let versions: Vec<_> = enabled.map(|(_, version)| version).collect();
         match versions.is_empty() {
             true => {
                 Err(TlsError::Options("the minimum TLS version is higher than the maximum".into()))

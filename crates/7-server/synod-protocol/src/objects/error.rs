@@ -1,4 +1,4 @@
-//! Why something was not done, as a status of HTTP and a sentence.
+//! The error of an operation on an object: an HTTP status and a message.
 
 use axum::http::header::WWW_AUTHENTICATE;
 use axum::http::{HeaderValue, StatusCode};

@@ -27,17 +27,17 @@ impl Default for Wish {
     }
 }
 
-/// Takes it under the lease of this session, and says for how many seconds; `None` if somebody else has it.
+/// Acquires the lock under the session's lease, and returns its TTL in seconds; `None` if it is held.
 pub async fn hold(
     kv: &Embedded,
     session: Session<Embedded>,
     name: &[u8],
-    wish: &Wish,
+    options: &Wish,
 ) -> Result<Option<(LockHeld, i64)>, OwnershipError> {
-    let (lease, wait) = (session.lease(), Duration::from_secs(wish.wait.min(MOST_SECONDS)));
+    let (lease, wait) = (session.lease(), Duration::from_secs(options.wait.min(MAX_WAIT_SECONDS)));
     let held = tokio::select! {
         biased;
-        held = enter(kv, name, wish, lease) => held?,
+        held = enter(kv, name, options, lease) => held?,
         () = session.lost() => return Err(OwnershipError::SessionLost),
         () = tokio::time::sleep(wait), if !wait.is_zero() => None,
     };
@@ -54,10 +54,10 @@ pub async fn hold(
 async fn enter(
     kv: &Embedded,
     name: &[u8],
-    wish: &Wish,
+    options: &Wish,
     lease: LeaseId,
 ) -> Result<Option<LockHeld>, OwnershipError> {
-    let Wish { wait, shared, permits, take, .. } = *wish;
+    let Wish { wait, shared, permits, take, .. } = *options;
     match (wait, shared, permits) {
         (0, true, _) => lock::try_lock_shared(kv, name, lease).await,
         (0, _, Some(permits)) => lock::try_acquire(kv, name, lease, take, permits).await,
@@ -69,7 +69,7 @@ async fn enter(
 }
 
 /// Releases it, and ends its lease.
-pub async fn give_back(
+pub async fn unlock_and_revoke(
     kv: &Embedded,
     key: &Bytes,
     token: Revision,
@@ -81,5 +81,5 @@ pub async fn give_back(
     Ok(())
 }
 
-/// Who waits longer asks again.
-const MOST_SECONDS: u64 = 3_600;
+/// A client that wants to wait longer must retry.
+const MAX_WAIT_SECONDS: u64 = 3_600;

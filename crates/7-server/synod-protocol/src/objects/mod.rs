@@ -11,7 +11,7 @@ pub use counters::Counters;
 pub use error::ObjectError;
 pub use ids::{IdGenerators, IdKind};
 
-/// What a node keeps between requests, whichever face they come by. Cheap to clone.
+/// State that is kept between requests and shared by all protocols. Cheap to clone.
 #[derive(Clone)]
 pub struct Objects {
     pub ids: IdGenerators,

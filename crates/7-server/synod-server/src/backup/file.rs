@@ -14,25 +14,16 @@ use thiserror::Error;
 pub enum SnapshotError {
     /// The operating system refused.
     #[error("cannot read {path}: {source}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// Its answer.
-        source: io::Error,
-    },
+    Unreadable { path: PathBuf, source: io::Error },
     /// It is a folder.
     #[error(
         "{path} is a directory; to read an etcd database, specify the file member/snap/db in its \
          data directory"
     )]
-    Folder {
-        /// The folder.
-        path: PathBuf,
-    },
+    Folder { path: PathBuf },
     /// It is no snapshot, or not a whole one.
     #[error("{path} {source}")]
     Open {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         source: OpenError,
@@ -40,7 +31,6 @@ pub enum SnapshotError {
     /// Something in it cannot be understood.
     #[error("{path}: {source}")]
     Status {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         source: synod_backup::RestoreError,

@@ -1,5 +1,5 @@
-//! Backups: snapshots of a running node, what is saved of them, and a data folder made of one. What a
-//! snapshot is made of is in `synod-backup`.
+//! Backups: streaming a snapshot of a running node, saving it, and restoring a data directory from it.
+//! The file format is in `synod-backup`.
 
 mod file;
 mod restoring;

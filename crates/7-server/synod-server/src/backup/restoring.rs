@@ -1,8 +1,8 @@
-//! Making the data folder of a new cluster's member out of a snapshot.
+//! Creates the data directory of a new cluster's member from a snapshot.
 //!
-//! The identity is written last: a folder without one does not start, so nobody takes a state for whole
-//! that is not. Each member is made on its own; equal snapshots and options give members of one cluster
-//! with equal state.
+//! The identity is written last, and a directory without one does not start, so a partial restore is
+//! never used. Members are restored independently; the same snapshot and options give them the same
+//! cluster and state.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use thiserror::Error;
 
 use super::file::{SnapshotError, SnapshotFile};
 use super::users;
-use crate::bootstrap::{Origin, found_cluster};
+use crate::bootstrap::{Origin, bootstrap_cluster};
 use crate::cluster_naming::restored_cluster_id;
 use crate::data_folder::{DataFolder, Identity, Stage};
 use crate::error::{FolderError, OptionsError};
@@ -27,7 +27,6 @@ use crate::options::ServerOptions;
 /// What is restored, and for whom.
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {
-    /// The file.
     pub snapshot: PathBuf,
     /// Whether its hash must be there.
     pub check: HashCheck,
@@ -47,7 +46,6 @@ pub struct Restored {
     pub revision: Revision,
     /// Events of its history.
     pub events: u64,
-    /// Leases.
     pub leases: u64,
     /// Keys whose lease was not there; they hang on none now.
     pub unleased_keys: u64,
@@ -68,7 +66,6 @@ pub enum RestoreFailure {
     /// Something in the snapshot cannot be restored.
     #[error("{path}: {source}")]
     Keys {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         source: synod_backup::RestoreError,
@@ -118,7 +115,8 @@ fn fill(
 ) -> Result<Restored, RestoreFailure> {
     let engine = FjallEngine::open(&folder.engine_path(), FjallOptions::default())?;
     let state = restore_keys(&engine)?;
-    let Origin { mut identity, start, known } = found_cluster(member, member.told_peer_urls());
+    let Origin { mut identity, start, known } =
+        bootstrap_cluster(member, member.advertised_peer_urls());
     if known.len() > 1 {
         identity.cluster = restored_cluster_id(identity.cluster, &state);
     }

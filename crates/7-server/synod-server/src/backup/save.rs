@@ -1,4 +1,4 @@
-//! Keeping a snapshot: it has its name only once it is whole and on the disk.
+//! Saves a snapshot. The file gets its final name only when it is complete and synced.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -19,12 +19,7 @@ pub enum SaveError {
     Client(#[from] ClientError),
     /// The operating system refused.
     #[error("cannot write {path}: {source}")]
-    Unwritable {
-        /// The file.
-        path: PathBuf,
-        /// Its answer.
-        source: io::Error,
-    },
+    Unwritable { path: PathBuf, source: io::Error },
     /// What came is no whole snapshot.
     #[error("the server sent an incomplete or invalid snapshot: {0}")]
     NotWhole(#[from] SnapshotError),

@@ -1,7 +1,5 @@
-//! Snapshots of a running node, made beside its loop: of a frozen view of the engine, on a thread for what
-//! blocks, no faster than they are taken.
-//!
-//! A view keeps what it shows on the disk, so a client that takes nothing for a while loses its snapshot.
+//! Streams a snapshot from a frozen view of the engine, on a blocking thread, at the client's pace. The
+//! view pins disk space, so a client that stops reading loses its snapshot after a timeout.
 
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -25,20 +23,20 @@ use super::users;
 pub(crate) const MAX_SNAPSHOTS: usize = 2;
 
 /// Length of a piece, in bytes.
-const PIECE_BYTES: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Pieces that wait for the client.
-const WAITING_PIECES: usize = 4;
+const MAX_QUEUED_CHUNKS: usize = 4;
 
 /// A client that takes nothing for so long has gone, or might as well.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Makes the snapshots of a node.
 #[derive(Clone)]
 pub(crate) struct Snapshots {
     engine: Arc<dyn Engine>,
     node: NodeHandle,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 /// Why a snapshot ends early.
@@ -61,7 +59,7 @@ enum SendingError {
 impl Snapshots {
     /// Of this node, whose state is in this engine.
     pub(crate) fn new(engine: Arc<dyn Engine>, node: NodeHandle) -> Self {
-        Snapshots { engine, node, places: Arc::new(Semaphore::new(MAX_SNAPSHOTS)) }
+        Snapshots { engine, node, permits: Arc::new(Semaphore::new(MAX_SNAPSHOTS)) }
     }
 
     /// What was acknowledged before somebody asked for a snapshot shall be in it, wherever that was. Where
@@ -76,7 +74,7 @@ impl Snapshots {
         }
     }
 
-    fn send(&self, pieces: mpsc::Sender<SnapshotChunk>) -> Result<(), SendingError> {
+    fn send(&self, chunks: mpsc::Sender<SnapshotChunk>) -> Result<(), SendingError> {
         let view = self.engine.snapshot()?;
         // While another member's state is being moved in, this one is neither the old nor the new.
         if RecoveryMarkers::load(&*view)?.installing.is_some() {
@@ -89,11 +87,11 @@ impl Snapshots {
             auth: users::export(&*view)?,
         };
         let state = FrozenKv::open(&*view)?;
-        let export = Export::measure(state, &origin, Nowhere { pieces: &pieces })?;
-        let mut out = Pieces {
-            pieces,
+        let export = Export::measure(state, &origin, DiscardWriter { chunks: &chunks })?;
+        let mut out = ChunkWriter {
+            chunks,
             runtime: Handle::current(),
-            held: Vec::with_capacity(PIECE_BYTES),
+            held: Vec::with_capacity(CHUNK_BYTES),
             remaining_bytes: export.database_bytes(),
         };
         let hash = export.write(&mut out)?;
@@ -103,15 +101,15 @@ impl Snapshots {
 
 impl std::fmt::Debug for Snapshots {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Snapshots").field("places", &self.places).finish_non_exhaustive()
+        f.debug_struct("Snapshots").field("places", &self.permits).finish_non_exhaustive()
     }
 }
 
 impl SnapshotSource for Snapshots {
     fn snapshot(&self) -> Result<SnapshotChunks, RequestError> {
-        let place = self.places.clone().try_acquire_owned();
+        let place = self.permits.clone().try_acquire_owned();
         let place = place.map_err(|_| RequestError::Overloaded)?;
-        let (sender, pieces) = mpsc::channel(WAITING_PIECES);
+        let (sender, chunks) = mpsc::channel(MAX_QUEUED_CHUNKS);
         let snapshots = self.clone();
         tokio::spawn(async move {
             snapshots.catch_up().await;
@@ -122,18 +120,18 @@ impl SnapshotSource for Snapshots {
                 drop(place);
             });
         });
-        Ok(SnapshotChunks::new(STORAGE_VERSION, pieces))
+        Ok(SnapshotChunks::new(STORAGE_VERSION, chunks))
     }
 }
 
 /// Takes what is written to be measured, as long as somebody waits for the snapshot.
-struct Nowhere<'a> {
-    pieces: &'a mpsc::Sender<SnapshotChunk>,
+struct DiscardWriter<'a> {
+    chunks: &'a mpsc::Sender<SnapshotChunk>,
 }
 
-impl Write for Nowhere<'_> {
+impl Write for DiscardWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.pieces.is_closed() { Err(gone()) } else { Ok(bytes.len()) }
+        if self.chunks.is_closed() { Err(gone()) } else { Ok(bytes.len()) }
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -142,14 +140,14 @@ impl Write for Nowhere<'_> {
 }
 
 /// Cuts what is written into pieces.
-struct Pieces {
-    pieces: mpsc::Sender<SnapshotChunk>,
+struct ChunkWriter {
+    chunks: mpsc::Sender<SnapshotChunk>,
     runtime: Handle,
     held: Vec<u8>,
     remaining_bytes: u64,
 }
 
-impl Pieces {
+impl ChunkWriter {
     fn send(&mut self, bytes: Vec<u8>, is_last: bool) -> io::Result<()> {
         self.remaining_bytes = self.remaining_bytes.saturating_sub(bytes.len() as u64);
         let piece = SnapshotChunk {
@@ -157,7 +155,7 @@ impl Pieces {
             bytes: Bytes::from(bytes),
             is_last,
         };
-        let sending = tokio::time::timeout(PATIENCE, self.pieces.send(piece));
+        let sending = tokio::time::timeout(TIMEOUT, self.chunks.send(piece));
         match self.runtime.block_on(sending) {
             Ok(Ok(())) => Ok(()),
             Ok(Err(SendError(_))) => Err(gone()),
@@ -166,11 +164,11 @@ impl Pieces {
     }
 }
 
-impl Write for Pieces {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(PIECE_BYTES - self.held.len());
+        let taken = bytes.len().min(CHUNK_BYTES - self.held.len());
         self.held.extend_from_slice(&bytes[..taken]);
-        if self.held.len() == PIECE_BYTES {
+        if self.held.len() == CHUNK_BYTES {
             self.flush()?;
         }
         Ok(taken)
@@ -180,7 +178,7 @@ impl Write for Pieces {
         if self.held.is_empty() {
             return Ok(());
         }
-        let piece = std::mem::replace(&mut self.held, Vec::with_capacity(PIECE_BYTES));
+        let piece = std::mem::replace(&mut self.held, Vec::with_capacity(CHUNK_BYTES));
         self.send(piece, false)
     }
 }

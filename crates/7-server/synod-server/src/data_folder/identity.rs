@@ -23,13 +23,10 @@ pub(crate) enum Stage {
 /// Whose data a folder holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Identity {
-    /// The cluster.
     pub(crate) cluster: ClusterId,
     /// The token the cluster was founded with.
     pub(crate) cluster_token: String,
-    /// The member.
     pub(crate) node: NodeId,
-    /// Its name.
     pub(crate) name: String,
     /// Where its peers reach it, as told at its first start.
     pub(crate) peer_urls: Vec<String>,

@@ -7,7 +7,7 @@
 //! directory-ids.toml the IDs of this directory and of the peers'; see `directory_ids.rs`
 //! engine/            the store's own files
 //! wal/               the write-ahead log, through `Disk`; or a link to it, see `wal_dir.rs`
-//! alerts.0, alerts.1 rules and alerts as last known, once there are any; see `protocols/alerts/kept.rs`
+//! alerts.0, alerts.1 rules and alerts as last known, if any; see `protocols/alerts/state_file.rs`
 //! jobs/              map outputs of running jobs; removed when a node that takes jobs starts
 //! ```
 //!
@@ -84,7 +84,6 @@ impl DataFolder {
         fs::remove_file(&lock).map_err(|source| FolderError::Unusable { path: lock, source })
     }
 
-    /// The folder.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }

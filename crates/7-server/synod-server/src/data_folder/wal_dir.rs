@@ -34,7 +34,6 @@ pub enum WalDirError {
     Unusable {
         /// The requested directory.
         path: PathBuf,
-        /// The cause.
         source: io::Error,
     },
     /// The directory is inside one whose contents the node deletes.

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use synod_net::port::{NeedsLeader, PortOptions};
-use synod_net::response::nothing_here;
+use synod_net::response::not_found;
 use synod_protocol::{Context, Protocol, Service};
 use tokio::task::JoinSet;
 
@@ -32,7 +32,7 @@ pub(crate) struct ServerContext<'a> {
     pub options: &'a ServerOptions,
     pub folder: &'a DataFolder,
     pub node_metrics: &'a Arc<Metrics>,
-    pub alert_state: &'a alerts::Lookout,
+    pub alert_state: &'a alerts::AlertState,
     /// Whether only this machine can reach the server.
     pub is_loopback: bool,
 }
@@ -64,10 +64,10 @@ pub(crate) fn start(
         ..context.port_options.clone()
     };
     let client_port =
-        context.serve_http(options, all.routes.fallback(nothing_here), listeners.client)?;
+        context.serve_http(options, all.routes.fallback(not_found), listeners.client)?;
 
     let options = PortOptions { name: "metrics port", ..context.port_options.clone() };
-    let routes = health::routes(context).fallback(nothing_here);
+    let routes = health::routes(context).fallback(not_found);
     let metrics_port = context.serve_http(options, routes, listeners.metrics)?;
     Ok([all.tasks, client_port.tasks, metrics_port.tasks].into_iter().flatten().collect())
 }

@@ -1,7 +1,5 @@
-//! Forgets the history of keys by itself, as far as the options say.
-//!
-//! Every node looks how far the revisions are, the leader alone compacts: a new leader has seen enough to go
-//! on.
+//! Compacts key history automatically. Only the leader compacts, but every node samples the revision, so
+//! that a new leader can continue.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -18,11 +16,11 @@ use super::ServerContext;
 use crate::options::KeepHistory;
 
 /// In the time that is kept it looks so often, ..
-const LOOKS: u32 = 10;
+const SAMPLES_PER_PERIOD: u32 = 10;
 /// ..but no more often than this,..
-const MOST_OFTEN: Duration = Duration::from_millis(500);
+const MIN_INTERVAL: Duration = Duration::from_millis(500);
 /// ..and no less.
-const LEAST_OFTEN: Duration = Duration::from_mins(5);
+const MAX_INTERVAL: Duration = Duration::from_mins(5);
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let keep = context.options.keep_history?;
@@ -38,13 +36,13 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
 
 async fn compact(node: NodeHandle, keep: KeepHistory) {
     let mut history = History { keep, seen: VecDeque::new() };
-    let mut look = tokio::time::interval(history.interval());
+    let mut sample = tokio::time::interval(history.interval());
     let began = Instant::now();
     loop {
-        look.tick().await;
+        sample.tick().await;
         let status = node.request(Request::Status).await;
         let Ok((header, Response::Status(status))) = status else { continue };
-        let Some(revision) = history.look(began.elapsed(), header.revision) else { continue };
+        let Some(revision) = history.sample(began.elapsed(), header.revision) else { continue };
         if status.leader != header.member || revision <= status.compact_revision {
             continue;
         }
@@ -68,13 +66,13 @@ struct History {
 impl History {
     fn interval(&self) -> Duration {
         match self.keep {
-            KeepHistory::For(time) => (time / LOOKS).clamp(MOST_OFTEN, LEAST_OFTEN),
-            KeepHistory::Revisions(_) => LEAST_OFTEN,
+            KeepHistory::For(time) => (time / SAMPLES_PER_PERIOD).clamp(MIN_INTERVAL, MAX_INTERVAL),
+            KeepHistory::Revisions(_) => MAX_INTERVAL,
         }
     }
 
     /// Up to where history may go, at this time and with this newest revision.
-    fn look(&mut self, now: Duration, newest: Revision) -> Option<Revision> {
+    fn sample(&mut self, now: Duration, newest: Revision) -> Option<Revision> {
         match self.keep {
             KeepHistory::Revisions(count) => {
                 Some(Revision(newest.0 - count)).filter(|revision| revision.0 > 0)
@@ -103,18 +101,18 @@ mod tests {
         for (now, newest, gone) in
             [(0, 5, None), (30, 9, None), (60, 20, Some(5)), (89, 21, Some(5)), (90, 21, Some(9))]
         {
-            let found = history.look(seconds(now), Revision(newest));
+            let found = history.sample(seconds(now), Revision(newest));
             assert_eq!(found, gone.map(Revision), "after {now} s");
         }
         // After a long pause only the last one that is old enough counts.
-        assert_eq!(history.look(seconds(1_000), Revision(22)), Some(Revision(21)));
+        assert_eq!(history.sample(seconds(1_000), Revision(22)), Some(Revision(21)));
         assert_eq!(history.seen.len(), 2);
     }
 
     #[test]
     fn so_many_revisions_stay() {
         let mut history = History { keep: KeepHistory::Revisions(100), seen: VecDeque::new() };
-        let mut look = |newest| history.look(Duration::ZERO, Revision(newest));
-        assert_eq!([look(1), look(100), look(101)], [None, None, Some(Revision(1))]);
+        let mut sample = |newest| history.sample(Duration::ZERO, Revision(newest));
+        assert_eq!([sample(1), sample(100), sample(101)], [None, None, Some(Revision(1))]);
     }
 }

@@ -38,8 +38,8 @@ impl Directory {
     }
 
     /// The very same one until the members change. Where users are asked for, it is refused to who is none.
-    pub(super) async fn agent(&self, asker: &NodeHandle) -> Result<Arc<Agent>, ClientError> {
-        let reply = asker.request(Request::MemberList { linearizable: false }).await?;
+    pub(super) async fn agent(&self, caller: &NodeHandle) -> Result<Arc<Agent>, ClientError> {
+        let reply = caller.request(Request::MemberList { linearizable: false }).await?;
         let (header, Response::Members { members, .. }) = reply else {
             return Err(ClientError::UnexpectedAnswer { request: "member list" });
         };

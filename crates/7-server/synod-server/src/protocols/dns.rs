@@ -10,7 +10,7 @@ use synod_api::consul::services::{CatalogScope, CatalogSnapshot};
 use synod_api::dns::{Answer, Code, Name, Question, Transport};
 use synod_client::{ClientError, NodeHandle};
 use synod_net::accept::accept;
-use synod_net::auth::pages::demand;
+use synod_net::auth::pages::authorize;
 use synod_node::{Identity, RequestError};
 use synod_protocol::{
     Context, DefaultPort, Listener, Protocol, Security, Service, Setting, SettingKind, Sockets,
@@ -72,13 +72,13 @@ fn serve(context: &Context, tcp: TcpListener, udp: UdpSocket) -> impl Future<Out
     let resolver = Arc::new(Resolver { node: context.node.on_behalf_of(user), directory });
     let mut stop = context.stop.clone();
     async move {
-        let slots = Arc::new(Semaphore::new(MOST_CONNECTIONS));
-        let converse = |stream| resolver.clone().converse(stream);
+        let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let serve_tcp = |stream| resolver.clone().serve_tcp(stream);
         let refused = |refused| tracing::debug!("DNS port: {refused:?}");
         tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => {}
-                    () = resolver.clone().receive(Arc::new(udp)) => {}
-                    () = accept(tcp, slots, std::future::pending(), refused, converse) => {}
+                    () = resolver.clone().serve_udp(Arc::new(udp)) => {}
+                    () = accept(tcp, slots, std::future::pending(), refused, serve_tcp) => {}
         }
     }
 }
@@ -89,13 +89,13 @@ struct Resolver {
 }
 
 impl Resolver {
-    async fn receive(self: Arc<Self>, socket: Arc<UdpSocket>) {
-        let (mut buffer, mut open) = (vec![0; MOST_QUERY_BYTES], JoinSet::new());
+    async fn serve_udp(self: Arc<Self>, socket: Arc<UdpSocket>) {
+        let (mut buffer, mut open) = (vec![0; MAX_QUERY_BYTES], JoinSet::new());
         loop {
             // Beyond the limit they wait in the system's buffer, which drops what is too much.
             let received = tokio::select! {
                 Some(_) = open.join_next() => continue,
-                received = socket.recv_from(&mut buffer), if open.len() < MOST_OPEN => received,
+                received = socket.recv_from(&mut buffer), if open.len() < MAX_OPEN => received,
             };
             let Ok((length, from)) = received else { continue };
             let (this, socket, packet) = (self.clone(), socket.clone(), buffer[..length].to_vec());
@@ -108,7 +108,7 @@ impl Resolver {
         }
     }
 
-    async fn converse(self: Arc<Self>, mut stream: TcpStream) {
+    async fn serve_tcp(self: Arc<Self>, mut stream: TcpStream) {
         drop(stream.set_nodelay(true));
         while let Ok(Some(())) = timeout(IDLE_TIMEOUT, self.exchange(&mut stream)).await {}
     }
@@ -116,7 +116,7 @@ impl Resolver {
     /// `None` ends the connection.
     async fn exchange(&self, stream: &mut TcpStream) -> Option<()> {
         let length = usize::from(stream.read_u16().await.ok()?);
-        let mut packet = (length <= MOST_QUERY_BYTES).then(|| vec![0; length])?;
+        let mut packet = (length <= MAX_QUERY_BYTES).then(|| vec![0; length])?;
         stream.read_exact(&mut packet).await.ok()?;
         let answer = self.answer(&packet, Transport::Tcp).await?;
         let length = u16::try_from(answer.len()).ok()?.to_be_bytes();
@@ -128,7 +128,7 @@ impl Resolver {
             Ok(question) => question,
             Err(refusal) => return refusal,
         };
-        Some(match timeout(PATIENCE, self.resolve(&question)).await {
+        Some(match timeout(TIMEOUT, self.resolve(&question)).await {
             Ok(Ok(answer)) => answer,
             Ok(Err(ClientError::Request(RequestError::Forbidden(_)))) => {
                 question.refusal(Code::Refused)
@@ -161,7 +161,8 @@ impl Resolver {
         for part in self.directory.services.read(|catalog| name.scopes(catalog)) {
             // The agent's name and those of addresses are the targets of any service.
             if part != CatalogScope::Nodes || name.is_external_node() {
-                demand(&self.node, Permission { access: Access::Read, range: part.keys() }).await?;
+                authorize(&self.node, Permission { access: Access::Read, range: part.keys() })
+                    .await?;
             }
             snapshots.push(self.directory.snapshot(&agent, &part));
         }
@@ -170,11 +171,11 @@ impl Resolver {
 }
 
 const USER: &str = "dns";
-const MOST_QUERY_BYTES: usize = 4096;
+const MAX_QUERY_BYTES: usize = 4096;
 /// Datagrams that are being answered.
-const MOST_OPEN: usize = 64;
-const MOST_CONNECTIONS: usize = 1024;
+const MAX_OPEN: usize = 64;
+const MAX_CONNECTIONS: usize = 1024;
 /// For a query to come and its answer to be taken.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the node, which may be starting.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);

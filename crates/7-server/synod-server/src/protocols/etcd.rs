@@ -16,7 +16,7 @@ use super::ServerContext;
 use crate::metrics::Metrics;
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
-    // What is not there is answered for all faces together.
+    // The client port has one fallback for all protocols.
     Some(Service::new(routes(context).reset_fallback()))
 }
 
@@ -31,21 +31,21 @@ pub(super) fn routes(context: &ServerContext<'_>) -> Router {
 /// Put, Range and Txn, without the router.
 pub(crate) fn bypass(context: &ServerContext<'_>) -> Arc<dyn Bypass> {
     let fast_path = FastPath::new(&context.node, context.options.rules.max_request_bytes);
-    Arc::new(Counted { fast_path, metrics: context.node_metrics.clone() })
+    Arc::new(MeteredFastPath { fast_path, metrics: context.node_metrics.clone() })
 }
 
-struct Counted {
+struct MeteredFastPath {
     fast_path: FastPath,
     metrics: Arc<Metrics>,
 }
 
-impl std::fmt::Debug for Counted {
+impl std::fmt::Debug for MeteredFastPath {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.fast_path.fmt(f)
     }
 }
 
-impl Bypass for Counted {
+impl Bypass for MeteredFastPath {
     fn answer(self: Arc<Self>, call: FastCall, request: Request<Incoming>) -> BoxedAnswer {
         Box::pin(async move {
             let counted = self.metrics.calls.begin(request.uri().path());

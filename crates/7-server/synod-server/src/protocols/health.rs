@@ -42,6 +42,7 @@ async fn health(State((node, _)): Server, RawQuery(query): RawQuery) -> Response
     let asks = |wanted: &str| query.iter().flat_map(|q| q.split('&')).any(|q| q == wanted);
     let ignore_room = asks("exclude=NOSPACE");
     let reason = check(&node, asks("serializable=true"), ignore_room).await.err();
+    let reason = reason.map(|reason| reason.to_string());
     let status = if reason.is_some() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
     // The reasons are fixed words and error texts of ours, but quotes must not break the JSON.
     let escaped = reason.as_deref().unwrap_or("").replace('\\', "\\\\").replace('"', "\\\"");
@@ -82,8 +83,21 @@ async fn only_get() -> Response {
     ([(ALLOW, HeaderValue::from_static("GET, HEAD"))], refused).into_response()
 }
 
-/// Reads a key as a client would; the error is the reason in etcd's words.
-async fn check(node: &NodeHandle, serializable: bool, ignore_room: bool) -> Result<(), String> {
+/// The messages are etcd's.
+#[derive(Debug, thiserror::Error)]
+enum Unhealthy {
+    #[error("RAFT NO LEADER")]
+    NoLeader,
+    #[error("RANGE ERROR:no answer in time")]
+    ReadTimedOut,
+    #[error("ALARM NOSPACE")]
+    NoSpace,
+    #[error("RANGE ERROR:{0}")]
+    ReadFailed(RequestError),
+}
+
+/// Reads a key as a client would.
+async fn check(node: &NodeHandle, serializable: bool, ignore_room: bool) -> Result<(), Unhealthy> {
     let request = Request::Range {
         request: RangeRequest {
             range: KeyRange::one("health"),
@@ -95,9 +109,9 @@ async fn check(node: &NodeHandle, serializable: bool, ignore_room: bool) -> Resu
     };
     match tokio::time::timeout(HEALTH_TIMEOUT, node.request(request)).await {
         Ok(Ok(_)) => {}
-        Ok(Err(RequestError::NoLeader)) => return Err("RAFT NO LEADER".into()),
-        Ok(Err(error)) => return Err(format!("RANGE ERROR:{error}")),
-        Err(_) => return Err("RANGE ERROR:no answer in time".into()),
+        Ok(Err(RequestError::NoLeader)) => return Err(Unhealthy::NoLeader),
+        Ok(Err(error)) => return Err(Unhealthy::ReadFailed(error)),
+        Err(_) => return Err(Unhealthy::ReadTimedOut),
     }
     if ignore_room {
         return Ok(());
@@ -108,12 +122,12 @@ async fn check(node: &NodeHandle, serializable: bool, ignore_room: bool) -> Resu
     // The alarm may outlast its reason, this does not.
     let is_over_quota = status.quota_alarm && status.stored_bytes > status.quota_bytes;
     match status.disk_full || is_over_quota {
-        true => Err("ALARM NOSPACE".into()),
+        true => Err(Unhealthy::NoSpace),
         false => Ok(()),
     }
 }
 
-fn probe(result: Result<(), String>) -> Response {
+fn probe(result: Result<(), Unhealthy>) -> Response {
     match result {
         Ok(()) => text(StatusCode::OK, "ok\n"),
         Err(reason) => text(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),

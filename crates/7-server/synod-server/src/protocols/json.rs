@@ -22,7 +22,7 @@ use synod_api::etcd::json::{Call, calls, error, http_status};
 use synod_api::etcd::service::{MESSAGE_OVERHEAD_BYTES, Sender};
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_net::auth::logins::{Logins, basic};
-use synod_net::origin::is_from_another_site;
+use synod_net::origin::is_cross_site;
 use synod_net::response::{JSON, respond};
 use synod_node::RequestError;
 use synod_protocol::Service;
@@ -55,27 +55,27 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
 }
 
 async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Request) -> Response {
-    if is_from_another_site(&request) {
-        return refused(&Status::permission_denied("cross-site requests are not allowed"));
+    if is_cross_site(&request) {
+        return error_response(&Status::permission_denied("cross-site requests are not allowed"));
     }
     let (parts, body) = request.into_parts();
     let sender = match logins.who(&parts.extensions, basic(&parts.headers)).await {
         Ok(who) => Sender(Ok(who)),
         // As with an invalid token, the call decides whether it matters who asks.
         Err(RequestError::Forbidden(refusal)) => Sender(Err(refusal)),
-        Err(error) => return refused(&Rejection::from(error).into()),
+        Err(error) => return error_response(&Rejection::from(error).into()),
     };
     let Ok(body) = to_bytes(body, MAX_JSON_BYTES).await else {
         let what = format!(
             "the request body exceeds the limit of {MAX_JSON_BYTES} bytes or is incomplete"
         );
-        return refused(&Status::resource_exhausted(what));
+        return error_response(&Status::resource_exhausted(what));
     };
     let reader = call.clone();
     let messages = match convert(body.len(), move || reader.read(&body)).await {
         Ok(Ok(messages)) => messages,
-        Ok(Err(error)) => return refused(&Status::invalid_argument(error.to_string())),
-        Err(status) => return refused(&status),
+        Ok(Err(error)) => return error_response(&Status::invalid_argument(error.to_string())),
+        Err(status) => return error_response(&status),
     };
     let mut request = as_grpc(&call, &messages);
     request.extensions_mut().insert(sender);
@@ -83,7 +83,7 @@ async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Requ
     if let Some(status) = Status::from_header_map(answer.headers())
         && status.code() != Code::Ok
     {
-        return refused(&status);
+        return error_response(&status);
     }
     let mut answers = Answers { call, body: answer.into_body(), held: BytesMut::new() };
     if answers.call.is_server_streaming {
@@ -91,8 +91,8 @@ async fn answer(services: Router, logins: Logins, call: Arc<Call>, request: Requ
     }
     match answers.next().await {
         Ok(Some(text)) => respond(StatusCode::OK, JSON, text),
-        Ok(None) => refused(&Status::internal("the call returned no response")),
-        Err(status) => refused(&status),
+        Ok(None) => error_response(&Status::internal("the call returned no response")),
+        Err(status) => error_response(&status),
     }
 }
 
@@ -190,15 +190,15 @@ fn lines(answers: Answers) -> impl futures_util::Stream<Item = Result<Vec<u8>, I
             Ok(None) => None,
             Err(status) => {
                 let code = http_status(status.code());
-                let told = json!({ "grpc_code": status.code() as i32, "http_code": code,
+                let details = json!({ "grpc_code": status.code() as i32, "http_code": code,
                     "message": status.message() });
-                Some((Ok(format!("{}\n", json!({ "error": told })).into_bytes()), None))
+                Some((Ok(format!("{}\n", json!({ "error": details })).into_bytes()), None))
             }
         }
     })
 }
 
-fn refused(status: &Status) -> Response {
+fn error_response(status: &Status) -> Response {
     let code = StatusCode::from_u16(http_status(status.code()));
     let body = error(status.code(), status.message()).to_string();
     respond(code.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), JSON, body)

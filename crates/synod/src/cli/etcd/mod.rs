@@ -21,7 +21,7 @@ use synod::server::{API_VERSION, KeepHistory, Rules, ServerOptions, Timing};
 use synod_base::limits::{LARGEST_REQUEST_BYTES, LARGEST_TXN_OPS, MAX_REQUEST_BYTES, MAX_TXN_OPS};
 
 use super::failure::Failure;
-use super::server::{ClusterState, initial_state, serve_and_tell};
+use super::server::{ClusterState, initial_state, serve_with};
 use super::{Outcome, parse};
 
 /// The line of etcd's log that scripts and tests wait for.
@@ -166,7 +166,7 @@ impl Etcd {
         let start_log = || log::start(&outputs, level, format);
         // As in etcd, an empty value means the default.
         let wal_dir = self.wal_dir.clone().filter(|dir| !dir.is_empty()).map(PathBuf::from);
-        serve_and_tell(self.into_options()?, Default::default(), wal_dir, start_log, || {
+        serve_with(self.into_options()?, Default::default(), wal_dir, start_log, || {
             log::write_message(&outputs, READY)
         })
     }

@@ -1,4 +1,4 @@
-//! `synod server`: one node, told by flags and a settings file. A flag outdoes the file.
+//! `synod server`: one node, configured by flags and a file. Flags override the file.
 
 pub mod protocol_flags;
 mod settings;
@@ -170,24 +170,24 @@ impl ServerCommand {
         if self.stop_with_stdin {
             stop_when_stdin_ends()?;
         }
-        serve_and_tell(options, extra, wal_dir, start_log, || {})
+        serve_with(options, extra, wal_dir, start_log, || {})
     }
 }
 
 /// Runs a node in this thread until it is told to stop. Prints a line with the word `ready`.
 pub fn serve(options: ServerOptions, extra: ExtraOptions) -> Outcome {
-    serve_and_tell(options, extra, None, start_log, || {})
+    serve_with(options, extra, None, start_log, || {})
 }
 
 /// The same with a log of another kind, and says in yet another way that it is ready.
-pub fn serve_and_tell(
+pub fn serve_with(
     options: ServerOptions,
     extra: ExtraOptions,
     wal_dir: Option<PathBuf>,
     start_log: impl FnOnce(),
-    tell: impl FnOnce(),
+    on_ready: impl FnOnce(),
 ) -> Outcome {
-    refuse_the_world(&options, &extra)?;
+    check_exposure(&options, &extra)?;
     start_log();
     if let Some(wal_dir) = wal_dir {
         synod::server::set_wal_dir(&options.data, &wal_dir)
@@ -198,7 +198,7 @@ pub fn serve_and_tell(
         .filter_map(|listener| Some((listener, extra.settings.get(&listener.listen)?.to_owned())))
         .collect();
     synod::server::run_with(options, extra, |ready, opened| {
-        tell();
+        on_ready();
         print_ready(&ready);
         for (listener, addresses) in requested {
             print_port(&ready, listener.name, &addresses, opened.of(listener));
@@ -255,7 +255,7 @@ fn print_port(ready: &ReadyInfo, what: &str, wanted: &str, opened: &[SocketAddr]
 }
 
 /// What other machines can reach speaks TLS, unless the operator insists.
-fn refuse_the_world(options: &ServerOptions, extra: &ExtraOptions) -> Outcome {
+fn check_exposure(options: &ServerOptions, extra: &ExtraOptions) -> Outcome {
     let mut clients = options.listen_client.clone();
     for listener in extra.listeners().filter(|listener| listener.uses_client_tls()) {
         clients.extend(listener.listen_urls(&extra.settings));
@@ -447,10 +447,10 @@ mod tests {
         let mut options = ServerOptions::new("unused", "n1");
         options.listen_peer = vec!["0.0.0.0:2380".into()];
         assert!(matches!(
-            refuse_the_world(&options, &ExtraOptions::default()),
+            check_exposure(&options, &ExtraOptions::default()),
             Err(Failure::WrongUse(_))
         ));
         options.insecure = true;
-        assert!(refuse_the_world(&options, &ExtraOptions::default()).is_ok());
+        assert!(check_exposure(&options, &ExtraOptions::default()).is_ok());
     }
 }

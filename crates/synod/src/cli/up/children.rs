@@ -35,7 +35,7 @@ struct NodeProcess {
     client: String,
     child: Child,
     /// Dropped, it tells the child to stop.
-    lifeline: Option<ChildStdin>,
+    stdin: Option<ChildStdin>,
     /// To start it by hand again.
     command_line: String,
     ended: Option<ExitStatus>,
@@ -135,7 +135,7 @@ impl Children {
     async fn stop(&mut self, again: &mut StopSignals) -> Outcome {
         let mut child_ended = signals::children()?;
         for node in &mut self.nodes {
-            node.lifeline = None;
+            node.stdin = None;
         }
         let deadline = tokio::time::Instant::now() + STOP_TIMEOUT;
         loop {
@@ -202,7 +202,7 @@ impl NodeProcess {
         Ok(NodeProcess {
             name: node.name.clone(),
             client: node.client.clone(),
-            lifeline: child.stdin.take(),
+            stdin: child.stdin.take(),
             child,
             command_line: ["synod"]
                 .into_iter()

@@ -33,7 +33,7 @@ fn ann() -> Identity {
 fn a_token_says_who_sends_a_request_wherever_it_stands() {
     let (_knows, knows) = watch::channel(known(b"secret"));
     let authenticator = Authenticator::new(knows, Duration::from_secs(300), None);
-    let token = authenticator.give("ann".to_owned(), REVISION).unwrap();
+    let token = authenticator.issue_token("ann".to_owned(), REVISION).unwrap();
     let bearer = format!("Bearer {token}");
     for headers in [("token", &token), ("authorization", &token), ("authorization", &bearer)] {
         assert_eq!(sender(&authenticator, &[(headers.0, headers.1)]), Some(Ok(ann())));
@@ -59,14 +59,14 @@ fn a_certificate_counts_where_there_is_no_token() {
 fn a_token_ends_with_its_time_or_with_its_key() {
     let (knows, receiver) = watch::channel(known(b"secret"));
     let authenticator = Authenticator::new(receiver, Duration::ZERO, None);
-    let given_at = seconds_since_1970() - 2;
-    let claims = Claims { name: "ann".to_owned(), proved_at: REVISION, given_at };
+    let issued_at = unix_seconds() - 2;
+    let claims = Claims { name: "ann".to_owned(), proved_at: REVISION, issued_at };
     let old = tokens::sign(&knows.borrow().token_key, &claims);
     let invalid = Some(Err(AuthRefusal::InvalidToken));
     assert_eq!(sender(&authenticator, &[("token", &old)]), invalid);
 
     let authenticator = Authenticator::new(knows.subscribe(), Duration::from_secs(300), None);
-    let token = authenticator.give("ann".to_owned(), REVISION).unwrap();
+    let token = authenticator.issue_token("ann".to_owned(), REVISION).unwrap();
     assert_eq!(sender(&authenticator, &[("token", &token)]), Some(Ok(ann())));
     knows.send_replace(known(b"another"));
     assert_eq!(sender(&authenticator, &[("token", &token)]), invalid);
@@ -77,13 +77,14 @@ async fn a_token_from_a_node_that_knows_more_is_waited_for() {
     let (knows, receiver) = watch::channel(AuthSnapshot::default());
     let authenticator = Authenticator::new(receiver, Duration::from_secs(300), None);
     let other = watch::channel(known(b"secret")).1;
-    let token =
-        Authenticator::new(other, Duration::ZERO, None).give("ann".to_owned(), REVISION).unwrap();
+    let token = Authenticator::new(other, Duration::ZERO, None)
+        .issue_token("ann".to_owned(), REVISION)
+        .unwrap();
     let mut request = Request::new(());
     request.headers_mut().insert("token", HeaderValue::from_str(&token).unwrap());
-    assert_eq!(authenticator.admit(&mut request), Err(Early(REVISION)));
+    assert_eq!(authenticator.admit(&mut request), Err(RevisionAhead(REVISION)));
     knows.send_replace(known(b"secret"));
-    authenticator.reach(REVISION, &mut request).await;
+    authenticator.wait_for_revision(REVISION, &mut request).await;
     assert_eq!(request.extensions().get(), Some(&Sender(Ok(ann()))));
 }
 

@@ -8,7 +8,7 @@ use axum::http::uri::Authority;
 
 /// Why there is nothing to replace.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Unfound {
+pub(super) enum ScanError {
     /// The block goes on.
     Yet,
     /// The authority is valid, or the pseudo fields are over or make no sense.
@@ -16,7 +16,7 @@ pub(super) enum Unfound {
 }
 
 /// The bytes of the block to replace, and their replacement, which is never longer.
-pub(super) fn replacement(block: &[u8]) -> Result<(Range<usize>, &'static [u8]), Unfound> {
+pub(super) fn replacement(block: &[u8]) -> Result<(Range<usize>, &'static [u8]), ScanError> {
     let mut fields = Fields { block, at: 0 };
     let mut seen = 0;
     while seen < PSEUDO_FIELDS {
@@ -30,7 +30,7 @@ pub(super) fn replacement(block: &[u8]) -> Result<(Range<usize>, &'static [u8]),
             // The size of the table; it may come twice before the first field, and is none.
             fields.integer(5)?;
             if seen > 0 {
-                return Err(Unfound::Ever);
+                return Err(ScanError::Ever);
             }
             continue;
         } else {
@@ -48,14 +48,14 @@ pub(super) fn replacement(block: &[u8]) -> Result<(Range<usize>, &'static [u8]),
                 return match decode(&block[value.clone()]).as_deref() {
                     Some([]) if is_added_to_table => Ok((start..value.end, EMPTY_VIA)),
                     Some([]) => Ok((start..value.end, b"")),
-                    Some(text) if Authority::try_from(text).is_ok() => Err(Unfound::Ever),
+                    Some(text) if Authority::try_from(text).is_ok() => Err(ScanError::Ever),
                     _ => Ok((value, PLACEHOLDER)),
                 };
             }
         }
         seen += 1;
     }
-    Err(Unfound::Ever)
+    Err(ScanError::Ever)
 }
 
 /// The text of a string literal. `None` if it has a Huffman code that no valid authority contains.
@@ -102,12 +102,12 @@ struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    fn peek(&self) -> Result<u8, Unfound> {
-        self.block.get(self.at).copied().ok_or(Unfound::Yet)
+    fn peek(&self) -> Result<u8, ScanError> {
+        self.block.get(self.at).copied().ok_or(ScanError::Yet)
     }
 
     /// An integer whose first byte has so many bits for it (section 5.1).
-    fn integer(&mut self, prefix_bits: u32) -> Result<usize, Unfound> {
+    fn integer(&mut self, prefix_bits: u32) -> Result<usize, ScanError> {
         let limit = (1 << prefix_bits) - 1;
         let mut value = usize::from(self.peek()?) & limit;
         self.at += 1;
@@ -122,15 +122,15 @@ impl Fields<'_> {
                 return Ok(value);
             }
         }
-        Err(Unfound::Ever)
+        Err(ScanError::Ever)
     }
 
     /// Passes over a string, and says where it stands.
-    fn string(&mut self) -> Result<Range<usize>, Unfound> {
+    fn string(&mut self) -> Result<Range<usize>, ScanError> {
         let start = self.at;
         let length = self.integer(7)?;
         self.at += length;
-        if self.at > self.block.len() { Err(Unfound::Yet) } else { Ok(start..self.at) }
+        if self.at > self.block.len() { Err(ScanError::Yet) } else { Ok(start..self.at) }
     }
 }
 

@@ -1,19 +1,18 @@
 //! HTTP/2's frames as they pass (RFC 9113, sections 3.4, 4.1, 6.2 and 6.10): nine bytes of each are looked
 //! at, and of a `HEADERS` frame the pseudo fields.
 
-use super::field::{self, Unfound};
+use super::field::{self, ScanError};
 
 /// Follows what a client sends.
 #[derive(Debug)]
 pub(super) enum Frames {
     /// This much of the client's preface has come.
     Preface(usize),
-    /// Frames.
     Passing {
         /// So many bytes of the present one pass unseen.
         left: usize,
         /// Whether there was a whole one: settings, which belong to the preface.
-        greeted: bool,
+        preface_seen: bool,
     },
     /// Not HTTP/2.
     Other,
@@ -35,11 +34,11 @@ impl Default for Frames {
 
 impl Frames {
     /// Whether the client has said that it speaks HTTP/2.
-    pub(super) fn has_greeted(&self) -> bool {
-        matches!(self, Frames::Passing { greeted: true, .. })
+    pub(super) fn has_preface(&self) -> bool {
+        matches!(self, Frames::Passing { preface_seen: true, .. })
     }
 
-    /// Looks at what has come, and mends it in place.
+    /// Inspects the received bytes, and rewrites them in place.
     pub(super) fn pass(&mut self, bytes: &mut [u8]) -> Passed {
         let (mut ready, mut length) = (0, bytes.len());
         while ready < length {
@@ -55,21 +54,23 @@ impl Frames {
                     ready += compared;
                     *seen += compared;
                     if *seen == PREFACE.len() {
-                        *self = Frames::Passing { left: 0, greeted: false };
+                        *self = Frames::Passing { left: 0, preface_seen: false };
                     }
                 }
-                Frames::Passing { left: left @ 0, .. } => match look(&mut bytes[ready..length]) {
-                    Seen::Enough { passing, cut } => {
-                        *left = passing;
-                        length -= cut;
+                Frames::Passing { left: left @ 0, .. } => {
+                    match inspect(&mut bytes[ready..length]) {
+                        Seen::Enough { passing, cut } => {
+                            *left = passing;
+                            length -= cut;
+                        }
+                        Seen::Joined => length -= HEADER_BYTES,
+                        Seen::TooLittle => break,
                     }
-                    Seen::Joined => length -= HEADER_BYTES,
-                    Seen::TooLittle => break,
-                },
-                Frames::Passing { left, greeted } => {
+                }
+                Frames::Passing { left, preface_seen } => {
                     let passing = (*left).min(length - ready);
                     *left -= passing;
-                    *greeted |= *left == 0;
+                    *preface_seen |= *left == 0;
                     ready += passing;
                 }
             }
@@ -88,7 +89,7 @@ enum Seen {
     TooLittle,
 }
 
-fn look(bytes: &mut [u8]) -> Seen {
+fn inspect(bytes: &mut [u8]) -> Seen {
     let Some(frame) = Header::read(bytes) else { return Seen::TooLittle };
     let end = HEADER_BYTES + frame.payload;
     let untouched = Seen::Enough { passing: end, cut: 0 };
@@ -99,16 +100,16 @@ fn look(bytes: &mut [u8]) -> Seen {
     let priority = if frame.flags & PRIORITY == 0 { 0 } else { 5 };
     let fields = HEADER_BYTES + padding + priority;
     let seen = end.min(bytes.len());
-    let found = bytes.get(fields..seen).map_or(Err(Unfound::Yet), field::replacement);
-    let (value, mended) = match found {
-        Ok((value, mended)) => (fields + value.start..fields + value.end, mended),
-        Err(Unfound::Ever) => return untouched,
-        Err(Unfound::Yet) if seen >= MAX_HELD_BYTES => return untouched,
-        Err(Unfound::Yet) if seen < end => return Seen::TooLittle,
-        Err(Unfound::Yet) => return join(bytes, frame).unwrap_or(untouched),
+    let found = bytes.get(fields..seen).map_or(Err(ScanError::Yet), field::replacement);
+    let (value, rewritten) = match found {
+        Ok((value, rewritten)) => (fields + value.start..fields + value.end, rewritten),
+        Err(ScanError::Ever) => return untouched,
+        Err(ScanError::Yet) if seen >= MAX_HELD_BYTES => return untouched,
+        Err(ScanError::Yet) if seen < end => return Seen::TooLittle,
+        Err(ScanError::Yet) => return join(bytes, frame).unwrap_or(untouched),
     };
-    let cut = value.len() - mended.len();
-    bytes[value.start..][..mended.len()].copy_from_slice(mended);
+    let cut = value.len() - rewritten.len();
+    bytes[value.start..][..rewritten.len()].copy_from_slice(rewritten);
     bytes.copy_within(value.end.., value.end - cut);
     Header { payload: frame.payload - cut, ..frame }.write(bytes);
     Seen::Enough { passing: end - cut, cut }

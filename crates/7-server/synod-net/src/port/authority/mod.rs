@@ -2,7 +2,7 @@
 //!
 //! etcd's Go clients send `http://host:port`, `#initially=[host:port;host:port]` and other values
 //! that Go's servers ignore. The `h2` crate rejects such a request before any of our code sees it.
-//! A client's connection is therefore read through [`Mended`], which follows the frames, replaces
+//! A client's connection is therefore read through [`AuthorityRewriter`], which follows the frames, replaces
 //! every value that `h2` would reject, and passes on everything else unchanged.
 //!
 //! A value only gets shorter. So the table that the receiver keeps of earlier fields (HPACK's dynamic table)
@@ -21,9 +21,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use frames::Frames;
 
-/// A client's connection, mended as it is read.
+/// A client's connection whose `:authority` values are rewritten as it is read.
 #[derive(Debug)]
-pub(super) struct Mended<S> {
+pub(super) struct AuthorityRewriter<S> {
     stream: S,
     frames: Frames,
     /// Read and not handed on: the start of a frame whose rest must be seen first. Its first `ready` bytes
@@ -31,13 +31,19 @@ pub(super) struct Mended<S> {
     held: Vec<u8>,
     ready: usize,
     /// Turns true when HTTP/2's whole preface has come.
-    greeted: Arc<AtomicBool>,
+    preface_seen: Arc<AtomicBool>,
 }
 
-impl<S: AsyncRead + Unpin> Mended<S> {
+impl<S: AsyncRead + Unpin> AuthorityRewriter<S> {
     /// A new connection.
-    pub(super) fn new(stream: S, greeted: Arc<AtomicBool>) -> Self {
-        Mended { stream, frames: Frames::default(), held: Vec::new(), ready: 0, greeted }
+    pub(super) fn new(stream: S, preface_seen: Arc<AtomicBool>) -> Self {
+        AuthorityRewriter {
+            stream,
+            frames: Frames::default(),
+            held: Vec::new(),
+            ready: 0,
+            preface_seen,
+        }
     }
 
     /// Reads on into what is held, until some of it is ready.
@@ -55,20 +61,20 @@ impl<S: AsyncRead + Unpin> Mended<S> {
             let passed = self.frames.pass(&mut self.held);
             self.held.truncate(passed.length);
             self.ready = passed.ready;
-            self.tell_greeting();
+            self.report_preface();
         }
         Poll::Ready(Ok(()))
     }
 
-    fn tell_greeting(&self) {
+    fn report_preface(&self) {
         // To look costs less than to write.
-        if self.frames.has_greeted() && !self.greeted.load(Ordering::Relaxed) {
-            self.greeted.store(true, Ordering::Relaxed);
+        if self.frames.has_preface() && !self.preface_seen.load(Ordering::Relaxed) {
+            self.preface_seen.store(true, Ordering::Relaxed);
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Mended<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for AuthorityRewriter<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -85,7 +91,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Mended<S> {
             let passed = this.frames.pass(read);
             this.held.extend_from_slice(&read[passed.ready..passed.length]);
             buf.set_filled(before + passed.ready);
-            this.tell_greeting();
+            this.report_preface();
             if passed.ready > 0 {
                 return Poll::Ready(Ok(()));
             }
@@ -99,7 +105,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Mended<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Mended<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityRewriter<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -89,7 +89,7 @@ impl AsyncWrite for Pieces<'_> {
 /// The authorities of the requests in these frames.
 async fn authorities(frames: &[u8], size: usize) -> Vec<String> {
     let bytes = [PREFACE, &frame(4, 0, 0, b""), frames].concat();
-    let stream = Mended::new(Pieces { rest: &bytes, size, ends: false }, Arc::default());
+    let stream = AuthorityRewriter::new(Pieces { rest: &bytes, size, ends: false }, Arc::default());
     let mut connection = h2::server::handshake(stream).await.unwrap();
     let mut found = Vec::new();
     // Reads never wait: when there is no request, there will be none.
@@ -148,7 +148,7 @@ async fn only_an_invalid_authority_is_replaced_however_it_is_encoded() {
 }
 
 #[tokio::test(flavor = "current_thread")]
-async fn what_was_mended_once_is_right_when_it_is_sent_by_its_index() {
+async fn what_was_rewritten_once_is_right_when_it_is_sent_by_its_index() {
     let first = block(&[NAMED, PACKED].concat());
     // `te: trailers` is the newest field now, the authority the one before it.
     let second = b"\x83\x86\xbf\x84\xbe";
@@ -172,7 +172,8 @@ async fn every_valid_authority_that_h2_encodes_arrives_unchanged() {
     let (near, far) = tokio::io::duplex(1 << 16);
     let (mut sender, connection) = h2::client::handshake(near).await.unwrap();
     tokio::spawn(connection);
-    let mut server = h2::server::handshake(Mended::new(far, Arc::default())).await.unwrap();
+    let mut server =
+        h2::server::handshake(AuthorityRewriter::new(far, Arc::default())).await.unwrap();
     for host in hosts {
         let request = axum::http::Request::get(format!("http://{host}/")).body(()).unwrap();
         sender = sender.ready().await.unwrap();
@@ -221,7 +222,8 @@ async fn what_is_no_http2_or_makes_no_sense_passes_as_it_came() {
         [PREFACE, &request(1, &block(PACKED))[..20]].concat(),
     ] {
         for size in [1, 7, 30, 4096, 1 << 20] {
-            let mut stream = Mended::new(Pieces { rest: &bytes, size, ends: true }, Arc::default());
+            let mut stream =
+                AuthorityRewriter::new(Pieces { rest: &bytes, size, ends: true }, Arc::default());
             let mut passed = Vec::new();
             stream.read_to_end(&mut passed).await.unwrap();
             assert_eq!(passed, bytes);
@@ -241,10 +243,13 @@ async fn a_client_has_greeted_when_its_preface_has_come_with_its_settings() {
         (b"GET / HTTP/1.1\r\nhost: somewhere\r\n\r\n", false),
     ] {
         for size in [1, 5, 1 << 20] {
-            let greeted = Arc::new(AtomicBool::new(false));
-            let mut stream = Mended::new(Pieces { rest: bytes, size, ends: true }, greeted.clone());
+            let preface_seen = Arc::new(AtomicBool::new(false));
+            let mut stream = AuthorityRewriter::new(
+                Pieces { rest: bytes, size, ends: true },
+                preface_seen.clone(),
+            );
             stream.read_to_end(&mut Vec::new()).await.unwrap();
-            assert_eq!(greeted.load(Ordering::Relaxed), expected);
+            assert_eq!(preface_seen.load(Ordering::Relaxed), expected);
         }
     }
 }

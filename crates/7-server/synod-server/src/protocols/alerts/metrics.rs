@@ -1,4 +1,4 @@
-//! The metrics of alerts, and the room on the disk, which rules and the doctor read among the metrics.
+//! Alert metrics, and the disk space metrics that rules and `synod doctor` read.
 
 use std::path::{Path, PathBuf};
 

@@ -1,14 +1,14 @@
 //! Alerts: `GET /alerts`, and what drives `synod-alerts` on this node. `docs/alerts.md` is the manual.
 //!
-//! Until there is a rule it is one watch. From then on `patrol.rs` runs on a thread of its own: the node's
+//! Until there is a rule it is one watch. From then on `driver.rs` runs on a thread of its own: the node's
 //! loop does not wait for it, and it goes on when that loop hangs.
 
-mod kept;
+mod driver;
 mod metrics;
-mod patrol;
 mod peers;
+mod poller;
 mod post;
-mod survey;
+mod state_file;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ use synod_api::etcd::service::Sender;
 use synod_client::mirror::Mirror;
 use synod_client::{Embedded, NodeHandle, RequestError};
 use synod_net::auth::logins::{Logins, basic};
-use synod_net::auth::pages::{demand, refusal};
+use synod_net::auth::pages::{authorize, refusal};
 use synod_net::response::{JSON, respond};
 use synod_protocol::{AlertSource, Service};
 use synod_state::auth::{Access, AuthRefusal, Permission};
@@ -40,85 +40,90 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let logins = Logins::new(context.passwords.clone());
     let state = (context.alert_state.clone(), context.node.clone(), logins);
     let routes = Router::new().route("/alerts", get(show)).with_state(state);
-    Some(Service::new(routes).with_task(patrol::when_needed(context)))
+    Some(Service::new(routes).with_task(driver::when_needed(context)))
 }
 
 /// The alerts of the cluster, as this node knows them with or without a leader. Cheap to clone. To change
 /// rules there is [`synod_alerts::Alerts`].
 #[derive(Clone)]
-pub(crate) struct Lookout {
+pub(crate) struct AlertState {
     settings: Mirror<Settings>,
-    board: watch::Sender<Overview>,
+    overview: watch::Sender<Overview>,
     local: Local,
     dialer: Dialer,
-    notes: Arc<Gossip>,
+    gossip: Arc<Gossip>,
 }
 
-impl Lookout {
+impl AlertState {
     /// Of this node, which so reaches its peers and is reached by them.
-    pub(crate) fn new(node: &NodeHandle, local: Local, dialer: Dialer, notes: Arc<Gossip>) -> Self {
+    pub(crate) fn new(
+        node: &NodeHandle,
+        local: Local,
+        dialer: Dialer,
+        gossip: Arc<Gossip>,
+    ) -> Self {
         let settings = Mirror::start(&Embedded::new(node.clone()), keys::all());
-        Lookout { settings, board: watch::Sender::default(), local, dialer, notes }
+        AlertState { settings, overview: watch::Sender::default(), local, dialer, gossip }
     }
 
     /// All alerts and rules, for where no users are asked for.
-    pub(crate) fn board(&self) -> Overview {
-        let board = self.board.borrow().clone();
+    pub(crate) fn overview(&self) -> Overview {
+        let overview = self.overview.borrow().clone();
         self.settings.read(|settings| match settings.is_loaded() {
             // Who has just changed a rule sees that before the next round.
-            true => board.with(settings, wall_ms()),
-            false => board,
+            true => overview.with(settings, wall_ms()),
+            false => overview,
         })
     }
 
     /// What the one may see on whose behalf `node` is asked: nothing without the right to read the rules, and
     /// of services only those that it may read.
-    pub(crate) async fn board_for(&self, node: &NodeHandle) -> Result<Overview, RequestError> {
-        let read = |range| demand(node, Permission { access: Access::Read, range });
+    pub(crate) async fn overview_for(&self, node: &NodeHandle) -> Result<Overview, RequestError> {
+        let read = |range| authorize(node, Permission { access: Access::Read, range });
         read(keys::rules()).await?;
-        let mut board = self.board();
-        let services = board.alerts.iter().filter_map(|alert| alert.labels.get("service"));
+        let mut overview = self.overview();
+        let services = overview.alerts.iter().filter_map(|alert| alert.labels.get("service"));
         let services: BTreeSet<String> = services.cloned().collect();
         for service in services {
             match read(synod_registry::keys::of_service(&service)).await {
                 Err(RequestError::Forbidden(AuthRefusal::PermissionDenied)) => {
-                    board.alerts.retain(|alert| alert.labels.get("service") != Some(&service));
+                    overview.alerts.retain(|alert| alert.labels.get("service") != Some(&service));
                 }
                 other => other?,
             }
         }
-        Ok(board)
+        Ok(overview)
     }
 }
 
-impl AlertSource for Lookout {
+impl AlertSource for AlertState {
     fn visible_to<'a>(
         &'a self,
         node: &'a NodeHandle,
     ) -> BoxFuture<'a, Result<Overview, RequestError>> {
-        Box::pin(self.board_for(node))
+        Box::pin(self.overview_for(node))
     }
 }
 
 async fn show(
-    State((lookout, node, logins)): State<(Lookout, NodeHandle, Logins)>,
+    State((alert_state, node, logins)): State<(AlertState, NodeHandle, Logins)>,
     request: Parts,
 ) -> Response {
     let accepted = request.headers.get(ACCEPT).and_then(|value| value.to_str().ok());
     if accepted.is_some_and(|accepted| accepted.contains("text/html")) {
         return Redirect::to("/console/alerts").into_response();
     }
-    let board = async {
+    let overview = async {
         // A node that has restarted without a majority may answer nothing, not even that all are welcome.
         if request.extensions.get::<Sender>().is_none() {
-            return Ok(lookout.board());
+            return Ok(alert_state.overview());
         }
         let who = logins.who(&request.extensions, basic(&request.headers)).await?;
-        lookout.board_for(&node.on_behalf_of(who)).await
+        alert_state.overview_for(&node.on_behalf_of(who)).await
     };
-    match board.await {
-        Ok(board) => {
-            let answer = respond(StatusCode::OK, JSON, json(&board));
+    match overview.await {
+        Ok(overview) => {
+            let answer = respond(StatusCode::OK, JSON, json(&overview));
             ([(CACHE_CONTROL, "no-store")], answer).into_response()
         }
         Err(error) => refusal(&error),

@@ -9,7 +9,7 @@ use synod_alerts::PeerReport;
 use synod_base::NodeId;
 use tokio::time::timeout;
 
-use super::Lookout;
+use super::AlertState;
 use crate::peer::{Dialer, GossipClient, Local, Topic};
 
 /// A member, as far as alerts need it.
@@ -27,8 +27,12 @@ pub(super) struct Peers {
 }
 
 impl Peers {
-    pub fn new(lookout: &Lookout) -> Peers {
-        Peers { local: lookout.local, dialer: lookout.dialer.clone(), open: BTreeMap::new() }
+    pub fn new(alert_state: &AlertState) -> Peers {
+        Peers {
+            local: alert_state.local,
+            dialer: alert_state.dialer.clone(),
+            open: BTreeMap::new(),
+        }
     }
 
     /// Leaves the note with each, unless it is empty; the reports of those that answer in time.
@@ -39,7 +43,7 @@ impl Peers {
         for peer in members.iter().filter(|peer| peer.id != local.node.0) {
             let id = NodeId(peer.id);
             let kept = open.remove(&id);
-            calls.push(timeout(PATIENCE, async move {
+            calls.push(timeout(TIMEOUT, async move {
                 // It may have been closed meanwhile.
                 if let Some(kept) = kept
                     && let Some(answer) = kept.call(note).await
@@ -60,5 +64,5 @@ impl Peers {
     }
 }
 
-/// Connecting, TLS, the greeting and a call are four round trips, maybe around the world.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// Connecting, TLS, the handshake and a call are four round trips, maybe around the world.
+const TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,14 +4,12 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::Full;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, USER_AGENT};
 use hyper::{Request, StatusCode};
-use hyper_util::rt::TokioIo;
 use synod_alerts::Webhook;
 use synod_client::Access;
-use synod_client::remote::connect;
 use synod_client::tls::Tls;
+use synod_net::http_client::HttpClient;
 
 /// Why the webhook may not have a message. The text has no secret in it.
 pub(super) enum PostError {
@@ -22,7 +20,7 @@ pub(super) enum PostError {
 }
 
 pub(super) async fn post(webhook: Webhook, body: Vec<u8>) -> Result<(), PostError> {
-    match tokio::time::timeout(PATIENCE, send(&webhook, body)).await {
+    match tokio::time::timeout(TIMEOUT, send(&webhook, body)).await {
         Ok(Ok(status)) if status.is_success() => Ok(()),
         Ok(Ok(status)) => {
             let reason = format!("received HTTP status {status}");
@@ -34,7 +32,7 @@ pub(super) async fn post(webhook: Webhook, body: Vec<u8>) -> Result<(), PostErro
             }
         }
         Ok(Err(error)) => Err(PostError::Failed(error.to_string())),
-        Err(_) => Err(PostError::Failed(format!("no response within {PATIENCE:?}"))),
+        Err(_) => Err(PostError::Failed(format!("no response within {TIMEOUT:?}"))),
     }
 }
 
@@ -47,22 +45,14 @@ async fn send(webhook: &Webhook, body: Vec<u8>) -> io::Result<StatusCode> {
     if let Some(authorization) = &webhook.authorization {
         request = request.header(AUTHORIZATION, authorization);
     }
-    let request = request.body(Full::new(Bytes::from(body))).map_err(io::Error::other)?;
+    let request = request.body(Bytes::from(body)).map_err(io::Error::other)?;
     let mut access = Access::default();
     if webhook.authorities.is_some() {
         let trust = webhook.trust().map_err(io::Error::other)?;
         access.tls = Some(Tls::new(&trust, None).map_err(io::Error::other)?);
     }
-    let stream = TokioIo::new(connect(&webhook.endpoint(), &access).await?);
-    let handshake = hyper::client::conn::http1::handshake(stream).await;
-    let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-    let mut answer = std::pin::pin!(sender.send_request(request));
-    let answer = tokio::select! {
-        answer = &mut answer => answer,
-        // The answer may have come with its end.
-        _ = connection => answer.await,
-    };
-    answer.map(|answer| answer.status()).map_err(io::Error::other)
+    let response = HttpClient::new(&access).send(&webhook.endpoint(), request).await;
+    response.map(|response| response.status()).map_err(io::Error::other)
 }
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,4 +1,4 @@
-//! A request that was read: who asks, and what it brings.
+//! Parses and authenticates a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use synod_api::consul::{ApiError, Endpoint, Query};
 use synod_api::etcd::service::Sender;
 use synod_client::NodeHandle;
 use synod_net::auth::logins::basic;
-use synod_net::auth::pages::demand;
-use synod_net::origin::{is_from_another_site, is_rightly_named};
-use synod_net::port::Caller;
+use synod_net::auth::pages::authorize;
+use synod_net::origin::{is_cross_site, is_trusted_host};
+use synod_net::port::ClientIp;
 use synod_node::Identity;
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
@@ -29,7 +29,7 @@ pub(super) struct Call {
     /// On behalf of who asks.
     pub node: NodeHandle,
     pub agent: Arc<Agent>,
-    pub caller: Option<Caller>,
+    pub caller: Option<ClientIp>,
     pub uri: Uri,
     pub query: Query,
     pub body: Bytes,
@@ -42,11 +42,11 @@ impl Call {
         endpoint: &Endpoint,
         request: Request,
     ) -> Result<Call, ApiError> {
-        if is_from_another_site(&request) {
+        if is_cross_site(&request) {
             return Err(ApiError::new(403, "Cross-site requests are not allowed"));
         }
         let (mut parts, body) = request.into_parts();
-        if is_of_a_browser(&parts) && !is_rightly_named(&parts, &consul.client_urls) {
+        if is_from_browser(&parts) && !is_trusted_host(&parts, &consul.client_urls) {
             let advice = "use the node's IP address, TLS, or a name listed in --advertise-client";
             return Err(ApiError::new(
                 403,
@@ -58,9 +58,9 @@ impl Call {
         let written = password_as_token(&parts, &query);
         if let Some(sender) = parts.extensions.get_mut::<Sender>()
             && written.is_some()
-            && consul.passwords.are_asked_for()
+            && consul.passwords.is_auth_enabled()
         {
-            // It counts before a certificate, and the gate may have taken it for one of its own tokens.
+            // It overrides a certificate, and the authenticator may have mistaken it for a token.
             *sender = Sender(Ok(Identity::Nobody));
         }
         let written = written.or_else(|| basic(&parts.headers));
@@ -71,7 +71,7 @@ impl Call {
             Endpoint::Kv(_) => MAX_VALUE_BYTES,
             // Room for the largest value in base64.
             Endpoint::Txn => 2 * MAX_VALUE_BYTES,
-            _ => MOST_DEFINITION_BYTES,
+            _ => MAX_DEFINITION_BYTES,
         };
         let body = timeout(BODY_TIMEOUT, read_body(body, limit_bytes)).await;
         let body = body.map_err(|_| ApiError::new(408, "Timed out reading the request body"))??;
@@ -81,7 +81,7 @@ impl Call {
 
     /// Refuses unless who asks may do this.
     pub(super) async fn may(&self, access: Access, range: KeyRange) -> Result<(), ApiError> {
-        Ok(demand(&self.node, Permission { access, range }).await?)
+        Ok(authorize(&self.node, Permission { access, range }).await?)
     }
 }
 
@@ -105,7 +105,7 @@ async fn read_body(mut body: Body, limit_bytes: usize) -> Result<Bytes, ApiError
 }
 
 /// Libraries may ask by any name, such as `consul:8500`.
-fn is_of_a_browser(request: &Parts) -> bool {
+fn is_from_browser(request: &Parts) -> bool {
     request.headers.iter().any(|(name, value)| match name.as_str() {
         "user-agent" => value.as_bytes().starts_with(b"Mozilla"),
         // Node's `fetch` sends this one, too.
@@ -123,5 +123,5 @@ fn password_as_token(request: &Parts, query: &Query) -> Option<(String, String)>
     Some((name.to_owned(), password.to_owned()))
 }
 
-const MOST_DEFINITION_BYTES: usize = 128 * 1024;
+const MAX_DEFINITION_BYTES: usize = 128 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,8 +1,8 @@
-//! Keeps the ids of TTL checks unique. Heartbeats name nothing but the check: with one id for two, one
-//! instance would keep another alive.
+//! Keeps the IDs of TTL checks unique. A heartbeat names only the check, so with a shared ID one instance
+//! would keep another alive.
 //!
-//! Who brings a new id of its own choice holds a lock on it while it looks and writes, since another may
-//! bring the same to another node. Ids that are made of their instance's take no lock.
+//! A request with a new custom ID holds a lock on it while it checks and writes, since another node may
+//! get the same ID. IDs derived from the instance's ID need no lock.
 
 use std::collections::BTreeSet;
 
@@ -45,7 +45,7 @@ impl Consul {
                     ApiError::new(500, format!("Cannot reserve check ID {id:?}: {why}"))
                 })?;
             }
-            self.settle_services(ConsistencyMode::Consistent).await?;
+            self.catch_up_services(ConsistencyMode::Consistent).await?;
             self.new_ids(checks, owner)?;
             write.await
         };

@@ -1,4 +1,4 @@
-//! Changing the registry, on behalf of who asks. This node's copy says only which instance an id means.
+//! Changes the registry with the caller's permissions. The local copy is used only to resolve IDs.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use synod_api::consul::services::{
 };
 use synod_api::consul::{ApiError, CatalogWrite, ConsistencyMode, Reply, decode};
 use synod_client::Embedded;
-use synod_net::port::Caller;
+use synod_net::port::ClientIp;
 use synod_registry::{Catalog, CheckResult, Instance, InstanceRecord, Registry, Status, keys};
 use synod_state::auth::Access;
 
@@ -24,7 +24,7 @@ impl Consul {
         let editor = Editor { consul: self, call, registry };
         // A heartbeat of a check that is known here need not wait for that.
         if !matches!(&edit, CatalogWrite::Report(id, _) if editor.check(AGENT, id).is_ok()) {
-            self.settle_services(ConsistencyMode::Consistent).await?;
+            self.catch_up_services(ConsistencyMode::Consistent).await?;
         }
         match &edit {
             CatalogWrite::Register => editor.register(&decode(&call.body)?).await,
@@ -38,8 +38,12 @@ impl Consul {
             CatalogWrite::AddCheck => editor.add_check(&decode(&call.body)?).await,
             CatalogWrite::RemoveCheck(id) => editor.remove_check(&editor.check(AGENT, id)?).await,
             CatalogWrite::Report(id, status) => editor.report(id, *status).await,
-            CatalogWrite::CatalogRegister => Box::pin(editor.enter(&decode(&call.body)?)).await,
-            CatalogWrite::CatalogDeregister => editor.strike(&decode(&call.body)?).await,
+            CatalogWrite::CatalogRegister => {
+                Box::pin(editor.catalog_register(&decode(&call.body)?)).await
+            }
+            CatalogWrite::CatalogDeregister => {
+                editor.catalog_deregister(&decode(&call.body)?).await
+            }
         }?;
         Ok(match edit {
             CatalogWrite::CatalogRegister | CatalogWrite::CatalogDeregister => Reply::json(&true),
@@ -58,7 +62,7 @@ impl Editor<'_> {
     async fn register(&self, definition: &ServiceDefinition) -> Done {
         // Who names no address means that of its agent, which it takes to be on its own machine.
         let host = match self.call.caller {
-            Some(Caller(address)) if !address.is_loopback() => address.to_string(),
+            Some(ClientIp(address)) if !address.is_loopback() => address.to_string(),
             _ => self.call.agent.own_host().to_owned(),
         };
         let former = self.former(AGENT, definition);
@@ -123,7 +127,7 @@ impl Editor<'_> {
     }
 
     /// All of it is looked at before any is written, and an instance never shows without its checks.
-    async fn enter(&self, entry: &CatalogEntry) -> Done {
+    async fn catalog_register(&self, entry: &CatalogEntry) -> Done {
         entry.validate(self.call.agent.datacenter())?;
         let known = self.look(|all| Some(all.instance(NODES, &entry.node)?.instance.clone()));
         let node = match &known {
@@ -159,12 +163,12 @@ impl Editor<'_> {
         }
         for (owner, check) in &other_checks {
             self.amend(owner, |owner| check.add_to(owner)).await?;
-            self.tell(owner, check).await?;
+            self.report_result(owner, check).await?;
         }
         let Some(new) = new else { return Ok(()) };
         self.replace(former, &new).await?;
         for check in &own_checks {
-            self.tell(&new, check).await?;
+            self.report_result(&new, check).await?;
         }
         Ok(())
     }
@@ -179,12 +183,15 @@ impl Editor<'_> {
         Ok(())
     }
 
-    async fn tell(&self, owner: &Instance, told: &DefinedCheck) -> Done {
-        Ok(self.registry.report(&owner.service, &owner.id, &told.check.id, &told.result).await?)
+    async fn report_result(&self, owner: &Instance, defined: &DefinedCheck) -> Done {
+        Ok(self
+            .registry
+            .report(&owner.service, &owner.id, &defined.check.id, &defined.result)
+            .await?)
     }
 
     /// What is not there is as good as removed.
-    async fn strike(&self, removal: &CatalogRemoval) -> Done {
+    async fn catalog_deregister(&self, removal: &CatalogRemoval) -> Done {
         removal.validate(self.call.agent.datacenter())?;
         let CatalogRemoval { node, service_id, check_id, .. } = removal;
         if !service_id.is_empty() {

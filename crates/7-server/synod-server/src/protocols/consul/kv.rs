@@ -1,7 +1,7 @@
-//! Consul's KV. Locks rest on it, so only who says `stale` is answered without a leader.
+//! Consul's KV API. Locks depend on it, so without a leader only `stale` reads are answered.
 //!
-//! A change also touches the records of locks, to which users have no rights. So their rights to the keys are
-//! demanded first, and then the node writes in its own name.
+//! A write also changes lock records, which users cannot access. So the user's permission for the keys is
+//! checked first, and then the node writes as itself.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use synod_state::auth::{Access, Permission};
 use tokio::time::sleep;
 
 use super::call::Call;
-use super::{Consul, Standing, redirect};
+use super::{Consul, Freshness, redirect};
 
 impl Consul {
     pub(super) async fn get(&self, call: &Call, key: Bytes) -> Result<Response, ApiError> {
@@ -25,14 +25,14 @@ impl Consul {
         {
             return Ok(redirect(&path, call.uri.query()));
         }
-        let standing = self.wait_for_ledger(call, &subject).await?;
-        let index = self.for_ledger.index(&subject);
+        let freshness = self.wait_for_kv(call, &subject).await?;
+        let index = self.kv_queries.index(&subject);
         let make = async {
             let query = call.query.clone();
-            let found = self.ledger.read(|ledger| ledger.find(&key, &query))?;
+            let found = self.kv_state.read(|kv_state| kv_state.find(&key, &query))?;
             self.answers.make(found.bytes(), move || Ok(found.reply(&key, &query))).await
         };
-        Ok(self.say_read(self.answers.shared(call, index, make).await?, index, standing))
+        Ok(self.read_response(self.answers.shared(call, index, make).await?, index, freshness))
     }
 
     /// Consul redirects `kv/a//b` to `kv/a/b`. Here a key can have either name, so a read is
@@ -45,8 +45,8 @@ impl Consul {
     ) -> Result<bool, ApiError> {
         let Ok(Endpoint::Kv(key)) = Endpoint::of(clean_path) else { return Ok(false) };
         let Ok(clean) = KvScope::of(&key, &call.query) else { return Ok(false) };
-        self.settle_ledger(call.query.consistency_mode()?).await?;
-        Ok(self.ledger.read(|all| !all.contains(literal) && all.contains(&clean))
+        self.catch_up_kv(call.query.consistency_mode()?).await?;
+        Ok(self.kv_state.read(|all| !all.contains(literal) && all.contains(&clean))
             && call.may(Access::Read, clean.keys()).await.is_ok())
     }
 
@@ -60,30 +60,30 @@ impl Consul {
             Method::DELETE => Operation::delete(key, &call.query)?,
             _ => Operation::put(key, &call.query, call.body.clone())?,
         };
-        self.settle_ledger(ConsistencyMode::Consistent).await?;
+        self.catch_up_kv(ConsistencyMode::Consistent).await?;
         self.transact(call, &[operation]).await?.boolean_reply()
     }
 
     pub(super) async fn txn(&self, call: &Call) -> Result<Response, ApiError> {
         let operations = Operation::list(&call.body)?;
         let is_read = operations.iter().all(|one| one.permission().access == Access::Read);
-        let freshness =
+        let mode =
             if is_read { call.query.consistency_mode()? } else { ConsistencyMode::Consistent };
-        let standing = self.settle_ledger(freshness).await?;
-        let index = self.ledger.read(KvScope::latest);
+        let freshness = self.catch_up_kv(mode).await?;
+        let index = self.kv_state.read(KvScope::latest);
         let outcome = self.transact(call, &operations).await?;
         let reply = self.answers.make(outcome.bytes(), move || Ok(outcome.reply())).await?;
-        Ok(self.say_read(reply, index, standing))
+        Ok(self.read_response(reply, index, freshness))
     }
 
     async fn transact(&self, call: &Call, operations: &[Operation]) -> Result<Outcome, ApiError> {
-        for round in 0..MOST_ROUNDS {
+        for round in 0..MAX_ROUNDS {
             for operation in operations {
                 let Permission { access, range } = operation.permission();
                 call.may(access, range).await?;
             }
-            let plan = |ledger: &KvState| Plan::of(ledger, operations);
-            let Plan { change, mut outcome } = self.ledger.read(plan)?;
+            let plan = |kv_state: &KvState| Plan::of(kv_state, operations);
+            let Plan { change, mut outcome } = self.kv_state.read(plan)?;
             let Some(change) = change else { return Ok(outcome) };
             let (header, result) = self.kv.txn(change).await?;
             if result.succeeded {
@@ -91,49 +91,46 @@ impl Consul {
                 return Ok(outcome);
             }
             sleep(Duration::from_millis(fastrand::u64(..=round))).await;
-            self.settle_ledger(ConsistencyMode::Consistent).await?;
+            self.catch_up_kv(ConsistencyMode::Consistent).await?;
         }
         Err(ApiError::new(429, "Too many concurrent updates to these keys; nothing was changed"))
     }
 
     /// Returns when a read of this may be answered.
-    pub(super) async fn wait_for_ledger(
+    pub(super) async fn wait_for_kv(
         &self,
         call: &Call,
         subject: &KvScope,
-    ) -> Result<Standing, ApiError> {
-        let freshness = call.query.consistency_mode()?;
-        let standing = self.settle_ledger(freshness).await?;
+    ) -> Result<Freshness, ApiError> {
+        let mode = call.query.consistency_mode()?;
+        let freshness = self.catch_up_kv(mode).await?;
         call.may(Access::Read, subject.keys()).await?;
-        let Some(mut wait) = self.for_ledger.unless_new(subject, &call.query)? else {
-            return Ok(standing);
+        let Some(mut wait) = self.kv_queries.unless_new(subject, &call.query)? else {
+            return Ok(freshness);
         };
         // Who watches its lock must hear of it when this node is cut off: the lock may be lost unseen.
         let has_changed = tokio::select! {
             has_changed = wait.changed() => has_changed,
-            () = self.leaderless(), if standing == Standing::Fresh => false,
+            () = self.leaderless(), if freshness == Freshness::Fresh => false,
         };
         if !has_changed {
-            self.settle_ledger(freshness).await?;
+            self.catch_up_kv(mode).await?;
         }
         // Rights may have ended meanwhile.
         call.may(Access::Read, subject.keys()).await?;
-        Ok(standing)
+        Ok(freshness)
     }
 
     /// Brings this node's copy as far as is asked for.
-    pub(super) async fn settle_ledger(
-        &self,
-        freshness: ConsistencyMode,
-    ) -> Result<Standing, ApiError> {
-        self.ledger.loaded().await?;
-        if freshness == ConsistencyMode::Stale {
-            return Ok(Standing::Stale);
+    pub(super) async fn catch_up_kv(&self, mode: ConsistencyMode) -> Result<Freshness, ApiError> {
+        self.kv_state.loaded().await?;
+        if mode == ConsistencyMode::Stale {
+            return Ok(Freshness::Stale);
         }
-        self.ledger.catch_up(&self.kv).await?;
-        Ok(Standing::Fresh)
+        self.kv_state.catch_up(&self.kv).await?;
+        Ok(Freshness::Fresh)
     }
 }
 
 /// One of those who change a key at a time wins each.
-const MOST_ROUNDS: u64 = 100;
+const MAX_ROUNDS: u64 = 100;

@@ -10,7 +10,7 @@ use synod_state::auth::Access;
 use tokio::time::timeout;
 
 use super::call::Call;
-use super::{Consul, Standing};
+use super::{Consul, Freshness};
 
 impl Consul {
     pub(super) async fn list(
@@ -18,18 +18,18 @@ impl Consul {
         call: &Call,
         listing: CatalogQuery,
     ) -> Result<Response, ApiError> {
-        let freshness = call.query.consistency_mode()?;
-        let mut standing = self.settle_services(freshness).await?;
+        let mode = call.query.consistency_mode()?;
+        let mut freshness = self.catch_up_services(mode).await?;
         let part = self.directory.services.read(|catalog| listing.scope(catalog, &call.query))?;
         call.may(Access::Read, part.keys()).await?;
         if self.wait_for_services(call, &listing, &part).await? {
-            if freshness == ConsistencyMode::Consistent || standing == Standing::LastKnown {
-                standing = self.settle_services(freshness).await?;
+            if mode == ConsistencyMode::Consistent || freshness == Freshness::LastKnown {
+                freshness = self.catch_up_services(mode).await?;
             }
             // Rights may have ended meanwhile.
             call.may(Access::Read, part.keys()).await?;
         }
-        let (index, hash) = (self.for_services.index(&part), self.hash(call, &listing, &part));
+        let (index, hash) = (self.service_queries.index(&part), self.hash(call, &listing, &part));
         let make = async {
             let (snapshot, query) =
                 (self.directory.snapshot(&call.agent, &part), call.query.clone());
@@ -40,26 +40,26 @@ impl Consul {
         };
         let reply = self.answers.shared(call, index, make).await?;
         let hash = hash.map(|hash| [("x-consul-contenthash", hash)]);
-        Ok((hash, self.say_read(reply, index, standing)).into_response())
+        Ok((hash, self.read_response(reply, index, freshness)).into_response())
     }
 
     /// Brings this node's copy as far as is asked for.
-    pub(super) async fn settle_services(
+    pub(super) async fn catch_up_services(
         &self,
-        freshness: ConsistencyMode,
-    ) -> Result<Standing, ApiError> {
+        mode: ConsistencyMode,
+    ) -> Result<Freshness, ApiError> {
         let services = &self.directory.services;
         services.loaded().await?;
         let caught_up = services.catch_up(&self.kv);
-        Ok(match freshness {
-            ConsistencyMode::Stale => Standing::Stale,
-            ConsistencyMode::Consistent => caught_up.await.map(|()| Standing::Fresh)?,
+        Ok(match mode {
+            ConsistencyMode::Stale => Freshness::Stale,
+            ConsistencyMode::Consistent => caught_up.await.map(|()| Freshness::Fresh)?,
             ConsistencyMode::Default => tokio::select! {
                 biased;
-                () = self.leaderless() => Standing::LastKnown,
-                ended = timeout(LEADER_PATIENCE, caught_up) => match ended {
-                    Ok(Ok(())) => Standing::Fresh,
-                    _ => Standing::LastKnown,
+                () = self.leaderless() => Freshness::LastKnown,
+                ended = timeout(LEADER_TIMEOUT, caught_up) => match ended {
+                    Ok(Ok(())) => Freshness::Fresh,
+                    _ => Freshness::LastKnown,
                 },
             },
         })
@@ -75,11 +75,11 @@ impl Consul {
         let hash = || self.hash(call, listing, part);
         let is_seen = || call.query.has("hash") && hash().as_deref() == call.query.get("hash");
         if is_seen() {
-            let mut wait = self.for_services.begin(part, &call.query)?;
+            let mut wait = self.service_queries.begin(part, &call.query)?;
             while wait.changed().await && is_seen() {}
             return Ok(true);
         }
-        let Some(mut wait) = self.for_services.unless_new(part, &call.query)? else {
+        let Some(mut wait) = self.service_queries.unless_new(part, &call.query)? else {
             return Ok(false);
         };
         // The index of a service moves with every node; only its own ones end the wait.
@@ -100,6 +100,6 @@ impl Consul {
 }
 
 /// A leader that has just died is still believed in for a while.
-const LEADER_PATIENCE: Duration = Duration::from_secs(1);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// About what an instance takes in an answer.
 const ROW_BYTES: usize = 1024;

@@ -1,16 +1,17 @@
-//! Consul's HTTP API, and Prometheus' `http_sd`. Their words are in `synod_api::consul`.
+//! Consul's HTTP API and Prometheus's `http_sd`. The formats are in `synod_api::consul`.
 //!
-//! `call.rs` finds out who asks what. `listing.rs` and `editing.rs` read and write the registry, `kv.rs` and
-//! `sessions.rs` the rest. Reads wait in `waiting.rs`, and equal ones share their answer (`answers.rs`).
+//! `call.rs` parses a request. `listing.rs` and `editing.rs` read and write the registry; `kv.rs` and
+//! `sessions.rs` serve the rest. Blocking queries wait in `blocking.rs`, and share responses through
+//! `response_cache.rs`.
 
-mod answers;
+mod blocking;
 mod call;
 mod check_ids;
 mod editing;
 mod kv;
 mod listing;
+mod response_cache;
 mod sessions;
-mod waiting;
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -40,9 +41,9 @@ use synod_protocol::{
 use tokio::sync::watch;
 
 use super::directory::{DATACENTER, Directory, locked};
-use answers::Answers;
+use blocking::BlockingQueries;
 use call::Call;
-use waiting::Waiting;
+use response_cache::ResponseCache;
 
 pub(super) const PROTOCOL: Protocol =
     Protocol { listeners: &[LISTENER], settings: &[DATACENTER], start };
@@ -71,12 +72,12 @@ pub(super) const LISTENER: Listener = Listener {
 /// Serves the same routes on the client port and on its own.
 fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     let kv = Embedded::new(context.node.clone());
-    let ledger = Mirror::start(&kv, keys::all());
+    let kv_state = Mirror::start(&kv, keys::all());
     let consul = Arc::new(Consul {
         directory: Directory::new(context),
-        for_services: Waiting::new(context.services.clone(), context.stop.clone()),
-        for_ledger: Waiting::new(ledger.clone(), context.stop.clone()),
-        answers: Answers::new(),
+        service_queries: BlockingQueries::new(context.services.clone(), context.stop.clone()),
+        kv_queries: BlockingQueries::new(kv_state.clone(), context.stop.clone()),
+        answers: ResponseCache::new(),
         checks: Mutex::default(),
         logins: Logins::new(context.passwords.clone()),
         passwords: context.passwords.clone(),
@@ -84,7 +85,7 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
         leader_lost_at: Mutex::default(),
         may_run_programs: context.check_commands,
         kv,
-        ledger,
+        kv_state,
         has_leader: context.has_leader.clone(),
     });
     // The second is what clients send whose base URL ends in a slash.
@@ -96,9 +97,9 @@ fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
     Ok(Service::new(routes).merge(own_port).with_task(async move {
         tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => {}
-                    () = consul.for_services.run() => {}
-                    () = consul.for_ledger.run() => {}
-                    () = consul.note_losses_of_leader() => {}
+                    () = consul.service_queries.run() => {}
+                    () = consul.kv_queries.run() => {}
+                    () = consul.track_leader_loss() => {}
                     () = consul.end_lost_sessions() => {}
         }
     }))
@@ -109,10 +110,10 @@ struct Consul {
     /// With the node's own rights.
     kv: Embedded,
     directory: Directory,
-    ledger: Mirror<KvState>,
-    for_services: Waiting<CatalogScope>,
-    for_ledger: Waiting<KvScope>,
-    answers: Answers,
+    kv_state: Mirror<KvState>,
+    service_queries: BlockingQueries<CatalogScope>,
+    kv_queries: BlockingQueries<KvScope>,
+    answers: ResponseCache,
     checks: Mutex<CheckFinder>,
     logins: Logins,
     passwords: Arc<Passwords>,
@@ -126,7 +127,7 @@ struct Consul {
 
 async fn serve(State(consul): State<Arc<Consul>>, request: Request) -> Response {
     let answer = consul.answer(request).await;
-    answer.unwrap_or_else(|ApiError { status, reason }| say(Reply::text(status, reason)))
+    answer.unwrap_or_else(|ApiError { status, reason }| to_response(Reply::text(status, reason)))
 }
 
 impl Consul {
@@ -139,7 +140,8 @@ impl Consul {
             return Ok(redirect(&path, uri.query()));
         }
         let endpoint = endpoint?;
-        let allowed = |reply| Ok(([(ALLOW, endpoint.methods())], say(reply)).into_response());
+        let allowed =
+            |reply| Ok(([(ALLOW, endpoint.methods())], to_response(reply)).into_response());
         if method == Method::OPTIONS {
             return allowed(Reply::text(200, ""));
         }
@@ -152,12 +154,14 @@ impl Consul {
             Endpoint::ClusterQuery(about) => {
                 let (header, status) = self.status().await?;
                 let reply = call.agent.reply(about, header, &status);
-                Ok(self.say_read(reply, header.revision, Standing::Stale))
+                Ok(self.read_response(reply, header.revision, Freshness::Stale))
             }
             Endpoint::CatalogQuery(listing) => self.list(&call, listing).await,
-            Endpoint::CatalogWrite(edit) => Box::pin(self.edit(&call, edit)).await.map(say),
+            Endpoint::CatalogWrite(edit) => Box::pin(self.edit(&call, edit)).await.map(to_response),
             Endpoint::Kv(key) if method == Method::GET => self.get(&call, key).await,
-            Endpoint::Kv(key) => Box::pin(self.put_or_delete(&call, &method, key)).await.map(say),
+            Endpoint::Kv(key) => {
+                Box::pin(self.put_or_delete(&call, &method, key)).await.map(to_response)
+            }
             Endpoint::Txn => Box::pin(self.txn(&call)).await,
             Endpoint::Session(what) => Box::pin(self.session(&call, what)).await,
         }
@@ -177,7 +181,7 @@ impl Consul {
     }
 
     /// Returns when the node has ended.
-    async fn note_losses_of_leader(&self) {
+    async fn track_leader_loss(&self) {
         let mut has_leader = self.has_leader.clone();
         has_leader.mark_changed();
         while has_leader.changed().await.is_ok() {
@@ -186,9 +190,9 @@ impl Consul {
     }
 
     /// With the headers that clients need of every read.
-    fn say_read(&self, reply: Reply, index: Revision, standing: Standing) -> Response {
-        let has_leader = standing != Standing::LastKnown && *self.has_leader.borrow();
-        let is_fresh = has_leader && standing == Standing::Fresh;
+    fn read_response(&self, reply: Reply, index: Revision, freshness: Freshness) -> Response {
+        let has_leader = freshness != Freshness::LastKnown && *self.has_leader.borrow();
+        let is_fresh = has_leader && freshness == Freshness::Fresh;
         let alone_ms = locked(&self.leader_lost_at).map_or(0, |at| at.elapsed().as_millis());
         let headers = [
             ("x-consul-knownleader", if has_leader { "true" } else { "false" }),
@@ -196,13 +200,13 @@ impl Consul {
             ("x-consul-effective-consistency", if is_fresh { "leader" } else { "stale" }),
         ];
         let index = [("x-consul-index", HeaderValue::from(index.0.max(1)))];
-        (index, headers, say(reply)).into_response()
+        (index, headers, to_response(reply)).into_response()
     }
 }
 
 /// What a read can be relied on for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Standing {
+enum Freshness {
     /// It has every write that was acknowledged before it.
     Fresh,
     /// No leader was asked.
@@ -216,11 +220,11 @@ fn redirect(path: &str, query: Option<&str>) -> Response {
     // Browsers read a backslash as a slash.
     let path = path.replace('\\', "%5C");
     let location = query.map_or_else(|| path.clone(), |query| format!("{path}?{query}"));
-    ([(LOCATION, location)], say(Reply::text(301, ""))).into_response()
+    ([(LOCATION, location)], to_response(Reply::text(301, ""))).into_response()
 }
 
 /// Values and reasons hold users' text, which no browser is to take for a page.
-fn say(Reply { status, content_type, body }: Reply) -> Response {
+fn to_response(Reply { status, content_type, body }: Reply) -> Response {
     let status = StatusCode::from_u16(status).expect("replies have a status of HTTP");
     let inert = [(X_CONTENT_TYPE_OPTIONS, "nosniff"), (CONTENT_SECURITY_POLICY, "sandbox")];
     (inert, respond(status, content_type, body)).into_response()

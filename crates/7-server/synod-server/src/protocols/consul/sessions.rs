@@ -18,7 +18,7 @@ use synod_state::auth::Access;
 use tokio::time::sleep;
 
 use super::call::Call;
-use super::{Consul, say};
+use super::{Consul, to_response};
 use crate::protocols::directory::locked;
 
 impl Consul {
@@ -28,17 +28,19 @@ impl Consul {
         what: SessionCall,
     ) -> Result<Response, ApiError> {
         if !matches!(what, SessionCall::Info(_) | SessionCall::List(_)) {
-            self.settle_ledger(ConsistencyMode::Consistent).await?;
+            self.catch_up_kv(ConsistencyMode::Consistent).await?;
             call.may(Access::Write, keys::sessions()).await?;
         }
         match what {
-            SessionCall::Create => self.create(decode_ignoring_unknown(&call.body)?).await.map(say),
-            SessionCall::Renew(id) => self.renew(&id).await.map(say),
+            SessionCall::Create => {
+                self.create(decode_ignoring_unknown(&call.body)?).await.map(to_response)
+            }
+            SessionCall::Renew(id) => self.renew(&id).await.map(to_response),
             SessionCall::Destroy(id) => {
-                if let Some((session, _)) = self.ledger.read(|ledger| ledger.session(&id)) {
+                if let Some((session, _)) = self.kv_state.read(|kv_state| kv_state.session(&id)) {
                     self.end(&session).await?;
                 }
-                Ok(say(Reply::json(&true)))
+                Ok(to_response(Reply::json(&true)))
             }
             SessionCall::Info(id) => {
                 self.show(call, |all| Vec::from_iter(all.session(&id).map(|found| found.0))).await
@@ -55,15 +57,16 @@ impl Consul {
         call: &Call,
         choose: impl FnOnce(&KvState) -> Vec<Arc<Session>>,
     ) -> Result<Response, ApiError> {
-        let standing = self.wait_for_ledger(call, &KvScope::Sessions).await?;
-        let (index, chosen) = (self.for_ledger.index(&KvScope::Sessions), self.ledger.read(choose));
+        let freshness = self.wait_for_kv(call, &KvScope::Sessions).await?;
+        let (index, chosen) =
+            (self.kv_queries.index(&KvScope::Sessions), self.kv_state.read(choose));
         let bytes = chosen.len() * SESSION_BYTES;
         let make = move || Ok(Reply::json(&Vec::from_iter(chosen.iter().map(|one| one.to_json()))));
-        Ok(self.say_read(self.answers.make(bytes, make).await?, index, standing))
+        Ok(self.read_response(self.answers.make(bytes, make).await?, index, freshness))
     }
 
     async fn create(&self, definition: SessionDefinition) -> Result<Reply, ApiError> {
-        self.settle_services(ConsistencyMode::Consistent).await?;
+        self.catch_up_services(ConsistencyMode::Consistent).await?;
         let bits = generate(&SystemRandom::new());
         let bits = bits.map_err(|_| {
             ApiError::new(500, "Cannot get random numbers from the operating system")
@@ -77,7 +80,7 @@ impl Consul {
     }
 
     async fn renew(&self, id: &str) -> Result<Reply, ApiError> {
-        if let Some((session, lease)) = self.ledger.read(|ledger| ledger.session(id))
+        if let Some((session, lease)) = self.kv_state.read(|kv_state| kv_state.session(id))
             && (lease == LeaseId::NONE || self.kv.lease_keep_alive(lease).await?.1 > 0)
         {
             return Ok(Reply::json(&[session.to_json()]));
@@ -87,16 +90,16 @@ impl Consul {
 
     /// Returns when its keys are let go. Several may do this at a time.
     async fn end(&self, session: &Session) -> Result<(), ApiError> {
-        if let Some((_, lease)) = self.ledger.read(|ledger| ledger.session(&session.id))
+        if let Some((_, lease)) = self.kv_state.read(|kv_state| kv_state.session(&session.id))
             && (lease == LeaseId::NONE || self.kv.lease_revoke(lease).await.is_err())
         {
             self.kv.txn(session.invalidate_txn()).await?;
         }
         // It takes no more keys, so each round leaves fewer, whoever wins it.
         loop {
-            self.settle_ledger(ConsistencyMode::Consistent).await?;
-            let delay = self.lease(self.ledger.read(|all| session.delay_seconds(all))).await?;
-            match self.ledger.read(|ledger| session.cleanup_txn(ledger, delay)) {
+            self.catch_up_kv(ConsistencyMode::Consistent).await?;
+            let delay = self.lease(self.kv_state.read(|all| session.delay_seconds(all))).await?;
+            match self.kv_state.read(|kv_state| session.cleanup_txn(kv_state, delay)) {
                 Some(step) => self.kv.txn(step).await?,
                 None => return Ok(()),
             };
@@ -111,14 +114,14 @@ impl Consul {
     /// For ever. It sleeps until a session is lost.
     pub(super) async fn end_lost_sessions(&self) {
         loop {
-            let seen = self.for_ledger.index(&KvScope::Sessions);
-            let mortal = self.ledger.read(KvState::monitored_sessions);
+            let seen = self.kv_queries.index(&KvScope::Sessions);
+            let mortal = self.kv_state.read(KvState::monitored_sessions);
             let is_other = |all: &KvState| (KvScope::Sessions.index(all) != seen).then_some(());
             let any_lost = |catalog: &Catalog| lost(&mortal, catalog).first().map(|_| ());
             tokio::select! {
                 biased;
                 () = self.directory.services.wait_for(any_lost), if !mortal.is_empty() => {}
-                () = self.ledger.wait_for(is_other) => continue,
+                () = self.kv_state.wait_for(is_other) => continue,
             }
             let leads = self.status().await.is_ok_and(|(own, status)| own.member == status.leader);
             if !leads || self.end_lost(&mortal).await.is_err() {
@@ -129,7 +132,7 @@ impl Consul {
 
     async fn end_lost(&self, mortal: &[(Arc<Session>, bool)]) -> Result<(), ApiError> {
         // The copy of the registry may be older than the sessions.
-        self.settle_services(ConsistencyMode::Consistent).await?;
+        self.catch_up_services(ConsistencyMode::Consistent).await?;
         let lost = self.directory.services.read(|catalog| lost(mortal, catalog));
         let endings: Vec<_> = lost.into_iter().map(|session| self.end(session)).collect();
         join_all(endings).await.into_iter().collect()
@@ -140,10 +143,10 @@ impl Consul {
 fn lost<'a>(mortal: &'a [(Arc<Session>, bool)], catalog: &Catalog) -> Vec<&'a Session> {
     let lost =
         mortal.iter().filter(|(session, has_ended)| *has_ended || !session.is_valid(catalog));
-    lost.take(ENDED_AT_ONCE).map(|(session, _)| session.as_ref()).collect()
+    lost.take(END_BATCH_SIZE).map(|(session, _)| session.as_ref()).collect()
 }
 
-const ENDED_AT_ONCE: usize = 128;
+const END_BATCH_SIZE: usize = 128;
 /// While another node is to do it, or the store has no answer.
 const PAUSE: Duration = Duration::from_millis(200);
 /// About what one takes in an answer.

@@ -1,4 +1,4 @@
-//! Counters.
+//! The HTTP handlers for counters.
 
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
@@ -9,7 +9,7 @@ use synod_client::Embedded;
 use synod_client::counter::Counter;
 use synod_protocol::objects::ObjectError;
 
-use super::{Asked, Door, say};
+use super::{CoordinationApi, ParsedRequest, to_response};
 
 /// What to do with one.
 #[derive(Deserialize)]
@@ -27,20 +27,20 @@ struct Change {
 #[derive(Deserialize)]
 struct Nothing {}
 
-pub(super) async fn value(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn value(State(api): State<CoordinationApi>, request: Request) -> Response {
     let value = async {
-        let asked: Asked<Nothing> = door.read(request).await?;
-        Ok(json!({ "value": counter(&asked).value().await? }))
+        let parsed: ParsedRequest<Nothing> = api.read(request).await?;
+        Ok(json!({ "value": counter(&parsed).value().await? }))
     };
-    say(value.await)
+    to_response(value.await)
 }
 
-pub(super) async fn change(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn change(State(api): State<CoordinationApi>, request: Request) -> Response {
     let changed = async {
-        let asked: Asked<Change> = door.read(request).await?;
-        make(&door.objects.counters.of(&asked.who, &asked.kv, asked.name()), asked.body).await
+        let parsed: ParsedRequest<Change> = api.read(request).await?;
+        make(&api.objects.counters.of(&parsed.who, &parsed.kv, parsed.name()), parsed.body).await
     };
-    say(changed.await)
+    to_response(changed.await)
 }
 
 async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, ObjectError> {
@@ -50,7 +50,9 @@ async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, Obje
             Some(request) if at_least.is_none() && at_most.is_none() => {
                 Some(counter.add_once(&request, delta).await?)
             }
-            Some(_) => return Err(wrong("`once` cannot be combined with `at_least` or `at_most`")),
+            Some(_) => {
+                return Err(bad_request("`once` cannot be combined with `at_least` or `at_most`"));
+            }
             None => {
                 let bounds = at_least.unwrap_or(i64::MIN)..=at_most.unwrap_or(i64::MAX);
                 counter.add_within(delta, bounds).await?
@@ -59,7 +61,7 @@ async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, Obje
         (None, Some(expected), Some(number)) => {
             counter.replace(expected, number).await?.then_some(number)
         }
-        _ => return Err(wrong("specify either `add`, or both `replace` and `with`")),
+        _ => return Err(bad_request("specify either `add`, or both `replace` and `with`")),
     };
     match changed {
         Some(value) => Ok(json!({ "value": value })),
@@ -70,10 +72,10 @@ async fn make(counter: &Counter<Embedded>, change: Change) -> Result<Value, Obje
     }
 }
 
-fn counter<B>(asked: &Asked<B>) -> Counter<Embedded> {
-    Counter::new(&asked.kv, asked.name().to_owned())
+fn counter<B>(parsed: &ParsedRequest<B>) -> Counter<Embedded> {
+    Counter::new(&parsed.kv, parsed.name().to_owned())
 }
 
-fn wrong(what: &str) -> ObjectError {
+fn bad_request(what: &str) -> ObjectError {
     ObjectError::new(StatusCode::BAD_REQUEST, what)
 }

@@ -1,4 +1,4 @@
-//! Ids. This node has a machine number for each kind, once somebody asks.
+//! The HTTP handler that generates IDs.
 
 use axum::extract::{Request, State};
 use axum::response::Response;
@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::json;
 use synod_protocol::objects::IdKind;
 
-use super::{Asked, Door, say};
+use super::{CoordinationApi, ParsedRequest, to_response};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -21,13 +21,13 @@ impl Default for Wish {
     }
 }
 
-pub(super) async fn next(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn next(State(api): State<CoordinationApi>, request: Request) -> Response {
     let ids = async {
-        let asked: Asked<Wish> = door.read(request).await?;
-        let Wish { kind, count } = asked.body;
-        let ids = door.objects.ids.generate(kind, count).await?;
+        let parsed: ParsedRequest<Wish> = api.read(request).await?;
+        let Wish { kind, count } = parsed.body;
+        let ids = api.objects.ids.generate(kind, count).await?;
         // 64 bits are more than JavaScript's numbers have.
         Ok(json!({ "ids": ids }))
     };
-    say(ids.await)
+    to_response(ids.await)
 }

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use synod_base::{LeaseId, Revision};
 use synod_client::{Kv, OwnershipError, Session};
 use synod_protocol::objects::ObjectError;
-use synod_protocol::objects::locks::{Wish, give_back, hold};
+use synod_protocol::objects::locks::{Wish, hold, unlock_and_revoke};
 
-use super::{Asked, Door, say};
+use super::{CoordinationApi, ParsedRequest, to_response};
 
 /// What was answered when it was taken.
 #[derive(Deserialize)]
@@ -27,39 +27,39 @@ fn lease(text: &str) -> LeaseId {
     LeaseId(i64::from_str_radix(text, 16).unwrap_or(0))
 }
 
-pub(super) async fn take(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn take(State(api): State<CoordinationApi>, request: Request) -> Response {
     let taken = async {
-        let asked: Asked<Wish> = door.read(request).await?;
-        let session = Session::open(&asked.kv, asked.body.ttl).await?;
+        let parsed: ParsedRequest<Wish> = api.read(request).await?;
+        let session = Session::open(&parsed.kv, parsed.body.ttl).await?;
         let lease = session.lease();
-        let held = hold(&asked.kv, session, asked.name().as_bytes(), &asked.body).await?;
+        let held = hold(&parsed.kv, session, parsed.name().as_bytes(), &parsed.body).await?;
         let (held, ttl) =
             held.ok_or_else(|| ObjectError::conflict("the lock is held by another client"))?;
         let key = String::from_utf8_lossy(&held.key).into_owned();
         let token = held.revision.0;
         Ok(json!({ "key": key, "token": token, "lease": lease.to_string(), "ttl": ttl }))
     };
-    say(taken.await)
+    to_response(taken.await)
 }
 
-pub(super) async fn keep(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn keep(State(api): State<CoordinationApi>, request: Request) -> Response {
     let kept = async {
-        let asked: Asked<Kept> = door.read(request).await?;
-        match asked.kv.lease_keep_alive(lease(&asked.body.lease)).await? {
+        let parsed: ParsedRequest<Kept> = api.read(request).await?;
+        match parsed.kv.lease_keep_alive(lease(&parsed.body.lease)).await? {
             (_, ttl @ 1..) => Ok(json!({ "ttl": ttl })),
             _ => Err(OwnershipError::SessionLost.into()),
         }
     };
-    say(kept.await)
+    to_response(kept.await)
 }
 
-pub(super) async fn release(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn release(State(api): State<CoordinationApi>, request: Request) -> Response {
     let released = async {
-        let asked: Asked<Held> = door.read(request).await?;
-        let lease = lease(&asked.body.lease);
-        let key = format!("{}/{lease}", asked.name()).into();
-        give_back(&asked.kv, &key, Revision(asked.body.token), lease).await?;
+        let parsed: ParsedRequest<Held> = api.read(request).await?;
+        let lease = lease(&parsed.body.lease);
+        let key = format!("{}/{lease}", parsed.name()).into();
+        unlock_and_revoke(&parsed.kv, &key, Revision(parsed.body.token), lease).await?;
         Ok::<Value, ObjectError>(json!({}))
     };
-    say(released.await)
+    to_response(released.await)
 }

@@ -23,7 +23,7 @@ use synod_api::etcd::service::Sender;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use synod_client::{Embedded, NodeHandle, RequestError};
 use synod_net::auth::logins::{Logins, basic};
-use synod_net::origin::is_from_another_site;
+use synod_net::origin::is_cross_site;
 use synod_net::response::{JSON, respond};
 use synod_node::Identity;
 use synod_protocol::objects::{ObjectError, Objects};
@@ -34,7 +34,8 @@ pub(super) const PROTOCOL: Protocol = Protocol::new(start);
 
 fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
     let logins = Logins::new(context.passwords.clone());
-    let door = Door { node: context.node.clone(), objects: context.objects.clone(), logins };
+    let api =
+        CoordinationApi { node: context.node.clone(), objects: context.objects.clone(), logins };
     let routes = Router::new()
         .route("/synod/v1/ids", post(ids::next))
         .route("/synod/v1/counters/{*name}", get(counters::value).post(counters::change))
@@ -42,20 +43,20 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         .route("/synod/v1/tasks/{queue}", get(tasks::counts).post(tasks::submit))
         .route("/synod/v1/tasks/{queue}/take", post(tasks::take))
         .route("/synod/v1/tasks/{queue}/{id}", put(tasks::end))
-        .with_state(door);
+        .with_state(api);
     Ok(Service::new(routes))
 }
 
 /// What the routes share.
 #[derive(Clone)]
-struct Door {
+struct CoordinationApi {
     node: NodeHandle,
     objects: Objects,
     logins: Logins,
 }
 
 /// What somebody asks: for what, and in whose name.
-struct Asked<B> {
+struct ParsedRequest<B> {
     who: Identity,
     kv: Embedded,
     /// From the path.
@@ -63,10 +64,13 @@ struct Asked<B> {
     body: B,
 }
 
-impl Door {
+impl CoordinationApi {
     /// Reads a request; an empty body says nothing, as `{}` does.
-    async fn read<B: DeserializeOwned>(&self, request: Request) -> Result<Asked<B>, ObjectError> {
-        if is_from_another_site(&request) {
+    async fn read<B: DeserializeOwned>(
+        &self,
+        request: Request,
+    ) -> Result<ParsedRequest<B>, ObjectError> {
+        if is_cross_site(&request) {
             return Err(ObjectError::new(
                 StatusCode::FORBIDDEN,
                 "cross-site requests are not allowed",
@@ -97,17 +101,17 @@ impl Door {
         let body = serde_json::from_slice(&body);
         let body =
             body.map_err(|error| ObjectError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
-        Ok(Asked { who, kv, names, body })
+        Ok(ParsedRequest { who, kv, names, body })
     }
 }
 
-impl<B> Asked<B> {
+impl<B> ParsedRequest<B> {
     fn name(&self) -> &str {
         self.names.first().map_or("", String::as_str)
     }
 }
 
-fn say(answer: Result<Value, ObjectError>) -> Response {
+fn to_response(answer: Result<Value, ObjectError>) -> Response {
     match answer {
         Ok(answer) => respond(StatusCode::OK, JSON, format!("{answer}\n")),
         Err(error) => error.into_response(),

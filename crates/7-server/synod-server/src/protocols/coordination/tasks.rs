@@ -1,4 +1,4 @@
-//! Tasks for later: submitted, and done, by whoever speaks HTTP.
+//! The HTTP handlers for task queues.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use synod_client::Embedded;
 use synod_protocol::objects::ObjectError;
 use synod_tasks::{NewTask, Queue, TaskError};
 
-use super::{Asked, Door, say};
+use super::{CoordinationApi, ParsedRequest, to_response};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -29,11 +29,11 @@ struct New {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Take {
-    #[serde(default = "half_a_minute")]
+    #[serde(default = "default_lease_seconds")]
     seconds: i64,
 }
 
-fn half_a_minute() -> i64 {
+fn default_lease_seconds() -> i64 {
     30
 }
 
@@ -48,19 +48,19 @@ struct End {
 #[derive(Deserialize)]
 struct Nothing {}
 
-pub(super) async fn counts(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn counts(State(api): State<CoordinationApi>, request: Request) -> Response {
     let counts = async {
-        let asked: Asked<Nothing> = door.read(request).await?;
-        Ok(json!(queue(&asked)?.counts().await?))
+        let parsed: ParsedRequest<Nothing> = api.read(request).await?;
+        Ok(json!(queue(&parsed)?.counts().await?))
     };
-    say(counts.await)
+    to_response(counts.await)
 }
 
-pub(super) async fn submit(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn submit(State(api): State<CoordinationApi>, request: Request) -> Response {
     let submitted = async {
-        let asked: Asked<New> = door.read(request).await?;
-        let queue = queue(&asked)?;
-        let New { payload, id, delay_seconds, priority, attempts, after } = asked.body;
+        let parsed: ParsedRequest<New> = api.read(request).await?;
+        let queue = queue(&parsed)?;
+        let New { payload, id, delay_seconds, priority, attempts, after } = parsed.body;
         let usual = NewTask::new(payload);
         let task = NewTask {
             id,
@@ -72,13 +72,13 @@ pub(super) async fn submit(State(door): State<Door>, request: Request) -> Respon
         };
         Ok(json!({ "id": queue.submit(task).await? }))
     };
-    say(submitted.await)
+    to_response(submitted.await)
 }
 
-pub(super) async fn take(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn take(State(api): State<CoordinationApi>, request: Request) -> Response {
     let taken = async {
-        let asked: Asked<Take> = door.read(request).await?;
-        Ok(match queue(&asked)?.take(asked.body.seconds).await? {
+        let parsed: ParsedRequest<Take> = api.read(request).await?;
+        Ok(match queue(&parsed)?.take(parsed.body.seconds).await? {
             Some(taken) => {
                 let lease = taken.lease.to_string();
                 let task = taken.task;
@@ -87,23 +87,23 @@ pub(super) async fn take(State(door): State<Door>, request: Request) -> Response
             None => json!({}),
         })
     };
-    say(taken.await)
+    to_response(taken.await)
 }
 
-pub(super) async fn end(State(door): State<Door>, request: Request) -> Response {
+pub(super) async fn end(State(api): State<CoordinationApi>, request: Request) -> Response {
     let ended = async {
-        let asked: Asked<End> = door.read(request).await?;
-        let queue = queue(&asked)?;
-        let lease = LeaseId(i64::from_str_radix(&asked.body.lease, 16).unwrap_or(0));
-        let id = asked.names.get(1).map_or("", String::as_str);
-        match queue.end(id, lease, asked.body.error.map_or(Ok(()), Err)).await? {
+        let parsed: ParsedRequest<End> = api.read(request).await?;
+        let queue = queue(&parsed)?;
+        let lease = LeaseId(i64::from_str_radix(&parsed.body.lease, 16).unwrap_or(0));
+        let id = parsed.names.get(1).map_or("", String::as_str);
+        match queue.end(id, lease, parsed.body.error.map_or(Ok(()), Err)).await? {
             true => Ok(json!({})),
             false => Err(ObjectError::conflict("the task is no longer held by this lease")),
         }
     };
-    say(ended.await)
+    to_response(ended.await)
 }
 
-fn queue<B>(asked: &Asked<B>) -> Result<Queue<Embedded>, TaskError> {
-    Queue::new(&asked.kv, asked.name())
+fn queue<B>(parsed: &ParsedRequest<B>) -> Result<Queue<Embedded>, TaskError> {
+    Queue::new(&parsed.kv, parsed.name())
 }

@@ -21,12 +21,23 @@ pub(super) struct CheckUrl {
     query: String,
 }
 
+/// Why a URL cannot be probed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UrlError {
+    #[error("the URL does not start with http:// or https://")]
+    Scheme,
+    #[error("the URL has no host")]
+    NoHost,
+    #[error("the URL has an invalid port")]
+    Port,
+}
+
 impl CheckUrl {
-    pub(super) fn parse(url: &str) -> Result<CheckUrl, &'static str> {
+    pub(super) fn parse(url: &str) -> Result<CheckUrl, UrlError> {
         let (is_tls, rest) = match url.split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (false, rest),
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => (true, rest),
-            _ => return Err("the URL does not start with http:// or https://"),
+            _ => return Err(UrlError::Scheme),
         };
         let (rest, query) = split_query(rest);
         let (authority, path) = rest.find('/').map_or((rest, "/"), |at| rest.split_at(at));
@@ -37,14 +48,14 @@ impl CheckUrl {
         let authority = authority.strip_suffix(':').unwrap_or(authority).to_owned();
         let url = CheckUrl { is_tls, userinfo, authority, path: path.into(), query: query.into() };
         match url.host_and_port() {
-            ("", _) => Err("the URL has no host"),
-            (_, Some(port)) if port.parse::<u16>().is_err() => Err("the URL has an invalid port"),
+            ("", _) => Err(UrlError::NoHost),
+            (_, Some(port)) if port.parse::<u16>().is_err() => Err(UrlError::Port),
             _ => Ok(url),
         }
     }
 
     /// Where a redirect from this URL leads (RFC 3986, section 5.2).
-    pub(super) fn join(&self, location: &str) -> Result<CheckUrl, &'static str> {
+    pub(super) fn join(&self, location: &str) -> Result<CheckUrl, UrlError> {
         let (path, query) = split_query(location);
         let mut next = self.clone();
         if path.starts_with("//") {

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 
-use axum::body::Body;
 use axum::http::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, COOKIE, HOST, LOCATION};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response};
+use bytes::Bytes;
 use synod_api::consul::services::FOLLOW_REDIRECTS;
 
 use super::check_url::{CheckUrl, is_relative};
@@ -48,9 +48,9 @@ impl HttpCheck {
         })
     }
 
-    pub(super) fn request(&self) -> Result<Request<Body>, AnyError> {
+    pub(super) fn request(&self) -> Result<Request<Bytes>, AnyError> {
         let request = Request::builder().method(self.method.clone()).uri(self.url.target());
-        let mut request = request.body(Body::from(self.body.clone()))?;
+        let mut request = request.body(Bytes::from(self.body.clone()))?;
         let headers = request.headers_mut();
         headers.clone_from(&self.headers);
         headers.entry(HOST).or_insert(self.url.authority.parse()?);
@@ -71,8 +71,8 @@ impl HttpCheck {
         let location = response.headers().get(LOCATION).filter(|_| self.follows_redirects);
         let (Some(location), 301..=303 | 307 | 308) = (location, code) else { return Ok(false) };
         self.redirects += 1;
-        if self.redirects == MOST_REQUESTS {
-            return Err(format!("stopped after {MOST_REQUESTS} redirects").into());
+        if self.redirects == MAX_REQUESTS {
+            return Err(format!("stopped after {MAX_REQUESTS} redirects").into());
         }
         let location = String::from_utf8_lossy(location.as_bytes());
         let next =
@@ -97,4 +97,4 @@ impl HttpCheck {
 }
 
 /// For one probe, as in Consul.
-const MOST_REQUESTS: u32 = 10;
+const MAX_REQUESTS: u32 = 10;

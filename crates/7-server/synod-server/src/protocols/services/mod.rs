@@ -1,7 +1,7 @@
-//! What a node does for the registry: it tells gRPC's clients where services are (`xds.rs`), says when it has
-//! told everybody of a drain (`routes.rs`), and takes its turn at probing (`probes.rs`).
+//! A node's work for the service registry: xDS (`xds.rs`), confirming drains (`routes.rs`), and health
+//! checks (`probes.rs`).
 //!
-//! Until a service is registered it writes nothing: who uses the node as an etcd finds no keys of ours.
+//! Nothing is written until a service is registered, so a node used only as etcd has no keys of its own.
 
 mod check_url;
 mod http_check;
@@ -44,7 +44,7 @@ async fn route(registry: &Registry<Embedded>, view: &View, name: &str, routes: &
         match registry.router(None, name).await {
             // Its note outlasts the node by a lease: the time for its clients to connect again.
             Ok(router) => router.run(view, routes, std::future::pending()).await,
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
 }
@@ -55,17 +55,17 @@ async fn check(registry: &Registry<Embedded>, view: &View, probes: Probes) {
     view.wait_for(|all| all.needs_checker().then_some(())).await;
     loop {
         let (registry, view, probes) = (registry.clone(), view.clone(), probes.clone());
-        let (mut tell, ended) = oneshot::channel();
+        let (mut on_end, ended) = oneshot::channel();
         let body = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let runtime = match runtime {
                 Ok(runtime) => runtime,
-                Err(error) => return drop(tell.send(error.to_string())),
+                Err(error) => return drop(on_end.send(error.to_string())),
             };
             runtime.block_on(async {
                 tokio::select! {
-                    error = registry.check(&view, probes) => drop(tell.send(error.to_string())),
-                    () = tell.closed() => {}
+                    error = registry.check(&view, probes) => drop(on_end.send(error.to_string())),
+                    () = on_end.closed() => {}
                 }
             });
             runtime.shutdown_background();
@@ -77,9 +77,9 @@ async fn check(registry: &Registry<Embedded>, view: &View, probes: Probes) {
         tracing::warn!(
             "service health checks are paused on this node and will be restarted: {why}"
         );
-        tokio::time::sleep(REST).await;
+        tokio::time::sleep(RESTART_DELAY).await;
     }
 }
 
-const PAUSE: Duration = Duration::from_millis(200);
-const REST: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+const RESTART_DELAY: Duration = Duration::from_secs(10);

@@ -1,6 +1,5 @@
-//! Probes in the real world. Each has a connection of its own, as a new caller would.
-//!
-//! No body is kept: who may register a check cannot read through the node.
+//! Runs health checks. Each opens a new connection, as a new caller would. Response bodies are discarded,
+//! so that a check cannot be used to read through the node.
 
 use std::error::Error;
 use std::process::Stdio;
@@ -8,12 +7,13 @@ use std::sync::{Arc, OnceLock};
 
 use axum::http::{Request, StatusCode};
 use futures_util::FutureExt;
-use hyper::client::conn::{http1, http2};
+use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustix::process::{Pid, Signal, kill_process_group};
 use synod_client::Access;
-use synod_client::remote::{connect, connect_for_http2};
-use synod_client::tls::{Tls, Trust};
+use synod_client::remote::connect_for_http2;
+use synod_client::tls::{PemError, Tls, Trust};
+use synod_net::http_client::{HttpClient, drive};
 use synod_proto::grpc::health::v1::HealthCheckRequest;
 use synod_proto::grpc::health::v1::health_check_response::ServingStatus;
 use synod_proto::grpc::health::v1::health_client::HealthClient;
@@ -29,11 +29,11 @@ use super::http_check::HttpCheck;
 pub struct Probes {
     runs_commands: bool,
     /// The machine's authorities are read once.
-    system: Arc<OnceLock<Result<Tls, String>>>,
+    system: Arc<OnceLock<Result<Tls, Arc<PemError>>>>,
 }
 
 /// Whatever the error is, the check is critical and shows its text.
-type Found = Result<CheckResult, Box<dyn Error + Send + Sync>>;
+type ProbeResult = Result<CheckResult, Box<dyn Error + Send + Sync>>;
 
 impl Probes {
     /// If it runs commands, whoever may register an instance runs programs with this process's rights.
@@ -42,7 +42,7 @@ impl Probes {
         Probes { runs_commands, system: Arc::default() }
     }
 
-    async fn look(&self, probe: &Probe) -> Found {
+    async fn run_probe(&self, probe: &Probe) -> ProbeResult {
         match probe {
             Probe::Http { url, method, headers, body, skip_verify } => {
                 self.http(HttpCheck::new(url, method, headers, body)?, *skip_verify).await
@@ -64,17 +64,11 @@ impl Probes {
         }
     }
 
-    async fn http(&self, mut check: HttpCheck, skip_verify: bool) -> Found {
-        // Accept the responses that Go's client accepts, and write header names as it does.
-        let mut client = http1::Builder::new();
-        client.title_case_headers(true).max_headers(MOST_RESPONSE_HEADERS);
-        client.allow_obsolete_multiline_headers_in_responses(true);
-        client.allow_spaces_after_header_name_in_responses(true);
+    async fn http(&self, mut check: HttpCheck, skip_verify: bool) -> ProbeResult {
         let code = loop {
             let (request, access) = (check.request()?, self.access(check.url.is_tls, skip_verify)?);
-            let stream = TokioIo::new(connect(&check.url.address(), &access).await?);
-            let (mut sender, connection) = client.handshake(stream).boxed().await?;
-            let response = over(connection.boxed(), sender.send_request(request)).await?;
+            let client = HttpClient::new(&access).go_compatible();
+            let response = client.send(&check.url.address(), request).await?;
             if !check.follow(&response)? {
                 break response.status();
             }
@@ -87,8 +81,8 @@ impl Probes {
         Ok(CheckResult::new(status, &format!("HTTP {code}")))
     }
 
-    fn access(&self, is_tls: bool, skip_verify: bool) -> Result<Access, String> {
-        let tls = |trust| Tls::new(&trust, None).map_err(|error| error.to_string());
+    fn access(&self, is_tls: bool, skip_verify: bool) -> Result<Access, Arc<PemError>> {
+        let tls = |trust| Tls::new(&trust, None).map_err(Arc::new);
         let tls = match (is_tls, skip_verify) {
             (false, _) => None,
             (true, true) => Some(tls(Trust::Anybody)?),
@@ -104,12 +98,12 @@ impl Prober for Probes {
     }
 
     async fn probe(&self, probe: &Probe) -> CheckResult {
-        let found = self.look(probe).await;
+        let found = self.run_probe(probe).await;
         found.unwrap_or_else(|error| CheckResult::new(Status::Critical, &error.to_string()))
     }
 }
 
-async fn grpc(address: &str, service: &str, access: &Access) -> Found {
+async fn grpc(address: &str, service: &str, access: &Access) -> ProbeResult {
     let stream = TokioIo::new(connect_for_http2(address, access).await?);
     let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).boxed().await?;
     let send = move |request: Request<tonic::body::Body>| sender.send_request(request);
@@ -117,27 +111,18 @@ async fn grpc(address: &str, service: &str, access: &Access) -> Found {
     let origin = format!("{scheme}://{address}").parse()?;
     let mut health = HealthClient::with_origin(tower::service_fn(send), origin);
     let answer =
-        over(connection.boxed(), health.check(HealthCheckRequest { service: service.into() }))
+        drive(connection.boxed(), health.check(HealthCheckRequest { service: service.into() }))
             .await;
     let answer = answer.map_err(|error| format!("{:?}: {}", error.code(), error.message()))?;
-    let said = answer.into_inner().status();
-    let status = if said == ServingStatus::Serving { Status::Passing } else { Status::Critical };
-    Ok(CheckResult::new(status, said.as_str_name()))
+    let reported = answer.into_inner().status();
+    let status =
+        if reported == ServingStatus::Serving { Status::Passing } else { Status::Critical };
+    Ok(CheckResult::new(status, reported.as_str_name()))
 }
 
-/// Drives a connection until the answer is there.
-async fn over<T>(connection: impl Future, answer: impl Future<Output = T>) -> T {
-    let mut answer = std::pin::pin!(answer);
-    tokio::select! {
-        answer = &mut answer => return answer,
-        _ = connection => {}
-    }
-    answer.await
-}
-
-async fn exec(words: &[String]) -> Found {
+async fn exec(words: &[String]) -> ProbeResult {
     let (program, arguments) = words.split_first().ok_or("the check's command is empty")?;
-    let (writer, mut said) = tokio::net::unix::pipe::pipe()?;
+    let (writer, mut reported) = tokio::net::unix::pipe::pipe()?;
     let writer = writer.into_blocking_fd()?;
     let started = Command::new(program)
         .args(arguments)
@@ -148,8 +133,8 @@ async fn exec(words: &[String]) -> Found {
         .spawn();
     let mut running = Running(started.map_err(|error| format!("cannot run `{program}`: {error}"))?);
     let mut output = Vec::new();
-    (&mut said).take(MOST_OUTPUT_BYTES).read_to_end(&mut output).await?;
-    tokio::io::copy(&mut said, &mut tokio::io::sink()).await?;
+    (&mut reported).take(MAX_OUTPUT_BYTES).read_to_end(&mut output).await?;
+    tokio::io::copy(&mut reported, &mut tokio::io::sink()).await?;
     let status = match running.0.wait().await?.code() {
         Some(0) => Status::Passing,
         Some(1) => Status::Warning,
@@ -170,5 +155,4 @@ impl Drop for Running {
     }
 }
 
-const MOST_OUTPUT_BYTES: u64 = 4 * 1024;
-const MOST_RESPONSE_HEADERS: usize = 1000;
+const MAX_OUTPUT_BYTES: u64 = 4 * 1024;

@@ -1,6 +1,6 @@
-//! A node as a router. It has let an instance go when its own answers lack it, every client of xDS has
-//! accepted that, and a moment has passed: they accept before they act, and clients of DNS and of Consul's
-//! API say nothing at all.
+//! The node as a router. It confirms an instance's drain when its own responses omit the instance, all
+//! xDS clients have acknowledged that, and a grace period has passed: xDS clients acknowledge before they
+//! act, and DNS and Consul clients never do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -23,8 +23,8 @@ struct State {
     resources: Resources,
     /// By service, id and revision of the record: since when no client has it.
     unused: BTreeMap<(String, String, Revision), Instant>,
-    complaints: Vec<String>,
-    looked_at: Option<Instant>,
+    errors: Vec<String>,
+    polled_at: Option<Instant>,
 }
 
 /// A stream that counts until this is dropped.
@@ -57,14 +57,14 @@ impl Routes for NodeRoutes {
         {
             return true;
         }
-        state.unused.entry(which).or_insert_with(Instant::now).elapsed() < MOMENT
+        state.unused.entry(which).or_insert_with(Instant::now).elapsed() < GRACE_PERIOD
     }
 
     fn complaints(&self) -> Vec<String> {
         self.view.read(|all| {
             let state = &mut *self.state();
-            if state.looked_at.is_none_or(|at| at.elapsed() >= LOOK) {
-                state.looked_at = Some(Instant::now());
+            if state.polled_at.is_none_or(|at| at.elapsed() >= POLL_INTERVAL) {
+                state.polled_at = Some(Instant::now());
                 state.unused.retain(|(service, id, revision), _| {
                     all.instance(service, id).is_some_and(|listed| listed.modified == *revision)
                 });
@@ -74,13 +74,13 @@ impl Routes for NodeRoutes {
                     .iter()
                     .filter_map(|name| Stream::skipped_instance_warning(&all.service(name)));
                 let rejections = state.streams.values().flat_map(Stream::rejections);
-                let now: Vec<_> = rejections.chain(left_out).take(MOST_COMPLAINTS).collect();
-                for new in now.iter().filter(|one| !state.complaints.contains(one)) {
+                let now: Vec<_> = rejections.chain(left_out).take(MAX_ERRORS).collect();
+                for new in now.iter().filter(|one| !state.errors.contains(one)) {
                     tracing::warn!("{}", new.escape_debug());
                 }
-                state.complaints = now;
+                state.errors = now;
             }
-            state.complaints.clone()
+            state.errors.clone()
         })
     }
 }
@@ -98,7 +98,7 @@ impl Drop for OpenStream {
     }
 }
 
-const MOMENT: Duration = Duration::from_millis(100);
+const GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// At all streams, no more often than this.
-const LOOK: Duration = Duration::from_secs(1);
-const MOST_COMPLAINTS: usize = 20;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_ERRORS: usize = 20;

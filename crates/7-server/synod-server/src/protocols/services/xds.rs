@@ -1,4 +1,4 @@
-//! xDS on the client port. What is said is decided in `synod_api::xds`; here is who may hear it.
+//! Serves and authorizes xDS on the client port. `synod_api::xds` builds the responses.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_client::{NodeHandle, RequestError};
 use synod_net::auth::logins::Logins;
-use synod_net::auth::pages::demand;
+use synod_net::auth::pages::authorize;
 use synod_proto::xds::aggregated_discovery_service_server::{
     AggregatedDiscoveryService, AggregatedDiscoveryServiceServer,
 };
@@ -46,7 +46,7 @@ pub(super) fn routes(context: &Context, routes: Arc<NodeRoutes>) -> Router {
         rejections,
     };
     let service = AggregatedDiscoveryServiceServer::new(discovery);
-    let service = service.max_decoding_message_size(MOST_REQUEST_BYTES);
+    let service = service.max_decoding_message_size(MAX_REQUEST_BYTES);
     tonic::service::Routes::new(service).into_axum_router().reset_fallback()
 }
 
@@ -133,7 +133,7 @@ fn credentials(request: &DiscoveryRequest) -> Option<(String, String)> {
 }
 
 async fn may_read(node: &NodeHandle, services: &[String]) -> Result<(), RequestError> {
-    let may = |range| demand(node, Permission { access: Access::Read, range });
+    let may = |range| authorize(node, Permission { access: Access::Read, range });
     match may(keys::all()).await {
         Err(RequestError::Forbidden(AuthRefusal::PermissionDenied)) => {}
         all => return all,
@@ -153,4 +153,4 @@ fn refusal(error: RequestError) -> Status {
     }
 }
 
-const MOST_REQUEST_BYTES: usize = 1024 * 1024;
+const MAX_REQUEST_BYTES: usize = 1024 * 1024;

@@ -15,35 +15,38 @@ use http_body_util::StreamBody;
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::is_grpc;
 use synod_base::Wire;
-use synod_net::origin::is_from_another_site;
+use synod_net::origin::is_cross_site;
 use synod_net::response::{respond, text};
 use synod_node::RequestError;
 use synod_tables::{Ask, MAX_ASK_BYTES, Reply, TableError, Tables};
 use tonic::Status;
 
-use super::{Door, rights};
+use super::{TableApi, permissions};
 
-pub(super) async fn answer(State(door): State<Arc<Door>>, request: Request) -> Response {
-    if !is_grpc(request.headers()) || is_from_another_site(&request) {
+pub(super) async fn answer(State(api): State<Arc<TableApi>>, request: Request) -> Response {
+    if !is_grpc(request.headers()) || is_cross_site(&request) {
         return text(StatusCode::NOT_FOUND, "404 page not found\n");
     }
-    match ask(&door, request).await {
-        Ok(result) => say(&result),
+    match ask(&api, request).await {
+        Ok(result) => to_response(&result),
         Err(error @ RequestError::Forbidden(_)) => Status::from(Rejection::from(error)).into_http(),
-        Err(error) => say(&Err(TableError::Unavailable(error.to_string()))),
+        Err(error) => to_response(&Err(TableError::Unavailable(error.to_string()))),
     }
 }
 
-async fn ask(door: &Door, mut request: Request) -> Result<Result<Reply, TableError>, RequestError> {
-    let who = rights::asker(request.extensions_mut().remove())?;
+async fn ask(
+    api: &TableApi,
+    mut request: Request,
+) -> Result<Result<Reply, TableError>, RequestError> {
+    let who = permissions::caller(request.extensions_mut().remove())?;
     let body = to_bytes(request.into_body(), PREFIX_BYTES + MAX_ASK_BYTES).await;
     let Some(ask) = body.ok().as_ref().and_then(read) else {
         let why =
             format!("the request is malformed, unsupported, or larger than {MAX_ASK_BYTES} bytes");
         return Ok(Err(TableError::Invalid(why)));
     };
-    rights::check(&door.node, who.as_ref(), &ask).await?;
-    Ok(door.router.ask(ask).await)
+    permissions::check(&api.node, who.as_ref(), &ask).await?;
+    Ok(api.router.ask(ask).await)
 }
 
 fn read(body: &Bytes) -> Option<Ask> {
@@ -52,7 +55,7 @@ fn read(body: &Bytes) -> Option<Ask> {
     is_whole.then(|| Ask::from_bytes(body.slice(PREFIX_BYTES..)).ok())?
 }
 
-fn say(result: &Result<Reply, TableError>) -> Response {
+fn to_response(result: &Result<Reply, TableError>) -> Response {
     let message = result.to_bytes();
     let data = Bytes::from([&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat());
     let mut trailers = HeaderMap::with_capacity(1);

@@ -13,6 +13,7 @@ use hyper::http::uri::PathAndQuery;
 use object_store::client::HttpRequest;
 use object_store::path::Path;
 use object_store::{Extensions, GetOptions};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::escape::unescape;
 
 /// What stands in the path of a request that carries its key. It is seen in errors.
@@ -44,13 +45,9 @@ pub(super) fn put_in_place(request: &mut HttpRequest) -> bool {
     let mut address = request.uri().clone().into_parts();
     let before = request.uri().path().strip_suffix(STAND_IN);
     let mut path = before.expect("the client writes what it was asked for").to_owned();
-    for &byte in key.as_bytes() {
-        match byte {
-            b'/' | b'-' | b'.' | b'_' | b'~' => path.push(char::from(byte)),
-            _ if byte.is_ascii_alphanumeric() => path.push(char::from(byte)),
-            _ => write!(path, "%{byte:02X}").expect("a string takes all"),
-        }
-    }
+    const ESCAPED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    path.extend(utf8_percent_encode(&key, ESCAPED));
     if let Some(query) = request.uri().query() {
         path = format!("{path}?{query}");
     }

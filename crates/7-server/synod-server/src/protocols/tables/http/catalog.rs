@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use synod_node::{Request, Response};
 use synod_tables::{Ask, Key, Overview, Scheme, Settings, Splitting, Table, Tables};
 
-use super::spelling::JsonKey;
-use super::{Answer, Asked, Call, Refused, say};
+use super::encoding::JsonKey;
+use super::{Answer, ApiError, Call, ParsedRequest, to_response};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -27,7 +27,7 @@ pub(super) struct Border {
 }
 
 impl Wanted {
-    fn settings(&self) -> Result<Settings, Refused> {
+    fn settings(&self) -> Result<Settings, ApiError> {
         let (usual, splitting) = (Settings::default(), Splitting::default());
         let of_ranges = self.split_bytes.or(self.split_rate).or(self.merge_after_seconds);
         let scheme = match (self.scheme.as_deref().unwrap_or("hash"), self.partitions, of_ranges) {
@@ -51,108 +51,108 @@ impl Wanted {
             _ => Err("`scheme` must be hash, modulo or range (or slots for the `redis` table)"),
         };
         Ok(Settings {
-            scheme: scheme.map_err(Refused::invalid)?,
+            scheme: scheme.map_err(ApiError::invalid)?,
             replicas: self.replicas.unwrap_or(usual.replicas),
             cross_partition: self.cross_partition.unwrap_or(usual.cross_partition),
         })
     }
 }
 
-pub(super) async fn list(Asked(call, _): Asked) -> Answer {
+pub(super) async fn list(ParsedRequest(call, _): ParsedRequest) -> Answer {
     let overview = call.allowed(&Ask::Overview).await?.overview().await?;
     let tables: Vec<_> = overview.catalog.tables.iter().map(outline).collect();
-    Ok(say(&json!({ "tables": tables })))
+    Ok(to_response(&json!({ "tables": tables })))
 }
 
-pub(super) async fn create(Asked(call, wanted): Asked<Wanted>) -> Answer {
+pub(super) async fn create(ParsedRequest(call, wanted): ParsedRequest<Wanted>) -> Answer {
     let settings = wanted.settings()?;
     let tables = call.allowed(&Ask::Create { table: call.table.clone(), settings }).await?;
-    tell(&call, &tables.create_table(&call.table, settings).await?).await
+    to_json(&call, &tables.create_table(&call.table, settings).await?).await
 }
 
-pub(super) async fn describe(Asked(call, _): Asked) -> Answer {
-    tell(&call, &described(&call).await?).await
+pub(super) async fn describe(ParsedRequest(call, _): ParsedRequest) -> Answer {
+    to_json(&call, &described(&call).await?).await
 }
 
-pub(super) async fn remove(Asked(call, _): Asked) -> Answer {
+pub(super) async fn remove(ParsedRequest(call, _): ParsedRequest) -> Answer {
     call.ask(Ask::Remove { table: call.table.clone() }).await?;
-    Ok(say(&json!({})))
+    Ok(to_response(&json!({})))
 }
 
-pub(super) async fn split(Asked(call, Border { at }): Asked<Border>) -> Answer {
+pub(super) async fn split(ParsedRequest(call, Border { at }): ParsedRequest<Border>) -> Answer {
     let tables = call.allowed(&Ask::Split { table: call.table.clone(), at: at.0.clone() }).await?;
-    tell(&call, &tables.split(&call.table, at.0).await?).await
+    to_json(&call, &tables.split(&call.table, at.0).await?).await
 }
 
-pub(super) async fn merge(Asked(call, Border { at }): Asked<Border>) -> Answer {
+pub(super) async fn merge(ParsedRequest(call, Border { at }): ParsedRequest<Border>) -> Answer {
     let tables = call.allowed(&Ask::Merge { table: call.table.clone(), at: at.0.clone() }).await?;
-    tell(&call, &tables.merge(&call.table, at.0).await?).await
+    to_json(&call, &tables.merge(&call.table, at.0).await?).await
 }
 
-pub(super) async fn locate(Asked(call, _): Asked) -> Answer {
+pub(super) async fn locate(ParsedRequest(call, _): ParsedRequest) -> Answer {
     let table = described(&call).await?;
     if let Some((slot, place)) = table.locate_slot(call.key.to_string().as_bytes()) {
-        let mut told = partition(&table, place, &names(&call).await);
-        told["slot"] = slot.into();
-        return Ok(say(&told));
+        let mut description = partition(&table, place, &names(&call).await);
+        description["slot"] = slot.into();
+        return Ok(to_response(&description));
     }
     let place = table.locate(&call.key)?;
-    Ok(say(&partition(&table, place, &names(&call).await)))
+    Ok(to_response(&partition(&table, place, &names(&call).await)))
 }
 
-async fn described(call: &Call) -> Result<Table, Refused> {
+async fn described(call: &Call) -> Result<Table, ApiError> {
     let tables = call.allowed(&Ask::Describe { table: call.table.clone() }).await?;
     Ok(tables.describe_table(&call.table).await?)
 }
 
-async fn tell(call: &Call, table: &Table) -> Answer {
-    let (mut told, names) = (outline(table), names(call).await);
-    told["map"] =
+async fn to_json(call: &Call, table: &Table) -> Answer {
+    let (mut description, names) = (outline(table), names(call).await);
+    description["map"] =
         (0..table.partitions.len()).map(|place| partition(table, place, &names)).collect();
-    Ok(say(&told))
+    Ok(to_response(&description))
 }
 
 /// What was done must not be reported as failed for want of names: then ids stand for them.
 async fn names(call: &Call) -> Overview {
-    match call.door.node.request(Request::MemberList { linearizable: false }).await {
+    match call.api.node.request(Request::MemberList { linearizable: false }).await {
         Ok((_, Response::Members { members, .. })) => Overview { members, ..Overview::default() },
         _ => Overview::default(),
     }
 }
 
 fn outline(table: &Table) -> Value {
-    let mut told = json!({
+    let mut description = json!({
         "name": table.name,
         "partitions": table.partitions.len(),
         "replicas": table.settings.replicas,
         "cross_partition": table.settings.cross_partition,
         "settled": table.is_settled(),
     });
-    told["scheme"] = match table.settings.scheme {
+    description["scheme"] = match table.settings.scheme {
         Scheme::Hash(_) => "hash".into(),
         Scheme::Modulo(_) => "modulo".into(),
         Scheme::Slots(_) => "slots".into(),
         Scheme::Range(Splitting { bytes, rate, merge_after_seconds }) => {
-            told["split_bytes"] = bytes.into();
-            told["split_rate"] = rate.into();
-            told["merge_after_seconds"] = merge_after_seconds.into();
+            description["split_bytes"] = bytes.into();
+            description["split_rate"] = rate.into();
+            description["merge_after_seconds"] = merge_after_seconds.into();
             "range".into()
         }
     };
-    told
+    description
 }
 
 fn partition(table: &Table, place: usize, names: &Overview) -> Value {
     let own = &table.partitions[place];
     let nodes: Vec<_> = own.nodes.iter().map(|node| names.name(*node)).collect();
-    let mut told = json!({ "partition": place, "group": own.group.0, "nodes": nodes });
+    let mut description = json!({ "partition": place, "group": own.group.0, "nodes": nodes });
     if let Scheme::Slots(count) = table.settings.scheme {
         let slots = synod_resp::slot::span(place as u32, count);
-        told["slots"] = json!([slots.start, slots.end - 1]);
+        description["slots"] = json!([slots.start, slots.end - 1]);
     }
     if let Scheme::Range(_) = table.settings.scheme {
-        told["from"] = (place > 0).then(|| own.from.to_string()).into();
-        told["to"] = table.span(place).to.as_ref().map(Key::to_string).into();
+        description["from"] = (place > 0).then(|| own.from.to_string()).into();
+        description["to"] = table.span(place).to.as_ref().map(Key::to_string).into();
     }
-    told
+    description
 }

@@ -1,9 +1,9 @@
 //! Tables as JSON over plain HTTP. What is asked and answered is in `docs/tables-http.md`.
 
 mod catalog;
-mod refused;
+mod encoding;
+mod error;
 mod rows;
-mod spelling;
 
 use std::sync::Arc;
 
@@ -18,15 +18,15 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use synod_api::etcd::service::Sender;
 use synod_net::auth::logins::basic;
-use synod_net::origin::is_from_another_site;
+use synod_net::origin::is_cross_site;
 use synod_net::response::{JSON, respond};
 use synod_node::Identity;
 use synod_tables::{Ask, Key, Reply, Tables};
 
-use super::{Door, rights};
-use refused::Refused;
+use super::{TableApi, permissions};
+use error::ApiError;
 
-pub(super) fn routes() -> Router<Arc<Door>> {
+pub(super) fn routes() -> Router<Arc<TableApi>> {
     let table = get(catalog::describe).put(catalog::create).delete(catalog::remove);
     let row = get(rows::get).put(rows::put).delete(rows::delete);
     Router::new()
@@ -40,10 +40,10 @@ pub(super) fn routes() -> Router<Arc<Door>> {
         .route("/synod/v1/tables/{table}/txn", post(rows::transact))
 }
 
-type Answer = Result<Response, Refused>;
+type Answer = Result<Response, ApiError>;
 
 /// A request with its body; an empty one says nothing, as `{}` does.
-struct Asked<B = Nothing>(Call, B);
+struct ParsedRequest<B = Nothing>(Call, B);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -51,7 +51,7 @@ struct Nothing {}
 
 /// Who asks, and about what.
 struct Call {
-    door: Arc<Door>,
+    api: Arc<TableApi>,
     who: Option<Identity>,
     table: String,
     key: Key,
@@ -65,42 +65,42 @@ struct Names {
     key: String,
 }
 
-impl<B: DeserializeOwned> FromRequest<Arc<Door>> for Asked<B> {
-    type Rejection = Refused;
+impl<B: DeserializeOwned> FromRequest<Arc<TableApi>> for ParsedRequest<B> {
+    type Rejection = ApiError;
 
-    async fn from_request(request: Request, door: &Arc<Door>) -> Result<Self, Refused> {
-        if is_from_another_site(&request) {
+    async fn from_request(request: Request, api: &Arc<TableApi>) -> Result<Self, ApiError> {
+        if is_cross_site(&request) {
             let reason = "cross-site requests are not allowed";
-            return Err(Refused::new(StatusCode::FORBIDDEN, "forbidden", reason));
+            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden", reason));
         }
         let (mut parts, body) = request.into_parts();
-        let who = door.logins.who(&parts.extensions, basic(&parts.headers)).await?;
-        let who = rights::asker(parts.extensions.get::<Sender>().map(|_| Sender(Ok(who))))?;
+        let who = api.logins.who(&parts.extensions, basic(&parts.headers)).await?;
+        let who = permissions::caller(parts.extensions.get::<Sender>().map(|_| Sender(Ok(who))))?;
         let names = Path::<Names>::from_request_parts(&mut parts, &()).await;
-        let Path(Names { table, key }) = names.map_err(Refused::invalid)?;
+        let Path(Names { table, key }) = names.map_err(ApiError::invalid)?;
         let body = to_bytes(body, MAX_BODY_BYTES).await.map_err(|_| {
             let reason = format!("the request body exceeds the limit of {MAX_BODY_BYTES} bytes");
-            Refused::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", reason)
+            ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", reason)
         })?;
         let body = if body.trim_ascii().is_empty() { b"{}" } else { &body[..] };
-        let body = serde_json::from_slice(body).map_err(Refused::invalid)?;
-        Ok(Asked(Call { door: door.clone(), who, table, key: key.into() }, body))
+        let body = serde_json::from_slice(body).map_err(ApiError::invalid)?;
+        Ok(ParsedRequest(Call { api: api.clone(), who, table, key: key.into() }, body))
     }
 }
 
 impl Call {
     /// The tables, if the caller may ask this of them.
-    async fn allowed(&self, ask: &Ask) -> Result<&super::Counted, Refused> {
-        rights::check(&self.door.node, self.who.as_ref(), ask).await?;
-        Ok(&self.door.router)
+    async fn allowed(&self, ask: &Ask) -> Result<&super::MeteredRouter, ApiError> {
+        permissions::check(&self.api.node, self.who.as_ref(), ask).await?;
+        Ok(&self.api.router)
     }
 
-    async fn ask(&self, ask: Ask) -> Result<Reply, Refused> {
+    async fn ask(&self, ask: Ask) -> Result<Reply, ApiError> {
         Ok(self.allowed(&ask).await?.ask(ask).await?)
     }
 }
 
-fn say(answer: &Value) -> Response {
+fn to_response(answer: &Value) -> Response {
     respond(StatusCode::OK, JSON, format!("{answer}\n"))
 }
 

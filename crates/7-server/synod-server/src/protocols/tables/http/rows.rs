@@ -6,8 +6,8 @@ use serde::Deserialize;
 use serde_json::json;
 use synod_tables::{Ask, Expect, Key, Reply, Span, Txn, TxnResult};
 
-use super::spelling::{self, JsonKey, JsonValue};
-use super::{Answer, Asked, Call, Refused, say};
+use super::encoding::{self, JsonKey, JsonValue};
+use super::{Answer, ApiError, Call, ParsedRequest, to_response};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -39,31 +39,31 @@ struct Write {
     delete: Option<JsonKey>,
 }
 
-pub(super) async fn get(Asked(call, _): Asked) -> Answer {
+pub(super) async fn get(ParsedRequest(call, _): ParsedRequest) -> Answer {
     match run(&call, Txn::default().get(call.key.clone())).await?.values.pop().flatten() {
-        Some(value) => Ok(say(&spelling::row(&call.key, &value))),
-        None => Err(Refused::new(StatusCode::NOT_FOUND, "no_such_row", "row not found")),
+        Some(value) => Ok(to_response(&encoding::row(&call.key, &value))),
+        None => Err(ApiError::new(StatusCode::NOT_FOUND, "no_such_row", "row not found")),
     }
 }
 
-pub(super) async fn put(Asked(call, put): Asked<Put>) -> Answer {
+pub(super) async fn put(ParsedRequest(call, put): ParsedRequest<Put>) -> Answer {
     run(&call, Txn::default().put(call.key.clone(), put.value.0)).await?;
-    Ok(say(&json!({})))
+    Ok(to_response(&json!({})))
 }
 
-pub(super) async fn delete(Asked(call, _): Asked) -> Answer {
+pub(super) async fn delete(ParsedRequest(call, _): ParsedRequest) -> Answer {
     run(&call, Txn::default().delete(call.key.clone())).await?;
-    Ok(say(&json!({})))
+    Ok(to_response(&json!({})))
 }
 
-pub(super) async fn transact(Asked(call, asked): Asked<Transaction>) -> Answer {
+pub(super) async fn transact(ParsedRequest(call, asked): ParsedRequest<Transaction>) -> Answer {
     let mut txn = asked.get.into_iter().fold(Txn::default(), |txn, key| txn.get(key.0));
     for Condition { key, exists, value } in asked.when {
         let expect = match (exists, value) {
             (Some(true), None) => Expect::Present,
             (Some(false), None) => Expect::Absent,
             (None, Some(value)) => Expect::Value(value.0),
-            _ => return Err(Refused::invalid("a condition must have either `exists` or `value`")),
+            _ => return Err(ApiError::invalid("a condition must have either `exists` or `value`")),
         };
         txn = txn.when(key.0, expect);
     }
@@ -72,22 +72,22 @@ pub(super) async fn transact(Asked(call, asked): Asked<Transaction>) -> Answer {
             (Some(key), Some(value), None) => txn.put(key.0, value.0),
             (None, None, Some(key)) => txn.delete(key.0),
             _ => {
-                return Err(Refused::invalid(
+                return Err(ApiError::invalid(
                     "a write must have either `put` and `value`, or `delete`",
                 ));
             }
         };
     }
     let TxnResult { succeeded, values } = run(&call, txn).await?;
-    let values: Vec<_> = values.iter().map(|value| value.as_deref().map(spelling::value)).collect();
-    Ok(say(&json!({ "succeeded": succeeded, "values": values })))
+    let values: Vec<_> = values.iter().map(|value| value.as_deref().map(encoding::value)).collect();
+    Ok(to_response(&json!({ "succeeded": succeeded, "values": values })))
 }
 
-pub(super) async fn scan(uri: Uri, Asked(call, _): Asked) -> Answer {
+pub(super) async fn scan(uri: Uri, ParsedRequest(call, _): ParsedRequest) -> Answer {
     let (mut span, mut limit) = (Span::default(), DEFAULT_ROWS);
     for pair in uri.query().unwrap_or_default().replace('+', " ").split('&') {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        let value = percent_decode_str(value).decode_utf8().map_err(Refused::invalid)?;
+        let value = percent_decode_str(value).decode_utf8().map_err(ApiError::invalid)?;
         match (name, &*value) {
             ("" | "from" | "to", "") => {}
             ("from", key) => span.from = key.into(),
@@ -95,10 +95,10 @@ pub(super) async fn scan(uri: Uri, Asked(call, _): Asked) -> Answer {
             ("limit", rows) => {
                 limit = rows
                     .parse()
-                    .map_err(|_| Refused::invalid("`limit` must be a number of rows"))?;
+                    .map_err(|_| ApiError::invalid("`limit` must be a number of rows"))?;
             }
             _ => {
-                return Err(Refused::invalid(
+                return Err(ApiError::invalid(
                     "a scan accepts only the parameters `from`, `to` and `limit`",
                 ));
             }
@@ -108,11 +108,11 @@ pub(super) async fn scan(uri: Uri, Asked(call, _): Asked) -> Answer {
     let Reply::Page(page) = call.ask(Ask::Scan { table, span, limit }).await? else {
         unreachable!("a page is what was asked for")
     };
-    let rows: Vec<_> = page.rows.iter().map(|(key, value)| spelling::row(key, value)).collect();
-    Ok(say(&json!({ "rows": rows, "next": page.next.as_ref().map(Key::to_string) })))
+    let rows: Vec<_> = page.rows.iter().map(|(key, value)| encoding::row(key, value)).collect();
+    Ok(to_response(&json!({ "rows": rows, "next": page.next.as_ref().map(Key::to_string) })))
 }
 
-async fn run(call: &Call, txn: Txn) -> Result<TxnResult, Refused> {
+async fn run(call: &Call, txn: Txn) -> Result<TxnResult, ApiError> {
     match call.ask(Ask::Txn { table: call.table.clone(), txn }).await? {
         Reply::Txn(result) => Ok(result),
         _ => unreachable!("a transaction is what was asked for"),

@@ -1,5 +1,5 @@
-//! The host of this node's [`AlertManager`]: rounds by the clock, the disk, the peers and the webhook, in
-//! the order that it asks for. Rounds go on while a message is under way.
+//! Drives this node's [`AlertManager`]: timed rounds, and IO to the disk, the peers and the webhook in
+//! the order that it requires. Rounds continue while a notification is in flight.
 
 use std::time::Duration;
 
@@ -9,27 +9,27 @@ use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::kept::{Keeper, Kept};
 use super::metrics::AlertMetrics;
 use super::peers::{Peer, Peers};
+use super::poller::{PollResult, Poller};
 use super::post::{PostError, post};
-use super::survey::{Survey, Surveyed};
-use super::{Lookout, json, wall_ms};
+use super::state_file::{SavedState, StateFile};
+use super::{AlertState, json, wall_ms};
 use crate::node_loop::Clock;
 use crate::protocols::ServerContext;
 
-/// Waits until somebody uses alerts, then patrols until the server ends.
+/// Waits until alerts are in use, then evaluates them until the server stops.
 pub(super) fn when_needed(context: &ServerContext<'_>) -> impl Future<Output = ()> + use<> {
-    let (lookout, mut stop) = (context.alert_state.clone(), context.stop.clone());
+    let (alert_state, mut stop) = (context.alert_state.clone(), context.stop.clone());
     let data = context.folder.path();
     let metrics = context.metrics.with(|registry| AlertMetrics::register(registry, data));
-    let (keeper, survey) = (Keeper::new(data, lookout.local.node), Survey::new(context));
+    let (state_file, poller) = (StateFile::new(data, alert_state.local.node), Poller::new(context));
     let url = context.client_urls.first().cloned().unwrap_or_default();
     async move {
-        if !keeper.has_files() {
+        if !state_file.has_files() {
             tokio::select! {
-                () = lookout.settings.wait_for(|all| all.rules().next().map(drop)) => {}
-                () = lookout.notes.arrival() => {}
+                () = alert_state.settings.wait_for(|all| all.rules().next().map(drop)) => {}
+                () = alert_state.gossip.arrival() => {}
                 _ = stop.wait_for(|stop| *stop) => return,
             }
         }
@@ -38,7 +38,9 @@ pub(super) fn when_needed(context: &ServerContext<'_>) -> impl Future<Output = (
         let thread = tokio::task::spawn_blocking(move || {
             match tokio::runtime::Builder::new_current_thread().enable_all().build() {
                 Ok(runtime) => {
-                    runtime.block_on(Patrol::new(lookout, keeper, metrics, url).run(survey, end));
+                    runtime.block_on(
+                        AlertDriver::new(alert_state, state_file, metrics, url).run(poller, end),
+                    );
                     // A name may still be looked up.
                     runtime.shutdown_background();
                 }
@@ -51,9 +53,9 @@ pub(super) fn when_needed(context: &ServerContext<'_>) -> impl Future<Output = (
     }
 }
 
-struct Patrol {
-    lookout: Lookout,
-    keeper: Keeper,
+struct AlertDriver {
+    alert_state: AlertState,
+    state_file: StateFile,
     metrics: AlertMetrics,
     /// Where clients reach this node.
     url: String,
@@ -69,14 +71,19 @@ struct Patrol {
     posting: JoinSet<Result<(), PostError>>,
 }
 
-impl Patrol {
-    fn new(lookout: Lookout, mut keeper: Keeper, metrics: AlertMetrics, url: String) -> Patrol {
-        let Kept { settings, members, ledger } = keeper.load();
-        Patrol {
-            alert_manager: AlertManager::new(lookout.local.node, fastrand::u64(..), ledger),
-            peers: Peers::new(&lookout),
-            lookout,
-            keeper,
+impl AlertDriver {
+    fn new(
+        alert_state: AlertState,
+        mut state_file: StateFile,
+        metrics: AlertMetrics,
+        url: String,
+    ) -> AlertDriver {
+        let SavedState { settings, members, ledger } = state_file.load();
+        AlertDriver {
+            alert_manager: AlertManager::new(alert_state.local.node, fastrand::u64(..), ledger),
+            peers: Peers::new(&alert_state),
+            alert_state,
+            state_file,
             metrics,
             url,
             clock: Clock::start(),
@@ -88,18 +95,18 @@ impl Patrol {
         }
     }
 
-    async fn run(mut self, mut survey: Survey, mut end: oneshot::Receiver<()>) {
-        survey.members = self.members.clone();
-        let (mut resting, mut rounds, mut pause) = (Some(survey), JoinSet::new(), FIRST_PAUSE);
+    async fn run(mut self, mut poller: Poller, mut end: oneshot::Receiver<()>) {
+        poller.members = self.members.clone();
+        let (mut resting, mut rounds, mut pause) = (Some(poller), JoinSet::new(), FIRST_PAUSE);
         loop {
-            self.keep_and_show();
-            if let Some(mut survey) =
+            self.save_and_publish();
+            if let Some(mut poller) =
                 resting.take_if(|_| self.alert_manager.wants_round(&self.settings))
             {
                 let pause = std::mem::replace(&mut pause, PAUSE);
                 rounds.spawn(async move {
                     sleep(pause).await;
-                    (survey.round().await, survey)
+                    (poller.round().await, poller)
                 });
             }
             let known = &self.settings;
@@ -108,12 +115,12 @@ impl Patrol {
             tokio::select! {
                 biased;
                 _ = &mut end => break,
-                settings = self.lookout.settings.wait_for(if_new) => self.settings = settings,
-                () = self.lookout.notes.arrival() => self.take_ledgers(),
+                settings = self.alert_state.settings.wait_for(if_new) => self.settings = settings,
+                () = self.alert_state.gossip.arrival() => self.take_ledgers(),
                 Some(done) = rounds.join_next() => {
-                    let (surveyed, survey) = done.expect("a round does not panic");
-                    self.members = resting.insert(survey).members.clone();
-                    self.on_round(surveyed).await;
+                    let (polled, poller) = done.expect("a round does not panic");
+                    self.members = resting.insert(poller).members.clone();
+                    self.on_round(polled).await;
                     self.post_next().await;
                 }
                 Some(outcome) = self.posting.join_next() => {
@@ -128,11 +135,11 @@ impl Patrol {
         if let Ok(Some(Ok(outcome))) = timeout(LAST_WAIT, self.posting.join_next()).await {
             self.on_posted(outcome).await;
         }
-        self.keep_and_show();
+        self.save_and_publish();
     }
 
     fn take_ledgers(&mut self) {
-        for note in self.lookout.notes.take() {
+        for note in self.alert_state.gossip.take() {
             match serde_json::from_slice::<NotificationLog>(&note) {
                 Ok(ledger) => self.alert_manager.on_notification_log(&ledger),
                 Err(error) => {
@@ -142,7 +149,7 @@ impl Patrol {
         }
     }
 
-    async fn on_round(&mut self, Surveyed { mut round, page }: Surveyed) {
+    async fn on_round(&mut self, PollResult { mut round, page }: PollResult) {
         let now = self.now();
         if let Some(page) = page {
             round.readings = self.meter.read(now.instant, &self.settings, &page);
@@ -153,7 +160,7 @@ impl Patrol {
         self.alert_manager.on_round(now, &self.settings, &round);
         if *self.alert_manager.notification_log() != before || self.alert_manager.must_wake_others()
         {
-            self.hand_on().await;
+            self.replicate().await;
         }
     }
 
@@ -171,7 +178,7 @@ impl Patrol {
             Err(PostError::Rejected(reason)) => self.alert_manager.on_rejected(now, reason),
             Err(PostError::Failed(reason)) => self.alert_manager.on_posted(now, Err(reason)),
         }
-        self.hand_on().await;
+        self.replicate().await;
     }
 
     async fn post_next(&mut self) {
@@ -179,27 +186,27 @@ impl Patrol {
         let Some(message) = self.alert_manager.next_notification(self.now(), &self.settings) else {
             return;
         };
-        self.hand_on().await;
-        self.keep_and_show();
-        let body = message.body(self.lookout.local.cluster, &self.url);
+        self.replicate().await;
+        self.save_and_publish();
+        let body = message.body(self.alert_state.local.cluster, &self.url);
         self.posting.spawn(post(webhook, json(&body)));
     }
 
-    async fn hand_on(&mut self) {
+    async fn replicate(&mut self) {
         let answers =
             self.peers.call(&self.answering, &json(self.alert_manager.notification_log())).await;
         self.answering.retain(|peer| answers.contains_key(&NodeId(peer.id)));
     }
 
-    fn keep_and_show(&mut self) {
-        self.lookout.notes.publish(json(&self.alert_manager.report()).into());
+    fn save_and_publish(&mut self) {
+        self.alert_state.gossip.publish(json(&self.alert_manager.report()).into());
         let (settings, members) = (self.settings.clone(), self.members.clone());
         let kept =
-            Kept { settings, members, ledger: self.alert_manager.notification_log().clone() };
-        self.lookout.notes.while_busy(|| self.keeper.keep(kept));
-        let board = self.alert_manager.overview(self.now(), &self.settings);
-        self.metrics.firing.set(board.firing().count() as i64);
-        self.lookout.board.send_replace(board);
+            SavedState { settings, members, ledger: self.alert_manager.notification_log().clone() };
+        self.alert_state.gossip.while_busy(|| self.state_file.save(kept));
+        let overview = self.alert_manager.overview(self.now(), &self.settings);
+        self.metrics.firing.set(overview.firing().count() as i64);
+        self.alert_state.overview.send_replace(overview);
     }
 
     fn now(&self) -> Now {

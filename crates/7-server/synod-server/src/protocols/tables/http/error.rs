@@ -1,4 +1,4 @@
-//! Why something was not done: a status of HTTP, a name for programs, and a sentence for people.
+//! An error response: an HTTP status, a machine-readable code and a message.
 
 use std::fmt::Display;
 
@@ -11,33 +11,33 @@ use synod_state::auth::AuthRefusal;
 use synod_tables::TableError;
 
 /// A request that was not done, or of which nobody knows.
-pub(super) struct Refused {
+pub(super) struct ApiError {
     status: StatusCode,
     code: &'static str,
     reason: String,
 }
 
-impl Refused {
+impl ApiError {
     pub(super) fn new(status: StatusCode, code: &'static str, reason: impl Display) -> Self {
-        Refused { status, code, reason: reason.to_string() }
+        ApiError { status, code, reason: reason.to_string() }
     }
 
     pub(super) fn invalid(reason: impl Display) -> Self {
-        Refused::new(StatusCode::BAD_REQUEST, "invalid", reason)
+        ApiError::new(StatusCode::BAD_REQUEST, "invalid", reason)
     }
 }
 
-impl IntoResponse for Refused {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let answer = json!({ "code": self.code, "error": self.reason });
         respond(self.status, JSON, format!("{answer}\n"))
     }
 }
 
-impl From<TableError> for Refused {
+impl From<TableError> for ApiError {
     fn from(error: TableError) -> Self {
         let (status, code) = match error {
-            TableError::Invalid(_) => return Refused::invalid(error),
+            TableError::Invalid(_) => return ApiError::invalid(error),
             TableError::NoSuchTable(_) => (StatusCode::NOT_FOUND, "no_such_table"),
             TableError::Exists(_) => (StatusCode::CONFLICT, "table_exists"),
             TableError::CrossPartition(_) => (StatusCode::CONFLICT, "cross_partition"),
@@ -46,19 +46,19 @@ impl From<TableError> for Refused {
             TableError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
             _ => (StatusCode::GATEWAY_TIMEOUT, "unknown"),
         };
-        Refused::new(status, code, error)
+        ApiError::new(status, code, error)
     }
 }
 
 /// Of what is asked before anything is done.
-impl From<RequestError> for Refused {
+impl From<RequestError> for ApiError {
     fn from(error: RequestError) -> Self {
         match error {
             RequestError::Forbidden(AuthRefusal::PermissionDenied) => {
                 TableError::Forbidden(error.to_string()).into()
             }
             RequestError::Forbidden(_) => {
-                Refused::new(StatusCode::UNAUTHORIZED, "unauthenticated", error)
+                ApiError::new(StatusCode::UNAUTHORIZED, "unauthenticated", error)
             }
             _ => TableError::Unavailable(error.to_string()).into(),
         }

@@ -1,4 +1,4 @@
-//! One request of somebody who was let in: what it says, and the node as that one may see it.
+//! An authenticated request: its fields, and access to the node with its user's permissions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,29 +6,27 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use synod_base::NodeId;
 use synod_client::{Embedded, NodeHandle};
-use synod_net::auth::pages::demand;
+use synod_net::auth::pages::authorize;
 use synod_node::{Header, Identity, Member, NodeStatus, Request, RequestError, Response};
 use synod_state::auth::{Access, AuthQuestion, Permission};
 use synod_state::kv::KeyRange;
 use tokio::time::timeout;
 
+use super::error::PageError;
 use super::fields::Fields;
-use super::refused::Refused;
-use super::rights::Rights;
-use super::serving::Console;
+use super::permissions::Permissions;
+use super::server::Console;
 use super::store::Store;
 
 /// What a page is made from.
-pub(super) struct Visit {
+pub(super) struct PageRequest {
     pub console: Arc<Console>,
     pub fields: Fields,
     /// On behalf of the visitor, as `kv` and `store` are.
     pub node: NodeHandle,
-    /// For actions.
     pub kv: Embedded,
-    /// For pages.
     pub store: Store,
-    pub rights: Rights,
+    pub permissions: Permissions,
     pub header: Header,
     pub status: NodeStatus,
     pub members: Vec<Member>,
@@ -37,28 +35,28 @@ pub(super) struct Visit {
     who: Identity,
 }
 
-impl Visit {
+impl PageRequest {
     pub(super) async fn begin(
         console: Arc<Console>,
         who: Identity,
         fields: Fields,
-    ) -> Result<Visit, Refused> {
+    ) -> Result<PageRequest, PageError> {
         let node = console.node.on_behalf_of(who.clone());
         let barrier = || node.request(Request::MemberList { linearizable: true });
         let is_current = status(&node).await?.leader != NodeId::NONE
-            && matches!(timeout(LEADER_PATIENCE, barrier()).await, Ok(Ok(_)));
+            && matches!(timeout(LEADER_TIMEOUT, barrier()).await, Ok(Ok(_)));
         let members = node.request(Request::MemberList { linearizable: false }).await;
         let members = members.map_err(|error| match error {
-            RequestError::NoLeader => Refused::new(StatusCode::SERVICE_UNAVAILABLE, RESTARTED),
+            RequestError::NoLeader => PageError::new(StatusCode::SERVICE_UNAVAILABLE, RESTARTED),
             error => error.into(),
         })?;
         let (header, Response::Members { members, .. }) = members else {
             unreachable!("members are what was asked for")
         };
-        Ok(Visit {
+        Ok(PageRequest {
             kv: Embedded::new(node.clone()),
             store: Store::new(node.clone(), header.revision),
-            rights: Rights::of(&node, &who, is_current).await?,
+            permissions: Permissions::of(&node, &who, is_current).await?,
             status: status(&node).await?,
             console,
             fields,
@@ -79,7 +77,7 @@ impl Visit {
 
     /// Whether to offer an action on these keys. The node judges it again when it is done.
     pub(super) async fn may_change(&self, range: KeyRange) -> bool {
-        demand(&self.node, Permission { access: Access::ReadWrite, range }).await.is_ok()
+        authorize(&self.node, Permission { access: Access::ReadWrite, range }).await.is_ok()
     }
 
     /// The same for an action on members.
@@ -98,4 +96,4 @@ async fn status(node: &NodeHandle) -> Result<NodeStatus, RequestError> {
 const RESTARTED: &str = "This node has no leader and has not caught up since it started, so it has \
     no data to show yet. Start the members that are down, or run `synod doctor` for details.";
 /// Then the page is made of what this node has.
-const LEADER_PATIENCE: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);

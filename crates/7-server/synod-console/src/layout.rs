@@ -1,4 +1,4 @@
-//! What stands around every page: head, menu, and what must be said before anything else.
+//! The layout of every page: head, menu and banners.
 
 use axum::http::StatusCode;
 use axum::http::header::{CONTENT_DISPOSITION, WWW_AUTHENTICATE};
@@ -9,8 +9,8 @@ use synod_net::html;
 use synod_net::html::{Html, Section};
 use synod_net::response::respond;
 
+use super::request::PageRequest;
 use super::routes::ROUTES;
-use super::visit::Visit;
 
 /// What a GET gives.
 pub(super) enum Page {
@@ -29,8 +29,8 @@ impl Page {
     }
 }
 
-/// Without a visit, for somebody who was not let in: it tells nothing of the node.
-pub(super) fn around(page: Page, section: Section, visit: Option<&Visit>) -> Response {
+/// Without a request, the user is not authenticated, and the page reveals nothing about the node.
+pub(super) fn render(page: Page, section: Section, request: Option<&PageRequest>) -> Response {
     let (status, title, body) = match page {
         Page::Shown { status, title, body } => (status, title, body),
         Page::Download(bytes) => {
@@ -47,10 +47,10 @@ pub(super) fn around(page: Page, section: Section, visit: Option<&Visit>) -> Res
          <a class='brand' href='/'>Synod</a> <span>{1}</span> <span class='user'>{2}</span>\
          </header>{3}<main id='main'>{4}<h1>{0}</h1>{5}</main></body></html>\n",
         title,
-        visit.map_or("", |visit| &visit.console.name),
-        visit.and_then(Visit::user).unwrap_or_default(),
+        request.map_or("", |request| &request.console.name),
+        request.and_then(PageRequest::user).unwrap_or_default(),
         section.menu(),
-        visit.map(banners).unwrap_or_default(),
+        request.map(banners).unwrap_or_default(),
         body,
     );
     let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(WWW_AUTHENTICATE, CHALLENGE)]);
@@ -58,20 +58,20 @@ pub(super) fn around(page: Page, section: Section, visit: Option<&Visit>) -> Res
     (challenge, page).into_response()
 }
 
-fn banners(visit: &Visit) -> Html {
+fn banners(request: &PageRequest) -> Html {
     let mut banners = Html::default();
     // A link names the action, not the words: nobody can make the console say theirs.
-    let done = ROUTES.iter().find(|route| route.path == visit.fields.text("done"));
+    let done = ROUTES.iter().find(|route| route.path == request.fields.text("done"));
     if let Some(action) = done.and_then(|route| route.action.as_ref()) {
         banners += html!("<p class='banner good' role='status'>{}</p>", action.done);
     }
-    if !visit.is_current {
+    if !request.is_current {
         banners += html!(
             "<p class='banner warn'>This node cannot reach a leader. The data shown may be \
              stale.</p>"
         );
     }
-    if visit.store.was_cut() {
+    if request.store.was_truncated() {
         banners += html!(
             "<p class='banner warn'>The data exceeds the read limit for one page: counts are lower \
              bounds, and lists may be incomplete.</p>"

@@ -1,4 +1,5 @@
-//! A change wakes many who ask the same: their answer is made once, and a large one beside the node's thread.
+//! Shares one response among the identical queries that a change wakes. Large responses are built off the
+//! node's thread.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -14,14 +15,14 @@ use crate::protocols::directory::locked;
 type Answer = Result<Reply, ApiError>;
 
 /// No answer depends on who asks; whether that one may have it is found out before.
-pub(super) struct Answers {
-    kept: Mutex<Kept>,
+pub(super) struct ResponseCache {
+    kept: Mutex<Entries>,
     /// One at a time: the store needs the other threads.
     beside: Arc<Semaphore>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct Entries {
     by_question: HashMap<String, Arc<Shared>>,
     /// Of all that were made since it was last emptied.
     bytes: usize,
@@ -33,9 +34,9 @@ struct Shared {
     reply: OnceCell<Reply>,
 }
 
-impl Answers {
+impl ResponseCache {
     pub(super) fn new() -> Self {
-        Answers { kept: Mutex::default(), beside: Arc::new(Semaphore::new(1)) }
+        ResponseCache { kept: Mutex::default(), beside: Arc::new(Semaphore::new(1)) }
     }
 
     /// The answer to this call, of this index or newer.
@@ -72,15 +73,15 @@ impl Answers {
     }
 }
 
-impl Kept {
+impl Entries {
     fn place(&mut self, call: &Call, index: Revision) -> Arc<Shared> {
         let question = format!("{} {}", call.uri.path(), call.query.cache_key());
         let holds = |one: &&Arc<Shared>| one.index == index && Arc::ptr_eq(&one.agent, &call.agent);
         if let Some(shared) = self.by_question.get(&question).filter(holds) {
             return shared.clone();
         }
-        if self.bytes > MOST_KEPT_BYTES {
-            *self = Kept::default();
+        if self.bytes > MAX_KEPT_BYTES {
+            *self = Entries::default();
         }
         self.bytes += question.len() + 2 * size_of::<Shared>();
         let shared = Arc::new(Shared { index, agent: call.agent.clone(), reply: OnceCell::new() });
@@ -90,4 +91,4 @@ impl Kept {
 }
 
 const SMALL_BYTES: usize = 64 * 1024;
-const MOST_KEPT_BYTES: usize = 16 << 20;
+const MAX_KEPT_BYTES: usize = 16 << 20;

@@ -11,14 +11,14 @@ use synod_tables::{Ask, Reply, Router, TableError, Tables};
 
 /// Tables' names are no labels: there may be thousands.
 #[derive(Clone)]
-pub(super) struct Counted {
+pub(super) struct MeteredRouter {
     router: Router,
     kinds: Arc<[(Histogram, Counter); 4]>,
 }
 
 type Labels = [(&'static str, &'static str); 1];
 
-impl Counted {
+impl MeteredRouter {
     pub(super) fn new(router: Router, registry: &mut Registry) -> Self {
         let seconds = Family::<Labels, Histogram>::new_with_constructor(|| {
             Histogram::new(exponential_buckets(0.000_25, 4.0, 8))
@@ -32,11 +32,11 @@ impl Counted {
             let labels = [("kind", kind)];
             (seconds.get_or_create(&labels).clone(), failed.get_or_create(&labels).clone())
         });
-        Counted { router, kinds: Arc::new(kinds) }
+        MeteredRouter { router, kinds: Arc::new(kinds) }
     }
 }
 
-impl Tables for Counted {
+impl Tables for MeteredRouter {
     async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
         let [read, write, scan, catalog] = &*self.kinds;
         let (seconds, failed) = match ask {

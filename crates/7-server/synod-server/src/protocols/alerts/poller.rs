@@ -1,5 +1,5 @@
-//! One round: what this node says of itself, and what the others report. Each question has its limit, for the
-//! node may be what is wrong.
+//! Collects one round's input: this node's state and the peers' reports. Every query has a timeout,
+//! because this node itself may be failing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::peers::{Peer, Peers};
 use crate::metrics::Metrics;
 use crate::protocols::ServerContext;
 
-pub(super) struct Survey {
+pub(super) struct Poller {
     /// As last known.
     pub members: Vec<Peer>,
     kv: Embedded,
@@ -30,14 +30,14 @@ pub(super) struct Survey {
 }
 
 /// A round without its readings, and the metrics to make them of.
-pub(super) struct Surveyed {
+pub(super) struct PollResult {
     pub round: Round,
     pub page: Option<Scrape>,
 }
 
-impl Survey {
-    pub fn new(context: &ServerContext<'_>) -> Survey {
-        Survey {
+impl Poller {
+    pub fn new(context: &ServerContext<'_>) -> Poller {
+        Poller {
             members: Vec::new(),
             kv: Embedded::new(context.node.clone()),
             settings: context.alert_state.settings.clone(),
@@ -49,14 +49,14 @@ impl Survey {
         }
     }
 
-    pub async fn round(&mut self) -> Surveyed {
+    pub async fn round(&mut self) -> PollResult {
         let page = self.ask_status().await;
         if self.leader.is_some() && !self.is_current {
             let both = async {
                 self.settings.catch_up(&self.kv).await?;
                 self.services.catch_up(&self.kv).await
             };
-            self.is_current = matches!(timeout(PATIENCE, both).await, Ok(Ok(())));
+            self.is_current = matches!(timeout(TIMEOUT, both).await, Ok(Ok(())));
         }
         if self.settings.read(Settings::is_loaded) {
             self.ask_members().await;
@@ -69,12 +69,11 @@ impl Survey {
             services: self.services.read(|catalog| catalog.services().clone()),
             ..Round::default()
         };
-        Surveyed { round, page }
+        PollResult { round, page }
     }
 
     async fn ask_status(&mut self) -> Option<Scrape> {
-        let (leader, page) = match timeout(PATIENCE, self.kv.node().request(Request::Status)).await
-        {
+        let (leader, page) = match timeout(TIMEOUT, self.kv.node().request(Request::Status)).await {
             Ok(Ok((header, Response::Status(status)))) => (
                 (status.leader != NodeId::NONE).then_some((status.term, status.leader)),
                 Some(Scrape(self.metrics.render(Some((&header, &status))))),
@@ -91,7 +90,7 @@ impl Survey {
 
     async fn ask_members(&mut self) {
         let asked = self.kv.node().request(Request::MemberList { linearizable: false });
-        if let Ok(Ok((_, Response::Members { members, .. }))) = timeout(PATIENCE, asked).await {
+        if let Ok(Ok((_, Response::Members { members, .. }))) = timeout(TIMEOUT, asked).await {
             let peer = |Member { id, name, peer_urls, .. }| {
                 let url = peer_urls.into_iter().next().unwrap_or_default();
                 Peer { id: id.0, name, url }
@@ -101,4 +100,4 @@ impl Survey {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);

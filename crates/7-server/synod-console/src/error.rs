@@ -10,40 +10,40 @@ use synod_state::auth::AuthRefusal;
 use synod_tables::TableError;
 use synod_tasks::TaskError;
 
-use super::frame::Page;
+use super::layout::Page;
 
 /// A request that was not done.
 #[derive(Debug)]
-pub(super) struct Refused {
+pub(super) struct PageError {
     pub status: StatusCode,
     pub reason: String,
     /// A way to go on: the form with what was typed, say.
     offer: Html,
 }
 
-impl Refused {
+impl PageError {
     pub(super) fn new(status: StatusCode, reason: impl Into<String>) -> Self {
-        Refused { status, reason: reason.into(), offer: Html::default() }
+        PageError { status, reason: reason.into(), offer: Html::default() }
     }
 
-    pub(super) fn wrong(reason: impl Into<String>) -> Self {
-        Refused::new(StatusCode::BAD_REQUEST, reason)
+    pub(super) fn invalid(reason: impl Into<String>) -> Self {
+        PageError::new(StatusCode::BAD_REQUEST, reason)
     }
 
     pub(super) fn absent(reason: impl Into<String>) -> Self {
-        Refused::new(StatusCode::NOT_FOUND, reason)
+        PageError::new(StatusCode::NOT_FOUND, reason)
     }
 
     pub(super) fn conflict(reason: impl Into<String>) -> Self {
-        Refused::new(StatusCode::CONFLICT, reason)
+        PageError::new(StatusCode::CONFLICT, reason)
     }
 
     pub(super) fn denied() -> Self {
-        Refused::new(StatusCode::FORBIDDEN, "Your roles do not have permission for this action.")
+        PageError::new(StatusCode::FORBIDDEN, "Your roles do not have permission for this action.")
     }
 
     pub(super) fn offering(self, offer: Html) -> Self {
-        Refused { offer, ..self }
+        PageError { offer, ..self }
     }
 
     pub(super) fn page(self) -> Page {
@@ -60,11 +60,11 @@ impl Refused {
     }
 }
 
-impl From<RequestError> for Refused {
+impl From<RequestError> for PageError {
     fn from(error: RequestError) -> Self {
         use RequestError as E;
         let (status, reason) = match error {
-            E::Forbidden(AuthRefusal::PermissionDenied) => return Refused::denied(),
+            E::Forbidden(AuthRefusal::PermissionDenied) => return PageError::denied(),
             E::Forbidden(_) => (StatusCode::UNAUTHORIZED, "Enter a user name and password."),
             E::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "The request exceeds the size limit."),
             E::NoLeader => (
@@ -80,11 +80,11 @@ impl From<RequestError> for Refused {
             E::LearnerNotReady => (StatusCode::CONFLICT, "The learner has not caught up yet."),
             error => return by_advice(&error.into()),
         };
-        Refused::new(status, reason)
+        PageError::new(status, reason)
     }
 }
 
-impl From<ClientError> for Refused {
+impl From<ClientError> for PageError {
     fn from(error: ClientError) -> Self {
         match error {
             ClientError::Request(error) => error.into(),
@@ -93,7 +93,7 @@ impl From<ClientError> for Refused {
     }
 }
 
-fn by_advice(error: &ClientError) -> Refused {
+fn by_advice(error: &ClientError) -> PageError {
     let (status, advice) = match (error.happened(), error.advice()) {
         (Happened::Unknown, _) => (
             StatusCode::GATEWAY_TIMEOUT,
@@ -102,52 +102,52 @@ fn by_advice(error: &ClientError) -> Refused {
         (_, Advice::Fix) => (StatusCode::BAD_REQUEST, "Nothing was changed."),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "Nothing was changed; try again."),
     };
-    Refused::new(status, format!("Node error: {error}. {advice}"))
+    PageError::new(status, format!("Node error: {error}. {advice}"))
 }
 
-impl From<RegistryError> for Refused {
+impl From<RegistryError> for PageError {
     fn from(error: RegistryError) -> Self {
         match error {
             RegistryError::Client(error) => error.into(),
-            error => Refused::conflict(format!("Service registry error: {error}.")),
+            error => PageError::conflict(format!("Service registry error: {error}.")),
         }
     }
 }
 
-impl From<AlertError> for Refused {
+impl From<AlertError> for PageError {
     fn from(error: AlertError) -> Self {
         match error {
             AlertError::Client(error) => error.into(),
-            AlertError::UnknownRule { .. } => Refused::absent("Rule not found."),
-            error => Refused::wrong(error.to_string()),
+            AlertError::UnknownRule { .. } => PageError::absent("Rule not found."),
+            error => PageError::invalid(error.to_string()),
         }
     }
 }
 
-impl From<TableError> for Refused {
+impl From<TableError> for PageError {
     fn from(error: TableError) -> Self {
         match error {
-            TableError::NoSuchTable(_) => Refused::absent("Table not found."),
-            _ => Refused::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {error}.")),
+            TableError::NoSuchTable(_) => PageError::absent("Table not found."),
+            _ => PageError::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {error}.")),
         }
     }
 }
 
-impl From<TaskError> for Refused {
+impl From<TaskError> for PageError {
     fn from(error: TaskError) -> Self {
         match error {
             TaskError::Client(error) => error.into(),
-            TaskError::BadName { .. } => Refused::wrong(error.to_string()),
-            error => Refused::conflict(format!("Task queue error: {error}.")),
+            TaskError::BadName { .. } => PageError::invalid(error.to_string()),
+            error => PageError::conflict(format!("Task queue error: {error}.")),
         }
     }
 }
 
-impl From<OwnershipError> for Refused {
+impl From<OwnershipError> for PageError {
     fn from(error: OwnershipError) -> Self {
         match error {
             OwnershipError::Client(error) => error.into(),
-            _ => Refused::conflict("That holder no longer holds the lock. Nothing was changed."),
+            _ => PageError::conflict("That holder no longer holds the lock. Nothing was changed."),
         }
     }
 }

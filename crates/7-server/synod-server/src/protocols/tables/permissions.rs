@@ -1,6 +1,5 @@
-//! Who may ask what. Roles know only keys, so the key `synod/rows/T` stands for all rows of the table T.
-//!
-//! A node judges by the users and roles that it knows: rows do not wait for the leader of coordination.
+//! Authorizes table requests. Roles apply to keys, so `synod/rows/T` stands for all rows of table T. The
+//! node uses its local users and roles, so rows do not wait for the coordination leader.
 
 use bytes::Bytes;
 use synod_api::etcd::service::Sender;
@@ -11,7 +10,7 @@ use synod_state::kv::KeyRange;
 use synod_tables::{Ask, CATALOG_PREFIX};
 
 /// Who asks; `None` where nobody need say it. Strangers are refused before their request is read.
-pub(super) fn asker(sender: Option<Sender>) -> Result<Option<Identity>, RequestError> {
+pub(super) fn caller(sender: Option<Sender>) -> Result<Option<Identity>, RequestError> {
     match sender.map(|Sender(who)| who).transpose()? {
         Some(Identity::Nobody) => Err(AuthRefusal::UserEmpty.into()),
         who => Ok(who),
@@ -25,11 +24,11 @@ pub(super) async fn check(
     ask: &Ask,
 ) -> Result<(), RequestError> {
     let Some(who) = who else { return Ok(()) };
-    let demand = |question| node.request_by(who.clone(), Request::AskAuth(question));
+    let authorize = |question| node.request_by(who.clone(), Request::AskAuth(question));
     let question = match ask {
         Ask::Txn { table, txn } if !txn.writes.is_empty() => {
             if !txn.conditions.is_empty() || !txn.reads.is_empty() {
-                demand(on_rows(table, Access::Read)).await?;
+                authorize(on_rows(table, Access::Read)).await?;
             }
             on_rows(table, Access::Write)
         }
@@ -42,7 +41,7 @@ pub(super) async fn check(
         }
         _ => AuthQuestion::IsRoot,
     };
-    demand(question).await.map(drop)
+    authorize(question).await.map(drop)
 }
 
 fn on_rows(table: &str, access: Access) -> AuthQuestion {

@@ -1,4 +1,4 @@
-//! Roles know only Synod's keys, so Redis's key or channel K is judged as the key `synod/redis/K`.
+//! Roles apply to the key-value store, so the Redis key or channel K is checked as `synod/redis/K`.
 
 use bytes::Bytes;
 use synod_net::auth::AuthSnapshot;
@@ -93,9 +93,9 @@ mod tests {
             "synod/redis0",
             "z",
         ];
-        let mut dice = fastrand::Rng::with_seed(1);
+        let mut rng = fastrand::Rng::with_seed(1);
         for _ in 0..2000 {
-            let mut border = || Bytes::from(borders[dice.usize(..borders.len())]);
+            let mut border = || Bytes::from(borders[rng.usize(..borders.len())]);
             let ranges = [(); 3].map(|()| KeyRange { key: border(), range_end: border() });
             let rights = merged(&ranges.clone().map(|range| Permission { access: Read, range }));
             for name in ["", "\0", "a", "a\0", "ab", "b", "c", "d"].map(str::as_bytes) {

@@ -1,4 +1,4 @@
-//! From a request to its answer: who may come in, how many at a time, for how long, and on which thread.
+//! Serves console requests: authentication, the concurrency limit, timeouts, and a thread per page.
 
 use std::io;
 use std::sync::Arc;
@@ -16,20 +16,20 @@ use bytes::Bytes;
 use synod_api::etcd::service::is_grpc;
 use synod_client::{Access, NodeHandle};
 use synod_net::auth::logins::{Logins, basic};
-use synod_net::response::{nothing_here, respond, text};
+use synod_net::response::{not_found, respond, text};
 use synod_node::{Identity, RequestError};
 use synod_protocol::{AlertSource, Context, Protocol, Service, Sockets};
 use synod_registry::View;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
+use super::error::PageError;
 use super::fields::Fields;
-use super::refused::Refused;
+use super::request::PageRequest;
 use super::routes::{ROUTES, Route};
-use super::visit::Visit;
-use super::{frame, site};
+use super::{cross_site, layout};
 
-/// What all visits share.
+/// What all requests share.
 pub(super) struct Console {
     /// Of this node.
     pub name: String,
@@ -45,8 +45,8 @@ pub(super) struct Console {
     /// Those that this node advertises.
     pub client_urls: Vec<String>,
     logins: Logins,
-    turns: Arc<Semaphore>,
-    most_form_bytes: usize,
+    permits: Arc<Semaphore>,
+    max_form_bytes: usize,
 }
 
 /// The console, on the client port.
@@ -62,9 +62,9 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         node: context.node.clone(),
         client_urls: context.client_urls.clone(),
         logins: Logins::new(context.passwords.clone()),
-        turns: Arc::new(Semaphore::new(MOST_AT_ONCE)),
+        permits: Arc::new(Semaphore::new(MAX_CONCURRENT_PAGES)),
         // In a form a byte may take three.
-        most_form_bytes: 3 * context.max_request_bytes,
+        max_form_bytes: 3 * context.max_request_bytes,
     });
     let style = async || {
         let style = [synod_net::html::STYLE, include_str!("style.css")].concat();
@@ -83,28 +83,28 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
 
 /// What is not meant for the console is answered as if there were none.
 async fn for_browsers(request: Request, next: Next) -> Response {
-    if is_grpc(request.headers()) || request.uri().path() == "/" && !only_looks(&request) {
-        return nothing_here(request.headers().clone()).await;
+    if is_grpc(request.headers()) || request.uri().path() == "/" && !is_read_only(&request) {
+        return not_found(request.headers().clone()).await;
     }
-    (site::GUARDS, next.run(request).await).into_response()
+    (cross_site::SECURITY_HEADERS, next.run(request).await).into_response()
 }
 
-fn only_looks(request: &Request) -> bool {
+fn is_read_only(request: &Request) -> bool {
     matches!(*request.method(), Method::GET | Method::HEAD)
 }
 
 impl Console {
     async fn serve(self: Arc<Self>, route: &'static Route, request: Request) -> Response {
         let acts = request.method() == Method::POST && route.action.is_some();
-        if !acts && !only_looks(&request) {
+        if !acts && !is_read_only(&request) {
             let allowed = if route.action.is_some() { "GET, HEAD, POST" } else { "GET, HEAD" };
-            let refused = text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
-            return ([(ALLOW, allowed)], refused).into_response();
+            let failure = text(StatusCode::METHOD_NOT_ALLOWED, "method not allowed\n");
+            return ([(ALLOW, allowed)], failure).into_response();
         }
-        let answer = timeout(PATIENCE, self.admit(route, request, acts)).await;
+        let answer = timeout(TIMEOUT, self.admit(route, request, acts)).await;
         let late = if acts { RequestError::TimedOut } else { RequestError::ReadTimedOut };
         let answer = answer.unwrap_or_else(|_| Err(late.into()));
-        answer.unwrap_or_else(|refused| frame::around(refused.page(), route.section, None))
+        answer.unwrap_or_else(|failure| layout::render(failure.page(), route.section, None))
     }
 
     async fn admit(
@@ -112,26 +112,26 @@ impl Console {
         route: &'static Route,
         request: Request,
         acts: bool,
-    ) -> Result<Response, Refused> {
+    ) -> Result<Response, PageError> {
         let (request, body) = request.into_parts();
-        site::check(&request, &self.client_urls)?;
+        cross_site::check(&request, &self.client_urls)?;
         let who = self.logins.who(&request.extensions, basic(&request.headers)).await?;
         // Who is not known takes nobody's turn.
         self.node.request_by(who.clone(), synod_node::Request::Status).await?;
-        let turn = timeout(TURN_PATIENCE, self.turns.clone().acquire_owned()).await;
-        let turn = turn.map_err(|_| RequestError::Overloaded)?;
+        let permit = timeout(QUEUE_TIMEOUT, self.permits.clone().acquire_owned()).await;
+        let permit = permit.map_err(|_| RequestError::Overloaded)?;
         let mut form = None;
         if acts {
             let kind = request.headers.get(CONTENT_TYPE);
             if kind.is_some_and(|kind| !kind.as_bytes().starts_with(FORM.as_bytes())) {
-                return Err(Refused::wrong(format!("Send the form as {FORM}.")));
+                return Err(PageError::invalid(format!("Send the form as {FORM}.")));
             }
-            let body = to_bytes(body, self.most_form_bytes).await;
+            let body = to_bytes(body, self.max_form_bytes).await;
             form = Some(body.map_err(|_| RequestError::TooLarge)?);
         }
         let (mut answer, answered) = oneshot::channel();
         let work = move || {
-            let _turn = turn;
+            let _permit = permit;
             let query = request.uri.query().unwrap_or_default();
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let Ok(runtime) = runtime else {
@@ -139,7 +139,7 @@ impl Console {
             };
             runtime.block_on(async {
                 tokio::select! {
-                    made = self.visit(route, who, query, form) => drop(answer.send(made)),
+                    made = self.handle(route, who, query, form) => drop(answer.send(made)),
                     () = answer.closed() => {}
                 }
             });
@@ -149,35 +149,35 @@ impl Console {
         answered.await.map_err(|_| RequestError::Stopped)?
     }
 
-    async fn visit(
+    async fn handle(
         self: Arc<Self>,
         route: &Route,
         who: Identity,
         query: &str,
         form: Option<Bytes>,
-    ) -> Result<Response, Refused> {
+    ) -> Result<Response, PageError> {
         let fields = Fields::read(query, form.as_deref().unwrap_or_default())?;
-        let visit = Visit::begin(self, who, fields).await?;
+        let page_request = PageRequest::begin(self, who, fields).await?;
         let page = match route.action.as_ref().filter(|_| form.is_some()) {
-            Some(action) => match (action.run)(&visit).await {
+            Some(action) => match (action.run)(&page_request).await {
                 Ok(next) => {
-                    tracing::info!(user = visit.user(), query, %next, "console: {}", route.path);
+                    tracing::info!(user = page_request.user(), query, %next, "console: {}", route.path);
                     // So that loading the page again does not do it again.
                     let next = next.with("done", route.path).to_string();
                     return Ok(Redirect::to(&next).into_response());
                 }
-                Err(refused) => refused.page(),
+                Err(failure) => failure.page(),
             },
-            None => (route.show)(&visit).await.unwrap_or_else(Refused::page),
+            None => (route.show)(&page_request).await.unwrap_or_else(PageError::page),
         };
-        Ok(frame::around(page, route.section, Some(&visit)))
+        Ok(layout::render(page, route.section, Some(&page_request)))
     }
 }
 
 const FORM: &str = "application/x-www-form-urlencoded";
 /// Pages that are made at a time.
-const MOST_AT_ONCE: usize = 8;
+const MAX_CONCURRENT_PAGES: usize = 8;
 /// One more waits for so long, and is then told to come back.
-const TURN_PATIENCE: Duration = Duration::from_secs(5);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 /// For all of a request.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);

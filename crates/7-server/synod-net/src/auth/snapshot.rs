@@ -1,4 +1,4 @@
-//! Users and roles as this node knows them, for those who cannot ask it with every request.
+//! A copy of this node's users and roles, for code that cannot query the node on every request.
 
 use std::collections::{BTreeMap, BTreeSet};
 

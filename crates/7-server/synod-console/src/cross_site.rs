@@ -1,27 +1,27 @@
-//! Keeps other sites out: they must neither act here through an operator's browser, nor read.
+//! Keeps other sites from acting on or reading the console through an operator's browser.
 
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use synod_net::origin::{is_rightly_named, is_same_origin};
+use synod_net::origin::{is_same_origin, is_trusted_host};
 
-use super::refused::Refused;
+use super::error::PageError;
 
 /// Refuses what a page of another site may have sent.
-pub(super) fn check(request: &Parts, client_urls: &[String]) -> Result<(), Refused> {
-    if !is_rightly_named(request, client_urls) {
+pub(super) fn check(request: &Parts, client_urls: &[String]) -> Result<(), PageError> {
+    if !is_trusted_host(request, client_urls) {
         let reason = "Without TLS, the console rejects this host name because another site could \
             impersonate it. Use the node's IP address, TLS, or a name listed in \
             --advertise-client.";
-        return Err(Refused::new(StatusCode::FORBIDDEN, reason));
+        return Err(PageError::new(StatusCode::FORBIDDEN, reason));
     }
     if request.method == Method::POST && !is_same_origin(request) {
-        return Err(Refused::new(StatusCode::FORBIDDEN, "Cross-site requests are not allowed."));
+        return Err(PageError::new(StatusCode::FORBIDDEN, "Cross-site requests are not allowed."));
     }
     Ok(())
 }
 
 /// What a browser must not do, whatever a text says.
-pub(super) const GUARDS: [(&str, &str); 5] = [
+pub(super) const SECURITY_HEADERS: [(&str, &str); 5] = [
     (
         "content-security-policy",
         "default-src 'none'; style-src 'self'; img-src data:; base-uri 'none'; \

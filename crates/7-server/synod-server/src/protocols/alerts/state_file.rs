@@ -22,25 +22,25 @@ use super::peers::Peer;
 
 #[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Kept {
+pub(super) struct SavedState {
     pub settings: Settings,
     pub members: Vec<Peer>,
     pub ledger: NotificationLog,
 }
 
 /// The two files.
-pub(super) struct Keeper {
+pub(super) struct StateFile {
     folder: PathBuf,
     node: NodeId,
     writes: u64,
-    on_disk: Kept,
+    on_disk: SavedState,
     has_failed: bool,
 }
 
-impl Keeper {
-    pub fn new(folder: &Path, node: NodeId) -> Keeper {
+impl StateFile {
+    pub fn new(folder: &Path, node: NodeId) -> StateFile {
         let folder = folder.to_owned();
-        Keeper { folder, node, writes: 0, on_disk: Kept::default(), has_failed: false }
+        StateFile { folder, node, writes: 0, on_disk: SavedState::default(), has_failed: false }
     }
 
     pub fn has_files(&self) -> bool {
@@ -48,14 +48,14 @@ impl Keeper {
     }
 
     /// What was last kept. If that is lost, the store and the peers have it.
-    pub fn load(&mut self) -> Kept {
+    pub fn load(&mut self) -> SavedState {
         let whole = (0..2).filter_map(|write| self.read(write));
         (self.writes, self.on_disk) = whole.max_by_key(|(writes, _)| *writes).unwrap_or_default();
         self.on_disk.clone()
     }
 
     /// Writes it if it is new. A failure stops no alert, and the next call tries again.
-    pub fn keep(&mut self, kept: Kept) {
+    pub fn save(&mut self, kept: SavedState) {
         if kept == self.on_disk {
             return;
         }
@@ -70,7 +70,7 @@ impl Keeper {
         self.has_failed = written.is_err();
     }
 
-    fn read(&self, write: u64) -> Option<(u64, Kept)> {
+    fn read(&self, write: u64) -> Option<(u64, SavedState)> {
         let bytes = fs::read(self.path(write)).ok()?;
         let (crc, rest) = bytes.split_first_chunk()?;
         let json = rest.split(|byte| *byte == 0).next()?;
@@ -78,19 +78,24 @@ impl Keeper {
         (crc32c(json).to_le_bytes() == *crc && NodeId(node) == self.node).then_some((writes, kept))
     }
 
-    fn write(&self, write: u64, kept: &Kept) -> io::Result<()> {
+    fn write(&self, write: u64, kept: &SavedState) -> io::Result<()> {
         let json = super::json(&(write, self.node.0, kept));
         let file = self.open(write)?;
         file.write_all_at(&[&crc32c(&json).to_le_bytes()[..], &json, &[0]].concat(), 0)?;
         file.sync_data()?;
         for either in 0..2 {
             // Where there is no more room, what was taken before must do.
-            drop(self.take_room(either, (json.len() as u64 * 2).next_multiple_of(ROOM_BYTES)));
+            drop(
+                self.preallocate(
+                    either,
+                    (json.len() as u64 * 2).next_multiple_of(PREALLOCATED_BYTES),
+                ),
+            );
         }
         if write <= 2 { fs::File::open(&self.folder)?.sync_all() } else { Ok(()) }
     }
 
-    fn take_room(&self, write: u64, bytes: u64) -> io::Result<()> {
+    fn preallocate(&self, write: u64, bytes: u64) -> io::Result<()> {
         let file = self.open(write)?;
         let end = file.metadata()?.len();
         file.write_all_at(&vec![0; bytes.saturating_sub(end) as usize], end)
@@ -108,4 +113,4 @@ impl Keeper {
 }
 
 /// Some hundred alerts.
-const ROOM_BYTES: u64 = 128 * 1024;
+const PREALLOCATED_BYTES: u64 = 128 * 1024;

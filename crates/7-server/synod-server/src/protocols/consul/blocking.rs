@@ -13,26 +13,31 @@ use tokio::time::{Instant, sleep_until};
 use crate::protocols::directory::locked;
 
 /// Those who wait for something in one mirror.
-pub(super) struct Waiting<T: WatchTarget> {
+pub(super) struct BlockingQueries<T: WatchTarget> {
     mirror: Mirror<T::Records>,
     topics: Mutex<BTreeMap<T, watch::Sender<()>>>,
-    places: Semaphore,
+    permits: Semaphore,
     stop: watch::Receiver<bool>,
 }
 
 /// One of them. It is dropped when its caller leaves.
 pub(super) struct Wait<'a, T: WatchTarget> {
-    waiting: &'a Waiting<T>,
+    waiting: &'a BlockingQueries<T>,
     topic: &'a T,
     moved: watch::Receiver<()>,
     seen: Revision,
     deadline: Instant,
-    _place: SemaphorePermit<'a>,
+    _permit: SemaphorePermit<'a>,
 }
 
-impl<T: WatchTarget> Waiting<T> {
+impl<T: WatchTarget> BlockingQueries<T> {
     pub(super) fn new(mirror: Mirror<T::Records>, stop: watch::Receiver<bool>) -> Self {
-        Waiting { mirror, topics: Mutex::default(), places: Semaphore::new(MOST_WAITS), stop }
+        BlockingQueries {
+            mirror,
+            topics: Mutex::default(),
+            permits: Semaphore::new(MAX_WAITS),
+            stop,
+        }
     }
 
     /// Wakes them, for ever.
@@ -75,14 +80,14 @@ impl<T: WatchTarget> Waiting<T> {
         let full = |_| {
             ApiError::new(
                 429,
-                format!("The limit of {MOST_WAITS} concurrent blocking queries is reached"),
+                format!("The limit of {MAX_WAITS} concurrent blocking queries is reached"),
             )
         };
-        let _place = self.places.try_acquire().map_err(full)?;
+        let _permit = self.permits.try_acquire().map_err(full)?;
         // Those who began together are not to come back together.
         let deadline = Instant::now() + query.wait()?.mul_f64(1.0 + fastrand::f64() / 16.0);
         let moved = locked(&self.topics).entry(topic.clone()).or_default().subscribe();
-        Ok(Wait { waiting: self, topic, moved, seen: self.index(topic), deadline, _place })
+        Ok(Wait { waiting: self, topic, moved, seen: self.index(topic), deadline, _permit })
     }
 }
 
@@ -115,4 +120,4 @@ impl<T: WatchTarget> Drop for Wait<'_, T> {
 }
 
 /// For the registry, and as many for keys and sessions.
-const MOST_WAITS: usize = 8192;
+const MAX_WAITS: usize = 8192;

@@ -1,4 +1,4 @@
-//! One client: who it is, and what it may do by the users and roles that this node knows now.
+//! One client's identity, and its permissions according to this node's current users and roles.
 
 use std::sync::Arc;
 
@@ -13,16 +13,16 @@ use synod_resp::commands::Spec;
 use synod_state::auth::{AuthRefusal, AuthRevision};
 use tokio::sync::watch;
 
-use super::words::{Words, nothing_done};
-use super::{Door, acl, objects, rights};
+use super::args::{Args, not_applied};
+use super::{RedisServer, acl, objects, permissions};
 
 /// Whom `AUTH` means if it names nobody.
 pub(super) const DEFAULT_USER: &str = "default";
 
-pub(super) struct Guest {
-    door: Arc<Door>,
+pub(super) struct Client {
+    server: Arc<RedisServer>,
     /// Who it is before `AUTH`.
-    at_first: Identity,
+    initial: Identity,
     who: Identity,
     users: watch::Receiver<AuthSnapshot>,
     /// As of the `users` that were last seen.
@@ -30,29 +30,31 @@ pub(super) struct Guest {
     port: u16,
 }
 
-impl Guest {
-    pub fn new(door: Arc<Door>, certified: Option<CommonName>, port: u16) -> Guest {
+impl Client {
+    pub fn new(server: Arc<RedisServer>, certified: Option<CommonName>, port: u16) -> Client {
         let who = match certified {
             // No change of a password makes a certificate void.
             Some(CommonName(name)) => Identity::User { name, proved_at: AuthRevision(u64::MAX) },
             None => Identity::Nobody,
         };
-        let mut users = door.users.clone();
-        let access = rights::access(&users.borrow_and_update(), &who);
-        Guest { door, at_first: who.clone(), who, users, access, port }
+        let mut users = server.users.clone();
+        let access = permissions::access(&users.borrow_and_update(), &who);
+        Client { server, initial: who.clone(), who, users, access, port }
     }
 
-    fn judge_anew(&mut self) {
-        self.access = rights::access(&self.users.borrow_and_update(), &self.who);
+    fn refresh_access(&mut self) {
+        self.access = permissions::access(&self.users.borrow_and_update(), &self.who);
     }
 
-    async fn prove(&mut self, user: Option<Bytes>, password: Bytes) -> Result<(), Reply> {
+    async fn authenticate(&mut self, user: Option<Bytes>, password: Bytes) -> Result<(), Reply> {
         let text = |word: &[u8]| String::from_utf8(word.to_vec()).map_err(|_| Reply::error(WRONG));
         let name = text(user.as_deref().unwrap_or(DEFAULT_USER.as_bytes()))?;
         let known = self.users.borrow().users.get(&name).cloned();
-        let passwords = &self.door.passwords;
+        let passwords = &self.server.passwords;
         let proved = match known.and_then(|user| Some((user.password?, user.since))) {
-            _ if passwords.are_asked_for() => self.door.logins.log_in(name, text(&password)?).await,
+            _ if passwords.is_auth_enabled() => {
+                self.server.logins.log_in(name, text(&password)?).await
+            }
             // So programs can be given their passwords before these are asked for.
             Some((hash, since)) => passwords.verify(name, text(&password)?, hash, since).await,
             None => Err(AuthRefusal::NotEnabled.into()),
@@ -65,20 +67,20 @@ impl Guest {
             (Err(RequestError::Forbidden(AuthRefusal::NotEnabled)), Some(user))
                 if user == DEFAULT_USER =>
             {
-                self.at_first.clone()
+                self.initial.clone()
             }
             (Err(RequestError::Forbidden(_)), _) => return Err(Reply::error(WRONG)),
-            (Err(error), _) => return Err(nothing_done(error)),
+            (Err(error), _) => return Err(not_applied(error)),
         };
-        self.judge_anew();
+        self.refresh_access();
         Ok(())
     }
 }
 
-impl Host for Guest {
+impl Host for Client {
     fn access(&mut self) -> Access {
         if self.users.has_changed().unwrap_or(true) {
-            self.judge_anew();
+            self.refresh_access();
         }
         self.access.clone()
     }
@@ -91,39 +93,39 @@ impl Host for Guest {
     }
 
     fn log_in(&mut self, user: Option<Bytes>, password: Bytes) -> BoxFuture<'_, Result<(), Reply>> {
-        Box::pin(self.prove(user, password))
+        Box::pin(self.authenticate(user, password))
     }
 
     fn log_out(&mut self) {
-        self.who = self.at_first.clone();
-        self.judge_anew();
+        self.who = self.initial.clone();
+        self.refresh_access();
     }
 
-    fn run<'a>(&'a mut self, spec: &'static Spec, words: &'a [Bytes]) -> BoxFuture<'a, Reply> {
+    fn run<'a>(&'a mut self, spec: &'static Spec, args: &'a [Bytes]) -> BoxFuture<'a, Reply> {
         Box::pin(async move {
-            let (door, who) = (&self.door, &self.who);
+            let (server, who) = (&self.server, &self.who);
             let (Ok(reply) | Err(reply)) = match spec.name.strip_prefix("acl|") {
                 Some("whoami") => Ok(self.user().into()),
-                Some(command) => acl::run(door, who, command, Words::behind(2, words)).await,
-                None => objects::run(door, who, spec.name, Words::behind(1, words)).await,
+                Some(command) => acl::run(server, who, command, Args::after(2, args)).await,
+                None => objects::run(server, who, spec.name, Args::after(1, args)).await,
             };
             reply
         })
     }
 
     fn addresses(&self) -> BoxFuture<'_, Vec<Address>> {
-        Box::pin(self.door.addresses.all())
+        Box::pin(self.server.addresses.all())
     }
 
     fn mode(&self) -> RedisMode {
-        self.door.mode
+        self.server.mode
     }
 
     fn info(&self) -> Vec<(&'static str, String)> {
-        let seconds = self.door.started.elapsed().as_secs();
+        let seconds = self.server.started.elapsed().as_secs();
         vec![
             ("synod_version", env!("CARGO_PKG_VERSION").to_owned()),
-            ("synod_node", self.door.name.clone()),
+            ("synod_node", self.server.name.clone()),
             ("process_id", std::process::id().to_string()),
             ("tcp_port", self.port.to_string()),
             ("uptime_in_seconds", seconds.to_string()),

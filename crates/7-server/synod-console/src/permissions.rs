@@ -1,43 +1,43 @@
 //! Which parts of a range a visitor may read, so that a list shows those instead of being refused.
 
 use synod_client::NodeHandle;
-use synod_net::auth::pages::demand;
+use synod_net::auth::pages::authorize;
 use synod_node::{Identity, Request, RequestError, Response};
 use synod_state::auth::{Access, AuthAnswer, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
 
-use super::refused::Refused;
+use super::error::PageError;
 
 /// What somebody may read.
-pub(super) struct Rights {
+pub(super) struct Permissions {
     node: NodeHandle,
     /// In order, apart from each other, each with an end. `None` without a leader, who alone tells roles.
     readable: Option<Vec<KeyRange>>,
 }
 
-impl Rights {
+impl Permissions {
     pub(super) async fn of(
         node: &NodeHandle,
         who: &Identity,
         has_leader: bool,
-    ) -> Result<Rights, RequestError> {
+    ) -> Result<Permissions, RequestError> {
         let all = KeyRange::prefix("");
         let readable = match who {
             _ if may_read(node, &all).await? => Some(vec![all]),
             Identity::User { name, .. } if has_leader => Some(joined(granted(node, name).await?)),
             _ => None,
         };
-        Ok(Rights { node: node.clone(), readable })
+        Ok(Permissions { node: node.clone(), readable })
     }
 
     /// The parts of a prefix, in order; refused if there are none.
-    pub(super) async fn within(&self, range: KeyRange) -> Result<Vec<KeyRange>, Refused> {
+    pub(super) async fn within(&self, range: KeyRange) -> Result<Vec<KeyRange>, PageError> {
         let parts: Vec<_> = match &self.readable {
             Some(readable) => readable.iter().filter_map(|own| overlap(own, &range)).collect(),
             None if may_read(&self.node, &range).await? => vec![range],
             None => Vec::new(),
         };
-        if parts.is_empty() { Err(Refused::denied()) } else { Ok(parts) }
+        if parts.is_empty() { Err(PageError::denied()) } else { Ok(parts) }
     }
 
     /// Whether all of a prefix may be read.
@@ -47,7 +47,7 @@ impl Rights {
 }
 
 async fn may_read(node: &NodeHandle, range: &KeyRange) -> Result<bool, RequestError> {
-    match demand(node, Permission { access: Access::Read, range: range.clone() }).await {
+    match authorize(node, Permission { access: Access::Read, range: range.clone() }).await {
         Err(RequestError::Forbidden(AuthRefusal::PermissionDenied)) => Ok(false),
         answer => answer.map(|()| true),
     }

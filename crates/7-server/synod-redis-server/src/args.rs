@@ -10,12 +10,12 @@ use synod_resp::Reply;
 /// Either is sent to the client.
 pub(super) type Answer<T = Reply> = Result<T, Reply>;
 
-/// Those that were not read yet.
-pub(super) struct Words<'a>(pub &'a [Bytes]);
+/// The arguments that have not been consumed.
+pub(super) struct Args<'a>(pub &'a [Bytes]);
 
-impl<'a> Words<'a> {
-    pub fn behind(count: usize, words: &'a [Bytes]) -> Self {
-        Words(words.get(count..).unwrap_or_default())
+impl<'a> Args<'a> {
+    pub fn after(count: usize, args: &'a [Bytes]) -> Self {
+        Args(args.get(count..).unwrap_or_default())
     }
 
     pub fn bytes(&mut self) -> Answer<&'a Bytes> {
@@ -54,18 +54,18 @@ pub(super) fn syntax() -> Reply {
 pub(super) fn failed(error: impl Into<ObjectError>) -> Reply {
     let error: ObjectError = error.into();
     match error.status {
-        StatusCode::GATEWAY_TIMEOUT => maybe_done(error),
-        _ => nothing_done(error),
+        StatusCode::GATEWAY_TIMEOUT => outcome_unknown(error),
+        _ => not_applied(error),
     }
 }
 
 /// Of a step that changes nothing for the client, and follows none that does.
-pub(super) fn nothing_done(error: impl Into<ObjectError>) -> Reply {
+pub(super) fn not_applied(error: impl Into<ObjectError>) -> Reply {
     coded(&error.into(), "TRYAGAIN")
 }
 
 /// Of a step that may follow a change: clients must not repeat the command by themselves.
-pub(super) fn maybe_done(error: impl Into<ObjectError>) -> Reply {
+pub(super) fn outcome_unknown(error: impl Into<ObjectError>) -> Reply {
     coded(&error.into(), "UNKNOWN")
 }
 
