@@ -32,7 +32,12 @@ pub enum Call {
     Leader { group: GroupId, call: LeaderCall },
     /// Creates the initial replicas of new groups. A group's voters must be the same on every node and in
     /// every retry. Does nothing for a group that the node has ever hosted.
-    Create { kind: PartitionKind, protocol: ConsensusProtocol, groups: Vec<(GroupId, Vec<NodeId>)> },
+    Create {
+        kind: PartitionKind,
+        protocol: ConsensusProtocol,
+        /// Each group with its voters. The first voter campaigns immediately.
+        groups: Vec<(GroupId, Vec<NodeId>)>,
+    },
     /// `Create` as format version 2 sends and accepts it: for Raft groups whose kind is inferred.
     CreateUntyped(Vec<(GroupId, Vec<NodeId>)>),
     /// Removes replicas. A position is one at which the node was not a member. `None` deletes the group.
@@ -169,6 +174,8 @@ wire!(enum CallError {
     5 => Malformed, 6 => Unknown, 7 => OutdatedNode(node),
 });
 wire!(struct HostReport { is_full, highest, replicas });
-wire!(struct ReplicaReport { group, leads, rests, remembers, applied, voters, learners, calls, summary });
+wire!(struct ReplicaReport {
+    group, leads, rests, remembers, applied, voters, learners, calls, summary
+});
 wire!(struct ClusterView { leads, has_groups, members });
 wire!(struct Member { id, name, is_learner, peer_urls, client_urls });

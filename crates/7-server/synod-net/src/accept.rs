@@ -9,6 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
+use crate::threads::Dispatcher;
+
 /// Why a connection is not served.
 #[derive(Debug)]
 pub enum AcceptError {
@@ -31,6 +33,18 @@ pub async fn accept<T, F>(
 where
     F: Future<Output = ()> + Send + 'static,
 {
+    accept_on(&Dispatcher::default(), socket, slots, until, on_refused, serve).await
+}
+
+/// As [`accept`], but serves the connections on the dispatcher's threads.
+pub async fn accept_on<T, F: Future<Output = ()> + Send + 'static>(
+    dispatcher: &Dispatcher,
+    socket: TcpListener,
+    slots: Arc<Semaphore>,
+    until: impl Future<Output = T>,
+    on_refused: impl Fn(AcceptError),
+    serve: impl Fn(TcpStream) -> F,
+) -> T {
     let mut until = pin!(until);
     let mut connections = JoinSet::new();
     let ended = loop {
@@ -39,14 +53,15 @@ where
             accepted = socket.accept() => accepted,
             Some(_) = connections.join_next() => continue,
         };
-        match accepted {
-            Ok((stream, _)) => match slots.clone().try_acquire_owned() {
+        match accepted.and_then(|(stream, _)| dispatcher.assign(stream)) {
+            Ok((stream, runtime)) => match slots.clone().try_acquire_owned() {
                 Ok(slot) => {
                     let connection = serve(stream);
-                    connections.spawn(async move {
+                    let task = async move {
                         connection.await;
                         drop(slot);
-                    });
+                    };
+                    connections.spawn_on(task, &runtime);
                 }
                 Err(_) => on_refused(AcceptError::TooMany),
             },

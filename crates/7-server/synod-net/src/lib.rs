@@ -11,4 +11,5 @@ pub mod log_limit;
 pub mod origin;
 pub mod port;
 pub mod response;
+pub mod threads;
 pub mod tls;

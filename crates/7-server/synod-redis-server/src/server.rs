@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use rustix::net::sockopt;
 use synod_client::NodeHandle;
-use synod_net::accept::{AcceptError, accept};
+use synod_net::accept::{AcceptError, accept_on};
 use synod_net::auth::logins::Logins;
 use synod_net::auth::{AuthSnapshot, Passwords};
 use synod_net::listen::Bound;
 use synod_net::log_limit::LogLimit;
+use synod_net::threads::Dispatcher;
 use synod_net::tls::{Acceptor, Stream};
 use synod_protocol::objects::Objects;
 use synod_protocol::{Context, Service, Sockets};
@@ -45,6 +46,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         users: context.users.clone(),
         is_ready: context.is_ready.clone(),
         acceptor: context.acceptor.clone(),
+        dispatcher: context.port_options.dispatcher.clone(),
         slots: Arc::new(Semaphore::new(slots)),
         started: Instant::now(),
         log_limit: Mutex::new(LogLimit::new()),
@@ -67,6 +69,7 @@ pub(crate) struct RedisServer {
     is_ready: watch::Receiver<bool>,
     acceptor: Option<Acceptor>,
     slots: Arc<Semaphore>,
+    dispatcher: Dispatcher,
     pub started: Instant,
     log_limit: Mutex<LogLimit>,
 }
@@ -90,10 +93,11 @@ impl RedisServer {
             self.service.stop();
             sleep(CLOSE_TIMEOUT).await;
         };
+        let (slots, stopped) = (self.slots.clone(), wait_until_true(&stop));
         tokio::select! {
             biased;
             () = shutdown => {}
-            _ = accept(socket, self.slots.clone(), wait_until_true(&stop), on_refused, serve) => {}
+            _ = accept_on(&self.dispatcher, socket, slots, stopped, on_refused, serve) => {}
         }
     }
 

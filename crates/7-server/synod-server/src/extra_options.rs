@@ -9,6 +9,7 @@ use synod_protocol::{Listener, Protocol, SettingError, Settings};
 use crate::error::OptionsError;
 use crate::options::{ServerOptions, check_certificate, check_url};
 use crate::protocols::PROTOCOLS;
+use crate::threads::core_count;
 
 /// Further settings of a server. Start from the default and assign fields.
 #[derive(Clone, Debug)]
@@ -21,6 +22,9 @@ pub struct ExtraOptions {
     /// Threads that run table and Redis partitions; `None`: one per core. Capped at
     /// [`MAX_PARTITION_THREADS`].
     pub partition_threads: Option<NonZeroUsize>,
+    /// Threads that serve client connections. With 0, the event loop serves them. `None`: 0 below four
+    /// cores, otherwise half of the cores.
+    pub network_threads: Option<u8>,
 }
 
 /// The upper limit of [`ExtraOptions::partition_threads`].
@@ -32,6 +36,7 @@ impl Default for ExtraOptions {
             protocols: PROTOCOLS.to_vec(),
             settings: Settings::default(),
             partition_threads: None,
+            network_threads: None,
         }
     }
 }
@@ -49,6 +54,19 @@ impl ExtraOptions {
     /// The listeners of all protocols, including those without addresses.
     pub fn listeners(&self) -> impl Iterator<Item = &'static Listener> {
         self.protocols.iter().flat_map(|protocol| protocol.listeners)
+    }
+
+    pub(crate) fn partition_thread_count(&self) -> NonZeroUsize {
+        self.partition_threads.unwrap_or_else(core_count).min(MAX_PARTITION_THREADS)
+    }
+
+    /// Without spare cores, the handoffs between threads only add CPU time.
+    pub(crate) fn network_thread_count(&self) -> usize {
+        match (self.network_threads, core_count().get()) {
+            (Some(count), _) => usize::from(count),
+            (None, ..4) => 0,
+            (None, cores) => cores / 2,
+        }
     }
 
     /// Adds the protocol settings that `options` has as fields.

@@ -10,6 +10,7 @@ use synod_client::{Embedded, NodeHandle};
 use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer};
 use synod_net::listen::Bound;
 use synod_net::port::PortOptions;
+use synod_net::threads::{Dispatcher, NetworkThreads};
 use synod_net::tls::{Acceptor, Port, PortTls};
 use synod_node::{LogRetention, NodeConfig, PieceSize, Request, Start, boot};
 use synod_protocol::Context;
@@ -28,7 +29,7 @@ use crate::bootstrap::{Origin, find_origin};
 use crate::data_folder::{DataFolder, Identity, Stage};
 use crate::engine_watch::WatchedEngine;
 use crate::error::{OptionsError, ServerError};
-use crate::extra_options::{ExtraOptions, MAX_PARTITION_THREADS};
+use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
 use crate::metrics::Metrics;
 use crate::node_loop::{Clock, LoopParts, NodeLoop};
@@ -39,7 +40,7 @@ use crate::peer::{
 };
 use crate::protocols::alerts::AlertState;
 use crate::protocols::{self, PeerPort, ServerContext};
-use crate::server::ReadyInfo;
+use crate::server::{ReadyInfo, make_runtime};
 
 /// A node with its ports open, about to run.
 pub(crate) struct Running {
@@ -52,6 +53,7 @@ pub(crate) struct Running {
     stop_protocols: watch::Sender<bool>,
     /// Turns true with the first linearizable read.
     is_ready: watch::Sender<bool>,
+    _network: NetworkThreads,
     /// Held until the end.
     _folder: DataFolder,
 }
@@ -85,7 +87,10 @@ impl Running {
             client_addresses: listeners.client_addresses(),
             peer_addresses: listeners.peer_addresses(),
         };
+        let network = NetworkThreads::start(extra.network_thread_count(), make_runtime).await;
+        let network = network.map_err(ServerError::Runtime)?;
         let startup = Startup {
+            dispatcher: network.dispatcher(),
             options: &options,
             extra: &extra,
             folder: &folder,
@@ -108,6 +113,7 @@ impl Running {
             protocol_tasks,
             stop_protocols,
             is_ready,
+            _network: network,
             _folder: folder,
         }))
     }
@@ -153,6 +159,7 @@ impl Running {
 
 /// What the steps of [`Running::boot`] share.
 struct Startup<'a> {
+    dispatcher: Dispatcher,
     options: &'a ServerOptions,
     extra: &'a ExtraOptions,
     folder: &'a DataFolder,
@@ -231,10 +238,7 @@ impl Startup<'_> {
             stop,
             users,
             clock,
-            partition_threads: extra
-                .partition_threads
-                .unwrap_or_else(crate::threads::core_count)
-                .min(MAX_PARTITION_THREADS),
+            partition_threads: extra.partition_thread_count(),
         });
         tokio::spawn(directories.run(
             folder.path().into(),
@@ -298,6 +302,7 @@ impl Startup<'_> {
                 connections: metrics.connections.clone(),
                 connections_refused: metrics.connections_refused.clone(),
                 bytes: metrics.etcd.client_bytes.clone(),
+                dispatcher: self.dispatcher.clone(),
             },
             max_request_bytes: options.rules.max_request_bytes,
             check_commands: options.check_commands,

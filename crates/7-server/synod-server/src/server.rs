@@ -53,7 +53,7 @@ pub fn run_with(
     let folder = DataFolder::open(&options.data)?;
     let listeners = Listeners::bind_with(&options, &extra)?;
     let discovery = listeners.discovery_addresses();
-    let runtime = make_runtime()?;
+    let runtime = make_runtime().map_err(ServerError::Runtime)?;
     let booted = runtime.block_on(async {
         stop_on_signals(stop).map_err(ServerError::Runtime)?;
         Running::boot(options, extra, folder, listeners, stopped, exit_stuck).await
@@ -112,7 +112,7 @@ impl Server {
         let (ready, on_ready) = std_mpsc::channel();
         let discovery = listeners.discovery_addresses();
         let body = move || {
-            let runtime = make_runtime()?;
+            let runtime = make_runtime().map_err(ServerError::Runtime)?;
             let boot = Running::boot(options, extra, folder, listeners, stopped, log_stuck);
             let ended = runtime.block_on(boot).and_then(|running| {
                 let Some(running) = running else { return Ok(()) };
@@ -202,13 +202,12 @@ fn join(thread: JoinHandle<Result<(), ServerError>>) -> Result<(), ServerError> 
     thread.join().unwrap_or(Err(ServerError::Panicked))
 }
 
-fn make_runtime() -> Result<Runtime, ServerError> {
+pub(crate) fn make_runtime() -> std::io::Result<Runtime> {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .thread_name("synod-blocking")
         .max_blocking_threads(BLOCKING_THREADS + max_concurrent_hashes())
         .build()
-        .map_err(ServerError::Runtime)
 }
 
 fn stop_on_signals(stop: watch::Sender<bool>) -> std::io::Result<()> {

@@ -122,6 +122,7 @@ pub(super) fn port_of_worker<K: Kv>(
         .route("/health", any(health))
         .fallback(async || nothing_here());
     let options = PortOptions {
+        dispatcher: synod_net::threads::Dispatcher::default(),
         name: "worker port",
         max_connections: MAX_CONNECTIONS,
         first_request_timeout: FIRST_REQUEST_TIMEOUT,

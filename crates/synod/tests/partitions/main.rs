@@ -10,3 +10,4 @@ mod redis_objects;
 mod redis_topology;
 mod table_api;
 mod tables;
+mod threads;

@@ -22,9 +22,10 @@ use synod_api::etcd::common_name::CommonName;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 
-use crate::accept::{AcceptError, accept};
+use crate::accept::{AcceptError, accept_on};
 use crate::auth::Authenticator;
 use crate::log_limit::LogLimit;
+use crate::threads::Dispatcher;
 use crate::tls::{Acceptor, Stream};
 use authority::AuthorityRewriter;
 use calls::Calls;
@@ -53,6 +54,7 @@ pub struct PortOptions {
     pub connections_refused: Counter,
     /// What they send and get.
     pub bytes: ClientBytes,
+    pub dispatcher: Dispatcher,
 }
 
 /// A port that serves routes. Cheap to clone; one `run` per socket.
@@ -102,7 +104,15 @@ impl ClientPort {
                 shared.options.connections.dec();
             }
         };
-        accept(socket, shared.slots.clone(), stopped, on_refused, serve).await;
+        accept_on(
+            &shared.options.dispatcher,
+            socket,
+            shared.slots.clone(),
+            stopped,
+            on_refused,
+            serve,
+        )
+        .await;
     }
 }
 

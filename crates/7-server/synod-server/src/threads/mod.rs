@@ -1,4 +1,4 @@
-//! The threads of a node.
+//! The partition threads, and the standby of the event loop. The network threads are in `synod-net`.
 
 mod pool;
 mod takeover;

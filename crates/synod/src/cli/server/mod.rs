@@ -109,6 +109,10 @@ pub struct Flags {
     /// Number of threads that run table and Redis partitions [default: the number of cores]
     #[arg(long, value_name = "N", value_parser = parse_partition_threads)]
     partition_threads: Option<NonZeroUsize>,
+    /// Number of threads that serve client connections; with 0, the event loop serves them
+    /// [default: 0 below four cores, otherwise half of the cores]
+    #[arg(long, value_name = "N")]
+    network_threads: Option<u8>,
     /// How long a joining node tries to reach its cluster, in milliseconds
     #[arg(long, value_name = "MS", value_parser = parse::milliseconds)]
     join_timeout_ms: Option<u64>,
@@ -162,6 +166,7 @@ impl ServerCommand {
         let mut extra = ExtraOptions::default();
         extra.settings = self.flags.protocols.0.clone().or(settings.protocols.clone());
         extra.partition_threads = self.flags.partition_threads.or(settings.partition_threads);
+        extra.network_threads = self.flags.network_threads.or(settings.network_threads);
         let tls = self.flags.tls.clone().or(settings.tls());
         let wal_dir = self.flags.wal_dir.clone().or(settings.wal_dir.clone());
         let mut options = settings.overridden(self.flags).into_options()?;

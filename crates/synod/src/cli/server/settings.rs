@@ -28,6 +28,7 @@ pub struct Settings {
     pub protocols: protocol::Settings,
     #[serde(default, deserialize_with = "partition_threads")]
     pub partition_threads: Option<NonZeroUsize>,
+    pub network_threads: Option<u8>,
     pub advertise_client: Option<Vec<String>>,
     pub advertise_peer: Option<Vec<String>>,
     pub initial_cluster: Option<String>,

@@ -28,6 +28,9 @@ pub struct ThreadOptions {
     /// The values of `synod server --partition-threads` to compare.
     #[arg(long, value_delimiter = ',', default_value = "1,2", value_name = "N,..")]
     partition_threads: Vec<u16>,
+    /// The value of `synod server --network-threads`.
+    #[arg(long, default_value_t = 0, value_name = "N")]
+    network_threads: u8,
     /// Runs of each setting.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     runs: u32,
@@ -44,7 +47,10 @@ pub fn run(options: &ThreadOptions, synod: &Path, work: &WorkDir) -> Result<Valu
     let mut runs: BTreeMap<u16, Vec<Run>> = BTreeMap::new();
     for _ in 0..options.runs {
         for &threads in &order {
-            let flags = &["--partition-threads".to_owned(), threads.to_string()];
+            let flags = &[
+                format!("--partition-threads={threads}"),
+                format!("--network-threads={}", options.network_threads),
+            ];
             let run = Bench { synod, work, flags }.on_cluster(
                 nodes.into(),
                 Some(Scheme::Hash(PARTITIONS)),

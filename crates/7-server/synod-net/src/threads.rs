@@ -1,0 +1,87 @@
+//! The network threads, which do the socket, TLS and protocol work of client connections.
+//!
+//! Each has a single-threaded runtime, and a connection stays on one thread. Its requests therefore reach
+//! the node in batches, and its state stays in one core's cache.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::oneshot;
+
+/// Dropping it closes the remaining connections and joins the threads.
+#[derive(Debug)]
+pub struct NetworkThreads {
+    runtimes: Vec<Handle>,
+    /// Each thread ends when its sender is dropped.
+    stops: Vec<oneshot::Sender<()>>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+impl NetworkThreads {
+    /// Starts `count` threads, each with a runtime from `new_runtime`.
+    pub async fn start(count: usize, new_runtime: fn() -> io::Result<Runtime>) -> io::Result<Self> {
+        let mut all =
+            NetworkThreads { runtimes: Vec::new(), stops: Vec::new(), threads: Vec::new() };
+        for number in 0..count {
+            let ((stop, stopped), (started, handle)) = (oneshot::channel(), oneshot::channel());
+            let run = move || match new_runtime() {
+                Ok(runtime) => {
+                    drop(started.send(Ok(runtime.handle().clone())));
+                    let _closed = runtime.block_on(stopped);
+                    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+                }
+                Err(error) => drop(started.send(Err(error))),
+            };
+            let thread = std::thread::Builder::new().name(format!("network-{number}"));
+            all.threads.push(thread.stack_size(STACK_BYTES).spawn(run)?);
+            all.stops.push(stop);
+            all.runtimes.push(handle.await.map_err(io::Error::other)??);
+        }
+        Ok(all)
+    }
+
+    /// Assigns connections to these threads.
+    #[must_use]
+    pub fn dispatcher(&self) -> Dispatcher {
+        Dispatcher { runtimes: self.runtimes.as_slice().into(), next: Arc::default() }
+    }
+}
+
+impl Drop for NetworkThreads {
+    fn drop(&mut self) {
+        self.stops.clear();
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
+    }
+}
+
+/// Assigns connections to threads in turn. The default leaves them on the thread that accepts them.
+#[derive(Clone, Debug, Default)]
+pub struct Dispatcher {
+    runtimes: Arc<[Handle]>,
+    next: Arc<AtomicUsize>,
+}
+
+impl Dispatcher {
+    /// Registers the socket with the runtime that is to serve it.
+    pub(crate) fn assign(&self, stream: TcpStream) -> io::Result<(TcpStream, Handle)> {
+        if self.runtimes.is_empty() {
+            return Ok((stream, Handle::current()));
+        }
+        let runtime =
+            &self.runtimes[self.next.fetch_add(1, Ordering::Relaxed) % self.runtimes.len()];
+        let stream = stream.into_std()?;
+        let _entered = runtime.enter();
+        Ok((TcpStream::from_std(stream)?, runtime.clone()))
+    }
+}
+
+/// As large as a main thread's stack, so that a request can nest as deeply on either.
+const STACK_BYTES: usize = 8 * 1024 * 1024;
+
+/// For blocking work that a connection has started, such as a snapshot.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
