@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_base::Revision;
 use synod_jobs::Stores;
 use synod_jobs::cluster::Work;
-use synod_jobs::cluster::worker::Held;
+use synod_jobs::cluster::worker::ClaimedTask;
 use tokio::time::Instant;
 
 use super::threads::unix_ms;
@@ -15,8 +15,8 @@ use super::threads::unix_ms;
 #[cfg(test)]
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Failpoint<'a> {
-    AttemptBegins(&'a Held),
-    AttemptEnded(&'a Held),
+    AttemptBegins(&'a ClaimedTask),
+    AttemptEnded(&'a ClaimedTask),
     WorkBegins(Work),
     WorkEnded(Work),
     /// A job is planned; its output is about to be made.
@@ -75,10 +75,10 @@ impl Failpoints {
     }
 
     /// An attempt is about to run.
-    pub(super) fn attempt_begins(&self, _: &Held) {}
+    pub(super) fn attempt_begins(&self, _: &ClaimedTask) {}
 
     /// An attempt has ended, and nobody knows yet.
-    pub(super) fn attempt_ended(&self, _: &Held) {}
+    pub(super) fn attempt_ended(&self, _: &ClaimedTask) {}
 
     /// The coordinator's work on files is about to be done.
     pub(super) fn work_begins(&self, _: Work) {}
@@ -93,7 +93,7 @@ impl Failpoints {
     pub(super) fn published(&self) {}
 
     /// The worker has a connection to its neighbour, of this node.
-    pub(super) fn minds(&self, _: &str) {}
+    pub(super) fn monitors(&self, _: &str) {}
 
     /// The worker cannot reach its neighbour, of this node, as registered at this revision.
     pub(super) fn misses(&self, _: &str, _: Revision) {}
@@ -128,11 +128,11 @@ impl Failpoints {
         then.elapsed() + Duration::from_millis(passed)
     }
 
-    pub(super) fn attempt_begins(&self, held: &Held) {
+    pub(super) fn attempt_begins(&self, held: &ClaimedTask) {
         self.reach(Failpoint::AttemptBegins(held));
     }
 
-    pub(super) fn attempt_ended(&self, held: &Held) {
+    pub(super) fn attempt_ended(&self, held: &ClaimedTask) {
         self.reach(Failpoint::AttemptEnded(held));
     }
 
@@ -152,7 +152,7 @@ impl Failpoints {
         self.reach(Failpoint::Published);
     }
 
-    pub(super) fn minds(&self, node: &str) {
+    pub(super) fn monitors(&self, node: &str) {
         self.reach(Failpoint::Minds(node));
     }
 

@@ -17,7 +17,7 @@ use synod_client::tls::{Tls, reason_of_io, server_name};
 use synod_jobs::Progress;
 use synod_jobs::cluster::JobId;
 use synod_jobs::cluster::shuffle::{Fetch, FetchError, MapLocation};
-use synod_jobs::error::is_lack;
+use synod_jobs::error::is_resource_exhausted;
 use synod_jobs::run::writer::Section;
 
 use super::ahead::Ahead;
@@ -52,14 +52,14 @@ enum TryError {
     /// It has answered, and will answer the same again.
     Lasting(String),
     /// Some bytes were handed on already, or could not be, or nobody could be asked.
-    Spoilt(FetchError),
+    Fatal(FetchError),
 }
 
 impl TryError {
     /// Of an error of a socket.
     fn of(what: &str, error: io::Error) -> TryError {
-        match is_lack(&error) {
-            true => TryError::Spoilt(FetchError::Local(error)),
+        match is_resource_exhausted(&error) {
+            true => TryError::Fatal(FetchError::Local(error)),
             false => {
                 let why = reason_of_io(&error).unwrap_or_else(|| error.to_string());
                 TryError::Passing(format!("{what}: {why}"))
@@ -107,7 +107,6 @@ impl Fetch for HttpFetch {
 }
 
 impl Connections {
-    /// None yet.
     pub(super) fn new(tls: Option<Tls>) -> Connections {
         Connections { tls, idle: Mutex::default() }
     }
@@ -132,7 +131,7 @@ impl Connections {
                     lock(&self.idle).insert(address.to_owned(), connection);
                     return Ok(());
                 }
-                Err(TryError::Spoilt(error)) => return Err(error),
+                Err(TryError::Fatal(error)) => return Err(error),
                 Err(TryError::Lasting(why)) => return Err(FetchError::Unreadable(why)),
                 // An idle connection may have been closed by the other side.
                 Err(TryError::Passing(_)) if !fresh => {}
@@ -215,13 +214,13 @@ fn get(
             _ => Ok(buffer),
         });
         let piece = read.map_err(|error| {
-            TryError::Spoilt(match is_lack(&error) {
+            TryError::Fatal(match is_resource_exhausted(&error) {
                 true => FetchError::Local(error),
                 false => FetchError::Unreadable(format!("the transfer was interrupted: {error}")),
             })
         })?;
         let take = piece.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-        into.write_all(&piece[..take]).map_err(|e| TryError::Spoilt(FetchError::Local(e)))?;
+        into.write_all(&piece[..take]).map_err(|e| TryError::Fatal(FetchError::Local(e)))?;
         connection.consume(take);
         left -= take as u64;
     }
@@ -330,7 +329,7 @@ mod tests {
     fn what_this_process_lacks_to_ask_is_not_the_fault_of_whom_it_wants_to_ask() {
         let of = |error: Errno| TryError::of("cannot reach w2", error.into());
         for lack in [Errno::MFILE, Errno::NFILE, Errno::NOBUFS] {
-            assert!(matches!(of(lack), TryError::Spoilt(FetchError::Local(_))), "{lack}");
+            assert!(matches!(of(lack), TryError::Fatal(FetchError::Local(_))), "{lack}");
         }
         for theirs in [Errno::CONNREFUSED, Errno::TIMEDOUT] {
             assert!(matches!(of(theirs), TryError::Passing(_)), "{theirs}");

@@ -14,12 +14,12 @@ use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use synod_client::{ClientError, Kv};
-use synod_jobs::cluster::file_pack::{Check, FilePack, unpack};
+use synod_jobs::cluster::file_pack::{FilePack, PackVerifier, unpack};
 use synod_jobs::{JobError, JobSpec, Progress};
 use tokio::runtime::Handle;
 
 use super::folders::remove_all;
-use super::retry::patiently_as_worker;
+use super::retry::with_worker_retries;
 
 /// The files of one job on this worker.
 pub(super) struct FileCache {
@@ -58,7 +58,7 @@ impl FileCache {
         let read = move |key: String| {
             let store = store.clone();
             // A thread that waits for the runtime is told when that ends.
-            let ask = async move { patiently_as_worker(|| store.get(key.clone())).await };
+            let ask = async move { with_worker_retries(|| store.get(key.clone())).await };
             let asked = runtime.spawn(ask);
             match runtime.block_on(asked) {
                 Ok(Ok(found)) => Ok(found.map(|found| found.value)),
@@ -99,7 +99,7 @@ impl FileCache {
     fn download(&self, pack: &Path, progress: &Progress) -> Result<(), JobError> {
         let failed = |error| JobError::io("fetch the job's files to", pack, error);
         let mut file = File::create(pack).map_err(failed)?;
-        let mut check = Check::default();
+        let mut check = PackVerifier::default();
         for number in 0..self.sent.pieces {
             progress.check_cancelled()?;
             let key = self.sent.key(number);

@@ -12,7 +12,7 @@ use synod_state::kv::{KeyRange, RangeRequest};
 use tokio::time::Instant;
 
 use super::records::{Applied, apply, follow};
-use super::retry::{PATIENCE, PAUSE};
+use super::retry::{PAUSE, RETRY_TIMEOUT};
 use super::submit::SubmitError;
 
 /// One job and who follows it.
@@ -27,11 +27,11 @@ pub(super) struct Following<'a, K> {
     /// itself, for ever, and say nothing.
     unanswered_since: Option<Instant>,
     /// How long the job may be without workers.
-    pub(super) patience_without_workers: Duration,
+    pub(super) no_workers_timeout: Duration,
     /// How long nobody may answer.
-    pub(super) patience_without_answers: Duration,
+    pub(super) no_response_timeout: Duration,
     /// How long nobody may take the job.
-    pub(super) patience_until_taken: Duration,
+    pub(super) pickup_timeout: Duration,
     /// Whether it is taken back then: not by those who only look on.
     takes_back: bool,
 }
@@ -45,15 +45,15 @@ impl<'a, K: Kv> Following<'a, K> {
             asked_to_cancel: None,
             deserted_since: None,
             unanswered_since: None,
-            patience_without_workers: PATIENCE_WITHOUT_WORKERS,
-            patience_without_answers: PATIENCE,
-            patience_until_taken: PATIENCE,
+            no_workers_timeout: NO_WORKERS_TIMEOUT,
+            no_response_timeout: RETRY_TIMEOUT,
+            pickup_timeout: RETRY_TIMEOUT,
             takes_back: true,
         }
     }
 
     /// For those who look on: the job does not depend on them, and stays if nobody takes it.
-    pub(super) fn looking_on(self) -> Self {
+    pub(super) fn observing(self) -> Self {
         Following { takes_back: false, ..self }
     }
 
@@ -69,7 +69,7 @@ impl<'a, K: Kv> Following<'a, K> {
                 }
                 Err(error) => error,
             };
-            self.bear(&error)?;
+            self.tolerate_error(&error)?;
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -96,7 +96,7 @@ impl<'a, K: Kv> Following<'a, K> {
                 },
                 () = tokio::time::sleep(PAUSE) => {}
             }
-            if looked.elapsed() >= WORKERS_LOOK.min(self.patience_without_workers) {
+            if looked.elapsed() >= WORKERS_POLL_INTERVAL.min(self.no_workers_timeout) {
                 self.look_for_workers().await?;
                 looked = Instant::now();
             }
@@ -110,10 +110,10 @@ impl<'a, K: Kv> Following<'a, K> {
         match self.kv.range(request, Consistency::Linearizable).await {
             Ok((_, found)) if found.kvs.is_empty() => self.unanswered_since = None,
             Ok(_) => (self.deserted_since, self.unanswered_since) = (None, None),
-            Err(error) => return self.bear(&error),
+            Err(error) => return self.tolerate_error(&error),
         }
         let since = *self.deserted_since.get_or_insert_with(Instant::now);
-        if since.elapsed() < self.patience_without_workers {
+        if since.elapsed() < self.no_workers_timeout {
             return Ok(());
         }
         let id = &self.id;
@@ -125,9 +125,9 @@ impl<'a, K: Kv> Following<'a, K> {
     }
 
     /// An error of the cluster may pass, but not for ever.
-    fn bear(&mut self, error: &ClientError) -> Result<(), SubmitError> {
+    fn tolerate_error(&mut self, error: &ClientError) -> Result<(), SubmitError> {
         let since = *self.unanswered_since.get_or_insert_with(Instant::now);
-        if since.elapsed() < self.patience_without_answers {
+        if since.elapsed() < self.no_response_timeout {
             return Ok(());
         }
         let (id, seconds) = (&self.id, since.elapsed().as_secs());
@@ -158,8 +158,8 @@ impl<'a, K: Kv> Following<'a, K> {
                 return Err(JobError::OnCluster { message }.into());
             }
             JobState::Cancelled => return Err(JobError::Cancelled.into()),
-            JobState::Submitted if opened.elapsed() >= self.patience_until_taken => {
-                return self.end_of_patience(job.modified).await;
+            JobState::Submitted if opened.elapsed() >= self.pickup_timeout => {
+                return self.on_pickup_timeout(job.modified).await;
             }
             // It goes nowhere any more.
             JobState::Ending(_) => {}
@@ -182,7 +182,7 @@ impl<'a, K: Kv> Following<'a, K> {
                 }
                 Ok(())
             }
-            Some(asked) if asked.elapsed() < PATIENCE => Ok(()),
+            Some(asked) if asked.elapsed() < RETRY_TIMEOUT => Ok(()),
             Some(_) => {
                 let id = &self.id;
                 let message =
@@ -193,7 +193,10 @@ impl<'a, K: Kv> Following<'a, K> {
     }
 
     /// Nobody has taken the job.
-    async fn end_of_patience(&self, modified: Revision) -> Result<Option<JobSummary>, SubmitError> {
+    async fn on_pickup_timeout(
+        &self,
+        modified: Revision,
+    ) -> Result<Option<JobSummary>, SubmitError> {
         if self.takes_back {
             return self.withdraw(modified).await;
         }
@@ -230,6 +233,6 @@ enum Ended {
 }
 
 /// How long a job may be without workers: somebody may be starting new ones.
-const PATIENCE_WITHOUT_WORKERS: Duration = Duration::from_mins(1);
+const NO_WORKERS_TIMEOUT: Duration = Duration::from_mins(1);
 /// Workers are looked for this often.
-const WORKERS_LOOK: Duration = Duration::from_secs(5);
+const WORKERS_POLL_INTERVAL: Duration = Duration::from_secs(5);

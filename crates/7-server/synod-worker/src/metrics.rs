@@ -8,19 +8,19 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
-use synod_jobs::cluster::capacity::slots_together;
+use synod_jobs::cluster::capacity::total_slots;
 use synod_jobs::cluster::{JobId, JobState, TaskKind, View};
 
 /// The metrics of jobs. Cheap to clone; all clones count in one place.
 #[derive(Clone, Debug)]
 pub struct JobMetrics {
-    /// By [`STATES`].
+    /// Indexed like [`STATES`].
     jobs: [Gauge; STATES.len()],
-    /// By [`RESULTS`].
+    /// Indexed like [`RESULTS`].
     ended: [Counter; RESULTS.len()],
     maps: Tasks,
     reduces: Tasks,
-    /// By [`BYTES`].
+    /// Indexed like [`BYTES`].
     bytes: [Gauge; BYTES.len()],
     workers: Gauge,
     slots: Gauge,
@@ -155,7 +155,7 @@ impl JobMetrics {
             gauge.set(number(sum));
         }
         self.workers.set(number(view.workers.len() as u64));
-        let slots = slots_together(view.workers.values().map(|worker| &worker.record));
+        let slots = total_slots(view.workers.values().map(|worker| &worker.record));
         self.slots.set(number(slots.into()));
     }
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// How long a thread waits for something to do.
-const IDLE_PATIENCE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Body = Box<dyn FnOnce() + Send>;
 
@@ -72,7 +72,7 @@ fn serve(shared: &Shared, number: u64, first: Body) {
 }
 
 fn next_body(shared: &Shared, number: u64, receiver: &Receiver<Body>) -> Option<Body> {
-    match receiver.recv_timeout(IDLE_PATIENCE) {
+    match receiver.recv_timeout(IDLE_TIMEOUT) {
         Ok(body) => return Some(body),
         Err(RecvTimeoutError::Disconnected) => return None,
         Err(RecvTimeoutError::Timeout) => {}

@@ -7,43 +7,43 @@ use synod_client::{Advice, Answer, ClientError};
 use tokio::time::Instant;
 
 /// How long a cluster may be silent.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between looks at the wish to stop, and between attempts.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
 /// Asks for a person until there is an answer, while waiting can help. A cluster that cannot be reached is
 /// said at once: the endpoints may be wrong. What is asked may be done twice.
-pub(super) async fn patiently<T, F: Future<Output = Answer<T>>>(
+pub(super) async fn with_retries<T, F: Future<Output = Answer<T>>>(
     ask: impl FnMut() -> F,
 ) -> Result<T, ClientError> {
     let is_reached = |error: &ClientError| !matches!(error, ClientError::Unreachable { .. });
-    ask_while(ask, |error| may_pass(error) && is_reached(error), PATIENCE).await
+    retry_while(ask, |error| is_transient(error) && is_reached(error), RETRY_TIMEOUT).await
 }
 
 /// The same for a worker, which has reached the cluster before: it waits for one that cannot be reached, too.
-pub(super) async fn patiently_as_worker<T, F: Future<Output = Answer<T>>>(
+pub(super) async fn with_worker_retries<T, F: Future<Output = Answer<T>>>(
     ask: impl FnMut() -> F,
 ) -> Result<T, ClientError> {
-    ask_while(ask, may_pass, PATIENCE).await
+    retry_while(ask, is_transient, RETRY_TIMEOUT).await
 }
 
-async fn ask_while<T, F: Future<Output = Answer<T>>>(
+async fn retry_while<T, F: Future<Output = Answer<T>>>(
     mut ask: impl FnMut() -> F,
-    may_pass: impl Fn(&ClientError) -> bool,
-    patience: Duration,
+    is_transient: impl Fn(&ClientError) -> bool,
+    timeout: Duration,
 ) -> Result<T, ClientError> {
     let began = Instant::now();
     loop {
         match ask().await {
             Ok((_, answer)) => return Ok(answer),
-            Err(error) if began.elapsed() >= patience || !may_pass(&error) => return Err(error),
+            Err(error) if began.elapsed() >= timeout || !is_transient(&error) => return Err(error),
             Err(_) => tokio::time::sleep(PAUSE).await,
         }
     }
 }
 
 /// Whether waiting can help.
-fn may_pass(error: &ClientError) -> bool {
+fn is_transient(error: &ClientError) -> bool {
     use Advice::{GoElsewhere, ReadFirst, Retry, Wait};
     matches!(error.advice(), Retry | Wait | GoElsewhere | ReadFirst)
 }
@@ -70,12 +70,15 @@ mod tests {
             let answer = (Header::default(), ());
             std::future::ready(if tries.get() < 3 { Err(error.clone()) } else { Ok(answer) })
         };
-        let said = match as_worker {
-            true => patiently_as_worker(ask).await,
-            false => patiently(ask).await,
+        let result = match as_worker {
+            true => with_worker_retries(ask).await,
+            false => with_retries(ask).await,
         };
-        assert_eq!((said.is_ok(), tries.get()), if said.is_ok() { (true, 3) } else { (false, 1) });
-        said.is_ok()
+        assert_eq!(
+            (result.is_ok(), tries.get()),
+            if result.is_ok() { (true, 3) } else { (false, 1) }
+        );
+        result.is_ok()
     }
 
     #[tokio::test]
@@ -95,6 +98,6 @@ mod tests {
     #[tokio::test]
     async fn what_does_not_pass_is_said_in_the_end() {
         let ask = || std::future::ready(Answer::<()>::Err(lost()));
-        assert_eq!(ask_while(ask, may_pass, 2 * PAUSE).await, Err(lost()));
+        assert_eq!(retry_while(ask, is_transient, 2 * PAUSE).await, Err(lost()));
     }
 }

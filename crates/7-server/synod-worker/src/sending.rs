@@ -7,14 +7,14 @@
 use bytes::Bytes;
 use synod_base::Revision;
 use synod_client::{ClientError, Consistency, Kv};
-use synod_jobs::cluster::file_pack::{Check, FilePack, OwnFile, PIECE_BYTES, pack};
+use synod_jobs::cluster::file_pack::{CacheFile, FilePack, PIECE_BYTES, PackVerifier, pack};
 use synod_jobs::cluster::names::{FILES, JobKey};
 use synod_jobs::cluster::{Change, JobId};
 use synod_jobs::{JobError, JobSpec};
 use synod_state::kv::{KeyRange, PutRequest, RangeRequest};
 
 use super::query::end_of;
-use super::retry::patiently;
+use super::retry::with_retries;
 use super::submit::SubmitError;
 use super::threads::unix_ms;
 
@@ -33,7 +33,7 @@ pub(super) struct Stored {
 pub(super) async fn send<K: Kv>(
     kv: &K,
     spec: &JobSpec,
-    files: Vec<OwnFile>,
+    files: Vec<CacheFile>,
     id: &JobId,
 ) -> Result<Option<Stored>, SubmitError> {
     let stored = match &spec.sent {
@@ -75,7 +75,7 @@ pub(super) async fn remove<K: Kv>(kv: &K, id: &JobId) {
 }
 
 /// Reads the files as they are now, on a thread that may wait for them.
-async fn read(files: Vec<OwnFile>) -> Result<Vec<u8>, JobError> {
+async fn read(files: Vec<CacheFile>) -> Result<Vec<u8>, JobError> {
     let packed = tokio::task::spawn_blocking(move || pack(&files)).await;
     packed.map_err(|error| JobError::OnCluster { message: error.to_string() })?
 }
@@ -95,9 +95,9 @@ async fn put_all<K: Kv>(
 
 async fn copy<K: Kv>(kv: &K, from: &FilePack, id: &JobId) -> Result<Stored, SubmitError> {
     let sent = FilePack { job: id.clone(), ..from.clone() };
-    let mut check = Check::default();
+    let mut check = PackVerifier::default();
     for piece in 0..from.pieces {
-        let found = patiently(|| kv.get(from.key(piece))).await?;
+        let found = with_retries(|| kv.get(from.key(piece))).await?;
         let Some(found) = found else { return Err(gone(&from.job).into()) };
         check.add(&found.value);
         put(kv, sent.key(piece), found.value).await?;
@@ -112,12 +112,12 @@ async fn copy<K: Kv>(kv: &K, from: &FilePack, id: &JobId) -> Result<Stored, Subm
 async fn put<K: Kv>(kv: &K, key: String, value: Bytes) -> Result<(), ClientError> {
     // The name is nobody else's: what is written twice is the same.
     let put = PutRequest { key: key.into(), value, ..PutRequest::default() };
-    patiently(|| kv.put(put.clone())).await.map(drop)
+    with_retries(|| kv.put(put.clone())).await.map(drop)
 }
 
 async fn first_of<K: Kv>(kv: &K, sent: &FilePack) -> Result<(String, Revision), SubmitError> {
     let key = sent.key(0);
-    let found = patiently(|| kv.get(key.clone())).await?;
+    let found = with_retries(|| kv.get(key.clone())).await?;
     let found = found.ok_or_else(|| gone(&sent.job))?;
     Ok((key, found.create_revision))
 }

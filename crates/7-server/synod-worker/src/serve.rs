@@ -41,11 +41,12 @@ const MAX_READERS: usize = 64;
 /// For which no reduce waits yet: they keep no reduce from its one.
 const MAX_AHEAD_READERS: usize = 32;
 /// How long they wait: less than the other side does.
-const READER_PATIENCE: Duration = Duration::from_secs(10);
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long one waits who asks while this process lacks file descriptors, say. Nothing is wrong with the
 /// output, but who has asked three times in vain takes it for lost.
-const LACK_PAUSE: Duration = READER_PATIENCE;
-const _: () = assert!(READER_PATIENCE.as_secs() + LACK_PAUSE.as_secs() <= READ_TIMEOUT.as_secs());
+const EXHAUSTION_PAUSE: Duration = PERMIT_TIMEOUT;
+const _: () =
+    assert!(PERMIT_TIMEOUT.as_secs() + EXHAUSTION_PAUSE.as_secs() <= READ_TIMEOUT.as_secs());
 /// Bytes read and sent at once.
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -148,7 +149,7 @@ async fn log(
 }
 
 async fn permit_of(readers: &Arc<Semaphore>) -> Option<OwnedSemaphorePermit> {
-    let permit = tokio::time::timeout(READER_PATIENCE, readers.clone().acquire_owned());
+    let permit = tokio::time::timeout(PERMIT_TIMEOUT, readers.clone().acquire_owned());
     permit.await.ok()?.ok()
 }
 
@@ -182,10 +183,10 @@ async fn answer_output(
         Ok(Ok(None)) => return refuse(StatusCode::NOT_FOUND),
         Ok(Err(error)) => {
             tracing::warn!("jobs: cannot serve a map output: {error}");
-            if error.is_lack() {
+            if error.is_resource_exhausted() {
                 // Who asks tries again, and not too soon. Meanwhile others may read.
                 drop(permit);
-                tokio::time::sleep(LACK_PAUSE).await;
+                tokio::time::sleep(EXHAUSTION_PAUSE).await;
                 return refuse(StatusCode::SERVICE_UNAVAILABLE);
             }
             return refuse(StatusCode::GONE);
@@ -373,8 +374,8 @@ mod tests {
                     others_may_read";
         command.args(["--exact", name, "--nocapture"]).env(INSIDE, "1");
         let output = command.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success() && said.contains("1 passed"), "{output:?}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert!(output.status.success() && stdout.contains("1 passed"), "{output:?}");
     }
 
     async fn asks_without_descriptors() {

@@ -11,7 +11,7 @@ use synod_client::{ClientError, Kv};
 use synod_jobs::builtin::is_planned_with_its_files;
 use synod_jobs::cluster::bounds::MAX_SPEC_BYTES;
 use synod_jobs::cluster::destination::no_staging_folder;
-use synod_jobs::cluster::file_pack::OwnFile;
+use synod_jobs::cluster::file_pack::CacheFile;
 use synod_jobs::cluster::names::{JobKey, PREFIX};
 use synod_jobs::cluster::records::{Totals, decode, encode};
 use synod_jobs::cluster::{Change, JobId, JobRecord, JobState};
@@ -24,7 +24,7 @@ use thiserror::Error;
 use super::following::Following;
 use super::host::build_of_this_program;
 use super::permissions::needed_for_urls;
-use super::retry::patiently;
+use super::retry::with_retries;
 use super::sending::{Stored, gone, remove, send};
 use super::stores::local_stores;
 use super::threads::unix_ms;
@@ -102,14 +102,14 @@ async fn this_build() -> String {
 async fn create_job<K: Kv>(
     kv: &K,
     mut spec: JobSpec,
-    files: Vec<OwnFile>,
+    files: Vec<CacheFile>,
     build: String,
 ) -> Result<JobId, SubmitError> {
     let id = new_job_id();
     let stored = send(kv, &spec, files, &id).await?;
     spec.sent = stored.as_ref().map(|stored| stored.sent.clone());
     let record = JobRecord {
-        name: spec.shown_name().to_owned(),
+        name: spec.display_name().to_owned(),
         submitted_ms: unix_ms(),
         runs_commands: false,
         attempts: MAX_ATTEMPTS,
@@ -175,7 +175,7 @@ pub async fn wait_for_job<K: Kv>(
     id: JobId,
     progress: &Progress,
 ) -> Result<JobSummary, SubmitError> {
-    Following::new(kv, id, progress).looking_on().follow().await
+    Following::new(kv, id, progress).observing().follow().await
 }
 
 /// What came of the wish to cancel a job.
@@ -302,7 +302,7 @@ async fn write_record<K: Kv>(
     if let Some(Stored { first: (piece, revision), .. }) = stored {
         create = create.if_created_at(piece.clone(), *revision);
     }
-    let created = patiently(|| async {
+    let created = with_retries(|| async {
         let (header, result) = kv.txn(create.clone().into_txn()).await?;
         if result.succeeded || stored.is_none() {
             return Ok((header, true));

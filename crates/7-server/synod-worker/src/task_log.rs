@@ -174,9 +174,9 @@ mod tests {
         assert!(read.ends_with(&format!("{}\n", line(all - 1))));
         let (_, rest) = read.split_once("\n... ").unwrap();
         let left_out: usize = rest.split_once(' ').unwrap().0.parse().unwrap();
-        let said = 13 * all as usize;
+        let written_bytes = 13 * all as usize;
         let notice = format!("\n... {left_out} bytes omitted ...\n");
-        assert_eq!(read.len() - notice.len() + left_out, said);
+        assert_eq!(read.len() - notice.len() + left_out, written_bytes);
     }
 
     #[test]

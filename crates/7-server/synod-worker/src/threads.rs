@@ -16,7 +16,7 @@ use synod_jobs::cluster::records::{TaskOutput, decode};
 use synod_jobs::cluster::shuffle::{MapLocation, map_file_name};
 use synod_jobs::cluster::view::JobView;
 use synod_jobs::cluster::winners::Winners;
-use synod_jobs::cluster::worker::Held;
+use synod_jobs::cluster::worker::ClaimedTask;
 use synod_jobs::cluster::{JobId, JobRecord, JobState, Work, WorkerId};
 use synod_jobs::commit::Manifest;
 use synod_jobs::{JobError, JobPlan, JobSpec, Jobs, PlannedJob, Progress, Stores, TaskLog};
@@ -45,7 +45,7 @@ pub(super) enum ThreadResult {
 /// An attempt that has ended.
 #[derive(Debug)]
 pub(super) struct EndedAttempt {
-    pub held: Held,
+    pub held: ClaimedTask,
     pub result: Result<TaskOutput, AttemptError>,
     /// By this machine's clock at the beginning, milliseconds since 1970, and by the time that has
     /// passed since: a clock that is set meanwhile makes it neither longer nor shorter.
@@ -57,7 +57,7 @@ pub(super) struct EndedAttempt {
 impl EndedAttempt {
     /// This, after the store has refused what it has to tell: then it has failed, for good; and if not even
     /// that can be told it is given up.
-    pub(super) fn untellable(self) -> Self {
+    pub(super) fn unreportable(self) -> Self {
         let error = match self.result {
             Ok(_) => JobError::Task {
                 message:
@@ -157,10 +157,10 @@ impl StoredPlan {
 /// What the thread of an attempt takes along.
 #[derive(Debug)]
 pub(super) struct AttemptTask {
-    pub held: Held,
+    pub held: ClaimedTask,
     pub spec: JobSpec,
     /// What its log begins with.
-    pub said: Option<String>,
+    pub memory_warning: Option<String>,
     pub plan: Arc<StoredPlan>,
     pub maps: Vec<MapLocation>,
     pub folder: PathBuf,
@@ -200,8 +200,8 @@ impl AttemptTask {
         let folder = &self.folder;
         std::fs::create_dir_all(folder).map_err(|error| JobError::io("create", folder, error))?;
         let log = FileLog::new(folder, self.held.task, self.held.attempt());
-        if let Some(said) = &self.said {
-            log.line(said.as_bytes());
+        if let Some(memory_warning) = &self.memory_warning {
+            log.line(memory_warning.as_bytes());
         }
         let result = self.attempt(&log);
         match &result {
@@ -359,7 +359,7 @@ impl CoordinatorTask {
         // Only this thread says so.
         let _first: Result<(), _> = self.published.set(manifest.clone());
         self.failpoints.published();
-        if let Err(left) = destination.tidy(&self.progress) {
+        if let Err(left) = destination.remove_temporary(&self.progress) {
             tracing::warn!(
                 "jobs: the output of job {} is complete, but cleanup failed: {left}",
                 self.id

@@ -80,7 +80,7 @@ impl Worker {
         let port = port_of_worker(kv.clone(), &facts, stop_port);
         let service = JobService::new(kv, facts, self.options, self.stop)
             .draining_when(drain)
-            .telling_when_it_follows(ready);
+            .notifying_when_following(ready);
         let task = async move {
             service.run().await;
             drop(keep_serving);
@@ -91,7 +91,7 @@ impl Worker {
     fn facts(&self) -> NodeFacts {
         NodeFacts {
             name: self.name.clone(),
-            address: told_address(&self.url),
+            address: advertised_address(&self.url),
             tls: self.tls.clone(),
             folder: self.folder.clone(),
             runs_commands: self.options.commands.unwrap_or(self.is_loopback),
@@ -102,7 +102,7 @@ impl Worker {
 }
 
 /// A URL as workers register it: what does not speak TLS is a mere `host:port`, as it always was.
-fn told_address(url: &str) -> String {
+fn advertised_address(url: &str) -> String {
     let address = host_and_port(url);
     match address::scheme(url) {
         Ok(Some(Scheme::Tls)) => format!("https://{address}"),

@@ -11,7 +11,7 @@ use synod_jobs::cluster::names::JobKey;
 use synod_jobs::cluster::output::{Winner, create_attempt};
 use synod_jobs::cluster::records::{Totals, encode};
 use synod_jobs::cluster::{JobId, JobRecord, JobState, TaskId};
-use synod_jobs::commit::{Account, Manifest, Part};
+use synod_jobs::commit::{JobStats, Manifest, Part};
 use synod_jobs::reduce_task::ReduceOutput;
 use synod_jobs::{Counters, JobError, JobSpec, OutputStore, Progress, Publication, Stores};
 use synod_server::{Server, ServerOptions, local_stores};
@@ -338,7 +338,7 @@ fn every_step_of_an_output_on_a_cluster_may_be_repeated_by_another_coordinator()
     let bench = Bench::new(&[]);
     let staging = bench.files.folder.path().join("staging");
     let mut spec = JobSpec::new("wordcount", ["in"], OUTPUT);
-    let (id, account) = (job(1), Account::default());
+    let (id, account) = (job(1), JobStats::default());
     let error = Destination::of(&spec, &id, &bench.files.stores()).err().unwrap();
     assert!(error.to_string().contains("--staging"), "{error}");
     spec.staging_folder = Some(staging.clone());
@@ -374,7 +374,7 @@ fn every_step_of_an_output_on_a_cluster_may_be_repeated_by_another_coordinator()
         let pairs = bench.pairs();
         assert_eq!(pairs.len(), 400);
         assert!(pairs.iter().all(|pair| pair.version == 1));
-        step(&|output| output.tidy(&Progress::new()).unwrap());
+        step(&|output| output.remove_temporary(&Progress::new()).unwrap());
         assert!(!spec.working_folder(&id).exists(), "nothing is left in the staging folder");
     }
     // Somebody wanted it to end, and came too late.

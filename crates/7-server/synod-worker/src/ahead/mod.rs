@@ -35,11 +35,11 @@ pub(super) use order::Piece;
 const THREADS: usize = 4;
 /// A worker that has given so many bytes at such a rate, bytes per second, is fast: more than a gigabit per
 /// second lets through.
-const FAST: (u64, f64) = (1 << 20, 2e8);
+const FAST_THRESHOLD: (u64, f64) = (1 << 20, 2e8);
 /// How long a reduce waits for a piece of which nothing comes.
-const PATIENCE: Duration = Duration::from_secs(5);
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often one who waits looks.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A map output, by task and attempt.
 type Output = (TaskId, u32);
@@ -60,7 +60,7 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct State {
-    jobs: BTreeMap<JobId, OfJob>,
+    jobs: BTreeMap<JobId, JobFetches>,
     queue: VecDeque<Order>,
     threads: usize,
     /// Workers that are being asked, and since when for the piece that it is now.
@@ -68,7 +68,7 @@ struct State {
 }
 
 #[derive(Debug)]
-struct OfJob {
+struct JobFetches {
     folder: PathBuf,
     /// Tells its files from those of another life of this worker, whose threads may not have ended yet.
     life: u32,
@@ -110,7 +110,7 @@ impl Ahead {
     }
 
     /// Those of these map outputs that were not asked for yet.
-    pub(super) fn unasked(
+    pub(super) fn unrequested(
         &self,
         job: &JobId,
         outputs: impl Iterator<Item = Output>,
@@ -126,7 +126,7 @@ impl Ahead {
     pub(super) fn fetch(&self, job: &JobId, pieces: Vec<Piece>, folder: &Path) -> usize {
         let mut state = self.shared.state();
         let State { jobs, queue, threads, .. } = &mut *state;
-        let of_job = jobs.entry(job.clone()).or_insert_with(|| OfJob {
+        let of_job = jobs.entry(job.clone()).or_insert_with(|| JobFetches {
             folder: folder.to_owned(),
             life: fastrand::u32(..),
             pieces: BTreeMap::new(),
@@ -163,7 +163,7 @@ impl Ahead {
         let connections = Connections::new(self.tls());
         while let Some(order) = self.shared.next() {
             if !self.shared.has_room(&order, &room_in) {
-                self.shared.turn_away(&order);
+                self.shared.reject(&order);
                 continue;
             }
             let began = Instant::now();
@@ -216,29 +216,29 @@ impl Ahead {
             }
             match &mut seen {
                 None => {
-                    state.hurry(job, output);
+                    state.prioritize(job, output);
                     seen = Some((now, Instant::now()));
                 }
                 Some((before, _)) if *before != now => {
-                    progress.note_move();
+                    progress.report_progress();
                     seen = Some((now, Instant::now()));
                 }
                 Some((_, since)) if is_queued => {
                     // For the piece before it others may have waited already.
                     let before = state.asked.get(&address).copied().unwrap_or(*since);
-                    if before.min(*since).elapsed() >= PATIENCE {
+                    if before.min(*since).elapsed() >= STALL_TIMEOUT {
                         return None;
                     }
                 }
-                Some((_, since)) if since.elapsed() >= PATIENCE => {
-                    state.leave_alone(job, &address);
+                Some((_, since)) if since.elapsed() >= STALL_TIMEOUT => {
+                    state.exclude_worker(job, &address);
                     // If it comes all the same it is there for others.
                     state.jobs.get_mut(job)?.pieces.insert(output, Found::Missing);
                     return None;
                 }
                 Some(_) => {}
             }
-            let waited = self.shared.changed.wait_timeout(state, LOOK);
+            let waited = self.shared.changed.wait_timeout(state, POLL_INTERVAL);
             state = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
     }
@@ -270,7 +270,7 @@ impl Ahead {
     }
 }
 
-impl OfJob {
+impl JobFetches {
     fn path(&self, (map, attempt): Output) -> PathBuf {
         self.folder.join(format!("ahead-{map}-{attempt}-{:08x}.run", self.life))
     }
@@ -280,7 +280,7 @@ impl OfJob {
         let (all_bytes, seconds) = self.given.entry(address.to_owned()).or_default();
         *all_bytes += bytes;
         *seconds += time.as_secs_f64();
-        let (least, rate) = FAST;
+        let (least, rate) = FAST_THRESHOLD;
         *all_bytes >= least && *all_bytes as f64 > rate * *seconds
     }
 }
@@ -294,7 +294,7 @@ impl State {
     }
 
     /// Moves an order to the front of the queue.
-    fn hurry(&mut self, job: &JobId, output: Output) {
+    fn prioritize(&mut self, job: &JobId, output: Output) {
         let at = self.place_of(job, output);
         if let Some(order) = at.and_then(|at| self.queue.remove(at)) {
             self.queue.push_front(order);
@@ -302,7 +302,7 @@ impl State {
     }
 
     /// Asks a worker for no more of a job.
-    fn leave_alone(&mut self, job: &JobId, address: &str) {
+    fn exclude_worker(&mut self, job: &JobId, address: &str) {
         let State { jobs, queue, .. } = self;
         let Some(of_job) = jobs.get_mut(job) else { return };
         of_job.left_alone.insert(address.to_owned());
@@ -356,7 +356,7 @@ impl Shared {
     }
 
     /// There is no room for an order that was begun.
-    fn turn_away(&self, order: &Order) {
+    fn reject(&self, order: &Order) {
         let Order { job, piece, .. } = order;
         let mut state = self.state();
         state.asked.remove(&piece.address);
@@ -376,17 +376,17 @@ impl Shared {
         let mut state = self.state();
         state.asked.remove(&piece.address);
         let mut is_needed = false;
-        let mut leave_alone = false;
+        let mut exclude_worker = false;
         if let Some(of_job) = state.jobs.get_mut(job) {
             is_needed = true;
             let found = match &fetched {
                 Ok(()) => {
-                    leave_alone = of_job.is_fast(&piece.address, piece.bytes, took);
+                    exclude_worker = of_job.is_fast(&piece.address, piece.bytes, took);
                     Found::Here { partitions: piece.partitions.clone(), offset: piece.offset }
                 }
                 Err(FetchError::Unreadable(why)) => {
                     tracing::debug!("jobs: cannot prefetch from {}: {why}", piece.address);
-                    leave_alone = true;
+                    exclude_worker = true;
                     Found::Missing
                 }
                 Err(FetchError::Local(error)) => {
@@ -400,8 +400,8 @@ impl Shared {
             }
             of_job.pieces.insert((piece.map, piece.attempt), found);
         }
-        if leave_alone {
-            state.leave_alone(job, &piece.address);
+        if exclude_worker {
+            state.exclude_worker(job, &piece.address);
         }
         drop(state);
         self.changed.notify_all();

@@ -18,7 +18,7 @@ use crate::fetch::Connections;
 use crate::serve::path_ahead_of;
 
 /// A piece of which fewer than so many bytes come in this time is given up.
-const STEADY: (u64, Duration) = (64 << 10, Duration::from_secs(10));
+const MIN_THROUGHPUT: (u64, Duration) = (64 << 10, Duration::from_secs(10));
 
 /// Neighbouring partitions of a map output.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ struct Arriving<'a> {
 impl Write for Arriving<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Order { arrived, stopped, .. } = self.order;
-        let (least, time) = STEADY;
+        let (least, time) = MIN_THROUGHPUT;
         let all = arrived.load(Relaxed);
         let since = self.since.get_or_insert_with(|| (Instant::now(), all));
         if all - since.1 >= least {

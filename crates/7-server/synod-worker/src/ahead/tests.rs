@@ -9,11 +9,11 @@ use tempfile::TempDir;
 const BYTES: u64 = 5;
 
 /// A worker that gives five bytes to whoever asks, each time after it was told to.
-fn giver(told: Receiver<&'static str>) -> String {
+fn output_server(receiver: Receiver<&'static str>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
-        for bytes in told {
+        for bytes in receiver {
             let (mut stream, _) = listener.accept().unwrap();
             let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
             let asked = lines.next().map(|line| line.unwrap());
@@ -70,18 +70,18 @@ fn names(folder: &TempDir) -> Vec<String> {
 
 #[test]
 fn who_wants_a_piece_that_is_coming_waits_for_it_and_one_that_does_not_come_is_not_there() {
-    let (tell, told) = channel();
-    let address = giver(told);
+    let (sender, receiver) = channel();
+    let address = output_server(receiver);
     let (ahead, folder) = (Ahead::default(), TempDir::new().unwrap());
     assert_eq!(find(&ahead, 1, 2), None, "nobody has asked for it");
     fetch(&ahead, &folder, vec![piece(1, &address), piece(2, &address)], 100);
     let maps = [1, 2, 3].map(|map| (TaskId::map(map), 0));
-    assert_eq!(ahead.unasked(&job(), maps.into_iter()), [maps[2]]);
+    assert_eq!(ahead.unrequested(&job(), maps.into_iter()), [maps[2]]);
     // The second answer is too short.
     let telling = std::thread::spawn(move || {
         std::thread::sleep(Duration::from_millis(50));
-        tell.send("hello").unwrap();
-        tell.send("hell").unwrap();
+        sender.send("hello").unwrap();
+        sender.send("hell").unwrap();
     });
     let (path, offset) = find(&ahead, 1, 3).unwrap();
     assert_eq!((fs::read_to_string(path).unwrap().as_str(), offset), ("hello", 100));
@@ -94,8 +94,8 @@ fn who_wants_a_piece_that_is_coming_waits_for_it_and_one_that_does_not_come_is_n
 
 #[test]
 fn an_attempt_that_is_cancelled_waits_no_longer_nor_one_whose_job_is_over() {
-    let (tell, told) = channel();
-    let address = giver(told);
+    let (sender, receiver) = channel();
+    let address = output_server(receiver);
     let (ahead, folder) = (Ahead::default(), TempDir::new().unwrap());
     fetch(&ahead, &folder, vec![piece(1, &address)], 100);
     let progress = Progress::new();
@@ -108,7 +108,7 @@ fn an_attempt_that_is_cancelled_waits_no_longer_nor_one_whose_job_is_over() {
         ahead.retain(|_| false);
         assert_eq!(waiting.join().unwrap(), None);
     });
-    tell.send("hello").unwrap();
+    sender.send("hello").unwrap();
     let began = Instant::now();
     while ahead.shared.state().threads > 0 {
         assert!(began.elapsed() < Duration::from_secs(60));
@@ -119,10 +119,10 @@ fn an_attempt_that_is_cancelled_waits_no_longer_nor_one_whose_job_is_over() {
 
 #[test]
 fn no_more_of_the_disk_is_taken_than_is_given_and_a_disk_in_trouble_gets_no_more() {
-    let (tell, told) = channel();
-    let address = giver(told);
+    let (sender, receiver) = channel();
+    let address = output_server(receiver);
     let (ahead, folder) = (Ahead::default(), TempDir::new().unwrap());
-    (0..2).for_each(|_| tell.send("hello").unwrap());
+    (0..2).for_each(|_| sender.send("hello").unwrap());
     let pieces = (1..4).map(|map| piece(map, &address)).collect();
     fetch(&ahead, &folder, pieces, 2 * BYTES + 1);
     assert!(find(&ahead, 1, 2).is_some() && find(&ahead, 2, 2).is_some());
@@ -134,7 +134,7 @@ fn no_more_of_the_disk_is_taken_than_is_given_and_a_disk_in_trouble_gets_no_more
     fetch(&ahead, &gone, vec![piece(1, &address)], 100);
     assert_eq!(find(&ahead, 1, 2), None);
     fs::create_dir(gone.path()).unwrap();
-    tell.send("hello").unwrap();
+    sender.send("hello").unwrap();
     fetch(&ahead, &gone, vec![piece(2, &address)], 100);
     assert_eq!(find(&ahead, 2, 2), None, "it has failed once");
 }
@@ -238,7 +238,7 @@ fn a_disk_is_looked_at_once_for_each_job_and_only_by_those_who_fetch() {
     assert!(ahead.shared.has_room(&ahead.shared.next().unwrap(), look));
     let last = ahead.shared.next().unwrap();
     assert!(!ahead.shared.has_room(&last, look));
-    ahead.shared.turn_away(&last);
+    ahead.shared.reject(&last);
     assert_eq!((looks.get(), find(&ahead, 3, 2)), (1, None));
     // What is given back is there for others, at the same worker, too.
     ahead.shared.ended(order, Err(FetchError::Unreadable("gone".to_owned())), Duration::ZERO);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::readable::{about, duration, size};
-use synod_jobs::cluster::shown::JobRow;
+use synod_jobs::cluster::status::JobRow;
 use synod_net::html::{Html, escape};
 
 use super::status_view::{List, One};
@@ -51,7 +51,7 @@ pub(super) fn list(list: &List<'_>, menu: &Html) -> Bytes {
     page.end()
 }
 
-/// One job.
+/// Renders the detail page of a job.
 pub(super) fn job(one: &One<'_>, menu: &Html) -> Bytes {
     let row = &one.job.row;
     let mut page = Page::begin(&row.name, one.node, Some(&row.id.to_string()), menu);

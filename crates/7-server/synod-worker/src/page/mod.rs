@@ -37,7 +37,7 @@ use tokio::sync::{mpsc, oneshot};
 /// Requests that may wait for the view; more are told to come back.
 const MAX_WAITING: usize = 32;
 /// How long they wait.
-const PATIENCE: Duration = Duration::from_secs(10);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The page. Cheap to clone; the view runs only while somebody looks.
 #[derive(Clone)]
@@ -124,7 +124,7 @@ impl<S: Send + Sync> FromRequestParts<S> for JobName {
 
 impl JobsPage {
     async fn answer(&self, wanted: Wanted, content_type: &'static str) -> Response {
-        match tokio::time::timeout(PATIENCE, self.ask(wanted)).await {
+        match tokio::time::timeout(QUERY_TIMEOUT, self.ask(wanted)).await {
             Ok(Ok(Some(body))) => respond(StatusCode::OK, content_type, body),
             Ok(Ok(None)) => respond(StatusCode::NOT_FOUND, TEXT, "job not found\n"),
             Ok(Err(Busy)) | Err(_) => {
@@ -178,14 +178,14 @@ fn respond(status: StatusCode, content_type: &'static str, body: impl Into<Body>
         (CONTENT_TYPE, HeaderValue::from_static(content_type)),
         (CACHE_CONTROL, HeaderValue::from_static("no-store")),
     ];
-    let guards = GUARDS
+    let guards = SECURITY_HEADERS
         .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
     let body: Body = body.into();
     (status, headers, guards, body).into_response()
 }
 
 /// What a browser must not do, whatever a text of a job says.
-const GUARDS: [(&str, &str); 4] = [
+const SECURITY_HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",
         "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \

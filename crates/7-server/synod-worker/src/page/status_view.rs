@@ -10,12 +10,12 @@ use bytes::Bytes;
 use serde::Serialize;
 use synod_base::Revision;
 use synod_client::{ClientError, Consistency, Kv, WatchSpec, Watcher};
-use synod_jobs::cluster::capacity::slots_together;
+use synod_jobs::cluster::capacity::total_slots;
 use synod_jobs::cluster::names::{JobKey, Key, PREFIX};
 use synod_jobs::cluster::records::encode;
-use synod_jobs::cluster::shown::{JobDetail, JobRow, WorkerRow, workers};
+use synod_jobs::cluster::status::{JobDetail, JobRow, WorkerRow, workers};
 use synod_jobs::cluster::{JobId, View};
-use synod_jobs::{Forecast, Pace};
+use synod_jobs::{Estimate, Forecast};
 use synod_net::html::Html;
 use synod_state::kv::{Event, KeyRange};
 use tokio::sync::mpsc;
@@ -30,13 +30,13 @@ const MAX_JOBS: usize = 200;
 /// Without a question for so long, the thread ends, and its view with it.
 const IDLE: Duration = Duration::from_secs(60);
 /// Running jobs are looked at this often, so that their rates are known when somebody asks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Rates are over this time. Workers tell every few seconds how far they are.
 const RATE_WINDOW: Duration = Duration::from_secs(20);
 /// Between attempts to follow the records.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 /// How long the store may take to give a report.
-const REPORT_PATIENCE: Duration = Duration::from_secs(5);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts a view on a thread of its own. It ends when nobody has asked for a while, or nobody can.
 pub(super) fn start<K: Kv>(
@@ -47,7 +47,8 @@ pub(super) fn start<K: Kv>(
 ) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let now = Instant::now();
-    let status_view = StatusView { kv, node, menu, begun: now, asked: now, paces: BTreeMap::new() };
+    let status_view =
+        StatusView { kv, node, menu, begun: now, asked: now, estimates: BTreeMap::new() };
     let thread = std::thread::Builder::new().name("synod-jobs-page".into());
     thread.spawn(move || runtime.block_on(status_view.run(questions))).map(drop)
 }
@@ -60,10 +61,10 @@ struct StatusView<K> {
     /// When somebody wanted to know something last.
     asked: Instant,
     /// What is known of the speed of the running jobs.
-    paces: BTreeMap<JobId, (Forecast, Pace)>,
+    estimates: BTreeMap<JobId, (Forecast, Estimate)>,
 }
 
-/// All jobs.
+/// The data behind the job list page.
 #[derive(Debug, Serialize)]
 pub(super) struct List<'a> {
     /// Name of the node that answers.
@@ -80,14 +81,13 @@ pub(super) struct List<'a> {
     pub slots: u32,
 }
 
-/// One job.
+/// The data behind a job's detail page.
 #[derive(Debug, Serialize)]
 pub(super) struct One<'a> {
     /// Name of the node that answers.
     pub node: &'a str,
     /// Its clock, milliseconds since 1970.
     pub now_ms: u64,
-    /// The job.
     pub job: JobDetail,
 }
 
@@ -129,7 +129,7 @@ impl<K: Kv> StatusView<K> {
         mut watcher: Watcher,
         questions: &mut mpsc::Receiver<Question>,
     ) -> Option<ClientError> {
-        let mut look = tokio::time::interval(LOOK_INTERVAL);
+        let mut look = tokio::time::interval(POLL_INTERVAL);
         look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut idle_at = self.asked + IDLE;
         loop {
@@ -158,12 +158,12 @@ impl<K: Kv> StatusView<K> {
 
     fn look(&mut self, view: &View) {
         let now = self.begun.elapsed();
-        let mut paces = std::mem::take(&mut self.paces);
+        let mut estimates = std::mem::take(&mut self.estimates);
         for (id, job, _) in view.active() {
-            let known = paces.remove(id).map(|(forecast, _)| forecast);
+            let known = estimates.remove(id).map(|(forecast, _)| forecast);
             let mut forecast = known.unwrap_or_else(|| Forecast::over(RATE_WINDOW));
-            let pace = forecast.look(now, &job.snapshot());
-            self.paces.insert(id.clone(), (forecast, pace));
+            let estimate = forecast.observe(now, &job.snapshot());
+            self.estimates.insert(id.clone(), (forecast, estimate));
         }
     }
 
@@ -188,10 +188,10 @@ impl<K: Kv> StatusView<K> {
         List {
             node: &self.node,
             now_ms: unix_ms(),
-            jobs: newest.filter_map(|(id, job)| JobRow::of(id, job, self.pace(id))).collect(),
+            jobs: newest.filter_map(|(id, job)| JobRow::of(id, job, self.estimate(id))).collect(),
             jobs_left_out: view.jobs.len().saturating_sub(MAX_JOBS),
             workers: workers(view),
-            slots: slots_together(view.workers.values().map(|worker| &worker.record)),
+            slots: total_slots(view.workers.values().map(|worker| &worker.record)),
         }
     }
 
@@ -199,17 +199,17 @@ impl<K: Kv> StatusView<K> {
         let job = view.jobs.get(id)?.job.as_ref()?;
         if job.record.state.is_final() {
             let get = self.kv.get(id.key(JobKey::Report));
-            let read = tokio::time::timeout(REPORT_PATIENCE, get).await;
+            let read = tokio::time::timeout(REPORT_TIMEOUT, get).await;
             let report = read.ok().and_then(Result::ok).and_then(|(_, found)| found);
             view.jobs.get_mut(id)?.stored_report = report.map(|found| found.value);
         }
-        let detail = JobDetail::of(id, view, self.pace(id));
+        let detail = JobDetail::of(id, view, self.estimate(id));
         view.jobs.get_mut(id)?.stored_report = None;
         Some(One { node: &self.node, now_ms: unix_ms(), job: detail? })
     }
 
-    fn pace(&self, id: &JobId) -> Option<Pace> {
-        self.paces.get(id).map(|(_, pace)| *pace)
+    fn estimate(&self, id: &JobId) -> Option<Estimate> {
+        self.estimates.get(id).map(|(_, estimate)| *estimate)
     }
 }
 

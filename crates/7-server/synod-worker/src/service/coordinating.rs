@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_client::Kv;
 use synod_jobs::PlannedJob;
 use synod_jobs::builtin::is_planned_with_its_files;
-use synod_jobs::cluster::capacity::slots_together;
+use synod_jobs::cluster::capacity::total_slots;
 use synod_jobs::cluster::{
     Change, Coordinator, JobId, JobState, Planner, Program, Step, View, Work,
 };
@@ -46,13 +46,13 @@ impl<K: Kv> JobService<K> {
                     self.coordination.working.remove(&id);
                     self.after_work(&id, result).await;
                 } else if working.takes_a_while(now) {
-                    self.show_that_it_is_noticed(&id).await;
+                    self.acknowledge_job(&id).await;
                 }
                 continue;
             }
             let unix_ms = self.facts.failpoints.unix_ms();
             let Some(coordinator) = self.coordinator() else { return };
-            coordinator.coordinator.tell_time(unix_ms);
+            coordinator.coordinator.set_wall_clock(unix_ms);
             match coordinator.next(now, &id) {
                 None => {}
                 Some(Step::Change(change)) => {
@@ -73,7 +73,7 @@ impl<K: Kv> JobService<K> {
             }
         }
         if is_wanted_elsewhere && self.coordination.working.is_empty() {
-            self.step_aside().await;
+            self.step_down().await;
             return;
         }
         let prune = self.coordinator().and_then(|coordinator| coordinator.prune());
@@ -83,11 +83,11 @@ impl<K: Kv> JobService<K> {
     }
 
     /// A job whose output is still being looked for would be taken back as one that nobody has seen.
-    async fn show_that_it_is_noticed(&mut self, id: &JobId) {
+    async fn acknowledge_job(&mut self, id: &JobId) {
         let job = self.records.view.jobs.get(id).and_then(|job| job.job.clone());
         let Some(job) = job.filter(|job| job.record.state == JobState::Submitted) else { return };
         let Some(coordinator) = self.coordinator() else { return };
-        let change = coordinator.coordinator.noticed(id, &job);
+        let change = coordinator.coordinator.acknowledge(id, &job);
         self.change(change).await;
     }
 
@@ -104,7 +104,7 @@ impl<K: Kv> JobService<K> {
             work,
             id: id.clone(),
             number: self.coordination.works_begun,
-            slots: slots_together(self.records.view.workers.values().map(|worker| &worker.record)),
+            slots: total_slots(self.records.view.workers.values().map(|worker| &worker.record)),
             jobs: self.options.known.clone(),
             stores: self.stores(job.job.as_ref().map_or(&[], |job| &job.record.spec.inputs)),
             file_cache,
@@ -125,7 +125,7 @@ impl<K: Kv> JobService<K> {
     pub(super) async fn on_work(&mut self, id: &JobId, number: u64, result: WorkResult) {
         let known = self.coordination.working.get(id).filter(|working| working.number == number);
         let Some(stop) = known.map(Working::stopped) else {
-            self.note_made(id, &result);
+            self.remember_output(id, &result);
             return;
         };
         let work = self.coordination.working.remove(id).map(|working| working.work);
@@ -163,7 +163,7 @@ impl<K: Kv> JobService<K> {
 
     /// Writes what comes of work that has ended.
     pub(super) async fn after_work(&mut self, id: &JobId, result: WorkResult) {
-        self.note_made(id, &result);
+        self.remember_output(id, &result);
         let changes = self.changes_after(id, result);
         let is_moot = changes.is_empty();
         for change in changes {
@@ -173,7 +173,7 @@ impl<K: Kv> JobService<K> {
                 Applied::No | Applied::Unknown => return,
                 Applied::TooLarge => {
                     if let Some(AttemptSlot { coordinator, .. }) = self.coordinator() {
-                        coordinator.told_too_large();
+                        coordinator.on_change_too_large();
                     }
                     return;
                 }
@@ -185,7 +185,7 @@ impl<K: Kv> JobService<K> {
     }
 
     /// Remembers an output until the records know of it.
-    fn note_made(&mut self, id: &JobId, result: &WorkResult) {
+    fn remember_output(&mut self, id: &JobId, result: &WorkResult) {
         let WorkResult::Planned(Ok(planned)) = result else { return };
         self.coordination.made.insert(id.clone(), planned.spec.clone());
     }
@@ -216,7 +216,7 @@ impl<K: Kv> JobService<K> {
         let Some(AttemptSlot { coordinator, view }) = self.coordinator() else { return Vec::new() };
         let Some(job_view) = view.jobs.get(id) else { return Vec::new() };
         let Some(job) = &job_view.job else { return Vec::new() };
-        coordinator.tell_time(unix_ms);
+        coordinator.set_wall_clock(unix_ms);
         if !result.fits(&job.record.state) {
             // It comes too late: the job has been moved on without it.
             return Vec::new();
@@ -226,19 +226,19 @@ impl<K: Kv> JobService<K> {
             WorkResult::Planned(Ok(planned)) => {
                 let PlannedJob { plan, runs_commands, attempts } = planned.job;
                 let program = Program { build: &build, runs_commands, attempts };
-                match coordinator.planned(id, job, &plan, program) {
+                match coordinator.store_plan(id, job, &plan, program) {
                     Ok(changes) => return changes,
-                    Err(why) => coordinator.not_planned(id, job, why),
+                    Err(error) => coordinator.planning_failed(id, job, error.to_string()),
                 }
             }
-            WorkResult::Planned(Err(why)) => coordinator.not_planned(id, job, why),
+            WorkResult::Planned(Err(why)) => coordinator.planning_failed(id, job, why),
             WorkResult::Committed(Ok(manifest)) => coordinator.committed(id, view, job, *manifest),
             WorkResult::Committed(Err(why)) if failed < COMMIT_TRIES => {
                 tracing::warn!("jobs: publishing the output of job {id} failed: {why}");
                 self.coordination.failed_commits.insert(id.clone(), failed);
                 return Vec::new();
             }
-            WorkResult::Committed(Err(why)) => coordinator.not_committed(id, job, why),
+            WorkResult::Committed(Err(why)) => coordinator.commit_failed(id, job, why),
             WorkResult::CommitCancelled => coordinator.commit_cancelled(id, job),
             WorkResult::Cleaned(Ok(Some(manifest))) => {
                 tracing::warn!(
@@ -253,8 +253,8 @@ impl<K: Kv> JobService<K> {
                 let why = "the file system is not responding on the coordinator's node".to_owned();
                 match work {
                     Work::Check => coordinator.checked(id, job, Some(why)),
-                    Work::Plan => coordinator.not_planned(id, job, why),
-                    Work::Commit => coordinator.commit_unanswered(id, view, job),
+                    Work::Plan => coordinator.planning_failed(id, job, why),
+                    Work::Commit => coordinator.commit_hung(id, view, job),
                     Work::Clean => coordinator.cleaned(id, view, job, Some(why)),
                 }
             }

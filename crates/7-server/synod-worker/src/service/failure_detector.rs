@@ -40,9 +40,8 @@ pub(super) struct FailureDetector {
 }
 
 impl FailureDetector {
-    /// Minds the neighbours that a worker has now. Who was one before is minded on: what is known of it
-    /// stays.
-    pub(super) fn mind<K: Kv>(
+    /// Monitors the worker's current neighbours, keeping the state of those already monitored.
+    pub(super) fn monitor<K: Kv>(
         &mut self,
         id: &WorkerId,
         view: &View,
@@ -75,7 +74,7 @@ impl FailureDetector {
 fn neighbours_of(id: &WorkerId, view: &View) -> impl Iterator<Item = Neighbour> {
     let behind = view.workers.iter().filter(move |(other, _)| *other > id);
     let before = view.workers.iter().take_while(move |(other, _)| *other < id);
-    behind.chain(before).take(MINDED).map(|(id, worker)| Neighbour {
+    behind.chain(before).take(MONITORED_NEIGHBOURS).map(|(id, worker)| Neighbour {
         id: id.clone(),
         created: worker.created,
         // Nothing is said on these connections: they need no TLS.
@@ -91,7 +90,7 @@ async fn until_its_process_ends(neighbour: &Neighbour, failpoints: &Failpoints) 
         match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(&neighbour.address)).await {
             Ok(Ok(stream)) => {
                 (has_answered, refused) = (true, 0);
-                failpoints.minds(&neighbour.node);
+                failpoints.monitors(&neighbour.node);
                 until_it_closes(stream).await;
             }
             Ok(Err(error)) if has_answered && error.kind() == ErrorKind::ConnectionRefused => {
@@ -148,10 +147,10 @@ async fn try_end_lease<K: Kv>(kv: &K, neighbour: &Neighbour) -> Result<bool, Cli
 }
 
 /// How many neighbours each worker has.
-const MINDED: usize = 2;
+const MONITORED_NEIGHBOURS: usize = 2;
 /// One refusal may be a port that is just opened anew.
 const REFUSALS: u32 = 2;
-/// Between connections.
+/// The delay before reconnecting to a neighbour.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Before a port that cannot be reached is tried again.
 const UNREACHABLE_PAUSE: Duration = Duration::from_secs(1);

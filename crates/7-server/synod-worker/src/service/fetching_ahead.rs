@@ -17,12 +17,12 @@ use crate::ahead::Piece;
 use crate::folders::folder_of;
 
 /// It looks for more no more often: of ten thousand maps each look sees all that are done.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<K: Kv> JobService<K> {
     /// Fetches what there is for the reduces of this worker, of all jobs.
     pub(super) fn look_ahead(&mut self) {
-        if self.tasks.looked_ahead.is_some_and(|looked| looked.elapsed() < LOOK_INTERVAL) {
+        if self.tasks.looked_ahead.is_some_and(|looked| looked.elapsed() < POLL_INTERVAL) {
             return;
         }
         self.tasks.looked_ahead = Some(Instant::now());
@@ -73,7 +73,7 @@ impl<K: Kv> JobService<K> {
             }
             let done =
                 |map: &TaskId| Some((*map, job.tasks.get(map)?.record.done.as_ref()?.attempt));
-            for (map, attempt) in self.tasks.ahead.unasked(id, maps.iter().filter_map(done)) {
+            for (map, attempt) in self.tasks.ahead.unrequested(id, maps.iter().filter_map(done)) {
                 let done = job.tasks.get(&map)?.record.done.as_ref()?;
                 let Some((offset, bytes)) = place_in(&done.output, &partitions) else { continue };
                 let (address, partitions) = (address.clone(), partitions.clone());

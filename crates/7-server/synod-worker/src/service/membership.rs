@@ -7,8 +7,8 @@ use synod_client::election::{self, Leadership};
 use synod_client::{ClientError, Kv, Session};
 use synod_jobs::cluster::names::ELECTION;
 use synod_jobs::cluster::records::encode;
-use synod_jobs::cluster::worker::Identity;
-use synod_jobs::cluster::{Change, Coordinator, Elected, JobState, WorkerId, WorkerRecord};
+use synod_jobs::cluster::worker::WorkerIdentity;
+use synod_jobs::cluster::{Change, Coordinator, JobState, LeaderKey, WorkerId, WorkerRecord};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -22,7 +22,7 @@ pub(super) struct Member<K: Kv> {
     pub(super) session: Session<K>,
     /// When it was registered.
     since: Revision,
-    pub(super) identity: Identity,
+    pub(super) identity: WorkerIdentity,
     /// What it has registered.
     pub(super) record: WorkerRecord,
     /// Ends with this value.
@@ -59,7 +59,7 @@ impl<K: Kv> JobService<K> {
             self.stop_work();
         } else if !idle {
             member.idle_since = None;
-            member.minders.mind(&self.id, &self.records.view, &self.kv, &self.facts.failpoints);
+            member.minders.monitor(&self.id, &self.records.view, &self.kv, &self.facts.failpoints);
             if draining && !member.record.draining {
                 self.announce_drain().await;
             }
@@ -100,7 +100,7 @@ impl<K: Kv> JobService<K> {
             session,
             since: header.revision,
             record,
-            identity: Identity { id: self.id.clone(), lease, node: self.facts.name.clone() },
+            identity: WorkerIdentity { id: self.id.clone(), lease, node: self.facts.name.clone() },
             _candidacy: candidacy,
             minders: FailureDetector::default(),
             elected,
@@ -139,7 +139,7 @@ impl<K: Kv> JobService<K> {
         let Some(member) = &mut self.member else { return };
         let leadership = member.elected.borrow_and_update().clone();
         member.coordinator = leadership.map(|Leadership { key, revision, .. }| {
-            Coordinator::new(Elected { key, epoch: revision }, self.options.limits)
+            Coordinator::new(LeaderKey { key, epoch: revision }, self.options.limits)
         });
         let is_out = member.coordinator.is_none();
         self.coordination.failed_commits.clear();
@@ -153,8 +153,8 @@ impl<K: Kv> JobService<K> {
     /// Gives up the coordination to the next candidate, and stands for election again behind all others: a
     /// job waits for a coordinator with another program. Not at once again: programs that wait for each other
     /// would do nothing else.
-    pub(super) async fn step_aside(&mut self) {
-        if self.coordination.stood_aside.is_some_and(|at| at.elapsed() < ASIDE_PAUSE) {
+    pub(super) async fn step_down(&mut self) {
+        if self.coordination.stood_aside.is_some_and(|at| at.elapsed() < STEP_DOWN_PAUSE) {
             return;
         }
         let Some(member) = &mut self.member else { return };
@@ -170,7 +170,7 @@ impl<K: Kv> JobService<K> {
 }
 
 /// Between two times that a coordinator steps aside.
-const ASIDE_PAUSE: Duration = Duration::from_secs(1);
+const STEP_DOWN_PAUSE: Duration = Duration::from_secs(1);
 
 fn registration(id: &WorkerId, record: &WorkerRecord, lease: LeaseId) -> Change {
     let value = encode(record).expect("a worker's record is text and numbers");

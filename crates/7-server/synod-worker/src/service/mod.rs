@@ -26,7 +26,7 @@ use synod_base::Revision;
 use synod_client::tls::Tls;
 use synod_client::{ClientError, Consistency, Kv, WatchBatch, Watcher};
 use synod_jobs::cluster::names::PREFIX;
-use synod_jobs::cluster::{Change, Chooser, JobId, TaskId, View, WorkerId};
+use synod_jobs::cluster::{Change, JobId, TaskId, TaskSelector, View, WorkerId};
 use synod_jobs::{JobSpec, Stores};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -51,7 +51,6 @@ use working::Running;
 /// What the service knows of its node.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeFacts {
-    /// Its name.
     pub name: String,
     /// `host:port` where other workers fetch, or `https://host:port`.
     pub address: String,
@@ -107,7 +106,7 @@ struct Tasks {
     slots: u32,
     /// Memory that its tasks may take together; `None`: what their jobs ask for.
     memory_bytes: Option<u64>,
-    chooser: Chooser,
+    selector: TaskSelector,
     /// Attempts whose threads have not ended.
     running: BTreeMap<(JobId, TaskId), Running>,
     /// Attempts that have ended and are not in the records yet.
@@ -159,7 +158,7 @@ impl<K: Kv> JobService<K> {
         let tasks = Tasks {
             slots,
             memory_bytes: memory_bytes.map(|bytes| bytes.max(least_for(slots))),
-            chooser: Chooser::default(),
+            selector: TaskSelector::default(),
             running: BTreeMap::new(),
             ended: VecDeque::new(),
             plans: BTreeMap::new(),
@@ -220,8 +219,8 @@ impl<K: Kv> JobService<K> {
 
     /// `told` hears when the records were read for the first time.
     #[must_use]
-    pub(crate) fn telling_when_it_follows(mut self, told: oneshot::Sender<()>) -> Self {
-        self.records.following = Some(told);
+    pub(crate) fn notifying_when_following(mut self, sender: oneshot::Sender<()>) -> Self {
+        self.records.following = Some(sender);
         self
     }
 
@@ -266,9 +265,9 @@ impl<K: Kv> JobService<K> {
                 Ok((view, watcher)) => {
                     self.records.view = view;
                     self.records.unreadable_since = None;
-                    if let Some(told) = self.records.following.take() {
+                    if let Some(sender) = self.records.following.take() {
                         // Who waited for it may have gone.
-                        let _told: Result<(), ()> = told.send(());
+                        let _sent: Result<(), ()> = sender.send(());
                     }
                     match self.act_on_changes(watcher).await {
                         Some(error) => {
@@ -297,9 +296,9 @@ impl<K: Kv> JobService<K> {
     /// A person hears of it when it has gone on for a while, once.
     fn cannot_follow(&mut self, error: &ClientError) {
         tracing::debug!("jobs: cannot read the job records: {error}");
-        let (since, told) =
+        let (since, warned) =
             self.records.unreadable_since.get_or_insert_with(|| (Instant::now(), false));
-        if since.elapsed() >= UNREADABLE_PATIENCE && !std::mem::replace(told, true) {
+        if since.elapsed() >= UNREADABLE_WARNING_DELAY && !std::mem::replace(warned, true) {
             tracing::warn!("jobs: cannot read the job records, retrying: {error}");
         }
     }
@@ -335,17 +334,17 @@ impl<K: Kv> JobService<K> {
                     std::future::pending::<()>().await;
                 }
             };
-            let told_to_leave = async {
+            let drain_requested = async {
                 if draining || drain.wait_for(|drain| *drain).await.is_err() {
                     std::future::pending::<()>().await;
                 }
             };
             tokio::select! {
                 batch = watcher.next() => match batch {
-                    Ok(batch) => self.take_in(&batch),
+                    Ok(batch) => self.apply_batch(&batch),
                     Err(error) => return Some(error),
                 },
-                () = told_to_leave => {}
+                () = drain_requested => {}
                 result = self.tasks.results.recv() => {
                     if let Some(result) = result {
                         self.on_result(result).await;
@@ -357,7 +356,7 @@ impl<K: Kv> JobService<K> {
             // What is here already is decided upon together.
             while let Some(batch) = watcher.next().now_or_never() {
                 match batch {
-                    Ok(batch) => self.take_in(&batch),
+                    Ok(batch) => self.apply_batch(&batch),
                     Err(error) => return Some(error),
                 }
             }
@@ -367,7 +366,7 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    fn take_in(&mut self, batch: &WatchBatch) {
+    fn apply_batch(&mut self, batch: &WatchBatch) {
         for event in &batch.events {
             self.records.view.apply(&event.event);
         }
@@ -380,13 +379,14 @@ impl<K: Kv> JobService<K> {
         let (revision, at) = self.records.last_change;
         // A change that found nothing to delete shows up nowhere, so the wait has a limit. What is decided
         // behind it must not take a claim that is not here yet for one that is gone.
-        let behind = self.records.view.revision() < revision && at.elapsed() < VIEW_PATIENCE;
+        let behind =
+            self.records.view.revision() < revision && at.elapsed() < VIEW_CATCH_UP_TIMEOUT;
         if self.member.is_none() || behind {
             return;
         }
         self.coordinate().await;
         self.report_ended().await;
-        self.mind_running().await;
+        self.supervise_running().await;
         self.look_ahead();
         self.claim().await;
     }
@@ -452,11 +452,11 @@ const TICK: Duration = Duration::from_millis(250);
 /// Between attempts to follow the records.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(200);
 /// Records that cannot be read for so long are worth a warning.
-const UNREADABLE_PATIENCE: Duration = Duration::from_secs(5);
+const UNREADABLE_WARNING_DELAY: Duration = Duration::from_secs(5);
 /// Leaving in order may take this long when the server stops.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the view may be behind a change of this node's own.
-const VIEW_PATIENCE: Duration = Duration::from_secs(1);
+const VIEW_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Results that threads may leave before they wait.
 const WAITING_RESULTS: usize = 64;
 /// Commits that may fail before the job does.

@@ -13,7 +13,7 @@ use synod_jobs::cluster::Work;
 use synod_jobs::commit::Manifest;
 
 /// Well below the time after which nobody is thought to look after a job.
-const WHILE: Duration = Duration::from_secs(2);
+const SLOW_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// Why work was told to end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -68,7 +68,7 @@ impl Working {
 
     /// Whether it takes so long that whoever waits should hear that it has begun.
     pub(super) fn takes_a_while(&self, now: Duration) -> bool {
-        now.saturating_sub(self.began) >= WHILE
+        now.saturating_sub(self.began) >= SLOW_THRESHOLD
     }
 
     pub(super) fn stopped(&self) -> Option<Stop> {
@@ -77,7 +77,7 @@ impl Working {
 
     /// Looks whether it moves; `limit` is how long it may stand still, `cancel` whether the job is to end.
     pub(super) fn look(&mut self, now: Duration, limit: Duration, cancel: bool) -> Decision {
-        let moves = self.progress.moves();
+        let moves = self.progress.activity();
         if moves != self.seen.0 {
             self.seen = (moves, now);
         }
@@ -117,7 +117,7 @@ mod tests {
     fn work_that_moves_may_take_as_long_as_it_likes() {
         let mut working = Working::new(Work::Commit, 0, at(5));
         for hour in 1..100 {
-            working.progress.note_move();
+            working.progress.report_progress();
             for look in [0, 1, 599] {
                 assert_eq!(working.look(at(hour * 600 + look), LIMIT, false), Decision::Wait);
             }
@@ -136,7 +136,7 @@ mod tests {
         working.progress.check_cancelled().unwrap_err();
         assert_eq!(working.look(at(1_204), LIMIT, false), Decision::Wait);
         // On its way to the end it moves once more.
-        working.progress.note_move();
+        working.progress.report_progress();
         assert_eq!(working.look(at(1_300), LIMIT, false), Decision::Wait);
         assert_eq!(working.look(at(1_899), LIMIT, false), Decision::Wait);
         assert_eq!(working.look(at(1_900), LIMIT, false), Decision::Leave);

@@ -18,9 +18,9 @@ use crate::tests::shuffle::{Gate, spec};
 
 /// What is logged.
 #[derive(Clone, Default)]
-struct Said(Arc<Mutex<Vec<u8>>>);
+struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Said {
+impl Write for CapturedLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().unwrap().write(bytes)
     }
@@ -30,10 +30,10 @@ impl Write for Said {
     }
 }
 
-impl MakeWriter<'_> for Said {
-    type Writer = Said;
+impl MakeWriter<'_> for CapturedLog {
+    type Writer = CapturedLog;
 
-    fn make_writer(&self) -> Said {
+    fn make_writer(&self) -> CapturedLog {
         self.clone()
     }
 }
@@ -76,7 +76,7 @@ impl ByHand {
     /// Decides on the records as they were when they were read, long after its last change.
     async fn act_on_an_old_view(&mut self) {
         let (_, at) = &mut self.service.records.last_change;
-        *at = at.checked_sub(VIEW_PATIENCE).unwrap();
+        *at = at.checked_sub(VIEW_CATCH_UP_TIMEOUT).unwrap();
         self.service.act().await;
     }
 
@@ -162,12 +162,12 @@ async fn a_person_hears_once_for_each_job_that_it_has_less_memory_than_it_asks_f
     let id = it.bench.submit(&spec).await;
     // As before its first task, of what is fetched ahead.
     it.service.tasks.folders.insert(id.clone(), spec);
-    let said = Said::default();
+    let logged = CapturedLog::default();
     let listening = tracing::subscriber::set_default(
-        tracing_subscriber::fmt().with_writer(said.clone()).finish(),
+        tracing_subscriber::fmt().with_writer(logged.clone()).finish(),
     );
     it.serve_until("the end", |service| is_over(service, &id)).await;
     drop(listening);
-    let said = String::from_utf8(said.0.lock().unwrap().clone()).unwrap();
-    assert_eq!(said.matches("it runs with the lower limit").count(), 1, "{said}");
+    let logged = String::from_utf8(logged.0.lock().unwrap().clone()).unwrap();
+    assert_eq!(logged.matches("it runs with the lower limit").count(), 1, "{logged}");
 }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use synod_client::Kv;
 use synod_jobs::cluster::attempt::{AttemptError, WorkMeter, failure_of};
-use synod_jobs::cluster::claim::{Asking, Claim};
+use synod_jobs::cluster::claim::{Claim, ClaimRequest};
 use synod_jobs::cluster::records::Span;
 use synod_jobs::cluster::shuffle::MapLocation;
-use synod_jobs::cluster::worker::{self, Held, Made, Pace};
+use synod_jobs::cluster::worker::{self, AttemptOutput, AttemptProgress, ClaimedTask};
 use synod_jobs::cluster::{Change, JobId, TaskId, TaskKind, WorkerId, WorkerRecord};
 use synod_jobs::{JobError, JobSpec, Progress};
 use tokio::runtime::Handle;
@@ -24,24 +24,24 @@ use crate::threads::{AttemptTask, EndedAttempt, Place, StoredPlan, map_locations
 
 /// An attempt whose thread has not ended.
 pub(super) struct Running {
-    held: Held,
+    held: ClaimedTask,
     pub(super) progress: Arc<Progress>,
     work: Arc<WorkMeter>,
-    told: (u64, Instant),
+    reported: (u64, Instant),
 }
 
 impl Running {
     /// How far the attempt is; `activity` changes when it moves.
-    fn pace(&self) -> Pace {
+    fn pace(&self) -> AttemptProgress {
         let now = self.progress.snapshot();
         let sum = now.bytes_read + now.bytes_spilled + now.bytes_written;
         let (work_done, work_total) = match self.held.task.kind {
             TaskKind::Map => (now.bytes_read, self.work.total()),
             TaskKind::Reduce => (self.work.done(), self.work.total()),
         };
-        let activity = sum + self.work.moves() + self.progress.moves();
+        let activity = sum + self.work.activity() + self.progress.activity();
         let status = self.progress.status().map(|status| status.to_string()).unwrap_or_default();
-        Pace { activity, bytes_read: now.bytes_read, work_done, work_total, status }
+        AttemptProgress { activity, bytes_read: now.bytes_read, work_done, work_total, status }
     }
 }
 
@@ -56,7 +56,7 @@ impl<K: Kv> JobService<K> {
                 self.tasks.ended.push_back(ended);
                 continue;
             }
-            if !worker::still_held(self.records.view.jobs.get(&held.job), held) {
+            if !worker::holds_claim(self.records.view.jobs.get(&held.job), held) {
                 if !self.has_won(held) {
                     self.discard(held);
                 }
@@ -71,7 +71,7 @@ impl<K: Kv> JobService<K> {
                 Applied::Yes(_) => {}
                 // The view will say what happened.
                 Applied::No | Applied::Unknown => self.tasks.ended.push_back(ended),
-                Applied::TooLarge => self.tasks.ended.push_back(ended.untellable()),
+                Applied::TooLarge => self.tasks.ended.push_back(ended.unreportable()),
             }
         }
     }
@@ -84,7 +84,7 @@ impl<K: Kv> JobService<K> {
         Some(match result {
             Ok(output) => {
                 let (output, ended_ms, work) = (output.clone(), *ended_ms, *work);
-                worker::done(held, me, now, Made { output, ended_ms, work })
+                worker::done(held, me, now, AttemptOutput { output, ended_ms, work })
             }
             Err(AttemptError::Failed(JobError::Cancelled)) => worker::given_back(held, now),
             Err(AttemptError::AheadUnreadable(map)) => {
@@ -95,7 +95,7 @@ impl<K: Kv> JobService<K> {
                 worker::given_back(held, now)
             }
             Err(AttemptError::Failed(error)) => {
-                let Held { job, task, .. } = held;
+                let ClaimedTask { job, task, .. } = held;
                 tracing::warn!("jobs: task {task} of job {job} failed: {error}");
                 let skips_allowed = spec.is_some_and(|spec| spec.skip_bad_records > 0);
                 let span = Span { started_ms: held.started_ms, ended_ms: *ended_ms };
@@ -111,14 +111,14 @@ impl<K: Kv> JobService<K> {
     }
 
     /// Whether the records say that this attempt is the task's winner.
-    fn has_won(&self, held: &Held) -> bool {
+    fn has_won(&self, held: &ClaimedTask) -> bool {
         let task = self.records.view.jobs.get(&held.job).and_then(|job| job.tasks.get(&held.task));
         task.and_then(|task| task.record.winner())
             .is_some_and(|done| done.worker == self.id && done.attempt == held.attempt())
     }
 
     /// Removes what an attempt has made: nobody wants it. No other attempt writes under its number.
-    fn discard(&self, held: &Held) {
+    fn discard(&self, held: &ClaimedTask) {
         let Some(spec) = self.tasks.folders.get(&held.job) else { return };
         let folder = folder_of(&self.facts.folder, &held.job);
         let output = spec.working_folder(&held.job);
@@ -126,7 +126,7 @@ impl<K: Kv> JobService<K> {
     }
 
     /// Stops attempts that lost their claim, and tells of those that move.
-    pub(super) async fn mind_running(&mut self) {
+    pub(super) async fn supervise_running(&mut self) {
         let Some(identity) = self.member.as_ref().map(|member| member.identity.clone()) else {
             return;
         };
@@ -141,15 +141,15 @@ impl<K: Kv> JobService<K> {
         for running in self.tasks.running.values_mut() {
             let job = self.records.view.jobs.get(&running.held.job);
             // A claim that the view has not come to is not gone.
-            let is_gone = seen >= running.held.revision && !worker::still_held(job, &running.held);
+            let is_gone = seen >= running.held.revision && !worker::holds_claim(job, &running.held);
             if is_gone || job.is_some_and(|job| job.cancel) {
                 running.progress.cancel();
                 continue;
             }
             let pace = running.pace();
-            let (told, at) = running.told;
-            if pace.activity != told && at.elapsed() >= self.options.tell_interval {
-                running.told = (pace.activity, Instant::now());
+            let (reported, at) = running.reported;
+            if pace.activity != reported && at.elapsed() >= self.options.tell_interval {
+                running.reported = (pace.activity, Instant::now());
                 changes.push(worker::refreshed(&running.held, &identity, pace));
             }
         }
@@ -193,8 +193,8 @@ impl<K: Kv> JobService<K> {
             let (me, mine) = (&member.identity, &member.record);
             let (now, unix_ms) = (self.started.elapsed(), self.facts.failpoints.unix_ms());
             let running = self.tasks.running.len() as u32;
-            let ask = Asking { me, mine, busy: &busy, running, now, unix_ms };
-            let Some(claim) = self.tasks.chooser.next(&self.records.view, ask) else { return };
+            let ask = ClaimRequest { me, mine, busy: &busy, running, now, unix_ms };
+            let Some(claim) = self.tasks.selector.next(&self.records.view, ask) else { return };
             // Lost or not, it is not tried again before the view is newer.
             busy.insert((claim.job.clone(), claim.task));
             let Some(maps) = self.maps_for(&claim) else {
@@ -206,7 +206,7 @@ impl<K: Kv> JobService<K> {
             };
             let Applied::Yes(revision) = self.change(claim.change).await else { continue };
             let Claim { job, task, slot, record, started_ms, .. } = claim;
-            let held = Held { job, task, slot, record, revision, started_ms };
+            let held = ClaimedTask { job, task, slot, record, revision, started_ms };
             if let Err(error) = self.start(held, maps) {
                 tracing::warn!("jobs: cannot start a thread: {error}");
                 return;
@@ -251,7 +251,7 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    fn start(&mut self, held: Held, maps: Vec<MapLocation>) -> std::io::Result<()> {
+    fn start(&mut self, held: ClaimedTask, maps: Vec<MapLocation>) -> std::io::Result<()> {
         if held.task.kind == TaskKind::Reduce {
             // What is on its way it need not fetch itself.
             self.fetch_ahead(&held.job);
@@ -261,11 +261,11 @@ impl<K: Kv> JobService<K> {
         let is_first = !self.tasks.plans.contains_key(&held.job);
         let plan = self.tasks.plans.entry(held.job.clone());
         let plan = plan.or_insert_with(|| Arc::new(StoredPlan::new(view))).clone();
-        let (spec, said) = within(&job.record.spec, self.tasks.memory_bytes);
-        if let Some(said) = &said
+        let (spec, memory_warning) = within(&job.record.spec, self.tasks.memory_bytes);
+        if let Some(memory_warning) = &memory_warning
             && is_first
         {
-            tracing::warn!("jobs: job {}: {said}", held.job);
+            tracing::warn!("jobs: job {}: {memory_warning}", held.job);
         }
         let file_cache = self.file_cache(&held.job, &spec);
         let (progress, work) = (Arc::new(Progress::new()), Arc::new(WorkMeter::default()));
@@ -273,7 +273,7 @@ impl<K: Kv> JobService<K> {
         let task = AttemptTask {
             held: held.clone(),
             spec,
-            said,
+            memory_warning,
             plan,
             maps,
             folder: folder_of(&self.facts.folder, &held.job),
@@ -288,7 +288,7 @@ impl<K: Kv> JobService<K> {
         };
         task.start(&self.tasks.pool, self.tasks.sender.clone())?;
         let key = (held.job.clone(), held.task);
-        let running = Running { held, progress, work, told: (0, Instant::now()) };
+        let running = Running { held, progress, work, reported: (0, Instant::now()) };
         self.tasks.running.insert(key, running);
         Ok(())
     }

@@ -8,7 +8,6 @@ use tokio::runtime::{Builder, Handle};
 
 static RUNNING: Mutex<Option<Handle>> = Mutex::new(None);
 
-/// The runtime.
 pub(super) fn runtime() -> io::Result<Handle> {
     let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(handle) = &*running {

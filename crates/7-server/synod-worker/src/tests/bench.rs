@@ -26,7 +26,7 @@ use crate::worker::port_of_worker;
 use crate::{JobService, JobsOptions, NodeFacts, SubmitError, follow_job, submit_job};
 
 /// Nothing that a test waits for takes this long on the slowest machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a worker is like.
 #[derive(Clone)]
@@ -216,7 +216,7 @@ impl Bench {
             if found.kvs.len() >= count {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "{} of {count} candidates", found.kvs.len());
+            assert!(began.elapsed() < TIMEOUT, "{} of {count} candidates", found.kvs.len());
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
@@ -229,7 +229,7 @@ impl Bench {
     /// Waits until a worker's service has ended.
     pub async fn wait_gone(&mut self, number: usize) {
         let service = self.workers[number].service.take().expect("it runs");
-        tokio::time::timeout(PATIENCE, service).await.expect("it ends").unwrap();
+        tokio::time::timeout(TIMEOUT, service).await.expect("it ends").unwrap();
     }
 
     pub async fn view(&self) -> View {
@@ -256,7 +256,7 @@ impl Bench {
                 }
             }
         };
-        let found = tokio::time::timeout(PATIENCE, watching).await;
+        let found = tokio::time::timeout(TIMEOUT, watching).await;
         found.unwrap_or_else(|_| panic!("waited in vain for {what}"))
     }
 
@@ -279,7 +279,7 @@ impl Bench {
         let mut end = std::pin::pin!(follow_job(&self.kv, id.clone(), &progress));
         let mut before = String::new();
         for _ in 0..10 {
-            if let Ok(end) = tokio::time::timeout(PATIENCE, &mut end).await {
+            if let Ok(end) = tokio::time::timeout(TIMEOUT, &mut end).await {
                 return end;
             }
             let now = format!("{:?}", self.view().await.jobs.get(id));
@@ -299,7 +299,7 @@ impl Bench {
         for worker in self.workers.iter().filter(|worker| worker.is_alive()) {
             let began = std::time::Instant::now();
             while runs_in(&worker.folder) > 0 {
-                assert!(began.elapsed() < PATIENCE, "{} keeps files", worker.name);
+                assert!(began.elapsed() < TIMEOUT, "{} keeps files", worker.name);
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         }

@@ -15,7 +15,7 @@ use crate::failpoints::{Failpoint, Failpoints};
 use crate::{Cancelling, cancel_job};
 
 /// Nothing takes this long.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long work may stand still here: longer than any machine does. It passes when a test says so.
 pub const STALL: Duration = Duration::from_secs(60);
 
@@ -32,11 +32,11 @@ impl Passing {
     /// Stands still until it is told to end.
     pub fn still(&self, progress: &Progress) -> JobError {
         wait_until("standing still is noticed", || {
-            let told = progress.check_cancelled().is_err();
-            if !told {
+            let cancelled = progress.check_cancelled().is_err();
+            if !cancelled {
                 self.some();
             }
-            told
+            cancelled
         });
         JobError::Cancelled
     }
@@ -140,7 +140,7 @@ impl OutputStore for Scripted {
 pub fn wait_until(what: &str, is_so: impl Fn() -> bool) {
     let began = Instant::now();
     while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain until {what}");
+        assert!(began.elapsed() < TIMEOUT, "waited in vain until {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -192,7 +192,7 @@ async fn a_commit_that_moves_may_take_longer_than_anything_may_stand_still() {
     let passes = passing.clone();
     let store = Scripted::new(move |_, progress| {
         passes.moving(|| {
-            progress.note_move();
+            progress.report_progress();
             progress.check_cancelled()
         })
     });
@@ -208,10 +208,10 @@ async fn a_commit_that_stands_still_is_begun_again_only_when_it_has_ended() {
     let passes = passing.clone();
     let store = Scripted::new(move |number, progress| match number {
         0 => {
-            let told = passes.still(progress);
+            let cancelled = passes.still(progress);
             // On its way out it is still at work.
             std::thread::sleep(Duration::from_millis(500));
-            Err(told)
+            Err(cancelled)
         }
         _ => Ok(()),
     });
@@ -226,9 +226,9 @@ async fn what_is_left_is_removed_only_when_the_last_commit_has_ended() {
     let passing = Passing::default();
     let passes = passing.clone();
     let store = Scripted::new(move |_, progress| {
-        let told = passes.still(progress);
+        let cancelled = passes.still(progress);
         std::thread::sleep(Duration::from_millis(500));
-        Err(told)
+        Err(cancelled)
     });
     let (bench, id) = with_job(&store, &passing).await;
     let state = end_of(&bench, &id).await;
@@ -269,8 +269,8 @@ async fn an_output_that_a_hanging_commit_may_still_write_is_left_alone_and_named
 async fn a_job_can_be_cancelled_while_it_is_published_and_what_is_there_is_removed_then() {
     for too_late in [false, true] {
         let store = Scripted::new(move |_, progress| {
-            let told = wait_cancelled(progress);
-            if too_late { Ok(()) } else { Err(told) }
+            let cancelled = wait_cancelled(progress);
+            if too_late { Ok(()) } else { Err(cancelled) }
         });
         let (bench, id) = with_job(&store, &Passing::default()).await;
         let begun = store.clone();

@@ -333,8 +333,8 @@ async fn a_job_that_asks_for_more_memory_than_a_node_gives_runs_with_less_and_it
         let attempt = u32::from(is_less);
         let log = bench.workers[0].folder.join(format!("{id}/logs/m000000-{attempt}.log"));
         let log = fs::read_to_string(log).unwrap_or_default();
-        let says = "limits jobs to 2 MiB of memory (--job-memory), but the job requests 64";
-        assert_eq!(log.contains(says), is_less, "{log}");
+        let warning = "limits jobs to 2 MiB of memory (--job-memory), but the job requests 64";
+        assert_eq!(log.contains(warning), is_less, "{log}");
     }
 }
 

@@ -17,7 +17,7 @@ use super::streaming::spec_of;
 use crate::failpoints::Failpoint;
 use crate::{retry_job, submit_job};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The keys of files in the store.
 async fn stored(bench: &Bench) -> Vec<String> {
@@ -33,7 +33,7 @@ async fn wait_for_none(bench: &Bench) {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, gone).await.expect("the files are removed");
+    tokio::time::timeout(TIMEOUT, gone).await.expect("the files are removed");
 }
 
 async fn put(bench: &Bench, key: &str, value: &[u8]) {

@@ -153,7 +153,7 @@ async fn whoever_waits_for_a_job_that_no_worker_is_left_for_is_told_so() {
     bench.kill(0, true).await;
     let progress = Progress::new();
     let mut following = Following::new(&bench.kv, id.clone(), &progress);
-    following.patience_without_workers = Duration::from_millis(100);
+    following.no_workers_timeout = Duration::from_millis(100);
     let why = following.follow().await.unwrap_err().to_string();
     assert!(why.contains("no workers are left") && why.contains(&id.to_string()), "{why}");
     // The job is still there, and goes on with the next worker.
@@ -168,12 +168,12 @@ async fn a_job_that_nobody_takes_is_taken_back_by_its_owner_and_not_by_those_who
     let progress = Progress::new();
     let (left, own) =
         (bench.submit(&spec(&bench, "out")).await, bench.submit(&spec(&bench, "own")).await);
-    let mut looking_on = Following::new(&bench.kv, left.clone(), &progress).looking_on();
-    looking_on.patience_until_taken = Duration::from_millis(100);
-    let why = looking_on.follow().await.unwrap_err().to_string();
+    let mut observing = Following::new(&bench.kv, left.clone(), &progress).observing();
+    observing.pickup_timeout = Duration::from_millis(100);
+    let why = observing.follow().await.unwrap_err().to_string();
     assert!(why.contains("no node has accepted job") && why.contains(&left.to_string()), "{why}");
     let mut owner = Following::new(&bench.kv, own.clone(), &progress);
-    owner.patience_until_taken = Duration::from_millis(100);
+    owner.pickup_timeout = Duration::from_millis(100);
     let why = owner.follow().await.unwrap_err().to_string();
     assert!(why.contains("withdrawn without running"), "{why}");
     assert!(!bench.view().await.jobs.contains_key(&own));
@@ -190,8 +190,8 @@ async fn whoever_waits_for_a_job_of_a_cluster_that_is_gone_is_told_so() {
     let progress = Progress::new();
     let kv = Embedded::new(handle);
     let mut following = Following::new(&kv, id.clone(), &progress);
-    following.patience_without_workers = Duration::from_millis(50);
-    following.patience_without_answers = Duration::from_millis(100);
+    following.no_workers_timeout = Duration::from_millis(50);
+    following.no_response_timeout = Duration::from_millis(100);
     let goes = async {
         bench.wait_state(&id, "tasks", |state| *state != JobState::Submitted).await;
         link.set(Traffic::Cut);

@@ -164,10 +164,10 @@ async fn a_worker_told_to_leave_ends_what_it_runs_and_serves_its_outputs_to_the_
     };
     bench.wait("an output of the first worker, and a task that it runs", mine).await;
     bench.drain(0);
-    let told = |view: &synod_jobs::cluster::View| {
+    let has_reported = |view: &synod_jobs::cluster::View| {
         view.workers.values().find(|worker| worker.record.draining).map(drop)
     };
-    bench.wait("the word that it leaves", told).await;
+    bench.wait("the word that it leaves", has_reported).await;
     gate.open();
     bench.finish(&id).await.unwrap();
     bench.wait_gone(0).await;
@@ -240,8 +240,8 @@ async fn a_hung_attempt_is_given_up_and_the_task_done_elsewhere() {
         assert!(parts(&bench.path("out")) == parts(&bench.path("local")));
         let report = bench.view().await.jobs[&id].report().unwrap();
         // On a machine that stands still there may be others.
-        let said = report.failures.iter().map(|row| row.failure.message.as_str());
-        assert!(said.into_iter().any(|said| said.contains("no progress")), "{kind:?}");
+        let messages = report.failures.iter().map(|row| row.failure.message.as_str());
+        assert!(messages.into_iter().any(|message| message.contains("no progress")), "{kind:?}");
         gate.open();
         bench.wait_clean().await;
     }

@@ -20,7 +20,7 @@ use super::streaming::spec_of;
 use crate::failpoints::Failpoint;
 
 /// Nothing takes this long on the slowest machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const MAPS: usize = 6;
 
 /// Each map counts itself and leaves a side file; one reduce.
@@ -62,7 +62,7 @@ fn kind(number: u32, begun: &Begun, ended: &Arc<AtomicBool>, [reduced, again]: [
             let mut now = workers.lock().unwrap();
             now.insert(number);
             changed.notify_all();
-            drop(changed.wait_timeout_while(now, PATIENCE, |now| now.len() < 2).unwrap());
+            drop(changed.wait_timeout_while(now, TIMEOUT, |now| now.len() < 2).unwrap());
         }
         Failpoint::AttemptEnded(held) if held.task.kind == TaskKind::Reduce => {
             ended.store(true, SeqCst);

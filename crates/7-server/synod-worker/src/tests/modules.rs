@@ -227,8 +227,8 @@ async fn inputs_that_cannot_be_read_fail_on_several_nodes_with_the_error_that_th
         spec.max_record_bytes = Some(100_000);
         let here = run_here(&spec).await.unwrap_err().to_string();
         let there = bench.run(&prepared(&spec)).await.unwrap_err().to_string();
-        for said in [here, there] {
-            assert!(said.contains(name) && said.contains(reason), "{reason}: {said}");
+        for message in [here, there] {
+            assert!(message.contains(name) && message.contains(reason), "{reason}: {message}");
         }
         assert!(!spec.output.exists(), "{name}");
     }
@@ -263,8 +263,8 @@ async fn an_input_that_changes_while_modules_read_it_fails_the_job_by_name() {
         bench.add(Kind { slots: 1, ..acting(act) }).await;
         let mut spec = job(&bench, ECHO, std::slice::from_ref(&path), "out");
         spec.split_bytes = Some(20_000);
-        let said = bench.run(&prepared(&spec)).await.unwrap_err().to_string();
-        assert!(said.contains(path.to_str().unwrap()), "{what}: {said}");
+        let message = bench.run(&prepared(&spec)).await.unwrap_err().to_string();
+        assert!(message.contains(path.to_str().unwrap()), "{what}: {message}");
         assert!(!spec.output.exists(), "{what}");
     }
 }

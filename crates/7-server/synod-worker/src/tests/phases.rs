@@ -40,13 +40,13 @@ fn hold_at(work: Work, at: At) -> (Kind, Hold) {
 }
 
 fn hold_when(is_it: impl Fn(Failpoint<'_>) -> bool + Send + Sync + 'static) -> (Kind, Hold) {
-    let (tell, reached) = channel();
+    let (sender, reached) = channel();
     let (release, released) = channel();
-    let once = Arc::new(Mutex::new(Some((tell, released))));
+    let once = Arc::new(Mutex::new(Some((sender, released))));
     let kind = Kind::acting(move |failpoint| {
         let first = if is_it(failpoint) { once.lock().unwrap().take() } else { None };
-        if let Some((tell, released)) = first {
-            tell.send(()).unwrap();
+        if let Some((sender, released)) = first {
+            sender.send(()).unwrap();
             // If the test has failed meanwhile there is nobody to let it go.
             let _released = released.recv_timeout(HELD_AT_MOST);
         }
@@ -75,7 +75,6 @@ fn spec(bench: &Bench, output: &str) -> JobSpec {
 /// How the coordinator leaves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Loss {
-    /// For ever.
     Killed,
     /// It stands still, loses its lease, and wakes up when the job is over.
     Paused,

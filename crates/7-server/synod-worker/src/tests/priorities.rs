@@ -11,7 +11,7 @@ use super::bench::{Bench, Kind};
 use crate::failpoints::Failpoint;
 
 /// Nothing takes this long on the slowest machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whether attempts may go on, and the jobs whose maps have begun.
 #[derive(Default)]
@@ -32,7 +32,7 @@ async fn of_jobs_that_wait_the_one_of_the_highest_priority_is_next_and_none_is_s
             if held.task.kind == TaskKind::Map {
                 now.begun.push(held.job.clone());
             }
-            drop(changed.wait_timeout_while(now, PATIENCE, |now| !now.open).unwrap());
+            drop(changed.wait_timeout_while(now, TIMEOUT, |now| !now.open).unwrap());
         }
     };
     bench.add(Kind { slots: 1, ..Kind::acting(act) }.unhurried()).await;

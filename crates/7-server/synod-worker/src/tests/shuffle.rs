@@ -122,7 +122,7 @@ async fn an_answer_that_breaks_off_and_a_bit_that_turns_over_on_the_way_change_n
         bench
             .wait("a report of it, or the end", |view| {
                 let job = view.jobs.get(&id)?;
-                let lost = job.troubled().any(|(_, task)| task.record.losses > 0);
+                let lost = job.retried().any(|(_, task)| task.record.losses > 0);
                 (lost || job.stored_report.is_some()).then_some(())
             })
             .await;

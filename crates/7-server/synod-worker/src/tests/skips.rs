@@ -15,7 +15,7 @@ use super::bench::{Bench, Kind};
 use crate::failpoints::Failpoint;
 
 /// Nothing takes this long on the slowest machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Which nodes have begun an attempt of which task.
 type Begun = Arc<(Mutex<BTreeMap<TaskId, Vec<String>>>, Condvar)>;
@@ -34,7 +34,7 @@ async fn three(begun: &Begun) -> Bench {
                 let some = |now: &mut BTreeMap<TaskId, Vec<String>>| {
                     now.values().flatten().collect::<BTreeSet<_>>().len() < 3
                 };
-                drop(changed.wait_timeout_while(now, PATIENCE, some).unwrap());
+                drop(changed.wait_timeout_while(now, TIMEOUT, some).unwrap());
             }
         };
         // An attempt more is made only for one that fails, not for a machine that stands still meanwhile.
@@ -96,8 +96,11 @@ async fn records_a_map_function_panics_on_are_left_out_by_several_nodes_and_kept
     assert!(tries.eq([3, 3]), "{begun:?}");
     assert_eq!(begun.values().flatten().collect::<BTreeSet<_>>().len(), 3, "{begun:?}");
     let spec = JobSpec { skip_bad_records: 1, ..picky(&bench, "too-many") };
-    let said = bench.run(&spec).await.unwrap_err().to_string();
-    assert!(said.contains("more than 1 bad records") && said.contains("writes a tab"), "{said}");
+    let message = bench.run(&spec).await.unwrap_err().to_string();
+    assert!(
+        message.contains("more than 1 bad records") && message.contains("writes a tab"),
+        "{message}"
+    );
     assert!(!spec.output.exists());
 }
 
@@ -130,10 +133,10 @@ async fn maps_that_no_node_can_do_are_given_up_and_the_output_is_the_one_of_a_si
         assert_eq!(begun.0.lock().unwrap()[&task].len(), 2);
     }
     let spec = tolerant("too-many", 20);
-    let said = bench.run(&spec).await.unwrap_err().to_string();
+    let message = bench.run(&spec).await.unwrap_err().to_string();
     assert!(
-        said.contains("map tasks have failed, which exceeds the limit of 20 percent"),
-        "{said}"
+        message.contains("map tasks have failed, which exceeds the limit of 20 percent"),
+        "{message}"
     );
     assert!(!spec.output.exists());
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use synod_jobs::JobSpec;
 use synod_jobs::cluster::{JobState, TaskId};
 use synod_jobs::streaming::arguments::Arguments;
-use synod_jobs::streaming::arguments::submission::{Outside, Submission};
+use synod_jobs::streaming::arguments::submission::{Submission, SubmitContext};
 use synod_jobs::streaming::locations::Locations;
 
 use super::bench::{Bench, Kind, parts};
@@ -19,7 +19,7 @@ use super::shuffle::Gate;
 use crate::cancel_job;
 use crate::failpoints::Failpoint;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Lines of the input, of 100 bytes.
 const LINES: u64 = 100_000;
@@ -42,7 +42,7 @@ fn spec(bench: &Bench, output: &str, more: &[&str]) -> JobSpec {
 /// The streaming job of these arguments, as if given in the folder of the bench.
 pub fn spec_of(bench: &Bench, words: &[&str]) -> JobSpec {
     let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-    let outside = Outside {
+    let outside = SubmitContext {
         read: &|path| fs::read_to_string(path),
         look: &|path| path.metadata().map(drop),
         variable: &|_| None,
@@ -89,7 +89,7 @@ fn program(bench: &Bench, text: &str) -> String {
 async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let began = Instant::now();
     while !is_so() {
-        assert!(began.elapsed() < PATIENCE, "waited in vain for {what}");
+        assert!(began.elapsed() < TIMEOUT, "waited in vain for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -239,10 +239,11 @@ async fn a_program_that_no_worker_has_fails_the_job_as_soon_as_all_attempts_have
     gate.open();
     let spec = spec(&bench, "out", &["-mapper", TOOL, "-reducer", "NONE"]);
     let id = bench.submit(&spec).await;
-    let said = bench.finish(&id).await.unwrap_err().to_string();
+    let message = bench.finish(&id).await.unwrap_err().to_string();
     assert!(
-        said.contains("was not found in the task's working directory") && said.contains("-files"),
-        "{said}"
+        message.contains("was not found in the task's working directory")
+            && message.contains("-files"),
+        "{message}"
     );
     let report = bench.view().await.jobs[&id].report().unwrap();
     let nodes: BTreeSet<_> = report.failures.iter().map(|row| row.failure.node.clone()).collect();
@@ -282,10 +283,10 @@ async fn a_program_that_prints_or_reports_or_may_be_silent_is_not_given_up_howev
         fs::write(bench.path(input), "a line of the input\n").unwrap();
     }
     // They read nothing, nor do they end, before they are told to.
-    let told = bench.path("told");
+    let release_file = bench.path("told");
     let text = format!(
         "#!/bin/sh
-         until [ -e '{told}' ]; do
+         until [ -e '{release_file}' ]; do
              case $mapreduce_task_attempt_id in
              *_m_000000_*) echo printed ;;
              *_m_000001_*) echo reporter:status:at work >&2 ;;
@@ -293,7 +294,7 @@ async fn a_program_that_prints_or_reports_or_may_be_silent_is_not_given_up_howev
              sleep 0.02
          done
          exec cat\n",
-        told = told.display()
+        release_file = release_file.display()
     );
     let mapper = program(&bench, &text);
     let words = ["-D", "mapreduce.task.timeout=0", "-input", "in0", "-input", "in1", "-input"];
@@ -313,7 +314,7 @@ async fn a_program_that_prints_or_reports_or_may_be_silent_is_not_given_up_howev
         seen = moved.await;
         passing.some();
     }
-    fs::write(told, "").unwrap();
+    fs::write(release_file, "").unwrap();
     let summary = bench.finish(&id).await.unwrap();
     let report = bench.view().await.jobs[&id].report().unwrap();
     assert_eq!(report.failures, [], "nothing was given up");
@@ -328,8 +329,8 @@ async fn a_program_that_is_silent_for_longer_than_its_job_allows_is_given_up_on_
     let mapper = program(&bench, "#!/bin/sh\ntrap '' TERM\nexec sleep 600\n");
     let limits = ["-D", "mapreduce.task.timeout=300", "-D", "mapreduce.map.maxattempts=1"];
     let more = [&limits[..], &["-mapper", &mapper, "-reducer", "NONE"]].concat();
-    let said = bench.run(&spec(&bench, "out", &more)).await.unwrap_err().to_string();
-    assert!(said.contains("no progress for 0.3 s"), "{said}");
-    assert!(said.contains("raise mapreduce.task.timeout"), "{said}");
+    let message = bench.run(&spec(&bench, "out", &more)).await.unwrap_err().to_string();
+    assert!(message.contains("no progress for 0.3 s"), "{message}");
+    assert!(message.contains("raise mapreduce.task.timeout"), "{message}");
     bench.wait_clean().await;
 }

@@ -22,10 +22,10 @@ use super::cutting::behind;
 use super::name::name_of_prefix;
 use super::pairs::Position;
 use super::writing::{MARKS, Mark, Place, text};
-use super::{KeyRanges, read, told};
+use super::{KeyRanges, job_error, read};
 
 /// Every claim writes this key.
-const TURN: &[u8] = b"synod/output-claims";
+const CLAIM_LOCK_KEY: &[u8] = b"synod/output-claims";
 /// Where jobs without a record show that they live.
 const OWNERS: &[u8] = b"synod/output-owners/";
 /// How their names begin.
@@ -33,7 +33,7 @@ const LOCAL: &str = "local-";
 /// How long after its end such a job still counts as alive if it could not say that it ends.
 const OWNER_SECONDS: i64 = 15;
 /// Marks that are looked at together.
-const LOOKS: usize = 16;
+const CONCURRENT_READS: usize = 16;
 const MARKS_PER_PAGE: i64 = 500;
 
 impl<K: Kv> KeyRanges<K> {
@@ -55,7 +55,7 @@ impl<K: Kv> Place<'_, K> {
     /// A name for a job of this process, and what shows that it lives.
     pub(super) fn begin_local(&self) -> Result<(String, Session<K>), JobError> {
         let session = self.runtime.block_on(Session::open(&self.kv, OWNER_SECONDS));
-        let session = session.map_err(|error| told(self.output, &error))?;
+        let session = session.map_err(|error| job_error(self.output, &error))?;
         Ok((format!("{LOCAL}{:016x}", fastrand::u64(..)), session))
     }
 
@@ -63,7 +63,7 @@ impl<K: Kv> Place<'_, K> {
     pub(super) fn claim(&self, job: &str, session: Option<&Session<K>>) -> Result<(), JobError> {
         let began = Instant::now();
         loop {
-            let turn = self.get(Bytes::from_static(TURN))?;
+            let turn = self.get(Bytes::from_static(CLAIM_LOCK_KEY))?;
             let turn = turn.map_or(Revision(0), |found| found.mod_revision);
             let (mark, revision) = self.mark()?;
             if mark.is_some_and(|mark| mark.job == job && mark.manifest.is_none()) {
@@ -77,8 +77,8 @@ impl<K: Kv> Place<'_, K> {
                 ended: false,
                 manifest: None,
             };
-            let mut claim = self.change(revision, None).if_unchanged(TURN, turn);
-            claim = claim.put(TURN, job.to_owned()).put(self.key.clone(), text(&mark));
+            let mut claim = self.change(revision, None).if_unchanged(CLAIM_LOCK_KEY, turn);
+            claim = claim.put(CLAIM_LOCK_KEY, job.to_owned()).put(self.key.clone(), text(&mark));
             if let Some(session) = session {
                 let owner = owner_key(job);
                 claim = claim.put_leased(owner, self.key.clone(), session.lease());
@@ -137,8 +137,10 @@ impl<K: Kv> Place<'_, K> {
             let request = RangeRequest { range: KeyRange::one(key), ..RangeRequest::default() };
             async { Ok(read(&self.kv, request).await?.1.kvs) }
         });
-        let around = futures_util::stream::iter(around).buffered(LOOKS).try_collect::<Vec<_>>();
-        let found = self.runtime.block_on(around).map_err(|error| told(self.output, &error))?;
+        let around =
+            futures_util::stream::iter(around).buffered(CONCURRENT_READS).try_collect::<Vec<_>>();
+        let found =
+            self.runtime.block_on(around).map_err(|error| job_error(self.output, &error))?;
         Ok(found.into_iter().flatten().collect())
     }
 

@@ -93,7 +93,7 @@ impl<K: Kv> InputStore for KeyRanges<K> {
         let mut frozen = self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
         let per_piece = cutting::Most::of(format);
         let cut = cutting::cut(&kv, range, revision.or(*frozen), per_piece, progress);
-        let (at, pieces) = runtime.block_on(cut).map_err(|error| told(name, &error))?;
+        let (at, pieces) = runtime.block_on(cut).map_err(|error| job_error(name, &error))?;
         progress.check_cancelled()?;
         if revision.is_none() {
             *frozen = Some(at);
@@ -133,11 +133,11 @@ async fn read<K: Kv>(kv: &K, request: RangeRequest) -> Result<(Header, RangeResu
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        let may_pass = matches!(
+        let is_transient = matches!(
             error.advice(),
             Advice::Retry | Advice::Wait | Advice::GoElsewhere | Advice::ReadFirst
         );
-        if !may_pass || is_too_large(&error) || began.elapsed() >= PATIENCE {
+        if !is_transient || is_too_large(&error) || began.elapsed() >= RETRY_TIMEOUT {
             return Err(error);
         }
         tokio::time::sleep(pause).await;
@@ -151,7 +151,7 @@ fn is_too_large(error: &ClientError) -> bool {
 }
 
 /// What a person should read.
-fn told(name: &Path, error: &ClientError) -> JobError {
+fn job_error(name: &Path, error: &ClientError) -> JobError {
     let (what, permanent) = match error {
         ClientError::Request(RequestError::Refused(Refusal::Compacted { compacted })) => (
             format!(
@@ -177,7 +177,7 @@ fn told(name: &Path, error: &ClientError) -> JobError {
 }
 
 /// A read is tried again for so long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between tries at first; twice as long each time
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// up to this.

@@ -26,7 +26,6 @@ pub(crate) const SCHEME: &str = "kv";
 /// What a name says.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct KeysName {
-    /// Which keys.
     pub range: KeyRange,
     /// When, if it is said.
     pub revision: Option<Revision>,

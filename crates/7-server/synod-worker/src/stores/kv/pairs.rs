@@ -86,9 +86,9 @@ pub(super) fn check(files: &Publication<'_>, progress: &Progress) -> Result<u64,
     let mut pairs = Pairs::from(files, Position::default())?;
     while let Some((_, _, at)) = pairs.next()? {
         found[at.parts] = at.pairs;
-        if at.pairs.is_multiple_of(PAIRS_PER_MOVE) {
+        if at.pairs.is_multiple_of(PAIRS_PER_PROGRESS_REPORT) {
             progress.check_cancelled()?;
-            progress.note_move();
+            progress.report_progress();
         }
     }
     for (part, found) in parts.iter().zip(&found) {
@@ -110,4 +110,4 @@ fn failed(output: &Path, what: String) -> JobError {
 
 const BUFFER_BYTES: usize = 256 << 10;
 /// Pairs that are looked at before that counts as a move.
-const PAIRS_PER_MOVE: u64 = 10_000;
+const PAIRS_PER_PROGRESS_REPORT: u64 = 10_000;

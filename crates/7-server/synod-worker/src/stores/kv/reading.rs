@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::cutting::behind;
-use super::{is_too_large, read, told};
+use super::{is_too_large, job_error, read};
 
 /// Bytes of keys and values that a page should have.
 const PAGE_BYTES: usize = 1 << 20;
@@ -60,7 +60,7 @@ impl PairReader {
     fn turn(&mut self, next: JoinHandle<Result<Fetched, ClientError>>) -> io::Result<()> {
         let gone = |_| io::Error::other("the process is shutting down");
         let fetched = self.runtime.block_on(next).map_err(gone)?;
-        let fetched = fetched.map_err(|error| told(&self.name, &error).into_io())?;
+        let fetched = fetched.map_err(|error| job_error(&self.name, &error).into_io())?;
         self.next = fetched.next.map(&self.fetch);
         (self.page, self.at) = (fetched.pairs, 0);
         Ok(())

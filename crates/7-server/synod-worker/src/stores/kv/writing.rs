@@ -23,7 +23,7 @@ use tokio::time::Instant;
 use super::cutting::behind;
 use super::name::KeysName;
 use super::pairs::{self, Pairs, Position};
-use super::{FIRST_PAUSE, KeyRanges, LONGEST_PAUSE, PATIENCE, read, told};
+use super::{FIRST_PAUSE, KeyRanges, LONGEST_PAUSE, RETRY_TIMEOUT, job_error, read};
 
 /// Pairs of one transaction: etcd takes 128 operations.
 const MOST_PAIRS: usize = 100;
@@ -118,7 +118,7 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
             progress.check_cancelled()?;
             let moved = last.replace(revision) != Some(revision);
             if moved {
-                progress.note_move();
+                progress.report_progress();
                 began = Instant::now();
             }
             // Looked at again only when a write has not taken effect.
@@ -195,7 +195,7 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
             };
             let seen = Some((revision, first.first().map(|found| found.key.clone())));
             if last != seen {
-                progress.note_move();
+                progress.report_progress();
                 (began, last) = (Instant::now(), seen);
             }
             let range = match first.last() {
@@ -235,7 +235,7 @@ fn unreserved_prefix(output: &Path) -> Result<Bytes, JobError> {
 pub(super) struct Place<'a, K> {
     pub output: &'a Path,
     pub prefix: Bytes,
-    /// The mark's.
+    /// The key that holds the output's mark.
     pub key: Bytes,
     pub kv: K,
     pub runtime: Handle,
@@ -268,7 +268,7 @@ impl<K: Kv> Place<'_, K> {
 
     pub(super) fn range(&self, request: RangeRequest) -> Result<Vec<KeyValue>, JobError> {
         let found = self.runtime.block_on(read(&self.kv, request));
-        found.map(|(_, found)| found.kvs).map_err(|error| told(self.output, &error))
+        found.map(|(_, found)| found.kvs).map_err(|error| job_error(self.output, &error))
     }
 
     /// The first keys under the prefix.
@@ -297,11 +297,11 @@ impl<K: Kv> Place<'_, K> {
             Ok(_) => return Ok(()),
             Err(error) => error,
         };
-        let may_pass = matches!(
+        let is_transient = matches!(
             error.advice(),
             Advice::Retry | Advice::Wait | Advice::GoElsewhere | Advice::ReadFirst
         );
-        if !may_pass || began.elapsed() >= PATIENCE {
+        if !is_transient || began.elapsed() >= RETRY_TIMEOUT {
             return Err(self.not_written(&error));
         }
         let pause = (FIRST_PAUSE + began.elapsed() / 4).min(LONGEST_PAUSE);

@@ -101,7 +101,7 @@ impl Bucket {
     }
 
     /// What a person should read.
-    pub(super) fn told(&self, name: &Path, error: &Error) -> JobError {
+    pub(super) fn job_error(&self, name: &Path, error: &Error) -> JobError {
         let text = error.to_string();
         let denied = "access denied: check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the \
                       permissions of that access key";

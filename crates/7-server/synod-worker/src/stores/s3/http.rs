@@ -43,7 +43,7 @@ const IDLE_LIMIT: Duration = Duration::from_secs(20);
 pub(super) struct Limits {
     /// From the first byte of a request to the first of its answer; a part of an upload is a request.
     pub answer: Duration,
-    /// From one piece of an answer to the next one. Twice this is within the patience of the client.
+    /// From one piece of an answer to the next one. Twice this is within the client's retry timeout.
     pub piece: Duration,
     /// The whole answer to the request that makes an object of its parts: that may take a store minutes.
     pub completion: Duration,
@@ -66,7 +66,6 @@ impl Default for Limits {
 /// Gives the key that somebody signs with.
 type Credentials = Weak<dyn CredentialProvider<Credential = AwsCredential>>;
 
-/// Makes clients.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Http {
     pub limits: Limits,

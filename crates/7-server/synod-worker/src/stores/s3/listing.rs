@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use object_store::{Error, GetOptions, GetRange};
 use synod_jobs::input::InputFile;
 use synod_jobs::input::codec::{Codec, FIRST_BYTES, reading_of};
-use synod_jobs::input::pattern::{Pattern, fixed_folders, is_pattern, unfold};
+use synod_jobs::input::pattern::{Pattern, expand_braces, fixed_folders, is_pattern};
 use synod_jobs::spec::MIN_AUTO_SPLIT_BYTES;
 use synod_jobs::{InputFormat, JobError, Progress};
 
@@ -19,7 +19,7 @@ use super::bucket::{Bucket, Object};
 use super::name::ObjectName;
 
 /// Objects whose first bytes are asked for at the same time.
-const LOOKS: usize = 16;
+const CONCURRENT_READS: usize = 16;
 
 /// The frozen objects of a name, in bytewise order of their keys.
 pub(super) async fn list(
@@ -40,12 +40,12 @@ pub(super) async fn list(
         Err(denied @ Error::PermissionDenied { .. }) => {
             match within(bucket, name, object, progress).await {
                 Err(JobError::InputMissing { .. } | JobError::NothingMatches { .. }) => {
-                    return Err(bucket.told(name, &denied));
+                    return Err(bucket.job_error(name, &denied));
                 }
                 found => found?,
             }
         }
-        Err(error) => return Err(bucket.told(name, &error)),
+        Err(error) => return Err(bucket.job_error(name, &error)),
     };
     found.sort_by(|a, b| a.key.cmp(&b.key));
     let freeze = async |found| {
@@ -53,7 +53,7 @@ pub(super) async fn list(
         freeze(bucket, object, found, format).await
     };
     let frozen = found.into_iter().map(freeze);
-    futures_util::stream::iter(frozen).buffered(LOOKS).try_collect().await
+    futures_util::stream::iter(frozen).buffered(CONCURRENT_READS).try_collect().await
 }
 
 /// The objects of a name that is none itself.
@@ -92,7 +92,9 @@ async fn beneath(
 ) -> Result<Vec<Object>, JobError> {
     let mut found = Vec::new();
     let mut listing = bucket.list(folder);
-    while let Some(objects) = listing.next().await.map_err(|error| bucket.told(name, &error))? {
+    while let Some(objects) =
+        listing.next().await.map_err(|error| bucket.job_error(name, &error))?
+    {
         progress.step()?;
         found.extend(objects);
     }
@@ -105,12 +107,10 @@ async fn matches(
     object: &ObjectName,
     progress: &Progress,
 ) -> Result<Vec<Object>, JobError> {
-    let bad = |why: String| JobError::BadSpec {
-        what: format!("input pattern {}: {why}", name.display()),
-    };
+    let bad = |why| JobError::BadSpec { what: format!("input pattern {}: {why}", name.display()) };
     let pattern = object.key.strip_suffix('/').unwrap_or(&object.key);
-    let patterns = unfold(pattern).map_err(bad)?;
-    let patterns = patterns.iter().map(|pattern| Pattern::new(pattern));
+    let patterns = expand_braces(pattern).map_err(bad)?;
+    let patterns = patterns.iter().map(|pattern| Pattern::parse(pattern));
     let patterns: Vec<Pattern> = patterns.collect::<Result<_, _>>().map_err(bad)?;
     let folder: String =
         fixed_folders(&object.key).iter().map(|folder| format!("{folder}/")).collect();
@@ -122,7 +122,7 @@ async fn matches(
         let ends = key.match_indices('/').map(|(at, _)| at).chain(itself.then_some(key.len()));
         let mut matched = ends.filter(|&end| {
             let last = key[..end].rsplit('/').next().unwrap_or_default();
-            !is_hidden(last) && patterns.iter().any(|pattern| pattern.fits_path(&key[..end]))
+            !is_hidden(last) && patterns.iter().any(|pattern| pattern.matches_path(&key[..end]))
         });
         matched.next().is_some_and(|end| !is_hidden(&key[end..]))
     });
@@ -161,7 +161,7 @@ async fn freeze(
             Ok(first) => reading_of(format, &path, &first)?,
             // Who plans a job need not be who reads: that one will see whether it is.
             Err(Error::PermissionDenied { .. }) => (named, false),
-            Err(error) => return Err(bucket.told(&path, &error)),
+            Err(error) => return Err(bucket.job_error(&path, &error)),
         };
         whole |= is_seen_later;
     }

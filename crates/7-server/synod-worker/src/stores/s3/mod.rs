@@ -53,12 +53,12 @@ struct Limits {
     /// For an answer.
     http: http::Limits,
     /// A request that fails, or meets another one about the same object, is tried again for so long.
-    patience: Duration,
+    retry_timeout: Duration,
 }
 
 impl Default for Limits {
     fn default() -> Limits {
-        Limits { http: http::Limits::default(), patience: Duration::from_secs(30) }
+        Limits { http: http::Limits::default(), retry_timeout: Duration::from_secs(30) }
     }
 }
 
@@ -85,7 +85,7 @@ impl Buckets {
         if let Some(found) = open.get(&object.bucket) {
             return Ok((found.clone(), runtime));
         }
-        let Limits { http, patience: retry_timeout } = self.limits;
+        let Limits { http, retry_timeout } = self.limits;
         let backoff = BackoffConfig { max_backoff: LONGEST_PAUSE, ..BackoffConfig::default() };
         let retry = RetryConfig { backoff, max_retries: TRIES, retry_timeout };
         let failed = |what| JobError::Store { name: name.to_owned(), what, permanent: true };
@@ -115,7 +115,7 @@ impl InputStore for Buckets {
 
     fn open(&self, input: &InputFile, range: Range<u64>) -> Result<Box<dyn Read + Send>, JobError> {
         let object = ObjectName::parse(&input.path)?;
-        let bucket = self.bucket(&input.path, &object).map_err(not_here)?;
+        let bucket = self.bucket(&input.path, &object).map_err(worker_local_error)?;
         Ok(Box::new(reading::ObjectReader::new(bucket, input, object.key, range)))
     }
 
@@ -127,14 +127,14 @@ impl InputStore for Buckets {
 
 /// What a task that reads fails with where the store cannot be used: it could when the job was planned, so
 /// another worker, whose environment is its own, may well be able to.
-fn not_here(error: JobError) -> JobError {
+fn worker_local_error(error: JobError) -> JobError {
     match error {
         JobError::Store { name, what, .. } => JobError::Store { name, what, permanent: false },
         error => error,
     }
 }
 
-/// Not more often than anybody could within the patience,
+/// Not more often than anybody could within the retry timeout,
 const TRIES: usize = 1_000;
 /// with pauses up to this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);

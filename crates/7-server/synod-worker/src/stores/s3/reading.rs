@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use super::bucket::Bucket;
-use super::not_here;
+use super::worker_local_error;
 
 /// Bytes of a piece: two of them are held.
 const PIECE_BYTES: u64 = 4 << 20;
@@ -121,7 +121,9 @@ impl Source {
             Ok(Some(found)) => found,
             Ok(None) => return Err(self.changed("it no longer exists")),
             Err(Error::Precondition { .. }) => return Err(self.changed("its ETag changed")),
-            Err(error) => return Err(not_here(self.bucket.told(&self.name, &error))),
+            Err(error) => {
+                return Err(worker_local_error(self.bucket.job_error(&self.name, &error)));
+            }
         };
         self.compare(&meta)?;
         if bytes.len() as u64 != wanted {

@@ -182,9 +182,11 @@ mod tests {
                 for mut request in requests {
                     let signature = request.headers()[AUTHORIZATION].clone();
                     // Only what it says of itself is read.
-                    let said = signature.to_str().unwrap().split_once("Signature=").unwrap().0;
-                    let said = HeaderValue::from_str(&format!("{said}Signature=none")).unwrap();
-                    request.headers_mut().insert(AUTHORIZATION, said);
+                    let authorization =
+                        signature.to_str().unwrap().split_once("Signature=").unwrap().0;
+                    let authorization =
+                        HeaderValue::from_str(&format!("{authorization}Signature=none")).unwrap();
+                    request.headers_mut().insert(AUTHORIZATION, authorization);
                     let credential = AwsCredential {
                         key_id: "some/body".to_owned(),
                         secret_key: "something".to_owned(),

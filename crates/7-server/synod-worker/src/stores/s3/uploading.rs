@@ -34,7 +34,7 @@ const COMPLETIONS: usize = 3;
 /// How often the parts of an upload that failed are told to go.
 const ABORTS: usize = 3;
 /// Whoever watches sees a move in this distance while a store puts parts together.
-const MOVES: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// What an object is known by again: the file's checksum, or where that is not known a number of its own.
 const IDENTITY: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("synod-crc32c"));
 
@@ -48,7 +48,7 @@ impl Place<'_> {
         progress: &Progress,
     ) -> Result<(), JobError> {
         progress.check_cancelled()?;
-        progress.note_move();
+        progress.report_progress();
         let identity = match crc32c {
             Some(crc32c) => format!("{crc32c:08x}"),
             None => format!("upload-{:016x}", fastrand::u64(..)),
@@ -68,11 +68,11 @@ impl Place<'_> {
             let mut all = Vec::new();
             input.read_to_end(&mut all).map_err(read)?;
             let options = PutOptions { attributes, ..PutOptions::default() };
-            return self.put(&key, all, options).map_err(|error| self.told(&error));
+            return self.put(&key, all, options).map_err(|error| self.job_error(&error));
         }
         let options = PutMultipartOptions { attributes, ..PutMultipartOptions::default() };
         let begun = self.bucket.client.create_multipart_opts(&key, options);
-        let id = self.runtime.block_on(begun).map_err(|error| self.told(&error))?;
+        let id = self.runtime.block_on(begun).map_err(|error| self.job_error(&error))?;
         let part_bytes = PART_BYTES.max(bytes.div_ceil(MOST_PARTS));
         let sent = self.send_parts((&key, &id), input.take(bytes), part_bytes, file, progress);
         let done = sent.and_then(|parts| {
@@ -99,8 +99,8 @@ impl Place<'_> {
         let mut wait = |part: JoinHandle<Result<PartId, Error>>| -> Result<(), JobError> {
             let ended = self.runtime.block_on(part);
             let gone = |_| self.failed("the process is shutting down".to_owned());
-            sent.push(ended.map_err(gone)?.map_err(|error| self.told(&error))?);
-            progress.note_move();
+            sent.push(ended.map_err(gone)?.map_err(|error| self.job_error(&error))?);
+            progress.report_progress();
             Ok(())
         };
         for number in 0.. {
@@ -142,7 +142,7 @@ impl Place<'_> {
                 loop {
                     tokio::select! {
                         done = &mut done => return done,
-                        () = tokio::time::sleep(MOVES) => progress.note_move(),
+                        () = tokio::time::sleep(PROGRESS_INTERVAL) => progress.report_progress(),
                     }
                 }
             };
@@ -153,7 +153,7 @@ impl Place<'_> {
             tries += 1;
             // All others are verdicts.
             if tries == COMPLETIONS || !matches!(error, Error::Generic { .. }) {
-                return Err(self.told(&error));
+                return Err(self.job_error(&error));
             }
         }
     }
@@ -169,7 +169,7 @@ impl Place<'_> {
             }
             // Who may not list is told the latter of what is not there.
             Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => Ok(false),
-            Err(error) => Err(self.told(&error)),
+            Err(error) => Err(self.job_error(&error)),
         }
     }
 }

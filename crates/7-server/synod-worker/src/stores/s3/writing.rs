@@ -53,7 +53,7 @@ impl OutputStore for Buckets {
                 }
                 Some(found) if found == mark => {}
                 None if !matches!(error, Error::AlreadyExists { .. }) => {
-                    return Err(place.told(&error));
+                    return Err(place.job_error(&error));
                 }
                 _ => return Err(place.exists()),
             }
@@ -91,7 +91,7 @@ impl OutputStore for Buckets {
                 std::fs::read(&success).map_err(|error| JobError::io("read", &success, error))?;
             let attributes = Attributes::from_iter([(JOB, files.mark.to_owned())]);
             let options = PutOptions { attributes, ..PutOptions::default() };
-            place.put(&success_key, text, options).map_err(|error| place.told(&error))?;
+            place.put(&success_key, text, options).map_err(|error| place.job_error(&error))?;
         }
         match place.delete(TEMPORARY) {
             // The output is complete, and readers leave out such names.
@@ -100,7 +100,7 @@ impl OutputStore for Buckets {
                 tracing::warn!("jobs: cannot remove {output}/{TEMPORARY}: access denied");
                 Ok(())
             }
-            deleted => deleted.map_err(|error| place.told(&error)),
+            deleted => deleted.map_err(|error| place.job_error(&error)),
         }
     }
 
@@ -115,7 +115,7 @@ impl OutputStore for Buckets {
         progress: &Progress,
     ) -> Result<Option<Manifest>, JobError> {
         let place = self.place(output)?;
-        let delete = |name| place.delete(name).map_err(|error| place.told(&error));
+        let delete = |name| place.delete(name).map_err(|error| place.job_error(&error));
         let ours = place.mark()?.as_deref() == Some(mark);
         let found = match place.published(mark) {
             // What is there is somebody else's.
@@ -177,7 +177,7 @@ impl Place<'_> {
             }
             Ok(false)
         };
-        match self.runtime.block_on(look).map_err(|error| self.told(&error))? {
+        match self.runtime.block_on(look).map_err(|error| self.job_error(&error))? {
             true => Err(self.exists()),
             false => Ok(()),
         }
@@ -191,7 +191,7 @@ impl Place<'_> {
             match self.runtime.block_on(self.bucket.head(key.as_ref())) {
                 // Who may not look there cannot tell whose output that is, and may well write to this one.
                 Ok(None) | Err(Error::PermissionDenied { .. }) => {}
-                Err(error) => return Err(self.told(&error)),
+                Err(error) => return Err(self.job_error(&error)),
                 Ok(Some(_)) => {
                     return Err(self.failed(format!(
                         "it is inside {}, the output of another job that is still running or was \
@@ -241,7 +241,7 @@ impl Place<'_> {
             let job = found.attributes.get(&JOB).map(|job| job.to_string());
             Ok(Some((job, found.bytes().await?)))
         };
-        self.runtime.block_on(read).map_err(|error: Error| self.told(&error))
+        self.runtime.block_on(read).map_err(|error: Error| self.job_error(&error))
     }
 
     pub(super) fn put(&self, key: &Key, bytes: Vec<u8>, options: PutOptions) -> Result<(), Error> {
@@ -276,14 +276,14 @@ impl Place<'_> {
             let mut gone = self.bucket.client.delete_stream(keys);
             while let Some(deleted) = gone.next().await {
                 deleted?;
-                progress.note_move();
+                progress.report_progress();
                 if progress.check_cancelled().is_err() {
                     break;
                 }
             }
             Ok(())
         };
-        self.runtime.block_on(delete).map_err(|error: Error| self.told(&error))?;
+        self.runtime.block_on(delete).map_err(|error: Error| self.job_error(&error))?;
         progress.check_cancelled()
     }
 
@@ -291,8 +291,8 @@ impl Place<'_> {
         JobError::OutputExists { path: self.output.to_owned() }
     }
 
-    pub(super) fn told(&self, error: &Error) -> JobError {
-        self.bucket.told(self.output, error)
+    pub(super) fn job_error(&self, error: &Error) -> JobError {
+        self.bucket.job_error(self.output, error)
     }
 
     pub(super) fn failed(&self, what: String) -> JobError {

@@ -18,9 +18,9 @@ use tempfile::TempDir;
 
 use super::{Buckets, Limits};
 use crate::stores::background;
-use server::{Fate, Request, Server};
+use server::{Outcome, Request, Server};
 
-/// The buckets of a server, for somebody who has this much patience.
+/// The buckets of a server, for a client with these limits.
 fn buckets_with(server: &Server, limits: Limits) -> Buckets {
     let endpoint = format!("http://{}", server.address);
     let variables = [
@@ -37,8 +37,8 @@ fn buckets(server: &Server) -> Buckets {
     buckets_with(server, Limits::default())
 }
 
-fn usual(_: &Request) -> Fate {
-    Fate::Usual
+fn usual(_: &Request) -> Outcome {
+    Outcome::Usual
 }
 
 /// The keys of the inputs that a name stands for.
@@ -91,15 +91,15 @@ impl Files {
 }
 
 /// What a key is told that may read, write and list in one folder alone: also of what is not there.
-fn only_in(folder: &'static str) -> impl Fn(&Request) -> Fate {
+fn only_in(folder: &'static str) -> impl Fn(&Request) -> Outcome {
     move |request| {
         let lists = request.query.contains_key("list-type");
         let asked = request.query.get("prefix").filter(|_| lists).unwrap_or(&request.key);
         let reads = !lists && matches!(request.method.as_str(), "GET" | "HEAD");
         let deletes = request.query.contains_key("delete");
         match asked.starts_with(folder) && (request.exists || !reads) || deletes {
-            true => Fate::Usual,
-            false => Fate::Refused(403, "<Error><Code>AccessDenied</Code></Error>"),
+            true => Outcome::Usual,
+            false => Outcome::Refused(403, "<Error><Code>AccessDenied</Code></Error>"),
         }
     }
 }
@@ -139,8 +139,8 @@ fn an_output_is_complete_though_its_mark_may_not_be_removed() {
     let denied = "<DeleteResult><Error><Key>out/_temporary</Key><Code>AccessDenied</Code>\
                   <Message>Access Denied</Message></Error></DeleteResult>";
     let server = Server::start(move |request| match request.query.contains_key("delete") {
-        true => Fate::Refused(200, denied),
-        false => Fate::Usual,
+        true => Outcome::Refused(200, denied),
+        false => Outcome::Usual,
     });
     write(&buckets(&server), "s3://bucket/out", &Files::small()).unwrap();
     assert!(server.keys().contains(&"out/_SUCCESS".to_owned()));
@@ -152,15 +152,15 @@ fn a_claim_that_meets_another_request_is_tried_again_and_one_that_comes_second_i
     let met = Mutex::new(BTreeSet::new());
     let server = Server::start(move |request| {
         match request.method == "PUT" && met.lock().unwrap().insert(request.key.clone()) {
-            true => Fate::Refused(409, "<Error><Code>ConditionalRequestConflict</Code></Error>"),
-            false => Fate::Usual,
+            true => Outcome::Refused(409, "<Error><Code>ConditionalRequestConflict</Code></Error>"),
+            false => Outcome::Usual,
         }
     });
     write(&buckets(&server), "s3://bucket/out", &Files::small()).unwrap();
     assert_eq!(server.keys(), ["out/_SUCCESS", "out/part-00000", "out/side"]);
     let server = Server::start(|request| match request.is("PUT", "out/_temporary") {
-        true => Fate::Refused(412, "<Error><Code>PreconditionFailed</Code></Error>"),
-        false => Fate::Usual,
+        true => Outcome::Refused(412, "<Error><Code>PreconditionFailed</Code></Error>"),
+        false => Outcome::Usual,
     });
     let error = buckets(&server).claim(Path::new("s3://bucket/out"), None).unwrap_err();
     assert!(matches!(error, JobError::OutputExists { .. }), "{error}");
@@ -169,10 +169,10 @@ fn a_claim_that_meets_another_request_is_tried_again_and_one_that_comes_second_i
 #[test]
 fn a_conflict_that_does_not_end_is_no_output_that_exists() {
     let server = Server::start(|request| match request.is("PUT", "out/_temporary") {
-        true => Fate::Refused(409, "<Error><Code>ConditionalRequestConflict</Code></Error>"),
-        false => Fate::Usual,
+        true => Outcome::Refused(409, "<Error><Code>ConditionalRequestConflict</Code></Error>"),
+        false => Outcome::Usual,
     });
-    let limits = Limits { patience: Duration::ZERO, ..Limits::default() };
+    let limits = Limits { retry_timeout: Duration::ZERO, ..Limits::default() };
     let error =
         buckets_with(&server, limits).claim(Path::new("s3://bucket/out"), None).unwrap_err();
     assert!(error.to_string().contains("ConditionalRequestConflict"), "{error}");
@@ -182,21 +182,21 @@ fn a_conflict_that_does_not_end_is_no_output_that_exists() {
 #[test]
 fn a_claim_whose_answer_is_lost_is_a_claim() {
     let server = Server::start(|request| match request.is("PUT", "out/_temporary") {
-        true => Fate::Unheard,
-        false => Fate::Usual,
+        true => Outcome::ResponseLost,
+        false => Outcome::Usual,
     });
-    let limits = Limits { patience: Duration::ZERO, ..Limits::default() };
+    let limits = Limits { retry_timeout: Duration::ZERO, ..Limits::default() };
     write(&buckets_with(&server, limits), "s3://bucket/out", &Files::small()).unwrap();
     assert_eq!(server.keys(), ["out/_SUCCESS", "out/part-00000", "out/side"]);
 }
 
 /// Writes large files to a server that does this to the first requests for an object to be made of its parts.
-fn complete(limits: Limits, fates: impl Fn(usize) -> Fate + Send + Sync + 'static) -> usize {
+fn complete(limits: Limits, outcomes: impl Fn(usize) -> Outcome + Send + Sync + 'static) -> usize {
     let asked = std::sync::Arc::new(AtomicUsize::new(0));
     let count = asked.clone();
     let server = Server::start(move |request| match request.completes() {
-        true => fates(count.fetch_add(1, SeqCst)),
-        false => Fate::Usual,
+        true => outcomes(count.fetch_add(1, SeqCst)),
+        false => Outcome::Usual,
     });
     let files = Files::large();
     write(&buckets_with(&server, limits), "s3://bucket/out", &files).unwrap();
@@ -213,35 +213,39 @@ fn complete(limits: Limits, fates: impl Fn(usize) -> Fate + Send + Sync + 'stati
 fn parts_that_take_long_to_be_put_together_are_waited_for_and_not_asked_for_again() {
     let mut limits = Limits::default();
     limits.http.piece = Duration::from_millis(200);
-    assert_eq!(complete(limits, |_| Fate::Late(Duration::from_millis(400))), 2);
+    assert_eq!(complete(limits, |_| Outcome::Late(Duration::from_millis(400))), 2);
 }
 
 #[test]
 fn an_error_in_an_answer_that_began_well_is_read_and_what_may_pass_is_tried_again() {
     let error = "\n <?xml version=\"1.0\"?>\n<Error><Code>InternalError</Code></Error>";
-    let fates = move |asked: usize| match asked % 2 {
-        0 => Fate::Refused(200, error),
-        _ => Fate::Usual,
+    let outcomes = move |asked: usize| match asked % 2 {
+        0 => Outcome::Refused(200, error),
+        _ => Outcome::Usual,
     };
-    assert_eq!(complete(Limits::default(), fates), 4);
-    // Also where the client has no patience left.
-    assert_eq!(complete(Limits { patience: Duration::ZERO, ..Limits::default() }, fates), 4);
+    assert_eq!(complete(Limits::default(), outcomes), 4);
+    // Also after the client's retry timeout.
+    assert_eq!(
+        complete(Limits { retry_timeout: Duration::ZERO, ..Limits::default() }, outcomes),
+        4
+    );
 }
 
 #[test]
 fn parts_that_were_put_together_without_an_answer_are_an_object() {
-    let fates = |asked: usize| if asked.is_multiple_of(2) { Fate::Unheard } else { Fate::Usual };
-    assert_eq!(complete(Limits::default(), fates), 4);
-    let mut limits = Limits { patience: Duration::ZERO, ..Limits::default() };
+    let outcomes =
+        |asked: usize| if asked.is_multiple_of(2) { Outcome::ResponseLost } else { Outcome::Usual };
+    assert_eq!(complete(Limits::default(), outcomes), 4);
+    let mut limits = Limits { retry_timeout: Duration::ZERO, ..Limits::default() };
     limits.http.completion_piece = Duration::from_millis(100);
-    assert_eq!(complete(limits, |_| Fate::Unended), 2);
+    assert_eq!(complete(limits, |_| Outcome::Unterminated), 2);
 }
 
 #[test]
 fn parts_that_cannot_be_put_together_are_told_why_and_removed() {
     let server = Server::start(|request| match request.completes() {
-        true => Fate::Refused(200, "<Error><Code>InvalidPart</Code></Error>"),
-        false => Fate::Usual,
+        true => Outcome::Refused(200, "<Error><Code>InvalidPart</Code></Error>"),
+        false => Outcome::Usual,
     });
     let error = write(&buckets(&server), "s3://bucket/out", &Files::large()).unwrap_err();
     assert!(error.to_string().contains("InvalidPart"), "{error}");

@@ -33,21 +33,21 @@ impl Request {
 }
 
 /// What becomes of a request.
-pub(super) enum Fate {
+pub(super) enum Outcome {
     /// It is answered.
     Usual,
     /// It is answered with this status and text, and nothing else happens.
     Refused(u16, &'static str),
     /// It is done, and the connection ends without an answer.
-    Unheard,
+    ResponseLost,
     /// It is done, and its answer stops behind the first byte.
-    Unended,
+    Unterminated,
     /// It is answered with 200 and a blank, then for so long with nothing, then with what comes of it.
     Late(Duration),
 }
 
-/// Decides that.
-type Faults = dyn Fn(&Request) -> Fate + Send + Sync;
+/// Chooses the outcome of each request.
+type Faults = dyn Fn(&Request) -> Outcome + Send + Sync;
 
 #[derive(Clone, Default, Debug)]
 struct Stored {
@@ -73,7 +73,7 @@ struct State {
 }
 
 impl Server {
-    pub(super) fn start(faults: impl Fn(&Request) -> Fate + Send + Sync + 'static) -> Server {
+    pub(super) fn start(faults: impl Fn(&Request) -> Outcome + Send + Sync + 'static) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (objects, uploads) = (Mutex::default(), Mutex::default());
@@ -126,17 +126,17 @@ impl State {
         request.exists = self.objects.lock().unwrap().contains_key(&request.key);
         let is_head = request.method == "HEAD";
         let (status, headers, body) = match (self.faults)(&request) {
-            Fate::Usual => self.answer_to(request),
-            Fate::Refused(status, text) => (status, String::new(), text.as_bytes().to_vec()),
-            Fate::Unheard => return drop(self.answer_to(request)),
-            Fate::Unended => {
+            Outcome::Usual => self.answer_to(request),
+            Outcome::Refused(status, text) => (status, String::new(), text.as_bytes().to_vec()),
+            Outcome::ResponseLost => return drop(self.answer_to(request)),
+            Outcome::Unterminated => {
                 drop(self.answer_to(request));
                 let _ = client.write_all(BEGUN);
-                // Until who asked has lost patience.
+                // Until the client times out.
                 while let Ok(1..) = client.read(&mut [0]) {}
                 return;
             }
-            Fate::Late(pause) => {
+            Outcome::Late(pause) => {
                 let _ = client.write_all(BEGUN);
                 client.set_read_timeout(Some(pause)).unwrap();
                 if matches!(client.read(&mut [0]), Ok(0)) {
@@ -156,7 +156,7 @@ impl State {
     }
 
     fn answer_to(&self, request: Request) -> (u16, String, Vec<u8>) {
-        let said = |status: u16| (status, String::new(), Vec::new());
+        let empty_response = |status: u16| (status, String::new(), Vec::new());
         let mut objects = self.objects.lock().unwrap();
         let mut uploads = self.uploads.lock().unwrap();
         let number = request.query.get("partNumber").map(|number| number.parse().unwrap());
@@ -167,7 +167,7 @@ impl State {
             }
             ("GET" | "HEAD", _) => match objects.get(&request.key) {
                 Some(found) => found.sent(&request),
-                None => said(404),
+                None => empty_response(404),
             },
             ("PUT" | "POST" | "DELETE", Some(None)) => {
                 (404, String::new(), b"<Error><Code>NoSuchUpload</Code></Error>".to_vec())
@@ -185,7 +185,7 @@ impl State {
             }
             ("DELETE", Some(Some(_))) => {
                 uploads.remove(&request.query["uploadId"]);
-                said(204)
+                empty_response(204)
             }
             ("POST", None) if request.query.contains_key("uploads") => {
                 let id = format!("upload-{}", uploads.len());
@@ -206,7 +206,7 @@ impl State {
             ("PUT", None) => {
                 let is_new = request.headers.contains_key("if-none-match");
                 if is_new && objects.contains_key(&request.key) {
-                    return said(412);
+                    return empty_response(412);
                 }
                 let e_tag = format!("ETag: {}\r\n", e_tag(&request.body));
                 objects.insert(request.key.clone(), Stored::of(request));
@@ -214,9 +214,9 @@ impl State {
             }
             ("DELETE", None) => {
                 objects.remove(&request.key);
-                said(204)
+                empty_response(204)
             }
-            _ => said(400),
+            _ => empty_response(400),
         }
     }
 }
