@@ -129,7 +129,7 @@ async fn serve(
         url: advertised.unwrap_or(url),
         tls: tls.as_ref().map(|tls| tls.dialing.clone()),
         folder: folder.jobs_path(),
-        is_loopback: is_loopback,
+        is_loopback,
         options: options.jobs,
         stop,
     };

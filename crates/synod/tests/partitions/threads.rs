@@ -4,13 +4,13 @@ use std::thread;
 
 use synod_resp::Reply;
 use synod_testkit::redis::Nodes;
-use synod_testkit::{succeed, synod};
+use synod_testkit::succeed;
 
 /// The work limit does not count these conversions, so it runs for ten seconds.
 const LONG_SCRIPT: &str = "local s = string.rep('1', 1000000) while true do local n = s + 1 end";
 
 fn put(nodes: &Nodes) {
-    succeed(synod().args(["put", "key", "value", "--endpoints", &nodes.endpoints()]));
+    succeed(&["put", "key", "value", "--endpoints", &nodes.endpoints()]);
 }
 
 #[test]

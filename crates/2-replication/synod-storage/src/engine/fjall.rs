@@ -119,18 +119,18 @@ impl FjallEngine {
     fn reopen(&self) -> Result<(), EngineError> {
         self.unchecked_bytes.store(CHECK_EVERY_BYTES, Ordering::Relaxed);
         self.check_free_space(self.options.memtable_bytes)?;
-        if self.failed.load(Ordering::Relaxed) || !self.was_full.load(Ordering::Relaxed) {
+        let mut open = self.open.write().unwrap_or_else(PoisonError::into_inner);
+        let has_failed = self.failed.load(Ordering::Relaxed);
+        if !has_failed && open.as_ref().is_some_and(|open| !open.poisoned()) {
+            // Another writer has reopened it.
+            return Ok(());
+        }
+        if has_failed || !self.was_full.load(Ordering::Relaxed) {
             return Err(EngineError::Io(STOPPED.to_owned()));
         }
-        let mut open = self.open.write().unwrap_or_else(PoisonError::into_inner);
-        if let Some(open) = open.as_ref() {
-            if !open.poisoned() {
-                return Ok(());
-            }
-            // A snapshot keeps the old database alive, and with it the lock on its files.
-            if Arc::strong_count(&open.readers) > 1 {
-                return Err(EngineError::NoSpace("waiting for open readers to finish".to_owned()));
-            }
+        // A snapshot keeps the old database alive, and with it the lock on its files.
+        if open.as_ref().is_some_and(|open| Arc::strong_count(&open.readers) > 1) {
+            return Err(EngineError::NoSpace("waiting for open readers to finish".to_owned()));
         }
         if let Some(closing) = open.take() {
             self.next_seqno.fetch_max(closing.trees.next_seqno(), Ordering::Relaxed);
@@ -212,6 +212,8 @@ impl Engine for FjallEngine {
             return Ok(());
         }
         batch.check_keys()?;
+        // Success says nothing about a full disk that another writer finds meanwhile.
+        let was_full = self.was_full.load(Ordering::Relaxed);
         self.check_free_space(batch.ops.iter().map(op_bytes).sum())?;
         // A batch enters the journal before it becomes visible, so one that failed is not visible; what
         // it left in the journal is cut off when the database is opened anew.
@@ -221,7 +223,9 @@ impl Engine for FjallEngine {
                 return Err(EngineError::Io(STOPPED.to_owned()));
             }
         }
-        self.was_full.store(false, Ordering::Relaxed);
+        if was_full {
+            self.was_full.store(false, Ordering::Relaxed);
+        }
         if batch.ops.iter().any(|op| matches!(op, WriteOp::Delete(..))) {
             self.reclaim_at_free_bytes.store(0, Ordering::Relaxed);
         }

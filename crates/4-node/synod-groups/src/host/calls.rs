@@ -31,6 +31,8 @@ struct Waiter {
     token: RequestToken,
     node: NodeId,
     deadline: Instant,
+    /// Set if this node executes the call. It does not time out while long commands delay it.
+    local_group: Option<GroupId>,
 }
 
 impl Calls {
@@ -45,9 +47,11 @@ impl Calls {
         self.finished.extend(lost.map(|(_, waiter)| (waiter.token, Err(CallError::Unknown))));
     }
 
-    fn abandon_overdue(&mut self, now: Instant) {
-        while let Some(first) = self.waiting.first_entry().filter(|w| w.get().deadline <= now) {
-            self.finished.push((first.remove().token, Err(CallError::Unknown)));
+    fn abandon_overdue(&mut self, now: Instant, is_delayed: impl Fn(GroupId) -> bool) {
+        let overdue = self.waiting.iter().take_while(|(_, waiter)| waiter.deadline <= now);
+        let abandoned = overdue.filter(|(_, waiter)| !waiter.local_group.is_some_and(&is_delayed));
+        for counter in abandoned.map(|(counter, _)| *counter).collect::<Vec<_>>() {
+            self.finish(counter, Err(CallError::Unknown));
         }
     }
 }
@@ -66,7 +70,11 @@ impl PartitionHost {
         let (counter, start_number) = (self.calls.counter, self.config.start_number);
         let id = ProposalId { node: self.config.node, start_number, counter };
         let deadline = now + self.config.timing.request_timeout;
-        self.calls.waiting.insert(counter, Waiter { token, node, deadline });
+        let local_group = match call {
+            Call::Leader { group, call: LeaderCall::Execute(_) } if node == id.node => Some(group),
+            _ => None,
+        };
+        self.calls.waiting.insert(counter, Waiter { token, node, deadline, local_group });
         if self.calls.waiting.len() > MAX_WAITING_PROPOSALS {
             self.calls.finish(counter, Err(CallError::Overloaded));
         } else if self.is_stalled() {
@@ -89,8 +97,14 @@ impl PartitionHost {
 
     /// The calls that have been answered, or have timed out by `now`.
     pub fn finished(&mut self, now: Instant) -> impl Iterator<Item = (RequestToken, CallResult)> {
-        self.calls.abandon_overdue(now);
+        let is_delayed = |group| self.replicas.get(&group).is_some_and(|own| own.is_delayed(now));
+        self.calls.abandon_overdue(now, is_delayed);
         self.calls.finished.drain(..)
+    }
+
+    /// The node has stopped, so no call will be answered.
+    pub fn abandon_calls(&mut self) {
+        self.calls.abandon_overdue(Instant::from_nanos(u64::MAX), |_| false);
     }
 
     /// The call in a form that the peer understands.

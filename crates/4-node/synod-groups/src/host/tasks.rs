@@ -64,7 +64,7 @@ impl PartitionHost {
         self.out.answers.append(&mut task.0.output.answers);
         if !task.0.input.close {
             let replica = self.replicas.get_mut(&group).expect("a replica outlives its task");
-            replica.finish_task(task, &mut self.out);
+            replica.finish_task(now, task, &mut self.out);
         }
         self.ready.insert(group);
         Ok(())

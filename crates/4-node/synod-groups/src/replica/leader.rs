@@ -5,6 +5,7 @@
 //! have seen is committed. Neither waits for the partition, which may already be running the next call.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::limits::MAX_ENTRY_BYTES;
@@ -27,6 +28,9 @@ pub(super) struct LeaderState {
     pub is_due: bool,
     /// A task of this term is executing calls.
     pub is_executing: bool,
+    /// Of the latest execution.
+    started_at: Instant,
+    delayed_until: Instant,
     /// As of the last [`Execution`].
     is_open: bool,
     has_backlog: bool,
@@ -59,21 +63,32 @@ impl LeaderState {
 
     /// Drops the calls that have timed out behind long commands. Otherwise their retries would pile up
     /// faster than the partition executes them.
-    pub fn reject_overdue(&mut self, now: Instant, out: &mut Outbox) {
-        let overdue = self.calls.partition_point(|(deadline, ..)| *deadline <= now);
-        for (_, id, call) in self.calls.drain(..overdue) {
-            self.call_bytes -= call.len();
-            out.reject([id], CallError::Overloaded);
+    pub fn reject_overdue(&mut self, now: Instant, me: NodeId, out: &mut Outbox) {
+        if self.calls.front().is_some_and(|(deadline, ..)| *deadline <= now) {
+            let is_delayed = self.is_delayed(now);
+            self.reject_calls(|deadline, from| deadline <= now && !(from == me && is_delayed), out);
         }
+    }
+
+    /// Whether a long command is running, or has just ended. Callers on this node then keep waiting.
+    pub fn is_delayed(&self, now: Instant) -> bool {
+        (self.is_executing && self.started_at + LONG_EXECUTION <= now) || now < self.delayed_until
+    }
+
+    fn reject_calls(&mut self, rejects: impl Fn(Instant, NodeId) -> bool, out: &mut Outbox) {
+        self.calls.retain(|(deadline, id, call)| {
+            let is_rejected = rejects(*deadline, id.node);
+            if is_rejected {
+                self.call_bytes -= call.len();
+                out.reject([*id], CallError::Overloaded);
+            }
+            !is_rejected
+        });
     }
 
     /// Drops its queued calls: a blocking pop would take an element that nobody receives.
     pub fn on_node_lost(&mut self, node: NodeId, out: &mut Outbox) {
-        for (_, id, call) in self.calls.iter().filter(|(_, id, _)| id.node == node) {
-            self.call_bytes -= call.len();
-            out.reject([*id], CallError::Overloaded);
-        }
-        self.calls.retain(|(_, id, _)| id.node != node);
+        self.reject_calls(|_, from| from == node, out);
         if !self.lost_nodes.contains(&node) {
             self.lost_nodes.push(node);
         }
@@ -106,9 +121,9 @@ impl LeaderState {
         }
     }
 
-    pub fn start_execution(&mut self) -> Vec<(ProposalId, Bytes)> {
+    pub fn start_execution(&mut self, now: Instant) -> Vec<(ProposalId, Bytes)> {
         assert!(!self.is_executing && !self.is_proposing(), "batches must not overlap");
-        (self.is_executing, self.is_due) = (true, false);
+        (self.is_executing, self.is_due, self.started_at) = (true, false, now);
         if self.has_backlog {
             return Vec::new();
         }
@@ -117,11 +132,14 @@ impl LeaderState {
     }
 
     /// Returns the replies that need a read barrier, because they have no entry.
-    pub fn on_executed(&mut self, execution: Execution) -> Vec<HeldReply> {
+    pub fn on_executed(&mut self, now: Instant, execution: Execution) -> Vec<HeldReply> {
         let Execution { entries, replies, client_count, is_open, has_backlog, .. } = execution;
         assert!(!is_open || entries.len() + replies.len() == 0, "an open batch has no output");
         assert!(entries.iter().all(|entry| entry.len() <= MAX_ENTRY_BYTES), "an entry is too long");
         (self.is_executing, self.is_open, self.has_backlog) = (false, is_open, has_backlog);
+        if self.started_at + LONG_EXECUTION <= now {
+            self.delayed_until = now + REPLICATION_GRACE;
+        }
         self.linger.on_executed(client_count);
         if !is_open {
             self.linger.on_closed();
@@ -195,6 +213,11 @@ impl LeaderState {
         );
     }
 }
+
+const LONG_EXECUTION: Duration = Duration::from_millis(100);
+
+/// The time that overdue calls get to commit after a long execution.
+const REPLICATION_GRACE: Duration = Duration::from_secs(2);
 
 /// Calls that wait for one partition.
 const MAX_CALL_BYTES: usize = 64 * 1024 * 1024;

@@ -34,6 +34,10 @@ impl Replica {
         self.is_due
     }
 
+    pub fn is_delayed(&self, now: Instant) -> bool {
+        self.leader.as_ref().is_some_and(|leader| leader.is_delayed(now))
+    }
+
     pub fn wants_task(&self) -> bool {
         !self.is_task_running() && (self.needs_apply() || self.wants_execution())
     }
@@ -56,13 +60,13 @@ impl Replica {
         Some(Task(machine))
     }
 
-    pub fn finish_task(&mut self, Task(mut machine): Task, out: &mut Outbox) {
+    pub fn finish_task(&mut self, now: Instant, Task(mut machine): Task, out: &mut Outbox) {
         assert!(self.is_task_running(), "a replica has one task");
         assert_eq!(machine.record.prefix, self.prefix, "the replica was replaced during its task");
         self.stored = machine.record.applied.index;
         self.status = std::mem::take(&mut machine.output.status);
         if let Some(execution) = machine.output.execution.take() {
-            self.on_executed(execution, out);
+            self.on_executed(now, execution, out);
         }
         self.machine = Some(machine);
     }
@@ -113,7 +117,7 @@ impl Replica {
         let batching = leader.next_batching(now, self.core.status().commit_index, awaits_round)?;
         Some(LeaderInput {
             term: leader.term,
-            calls: leader.start_execution(),
+            calls: leader.start_execution(now),
             lost_nodes: std::mem::take(&mut leader.lost_nodes),
             batching,
             voter_count: self.membership.voters.len(),
@@ -122,7 +126,7 @@ impl Replica {
         })
     }
 
-    fn on_executed(&mut self, mut execution: Execution, out: &mut Outbox) {
+    fn on_executed(&mut self, now: Instant, mut execution: Execution, out: &mut Outbox) {
         out.answers.extend(execution.rejected.drain(..).map(|(id, error)| (id, Err(error))));
         let status = self.core.status();
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.is_executing) else {
@@ -130,7 +134,7 @@ impl Replica {
             let ids = execution.replies.into_iter().map(|reply| reply.id);
             return out.reject(ids, CallError::NotLeader(status.leader));
         };
-        let replies = leader.on_executed(execution);
+        let replies = leader.on_executed(now, execution);
         if !replies.is_empty() {
             self.reads.push(Instant::ZERO, Unconfirmed::Replies(status.last_index, replies));
         }

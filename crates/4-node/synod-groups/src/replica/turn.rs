@@ -85,7 +85,7 @@ impl Replica {
 
     fn propose(&mut self, now: Instant, out: &mut Outbox) {
         if let Some(leader) = &mut self.leader {
-            leader.reject_overdue(now, out);
+            leader.reject_overdue(now, self.me, out);
             leader.propose(&mut *self.core);
         }
         if !self.is_proposing_batch() && !self.is_backlogged() {

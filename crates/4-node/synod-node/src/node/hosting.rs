@@ -79,9 +79,11 @@ impl Node {
             }
             self.mark_shared_log(effects);
         }
-        let until = if self.io.stopped.is_some() { Instant::from_nanos(u64::MAX) } else { now };
+        if self.io.stopped.is_some() {
+            self.groups.abandon_calls();
+        }
         let header = self.header();
         let reply = |(token, result)| (token, Ok((header, Response::Groups(result))));
-        effects.replies.extend(self.groups.finished(until).map(reply));
+        effects.replies.extend(self.groups.finished(now).map(reply));
     }
 }

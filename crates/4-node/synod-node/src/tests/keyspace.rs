@@ -30,6 +30,10 @@ impl Client {
     }
 
     fn send(&mut self, command: &'static str) -> RequestToken {
+        self.send_through(self.leader, command)
+    }
+
+    fn send_through(&mut self, node: NodeId, command: &'static str) -> RequestToken {
         self.number += 1;
         let ticket = Ticket { lane: 0, number: self.number };
         let commands = vec![command.split(' ').map(Bytes::from).collect()];
@@ -38,7 +42,7 @@ impl Client {
             partition::Call { partition: 0, partitions: 1, request }.to_bytes(),
         );
         let call = Call::Leader { group: FIRST, call };
-        self.world.request(self.leader, Request::Groups { node: self.leader, call })
+        self.world.request(node, Request::Groups { node: self.leader, call })
     }
 
     fn ask(&mut self, command: &'static str) -> String {
@@ -199,13 +203,14 @@ fn a_command_that_outlasts_its_term_has_no_effect_even_if_the_node_leads_again()
 }
 
 #[test]
-fn a_call_that_times_out_behind_a_long_command_is_not_executed() {
+fn behind_a_long_command_local_calls_wait_and_forwarded_ones_time_out_unexecuted() {
     let mut client = Client::new();
-    let token = client.start_long_command("dbsize");
-    client.send("incr n");
-    client.world.advance(seconds(6));
-    assert_eq!(client.finish_command(token), Err(CallError::Unknown));
-    assert_eq!(client.ask("incr n"), ":1");
+    let running = client.start_long_command("dbsize");
+    let (local, forwarded) = (client.send("incr n"), client.send_through(ALL[1], "incrby n 10"));
+    client.world.advance(seconds(8));
+    let answered = [running, local, forwarded].map(|token| client.finish_command(token).is_ok());
+    assert_eq!(answered, [true, true, false]);
+    assert_eq!(client.ask("incr n"), ":2");
 }
 
 #[test]

@@ -111,9 +111,7 @@ impl PartitionTasks {
 }
 
 /// Less work than this is not worth waking a thread for.
-static MIN_JOB_TIME: std::sync::LazyLock<Duration> = std::sync::LazyLock::new(|| {
-    Duration::from_micros(std::env::var("XJOB").map_or(500, |v| v.parse().unwrap_or(1)))
-});
+const MIN_JOB_TIME: Duration = Duration::from_micros(500);
 
 /// The tasks of a job share one engine write, during which other writers wait.
 const MAX_TASKS_PER_JOB: usize = 64;
