@@ -1,4 +1,4 @@
-//! Any bytes as one line that can be read and typed: what is not visible text is `\xNN`, a backslash `\\`.
+//! Escapes arbitrary bytes as one line of text: non-printable bytes as `\xNN`, and a backslash as `\\`.
 
 use bytes::Bytes;
 

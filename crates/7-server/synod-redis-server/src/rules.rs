@@ -1,4 +1,4 @@
-//! Redis's rules for users, read and written. One that roles cannot express is an error.
+//! Parses and formats Redis ACL rules. A rule that roles cannot express is an error.
 
 use bytes::Bytes;
 use synod_resp::Reply;

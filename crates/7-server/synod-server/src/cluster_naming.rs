@@ -1,7 +1,7 @@
-//! Ids that every first member works out alone and alike, from nothing but the options.
+//! IDs that every initial member derives independently and identically from the options.
 //!
-//! FNV-1a, 64 bits, over length-prefixed fields: stable for ever, because it names data on disk. A
-//! result of 0 (nobody's id) is taken as 1. Ids of members added later are made by the cluster.
+//! The hash is 64-bit FNV-1a over length-prefixed fields. It must never change, because the IDs identify data
+//! on disk. A result of 0 (no ID) becomes 1. The cluster assigns the IDs of members added later.
 
 use synod_base::{ClusterId, NodeId};
 use synod_node::Member;

@@ -1,5 +1,5 @@
-//! Failpoints at which a test may hold a thread, to do something to it, or to others meanwhile. Nothing
-//! happens at them otherwise.
+//! Failpoints at which a test can pause a thread, to inject a fault there or elsewhere. They do nothing
+//! outside tests.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ pub(super) enum Failpoint<'a> {
     WorkEnded(Work),
     /// A job is planned; its output is about to be made.
     Makes,
-    /// Readers can see the output of a job; what is left of the work on it is still there.
+    /// The job's output is visible to readers; its temporary files still exist.
     Published,
-    /// Of the worker: it has a connection to the one of this node.
+    /// The failure detector has connected to this node's worker.
     Minds(&'a str),
-    /// Of the worker: it cannot reach the one of this node, as registered at this revision.
+    /// The failure detector cannot reach this node's worker, which registered at this revision.
     Misses(&'a str, Revision),
 }
 
@@ -46,7 +46,7 @@ pub(crate) struct Failpoints {
     /// How far the machine's clock is set wrong, in milliseconds.
     #[cfg(test)]
     pub(super) clock_error_ms: std::sync::Arc<std::sync::atomic::AtomicI64>,
-    /// Time that passes for the coordinator beside the real one, in milliseconds.
+    /// Simulated time added to the coordinator's clock, in milliseconds.
     #[cfg(test)]
     pub(super) passed_ms: std::sync::Arc<std::sync::atomic::AtomicU64>,
 }
@@ -69,7 +69,7 @@ impl Failpoints {
         unix_ms()
     }
 
-    /// The time since then, as the coordinator measures how long anything stands still.
+    /// The elapsed time, on the clock that the coordinator uses to detect stalls.
     pub(super) fn since(&self, then: Instant) -> Duration {
         then.elapsed()
     }
@@ -77,13 +77,13 @@ impl Failpoints {
     /// An attempt is about to run.
     pub(super) fn attempt_begins(&self, _: &ClaimedTask) {}
 
-    /// An attempt has ended, and nobody knows yet.
+    /// An attempt has ended, but is not reported yet.
     pub(super) fn attempt_ended(&self, _: &ClaimedTask) {}
 
     /// The coordinator's work on files is about to be done.
     pub(super) fn work_begins(&self, _: Work) {}
 
-    /// It is done, and nobody knows yet.
+    /// The coordinator's work has ended, but is not reported yet.
     pub(super) fn work_ended(&self, _: Work) {}
 
     /// The output of a job is about to be made.

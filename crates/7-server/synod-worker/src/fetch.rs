@@ -1,8 +1,8 @@
 //! Fetches map outputs from other workers: HTTP/1.1 over blocking sockets, on the task's own thread.
 //!
-//! Everything the other side says is compared with what its record promised: the length first, and
-//! the checksum of each block when it is merged. Every wait has a limit. What this process lacks to ask, file
-//! descriptors, say, is not the other side's fault.
+//! A response is verified against the task's record: the length first, and each block's checksum during the
+//! merge. Every wait has a timeout. Running out of local resources, such as file descriptors, is not blamed
+//! on the other worker.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -47,16 +47,16 @@ pub(super) struct Connections {
 
 /// How one try went wrong.
 enum TryError {
-    /// The other side may do better in a moment, or over a new connection.
+    /// Transient: a retry or a new connection may succeed.
     Passing(String),
-    /// It has answered, and will answer the same again.
+    /// Permanent: a retry would get the same response.
     Lasting(String),
-    /// Some bytes were handed on already, or could not be, or nobody could be asked.
+    /// Not retryable: part of the body may have been written already, or the failure is local.
     Fatal(FetchError),
 }
 
 impl TryError {
-    /// Of an error of a socket.
+    /// Classifies a socket error.
     fn of(what: &str, error: io::Error) -> TryError {
         match is_resource_exhausted(&error) {
             true => TryError::Fatal(FetchError::Local(error)),
@@ -111,7 +111,8 @@ impl Connections {
         Connections { tls, idle: Mutex::default() }
     }
 
-    /// Writes what a worker has at a path to `into`: so many bytes, or none of use.
+    /// Downloads `path` from a worker to `into`, expecting exactly `bytes` bytes. After an error, whatever
+    /// was written must be discarded.
     pub(super) fn get(
         &self,
         address: &str,
@@ -136,7 +137,7 @@ impl Connections {
                 // An idle connection may have been closed by the other side.
                 Err(TryError::Passing(_)) if !fresh => {}
                 Err(TryError::Passing(why)) => {
-                    // No pause: a worker that is busy keeps its readers waiting itself.
+                    // No backoff: a busy worker already delays its response.
                     tries += 1;
                     if tries == TRIES {
                         return Err(FetchError::Unreadable(why));
@@ -157,7 +158,7 @@ fn connect(address: &str, tls: Option<&Tls>) -> Result<Connection, TryError> {
     Ok(BufReader::with_capacity(BUFFER_BYTES, stream))
 }
 
-/// Shakes hands with the first words that are said.
+/// Wraps the stream in TLS. The handshake runs on the first write.
 fn secure(
     stream: TcpStream,
     address: &str,
@@ -262,9 +263,9 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
 }
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Without a byte for so long, the other side is gone.
+/// A worker that sends nothing for this long is considered dead.
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(20);
-/// Over new connections.
+/// Tries per request; only those on new connections count.
 const TRIES: u32 = 3;
 const BUFFER_BYTES: usize = 256 << 10;
 const MAX_HEAD_BYTES: u64 = 16 << 10;

@@ -1,8 +1,8 @@
-//! What a worker has of the files that came with a job: fetched from the store once, by the first thread that
-//! needs them, checked, and unpacked in the worker's folder for the job.
+//! A worker's cache of the files submitted with a job. The first thread that needs them downloads them from
+//! the store, verifies them, and unpacks them in the job folder.
 //!
-//! They go with that folder. Whatever fails here is this machine's fault, or the store's: another attempt,
-//! or another machine, may do better.
+//! They are removed with that folder. Failures here are caused by this machine or the store, so another
+//! attempt or machine may succeed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,7 +26,7 @@ pub(super) struct FileCache {
     sent: FilePack,
     folder: PathBuf,
     read: Box<Read>,
-    /// Where they are, once they are there.
+    /// The local paths by name, once the files are unpacked.
     found: Mutex<Option<BTreeMap<String, PathBuf>>>,
 }
 
@@ -48,7 +48,7 @@ impl fmt::Debug for FileCache {
 }
 
 impl FileCache {
-    /// Those of the pack `sent`, in `store`, below the worker's folder for the job.
+    /// A cache under the job folder for the pack `sent`, which is read from `store`.
     pub(super) fn new<K: Kv>(
         store: K,
         runtime: Handle,
@@ -57,7 +57,7 @@ impl FileCache {
     ) -> FileCache {
         let read = move |key: String| {
             let store = store.clone();
-            // A thread that waits for the runtime is told when that ends.
+            // Spawned, so that this thread gets an error if the runtime shuts down.
             let ask = async move { with_worker_retries(|| store.get(key.clone())).await };
             let asked = runtime.spawn(ask);
             match runtime.block_on(asked) {
@@ -82,7 +82,7 @@ impl FileCache {
     }
 
     fn fetch(&self, progress: &Progress) -> Result<BTreeMap<String, PathBuf>, JobError> {
-        // Of an attempt that failed.
+        // Remove what a failed attempt left behind.
         remove_all(&self.folder);
         let above = self.folder.parent().map_or(Ok(()), fs::create_dir_all);
         let made = above.and_then(|()| DirBuilder::new().mode(0o700).create(&self.folder));

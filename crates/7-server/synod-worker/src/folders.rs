@@ -1,5 +1,5 @@
-//! What a worker keeps of its jobs on its own disk: map outputs while somebody may need them, logs for as
-//! long as the job is known.
+//! A worker's local job folders. Map outputs are kept while they may be needed, and logs while the job has
+//! records.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -44,7 +44,7 @@ pub(super) fn keep_logs_only(path: PathBuf) {
     drop(spawn(move || strip(&path)));
 }
 
-/// Removes what an earlier life has left in its jobs' folders, but for the logs; the jobs that have some.
+/// Removes everything but logs from the job folders of a previous run. Returns the jobs that have logs.
 pub(super) async fn strip_all(jobs: PathBuf) -> BTreeSet<JobId> {
     let strip_all = move || {
         let mut left = BTreeSet::new();
@@ -72,6 +72,6 @@ fn strip(folder: &Path) {
             let _ = std::fs::remove_file(path);
         }
     }
-    // Without logs nothing is left to keep.
+    // Succeeds only if the folder is empty, that is, has no logs.
     let _ = std::fs::remove_dir(folder);
 }

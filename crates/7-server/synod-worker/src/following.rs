@@ -1,4 +1,4 @@
-//! Follows a submitted job to its end: shows its progress, passes on the wish to stop.
+//! Follows a submitted job to its end: reports its progress and forwards cancellation.
 
 use std::time::Duration;
 
@@ -15,24 +15,24 @@ use super::records::{Applied, apply, follow};
 use super::retry::{PAUSE, RETRY_TIMEOUT};
 use super::submit::SubmitError;
 
-/// One job and who follows it.
+/// The state of a client that follows one job.
 pub(super) struct Following<'a, K> {
     kv: &'a K,
     id: JobId,
     progress: &'a Progress,
     asked_to_cancel: Option<Instant>,
-    /// Since when there is no worker, as far as was looked.
+    /// Since when polling has found no workers.
     deserted_since: Option<Instant>,
-    /// Since when nobody has answered. Besides the watch workers are asked for: a watch may try again by
-    /// itself, for ever, and say nothing.
+    /// Since when the cluster has not responded. The poll for workers also sets this, because a watch may
+    /// retry silently forever.
     unanswered_since: Option<Instant>,
     /// How long the job may be without workers.
     pub(super) no_workers_timeout: Duration,
-    /// How long nobody may answer.
+    /// How long the cluster may be unresponsive.
     pub(super) no_response_timeout: Duration,
-    /// How long nobody may take the job.
+    /// How long the job may wait for a node to accept it.
     pub(super) pickup_timeout: Duration,
-    /// Whether it is taken back then: not by those who only look on.
+    /// Whether the job is withdrawn after `pickup_timeout`; false for observers.
     takes_back: bool,
 }
 
@@ -52,7 +52,7 @@ impl<'a, K: Kv> Following<'a, K> {
         }
     }
 
-    /// For those who look on: the job does not depend on them, and stays if nobody takes it.
+    /// Only observes: the job is not withdrawn if no node accepts it.
     pub(super) fn observing(self) -> Self {
         Following { takes_back: false, ..self }
     }
@@ -103,7 +103,7 @@ impl<'a, K: Kv> Following<'a, K> {
         }
     }
 
-    /// A job goes nowhere without workers, and nobody is there to say so.
+    /// Fails if there have been no workers for too long. Without workers no coordinator can report that.
     async fn look_for_workers(&mut self) -> Result<(), SubmitError> {
         let range = KeyRange::prefix(WORKERS);
         let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
@@ -124,7 +124,7 @@ impl<'a, K: Kv> Following<'a, K> {
         Err(JobError::OnCluster { message }.into())
     }
 
-    /// An error of the cluster may pass, but not for ever.
+    /// Ignores cluster errors until they have lasted for `no_response_timeout`.
     fn tolerate_error(&mut self, error: &ClientError) -> Result<(), SubmitError> {
         let since = *self.unanswered_since.get_or_insert_with(Instant::now);
         if since.elapsed() < self.no_response_timeout {
@@ -138,7 +138,7 @@ impl<'a, K: Kv> Following<'a, K> {
         Err(JobError::OnCluster { message }.into())
     }
 
-    /// Shows the progress, passes on the wish to stop; the summary once the job is done.
+    /// Reports progress and forwards cancellation. Returns the summary once the job is done.
     async fn look_at(
         &mut self,
         view: &JobView,
@@ -161,7 +161,7 @@ impl<'a, K: Kv> Following<'a, K> {
             JobState::Submitted if opened.elapsed() >= self.pickup_timeout => {
                 return self.on_pickup_timeout(job.modified).await;
             }
-            // It goes nowhere any more.
+            // The job makes no more progress.
             JobState::Ending(_) => {}
             _ => self.progress.show(&view.snapshot()),
         }
@@ -220,13 +220,13 @@ impl<'a, K: Kv> Following<'a, K> {
                         .to_owned();
                 Err(JobError::OnCluster { message }.into())
             }
-            // Somebody has just begun, or nobody knows: look again.
+            // A node has just accepted it, or the outcome is unknown: check again.
             Applied::No | Applied::TooLarge | Applied::Unknown => Ok(None),
         }
     }
 }
 
-/// How following a job once has ended.
+/// Why one watch of a job ended.
 enum Ended {
     Job(Box<JobSummary>),
     Watch(ClientError),

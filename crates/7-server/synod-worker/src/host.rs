@@ -2,8 +2,8 @@
 
 use std::sync::OnceLock;
 
-/// Equal in processes of one machine that see the same files under the same paths: the boot of its
-/// kernel, and the process's own view of the file systems. Empty where that cannot be told.
+/// An ID shared by processes that see the same files under the same paths: the kernel's boot ID and the mount
+/// namespace. Empty if they cannot be read.
 pub(crate) fn host_of_this_process() -> String {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
     let mounts = std::fs::read_link("/proc/self/ns/mnt");

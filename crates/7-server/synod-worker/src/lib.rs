@@ -1,10 +1,11 @@
-//! Jobs on this node: a worker and a candidate for coordinator, while there is a job; nothing otherwise.
+//! Runs MapReduce jobs on a node. While a job is active, the node is a worker and a candidate for
+//! coordinator; otherwise it is idle.
 //!
-//! What is decided, and what the records look like, is in `synod_jobs::cluster`. Here are the watch that
-//! feeds it (`service/`), the threads that tasks run on (`threads.rs`), the HTTP that map outputs travel
-//! by (`serve.rs`, `fetch.rs`, `ahead/`), the client's side (`submit.rs`), what jobs read that is no file
-//! (`stores/`), and the files that come with a job (`sending.rs`, `file_cache.rs`). What people see is in
-//! `page/`; `worker.rs` gives all that to the server. Who may submit which job is in `permissions.rs`.
+//! The decisions and the record formats are in `synod_jobs::cluster`. This crate has the watch that drives
+//! them (`service/`), task threads (`threads.rs`), the HTTP shuffle (`serve.rs`, `fetch.rs`, `ahead/`), the
+//! client side (`submit.rs`), stores other than files (`stores/`), files submitted with a job (`sending.rs`,
+//! `file_cache.rs`), status pages (`page/`), and authorization of submissions (`permissions.rs`). `worker.rs`
+//! is the server's entry point.
 
 mod ahead;
 mod failpoints;

@@ -1,8 +1,7 @@
-//! How much memory the tasks of jobs may take on this machine, whatever those who submit jobs ask for.
+//! The memory limit for tasks on this machine, which caps what jobs request.
 //!
-//! Unless it is told, a half of what the process may have: of the machine's memory, or of the least limit of
-//! the control groups that it is in. The other half is for the store, for programs that jobs run, and for
-//! whatever else the machine does.
+//! The default is half of the memory available to the process: the machine's memory, or its lowest cgroup
+//! limit. The other half is left for the store, programs that jobs run, and other processes.
 
 use std::fs;
 use std::path::Path;
@@ -10,23 +9,22 @@ use std::path::Path;
 use synod_jobs::JobSpec;
 use synod_jobs::memory_limit::MemoryLimit;
 
-/// What one task needs: its least buffer, what it reads and writes with, two sources of a merge.
+/// The minimum for one task: its smallest buffer, its IO buffers, and two merge sources.
 const LEAST_TASK_BYTES: u64 = 1 << 20;
 
-/// The least for so many tasks at a time.
+/// The minimum memory for this many concurrent tasks.
 pub(super) fn least_for(slots: u32) -> u64 {
     LEAST_TASK_BYTES * u64::from(slots)
 }
 
-/// A half of what this process may have, less if its address space is limited; `None`: the system does not
-/// say.
+/// Half of the memory available to this process, less if its address space is limited; `None` if unknown.
 pub(super) fn half_of_this_machine() -> Option<u64> {
     let half = memory_below(Path::new("/")).map(|bytes| bytes / 2);
     let limited = MemoryLimit::of_this_process().map(|limit| limit.for_jobs());
     half.into_iter().chain(limited).min()
 }
 
-/// A job as it runs here, and what is to be said if that is with less memory than it asks for.
+/// Caps a job's memory at `own_bytes`. Also returns a warning if that is less than the job requests.
 pub(super) fn within(spec: &JobSpec, own_bytes: Option<u64>) -> (JobSpec, Option<String>) {
     let asked = spec.memory_bytes;
     let Some(own) = own_bytes.filter(|own| *own < asked) else { return (spec.clone(), None) };
@@ -39,7 +37,7 @@ pub(super) fn within(spec: &JobSpec, own_bytes: Option<u64>) -> (JobSpec, Option
     (spec.clone().within_memory(own), Some(why))
 }
 
-/// What a process may have of the machine whose files are below this folder.
+/// The memory available to this process, according to `proc` and `sys` under `root`.
 fn memory_below(root: &Path) -> Option<u64> {
     let text = fs::read_to_string(root.join("proc/meminfo")).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
@@ -63,7 +61,7 @@ fn group_limit(root: &Path) -> Option<u64> {
             _ => return Vec::new(),
         };
         let folder = root.join(folder);
-        // A limit above holds for all below it; in a container the paths above may not be there.
+        // A cgroup's limit applies to its descendants. In a container, some of these paths may not exist.
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
         groups.map(|group| folder.join(group).join(file)).collect()
     });

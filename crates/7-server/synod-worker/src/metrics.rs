@@ -1,4 +1,4 @@
-//! What `/metrics` shows of jobs: as this node sees them in the records. Names of jobs are no labels, so the
+//! Job metrics for `/metrics`, from this node's view of the records. Job names are not used as labels, so the
 //! number of series is fixed.
 
 use std::collections::BTreeSet;
@@ -24,7 +24,7 @@ pub struct JobMetrics {
     bytes: [Gauge; BYTES.len()],
     workers: Gauge,
     slots: Gauge,
-    /// Jobs that had not ended when this was told last.
+    /// Jobs that were active at the last update.
     active: BTreeSet<JobId>,
 }
 
@@ -66,7 +66,7 @@ const RESULTS: [&str; 3] = ["done", "failed", "cancelled"];
 const BYTES: [&str; 4] = ["input", "read", "spilled", "written"];
 
 impl JobMetrics {
-    /// All at zero.
+    /// Registers the metrics, all at zero.
     pub fn register(registry: &mut Registry) -> Self {
         let jobs = Family::<StateLabel, Gauge>::default();
         let ended = Family::<ResultLabel, Counter>::default();
@@ -116,7 +116,7 @@ impl JobMetrics {
         }
     }
 
-    /// The records are like this now.
+    /// Updates the metrics from the current records.
     pub(super) fn update(&mut self, view: &View) {
         let mut active = BTreeSet::new();
         let mut states = [0_i64; STATES.len()];
@@ -170,7 +170,8 @@ impl Tasks {
     }
 }
 
-/// Attempts beside one another are of one task, which counts as one that runs.
+/// Adds a job's task counts. Running tasks are capped at the unfinished ones, because a task may have several
+/// concurrent attempts.
 fn add(tasks: &mut [u64; 4], total: u64, (done, given_up): (u64, u64), attempts: u64) {
     let left = total.saturating_sub(done + given_up);
     let running = attempts.min(left);

@@ -10,14 +10,14 @@ use crate::memory;
 /// How this node takes part in jobs.
 #[derive(Clone, Debug)]
 pub struct JobsOptions {
-    /// Whether it does. A job reads and writes files as the user that this server runs as.
+    /// Whether this node runs jobs. A job reads and writes files as the user that this server runs as.
     pub enabled: bool,
     /// The jobs that it knows: the built-in ones, and those that the program adds to them.
     pub known: Jobs,
     /// Tasks at a time; `None`: one per core.
     pub slots: Option<u32>,
-    /// Memory that the tasks here may take together, whatever a job asks for; `None`: a half of the machine's
-    /// or of what this process may have of it. Programs that a job runs have their own.
+    /// Total memory for this node's tasks, whatever a job requests; `None`: half of the memory available to
+    /// this process. Programs that a job runs are not counted.
     pub memory_bytes: Option<u64>,
     /// Whether jobs may run programs with this server's rights; `None`: only if nobody but this
     /// machine can reach it.
@@ -26,12 +26,12 @@ pub struct JobsOptions {
     pub lease_seconds: i64,
     /// How long a node stays registered after the last job, so that the next one starts at once.
     pub linger: Duration,
-    /// Running attempts tell how far they are this often, if they move.
+    /// How often running attempts report their progress, if it has changed.
     pub tell_interval: Duration,
     /// The coordinator's time limits.
     pub limits: Limits,
-    /// While maps run, each job may fill so much of what is free on the disk with what its reduces here
-    /// will want of maps on other machines, percent; 0: nothing is fetched ahead.
+    /// The percentage of free disk space that each job may use to prefetch map output from other machines
+    /// while maps run; 0 disables prefetching.
     pub ahead_percent: u8,
 }
 
@@ -53,7 +53,7 @@ impl Default for JobsOptions {
 }
 
 impl JobsOptions {
-    /// The memory of all tasks here: what was given, or what follows from the machine, if that says so.
+    /// The memory budget of all tasks: as configured, or else derived from the machine's memory, if known.
     #[must_use]
     pub fn budget_bytes(&self) -> Option<u64> {
         self.memory_bytes.or_else(memory::half_of_this_machine)
@@ -65,7 +65,7 @@ impl JobsOptions {
         self.slots.unwrap_or_else(cores).max(1)
     }
 
-    /// Refuses memory that is too little for its tasks.
+    /// Fails if the configured memory is too small for the number of slots.
     pub fn check(&self) -> Result<(), TooLittleMemory> {
         let slots = self.slots();
         let (given_bytes, least_bytes) = (self.memory_bytes, memory::least_for(slots));

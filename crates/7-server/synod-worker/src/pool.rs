@@ -1,8 +1,7 @@
-//! Threads for attempts, used again and again: the allocator keeps a thread's freed memory for that thread,
-//! so the next attempt need not have it cleared and mapped anew by the kernel.
+//! A thread pool for attempts. The allocator caches freed memory per thread, so reusing a thread saves the
+//! kernel from mapping and zeroing that memory again.
 //!
-//! There are as many as were ever needed at a time. One that has nothing to do for a while ends, and its
-//! memory goes back.
+//! The pool grows on demand. A thread that stays idle exits and releases its memory.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +22,7 @@ pub(super) struct Pool {
 
 #[derive(Debug, Default)]
 struct Shared {
-    /// Threads that wait, by number; the last one to wait is the first to go.
+    /// Idle threads by number; the most recently idle one is reused first.
     idle: Mutex<Vec<(u64, Sender<Body>)>>,
     next: AtomicU64,
 }

@@ -13,12 +13,12 @@ use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
 /// Records read at once.
 const PAGE_RECORDS: i64 = 500;
 
-/// All jobs and workers. Of jobs that have ended only their record.
+/// Reads all jobs and workers. For finished jobs, only the job record is read.
 pub async fn read_jobs<K: Kv>(kv: &K) -> Result<View, ClientError> {
     read_jobs_as(kv, Consistency::Linearizable).await
 }
 
-/// The same, as consistent as that.
+/// Like `read_jobs`, with the given consistency.
 pub(super) async fn read_jobs_as<K: Kv>(
     kv: &K,
     consistency: Consistency,
@@ -36,7 +36,7 @@ pub(super) async fn read_jobs_as<K: Kv>(
                 }
                 end_of(id.prefix())
             }
-            // Of a newer program; what comes behind it may be known.
+            // A key from a newer version: skip only this one.
             _ => [&first[..], &[0]].concat().into(),
         };
         rest = KeyRange { key: next, ..all.clone() };
@@ -125,10 +125,10 @@ impl<'a, K: Kv> Reader<'a, K> {
     }
 }
 
-/// The first key that is behind all with this prefix, which ends with a slash.
+/// The first key after all keys with this prefix, which must end with a slash.
 pub(super) fn end_of(mut prefix: String) -> Bytes {
     prefix.pop();
-    // What follows the slash.
+    // The byte after `/` in ASCII.
     prefix.push('0');
     prefix.into()
 }

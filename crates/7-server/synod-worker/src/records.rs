@@ -19,7 +19,7 @@ pub(super) enum Applied {
     No,
     /// The store takes no change of this size, now or later.
     TooLarge,
-    /// Nobody knows: look again, later.
+    /// The outcome is unknown: read the records again later.
     Unknown,
 }
 

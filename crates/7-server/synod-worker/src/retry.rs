@@ -1,4 +1,4 @@
-//! How long to go on asking a cluster that has no answer just now, and after which errors.
+//! Retries of cluster requests: for how long, and after which errors.
 
 use std::future::Future;
 use std::time::Duration;
@@ -6,13 +6,13 @@ use std::time::Duration;
 use synod_client::{Advice, Answer, ClientError};
 use tokio::time::Instant;
 
-/// How long a cluster may be silent.
+/// How long a cluster may be unresponsive.
 pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Between looks at the wish to stop, and between attempts.
+/// The interval between cancellation checks, and between retries.
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 
-/// Asks for a person until there is an answer, while waiting can help. A cluster that cannot be reached is
-/// said at once: the endpoints may be wrong. What is asked may be done twice.
+/// Retries a user's request after transient errors. Fails at once if the cluster is unreachable, because the
+/// endpoints may be wrong. The request may be executed more than once.
 pub(super) async fn with_retries<T, F: Future<Output = Answer<T>>>(
     ask: impl FnMut() -> F,
 ) -> Result<T, ClientError> {
@@ -20,7 +20,7 @@ pub(super) async fn with_retries<T, F: Future<Output = Answer<T>>>(
     retry_while(ask, |error| is_transient(error) && is_reached(error), RETRY_TIMEOUT).await
 }
 
-/// The same for a worker, which has reached the cluster before: it waits for one that cannot be reached, too.
+/// Like `with_retries`, but also retries an unreachable cluster, since a worker has reached it before.
 pub(super) async fn with_worker_retries<T, F: Future<Output = Answer<T>>>(
     ask: impl FnMut() -> F,
 ) -> Result<T, ClientError> {

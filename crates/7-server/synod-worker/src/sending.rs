@@ -1,8 +1,8 @@
-//! The client's side of the files that come with a job: stores them beside the records, before the job's own
-//! record, so that whoever sees the job finds them.
+//! Uploads the files submitted with a job to the key-value store. They are written before the job's record,
+//! so any node that sees the job finds them.
 //!
-//! They go when the job is done, and otherwise when it is forgotten: the coordinator sees to that. What a
-//! client has stored that died before its job was there is nobody's; the next one removes it.
+//! The coordinator deletes them when the job succeeds, or else when its records are pruned. Files orphaned by
+//! a client that died before writing the record are removed by a later client.
 
 use bytes::Bytes;
 use synod_base::Revision;
@@ -18,18 +18,17 @@ use super::retry::with_retries;
 use super::submit::SubmitError;
 use super::threads::unix_ms;
 
-/// Files that no job wants are left alone for so long, by clocks that may differ by less.
+/// Orphaned files are kept this long, which must exceed any clock skew.
 const ABANDONED_AFTER_MS: u64 = 24 * 60 * 60 * 1_000;
 
-/// What was stored, and what shows that it is still there: key and create revision of its first piece.
+/// An uploaded pack. The key and create revision of its first piece prove that it still exists.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub sent: FilePack,
     pub first: (String, Revision),
 }
 
-/// Stores the files that come with this job, for the job of this name; of one that is tried again those that
-/// came with it then.
+/// Uploads the files of job `id`. For a retried job, copies those of the original.
 pub(super) async fn send<K: Kv>(
     kv: &K,
     spec: &JobSpec,
@@ -61,7 +60,7 @@ pub(super) async fn send<K: Kv>(
     }
 }
 
-/// Removes what was stored for a job that will not be.
+/// Removes a job's files, unless the job has a record.
 pub(super) async fn remove<K: Kv>(kv: &K, id: &JobId) {
     let change = Change::new()
         .if_created_at(id.key(JobKey::Record), Revision(0))
@@ -86,7 +85,7 @@ async fn put_all<K: Kv>(
     pieces: impl Iterator<Item = Bytes>,
 ) -> Result<Stored, SubmitError> {
     for (number, piece) in pieces.enumerate() {
-        // A pack has far fewer pieces.
+        // The number of pieces is far below `u32::MAX`.
         put(kv, sent.key(number as u32), piece).await?;
     }
     let first = first_of(kv, &sent).await?;
@@ -110,7 +109,7 @@ async fn copy<K: Kv>(kv: &K, from: &FilePack, id: &JobId) -> Result<Stored, Subm
 }
 
 async fn put<K: Kv>(kv: &K, key: String, value: Bytes) -> Result<(), ClientError> {
-    // The name is nobody else's: what is written twice is the same.
+    // The key is unique to this job, so a retry is idempotent.
     let put = PutRequest { key: key.into(), value, ..PutRequest::default() };
     with_retries(|| kv.put(put.clone())).await.map(drop)
 }
@@ -122,7 +121,7 @@ async fn first_of<K: Kv>(kv: &K, sent: &FilePack) -> Result<(String, Revision), 
     Ok((key, found.create_revision))
 }
 
-/// The files of a job are not as they were stored.
+/// The error for job files that are missing or altered.
 pub(super) fn gone(id: &JobId) -> JobError {
     let what = format!(
         "the files submitted with job {id} are no longer in the key-value store: submit the job \
@@ -131,7 +130,7 @@ pub(super) fn gone(id: &JobId) -> JobError {
     JobError::BadSpec { what }
 }
 
-/// Removes files without a job, of clients that have died a day ago. Another one does it if this fails.
+/// Removes orphaned files older than a day. If this fails, a later client does it.
 async fn remove_abandoned<K: Kv>(kv: &K) {
     let all = KeyRange::prefix(FILES);
     let mut rest = all.clone();
@@ -157,7 +156,7 @@ async fn remove_abandoned<K: Kv>(kv: &K) {
     }
 }
 
-/// Whether a job of this name was submitted long ago, if it ever was.
+/// Whether the timestamp in the job ID is older than `ABANDONED_AFTER_MS`.
 fn is_old(id: &JobId) -> bool {
     let name = id.to_string();
     let submitted = name.split_once('-').and_then(|(ms, _)| u64::from_str_radix(ms, 16).ok());

@@ -1,9 +1,10 @@
-//! Serves the map outputs of this worker, and what its attempts have said:
-//! `GET /jobs/v1/<job>/map/<task>/<attempt>?partitions=<first>-<last>`, with `&ahead` if no reduce waits for
-//! it yet, and `GET /jobs/v1/<job>/log/<task>/<attempt>`.
+//! Serves this worker's map outputs and attempt logs.
 //!
-//! Job, task and attempt are names of ours or refused, so no path from outside reaches the file
-//! system. Files are read on blocking threads, a piece at a time: a slow reader holds no thread.
+//! Outputs are at `GET /jobs/v1/<job>/map/<task>/<attempt>?partitions=<first>-<last>`, with `&ahead` for a
+//! prefetch. Logs are at `GET /jobs/v1/<job>/log/<task>/<attempt>`.
+//!
+//! Job, task and attempt must parse as IDs, so no client-supplied path reaches the file system. Files are
+//! read in chunks on blocking threads, so a slow client holds no thread.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -34,16 +35,16 @@ use super::task_log::read_log;
 
 /// Under which map outputs are served.
 const PREFIX: &str = "/jobs/v1/";
-/// Ends the query of who fetches ahead.
+/// The query suffix that marks a prefetch.
 const AHEAD: &str = "&ahead";
-/// Outputs that are read at once; more wait, then are told to come back.
+/// Maximum concurrent reads; further requests wait, then get status 503.
 const MAX_READERS: usize = 64;
-/// For which no reduce waits yet: they keep no reduce from its one.
+/// A separate limit for prefetches, so that they cannot starve running reduces.
 const MAX_AHEAD_READERS: usize = 32;
-/// How long they wait: less than the other side does.
+/// How long a request waits for a permit; shorter than the client's read timeout.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long one waits who asks while this process lacks file descriptors, say. Nothing is wrong with the
-/// output, but who has asked three times in vain takes it for lost.
+/// Delays the error response when this process is out of resources such as file descriptors. The output is
+/// intact, but a client considers it lost after three failed tries.
 const EXHAUSTION_PAUSE: Duration = PERMIT_TIMEOUT;
 const _: () =
     assert!(PERMIT_TIMEOUT.as_secs() + EXHAUSTION_PAUSE.as_secs() <= READ_TIMEOUT.as_secs());
@@ -55,7 +56,7 @@ pub(super) fn path_of(job: &JobId, map: TaskId, attempt: u32, partition: u32) ->
     format!("{PREFIX}{job}/map/{map}/{attempt}?partitions={partition}-{partition}")
 }
 
-/// The path of neighbouring partitions of a map output, of one at least, for reduces to come.
+/// The path for prefetching a non-empty range of partitions of a map output.
 pub(super) fn path_ahead_of(
     job: &JobId,
     map: TaskId,
@@ -91,14 +92,14 @@ struct Partitions {
 }
 
 impl JobFiles {
-    /// Those in this folder, which holds a folder for each job.
+    /// Serves from `folder`, which has a subfolder for each job.
     pub(super) fn new(folder: PathBuf) -> Self {
         let [readers, ahead_readers] =
             [MAX_READERS, MAX_AHEAD_READERS].map(|most| Arc::new(Semaphore::new(most)));
         JobFiles { folder: Arc::new(folder), readers, ahead_readers }
     }
 
-    /// Where others ask for them.
+    /// The routes for map outputs and logs.
     pub(super) fn routes(self) -> Router {
         let files = Router::new()
             .route("/{job}/map/{task}/{attempt}", any(output))
@@ -166,7 +167,7 @@ async fn answer_log(folder: PathBuf, task: TaskId, attempt: u32) -> Response {
     };
     let headers = [
         (CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8")),
-        // What a task says is text, whatever it looks like.
+        // A browser must treat a log as plain text, whatever it contains.
         (X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
     ];
     (headers, Body::from(log)).into_response()
@@ -184,7 +185,7 @@ async fn answer_output(
         Ok(Err(error)) => {
             tracing::warn!("jobs: cannot serve a map output: {error}");
             if error.is_resource_exhausted() {
-                // Who asks tries again, and not too soon. Meanwhile others may read.
+                // Delay the client's retry, without blocking other readers.
                 drop(permit);
                 tokio::time::sleep(EXHAUSTION_PAUSE).await;
                 return refuse(StatusCode::SERVICE_UNAVAILABLE);
@@ -222,8 +223,8 @@ impl Pieces {
     }
 }
 
-/// The file at the sections of these partitions, and their bytes, which lie together; `None` if there is no
-/// such file, or partition.
+/// Opens the file at the start of these contiguous partitions, and returns their total length; `None` if the
+/// file or a partition does not exist.
 fn open(path: &Path, partitions: &RangeInclusive<u32>) -> Result<Option<(File, u64)>, JobError> {
     if !path.is_file() {
         return Ok(None);
@@ -241,7 +242,7 @@ fn open(path: &Path, partitions: &RangeInclusive<u32>) -> Result<Option<(File, u
 impl<S: Send + Sync> FromRequestParts<S> for Attempt {
     type Rejection = Response;
 
-    /// Job, task and attempt are names of ours, and nothing else gets through.
+    /// Rejects anything but valid job, task and attempt IDs.
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Response> {
         let names = PathParts::<[String; 3]>::from_request_parts(parts, state).await;
         let named = names.ok().and_then(|PathParts([job, task, attempt])| {

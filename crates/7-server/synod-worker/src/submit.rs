@@ -32,7 +32,7 @@ use super::threads::unix_ms;
 /// Why a submitted job has no result.
 #[derive(Debug, Error)]
 pub enum SubmitError {
-    /// The cluster cannot be asked. The job may run.
+    /// A request to the cluster failed. The job may still run.
     #[error(transparent)]
     Cluster(#[from] ClientError),
     /// The job failed, or was refused.
@@ -54,7 +54,7 @@ pub async fn submit<K: Kv>(
     submit_with(kv, spec, progress, &Jobs::built_in()).await
 }
 
-/// The same for a job of these; see [`submit_job_with`].
+/// Like [`submit`], for one of `jobs`; see [`submit_job_with`].
 pub async fn submit_with<K: Kv>(
     kv: &K,
     spec: &JobSpec,
@@ -66,7 +66,7 @@ pub async fn submit_with<K: Kv>(
     follow_job(kv, id, progress).await
 }
 
-/// Submits a built-in job and does not wait for it. Its name can be given as what another one comes after.
+/// Submits a built-in job without waiting for it. Other jobs can name the returned ID as a dependency.
 pub async fn submit_job<K: Kv>(kv: &K, spec: &JobSpec) -> Result<JobId, SubmitError> {
     submit_job_with(kv, spec, &Jobs::built_in()).await
 }
@@ -92,13 +92,13 @@ pub async fn submit_job_with<K: Kv>(
 async fn this_build() -> String {
     match tokio::task::spawn_blocking(build_of_this_program).await {
         Ok(build) => build,
-        // It does not panic; what cannot be spawned is done here.
+        // The function does not panic, so the task could not be spawned: run it here.
         Err(_) => build_of_this_program(),
     }
 }
 
-/// Writes the record of a job that nodes can use, behind the files that come with it; `build` is the program
-/// that must plan it, if only one can.
+/// Uploads the job's files, then writes its record. `build` is the program that must plan the job, or empty
+/// if any can.
 async fn create_job<K: Kv>(
     kv: &K,
     mut spec: JobSpec,
@@ -168,8 +168,8 @@ pub async fn follow_job<K: Kv>(
     Following::new(kv, id, progress).follow().await
 }
 
-/// Waits for a job that was submitted before, perhaps by somebody else, as [`follow_job`] does. The job does
-/// not depend on who waits so: it stays if no node takes it.
+/// Like [`follow_job`], for a job that another client may have submitted. The job is not withdrawn if no node
+/// accepts it.
 pub async fn wait_for_job<K: Kv>(
     kv: &K,
     id: JobId,
@@ -178,10 +178,10 @@ pub async fn wait_for_job<K: Kv>(
     Following::new(kv, id, progress).observing().follow().await
 }
 
-/// What came of the wish to cancel a job.
+/// The result of a request to cancel a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cancelling {
-    /// It will end without output, unless that can be seen already.
+    /// The job will end without output, unless its output is already published.
     Asked,
     /// It has ended before.
     Ended,
@@ -189,7 +189,7 @@ pub enum Cancelling {
     Unknown,
 }
 
-/// Asks for a job to end. Its workers stop and its output is removed some failpoints later.
+/// Requests cancellation of a job. Its workers stop and its output is removed shortly afterwards.
 pub async fn cancel_job<K: Kv>(kv: &K, id: &JobId) -> Result<Cancelling, ClientError> {
     loop {
         let (_, found) = kv.get(id.key(JobKey::Record)).await?;
@@ -198,7 +198,7 @@ pub async fn cancel_job<K: Kv>(kv: &K, id: &JobId) -> Result<Cancelling, ClientE
         if record.is_some_and(|record| record.state.is_final()) {
             return Ok(Cancelling::Ended);
         }
-        // Guarded by what was seen, so that nothing is left at a job that ends just now.
+        // The guard prevents leaving a cancel key on a job that ends concurrently.
         let change = Change::new()
             .if_unchanged(id.key(JobKey::Record), found.mod_revision)
             .put(id.key(JobKey::Cancel), "");
@@ -215,7 +215,7 @@ pub async fn retry_job<K: Kv>(kv: &K, id: &JobId) -> Result<JobId, SubmitError> 
     retry_job_with(kv, id, &Jobs::built_in()).await
 }
 
-/// The same by a program with jobs of its own: those go to workers that are this program as it is now.
+/// Like [`retry_job`], for a program with its own jobs. Those run on workers with its current build.
 pub async fn retry_job_with<K: Kv>(kv: &K, id: &JobId, jobs: &Jobs) -> Result<JobId, SubmitError> {
     let refused = |what: &str| JobError::BadSpec { what: format!("job {id} {what}") };
     let (_, found) = kv.get(id.key(JobKey::Record)).await?;
@@ -250,14 +250,14 @@ pub async fn retry_job_with<K: Kv>(kv: &K, id: &JobId, jobs: &Jobs) -> Result<Jo
 /// The spec as nodes can use it.
 fn for_cluster(spec: &JobSpec, jobs: &Jobs) -> Result<JobSpec, JobError> {
     spec.check()?;
-    // The module of one that is tried again need not be here; it was when it was checked first.
+    // A retried job's module need not exist locally: it was checked at the first submission.
     if spec.sent.is_none() || !is_planned_with_its_files(spec) {
         jobs.check(spec)?;
     }
     if spec.output_is_in_store() && spec.staging_folder.is_none() {
         return Err(no_staging_folder(spec));
     }
-    // What is wrong with its name alone need not wait for the cluster.
+    // Reject an invalid output URL without contacting the cluster.
     if let Ok(Some(store)) = local_stores(&[]).output_of(&spec.output) {
         store.check(spec)?;
     }
@@ -278,7 +278,7 @@ fn for_cluster(spec: &JobSpec, jobs: &Jobs) -> Result<JobSpec, JobError> {
         staging_folder: spec.staging_folder.as_ref().map(absolute).transpose()?,
         slots: None,
         spill_folder: None,
-        // Whoever chooses its input does not know it.
+        // Random, so that whoever supplies the input cannot predict it.
         table_seed: fastrand::u64(1..),
         ..spec.clone()
     })
@@ -290,7 +290,7 @@ fn new_job_id() -> JobId {
     name.parse().expect("it holds hexadecimal digits and a dash")
 }
 
-/// Writes the record once. The name is nobody else's: if the record is there, it is ours.
+/// Creates the record. The ID is unique, so an existing record is from an earlier try of this call.
 async fn write_record<K: Kv>(
     kv: &K,
     id: &JobId,

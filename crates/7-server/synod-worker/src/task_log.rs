@@ -105,7 +105,7 @@ fn piece_of(head: &Path, number: u64) -> PathBuf {
     name.into()
 }
 
-/// What is kept of a log, also while it is being written; `None` if the attempt has said nothing.
+/// Reads the retained parts of a log, even while it is being written; `None` if nothing was logged.
 pub(super) fn read_log(folder: &Path, task: TaskId, attempt: u32) -> io::Result<Option<Vec<u8>>> {
     let head = head_of(folder, task, attempt);
     let mut log = match fs::read(&head) {
@@ -127,7 +127,7 @@ pub(super) fn read_log(folder: &Path, task: TaskId, attempt: u32) -> io::Result<
     }
     for number in pieces {
         match fs::read(piece_of(&head, number)) {
-            // The writer has gone on meanwhile.
+            // The writer has rotated this piece out.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             read => log.append(&mut read?),
         }

@@ -47,16 +47,16 @@ pub(super) enum ThreadResult {
 pub(super) struct EndedAttempt {
     pub held: ClaimedTask,
     pub result: Result<TaskOutput, AttemptError>,
-    /// By this machine's clock at the beginning, milliseconds since 1970, and by the time that has
-    /// passed since: a clock that is set meanwhile makes it neither longer nor shorter.
+    /// Unix time in milliseconds: the start time plus monotonic elapsed time, so that clock adjustments do
+    /// not affect the duration.
     pub ended_ms: u64,
     /// Bytes of work that it was, see [`WorkMeter`].
     pub work: u64,
 }
 
 impl EndedAttempt {
-    /// This, after the store has refused what it has to tell: then it has failed, for good; and if not even
-    /// that can be told it is given up.
+    /// The result to report after the store rejected this one as too large: a success becomes a permanent
+    /// failure, and a failure becomes a cancellation.
     pub(super) fn unreportable(self) -> Self {
         let error = match self.result {
             Ok(_) => JobError::Task {
@@ -73,17 +73,17 @@ impl EndedAttempt {
     }
 }
 
-/// What became of the coordinator's work.
+/// The result of the coordinator's work.
 #[derive(Debug)]
 pub(super) enum WorkResult {
     Checked(Result<(), String>),
     Planned(Result<Box<Planned>, String>),
     Committed(Result<Box<Manifest>, String>),
-    /// It was told to end before anybody could see the output, and has.
+    /// The commit was cancelled before the output became visible.
     CommitCancelled,
     /// With the manifest of an output that turned out to be complete.
     Cleaned(Result<Option<Box<Manifest>>, String>),
-    /// It does not move, and does not end when it is told to.
+    /// The work has stalled and does not respond to cancellation.
     Unanswered(Work),
 }
 
@@ -95,7 +95,7 @@ pub(super) struct Planned {
 }
 
 impl WorkResult {
-    /// Of work without success.
+    /// The failure result for this kind of work.
     pub(super) fn failed(work: Work, why: &str) -> WorkResult {
         let why = why.to_owned();
         match work {
@@ -154,12 +154,12 @@ impl StoredPlan {
     }
 }
 
-/// What the thread of an attempt takes along.
+/// The inputs of an attempt's thread.
 #[derive(Debug)]
 pub(super) struct AttemptTask {
     pub held: ClaimedTask,
     pub spec: JobSpec,
-    /// What its log begins with.
+    /// Written as the first line of the attempt's log.
     pub memory_warning: Option<String>,
     pub plan: Arc<StoredPlan>,
     pub maps: Vec<MapLocation>,
@@ -186,7 +186,7 @@ impl AttemptTask {
                 Err(JobError::io("run a task in", &self.folder, error).into())
             });
             self.failpoints.attempt_ended(&self.held);
-            // The service may have stopped; then nobody wants to know.
+            // The send below fails if the service has stopped, and the result is then not needed.
             let millis = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
             let ended_ms = self.held.started_ms.saturating_add(millis);
             let work = self.work.total();
@@ -242,7 +242,7 @@ impl AttemptTask {
     }
 }
 
-/// The spec with what this machine knows of its files.
+/// The spec with the local paths of its files.
 fn filled_in(
     spec: &JobSpec,
     file_cache: Option<&FileCache>,
@@ -254,12 +254,12 @@ fn filled_in(
     }
 }
 
-/// What the thread of the coordinator's work takes along.
+/// The inputs of a coordinator's work thread.
 #[derive(Debug)]
 pub(super) struct CoordinatorTask {
     pub work: Work,
     pub id: JobId,
-    /// Tells it from other work on the job.
+    /// Distinguishes it from other work on the job.
     pub number: u64,
     /// Slots of all workers.
     pub slots: u32,
@@ -269,9 +269,9 @@ pub(super) struct CoordinatorTask {
     pub stores: Stores,
     /// The files that came with the job, if planning needs them.
     pub file_cache: Option<Arc<FileCache>>,
-    /// Tells whether it moves, and tells it to end.
+    /// Carries progress reports and cancellation.
     pub progress: Arc<Progress>,
-    /// Told what is published as soon as readers can see it.
+    /// Set as soon as the output is visible to readers.
     pub published: Arc<OnceLock<Manifest>>,
     pub failpoints: Failpoints,
 }
@@ -335,7 +335,7 @@ impl CoordinatorTask {
         Ok(Box::new(Planned { spec: spec.clone(), job }))
     }
 
-    /// Publishes. With that the job has succeeded; what comes behind it is tidying.
+    /// Publishes the output, at which point the job has succeeded, and then cleans up.
     fn commit(
         &self,
         destination: &Destination<'_>,
@@ -356,7 +356,7 @@ impl CoordinatorTask {
 
     /// Readers can see the output: the job has succeeded, whatever comes of the rest.
     fn complete(&self, destination: &Destination<'_>, manifest: &Manifest) {
-        // Only this thread says so.
+        // Only this thread sets it.
         let _first: Result<(), _> = self.published.set(manifest.clone());
         self.failpoints.published();
         if let Err(left) = destination.remove_temporary(&self.progress) {

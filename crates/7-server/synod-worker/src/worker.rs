@@ -101,7 +101,7 @@ impl Worker {
     }
 }
 
-/// A URL as workers register it: what does not speak TLS is a mere `host:port`, as it always was.
+/// The address that a worker registers. Without TLS it is a bare `host:port`, as in earlier releases.
 fn advertised_address(url: &str) -> String {
     let address = host_and_port(url);
     match address::scheme(url) {
@@ -110,7 +110,7 @@ fn advertised_address(url: &str) -> String {
     }
 }
 
-/// The port of a worker without a node: the same, and whether it is alive.
+/// The port of a dedicated worker: status pages, map outputs, logs and `/health`.
 pub(super) fn port_of_worker<K: Kv>(
     kv: K,
     facts: &NodeFacts,
@@ -129,7 +129,7 @@ pub(super) fn port_of_worker<K: Kv>(
         bypass: None,
         authenticator: None,
         needs_leader: None,
-        // Nobody can ask for them.
+        // A dedicated worker does not export these metrics.
         connections: Gauge::default(),
         connections_refused: Counter::default(),
         bytes: ClientBytes::default(),
@@ -148,7 +148,8 @@ fn nothing_here() -> (StatusCode, Body) {
     (StatusCode::NOT_FOUND, Body::from("404 page not found\n"))
 }
 
-/// Of a worker without a node.
+/// The connection limit of a dedicated worker.
 const MAX_CONNECTIONS: usize = 1_024;
-/// Its neighbours hold connections and ask nothing. One that is closed they make anew.
+/// How long a connection may stay open without a first request. Neighbours' failure detectors hold idle
+/// connections, and reconnect when one is closed.
 pub const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_mins(1);

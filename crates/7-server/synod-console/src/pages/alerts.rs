@@ -1,4 +1,4 @@
-//! What fires, and the rules: adding, silencing, removing.
+//! Firing alerts and their rules, with actions to add, silence and remove.
 
 use std::time::Duration;
 

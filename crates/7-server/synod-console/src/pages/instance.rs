@@ -1,4 +1,4 @@
-//! One instance of a service: its checks, who still routes there; draining, resuming, deregistering.
+//! One service instance: its checks and the routers that still use it; draining, resuming, deregistering.
 
 use std::sync::Arc;
 

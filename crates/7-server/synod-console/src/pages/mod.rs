@@ -1,4 +1,4 @@
-//! The pages, each with its actions and with what it tells the overview.
+//! The pages, each with its actions and its summary for the overview.
 
 pub(super) mod alerts;
 pub(super) mod instance;

@@ -1,4 +1,4 @@
-//! The members of the cluster: who leads, who answers; moving leadership, promoting, removing.
+//! Cluster members with their role and health; transferring leadership, promoting, removing.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! Services and their instances, from the node's own copy of the registry; what is not well comes first.
+//! Services and their instances, from the node's own copy of the registry, unhealthy ones first.
 
 use std::cmp::Reverse;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Queues of tasks: how many stand where, the dead letters; retrying and cancelling.
+//! Task queues: counts by state and dead letters; retrying and cancelling.
 
 use bytes::Bytes;
 use synod_base::readable::count;

@@ -1,4 +1,4 @@
-//! The files behind TLS: read when a port opens, and again when one of them has changed.
+//! Loads the TLS files when a port opens, and reloads them when one changes.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

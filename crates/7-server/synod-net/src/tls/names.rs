@@ -1,4 +1,4 @@
-//! The names in a certificate: its common name, and whether it is let in.
+//! Reads a certificate's common name, and checks its names against the allowed ones.
 
 use std::sync::Arc;
 

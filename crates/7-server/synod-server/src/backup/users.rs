@@ -1,4 +1,4 @@
-//! Users and roles on their way into a snapshot and out of one.
+//! Exports users and roles to a snapshot, and imports them from one.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Calls of gRPC, counted as etcd's server does: by method and by how they ended, from the start on, and with
-//! the names that Go's servers share.
+//! Counts gRPC calls as etcd does: by method and status code, from startup, under the metric names that Go
+//! servers share.
 
 use std::collections::HashMap;
 use std::pin::Pin;

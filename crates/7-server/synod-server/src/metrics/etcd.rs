@@ -1,4 +1,4 @@
-//! What etcd's dashboards and alert rules read, by etcd's names and with its labels, beside our own.
+//! The metrics that etcd's dashboards and alert rules read, exported with etcd's names and labels.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

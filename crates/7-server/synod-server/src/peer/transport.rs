@@ -1,4 +1,4 @@
-//! `Transport`: one link per peer, and where each is. Owned by the node's loop.
+//! `Transport`: the link and address of each peer. Owned by the node's loop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

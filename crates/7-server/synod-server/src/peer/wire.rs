@@ -1,4 +1,4 @@
-//! What the node's loop writes frames to without waiting: a socket, and TLS's state if it speaks that.
+//! The non-blocking socket that the node's loop writes frames to, with its TLS state, if any.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! DNS over UDP and TCP. It answers from this node's copy of the registry, with or without a leader.
 //!
-//! A query cannot say who sends it. Where users are asked for, all have the rights of the user `dns`.
+//! Queries carry no credentials. With authentication enabled, they have the permissions of the user `dns`.
 
 use std::io;
 use std::sync::Arc;

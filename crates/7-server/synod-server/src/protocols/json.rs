@@ -1,7 +1,7 @@
 //! etcd's API as JSON over plain HTTP, for `curl` and for clients without gRPC.
 //!
-//! Each request becomes a call of gRPC to the very services that answer those, so both say the same. Pages of
-//! other sites are refused: a browser would let them send such requests to a node on the reader's machine.
+//! Each request is translated into a call to the gRPC services, so both APIs behave the same. Cross-site
+//! requests are refused, because a browser would let any page send them to a node on the user's machine.
 
 use std::convert::Infallible;
 use std::sync::Arc;

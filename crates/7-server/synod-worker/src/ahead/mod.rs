@@ -1,13 +1,13 @@
-//! Fetches parts of map outputs ahead of the reduces that will want them, while maps still run.
+//! Prefetches map output for this worker's reduces while maps are still running.
 //!
-//! Of a map output on another machine the partitions that this worker reduces first come in one piece, into
-//! a file in the worker's folder for the job; they go with that folder. Nobody relies on it: what is not
-//! here, or does not move, the reduce fetches itself, and what cannot be had it finds out itself, and
-//! reports. So trouble here is not told to anybody, and a worker that a piece could not be had from is asked
-//! for no more of that job. A few threads do it, no two of them at the same worker, and of the disk no more
-//! than the service allows is taken. From a worker that gives so fast that nobody would wait for it nothing
-//! more is fetched ahead, either: what that costs the maps is more than it saves the reduces. Which pieces
-//! are wanted the service knows (`service/fetching_ahead.rs`); how one comes is in `order.rs`.
+//! From each map output on another machine, the partitions that this worker reduces first are fetched as one
+//! piece, into a file that is removed with the worker's job folder. Prefetching is best effort: a reduce
+//! fetches a missing or stalled piece itself, and reports the failure if it cannot. So errors here are not
+//! reported; they only stop prefetching from that worker for that job. Prefetching from a very fast worker
+//! also stops, because it costs the maps more than it saves the reduces.
+//!
+//! A few threads fetch, at most one per source worker, within a disk budget set by the service.
+//! `service/fetching_ahead.rs` selects the pieces, and `order.rs` downloads one.
 
 mod order;
 #[cfg(test)]
@@ -33,18 +33,18 @@ pub(super) use order::Piece;
 
 /// Threads that fetch ahead, at most.
 const THREADS: usize = 4;
-/// A worker that has given so many bytes at such a rate, bytes per second, is fast: more than a gigabit per
-/// second lets through.
+/// A worker counts as fast once it has sent this many bytes at this rate (bytes per second), which is more
+/// than a gigabit link can carry.
 const FAST_THRESHOLD: (u64, f64) = (1 << 20, 2e8);
-/// How long a reduce waits for a piece of which nothing comes.
+/// How long a reduce waits for a piece that makes no progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often one who waits looks.
+/// How often a waiting reduce checks for progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A map output, by task and attempt.
 type Output = (TaskId, u32);
 
-/// What a worker has fetched ahead, and what is on its way. Cheap to clone.
+/// A worker's completed and pending prefetches. Cheap to clone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ahead {
     shared: Arc<Shared>,
@@ -54,7 +54,7 @@ pub(super) struct Ahead {
 #[derive(Debug, Default)]
 struct Shared {
     state: Mutex<State>,
-    /// A piece has come, or will not come.
+    /// Notified when a piece has arrived or is abandoned.
     changed: Condvar,
 }
 
@@ -63,29 +63,29 @@ struct State {
     jobs: BTreeMap<JobId, JobFetches>,
     queue: VecDeque<Order>,
     threads: usize,
-    /// Workers that are being asked, and since when for the piece that it is now.
+    /// Workers with a request in flight, and when that request started.
     asked: BTreeMap<String, Instant>,
 }
 
 #[derive(Debug)]
 struct JobFetches {
     folder: PathBuf,
-    /// Tells its files from those of another life of this worker, whose threads may not have ended yet.
+    /// A random file name suffix, because threads of a previous run of this worker may still be writing.
     life: u32,
     pieces: BTreeMap<Output, Found>,
-    /// What of the disk may still be taken; `None`: nobody has looked.
+    /// The remaining disk budget; `None` until it is measured.
     room_bytes: Option<u64>,
-    /// What each worker has given, and in how many seconds.
+    /// Bytes received from each worker, and the seconds that took.
     given: BTreeMap<String, (u64, f64)>,
-    /// Workers that are asked for no more: they give fast, or not at all.
+    /// Workers excluded from prefetching, because they are fast or have failed.
     left_alone: BTreeSet<String>,
-    /// The job is over, or the disk is in trouble.
+    /// Set when the job has ended or a local IO error has occurred.
     stopped: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
 enum Found {
-    /// It is in the queue, or so many bytes of it have come.
+    /// Queued or downloading; `arrived` counts the bytes received.
     Coming {
         partitions: Range<u32>,
         address: String,
@@ -99,12 +99,12 @@ enum Found {
 }
 
 impl Ahead {
-    /// Nothing yet; with what it takes to fetch within TLS.
+    /// Starts empty. `tls` is used for workers that require TLS.
     pub(super) fn new(tls: Option<Tls>) -> Ahead {
         Ahead { tls, ..Ahead::default() }
     }
 
-    /// The same, for who fetches himself.
+    /// The TLS configuration, for attempts that fetch directly.
     pub(super) fn tls(&self) -> Option<Tls> {
         self.tls.clone()
     }
@@ -121,8 +121,8 @@ impl Ahead {
         outputs.filter(|output| !is_asked(output)).collect()
     }
 
-    /// Has these pieces fetched into the worker's folder for the job; the number of threads that are to
-    /// [work](Self::work) for it.
+    /// Queues these pieces for download into the job folder. Returns how many more threads the caller must
+    /// start on [`work`](Self::work).
     pub(super) fn fetch(&self, job: &JobId, pieces: Vec<Piece>, folder: &Path) -> usize {
         let mut state = self.shared.state();
         let State { jobs, queue, threads, .. } = &mut *state;
@@ -151,14 +151,14 @@ impl Ahead {
             let (path, stopped) = (of_job.path(output), Arc::clone(&of_job.stopped));
             queue.push_back(Order { job: job.clone(), piece, path, arrived, stopped });
         }
-        // Those that there are may all be busy.
+        // The existing threads may all be busy.
         let more = queue.len().min(THREADS.saturating_sub(*threads));
         *threads += more;
         more
     }
 
-    /// The body of a thread: fetches what it can. Before the first piece of a job `room_in` makes the job's
-    /// folder, and says how many bytes of its disk may be taken.
+    /// The body of a prefetch thread. Before a job's first piece, `room_in` creates the job folder and
+    /// returns its disk budget in bytes.
     pub(super) fn work(&self, room_in: impl Fn(&Path) -> u64) {
         let connections = Connections::new(self.tls());
         while let Some(order) = self.shared.next() {
@@ -183,10 +183,11 @@ impl Ahead {
         self.shared.changed.notify_all();
     }
 
-    /// A file with this partition of a map output, and the offset in the output at which the file begins.
-    /// One that is in the queue goes to its front. Waits as long as it comes and the attempt goes on; who has
-    /// waited in vain for a worker that was asked for it need not do so for its other pieces. A worker that
-    /// gives another piece all the time is not to blame: this one is only not waited for.
+    /// The prefetched file that holds this partition, and the offset in the map output at which it begins.
+    ///
+    /// Moves a queued piece to the front, and waits while it makes progress and the attempt is not cancelled.
+    /// If its download stalls, the worker is excluded, so that no reduce waits for its other pieces. If it is
+    /// only queued behind another piece for too long, the wait ends without excluding the worker.
     pub(super) fn find(
         &self,
         job: &JobId,
@@ -224,7 +225,7 @@ impl Ahead {
                     seen = Some((now, Instant::now()));
                 }
                 Some((_, since)) if is_queued => {
-                    // For the piece before it others may have waited already.
+                    // Count from the start of the preceding piece: other reduces may have waited for it.
                     let before = state.asked.get(&address).copied().unwrap_or(*since);
                     if before.min(*since).elapsed() >= STALL_TIMEOUT {
                         return None;
@@ -232,7 +233,7 @@ impl Ahead {
                 }
                 Some((_, since)) if since.elapsed() >= STALL_TIMEOUT => {
                     state.exclude_worker(job, &address);
-                    // If it comes all the same it is there for others.
+                    // If it still arrives, other reduces can use it.
                     state.jobs.get_mut(job)?.pieces.insert(output, Found::Missing);
                     return None;
                 }
@@ -243,14 +244,14 @@ impl Ahead {
         }
     }
 
-    /// What is here of a map output is of no use.
+    /// Marks the prefetched piece of a map output as unusable.
     pub(super) fn forget(&self, job: &JobId, output: Output) {
         if let Some(of_job) = self.shared.state().jobs.get_mut(job) {
             of_job.pieces.insert(output, Found::Missing);
         }
     }
 
-    /// Forgets all other jobs, and breaks off what comes for them.
+    /// Forgets the jobs that are no longer needed, and aborts their downloads.
     pub(super) fn retain(&self, is_needed: impl Fn(&JobId) -> bool) {
         let mut state = self.shared.state();
         let State { jobs, queue, .. } = &mut *state;
@@ -275,7 +276,7 @@ impl JobFetches {
         self.folder.join(format!("ahead-{map}-{attempt}-{:08x}.run", self.life))
     }
 
-    /// Notes what a worker has given in this time, and whether it is fast.
+    /// Records a transfer from a worker, and returns whether that worker is fast.
     fn is_fast(&mut self, address: &str, bytes: u64, time: Duration) -> bool {
         let (all_bytes, seconds) = self.given.entry(address.to_owned()).or_default();
         *all_bytes += bytes;
@@ -301,7 +302,7 @@ impl State {
         }
     }
 
-    /// Asks a worker for no more of a job.
+    /// Stops prefetching from a worker for this job.
     fn exclude_worker(&mut self, job: &JobId, address: &str) {
         let State { jobs, queue, .. } = self;
         let Some(of_job) = jobs.get_mut(job) else { return };
@@ -321,8 +322,8 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The next order at a worker that nobody asks now. Without one the thread ends: who asks that worker
-    /// goes on with the next order there.
+    /// The next order for a worker with no request in flight. On `None` the thread must exit: the remaining
+    /// orders are taken by the threads that are fetching from their workers.
     fn next(&self) -> Option<Order> {
         let mut state = self.state();
         let State { queue, asked, threads, .. } = &mut *state;
@@ -344,18 +345,18 @@ impl Shared {
     /// Sets room aside for an order, if there is enough.
     fn has_room(&self, order: &Order, room_in: impl Fn(&Path) -> u64) -> bool {
         let unseen = self.state().jobs.get(&order.job).is_some_and(|job| job.room_bytes.is_none());
-        // A disk may take its time: nobody waits for it here.
+        // Query the disk outside the lock, because it may be slow.
         let seen = order.path.parent().filter(|_| unseen).map(room_in);
         let mut state = self.state();
         let Some(of_job) = state.jobs.get_mut(&order.job) else { return false };
-        // Another thread may have looked meanwhile, and taken some.
+        // Another thread may have set the budget meanwhile, and used part of it.
         let Some(room) = of_job.room_bytes.or(seen) else { return false };
         let left = room.checked_sub(order.piece.bytes);
         of_job.room_bytes = Some(left.unwrap_or(room));
         left.is_some()
     }
 
-    /// There is no room for an order that was begun.
+    /// Abandons a dequeued order that exceeds the disk budget.
     fn reject(&self, order: &Order) {
         let Order { job, piece, .. } = order;
         let mut state = self.state();
@@ -370,7 +371,7 @@ impl Shared {
     fn ended(&self, order: Order, fetched: Result<(), FetchError>, took: Duration) {
         let Order { job, piece, path, .. } = &order;
         if fetched.is_err() {
-            // It goes with the folder otherwise.
+            // If this fails, the file is removed with the job folder.
             let _ = fs::remove_file(order.coming());
         }
         let mut state = self.state();

@@ -1,7 +1,7 @@
-//! One piece on its way: from the worker that has it into a file of this one.
+//! Downloads one piece from another worker into a local file.
 //!
-//! The file has its name when it is whole, and another one before. What comes too slowly, or is not wanted
-//! any more, breaks off.
+//! The file has a temporary name until it is complete. A download that is too slow or no longer needed is
+//! aborted.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -17,7 +17,7 @@ use synod_jobs::cluster::{JobId, TaskId};
 use crate::fetch::Connections;
 use crate::serve::path_ahead_of;
 
-/// A piece of which fewer than so many bytes come in this time is given up.
+/// A download is aborted if fewer than this many bytes arrive in this time.
 const MIN_THROUGHPUT: (u64, Duration) = (64 << 10, Duration::from_secs(10));
 
 /// Neighbouring partitions of a map output.
@@ -44,12 +44,12 @@ pub(super) struct Order {
 }
 
 impl Order {
-    /// Where it is before it is whole.
+    /// The temporary path used during the download.
     pub(super) fn coming(&self) -> PathBuf {
         self.path.with_extension("coming")
     }
 
-    /// Fetches it; [`FetchError::Local`] is trouble with this machine's disk.
+    /// Downloads the piece. [`FetchError::Local`] means a local failure, such as a disk error.
     pub(super) fn fetch(&self, connections: &Connections) -> Result<(), FetchError> {
         let Piece { map, attempt, address, partitions, bytes, .. } = &self.piece;
         if self.stopped.load(Relaxed) {
@@ -60,7 +60,7 @@ impl Order {
         let mut arriving = Arriving { file, order: self, since: None };
         let path = path_ahead_of(&self.job, *map, *attempt, partitions.clone());
         match connections.get(address, &path, *bytes, &mut arriving) {
-            // Not the disk's fault.
+            // `Arriving` aborted the download; this is not a disk error.
             Err(FetchError::Local(error)) if error.kind() == io::ErrorKind::TimedOut => {
                 Err(FetchError::Unreadable(error.to_string()))
             }
@@ -73,11 +73,11 @@ impl Order {
     }
 }
 
-/// A piece on its way to its file. It breaks off when it is not wanted any more, or comes too slowly.
+/// Writes a piece to its file. Fails when the piece is no longer needed or arrives too slowly.
 struct Arriving<'a> {
     file: BufWriter<File>,
     order: &'a Order,
-    /// When it was seen to be steady, and how much had arrived then.
+    /// The start of the current throughput window, and the bytes received by then.
     since: Option<(Instant, u64)>,
 }
 

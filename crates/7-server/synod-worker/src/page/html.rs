@@ -1,4 +1,4 @@
-//! The pages as HTML: all that matters, without a script. With one they come alive (`script/`).
+//! Renders the pages as HTML that works without JavaScript. `script/` adds live updates.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub(super) const SCRIPT: &str = concat!(
     include_str!("script/asking.js"),
 );
 
-/// Running and failed attempts and slow tasks that are told without a script.
+/// Maximum rows in each table of attempts or tasks that is rendered without the script.
 const ROWS: usize = 10;
 
 /// The list of jobs.
@@ -134,7 +134,7 @@ pub(super) fn job(one: &One<'_>, menu: &Html) -> Bytes {
     page.end()
 }
 
-/// What a job goes on without; `None` if that is nothing.
+/// Describes the tasks that a job has given up, if any.
 fn given_up(job: &JobRow) -> Option<String> {
     let (maps, reduces) = (job.progress.maps_given_up, job.progress.reduces_given_up);
     (maps + reduces > 0).then(|| format!("{maps} maps, {reduces} reduces"))
@@ -175,12 +175,12 @@ impl Page {
         self.html.into()
     }
 
-    /// Markup of ours.
+    /// Appends trusted markup.
     fn raw(&mut self, markup: &'static str) {
         self.html.push_str(markup);
     }
 
-    /// A text of anybody's.
+    /// Appends untrusted text, escaped.
     fn text(&mut self, text: &str) {
         escape(text, &mut self.html);
     }

@@ -8,10 +8,9 @@
 //! GET /jobs/app.js, style.css    what makes the pages live and readable
 //! ```
 //!
-//! It only shows: nothing can be changed through it. Every answer has a bound. Texts of jobs are written by
-//! strangers: the HTML escapes them (`html.rs`), the script makes text nodes of them, and a browser is
-//! told to run nothing but that script. Who answers is a thread of its own (`status_view.rs`), so that a
-//! node's loop never waits for a page.
+//! The pages are read-only, and every response is bounded in size. Text from jobs is untrusted: the HTML
+//! escapes it (`html.rs`), the script inserts it as text nodes, and the content security policy allows no
+//! other script. A dedicated thread responds (`status_view.rs`), so a node's loop never waits for a page.
 
 mod html;
 mod status_view;
@@ -34,7 +33,7 @@ use synod_jobs::cluster::JobId;
 use synod_net::html::Html;
 use tokio::sync::{mpsc, oneshot};
 
-/// Requests that may wait for the view; more are told to come back.
+/// Maximum requests queued for the view; further ones get status 503.
 const MAX_WAITING: usize = 32;
 /// How long they wait.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,7 +59,7 @@ enum Wanted {
     JobJson(JobId),
 }
 
-/// A question to the view. Without an answer there is no such job.
+/// A request to the view. An answer of `None` means that the job does not exist.
 struct Question {
     wanted: Wanted,
     answer: oneshot::Sender<Option<Bytes>>,
@@ -138,11 +137,11 @@ impl JobsPage {
     async fn ask(&self, wanted: Wanted) -> Result<Option<Bytes>, Busy> {
         let (answer, answered) = oneshot::channel();
         self.send(Question { wanted, answer })?;
-        // A view that has just ended because nobody looked drops it: whoever asks again finds another.
+        // A view that has just exited as idle drops the request; a retry starts a new view.
         answered.await.map_err(|_| Busy)
     }
 
-    /// To the view that runs, or to a new one.
+    /// Sends a request to the view, starting one if none is running.
     fn send(&self, question: Question) -> Result<(), Busy> {
         let mut status_view =
             self.shared.status_view.lock().unwrap_or_else(PoisonError::into_inner);
@@ -184,7 +183,7 @@ fn respond(status: StatusCode, content_type: &'static str, body: impl Into<Body>
     (status, headers, guards, body).into_response()
 }
 
-/// What a browser must not do, whatever a text of a job says.
+/// Restrict the browser, in case text from a job is malicious.
 const SECURITY_HEADERS: [(&str, &str); 4] = [
     (
         "content-security-policy",

@@ -1,7 +1,7 @@
-//! Who answers for the status page: a thread with a view of its own, for as long as somebody looks.
+//! The thread that serves the status pages from its own view of the records. It exits when idle.
 //!
-//! It follows the records as any client does. Plans and reports are left out of its view, they are the
-//! large ones; the report of a job that has ended is read when it is asked for.
+//! It watches the records like any client. Plans and reports are large, so the view omits them; a finished
+//! job's report is read on demand.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,14 +31,14 @@ const MAX_JOBS: usize = 200;
 const IDLE: Duration = Duration::from_secs(60);
 /// Running jobs are looked at this often, so that their rates are known when somebody asks.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Rates are over this time. Workers tell every few seconds how far they are.
+/// The window for computing rates. Workers report progress every few seconds.
 const RATE_WINDOW: Duration = Duration::from_secs(20);
 /// Between attempts to follow the records.
 const FOLLOW_PAUSE: Duration = Duration::from_millis(500);
 /// How long the store may take to give a report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Starts a view on a thread of its own. It ends when nobody has asked for a while, or nobody can.
+/// Starts a view on its own thread, which exits when it is idle or the channel is closed.
 pub(super) fn start<K: Kv>(
     kv: K,
     node: String,
@@ -58,7 +58,7 @@ struct StatusView<K> {
     node: String,
     menu: Html,
     begun: Instant,
-    /// When somebody wanted to know something last.
+    /// The time of the last request.
     asked: Instant,
     /// What is known of the speed of the running jobs.
     estimates: BTreeMap<JobId, (Forecast, Estimate)>,
@@ -101,7 +101,7 @@ impl<K: Kv> StatusView<K> {
                 },
                 Err(error) => {
                     tracing::debug!("jobs: the status page cannot read the job records: {error}");
-                    // Who asks is told so at once.
+                    // Fail pending requests immediately.
                     while questions.try_recv().is_ok() {
                         self.asked = Instant::now();
                     }
@@ -148,7 +148,7 @@ impl<K: Kv> StatusView<K> {
                 }
                 _ = look.tick() => self.look(&view),
                 () = tokio::time::sleep_until(idle_at) => {
-                    // From now on whoever asks gets another view; this one answers who has just asked.
+                    // New requests start a new view; this one still answers those already queued.
                     questions.close();
                     idle_at = Instant::now() + IDLE;
                 }
@@ -170,7 +170,7 @@ impl<K: Kv> StatusView<K> {
     async fn answer(&self, view: &mut View, question: Question) {
         let Question { wanted, answer } = question;
         if answer.is_closed() {
-            // It has waited too long.
+            // The request has timed out.
             return;
         }
         let body = match &wanted {
@@ -179,7 +179,7 @@ impl<K: Kv> StatusView<K> {
             Wanted::JobPage(id) => self.one(view, id).await.map(|one| html::job(&one, &self.menu)),
             Wanted::JobJson(id) => self.one(view, id).await.map(|one| json(&one)),
         };
-        // Who has asked may have gone.
+        // The client may have disconnected.
         drop(answer.send(body));
     }
 
@@ -213,7 +213,7 @@ impl<K: Kv> StatusView<K> {
     }
 }
 
-/// Whether the view is to have it.
+/// Whether the event belongs in the view.
 fn is_shown(event: &Event) -> bool {
     !matches!(
         Key::parse(&event.kv.key),

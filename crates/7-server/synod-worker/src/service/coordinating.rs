@@ -1,4 +1,4 @@
-//! The coordinator's part: each job's next step, and what comes of work on files.
+//! The coordinator role: runs each job's next step, and records the results of file operations.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl<K: Kv> JobService<K> {
             let cancel = self.records.view.jobs.get(&id).is_some_and(|job| job.cancel);
             if let Some(working) = self.coordination.working.get_mut(&id) {
                 if working.look(now, self.options.limits.stall, cancel) == Decision::Leave {
-                    // Nothing can end a thread that waits for a file system; the job need not wait.
+                    // A thread blocked in the file system cannot be killed, so the job goes on without it.
                     let result = match working.published().get() {
                         Some(manifest) => {
                             tracing::warn!(
@@ -67,7 +67,8 @@ impl<K: Kv> JobService<K> {
                         Planner::Nobody(Some(change)) => drop(self.change(change).await),
                     }
                 }
-                // Plans alone go before, or two programs would pass the coordination to and fro for ever.
+                // Only planning takes precedence over stepping down; otherwise two programs would hand the
+                // coordinator role back and forth forever.
                 Some(Step::Work(_)) if is_wanted_elsewhere => {}
                 Some(Step::Work(work)) => self.start_work(id, work, now),
             }
@@ -82,7 +83,7 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    /// A job whose output is still being looked for would be taken back as one that nobody has seen.
+    /// Acknowledges a job whose output check is slow, so that its client does not withdraw it as unaccepted.
     async fn acknowledge_job(&mut self, id: &JobId) {
         let job = self.records.view.jobs.get(id).and_then(|job| job.job.clone());
         let Some(job) = job.filter(|job| job.record.state == JobState::Submitted) else { return };
@@ -98,7 +99,7 @@ impl<K: Kv> JobService<K> {
         let file_cache = planned.and_then(|spec| self.file_cache(&id, &spec));
         let Some(job) = self.records.view.jobs.get(&id) else { return };
         let mut working = Working::new(work, self.coordination.works_begun, now);
-        // If its time has come already, a commit only finds out whether another one was in time.
+        // If the job is already cancelled, a commit only checks whether an earlier commit succeeded.
         working.look(now, self.options.limits.stall, job.cancel);
         let task = CoordinatorTask {
             work,
@@ -121,7 +122,7 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    /// Work has ended; if it was given up before, nobody waits for it.
+    /// Handles the result of a work thread. The result of abandoned work does not advance the job.
     pub(super) async fn on_work(&mut self, id: &JobId, number: u64, result: WorkResult) {
         let known = self.coordination.working.get(id).filter(|working| working.number == number);
         let Some(stop) = known.map(Working::stopped) else {
@@ -131,9 +132,9 @@ impl<K: Kv> JobService<K> {
         let work = self.coordination.working.remove(id).map(|working| working.work);
         let result = match (stop, work) {
             _ if result.is_success() => result,
-            // Whoever is elected then does it again.
+            // The next coordinator repeats the work.
             (Some(Stop::Deposed), _) => return,
-            // The wish that has ended it ends the job, now that nothing works on it.
+            // Planning has stopped, so the cancel request can now end the job.
             (Some(Stop::Wish), Some(Work::Plan)) => return,
             (Some(Stop::Stalled), Some(work)) => {
                 let limit = self.options.limits.stall.as_secs();
@@ -155,13 +156,13 @@ impl<K: Kv> JobService<K> {
         self.coordination.working.values_mut().for_each(|working| working.stop(Stop::Deposed));
     }
 
-    /// The coordinator and what it looks at, if this node is elected.
+    /// The coordinator and its view, if this node is elected.
     fn coordinator(&mut self) -> Option<AttemptSlot<'_>> {
         let coordinator = self.member.as_mut()?.coordinator.as_mut()?;
         Some(AttemptSlot { coordinator, view: &self.records.view })
     }
 
-    /// Writes what comes of work that has ended.
+    /// Writes the result of finished work to the records.
     pub(super) async fn after_work(&mut self, id: &JobId, result: WorkResult) {
         self.remember_output(id, &result);
         let changes = self.changes_after(id, result);
@@ -190,8 +191,8 @@ impl<K: Kv> JobService<K> {
         self.coordination.made.insert(id.clone(), planned.spec.clone());
     }
 
-    /// Removes what planning has made here of jobs that have ended without it: another coordinator has ended
-    /// them while this one stood still.
+    /// Removes outputs that planning created here for jobs that another coordinator ended while this one was
+    /// stalled.
     pub(super) fn remove_late_outputs(&mut self) {
         let stores = self.stores(&[]);
         let view = &self.records.view;
@@ -247,7 +248,7 @@ impl<K: Kv> JobService<K> {
                 coordinator.committed(id, view, job, *manifest)
             }
             WorkResult::Cleaned(result) => coordinator.cleaned(id, view, job, result.err()),
-            // The wish ends the job.
+            // The cancel request ends the job.
             WorkResult::Unanswered(Work::Plan) if job_view.cancel => return Vec::new(),
             WorkResult::Unanswered(work) => {
                 let why = "the file system is not responding on the coordinator's node".to_owned();

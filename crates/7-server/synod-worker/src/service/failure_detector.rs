@@ -1,10 +1,10 @@
-//! Notices at once that a worker's process has ended, where a lease would take seconds to.
+//! Detects the exit of a worker's process immediately, whereas its lease takes seconds to expire.
 //!
-//! The workers stand in a ring by their ids, and each holds idle TCP connections to the ports of the next
-//! two. When a process ends, its system closes the connection and refuses a new one: then a neighbour
-//! ends the lease that the dead one has left. Nothing relies on it: a machine that is gone refuses
-//! nothing, and its lease ends by itself. Nor can it do harm: whoever lives and loses its lease registers
-//! again. A port that never answered (another network, a filter) proves nothing when it refuses.
+//! Workers form a ring ordered by ID, and each keeps idle TCP connections to the next two. When a process
+//! exits, its kernel closes the connection and refuses new ones, and a neighbour then revokes its lease. This
+//! is only an optimization: a dead machine refuses nothing, and its lease expires. A false positive is safe,
+//! because a live worker that loses its lease registers again. Refusals from a port that never accepted a
+//! connection (another network, a firewall) are ignored.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -24,17 +24,17 @@ use crate::failpoints::Failpoints;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Neighbour {
     id: WorkerId,
-    /// When it was registered: with another lease it is another one.
+    /// The revision of its registration. A worker that registers again counts as a new neighbour.
     created: Revision,
     /// `host:port`.
     address: String,
     node: String,
 }
 
-/// Whom this worker minds, and the tasks that do it.
+/// The monitored neighbours, with one task for each.
 #[derive(Default)]
 pub(super) struct FailureDetector {
-    /// They end with this value.
+    /// Aborted on drop.
     tasks: JoinSet<()>,
     by_neighbour: BTreeMap<Neighbour, AbortHandle>,
 }
@@ -70,14 +70,14 @@ impl FailureDetector {
     }
 }
 
-/// The next ones behind a worker, so that two may die together and both are noticed.
+/// A worker's successors in the ring. There are two, so that two simultaneous failures are both detected.
 fn neighbours_of(id: &WorkerId, view: &View) -> impl Iterator<Item = Neighbour> {
     let behind = view.workers.iter().filter(move |(other, _)| *other > id);
     let before = view.workers.iter().take_while(move |(other, _)| *other < id);
     behind.chain(before).take(MONITORED_NEIGHBOURS).map(|(id, worker)| Neighbour {
         id: id.clone(),
         created: worker.created,
-        // Nothing is said on these connections: they need no TLS.
+        // These connections carry no data, so they need no TLS.
         address: host_and_port(&worker.record.address).to_owned(),
         node: worker.record.node.clone(),
     })
@@ -108,12 +108,12 @@ async fn until_its_process_ends(neighbour: &Neighbour, failpoints: &Failpoints) 
 }
 
 async fn until_it_closes(mut stream: TcpStream) {
-    // Nobody has asked it anything, but whatever it says is no reason to go.
+    // No data is expected; discard any that arrives.
     let mut ignored = [0; 64];
     while let Ok(1..) = stream.read(&mut ignored).await {}
 }
 
-/// Goes on until it is done: right now the store may be electing a leader for the same reason.
+/// Retries until it succeeds: the same failure may have caused a leader election in the store.
 async fn end_lease<K: Kv>(kv: &K, neighbour: &Neighbour) {
     loop {
         match try_end_lease(kv, neighbour).await {
@@ -148,7 +148,7 @@ async fn try_end_lease<K: Kv>(kv: &K, neighbour: &Neighbour) -> Result<bool, Cli
 
 /// How many neighbours each worker has.
 const MONITORED_NEIGHBOURS: usize = 2;
-/// One refusal may be a port that is just opened anew.
+/// A single refusal may only mean that the port is being reopened.
 const REFUSALS: u32 = 2;
 /// The delay before reconnecting to a neighbour.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -1,6 +1,5 @@
-//! What a worker fetches of map outputs before its reduces need it: its share of the partitions, of each map
-//! as soon as that is done. How is in `jobs/ahead/`; that each worker begins with its share, in `claim.rs`
-//! of `synod-jobs`.
+//! Selects what to prefetch: this worker's share of the partitions of each map, as soon as the map is done.
+//! `ahead/` downloads it. `claim.rs` in `synod-jobs` makes each worker reduce its own share first.
 
 use std::ops::Range;
 use std::path::Path;
@@ -16,11 +15,11 @@ use super::JobService;
 use crate::ahead::Piece;
 use crate::folders::folder_of;
 
-/// It looks for more no more often: of ten thousand maps each look sees all that are done.
+/// The minimum interval between scans. Each visits all finished maps, which may be ten thousand.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<K: Kv> JobService<K> {
-    /// Fetches what there is for the reduces of this worker, of all jobs.
+    /// Prefetches the available map output of all running jobs.
     pub(super) fn look_ahead(&mut self) {
         if self.tasks.looked_ahead.is_some_and(|looked| looked.elapsed() < POLL_INTERVAL) {
             return;
@@ -33,7 +32,7 @@ impl<K: Kv> JobService<K> {
         jobs.iter().for_each(|id| self.fetch_ahead(id));
     }
 
-    /// The same, of one job.
+    /// Prefetches the available map output of one job.
     pub(super) fn fetch_ahead(&mut self, id: &JobId) {
         if self.options.ahead_percent == 0 {
             return;
@@ -59,7 +58,7 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    /// What was not asked for yet of the outputs of other machines, in the order of the maps.
+    /// The pieces on other machines that have not been requested yet, in map order.
     fn pieces_of(&self, id: &JobId) -> Option<Vec<Piece>> {
         let job = self.records.view.jobs.get(id)?;
         let partitions =
@@ -85,18 +84,18 @@ impl<K: Kv> JobService<K> {
     }
 }
 
-/// Makes a job's folder; so much of what is free on its disk, in bytes.
+/// Creates the job folder, and returns `percent` of its disk's free space, in bytes.
 fn room_in(folder: &Path, percent: u64) -> u64 {
     if let Err(error) = std::fs::create_dir_all(folder) {
         tracing::debug!("jobs: cannot create {}: {error}", folder.display());
         return 0;
     }
-    // Of a disk that does not say what is free nothing is taken.
+    // If the free space is unknown, the budget is zero.
     let stat = rustix::fs::statvfs(folder);
     stat.map_or(0, |stat| stat.f_bavail.saturating_mul(stat.f_frsize)) / 100 * percent
 }
 
-/// The part of a worker's share from its first partition that it may have to reduce to its last.
+/// The smallest range that covers the partitions of `share` that this worker may still have to reduce.
 fn still_to_reduce(job: &JobView, share: Range<u32>, me: &WorkerId) -> Option<Range<u32>> {
     let is_mine = |partition: &u32| {
         let task = TaskId::reduce(*partition);

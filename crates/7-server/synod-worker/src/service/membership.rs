@@ -25,7 +25,7 @@ pub(super) struct Member<K: Kv> {
     pub(super) identity: WorkerIdentity,
     /// What it has registered.
     pub(super) record: WorkerRecord,
-    /// Ends with this value.
+    /// The campaign task, aborted on drop.
     _candidacy: JoinSet<()>,
     minders: FailureDetector,
     pub(super) elected: watch::Receiver<Option<Leadership>>,
@@ -49,7 +49,7 @@ impl<K: Kv> JobService<K> {
         };
         let is_known = self.records.view.revision() < member.since
             || self.records.view.workers.contains_key(&self.id);
-        // The registration goes with the lease, and is missed before the next keep-alive.
+        // The registration is deleted with the lease, which reveals a loss before the next keep-alive does.
         if member.session.is_lost() || !is_known {
             tracing::warn!("jobs: the worker's lease was lost; its tasks will be reassigned");
             self.member = None;
@@ -109,7 +109,7 @@ impl<K: Kv> JobService<K> {
         })
     }
 
-    /// Says that it takes nothing new. If that fails it is tried again at the next look.
+    /// Registers the worker as draining. After a failure, the next iteration tries again.
     async fn announce_drain(&mut self) {
         let Some(member) = &mut self.member else { return };
         let record = WorkerRecord { draining: true, ..member.record.clone() };
@@ -121,11 +121,10 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    /// Whether a running job needs an output of this worker, or this worker has not yet said how its
-    /// attempts have ended.
+    /// Whether a running job needs this worker's output, or the worker has running or unreported attempts.
     pub(super) fn is_needed(&self) -> bool {
         let mut active = self.records.view.active().filter(|(_, _, job)| {
-            // Nobody reads map outputs before or after.
+            // Map outputs are read only in this state.
             matches!(job.record.state, JobState::Running)
         });
         let registered = self.member.is_some();
@@ -150,9 +149,9 @@ impl<K: Kv> JobService<K> {
 }
 
 impl<K: Kv> JobService<K> {
-    /// Gives up the coordination to the next candidate, and stands for election again behind all others: a
-    /// job waits for a coordinator with another program. Not at once again: programs that wait for each other
-    /// would do nothing else.
+    /// Resigns as coordinator and campaigns again behind all other candidates, because a job needs a
+    /// coordinator that runs another program. Rate-limited, or programs that wait for each other would do
+    /// nothing but resign.
     pub(super) async fn step_down(&mut self) {
         if self.coordination.stood_aside.is_some_and(|at| at.elapsed() < STEP_DOWN_PAUSE) {
             return;
@@ -169,7 +168,7 @@ impl<K: Kv> JobService<K> {
     }
 }
 
-/// Between two times that a coordinator steps aside.
+/// The minimum interval between resignations.
 const STEP_DOWN_PAUSE: Duration = Duration::from_secs(1);
 
 fn registration(id: &WorkerId, record: &WorkerRecord, lease: LeaseId) -> Change {
@@ -177,7 +176,7 @@ fn registration(id: &WorkerId, record: &WorkerRecord, lease: LeaseId) -> Change 
     Change::new().put_leased(id.key(), value, lease)
 }
 
-/// Stands for election again and again, and says whenever it is elected or not any more.
+/// Campaigns in a loop, and publishes each gain or loss of leadership.
 async fn stand_for_election<K: Kv>(
     kv: K,
     lease: LeaseId,
@@ -188,7 +187,7 @@ async fn stand_for_election<K: Kv>(
         match election::campaign(&kv, ELECTION.as_bytes(), lease, name.clone()).await {
             Ok(leadership) => {
                 elected.send_replace(Some(leadership.clone()));
-                // An error means that nobody can tell: the guards of each change will.
+                // After an error leadership is unknown, but the guards of each change still check it.
                 if election::lost(&kv, &leadership).await.is_ok() {
                     elected.send_replace(None);
                 }

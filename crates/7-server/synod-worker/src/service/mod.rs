@@ -1,11 +1,11 @@
-//! The service of one node: follows the records, and acts on them as worker and, if elected, as coordinator.
+//! A node's job service: watches the records, and acts on them as a worker and, if elected, as coordinator.
 //!
-//! While there is no job the node only watches: it writes nothing, so an unused cluster stays untouched.
-//! With the first job it takes a lease, registers, and stands for election; some seconds after the last one
-//! it leaves. Everything decided here comes from the view; after a change of its own the service waits until
-//! the view has it. Joining and leaving is in `membership.rs`, the coordinator's part in `coordinating.rs`,
-//! the worker's in `working.rs`, what it fetches before it needs it in `fetching_ahead.rs`, minding the next
-//! worker in `failure_detector.rs`.
+//! Without a job the node only watches, so nothing is written to an unused cluster. At the first job it takes
+//! a lease, registers and campaigns; a few seconds after the last one it leaves. All decisions are based on
+//! the view, so after each of its own writes the service waits for the view to catch up.
+//!
+//! `membership.rs` joins and leaves, `coordinating.rs` and `working.rs` implement the two roles,
+//! `fetching_ahead.rs` prefetches, and `failure_detector.rs` monitors neighbouring workers.
 
 mod coordinating;
 mod failure_detector;
@@ -73,10 +73,10 @@ pub(crate) struct JobService<K: Kv> {
     options: JobsOptions,
     /// Files and directories that no job may use as an input or output.
     protected: Vec<PathBuf>,
-    /// This life of this process.
+    /// Unique to this run of the process.
     id: WorkerId,
     build: String,
-    /// Finds that out, so that the first job need not wait for it.
+    /// Computes `build` in the background, so that the first job need not wait for it.
     building: Option<JoinHandle<String>>,
     started: Instant,
     member: Option<Member<K>>,
@@ -84,24 +84,24 @@ pub(crate) struct JobService<K: Kv> {
     tasks: Tasks,
     coordination: Coordination,
     stop: watch::Receiver<bool>,
-    /// Whether it is to leave once nobody needs it.
+    /// When true, the worker leaves as soon as no job needs it.
     drain: watch::Receiver<bool>,
 }
 
-/// What it knows of the records.
+/// The service's view of the job records.
 struct Records {
     view: View,
     /// Revision of the last change made here, and when: nothing is decided before the view has it.
     last_change: (Revision, Instant),
-    /// Since when the records cannot be read, and whether a person knows.
+    /// Since when the records have been unreadable, and whether a warning was logged.
     unreadable_since: Option<(Instant, bool)>,
-    /// Told how the records are, if anybody looks at them.
+    /// Updated from the view, if metrics are exported.
     metrics: Option<JobMetrics>,
-    /// Told when the records were read for the first time.
+    /// Notified when the records have been read for the first time.
     following: Option<oneshot::Sender<()>>,
 }
 
-/// What it does and has as a worker.
+/// The state of the worker role.
 struct Tasks {
     slots: u32,
     /// Memory that its tasks may take together; `None`: what their jobs ask for.
@@ -114,29 +114,29 @@ struct Tasks {
     plans: BTreeMap<JobId, Arc<StoredPlan>>,
     /// Specs of the jobs that this worker has files of.
     folders: BTreeMap<JobId, JobSpec>,
-    /// What it has of the files that came with them.
+    /// The files submitted with each job.
     file_cache: BTreeMap<JobId, Arc<FileCache>>,
     /// Jobs that this worker has nothing of but logs.
     logs: BTreeSet<JobId>,
-    /// What it has fetched of map outputs for reduces to come, and when it looked for more.
+    /// Prefetched map outputs; `looked_ahead` is the time of the last scan for more.
     ahead: Ahead,
     looked_ahead: Option<Instant>,
-    /// Jobs that this worker leaves alone because its program is another one.
+    /// Jobs already logged as requiring another program.
     warned: BTreeSet<JobId>,
     pool: Pool,
     sender: Results,
     results: mpsc::Receiver<ThreadResult>,
 }
 
-/// What it does as coordinator.
+/// The state of the coordinator role.
 #[derive(Default)]
 struct Coordination {
-    /// Work on the files of jobs, how much of that it has begun, and failed commits.
+    /// The running file operation of each job.
     working: BTreeMap<JobId, Working>,
     works_begun: u64,
     failed_commits: BTreeMap<JobId, u32>,
-    /// Outputs that planning has made here and the records do not know of: if the job ends without
-    /// success, whoever ends it may have looked before they were there.
+    /// Outputs that planning created here but that are not recorded yet. If the job fails or is cancelled,
+    /// its cleanup may have run before they existed.
     made: BTreeMap<JobId, JobSpec>,
     /// When it last left the coordination to another program.
     stood_aside: Option<Instant>,
@@ -197,7 +197,7 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    /// It leaves also, once nobody needs it, when `drain` says so.
+    /// Also exits once `drain` is true and no job needs this worker.
     #[must_use]
     pub(crate) fn draining_when(self, drain: watch::Receiver<bool>) -> Self {
         JobService { drain, ..self }
@@ -217,7 +217,7 @@ impl<K: Kv> JobService<K> {
         self
     }
 
-    /// `told` hears when the records were read for the first time.
+    /// Notifies `sender` when the records have been read for the first time.
     #[must_use]
     pub(crate) fn notifying_when_following(mut self, sender: oneshot::Sender<()>) -> Self {
         self.records.following = Some(sender);
@@ -227,7 +227,7 @@ impl<K: Kv> JobService<K> {
     /// Serves until the server stops.
     pub(crate) async fn run(mut self) {
         self.building = Some(tokio::task::spawn_blocking(build_of_this_program));
-        // No record knows of what an earlier life has left, but its logs can still be asked for.
+        // No record refers to the files of a previous run, but its logs can still be requested.
         self.tasks.logs = strip_all(self.facts.folder.clone()).await;
         let mut stop = self.stop.clone();
         tokio::select! {
@@ -240,7 +240,7 @@ impl<K: Kv> JobService<K> {
         self.stop_work();
         self.tasks.ahead.retain(|_| false);
         if let Some(member) = self.member.take() {
-            // Others need not wait for the lease to end. If this takes long, they do.
+            // Revoke the lease, so that others need not wait for it to expire. After a timeout they must.
             drop(tokio::time::timeout(LEAVE_TIMEOUT, member.session.close()).await);
         }
         // The data folder is free once the threads have ended.
@@ -260,13 +260,13 @@ impl<K: Kv> JobService<K> {
 
     async fn follow_records(&mut self) {
         loop {
-            // Older records than those seen before would have it remove what is needed now.
+            // A stale read could make the worker delete files that are still needed.
             match follow(&self.kv, PREFIX, Consistency::Linearizable).await {
                 Ok((view, watcher)) => {
                     self.records.view = view;
                     self.records.unreadable_since = None;
                     if let Some(sender) = self.records.following.take() {
-                        // Who waited for it may have gone.
+                        // The receiver may have been dropped.
                         let _sent: Result<(), ()> = sender.send(());
                     }
                     match self.act_on_changes(watcher).await {
@@ -280,7 +280,7 @@ impl<K: Kv> JobService<K> {
             }
             let is_out = self.member.as_ref().is_none_or(|member| member.session.is_lost());
             if is_out && *self.drain.borrow() {
-                // Nobody counts on it any more, and nobody can be told.
+                // The worker is not registered and cannot reach the store: there is nothing to drain.
                 return;
             }
             tokio::time::sleep(FOLLOW_PAUSE).await;
@@ -293,7 +293,7 @@ impl<K: Kv> JobService<K> {
         self.facts.failpoints.stores(stores.protecting(&self.protected))
     }
 
-    /// A person hears of it when it has gone on for a while, once.
+    /// Logs the error, and warns once if it persists.
     fn cannot_follow(&mut self, error: &ClientError) {
         tracing::debug!("jobs: cannot read the job records: {error}");
         let (since, warned) =
@@ -353,7 +353,7 @@ impl<K: Kv> JobService<K> {
                 () = elected => self.on_election(),
                 () = tick => {}
             }
-            // What is here already is decided upon together.
+            // Handle everything that is already pending as one batch.
             while let Some(batch) = watcher.next().now_or_never() {
                 match batch {
                     Ok(batch) => self.apply_batch(&batch),
@@ -377,8 +377,8 @@ impl<K: Kv> JobService<K> {
         self.remove_late_outputs();
         self.forget_old_jobs();
         let (revision, at) = self.records.last_change;
-        // A change that found nothing to delete shows up nowhere, so the wait has a limit. What is decided
-        // behind it must not take a claim that is not here yet for one that is gone.
+        // A change that deleted nothing produces no event, so the wait has a timeout. After it, the code
+        // below must not mistake a claim that the view has not reached for a deleted one.
         let behind =
             self.records.view.revision() < revision && at.elapsed() < VIEW_CATCH_UP_TIMEOUT;
         if self.member.is_none() || behind {
@@ -413,7 +413,7 @@ impl<K: Kv> JobService<K> {
     fn forget_old_jobs(&mut self) {
         let active: BTreeSet<JobId> =
             self.records.view.active().map(|(id, ..)| id.clone()).collect();
-        // Before their folders go.
+        // Stop prefetching before the folders are removed.
         self.tasks.ahead.retain(|id| active.contains(id));
         self.tasks.warned.retain(|id| active.contains(id));
         self.tasks.plans.retain(|id, _| active.contains(id));
@@ -441,7 +441,7 @@ impl<K: Kv> JobService<K> {
     }
 }
 
-/// A name for this life of this process.
+/// A random ID for this run of the process.
 fn worker_id() -> WorkerId {
     let name = format!("w-{:016x}", fastrand::u64(..));
     name.parse().expect("it holds letters, digits and a dash")
@@ -453,11 +453,11 @@ const TICK: Duration = Duration::from_millis(250);
 const FOLLOW_PAUSE: Duration = Duration::from_millis(200);
 /// Records that cannot be read for so long are worth a warning.
 const UNREADABLE_WARNING_DELAY: Duration = Duration::from_secs(5);
-/// Leaving in order may take this long when the server stops.
+/// The timeout for each step of a graceful shutdown.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long the view may be behind a change of this node's own.
 const VIEW_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Results that threads may leave before they wait.
+/// The capacity of the result channel; threads block when it is full.
 const WAITING_RESULTS: usize = 64;
 /// Commits that may fail before the job does.
 const COMMIT_TRIES: u32 = 3;

@@ -1,9 +1,9 @@
-//! Work of the coordinator on files and stores, while its thread runs.
+//! Supervises the threads that do the coordinator's work on files and stores.
 //!
-//! It may take as long as it likes if it moves. What stands still is told to end, and only when it has ended
-//! does anything else begin on that job: two threads never work on one output from one node. What does
-//! not even end is left to itself, and then nobody on this node touches the output any more. A commit that
-//! readers can see the output of has succeeded, whatever it still waits for.
+//! Work has no time limit while it makes progress. Stalled work is cancelled, and nothing else starts on that
+//! job until it has ended, so two threads of one node never work on the same output. Work that ignores the
+//! cancellation is abandoned, and this node then no longer touches the output. A commit has succeeded once
+//! its output is visible to readers, even if its thread is still blocked.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -12,15 +12,15 @@ use synod_jobs::Progress;
 use synod_jobs::cluster::Work;
 use synod_jobs::commit::Manifest;
 
-/// Well below the time after which nobody is thought to look after a job.
+/// Well below the timeout after which a client concludes that no node has accepted its job.
 const SLOW_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// Why work was told to end.
+/// Why work was cancelled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Stop {
-    /// It stood still.
+    /// It made no progress.
     Stalled,
-    /// Somebody wants the job to end.
+    /// A client cancelled the job.
     Wish,
     /// This node is the coordinator no more.
     Deposed,
@@ -30,7 +30,7 @@ pub(super) enum Stop {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Decision {
     Wait,
-    /// It was told to end, and stood still for as long again.
+    /// Abandon it: it was cancelled, and has made no progress for a full stall timeout.
     Leave,
 }
 
@@ -38,12 +38,12 @@ pub(super) enum Decision {
 #[derive(Debug)]
 pub(super) struct Working {
     pub(super) work: Work,
-    /// Tells it from other work on the same job.
+    /// Distinguishes it from other work on the same job.
     pub(super) number: u64,
     progress: Arc<Progress>,
     /// What a commit has published: then it has succeeded, whether it ends or not.
     published: Arc<OnceLock<Manifest>>,
-    /// What was seen last, and when that was new.
+    /// The last value of the activity counter, and when it changed.
     seen: (u64, Duration),
     stopped: Option<Stop>,
     began: Duration,
@@ -56,17 +56,17 @@ impl Working {
         Working { work, number, progress, published, seen: (0, now), stopped: None, began: now }
     }
 
-    /// For its thread.
+    /// The progress handle to pass to the thread.
     pub(super) fn progress(&self) -> Arc<Progress> {
         self.progress.clone()
     }
 
-    /// For its thread, if it is a commit.
+    /// Where the thread stores the manifest once the output is published.
     pub(super) fn published(&self) -> Arc<OnceLock<Manifest>> {
         self.published.clone()
     }
 
-    /// Whether it takes so long that whoever waits should hear that it has begun.
+    /// Whether it has run so long that the job should be acknowledged to the waiting client.
     pub(super) fn takes_a_while(&self, now: Duration) -> bool {
         now.saturating_sub(self.began) >= SLOW_THRESHOLD
     }
@@ -96,7 +96,7 @@ impl Working {
         Decision::Wait
     }
 
-    /// Tells it to end. The first reason counts.
+    /// Cancels the work. The first reason is kept.
     pub(super) fn stop(&mut self, why: Stop) {
         self.progress.cancel();
         self.stopped.get_or_insert(why);

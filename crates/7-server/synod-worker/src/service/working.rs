@@ -1,4 +1,4 @@
-//! The worker's part: claims tasks, runs them on threads, says how they ended.
+//! The worker role: claims tasks, runs them on threads, and reports their results.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -46,13 +46,13 @@ impl Running {
 }
 
 impl<K: Kv> JobService<K> {
-    /// Says how attempts have ended; keeps those that nobody can tell about.
+    /// Reports finished attempts. Those whose report is not confirmed stay queued.
     pub(super) async fn report_ended(&mut self) {
         for _ in 0..self.tasks.ended.len() {
             let Some(ended) = self.tasks.ended.pop_front() else { return };
             let held = &ended.held;
             if self.records.view.revision() < held.revision {
-                // Whether its claim stands cannot be told yet.
+                // The view has not reached the claim's revision yet.
                 self.tasks.ended.push_back(ended);
                 continue;
             }
@@ -117,7 +117,7 @@ impl<K: Kv> JobService<K> {
             .is_some_and(|done| done.worker == self.id && done.attempt == held.attempt())
     }
 
-    /// Removes what an attempt has made: nobody wants it. No other attempt writes under its number.
+    /// Removes an attempt's unneeded output. No other attempt writes under its number.
     fn discard(&self, held: &ClaimedTask) {
         let Some(spec) = self.tasks.folders.get(&held.job) else { return };
         let folder = folder_of(&self.facts.folder, &held.job);
@@ -125,7 +125,7 @@ impl<K: Kv> JobService<K> {
         discard_output(held, folder, output);
     }
 
-    /// Stops attempts that lost their claim, and tells of those that move.
+    /// Cancels attempts that lost their claim, and reports the progress of the others.
     pub(super) async fn supervise_running(&mut self) {
         let Some(identity) = self.member.as_ref().map(|member| member.identity.clone()) else {
             return;
@@ -140,7 +140,7 @@ impl<K: Kv> JobService<K> {
         let seen = self.records.view.revision();
         for running in self.tasks.running.values_mut() {
             let job = self.records.view.jobs.get(&running.held.job);
-            // A claim that the view has not come to is not gone.
+            // A claim that is newer than the view is not lost.
             let is_gone = seen >= running.held.revision && !worker::holds_claim(job, &running.held);
             if is_gone || job.is_some_and(|job| job.cancel) {
                 running.progress.cancel();
@@ -165,7 +165,7 @@ impl<K: Kv> JobService<K> {
                 continue;
             }
             let what = format!("jobs: job {id} requires program {its}, but this node runs {ours}");
-            // A job of another program's own is none of this one's business.
+            // A job that only another program defines deserves no warning.
             match self.options.known.is_known(&job.record.spec) {
                 true => tracing::warn!("{what}"),
                 false => tracing::debug!("{what}"),
@@ -173,14 +173,15 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    /// Whether the view lacks a claim of this worker's own, ended or not: each is known until it was there.
+    /// Whether the view is older than one of this worker's claims, running or ended. An attempt is tracked at
+    /// least until the view reaches its claim.
     fn lacks_a_claim(&self) -> bool {
         let running = self.tasks.running.values().map(|running| &running.held);
         let mut held = running.chain(self.tasks.ended.iter().map(|ended| &ended.held));
         held.any(|held| self.records.view.revision() < held.revision)
     }
 
-    /// Claims tasks for free slots and starts them; nothing more from a view that lacks the last ones.
+    /// Claims and starts tasks for free slots, unless the view does not show the previous claims yet.
     pub(super) async fn claim(&mut self) {
         self.warn_of_other_programs();
         if self.lacks_a_claim() {
@@ -195,7 +196,7 @@ impl<K: Kv> JobService<K> {
             let running = self.tasks.running.len() as u32;
             let ask = ClaimRequest { me, mine, busy: &busy, running, now, unix_ms };
             let Some(claim) = self.tasks.selector.next(&self.records.view, ask) else { return };
-            // Lost or not, it is not tried again before the view is newer.
+            // Whether or not the claim succeeds, do not try this task again with the same view.
             busy.insert((claim.job.clone(), claim.task));
             let Some(maps) = self.maps_for(&claim) else {
                 let Claim { job, task, .. } = &claim;
@@ -214,13 +215,13 @@ impl<K: Kv> JobService<K> {
         }
     }
 
-    /// Where the outputs of a worker are for this one.
+    /// Where this worker can read the outputs of `worker`.
     pub(super) fn place_of(&self, worker: &WorkerId, job: &JobId) -> Place {
         if *worker == self.id {
             return Place::default();
         }
         let Some(found) = self.records.view.workers.get(worker) else {
-            // A worker that has just gone is asked in vain, and reported.
+            // The worker has just left. The fetch will fail, and the failure is reported.
             return Place { address: Some("gone".to_owned()), folder: None };
         };
         let WorkerRecord { address, host, folder, .. } = &found.record;
@@ -239,8 +240,8 @@ impl<K: Kv> JobService<K> {
         Some(self.tasks.file_cache.entry(id.clone()).or_insert_with(new).clone())
     }
 
-    /// Where a reduce finds its input, by the view that it is claimed by; nothing for a map. `None` if a
-    /// map output is not there: the reduce would go without it.
+    /// A reduce's input locations, from the view used to claim it; empty for a map. `None` if a map output is
+    /// missing, because the reduce's input would be incomplete.
     fn maps_for(&self, claim: &Claim) -> Option<Vec<MapLocation>> {
         match claim.task.kind {
             TaskKind::Map => Some(Vec::new()),
@@ -253,7 +254,7 @@ impl<K: Kv> JobService<K> {
 
     fn start(&mut self, held: ClaimedTask, maps: Vec<MapLocation>) -> std::io::Result<()> {
         if held.task.kind == TaskKind::Reduce {
-            // What is on its way it need not fetch itself.
+            // Queue prefetches first, so that the reduce need not fetch those pieces itself.
             self.fetch_ahead(&held.job);
         }
         let Some(view) = self.records.view.jobs.get(&held.job) else { return Ok(()) };

@@ -1,8 +1,7 @@
-//! The stores beside files that jobs read from and write to.
+//! Job inputs and outputs other than files.
 //!
-//! `kv.rs` and below it: `kv://PREFIX`, a range of keys of a replicated store. On a cluster that is the
-//! cluster's own; a job that runs in this process is told where it is. `s3.rs`: `s3://BUCKET/KEY`, objects
-//! in a store that speaks S3's protocol.
+//! `kv/` implements `kv://PREFIX`, a key range of a replicated store: the cluster's own, or for a local job
+//! the one at the given endpoints. `s3/` implements `s3://BUCKET/KEY`, objects in an S3-compatible store.
 
 mod background;
 mod kv;
@@ -41,7 +40,7 @@ pub fn local_stores(endpoints: &[String]) -> Stores {
     local_stores_with(endpoints, Access::default())
 }
 
-/// The same, of a store that wants to know who asks.
+/// Like [`local_stores`], for a store that requires authentication.
 pub fn local_stores_with(endpoints: &[String], access: Access) -> Stores {
     let endpoints = address::endpoints(endpoints);
     let open = move |name: &Path| {

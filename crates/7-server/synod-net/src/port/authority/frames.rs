@@ -1,5 +1,5 @@
-//! HTTP/2's frames as they pass (RFC 9113, sections 3.4, 4.1, 6.2 and 6.10): nine bytes of each are looked
-//! at, and of a `HEADERS` frame the pseudo fields.
+//! Scans a stream of HTTP/2 frames (RFC 9113, sections 3.4, 4.1, 6.2 and 6.10). Only the nine-byte frame
+//! headers and the pseudo-header fields of `HEADERS` frames are inspected.
 
 use super::field::{self, ScanError};
 

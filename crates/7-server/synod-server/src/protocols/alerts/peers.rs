@@ -1,4 +1,4 @@
-//! Asking all other members for their reports at once, on connections that are kept.
+//! Requests the reports of all other members concurrently, over persistent connections.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Blocking queries. One task looks at each topic that is waited for when the records change, and wakes only
-//! those whose topic has moved. At rest nothing runs.
+//! Blocking queries. When the records change, one task checks each topic that has waiters, and wakes only
+//! those whose topic has changed. Nothing runs while idle.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

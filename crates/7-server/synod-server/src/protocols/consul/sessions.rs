@@ -1,4 +1,4 @@
-//! Sessions: making, renewing and ending them. The leader ends those whose time, check or node is gone.
+//! Creates, renews and destroys sessions. The leader ends those that expire or lose their check or node.
 
 use std::sync::Arc;
 use std::time::Duration;

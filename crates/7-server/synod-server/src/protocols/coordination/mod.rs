@@ -1,7 +1,7 @@
-//! Counters, locks, ids and tasks as JSON over plain HTTP, so that any language has them.
+//! Counters, locks, IDs and tasks as JSON over plain HTTP, for clients in any language.
 //!
-//! Each is done by this node on behalf of whoever asks, with the code that Rust programs use. What is asked
-//! and answered is in `docs/coordination.md`.
+//! The node runs each operation on the caller's behalf, with the code that Rust programs use.
+//! `docs/coordination.md` describes the requests and responses.
 
 mod counters;
 mod ids;

@@ -1,6 +1,7 @@
 //! The method that the SDK calls. Its messages are the `Wire` bytes of an `Ask` and of its result.
 //!
-//! Only a refusal of the sender gets a status, in etcd's words: by those a client knows to log in again.
+//! Only a rejected sender gets a gRPC error status, with etcd's message, so that clients know to log in
+//! again.
 
 use std::convert::Infallible;
 use std::sync::Arc;

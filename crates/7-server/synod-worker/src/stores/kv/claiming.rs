@@ -1,9 +1,9 @@
-//! Who may write an output of keys: one job at a time, and none within the prefix of another one.
+//! Exclusive claims on `kv://` outputs: one job at a time, and no overlapping prefixes.
 //!
-//! Of a mark that is not finished its job is asked for: one of a cluster lives until its record says that it
-//! has ended; one in a single process has a key under a lease, `synod/output-owners/NAME`, for as long as
-//! that process lives. What a dead job has claimed may be claimed again once its keys are gone. All claims
-//! are in one order, by a key that each of them writes, so that of two at the same moment one sees the other.
+//! An unfinished marker blocks other jobs while its job is alive. A cluster job is alive until its record
+//! says it has ended. A local job holds the leased key `synod/output-owners/NAME` while its process lives. A
+//! dead job's output can be claimed again once its keys are deleted. Every claim writes one shared key, which
+//! serializes concurrent claims.
 
 use std::sync::{MutexGuard, PoisonError};
 
@@ -26,13 +26,13 @@ use super::{KeyRanges, job_error, read};
 
 /// Every claim writes this key.
 const CLAIM_LOCK_KEY: &[u8] = b"synod/output-claims";
-/// Where jobs without a record show that they live.
+/// The prefix of the leased liveness keys of local jobs, which have no record.
 const OWNERS: &[u8] = b"synod/output-owners/";
-/// How their names begin.
+/// The prefix of local jobs' names.
 const LOCAL: &str = "local-";
-/// How long after its end such a job still counts as alive if it could not say that it ends.
+/// The lease TTL: how long a killed local job still counts as alive.
 const OWNER_SECONDS: i64 = 15;
-/// Marks that are looked at together.
+/// Markers that are read concurrently.
 const CONCURRENT_READS: usize = 16;
 const MARKS_PER_PAGE: i64 = 500;
 
@@ -41,25 +41,25 @@ impl<K: Kv> KeyRanges<K> {
         self.claims.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A job of this process writes no more.
+    /// Releases the lease of a local job that has finished writing.
     pub(super) fn end_local(&self, place: &Place<'_, K>, job: &str) {
         let session = self.lock_claims().remove(job);
         if let Some(session) = session {
-            // What could not be ended now ends by itself.
+            // If this fails, the lease expires.
             drop(place.runtime.block_on(session.close()));
         }
     }
 }
 
 impl<K: Kv> Place<'_, K> {
-    /// A name for a job of this process, and what shows that it lives.
+    /// Creates a name for a local job, and the session that shows it is alive.
     pub(super) fn begin_local(&self) -> Result<(String, Session<K>), JobError> {
         let session = self.runtime.block_on(Session::open(&self.kv, OWNER_SECONDS));
         let session = session.map_err(|error| job_error(self.output, &error))?;
         Ok((format!("{LOCAL}{:016x}", fastrand::u64(..)), session))
     }
 
-    /// Makes the output a job's own, unless it is.
+    /// Claims the output for a job. Idempotent.
     pub(super) fn claim(&self, job: &str, session: Option<&Session<K>>) -> Result<(), JobError> {
         let began = Instant::now();
         loop {
@@ -114,8 +114,8 @@ impl<K: Kv> Place<'_, K> {
         Ok(())
     }
 
-    /// What a job of one process binds its writes to: that nobody has taken it for dead. Fails if somebody
-    /// may have, because the store was not reached for too long.
+    /// The liveness key and its create revision, which fence a local job's writes. Fails if the lease expired
+    /// while the store was unreachable, since another job may have claimed the output.
     pub(super) fn owner(&self, job: &str) -> Result<Option<(Bytes, Revision)>, JobError> {
         if !job.starts_with(LOCAL) {
             return Ok(None);
@@ -163,7 +163,7 @@ impl<K: Kv> Place<'_, K> {
         if job.starts_with(LOCAL) {
             return Ok(self.get(owner_key(job))?.is_some());
         }
-        // A name that is none was not written by this version.
+        // Another version wrote this name: assume that its job is alive.
         let Ok(id) = job.parse::<JobId>() else { return Ok(true) };
         let Some(found) = self.get(id.key(JobKey::Record).into())? else { return Ok(false) };
         let record: Option<JobRecord> = decode(&found.value);

@@ -1,7 +1,7 @@
-//! Cuts a key range into pieces that are inputs of their own.
+//! Splits a key range into pieces that are separate inputs.
 //!
-//! Only keys are read, page by page, all at one revision. How large values are is guessed from a few of
-//! each page: it decides how large pieces are and what a progress bar shows, nothing else.
+//! Only keys are read, page by page at one revision. Value sizes are estimated from a sample of each page,
+//! which affects only the size of the pieces and the progress display.
 
 use bytes::Bytes;
 use synod_base::Revision;
@@ -13,13 +13,13 @@ use synod_state::kv::{KeyRange, KeyValue, RangeRequest};
 use super::name::KeysName;
 use super::read;
 
-/// Keys and values of one piece, about.
+/// The approximate size of a piece's keys and values.
 const PIECE_BYTES: u64 = 4 << 20;
 /// Keys of one piece, at most.
 const PIECE_KEYS: u64 = 100_000;
 /// Keys asked for at once.
 const PAGE_KEYS: i64 = 10_000;
-/// Of so many of them the values, too, to guess how large values are.
+/// Values sampled per page to estimate their size.
 const SAMPLED_KEYS: usize = 16;
 
 /// What one piece may hold.
@@ -30,7 +30,7 @@ pub(super) struct Most {
 }
 
 impl Most {
-    /// As many keys as the job wants records in a split; else by size.
+    /// Limits by key count if the job sets the records per split, and otherwise by size.
     pub(super) fn of(format: &InputFormat) -> Most {
         match format.lines_per_split {
             Some(keys) => Most { bytes: u64::MAX, keys: keys.max(1) },
@@ -39,8 +39,8 @@ impl Most {
     }
 }
 
-/// The pieces of a range in the order of their keys, none of them empty, and the revision they are read
-/// at: the present one unless one is given. Once it is cancelled what it gives means nothing.
+/// Splits a range into non-empty pieces in key order, and returns their revision: `at`, or the current one.
+/// The result is meaningless after cancellation.
 pub(super) async fn cut<K: Kv>(
     kv: &K,
     range: KeyRange,
@@ -101,7 +101,7 @@ pub(super) fn behind(key: &[u8]) -> Bytes {
 struct Cutter {
     range: KeyRange,
     most: Most,
-    /// With their bytes.
+    /// Each range with its estimated size in bytes.
     pieces: Vec<(KeyRange, u64)>,
     open: Option<Open>,
 }

@@ -1,9 +1,8 @@
-//! `kv://..`: ranges of keys of a replicated store, as inputs and outputs of jobs.
+//! `kv://..`: key ranges of a replicated store, as job inputs and outputs.
 //!
-//! What names mean is in `name.rs`, how a range is cut in `cutting.rs`, how a piece is read in
-//! `reading.rs`, who may write output in `claiming.rs`, how it is written in `writing.rs`. Reads are repeated
-//! while the store has no leader or is not reachable, within a limit: a read at a revision is the same
-//! whenever it is done.
+//! `name.rs` parses URLs, `cutting.rs` splits a range, `reading.rs` reads a piece, `claiming.rs` claims an
+//! output, and `writing.rs` writes it. While the store is unreachable or has no leader, reads are retried up
+//! to a timeout. That is safe because a read at a fixed revision always has the same result.
 
 mod claiming;
 mod cutting;
@@ -34,11 +33,11 @@ pub(crate) use name::{SCHEME, input_range, output_range};
 /// The key ranges that one job reads.
 pub(crate) struct KeyRanges<K: Kv> {
     open: Open<K>,
-    /// The store, once it was needed.
+    /// Opened on first use.
     kv: OnceLock<(K, Handle)>,
-    /// The revision of every range that has none of its own, once the first one was cut.
+    /// The revision for all ranges that specify none, fixed when the first of them is split.
     frozen: Mutex<Option<Revision>>,
-    /// What shows that the jobs of this process live that are writing, by their names.
+    /// The liveness sessions of the local jobs that are writing, by job name.
     claims: Mutex<BTreeMap<String, Session<K>>>,
     /// The only ranges that may be read as input; `None`: any.
     readable: Option<Vec<KeyRange>>,
@@ -75,7 +74,7 @@ impl<K: Kv> KeyRanges<K> {
         if let Some(found) = self.kv.get() {
             return Ok(found.clone());
         }
-        // If two do it at once one of the clients is not used.
+        // If two threads race, one client is discarded.
         let opened = (self.open)(name)?;
         Ok(self.kv.get_or_init(|| opened).clone())
     }
@@ -115,7 +114,7 @@ impl<K: Kv> InputStore for KeyRanges<K> {
     }
 
     fn check_unchanged(&self, _: &InputFile) -> Result<(), JobError> {
-        // What was at a revision stays.
+        // The data at a revision is immutable.
         Ok(())
     }
 
@@ -145,12 +144,12 @@ async fn read<K: Kv>(kv: &K, request: RangeRequest) -> Result<(Header, RangeResu
     }
 }
 
-/// Whether this client did not take the answer because of its size: fewer keys may do.
+/// Whether the response exceeded the client's size limit, so that fewer keys may succeed.
 fn is_too_large(error: &ClientError) -> bool {
     matches!(error, ClientError::Status { message, .. } if message.contains("too large"))
 }
 
-/// What a person should read.
+/// Converts a client error into a user-facing one.
 fn job_error(name: &Path, error: &ClientError) -> JobError {
     let (what, permanent) = match error {
         ClientError::Request(RequestError::Refused(Refusal::Compacted { compacted })) => (
@@ -178,7 +177,7 @@ fn job_error(name: &Path, error: &ClientError) -> JobError {
 
 /// A read is tried again for so long.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Between tries at first; twice as long each time
+/// The initial backoff, which doubles after each try.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// up to this.
+/// The maximum backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);

@@ -20,14 +20,14 @@ use synod_base::Revision;
 use synod_jobs::JobError;
 use synod_state::kv::KeyRange;
 
-/// What stands before `://`.
+/// The URL scheme.
 pub(crate) const SCHEME: &str = "kv";
 
-/// What a name says.
+/// A parsed `kv://` URL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct KeysName {
     pub range: KeyRange,
-    /// When, if it is said.
+    /// The revision to read at, if specified.
     pub revision: Option<Revision>,
 }
 
@@ -86,7 +86,7 @@ impl KeysName {
             return Err(JobError::BadSpec { what });
         }
         let KeysName { range, .. } = KeysName::parse(name)?;
-        // "Every key" begins at the first one there can be.
+        // The range of all keys starts at a zero byte, but its prefix is empty.
         Ok(if text == "kv://" { Bytes::new() } else { range.key })
     }
 

@@ -1,5 +1,5 @@
-//! The keys and values that part files stand for: a line each, the key up to the first tab, the value
-//! behind it; a line without a tab is a key with an empty value.
+//! Parses part files into key-value pairs, one per line, split at the first tab. A line without a tab is a
+//! key with an empty value.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -72,7 +72,7 @@ fn tab_in(line: &[u8]) -> usize {
     line.iter().position(|&byte| byte == b'\t').unwrap_or(line.len())
 }
 
-/// Sees that every part file has a line for each of its records, and says how many pairs there are.
+/// Checks that every part file has one line per record, and returns the number of pairs.
 pub(super) fn check(files: &Publication<'_>, progress: &Progress) -> Result<u64, JobError> {
     let Manifest { parts, side_files, .. } = files.manifest;
     if let Some(side) = side_files.first() {
@@ -109,5 +109,5 @@ fn failed(output: &Path, what: String) -> JobError {
 }
 
 const BUFFER_BYTES: usize = 256 << 10;
-/// Pairs that are looked at before that counts as a move.
+/// Pairs checked between progress reports.
 const PAIRS_PER_PROGRESS_REPORT: u64 = 10_000;

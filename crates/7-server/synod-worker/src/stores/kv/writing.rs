@@ -1,10 +1,10 @@
-//! Writes the output of a job as keys: `kv://PREFIX`, each pair under the prefix and its key.
+//! Writes a job's output to `kv://PREFIX`: each pair is stored under the prefix followed by its key.
 //!
-//! A job claims its output (`claiming.rs`) by a key of its own beside the prefix, `synod/outputs/PREFIX`: its
-//! name, and how many pairs are written. Every transaction that writes pairs moves that number on and is
-//! bound to what it was, so each pair is written once whoever publishes, and who comes late writes nothing.
-//! Every pair's key must be new: two records with the same key fail the job instead of one getting lost. In
-//! the end the manifest takes the number's place: that is `_SUCCESS`.
+//! A job claims its output (`claiming.rs`) with the marker key `synod/outputs/PREFIX`, which holds the job's
+//! name and the number of pairs written. Each transaction that writes pairs advances the marker by
+//! compare-and-swap, so every pair is written once and a stale writer writes nothing. Every key must be new:
+//! duplicate keys fail the job instead of losing a record. Finally the manifest is stored in the marker,
+//! which is the equivalent of `_SUCCESS`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -27,28 +27,28 @@ use super::{FIRST_PAUSE, KeyRanges, LONGEST_PAUSE, RETRY_TIMEOUT, job_error, rea
 
 /// Pairs of one transaction: etcd takes 128 operations.
 const MOST_PAIRS: usize = 100;
-/// Their bytes; one pair may have more. etcd takes a request of 1.5 MiB.
+/// Bytes per transaction; the last pair may exceed it. etcd accepts requests of up to 1.5 MiB.
 const MOST_BYTES: usize = 512 << 10;
 /// A manifest must fit a key's value.
 const MOST_MANIFEST_BYTES: usize = 1 << 20;
 /// Keys that are deleted at once.
 const KEYS_PER_DELETION: i64 = 5_000;
-/// Where the marks are.
+/// The prefix of the marker keys.
 pub(super) const MARKS: &[u8] = b"synod/outputs/";
 /// Keys that are the system's own begin with this.
 const RESERVED: &[u8] = b"synod/";
 
-/// What stands at a mark.
+/// The value of a marker key.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Mark {
-    /// Whose the output is.
+    /// The job that owns the output.
     pub job: String,
     /// How many pairs are written.
     pub written: Position,
-    /// Nobody writes any more: what is there is being removed.
+    /// The output is being removed, and no more pairs may be written.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub ended: bool,
-    /// All are, and this is what they are.
+    /// Set once all pairs are written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub manifest: Option<Manifest>,
 }
@@ -121,7 +121,7 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
                 progress.report_progress();
                 began = Instant::now();
             }
-            // Looked at again only when a write has not taken effect.
+            // The owner key is read again only after a write that had no effect.
             let owner = match known_owner.take() {
                 Some(owner) if moved => owner,
                 _ => place.owner(files.mark)?,
@@ -139,8 +139,8 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
                 continue;
             }
             if !moved && let Some(key) = place.first_known(&batch)? {
-                // The same batch a second time. Were it there by a write whose outcome came late, the mark
-                // would have moved with it.
+                // This is a retry of the batch. If a delayed write of ours had created the key, it would also
+                // have advanced the marker.
                 if place.mark()?.1 == revision {
                     return Err(place.not_new(&key));
                 }
@@ -182,13 +182,13 @@ impl<K: Kv> OutputStore for KeyRanges<K> {
                 return Ok(ours.manifest);
             }
             if !ours.ended {
-                // A coordinator that was replaced must not finish what is half gone.
+                // Fence off a deposed coordinator, which must not complete a partly deleted output.
                 let change = place.change(revision, place.owner(mark)?);
                 let mark = Mark { ended: true, ..ours };
                 place.write(change.put(place.key.clone(), text(&mark)).into_txn(), began)?;
                 continue;
             }
-            // Before the first pair is written whatever is there is somebody else's.
+            // If the job has written no pair, any keys there belong to another writer.
             let first = match ours.written == Position::default() {
                 true => Vec::new(),
                 false => place.first_keys(KEYS_PER_DELETION)?,
@@ -253,7 +253,7 @@ impl<K: Kv> Place<'_, K> {
         }
     }
 
-    /// What a key says that is a mark.
+    /// Parses the value of a marker key.
     pub(super) fn read_mark(&self, found: &KeyValue) -> Result<Mark, JobError> {
         serde_json::from_slice(&found.value).map_err(|_| {
             let key = found.key.escape_ascii();
@@ -284,14 +284,14 @@ impl<K: Kv> Place<'_, K> {
         }
     }
 
-    /// A change that happens only if the mark is as it was, and the owner there, if the job has one.
+    /// A change guarded by the marker's revision and, if the job has one, by its liveness key.
     pub(super) fn change(&self, mark: Revision, owner: Option<(Bytes, Revision)>) -> Change {
         let change = Change::new().if_unchanged(self.key.clone(), mark);
         owner.into_iter().fold(change, |change, (key, created)| change.if_created_at(key, created))
     }
 
-    /// Tries to write. Whether it was done is seen by the mark: a write that failed, or whose outcome nobody
-    /// knows, is not an error unless it can never be done, or for too long could not.
+    /// Tries a write; the caller reads the marker to learn whether it took effect. Fails only on a permanent
+    /// error, or on a transient one after the retry timeout.
     pub(super) fn write(&self, txn: TxnRequest, began: Instant) -> Result<(), JobError> {
         let error = match self.runtime.block_on(self.kv.txn(txn)) {
             Ok(_) => return Ok(()),
@@ -324,7 +324,7 @@ impl<K: Kv> Place<'_, K> {
         Ok(batch)
     }
 
-    /// A key that is there already.
+    /// The first key of the batch that already exists.
     fn first_known(&self, batch: &Batch) -> Result<Option<Bytes>, JobError> {
         for (key, ..) in batch {
             if self.get(key.clone())?.is_some() {

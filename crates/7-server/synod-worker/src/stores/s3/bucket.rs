@@ -1,8 +1,8 @@
-//! A bucket as all else here sees it: its keys are any text, and who asks may have rights for a part of it.
+//! A bucket client that supports arbitrary keys, and credentials limited to part of the bucket.
 //!
-//! Who may not list a whole bucket is told "forbidden", and not "there is none", of an object that does
-//! not exist, also where it may read and write. So a refusal alone says nothing about what is there:
-//! [`Bucket::find`] asks again by a listing of the folder, which such a right usually is for.
+//! Without permission to list the whole bucket, S3 responds "forbidden" instead of "not found" for a missing
+//! object, even where reads and writes are allowed. So after a denial [`Bucket::find`] lists the object's
+//! folder, which such credentials usually permit.
 
 use std::path::Path;
 
@@ -17,11 +17,11 @@ use super::keys;
 #[derive(Debug)]
 pub(super) struct Bucket {
     pub client: AmazonS3,
-    /// Whether the variables name a key. Otherwise the machine is asked for one.
+    /// Whether the environment has an access key. Otherwise instance credentials are used.
     pub has_key: bool,
 }
 
-/// What a store says about an object.
+/// An object's metadata.
 #[derive(Clone, Debug)]
 pub(super) struct Object {
     pub key: String,
@@ -42,8 +42,8 @@ impl Object {
         }
     }
 
-    /// Whether it only stands for a folder that somebody has made: consoles and file systems over objects
-    /// write such. It holds nothing, and a folder with nothing else in it is empty.
+    /// Whether this is an empty folder placeholder, as consoles and S3 file systems create. A folder that
+    /// contains nothing else counts as empty.
     pub(super) fn is_folder_marker(&self) -> bool {
         self.bytes == 0 && (self.key.ends_with('/') || self.key.ends_with("_$folder$"))
     }
@@ -56,7 +56,7 @@ impl Bucket {
         self.client.get_opts(&path, options).await
     }
 
-    /// The same for one that may not be there. [`Error::PermissionDenied`] if that cannot be known.
+    /// Like `get`, but `None` for a missing object. [`Error::PermissionDenied`] if that cannot be determined.
     pub(super) async fn find(
         &self,
         key: &str,
@@ -73,7 +73,7 @@ impl Bucket {
         }
     }
 
-    /// What one request says about an object, if it is there.
+    /// An object's metadata, if it exists.
     pub(super) async fn head(&self, key: &str) -> Result<Option<Object>, Error> {
         let head = GetOptions { head: true, ..GetOptions::default() };
         let found = self.find(key, head).await?;
@@ -84,7 +84,7 @@ impl Bucket {
         let folder = &key[..key.rfind('/').map_or(0, |slash| slash + 1)];
         let mut before = key.to_owned();
         before.pop();
-        // The next one in order, or almost.
+        // Start the listing shortly before the key.
         let mut listing = self.list(folder);
         listing.after = Some(before).filter(|before| before.len() > folder.len());
         while let Some(objects) = listing.next().await? {
@@ -100,7 +100,7 @@ impl Bucket {
         Listing { bucket: self, prefix: prefix.to_owned(), after: None, page: Some(None) }
     }
 
-    /// What a person should read.
+    /// Converts a store error into a user-facing one.
     pub(super) fn job_error(&self, name: &Path, error: &Error) -> JobError {
         let text = error.to_string();
         let denied = "access denied: check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the \
@@ -112,7 +112,7 @@ impl Bucket {
                 let what = "its ETag changed".to_owned();
                 return JobError::InputChanged { path: name.to_owned(), what };
             }
-            // Without a key the client asks the machine it runs on, as those that are rented have one.
+            // Without an access key, the client tries the credentials of a cloud instance.
             _ if !self.has_key => {
                 let hint = "AWS_ACCESS_KEY_ID is not set and no instance credentials are available";
                 (format!("the object store request failed ({hint}): {text}"), false)
@@ -123,12 +123,12 @@ impl Bucket {
     }
 }
 
-/// Whether somebody may not do what was asked for.
+/// Whether the error means that access was denied.
 pub(super) fn is_denied(error: &Error) -> bool {
     match error {
         Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => true,
-        // Of listings the client keeps the status in its text alone. Objects are removed together, and the
-        // answer has a code for each.
+        // For listings, the status appears only in the error text. Bulk deletes have an error code for each
+        // object.
         error => {
             let text = error.to_string();
             text.contains("status code: 403") || text.contains("(code: AccessDenied)")
@@ -141,7 +141,7 @@ pub(super) struct Listing<'a> {
     bucket: &'a Bucket,
     prefix: String,
     after: Option<String>,
-    /// What the next page is asked for by; `None` behind the last one.
+    /// The token for the next page; `None` after the last page.
     page: Option<Option<String>>,
 }
 

@@ -1,9 +1,9 @@
-//! HTTP for the client of object stores: hyper, with TLS by rustls and ring and the certificates that this
-//! machine trusts. Who may be spoken to without TLS is said by `AWS_ALLOW_HTTP`.
+//! The HTTP transport of the object store client: hyper, with rustls, ring and the system's CA certificates.
+//! `AWS_ALLOW_HTTP` permits connections without TLS.
 //!
-//! Which failures are tried again is decided by the client, by the kind of error or the status it is given
-//! here. It does so for requests, and for few bodies: so an answer is one only when all of it is there,
-//! and what it truly says is its status (`status.rs`). Nobody asks for more than some MiB in one.
+//! The client decides on retries by the error kind or status returned here. It retries requests, but rarely
+//! failed bodies, so each response is buffered in full and its status corrected (`status.rs`). No request
+//! asks for more than a few MiB.
 
 use std::error::Error as _;
 use std::sync::{Arc, OnceLock, Weak};
@@ -30,25 +30,23 @@ use super::{keys, signing, status};
 
 /// A server that does not take the connection is given up after this.
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// What an answer says of its own length is believed up to this.
+/// The most that is preallocated from a response's declared length.
 const MOST_RESERVED: u64 = 8 << 20;
-/// A connection on which nothing comes is asked after this, in the same distance again, and given up after
-/// the third question.
+/// The idle time and probe interval of TCP keepalive. Three unanswered probes close the connection.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// Connections that nobody uses are closed after this: servers close theirs, too.
 const IDLE_LIMIT: Duration = Duration::from_secs(20);
 
-/// How long is waited for an answer.
+/// Response timeouts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// From the first byte of a request to the first of its answer; a part of an upload is a request.
     pub answer: Duration,
     /// From one piece of an answer to the next one. Twice this is within the client's retry timeout.
     pub piece: Duration,
-    /// The whole answer to the request that makes an object of its parts: that may take a store minutes.
+    /// For the whole response to completing a multipart upload, which may take minutes.
     pub completion: Duration,
-    /// From one piece of that answer to the next one: meanwhile the store sends blanks, nobody says how
-    /// often.
+    /// Between chunks of that response. The store sends whitespace meanwhile, at an unspecified interval.
     pub completion_piece: Duration,
 }
 
@@ -63,14 +61,14 @@ impl Default for Limits {
     }
 }
 
-/// Gives the key that somebody signs with.
+/// Provides the signing credentials.
 type Credentials = Weak<dyn CredentialProvider<Credential = AwsCredential>>;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Http {
     pub limits: Limits,
-    /// Who asks: known as soon as the client is. That holds it, and it may hold a connection of its own to
-    /// where keys are given out.
+    /// Set once the client is built. Weak, because the client owns the provider, which may hold its own
+    /// connection to a credentials endpoint.
     pub credentials: Arc<OnceLock<Credentials>>,
 }
 
@@ -92,7 +90,7 @@ impl Connector for Http {
                 let tls: HttpsConnector<HttpConnector> = schemes.enable_http1().wrap_connector(tcp);
                 HttpClient::new(Service { client: client(tls), http: self.clone() })
             }
-            // A machine that trusts nobody can still speak to one that asks for no trust.
+            // Plain HTTP works without CA certificates.
             Err(_) if plain => HttpClient::new(Service { client: client(tcp), http: self.clone() }),
             Err(error) => {
                 return Err(object_store::Error::Generic { store: "S3", source: Box::new(error) });
@@ -165,8 +163,8 @@ async fn within<T>(
     tokio::time::timeout(limit, work).await.map_err(late)?
 }
 
-/// All bytes of an answer. One that breaks off or stands still may be asked for again: if asking twice does
-/// no harm, which the client knows.
+/// Reads a whole response body. The client retries an interrupted or stalled one if the request is
+/// idempotent.
 async fn whole(mut body: Incoming, limit: Duration) -> Result<Bytes, HttpError> {
     let length = body.size_hint().lower().min(MOST_RESERVED);
     let mut bytes = BytesMut::with_capacity(usize::try_from(length).unwrap_or_default());
@@ -184,7 +182,7 @@ async fn whole(mut body: Incoming, limit: Duration) -> Result<Bytes, HttpError> 
     }
 }
 
-/// What the client is to know of a request that got no answer.
+/// Classifies a request that got no response, for the client's retry logic.
 fn failed(error: Error) -> HttpError {
     // The outermost error says little, and only that one would be shown.
     let mut text = error.to_string();
@@ -194,7 +192,7 @@ fn failed(error: Error) -> HttpError {
         source = cause.source();
     }
     let kind = match error.is_connect() {
-        // No try will make it trusted.
+        // A retry cannot fix a certificate error.
         true if text.contains("certificate") => {
             text += "; certificates are verified against the system's CAs, or the file in \
                      SSL_CERT_FILE (AWS_CA_BUNDLE is ignored)";

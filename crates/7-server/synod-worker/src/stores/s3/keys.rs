@@ -1,9 +1,9 @@
-//! Keys that the client has no path for travel beside it.
+//! Passes keys that the client's path type cannot represent through HTTP extensions.
 //!
-//! A key is any text. The client's paths refuse some (`a//b`, `a/../b`, control characters) and change
-//! others (a slash at an end), and a whole listing fails with one such key. So its paths are numbers and
-//! stand-ins: `bucket.rs` speaks of keys to this side of the client, `http.rs` to the store on the other one.
-//! Between them a request carries its key, and the answer to a listing all of its keys.
+//! A key is arbitrary text. The client's paths reject some keys (`a//b`, `a/../b`, control characters) and
+//! alter others (a leading or trailing slash), and one such key fails a whole listing. So the client sees
+//! placeholders and numbers, while `bucket.rs` above it and `http.rs` below it use the real keys. A request
+//! carries its key in an extension, and a listing response carries all of its keys.
 
 use std::fmt::Write;
 
@@ -16,7 +16,7 @@ use object_store::{Extensions, GetOptions};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::escape::unescape;
 
-/// What stands in the path of a request that carries its key. It is seen in errors.
+/// The placeholder path of a request that carries its key. It appears in error messages.
 const STAND_IN: &str = "the-key-named-above";
 
 /// The key that a request is about.
@@ -27,7 +27,7 @@ struct Carried(String);
 #[derive(Clone, Debug)]
 struct Listed(Vec<String>);
 
-/// How the client is asked for a key: by its path, or by a stand-in that carries it.
+/// The path and options for a key: the key itself if possible, or else the placeholder and an extension.
 pub(super) fn ask_for(key: &str, mut options: GetOptions) -> (Path, GetOptions) {
     match Path::parse(key) {
         Ok(path) if path.as_ref() == key => (path, options),
@@ -38,8 +38,8 @@ pub(super) fn ask_for(key: &str, mut options: GetOptions) -> (Path, GetOptions) 
     }
 }
 
-/// Puts the key that a request carries into its address. Then it must be signed anew; if it carries none,
-/// it is as the client has signed it.
+/// Replaces the placeholder in the URL with the carried key. Returns whether it did, in which case the
+/// request must be signed again.
 pub(super) fn put_in_place(request: &mut HttpRequest) -> bool {
     let Some(Carried(key)) = request.extensions_mut().remove() else { return false };
     let mut address = request.uri().clone().into_parts();
@@ -57,7 +57,7 @@ pub(super) fn put_in_place(request: &mut HttpRequest) -> bool {
     true
 }
 
-/// Takes the keys out of a listing and leaves their numbers, which are paths.
+/// Moves a listing's keys into an extension, and replaces them with their indices, which are valid paths.
 pub(super) fn set_aside(
     listing: &[u8],
     extensions: &mut Extensions,

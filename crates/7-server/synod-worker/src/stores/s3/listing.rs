@@ -1,8 +1,8 @@
-//! Finds the objects that a name stands for, as they are now.
+//! Resolves an input URL to the objects that currently match it.
 //!
-//! A listing gives a thousand keys at a time and each one's ETag, which is what freezes an object. As in
-//! folders of files, names that begin with `_` or `.` are left out; unlike there, all that lies beneath a
-//! name is read, because a store has no folders within folders. What only stands for a folder is no input.
+//! A listing returns a thousand keys at a time, each with the ETag that pins its version. As with files,
+//! names that begin with `_` or `.` are skipped. Unlike with files, the listing is recursive, because a store
+//! has no real folders. Folder placeholders are not inputs.
 
 use std::path::Path;
 
@@ -36,7 +36,7 @@ pub(super) async fn list(
     let mut found = match itself {
         Ok(Some(found)) => vec![found],
         Ok(None) => within(bucket, name, object, progress).await?,
-        // A right for what lies in a folder is none for an object of that folder's name.
+        // Access to a folder's contents does not cover an object with the folder's name.
         Err(denied @ Error::PermissionDenied { .. }) => {
             match within(bucket, name, object, progress).await {
                 Err(JobError::InputMissing { .. } | JobError::NothingMatches { .. }) => {
@@ -56,7 +56,7 @@ pub(super) async fn list(
     futures_util::stream::iter(frozen).buffered(CONCURRENT_READS).try_collect().await
 }
 
-/// The objects of a name that is none itself.
+/// The objects of a name that is a folder or a pattern.
 async fn within(
     bucket: &Bucket,
     name: &Path,
@@ -129,9 +129,8 @@ async fn matches(
     Ok(found)
 }
 
-/// Whether a name that begins with `_` or `.` is in this part of a key, which begins where a name does or
-/// ends. `.` and `..` hide nothing: whoever has put such keys together meant no more by them than a path
-/// does.
+/// Whether a segment of `part`, which starts at a segment boundary, begins with `_` or `.`. The segments `.`
+/// and `..` are not hidden: they are only the result of joining paths.
 fn is_hidden(part: &str) -> bool {
     part.split('/').any(|name| name.starts_with(['_', '.']) && !matches!(name, "." | ".."))
 }
@@ -148,7 +147,7 @@ async fn freeze(
         .find(|codec| path.extension().is_some_and(|extension| extension == codec.extension()));
     let (mut codec, mut whole) = (None, false);
     if !format.keep_compressed && found.bytes > 0 {
-        // What is in a small one is seen by whoever reads it, from its beginning: a request less for each.
+        // A small object is read whole and its reader detects the format, which saves a request here.
         let is_seen_later = named.is_none() && found.bytes <= MIN_AUTO_SPLIT_BYTES;
         let mut first = Ok(Bytes::from_static(b"-"));
         if !is_seen_later {
@@ -159,7 +158,7 @@ async fn freeze(
         }
         (codec, whole) = match first {
             Ok(first) => reading_of(format, &path, &first)?,
-            // Who plans a job need not be who reads: that one will see whether it is.
+            // The reader may have permissions that the planner lacks, and will check the format.
             Err(Error::PermissionDenied { .. }) => (named, false),
             Err(error) => return Err(bucket.job_error(&path, &error)),
         };

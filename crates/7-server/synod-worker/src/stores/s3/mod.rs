@@ -1,10 +1,9 @@
-//! `s3://..`: objects in stores that speak S3's protocol, as inputs and outputs of jobs.
+//! `s3://..`: objects in S3-compatible stores, as job inputs and outputs.
 //!
-//! What names mean is in `name.rs`, how objects are found in `listing.rs`, how one is read in
-//! `reading.rs`, how output is written in `writing.rs` and `uploading.rs`. Where the store is, and who
-//! asks, is said by the usual variables of the environment (`settings.rs`) of the process that reads or
-//! writes: on a cluster that is each node. `bucket.rs` is what stands before the client, `http.rs` what
-//! stands behind it.
+//! `name.rs` parses URLs, `listing.rs` finds objects, `reading.rs` reads one, and `writing.rs` and
+//! `uploading.rs` write output. The endpoint and credentials come from the usual environment variables
+//! (`settings.rs`) of the process that reads or writes, which on a cluster is each node. `bucket.rs` wraps
+//! the client, and `http.rs` is its transport.
 
 mod bucket;
 mod http;
@@ -40,10 +39,10 @@ use settings::Variables;
 /// The buckets that one job reads and writes.
 pub(crate) struct Buckets {
     runtime: Runtime,
-    /// Where they are, and who asks.
+    /// The endpoint and credentials.
     variables: Variables,
     limits: Limits,
-    /// Those that were needed.
+    /// Opened on first use.
     open: Mutex<BTreeMap<String, Arc<Bucket>>>,
 }
 
@@ -52,7 +51,7 @@ pub(crate) struct Buckets {
 struct Limits {
     /// For an answer.
     http: http::Limits,
-    /// A request that fails, or meets another one about the same object, is tried again for so long.
+    /// How long a failed or conflicting request is retried.
     retry_timeout: Duration,
 }
 
@@ -120,13 +119,13 @@ impl InputStore for Buckets {
     }
 
     fn check_unchanged(&self, _: &InputFile) -> Result<(), JobError> {
-        // Each piece was asked for as what it was when the job was planned.
+        // Every read was conditional on the version seen at planning.
         Ok(())
     }
 }
 
-/// What a task that reads fails with where the store cannot be used: it could when the job was planned, so
-/// another worker, whose environment is its own, may well be able to.
+/// Makes a store error retryable. The store worked at planning, so a worker with a different environment may
+/// succeed.
 fn worker_local_error(error: JobError) -> JobError {
     match error {
         JobError::Store { name, what, .. } => JobError::Store { name, what, permanent: false },
@@ -134,7 +133,7 @@ fn worker_local_error(error: JobError) -> JobError {
     }
 }
 
-/// Not more often than anybody could within the retry timeout,
+/// High enough that the retry timeout is always reached first.
 const TRIES: usize = 1_000;
-/// with pauses up to this.
+/// The maximum backoff.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);

@@ -1,19 +1,19 @@
-//! The names of objects: `s3://BUCKET/KEY`.
+//! Object URLs: `s3://BUCKET/KEY`.
 //!
-//! As with files, a name that is an object is that object, whatever letters it has. Otherwise `*`, `?`,
+//! As with files, the exact name of an object means that object, whatever its characters. Otherwise `*`, `?`,
 //! `[..]`, `**` and `{a,b}` make it a pattern, and any other name is a folder: all keys that begin with it
-//! and a slash. Keys are taken as they are: but for the backslashes of a pattern nothing in a name is an
-//! escape. A key that is read may be any text; where output goes there must be a name between two slashes.
+//! and a slash. There are no escapes except the backslashes of a pattern. An input key may be any text; an
+//! output key must not have empty segments.
 
 use std::path::{Path, PathBuf};
 
 use object_store::path::Path as Key;
 use synod_jobs::JobError;
 
-/// What stands before `://`.
+/// The URL scheme.
 pub(crate) const SCHEME: &str = "s3";
 
-/// What a name says.
+/// A parsed `s3://` URL.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct ObjectName {
     pub bucket: String,
@@ -62,8 +62,8 @@ impl ObjectName {
         if self.is_folder() { self.key.clone() } else { format!("{}/", self.key) }
     }
 
-    /// What lies beneath an output under the name of a file. Not every name can be one: tasks choose those
-    /// of their side files, and control characters are in no key that is written.
+    /// The key of a file in this output. Can fail, because tasks name their own side files and a written key
+    /// must not contain control characters.
     pub(super) fn beneath(&self, name: &str) -> Result<Key, JobError> {
         Key::parse(format!("{}{name}", self.folder())).map_err(|_| JobError::Store {
             name: self.path(),
@@ -82,7 +82,7 @@ impl ObjectName {
             .map(|end| ObjectName { bucket: self.bucket.clone(), key: self.key[..end].to_owned() })
     }
 
-    /// What a person calls it.
+    /// The URL as shown to users.
     pub(super) fn path(&self) -> PathBuf {
         self.name_of(&self.key)
     }

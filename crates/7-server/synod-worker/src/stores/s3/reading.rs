@@ -1,8 +1,7 @@
-//! Reads an object from a place on, piece by piece, the next piece while the last one is consumed.
+//! Reads an object from an offset in pieces, prefetching the next while the current one is consumed.
 //!
-//! Each piece is asked for under the condition that the object still has the ETag it had when the job was
-//! planned, so what is read is one state of it. A piece that breaks off is asked for again by the client, for
-//! half a minute.
+//! Each request is conditional on the ETag seen at planning, so all pieces are of one version. The client
+//! retries an interrupted piece for half a minute.
 
 use std::io::{self, Read};
 use std::ops::Range;
@@ -22,15 +21,15 @@ use super::worker_local_error;
 
 /// Bytes of a piece: two of them are held.
 const PIECE_BYTES: u64 = 4 << 20;
-/// So much more is read behind the end of a range: the rest of a record, mostly.
+/// Extra bytes read past the end of a range, usually enough to finish the last record.
 const BEHIND_BYTES: u64 = 64 << 10;
-/// A piece that has not come after this never will.
+/// The timeout for one piece.
 const PIECE_LIMIT: Duration = Duration::from_secs(180);
 
 pub(super) struct ObjectReader {
     runtime: Handle,
     source: Arc<Source>,
-    /// Where the range ends, and the piece behind it that is read with it.
+    /// The end of the range, including the extra bytes read past it.
     end: u64,
     /// Where the piece begins that comes after `next`.
     at: u64,

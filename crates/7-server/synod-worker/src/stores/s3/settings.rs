@@ -1,9 +1,9 @@
-//! Where a store is, and who asks: what the variables of the environment say.
+//! Reads the endpoint and credentials from environment variables.
 //!
-//! They are those of AWS's own tools, with their meaning and precedence, and some more of the client's
-//! (`AWS_ALLOW_HTTP`). An empty one is none. What those tools would find in files is not looked for; where
-//! a variable points there, and nothing else says who asks, that is an error: otherwise this machine would
-//! be asked for a key, and somebody else would read and write than was meant.
+//! The variables are those of the AWS tools, with the same meaning and precedence, plus some of the client's
+//! (`AWS_ALLOW_HTTP`). An empty variable counts as unset. AWS configuration files are not read. It is an
+//! error if a variable refers to them and no other credentials are given, because falling back to instance
+//! credentials would use an unintended identity.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,13 @@ pub(super) fn of_process() -> Variables {
     text.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()).collect()
 }
 
-/// A client for a bucket, but for how it speaks; or what is wrong with the variables.
+/// A client builder for a bucket, without its transport. Fails if the variables are invalid.
 pub(super) fn client(variables: &Variables, bucket: &str) -> Result<AmazonS3Builder, String> {
     check_identity(variables)?;
     let mut client = AmazonS3Builder::new();
     for (name, value) in variables {
         match name.to_ascii_lowercase().parse() {
-            // Which one of them counts is said below.
+            // The endpoint is selected below.
             Ok(AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint) | Err(_) => {}
             Ok(key) => client = client.with_config(key, value),
         }
@@ -65,7 +65,7 @@ fn endpoint(variables: &Variables) -> Option<(&'static str, &str)> {
     names.into_iter().find_map(|name| Some((name, variables.get(name)?.as_str())))
 }
 
-/// Leaves it to the client, where that knows as much as AWS's tools.
+/// Uses the client's default endpoint, except where the AWS tools would choose another.
 fn default_endpoint(
     variables: &Variables,
     client: AmazonS3Builder,
@@ -90,7 +90,7 @@ fn default_endpoint(
     }))
 }
 
-/// Fails if the variables say who asks in a way that is not read here, and in no other.
+/// Fails if the variables specify only unsupported credential sources.
 fn check_identity(variables: &Variables) -> Result<(), String> {
     let has = |name: &str| variables.contains_key(name);
     let is_known = has("AWS_ACCESS_KEY_ID")
@@ -118,7 +118,7 @@ fn check_identity(variables: &Variables) -> Result<(), String> {
     Ok(())
 }
 
-/// Variables by which AWS's tools find a key that we do not.
+/// Variables for credential sources that the AWS tools support and this client does not.
 const ELSEWHERE: [&str; 4] = [
     "AWS_PROFILE",
     "AWS_DEFAULT_PROFILE",

@@ -1,7 +1,7 @@
-//! Signs a request anew whose address was changed after the client had signed it.
+//! Signs a request again after its URL was changed, with AWS Signature Version 4.
 //!
-//! This is version 4 of AWS's signatures. What is signed, and for which region, stands in the client's own
-//! signature; the client has no way to sign addresses with `//` or `..` as they are.
+//! The signed headers and the region are taken from the client's signature. The client itself cannot sign
+//! URLs that contain `//` or `..` unchanged.
 
 use std::collections::BTreeMap;
 
@@ -29,10 +29,10 @@ pub(super) fn sign_again(
     let signed = signed.to_str().map_err(|_| Unsignable)?;
     let part = |name: &str| signed.split_once(name)?.1.split(", ").next();
     let (scope, names) = part("Credential=").zip(part("SignedHeaders=")).ok_or(Unsignable)?;
-    // The name of a key may hold slashes; behind it are date, region, service and a fixed word.
+    // An access key ID may contain slashes. It is followed by date, region, service and a fixed word.
     let ends = scope.rmatch_indices('/').nth(3).ok_or(Unsignable)?.0;
     let scope = &scope[ends + 1..];
-    // The client may have got another key meanwhile. One for a session goes by another name: it is not ours.
+    // The credentials may have been refreshed. S3 session tokens use another header and are not supported.
     match (&credential.token, request.headers().contains_key(&TOKEN)) {
         (Some(token), true) => {
             let token = HeaderValue::from_str(token).map_err(|_| Unsignable)?;

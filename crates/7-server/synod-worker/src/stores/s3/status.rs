@@ -1,8 +1,8 @@
-//! What an answer of a store truly says.
+//! Corrects misleading response statuses, because the client acts on the status alone.
 //!
-//! The client goes by the status. S3 has two answers whose status says something else: a request that takes
-//! long is answered with 200 at once, then with blanks, and at the end perhaps with an error; and 409 is no
-//! answer about an object (that is 412), but says that another request about it is under way.
+//! S3 has two such cases. A slow request gets 200 at once, then whitespace, and finally perhaps an error in
+//! the body. And 409 does not describe the object's state (412 does), but means that another request for it
+//! is in progress.
 
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -11,10 +11,10 @@ use hyper::http::response::Parts;
 /// The answer with the status that it should have had.
 pub(super) fn of(is_post: bool, mut head: Parts, mut body: Bytes) -> (Parts, Bytes) {
     if head.status == StatusCode::CONFLICT {
-        // Which the client tries again.
+        // The client retries this status.
         head.status = StatusCode::SERVICE_UNAVAILABLE;
     }
-    // Only answers to these are always the store's own words.
+    // Only POST responses are certain not to contain object data.
     if is_post && head.status.is_success() {
         body = body.slice(body.len() - body.trim_ascii_start().len()..);
         if let Some(code) = error_code(&String::from_utf8_lossy(&body)) {
@@ -35,7 +35,7 @@ fn error_code(text: &str) -> Option<&str> {
     Some(code.map_or("", |(code, _)| code.trim()))
 }
 
-/// The status that S3 sends such an error with where it knows it in time.
+/// The status that S3 uses for this error when it has not already sent 200.
 fn status_of(code: &str) -> StatusCode {
     match code {
         "AccessDenied" => StatusCode::FORBIDDEN,
@@ -43,7 +43,7 @@ fn status_of(code: &str) -> StatusCode {
         "EntityTooSmall" | "EntityTooLarge" | "InvalidPart" | "InvalidPartOrder"
         | "InvalidRequest" | "MalformedXML" => StatusCode::BAD_REQUEST,
         "PreconditionFailed" => StatusCode::PRECONDITION_FAILED,
-        // `InternalError`, `SlowDown`, and those that nobody has thought of: asking again does no harm.
+        // `InternalError`, `SlowDown` and unknown codes: a retry is harmless.
         _ => StatusCode::SERVICE_UNAVAILABLE,
     }
 }

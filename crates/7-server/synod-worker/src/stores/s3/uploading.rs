@@ -1,10 +1,9 @@
-//! Makes objects of files.
+//! Uploads files as objects.
 //!
-//! An object is there as a whole or not at all: small files are put, large ones are uploaded in parts, and
-//! an upload that fails or is cancelled is aborted. One whose process is killed is never seen, but stored
-//! until the bucket's own rules remove it. Each object remembers by what it is known again: so a file that
-//! an earlier try has uploaded is left alone, and it does no harm to ask twice for an object to be made of
-//! its parts.
+//! An object appears atomically. Small files use one PUT, and large ones a multipart upload, which is aborted
+//! on failure or cancellation. The upload of a killed process stays invisible, but uses storage until the
+//! bucket's lifecycle rules remove it. Each object has an identifying metadata value, so a file that an
+//! earlier try uploaded is skipped, and completing an upload can safely be retried.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -29,13 +28,13 @@ const PART_BYTES: u64 = 8 << 20;
 const MOST_PARTS: u64 = 5_000;
 /// Parts that are on their way at the same time.
 const PARTS_AT_ONCE: usize = 4;
-/// How often a store is asked to make an object of its parts. Each time it may take minutes.
+/// Tries to complete a multipart upload. Each may take minutes.
 const COMPLETIONS: usize = 3;
-/// How often the parts of an upload that failed are told to go.
+/// Tries to abort a failed multipart upload.
 const ABORTS: usize = 3;
-/// Whoever watches sees a move in this distance while a store puts parts together.
+/// How often progress is reported while the store completes an upload.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-/// What an object is known by again: the file's checksum, or where that is not known a number of its own.
+/// The metadata that identifies an upload: the file's checksum, or a random number if that is unknown.
 const IDENTITY: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("synod-crc32c"));
 
 impl Place<'_> {
@@ -80,7 +79,7 @@ impl Place<'_> {
         });
         done.inspect_err(|_| {
             let abort = || self.runtime.block_on(self.bucket.client.abort_multipart(&key, &id));
-            // It failed already; what cannot be aborted is never seen.
+            // Best effort: an upload that is not aborted stays invisible.
             let _ = (0..ABORTS).any(|_| matches!(abort(), Ok(()) | Err(Error::NotFound { .. })));
         })
     }
@@ -124,8 +123,8 @@ impl Place<'_> {
         Ok(sent)
     }
 
-    /// Has the store make an object of its parts. That may take minutes, and an answer may be lost: who asks
-    /// again is told that there is no such upload, so it is the object that tells whether it is done.
+    /// Completes a multipart upload, which may take minutes. If the response is lost, a retry gets "no such
+    /// upload", so after an error the object's existence decides whether it succeeded.
     fn complete(
         &self,
         (key, id): (&Key, &MultipartId),
@@ -151,7 +150,7 @@ impl Place<'_> {
                 return Ok(());
             }
             tries += 1;
-            // All others are verdicts.
+            // All other errors are final.
             if tries == COMPLETIONS || !matches!(error, Error::Generic { .. }) {
                 return Err(self.job_error(&error));
             }
@@ -167,7 +166,7 @@ impl Place<'_> {
                     found.attributes.get(&IDENTITY).is_some_and(|known| **known == *identity);
                 Ok(known && found.meta.size == bytes)
             }
-            // Who may not list is told the latter of what is not there.
+            // Without list permission, a missing object is reported as denied.
             Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => Ok(false),
             Err(error) => Err(self.job_error(&error)),
         }

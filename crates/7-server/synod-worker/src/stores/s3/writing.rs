@@ -1,8 +1,8 @@
-//! Writes the output of a job: its files become objects, `_SUCCESS` last.
+//! Writes a job's output files as objects, `_SUCCESS` last.
 //!
-//! A job claims its output by an object `_temporary` that holds its name and that only one can create; it
-//! is removed at the end. How a file becomes an object is in `uploading.rs`. Who writes needs rights for
-//! what lies in the output's folder, and for nothing above it.
+//! A job claims its output by exclusively creating the object `_temporary`, which holds its name and is
+//! removed at the end. `uploading.rs` uploads each file. The writer needs permissions only within the output
+//! folder.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use super::Buckets;
 use super::bucket::{Bucket, is_denied};
 use super::name::ObjectName;
 
-/// What `_SUCCESS` remembers: the job that has published all.
+/// Metadata of `_SUCCESS`: the job that published the output.
 const JOB: Attribute = Attribute::Metadata(std::borrow::Cow::Borrowed("synod-job"));
 
 impl OutputStore for Buckets {
@@ -44,8 +44,8 @@ impl OutputStore for Buckets {
         let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
         let made = place.put(&place.object.beneath(TEMPORARY)?, mark.clone().into_bytes(), options);
         if let Err(error) = made {
-            // It may be there all the same: an answer can be lost, and a server may mean by a conflict that
-            // the object exists.
+            // The marker may exist anyway: the response may have been lost, and some servers report an
+            // existing object as a conflict.
             match place.mark().ok().flatten() {
                 // An earlier coordinator of this job has made it, and its successor may rely on it.
                 Some(found) if found == mark && job.is_some() => {
@@ -58,8 +58,8 @@ impl OutputStore for Buckets {
                 _ => return Err(place.exists()),
             }
         }
-        // Somebody may have claimed what is above or beneath in the same moment, and looked before this
-        // mark was there. Then both give way, or this one.
+        // Another job may have claimed an enclosing or nested output, and checked before this marker existed.
+        // Then this job backs off, or both do.
         if let Err(error) = place.check_free() {
             // A mark that cannot be removed is found by the next one who wants to write here.
             drop(place.delete(TEMPORARY));
@@ -76,7 +76,7 @@ impl OutputStore for Buckets {
             let parts = parts.map(|part| (&part.name, part.bytes, Some(part.crc32c)));
             let side = files.manifest.side_files.iter();
             let side = side.map(|side| (&side.name, side.bytes, None));
-            // A name that cannot be is found before anything is sent.
+            // Reject invalid names before uploading anything.
             let named = parts.chain(side).map(|(name, bytes, crc32c)| {
                 Ok((name, place.object.beneath(name)?, bytes, crc32c))
             });
@@ -124,9 +124,9 @@ impl OutputStore for Buckets {
         };
         if ours && found.is_none() {
             place.delete_direct_but(TEMPORARY, progress)?;
-            // A coordinator that was replaced may have stood between its last look at the mark and this. Of
-            // what it says is complete, parts are gone. One that stands there for longer than all of this
-            // takes cannot be excluded: no request to S3 depends on another object.
+            // A deposed coordinator may have written `_SUCCESS` after its last check of the marker, although
+            // parts are now deleted. One that pauses for longer than this whole cleanup cannot be fenced off:
+            // no S3 request can be conditional on another object.
             if place.published(mark)?.is_some() {
                 delete(SUCCESS)?;
             }
@@ -163,7 +163,7 @@ impl Place<'_> {
             if !self.object.key.is_empty() {
                 match self.bucket.head(&self.object.key).await {
                     Ok(Some(_)) => return Ok(true),
-                    // Nobody can tell, and nothing is written there: what is, lies in the folder.
+                    // A denial is harmless: the job writes only inside the folder, not to this key.
                     Ok(None) | Err(Error::PermissionDenied { .. }) => {}
                     Err(error) => return Err(error),
                 }
@@ -189,7 +189,7 @@ impl Place<'_> {
         for above in self.object.above() {
             let key = above.beneath(TEMPORARY)?;
             match self.runtime.block_on(self.bucket.head(key.as_ref())) {
-                // Who may not look there cannot tell whose output that is, and may well write to this one.
+                // Credentials that cannot check a parent folder may still be valid for this output.
                 Ok(None) | Err(Error::PermissionDenied { .. }) => {}
                 Err(error) => return Err(self.job_error(&error)),
                 Ok(Some(_)) => {
@@ -206,7 +206,7 @@ impl Place<'_> {
         Ok(())
     }
 
-    /// Whose output this is.
+    /// The name of the job that has claimed this output.
     fn mark(&self) -> Result<Option<String>, JobError> {
         let found = self.read(TEMPORARY)?;
         Ok(found.map(|(_, text)| String::from_utf8_lossy(&text).into_owned()))
@@ -232,7 +232,7 @@ impl Place<'_> {
         }
     }
 
-    /// The job that a small object remembers, and its content; nothing if it is not there.
+    /// A small object's job metadata and content; `None` if it does not exist.
     fn read(&self, name: &str) -> Result<Option<(Option<String>, Bytes)>, JobError> {
         let key = self.object.beneath(name)?;
         let read = async {
@@ -251,7 +251,7 @@ impl Place<'_> {
 
     /// Removes an object, if it is there.
     fn delete(&self, name: &str) -> Result<(), Error> {
-        // The names of marks can always be.
+        // Marker names are always valid.
         let Ok(key) = self.object.beneath(name) else { return Ok(()) };
         match self.runtime.block_on(self.bucket.client.delete(&key)) {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
@@ -268,7 +268,7 @@ impl Place<'_> {
             while let Some(objects) = listing.next().await? {
                 let names = objects.iter().filter_map(|object| object.key.strip_prefix(&folder));
                 let ours = names.filter(|&name| !name.contains('/') && name != kept);
-                // Other names than these are nobody's here, like that of the folder itself.
+                // Skip names that no job can have written, such as the folder's own placeholder.
                 let ours = ours.filter(|name| !name.is_empty());
                 keys.extend(ours.filter_map(|name| self.object.beneath(name).ok()).map(Ok));
             }

@@ -1,4 +1,4 @@
-//! Tables as wholes: making and removing them, their partitions, and where a key lies.
+//! The HTTP handlers that create and remove tables, manage their partitions, and locate keys.
 
 use serde::Deserialize;
 use serde_json::{Value, json};

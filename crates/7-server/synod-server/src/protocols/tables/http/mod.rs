@@ -1,4 +1,4 @@
-//! Tables as JSON over plain HTTP. What is asked and answered is in `docs/tables-http.md`.
+//! Tables as JSON over plain HTTP. `docs/tables-http.md` describes the requests and responses.
 
 mod catalog;
 mod encoding;

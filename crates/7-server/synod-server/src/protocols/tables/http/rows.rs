@@ -1,4 +1,4 @@
-//! Rows: one at a time, in order, and in transactions.
+//! The HTTP handlers for single rows, ordered scans and transactions.
 
 use axum::http::{StatusCode, Uri};
 use percent_encoding::percent_decode_str;
