@@ -9,7 +9,7 @@ use synod_protocol::{Listener, Protocol, SettingError, Settings};
 use crate::error::OptionsError;
 use crate::options::{ServerOptions, check_certificate, check_url};
 use crate::protocols::PROTOCOLS;
-use crate::threads::core_count;
+use crate::threads::{core_count, has_spare_cores};
 
 /// Further settings of a server. Start from the default and assign fields.
 #[derive(Clone, Debug)]
@@ -60,13 +60,9 @@ impl ExtraOptions {
         self.partition_threads.unwrap_or_else(core_count).min(MAX_PARTITION_THREADS)
     }
 
-    /// Without spare cores, the handoffs between threads only add CPU time.
     pub(crate) fn network_thread_count(&self) -> usize {
-        match (self.network_threads, core_count().get()) {
-            (Some(count), _) => usize::from(count),
-            (None, ..4) => 0,
-            (None, cores) => cores / 2,
-        }
+        let default = if has_spare_cores() { core_count().get() / 2 } else { 0 };
+        self.network_threads.map_or(default, usize::from)
     }
 
     /// Adds the protocol settings that `options` has as fields.

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use synod_node::{Node, Task, run_tasks};
 use tokio::sync::mpsc;
 
-use crate::threads::{Pool, Takeover};
+use crate::threads::{Pool, Takeover, has_spare_cores};
 
 pub(super) struct PartitionTasks {
     pool: Pool,
@@ -23,6 +23,7 @@ pub(super) struct PartitionTasks {
     unfinished_jobs: usize,
     /// A moving average of the time that one task takes.
     task_time: Duration,
+    min_job_time: Duration,
 }
 
 pub(super) struct Finished {
@@ -41,6 +42,7 @@ impl PartitionTasks {
             finished,
             unfinished_jobs: 0,
             task_time: Duration::ZERO,
+            min_job_time: if has_spare_cores() { MIN_JOB_TIME } else { MIN_JOB_TIME_ON_FEW_CORES },
         }
     }
 
@@ -50,7 +52,7 @@ impl PartitionTasks {
         node.take_tasks(now, &mut tasks);
         if !tasks.is_empty() {
             let expected = self.task_time * tasks.len() as u32;
-            let shares = (expected.as_micros() / MIN_JOB_TIME.as_micros()) as usize;
+            let shares = (expected.as_micros() / self.min_job_time.as_micros()) as usize;
             let runs_here =
                 shares == 0 && self.unfinished_jobs == 0 && self.takeover.is_available();
             self.queue(tasks, shares.clamp(1, self.pool.size()));
@@ -112,6 +114,9 @@ impl PartitionTasks {
 
 /// Less work than this is not worth waking a thread for.
 const MIN_JOB_TIME: Duration = Duration::from_micros(500);
+
+/// There the woken thread mostly has to wait for a core.
+const MIN_JOB_TIME_ON_FEW_CORES: Duration = Duration::from_millis(3);
 
 /// The tasks of a job share one engine write, during which other writers wait.
 const MAX_TASKS_PER_JOB: usize = 64;

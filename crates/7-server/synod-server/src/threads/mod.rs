@@ -14,6 +14,11 @@ pub(crate) fn core_count() -> NonZeroUsize {
     std::thread::available_parallelism().unwrap_or(NonZeroUsize::MIN)
 }
 
+/// Whether cores are left beside the event loop, the storage engine and the kernel's network work.
+pub(crate) fn has_spare_cores() -> bool {
+    core_count().get() >= 4
+}
+
 /// Nothing that can panic runs under these locks.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)

@@ -157,9 +157,9 @@ impl<K: Kv> JobService<K> {
     }
 
     /// The coordinator and its view, if this node is elected.
-    fn coordinator(&mut self) -> Option<AttemptSlot<'_>> {
+    fn coordinator(&mut self) -> Option<CoordinatorState<'_>> {
         let coordinator = self.member.as_mut()?.coordinator.as_mut()?;
-        Some(AttemptSlot { coordinator, view: &self.records.view })
+        Some(CoordinatorState { coordinator, view: &self.records.view })
     }
 
     /// Writes the result of finished work to the records.
@@ -173,7 +173,7 @@ impl<K: Kv> JobService<K> {
                 // It is done again, by this coordinator or the next.
                 Applied::No | Applied::Unknown => return,
                 Applied::TooLarge => {
-                    if let Some(AttemptSlot { coordinator, .. }) = self.coordinator() {
+                    if let Some(CoordinatorState { coordinator, .. }) = self.coordinator() {
                         coordinator.on_change_too_large();
                     }
                     return;
@@ -214,7 +214,9 @@ impl<K: Kv> JobService<K> {
         let build = self.build.clone();
         let failed = self.coordination.failed_commits.get(id).copied().unwrap_or(0) + 1;
         let unix_ms = self.facts.failpoints.unix_ms();
-        let Some(AttemptSlot { coordinator, view }) = self.coordinator() else { return Vec::new() };
+        let Some(CoordinatorState { coordinator, view }) = self.coordinator() else {
+            return Vec::new();
+        };
         let Some(job_view) = view.jobs.get(id) else { return Vec::new() };
         let Some(job) = &job_view.job else { return Vec::new() };
         coordinator.set_wall_clock(unix_ms);
@@ -265,12 +267,12 @@ impl<K: Kv> JobService<K> {
 }
 
 /// The coordinator with its view.
-struct AttemptSlot<'a> {
+struct CoordinatorState<'a> {
     coordinator: &'a mut Coordinator,
     view: &'a View,
 }
 
-impl AttemptSlot<'_> {
+impl CoordinatorState<'_> {
     fn next(self, now: Duration, id: &JobId) -> Option<Step> {
         self.coordinator.next(self.view, id, now)
     }
