@@ -14,6 +14,7 @@ mod dates;
 mod doctor;
 mod elect;
 mod etcd;
+mod explain;
 mod failure;
 mod get;
 mod http;
@@ -123,6 +124,7 @@ enum Command {
     Status(status::Status),
     Alerts(alerts::AlertsCommand),
     Doctor(doctor::Doctor),
+    Explain(explain::Explain),
 }
 
 /// Does what the arguments say.
@@ -179,6 +181,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Status(command) => command.run(),
         Command::Alerts(command) => command.run(),
         Command::Doctor(command) => command.run(),
+        Command::Explain(command) => command.run(),
     };
     outcome.map_or_else(Failure::report, |()| ExitCode::SUCCESS)
 }

@@ -12,6 +12,7 @@ mod credentials;
 mod etcd_clients;
 mod etcdctl;
 mod examples;
+mod explain;
 mod growth;
 mod ids;
 mod json_api;

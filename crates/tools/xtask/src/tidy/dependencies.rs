@@ -14,7 +14,7 @@ const LEVELS: &[&[&str]] = &[
     &["synod-base", "synod-proto"],
     &["synod-request", "synod-resp", "synod-rdb"],
     &["synod-storage", "synod-consensus", "synod-lua"],
-    &["synod-state", "synod-keyspace"],
+    &["synod-state", "synod-keyspace", "synod-explain"],
     &["synod-groups"],
     &["synod-node", "synod-backup"],
     &["synod-client"],
