@@ -41,17 +41,6 @@ impl Fixture {
         };
         self.staying.put(put).await.unwrap();
     }
-
-    /// Waits until so many keys begin with this.
-    async fn wait_for_waiters(&self, name: &str, length: i64) {
-        let range = KeyRange::prefix(name.to_owned());
-        let request = synod_request::kv::RangeRequest { range, ..Default::default() };
-        while self.staying.range(request.clone(), Default::default()).await.unwrap().1.count
-            < length
-        {
-            tokio::task::yield_now().await;
-        }
-    }
 }
 
 #[tokio::test]
@@ -87,8 +76,9 @@ async fn a_lock_and_an_election_that_are_waited_for_are_won_all_the_same() {
     let leads = owner.campaign(b"crown", b"first").await.unwrap();
     let waiting = Session::open(&fixture.moving, TTL_SECONDS).await.unwrap();
     let cut_and_release = async {
-        fixture.wait_for_waiters("door/", 2).await;
-        fixture.wait_for_waiters("crown/", 2).await;
+        // The lock watches its predecessor, and the candidate also its own key. An earlier cut could drop
+        // the response to a waiter's write, which then fails because its outcome is unknown.
+        fixture.member.wait_for_watches(3).await;
         fixture.member.cut_off();
         assert!(lock::unlock(&fixture.staying, &held).await.unwrap());
         assert!(election::resign(&fixture.staying, &leads).await.unwrap().1);

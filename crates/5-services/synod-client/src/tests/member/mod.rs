@@ -23,6 +23,7 @@ use tonic::transport::{Channel, Server};
 pub struct Member {
     pub address: String,
     cut_off: watch::Sender<bool>,
+    watch_calls: watch::Receiver<usize>,
 }
 
 impl Member {
@@ -32,13 +33,20 @@ impl Member {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (cut_off, is_cut_off) = watch::channel(false);
+        let watches = Forwarder::<Watch>::new(&etcd, &is_cut_off);
+        let watch_calls = watches.calls.subscribe();
         let server = Server::builder()
             .add_service(Forwarder::<Kv>::new(&etcd, &is_cut_off))
             .add_service(Forwarder::<Lease>::new(&etcd, &is_cut_off))
-            .add_service(Forwarder::<Watch>::new(&etcd, &is_cut_off))
+            .add_service(watches)
             .serve_with_incoming(TcpIncoming::from(listener));
         tokio::spawn(server);
-        Member { address, cut_off }
+        Member { address, cut_off, watch_calls }
+    }
+
+    /// Waits until clients have opened this many watches here.
+    pub async fn wait_for_watches(&self, count: usize) {
+        self.watch_calls.clone().wait_for(|calls| *calls >= count).await.unwrap();
     }
 
     pub fn cut_off(&self) {
@@ -54,19 +62,20 @@ struct Watch;
 struct Forwarder<S> {
     etcd: Channel,
     is_cut_off: watch::Receiver<bool>,
+    calls: watch::Sender<usize>,
     service: PhantomData<fn() -> S>,
 }
 
 impl<S> Forwarder<S> {
     fn new(etcd: &Channel, is_cut_off: &watch::Receiver<bool>) -> Self {
         let (etcd, is_cut_off) = (etcd.clone(), is_cut_off.clone());
-        Forwarder { etcd, is_cut_off, service: PhantomData }
+        Forwarder { etcd, is_cut_off, calls: watch::Sender::new(0), service: PhantomData }
     }
 }
 
 impl<S> Clone for Forwarder<S> {
     fn clone(&self) -> Self {
-        Forwarder::new(&self.etcd, &self.is_cut_off)
+        Forwarder { calls: self.calls.clone(), ..Forwarder::new(&self.etcd, &self.is_cut_off) }
     }
 }
 
@@ -93,6 +102,7 @@ impl<S> Service<Request<Body>> for Forwarder<S> {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let (mut etcd, mut is_cut_off) = (self.etcd.clone(), self.is_cut_off.clone());
+        self.calls.send_modify(|calls| *calls += 1);
         let needs_leader = request.headers().get("hasleader").is_some_and(|value| value == "true");
         Box::pin(async move {
             let answer = async {
