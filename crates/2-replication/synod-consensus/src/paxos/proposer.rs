@@ -87,7 +87,10 @@ impl PaxosCore {
         for voter in voters {
             self.send(voter, Body::Prepare { is_transfer });
         }
-        if let Some(Fetch { source, after }) = fetch {
+        // A response is a whole segment, so frequent repeats would congest a slow link.
+        if let Some(Fetch { source, after }) = fetch
+            && self.elapsed_ticks.is_multiple_of(self.fetch_retry_ticks())
+        {
             self.send(source, Body::Fetch { after });
         }
     }
@@ -110,6 +113,12 @@ impl PaxosCore {
         let is_expected =
             preparing.fetch == Some(Fetch { source, after }) && self.log.contains(after);
         if !is_expected || segment.entries.is_empty() || self.outbox.is_disk_backlogged() {
+            return Ok(());
+        }
+        if last.term >= self.promise.term {
+            // A proposer with a newer membership has won this ballot. Its entries could lead to a membership
+            // in which the promises to this replica are a quorum too.
+            self.follow(NodeId::NONE);
             return Ok(());
         }
         self.log.merge(segment)?;
@@ -164,6 +173,11 @@ impl PaxosCore {
         {
             self.send(source, Body::Fetch { after });
         }
+    }
+
+    /// About half an election timeout, in whole heartbeat intervals.
+    fn fetch_retry_ticks(&self) -> u32 {
+        (self.ticks.election / 2).max(1).next_multiple_of(self.ticks.heartbeat)
     }
 
     fn other_voters(&self) -> Vec<NodeId> {

@@ -190,6 +190,21 @@ fn a_proposer_needs_a_quorum_of_the_membership_that_it_adopts() {
 }
 
 #[test]
+fn a_proposer_gives_up_when_its_source_has_accepted_entries_of_the_same_ballot() {
+    let mut host = Host::promised(&[], id(11, 2));
+    host.exchange(3, 5, Body::FetchResponse(segment(FIRST, &[2, 5])));
+    assert_eq!((host.is_leader(), host.ballots()), (false, vec![]));
+}
+
+#[test]
+fn an_unanswered_fetch_is_repeated_once_per_half_election_timeout() {
+    let mut host = Host::promised(&[], id(11, 2));
+    (1..TICKS.election).for_each(|_| host.core.tick());
+    let sent = host.sent();
+    assert_eq!(sent.iter().filter(|(_, body)| matches!(body, Body::Fetch { .. })).count(), 1);
+}
+
+#[test]
 fn an_adopted_entry_is_decided_only_with_one_of_the_new_ballot() {
     let mut host = Host::promised(&[2], FIRST);
     for (last, decided) in [(id(11, 2), 10), (id(12, 5), 12)] {
