@@ -152,6 +152,8 @@ pub struct ClusterView {
     pub leads: bool,
     /// Partitions are in use, on this node or on a peer.
     pub has_groups: bool,
+    /// The protocol of the coordination group.
+    pub protocol: ConsensusProtocol,
     /// Sorted by ID.
     pub members: Vec<Member>,
 }
@@ -177,5 +179,5 @@ wire!(struct HostReport { is_full, highest, replicas });
 wire!(struct ReplicaReport {
     group, leads, rests, remembers, applied, voters, learners, calls, summary
 });
-wire!(struct ClusterView { leads, has_groups, members });
+wire!(struct ClusterView { leads, has_groups, protocol, members });
 wire!(struct Member { id, name, is_learner, peer_urls, client_urls });

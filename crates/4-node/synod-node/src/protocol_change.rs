@@ -25,6 +25,12 @@ pub(crate) struct VersionPoll {
 }
 
 impl Node {
+    /// The protocol that this node's replica of the coordination group runs.
+    #[must_use]
+    pub fn protocol(&self) -> ConsensusProtocol {
+        self.consensus.core.protocol()
+    }
+
     /// Called behind a read barrier, so the applied membership is current.
     pub(crate) fn change_protocol(
         &mut self,

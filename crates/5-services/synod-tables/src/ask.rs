@@ -1,14 +1,15 @@
 //! All table requests as one type, which is the unit of transmission and authorization.
 
-use synod_base::wire;
+use synod_base::{ConsensusProtocol, wire};
 use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
 
 use crate::catalog::SiteChange;
+use crate::consensus::ConsensusReport;
 use crate::overview::Overview;
-use crate::table::{Settings, Table};
+use crate::table::{Settings, Table, TableChange};
 
 /// The argument of the gRPC method `Ask`. Each variant corresponds to a method of `Tables`. `Create`,
-/// `Split` and `Merge` return once started and continue in the background.
+/// `CreateWith`, `Alter`, `Split` and `Merge` return once started and continue in the background.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Ask {
@@ -21,6 +22,10 @@ pub enum Ask {
     Merge { table: String, at: Key },
     ChangeSite { node: String, change: SiteChange },
     Overview,
+    CreateWith { table: String, settings: Settings, consensus: ConsensusProtocol },
+    Alter { table: String, change: TableChange },
+    Consensus,
+    SetConsensus(ConsensusProtocol),
 }
 
 /// The response to an [`Ask`].
@@ -34,6 +39,7 @@ pub enum Reply {
     /// The response to `Describe`.
     Table(Table),
     Overview(Overview),
+    Consensus(ConsensusReport),
 }
 
 impl Ask {
@@ -42,7 +48,7 @@ impl Ask {
     pub fn only_reads(&self) -> bool {
         match self {
             Ask::Txn { txn, .. } => txn.writes.is_empty(),
-            Ask::Scan { .. } | Ask::Describe { .. } | Ask::Overview => true,
+            Ask::Scan { .. } | Ask::Describe { .. } | Ask::Overview | Ask::Consensus => true,
             _ => false,
         }
     }
@@ -52,7 +58,10 @@ wire!(enum Ask {
     0 => Txn { table, txn }, 1 => Scan { table, span, limit }, 2 => Create { table, settings },
     3 => Remove { table }, 4 => Describe { table }, 5 => Split { table, at },
     6 => Merge { table, at }, 7 => ChangeSite { node, change }, 8 => Overview,
+    9 => CreateWith { table, settings, consensus }, 10 => Alter { table, change },
+    11 => Consensus, 12 => SetConsensus(protocol),
 });
 wire!(enum Reply {
     0 => Done, 1 => Txn(result), 2 => Page(page), 3 => Table(table), 4 => Overview(overview),
+    5 => Consensus(report),
 });

@@ -195,12 +195,27 @@ impl Catalog {
             }
         };
         ensure(count > 0, || "a table must have at least one partition".into())?;
-        let is_valid = (1..=MAX_REPLICAS).contains(&settings.replicas);
-        ensure(is_valid, || format!("a partition must have 1 to {MAX_REPLICAS} replicas"))?;
+        check_replicas(settings.replicas)?;
         let partitions = self.new_partitions(count as usize, settings, members)?;
         let name = name.to_owned();
         let table = Table { name, settings, is_founded: false, partitions, handover: None };
         self.tables.insert(index, table);
+        Ok(())
+    }
+
+    /// Changes a table's replica count and its own placement. Other tables follow at the next rebalance.
+    pub(crate) fn set_replicas(
+        &mut self,
+        name: &str,
+        replicas: u32,
+        members: &[Member],
+    ) -> Result<(), TableError> {
+        check_replicas(replicas)?;
+        let index = self.index_of(name)?;
+        self.tables[index].settings.replicas = replicas;
+        let mut placed = self.clone();
+        placed.rebalance(members);
+        self.tables[index] = placed.tables.swap_remove(index);
         Ok(())
     }
 
@@ -266,11 +281,7 @@ impl Catalog {
         ensure(is_by_range, || {
             format!("table {name} is not partitioned by range: its partitions are fixed")
         })?;
-        if !table.is_settled() {
-            return Err(TableError::Unavailable(format!(
-                "table {name} is being created, split or merged"
-            )));
-        }
+        table.check_settled()?;
         Ok((self.index_of(name)?, table.locate(at)?))
     }
 
@@ -320,6 +331,11 @@ impl Catalog {
         let found = self.tables.binary_search_by(|table| table.name.as_str().cmp(name));
         found.map_err(|_| TableError::NoSuchTable(name.into()))
     }
+}
+
+fn check_replicas(count: u32) -> Result<(), TableError> {
+    let is_valid = (1..=MAX_REPLICAS).contains(&count);
+    ensure(is_valid, || format!("a partition must have 1 to {MAX_REPLICAS} replicas"))
 }
 
 pub(crate) fn check_name(of: &str, name: &str) -> Result<(), TableError> {

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_base::ConsensusProtocol;
 use synod_request::rows::{Key, Page, Span, Txn, TxnResult};
 
 use crate::ask::{Ask, Reply};
 use crate::catalog::SiteChange;
+use crate::consensus::ConsensusReport;
 use crate::error::TableError;
 use crate::overview::Overview;
-use crate::table::{Settings, Table};
+use crate::table::{Settings, Table, TableChange};
 
 type Result<T> = std::result::Result<T, TableError>;
 
@@ -76,13 +78,34 @@ pub trait Tables: Clone + Send + Sync + 'static {
         }
     }
 
-    /// Makes a table, and waits until it serves.
+    /// Creates a table with the coordination group's consensus protocol, and waits until it serves.
     fn create_table(
         &self,
         table: &str,
         settings: impl Into<Settings>,
     ) -> impl Future<Output = Result<Table>> + Send {
         start_and_wait(self, table, Ask::Create { table: table.into(), settings: settings.into() })
+    }
+
+    /// Like [`Tables::create_table`], with the given protocol.
+    fn create_table_with(
+        &self,
+        table: &str,
+        settings: impl Into<Settings>,
+        consensus: ConsensusProtocol,
+    ) -> impl Future<Output = Result<Table>> + Send {
+        let ask = Ask::CreateWith { table: table.into(), settings: settings.into(), consensus };
+        start_and_wait(self, table, ask)
+    }
+
+    /// Changes a table's number of replicas or consensus protocol. Its partitions follow in the background,
+    /// and keep serving. [`Overview::moves`] and [`Tables::consensus`] show what remains.
+    fn alter_table(
+        &self,
+        table: &str,
+        change: TableChange,
+    ) -> impl Future<Output = Result<()>> + Send {
+        async move { self.ask(Ask::Alter { table: table.into(), change }).await.map(drop) }
     }
 
     /// Removes a table with all its rows.
@@ -117,6 +140,25 @@ pub trait Tables: Clone + Send + Sync + 'static {
         change: SiteChange,
     ) -> impl Future<Output = Result<()>> + Send {
         async move { self.ask(Ask::ChangeSite { node: node.into(), change }).await.map(drop) }
+    }
+
+    /// Returns the consensus protocols of the coordination group and of all tables.
+    fn consensus(&self) -> impl Future<Output = Result<ConsensusReport>> + Send {
+        async {
+            match self.ask(Ask::Consensus).await? {
+                Reply::Consensus(report) => Ok(report),
+                _ => Err(TableError::unexpected()),
+            }
+        }
+    }
+
+    /// Changes the coordination group's consensus protocol, and returns when that has taken effect. It is
+    /// refused while a member is unreachable or runs a version without Paxos.
+    fn set_consensus(
+        &self,
+        protocol: ConsensusProtocol,
+    ) -> impl Future<Output = Result<()>> + Send {
+        async move { self.ask(Ask::SetConsensus(protocol)).await.map(drop) }
     }
 
     /// Returns the catalog and the state of every node's replicas.

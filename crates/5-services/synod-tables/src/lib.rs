@@ -1,4 +1,4 @@
-//! Partitioned tables. Each partition is a Raft group with replicas on some of the nodes.
+//! Partitioned tables. Each partition is a consensus group with replicas on some of the nodes.
 //!
 //! Programs use [`Tables`]. On a node, a [`Router`] executes requests using the [`Catalog`], which the
 //! coordination group stores. [`reconcile`] drives the cluster toward the catalog, and [`placement`]
@@ -7,6 +7,7 @@
 mod ask;
 mod catalog;
 mod client;
+mod consensus;
 mod deprecated;
 mod error;
 mod overview;
@@ -20,6 +21,7 @@ mod table;
 pub use ask::{Ask, Reply};
 pub use catalog::{CATALOG_PREFIX, Catalog, Ledger, MAX_PARTITIONS, Removed, Site, SiteChange};
 pub use client::Tables;
+pub use consensus::{ConsensusReport, TableConsensus, TableProtocols};
 #[allow(deprecated, reason = "released names")]
 pub use deprecated::{Report, Standing, Survey, keep};
 pub use error::TableError;
@@ -27,10 +29,12 @@ pub use overview::{GroupStatus, Move, Overview};
 pub use reconciler::reconcile;
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use router::Router;
-pub use synod_base::GroupId;
+pub use synod_base::{ConsensusProtocol, GroupId};
 pub use synod_request::groups::{HostReport, ReplicaReport};
 pub use synod_request::rows::{
     Expect, Key, MAX_KEY_BYTES, MAX_PAGE_ROWS, MAX_TXN_BYTES, MAX_TXN_STEPS, MAX_VALUE_BYTES, Page,
     Span, Summary, Txn, TxnResult,
 };
-pub use table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Splitting, Table, hash_of};
+pub use table::{
+    Handover, Partition, REDIS_TABLE, Scheme, Settings, Splitting, Table, TableChange, hash_of,
+};

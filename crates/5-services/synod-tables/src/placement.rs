@@ -68,6 +68,7 @@ pub fn place(hosts: &[Host], claims: &mut [Claim]) {
     }
     let mut assignment = Assignment::new(hosts, claims);
     for (number, claim) in claims.iter().enumerate() {
+        assignment.trim(number, claim.replicas.max(1));
         assignment.fill(number, claim.replicas.min(hosts.len()));
     }
     // First balance with the replicas that have to move anyway.
@@ -108,6 +109,23 @@ impl<'a> Assignment<'a> {
             nearest[walks[claim][rank]].push(claim);
         }
         Assignment { hosts, shares: shares(hosts, claims), loads, replicas, walks, nearest }
+    }
+
+    /// Drops a claim's surplus replicas, from its most used zone and there from the fullest host.
+    fn trim(&mut self, claim: usize, wanted: usize) {
+        while self.replicas[claim].len() > wanted {
+            let rank = |host: &usize| {
+                (self.in_zone(claim, *host), self.loads[*host] as f64 / self.shares[*host])
+            };
+            // Among equals this is the last, so the preferred leader stays.
+            let surplus = self.replicas[claim].iter().copied().max_by(|a, b| {
+                let (a, b) = (rank(a), rank(b));
+                a.0.cmp(&b.0).then(a.1.total_cmp(&b.1))
+            });
+            let surplus = surplus.expect("it has more replicas than wanted");
+            self.replicas[claim].retain(|host| *host != surplus);
+            self.loads[surplus] -= 1;
+        }
     }
 
     /// Adds what a claim lacks, and spreads it over the zones.

@@ -1,6 +1,6 @@
 //! One table in the catalog: its settings, its partitions, and which of them has a key.
 
-use synod_base::{GroupId, NodeId, wire};
+use synod_base::{ConsensusProtocol, GroupId, NodeId, wire};
 use synod_request::rows::{Key, MAX_KEY_BYTES, Span};
 use synod_resp::slot;
 use xxhash_rust::xxh3::xxh3_64;
@@ -10,7 +10,7 @@ use crate::error::{TableError, ensure};
 /// The name of the table that holds the Redis keys.
 pub const REDIS_TABLE: &str = "redis";
 
-/// Table settings, fixed at creation.
+/// Table settings. Only `replicas` can be changed after creation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Settings {
     pub scheme: Scheme,
@@ -18,6 +18,14 @@ pub struct Settings {
     pub replicas: u32,
     /// Transactions over several partitions are atomic; else they are refused.
     pub cross_partition: bool,
+}
+
+/// A change to how a table is replicated. Start from the default and assign fields.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct TableChange {
+    pub replicas: Option<u32>,
+    pub consensus: Option<ConsensusProtocol>,
 }
 
 /// How keys map to partitions.
@@ -159,6 +167,11 @@ impl Table {
         self.is_founded && self.handover.is_none()
     }
 
+    pub(crate) fn check_settled(&self) -> Result<(), TableError> {
+        let busy = || format!("table {} is being created, split or merged", self.name);
+        if self.is_settled() { Ok(()) } else { Err(TableError::Unavailable(busy())) }
+    }
+
     /// Updates the partitions once the target of this handover is serving.
     pub(crate) fn apply_handover(&mut self, number: u64) -> Option<Handover> {
         let handover = self.handover.take_if(|handover| handover.number == number)?;
@@ -183,6 +196,7 @@ pub fn hash_of(key: &Key) -> u64 {
 }
 
 wire!(struct Settings { scheme, replicas, cross_partition });
+wire!(struct TableChange { replicas, consensus });
 wire!(enum Scheme {
     0 => Hash(count), 1 => Modulo(count), 2 => Range(splitting), 3 => Slots(count),
 });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use synod_base::NodeId;
+use synod_base::{ConsensusProtocol, NodeId};
 use synod_client::{Embedded, NodeHandle};
 use synod_net::auth::pages::authorize;
 use synod_node::{Header, Identity, Member, NodeStatus, Request, RequestError, Response};
@@ -36,6 +36,14 @@ pub(super) struct PageRequest {
 }
 
 impl PageRequest {
+    /// The protocol that this node runs in the coordination group.
+    pub(super) async fn protocol(&self) -> Result<ConsensusProtocol, RequestError> {
+        match self.console.node.request(Request::Consensus).await? {
+            (_, Response::Consensus(protocol)) => Ok(protocol),
+            _ => unreachable!("the protocol is what was asked for"),
+        }
+    }
+
     pub(super) async fn begin(
         console: Arc<Console>,
         who: Identity,

@@ -1,7 +1,7 @@
 //! Determines a node's identity: read from its data directory, derived for a new cluster, or obtained by
 //! joining one.
 
-use synod_base::ClusterId;
+use synod_base::{ClusterId, ConsensusProtocol};
 use synod_node::member::host_and_port;
 use synod_node::{Member, Start};
 
@@ -23,6 +23,7 @@ pub(crate) struct Origin {
 /// Whose folder is it? A new one gets an identity, worked out or asked for.
 pub(crate) async fn find_origin(
     options: &ServerOptions,
+    protocol: ConsensusProtocol,
     folder: &DataFolder,
     listeners: &Listeners,
     dialer: &Dialer,
@@ -44,7 +45,7 @@ pub(crate) async fn find_origin(
         .collect();
     let origin = match options.initial_state {
         InitialState::New => {
-            let origin = bootstrap_cluster(options, own_urls);
+            let origin = bootstrap_cluster(options, own_urls, protocol);
             check_founder(origin.identity.cluster, origin.identity.node, &others, dialer).await?;
             origin
         }
@@ -67,7 +68,11 @@ pub(crate) async fn find_origin(
 }
 
 /// The cluster that these options found, and this member of it.
-pub(crate) fn bootstrap_cluster(options: &ServerOptions, own_urls: Vec<String>) -> Origin {
+pub(crate) fn bootstrap_cluster(
+    options: &ServerOptions,
+    own_urls: Vec<String>,
+    protocol: ConsensusProtocol,
+) -> Origin {
     let mut initial = options.initial_cluster.clone();
     if initial.is_empty() {
         initial = own_urls.iter().map(|url| (options.name.clone(), url.clone())).collect();
@@ -92,9 +97,5 @@ pub(crate) fn bootstrap_cluster(options: &ServerOptions, own_urls: Vec<String>) 
         peer_urls: own_urls,
         stage: Stage::Starting,
     };
-    Origin {
-        identity,
-        start: Start::Bootstrap(members.clone(), synod_base::ConsensusProtocol::Raft),
-        known: members,
-    }
+    Origin { identity, start: Start::Bootstrap(members.clone(), protocol), known: members }
 }

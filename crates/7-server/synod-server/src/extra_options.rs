@@ -4,6 +4,7 @@
 
 use std::num::NonZeroUsize;
 
+use synod_base::ConsensusProtocol;
 use synod_protocol::{Listener, Protocol, SettingError, Settings};
 
 use crate::error::OptionsError;
@@ -25,6 +26,8 @@ pub struct ExtraOptions {
     /// Threads that serve client connections. With 0, the event loop serves them. `None`: 0 below four
     /// cores, otherwise half of the cores.
     pub network_threads: Option<u8>,
+    /// The coordination group's protocol, if this start creates the cluster. `None`: Raft.
+    pub consensus: Option<ConsensusProtocol>,
 }
 
 /// The upper limit of [`ExtraOptions::partition_threads`].
@@ -37,6 +40,7 @@ impl Default for ExtraOptions {
             settings: Settings::default(),
             partition_threads: None,
             network_threads: None,
+            consensus: None,
         }
     }
 }

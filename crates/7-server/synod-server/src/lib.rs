@@ -24,7 +24,7 @@ mod worker;
 
 pub use backup::{
     Bump, HashCheck, RestoreFailure, RestoreOptions, Restored, SaveError, SnapshotError,
-    SnapshotStatus, restore, save_snapshot, snapshot_status,
+    SnapshotStatus, restore, restore_with, save_snapshot, snapshot_status,
 };
 pub use data_folder::{WalDirError, set_wal_dir};
 #[allow(deprecated, reason = "a released name")]

@@ -14,6 +14,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
+use synod_base::ConsensusProtocol;
 use synod_node::{Header, NodeStatus};
 use synod_protocol::MetricRegistry;
 
@@ -51,6 +52,8 @@ pub(crate) struct Metrics {
     pub(crate) requests_waiting: Gauge,
     /// Watch streams now.
     pub(crate) watch_streams: Gauge,
+    /// 1 for the protocol that the coordination group runs, and 0 for the other.
+    consensus: [(ConsensusProtocol, Gauge); 2],
     /// By the names of etcd.
     pub(crate) etcd: EtcdMetrics,
     /// Calls of gRPC, by the names of Go's servers.
@@ -153,6 +156,14 @@ impl Metrics {
         );
         let watch_streams = Gauge::default();
         registry.register("synod_watch_streams", "Open watch streams", watch_streams.clone());
+        let protocols = Family::<[(&str, &str); 1], Gauge>::default();
+        registry.register(
+            "synod_consensus_protocol",
+            "1 for the consensus protocol that this node runs in the coordination group",
+            protocols.clone(),
+        );
+        let consensus = ConsensusProtocol::ALL
+            .map(|own| (own, protocols.get_or_create(&[("protocol", own.name())]).clone()));
         let gauges = NodeGauges::register(&mut registry);
         let etcd = EtcdMetrics::register(&mut registry, &leader_changes);
         let calls = CallMetrics::register(&mut registry);
@@ -171,6 +182,7 @@ impl Metrics {
             connections_refused,
             requests_waiting,
             watch_streams,
+            consensus,
             etcd,
             calls,
             gauges,
@@ -180,6 +192,12 @@ impl Metrics {
     /// Registers further metrics.
     pub(crate) fn with<T>(&self, register: impl FnOnce(&mut Registry) -> T) -> T {
         self.registry.with(register)
+    }
+
+    pub(crate) fn set_consensus(&self, running: ConsensusProtocol) {
+        for (protocol, gauge) in &self.consensus {
+            gauge.set(i64::from(*protocol == running));
+        }
     }
 
     /// A request was answered.

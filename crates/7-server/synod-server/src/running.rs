@@ -73,10 +73,11 @@ impl Running {
         let peer_tls = peer_tls(&options, &folder)?;
         let dialer = Dialer::new(peer_tls.as_ref().map(|tls| tls.dialing.clone()));
         let early = peer_sockets(&listeners, peer_tls.as_ref())?;
+        let protocol = extra.consensus.unwrap_or_default();
         let origin = tokio::select! {
             // A restart knows its identity at once, so it refuses no peer.
             biased;
-            origin = find_origin(&options, &folder, &listeners, &dialer) => origin?,
+            origin = find_origin(&options, protocol, &folder, &listeners, &dialer) => origin?,
             never = refuse_all(early) => match never {},
             _ = stop.wait_for(|stop| *stop) => return Ok(None),
         };
@@ -207,7 +208,14 @@ impl Startup<'_> {
             piece: PieceSize::default(),
         };
         let disk = Arc::new(RealDisk::new(folder.path()));
+        let is_restart = origin.start == Start::Restart;
         let (node, wal) = boot(disk, engine.clone(), config, origin.start, clock.now())?;
+        if let Some(wanted) = extra.consensus.filter(|own| is_restart && *own != node.protocol()) {
+            tracing::warn!(
+                "--consensus {wanted} has no effect, because it applies only to a new cluster; \
+                 to change the protocol, run `synod consensus set {wanted}`"
+            );
+        }
         if identity.stage != Stage::Started {
             folder.store(&Identity { stage: Stage::Started, ..identity.clone() })?;
         }

@@ -9,6 +9,7 @@ mod child;
 mod compact;
 mod connect;
 mod connection_flags;
+mod consensus;
 mod counter;
 mod dates;
 mod doctor;
@@ -118,6 +119,7 @@ enum Command {
     Rebalance(partitions::Rebalance),
     Ring(partitions::RingCommand),
     Member(member::MemberCommand),
+    Consensus(consensus::Consensus),
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
     Import(import::Import),
@@ -175,6 +177,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Rebalance(command) => command.run(),
         Command::Ring(command) => command.run(),
         Command::Member(command) => command.run(),
+        Command::Consensus(command) => command.run(),
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),
         Command::Import(command) => command.run(),

@@ -4,10 +4,12 @@ use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
+use synod::ConsensusProtocol;
 use synod::server::{
-    Bump, DEFAULT_CLUSTER_TOKEN, HashCheck, RestoreOptions, ServerOptions, restore,
+    Bump, DEFAULT_CLUSTER_TOKEN, HashCheck, RestoreOptions, ServerOptions, restore_with,
 };
 
+use super::consensus::protocol_parser;
 use super::failure::Failure;
 use super::output::count;
 use super::server::{DEFAULT_DATA, DEFAULT_NAME, DEFAULT_PEER, start_log};
@@ -44,6 +46,9 @@ pub struct Restore {
     /// Peer addresses to advertise [default: from --initial-cluster, otherwise 127.0.0.1:2380]
     #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
     initial_advertise_peer_urls: Vec<String>,
+    /// Consensus protocol of the new cluster; give all members the same
+    #[arg(long, value_name = "PROTOCOL", default_value_t, value_parser = protocol_parser())]
+    consensus: ConsensusProtocol,
     /// Increase the revision by this amount, so that clients of the old cluster never see it decrease
     #[arg(long, value_name = "N", requires = "mark_compacted",
         value_parser = clap::value_parser!(u64).range(1..))]
@@ -76,13 +81,14 @@ impl Restore {
         }
         // For warnings about what is left out.
         start_log();
-        let restored = restore(RestoreOptions {
+        let options = RestoreOptions {
             snapshot: self.snapshot,
             check: if self.skip_hash_check { HashCheck::Skipped } else { HashCheck::Demanded },
             bump: Bump(self.bump_revision.unwrap_or(0)),
             without_auth: self.without_auth,
             member,
-        })?;
+        };
+        let restored = restore_with(options, self.consensus)?;
         let mut out = std::io::stdout().lock();
         if restored.unleased_keys > 0 {
             let keys = count(restored.unleased_keys);

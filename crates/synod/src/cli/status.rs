@@ -1,10 +1,10 @@
-//! `synod status`: members, leader, term, revision, disk and memory in a table.
+//! `synod status`: members, leader, term, revision, disk, memory and consensus protocol in a table.
 
 use std::io::{self, Write};
 
 use clap::Args;
-use synod::NodeId;
-use synod::client::{Access, EndpointStatus, Member, Remote};
+use synod::client::{EndpointStatus, Member, Remote};
+use synod::{ConsensusProtocol, NodeId};
 use synod_base::address::{self, host_and_port};
 
 use super::connect::{Cluster, block_on};
@@ -78,20 +78,32 @@ impl Status {
     }
 }
 
-const HEADING: [&str; 10] =
-    ["NAME", "ID", "ENDPOINT", "ROLE", "TERM", "REVISION", "APPLIED", "DISK", "MEMORY", "ERRORS"];
+const HEADING: [&str; 11] = [
+    "NAME",
+    "ID",
+    "ENDPOINT",
+    "ROLE",
+    "TERM",
+    "REVISION",
+    "APPLIED",
+    "DISK",
+    "MEMORY",
+    "CONSENSUS",
+    "ERRORS",
+];
 
 struct Answer {
     status: EndpointStatus,
-    memory_bytes: Option<u64>,
+    metrics: Option<String>,
 }
 
 async fn ask(remote: &Remote, endpoint: &str, cluster: &Cluster) -> Option<Answer> {
     let status = remote.endpoint_status(0).await.ok()?;
     let access = cluster.access.read().ok()?;
-    // etcd and older nodes may keep their memory to themselves.
-    let memory = tokio::time::timeout(cluster.timeout, memory_bytes(endpoint, &access)).await;
-    Some(Answer { status, memory_bytes: memory.ok().flatten() })
+    let page = http::get(endpoint, "/metrics", &access, MAX_METRICS_BYTES);
+    let page = tokio::time::timeout(cluster.timeout, page).await.ok().flatten();
+    let metrics = page.map(|(_, page)| String::from_utf8_lossy(&page).into_owned());
+    Some(Answer { status, metrics })
 }
 
 fn row(node: &Node, answer: Option<&Answer>) -> Vec<String> {
@@ -100,7 +112,7 @@ fn row(node: &Node, answer: Option<&Answer>) -> Vec<String> {
         name => name.to_owned(),
     });
     let name = name.unwrap_or_else(|| "?".to_owned());
-    let Some(Answer { status, memory_bytes }) = answer else {
+    let Some(Answer { status, metrics }) = answer else {
         let id = node.member.as_ref().map(|member| member.id.to_string());
         let id = id.unwrap_or_else(|| "?".to_owned());
         return vec![
@@ -126,7 +138,8 @@ fn row(node: &Node, answer: Option<&Answer>) -> Vec<String> {
         status.header.revision.to_string(),
         status.applied_index.to_string(),
         output::size(status.disk_bytes.max(0).unsigned_abs()),
-        memory_bytes.map_or_else(|| "?".to_owned(), output::size),
+        metrics.as_deref().and_then(resident_memory).map_or_else(|| "?".to_owned(), output::size),
+        consensus(metrics.as_deref().and_then(protocol), role).to_owned(),
         status.errors.join("; "),
     ]
 }
@@ -148,10 +161,22 @@ fn configured(endpoints: &[String]) -> Vec<Node> {
         .collect()
 }
 
-/// The process's resident memory out of its metrics page.
-async fn memory_bytes(endpoint: &str, access: &Access) -> Option<u64> {
-    let (_, page) = http::get(endpoint, "/metrics", access, MAX_METRICS_BYTES).await?;
-    resident_memory(&String::from_utf8_lossy(&page))
+/// The protocol, and for Paxos the node's role in its terms.
+fn consensus(protocol: Option<ConsensusProtocol>, role: &str) -> &'static str {
+    match (protocol, role) {
+        (None, _) => "?",
+        (Some(ConsensusProtocol::Raft), _) => "raft",
+        (Some(ConsensusProtocol::Paxos), "leader") => "paxos (proposer)",
+        (Some(ConsensusProtocol::Paxos), "learner") => "paxos (learner)",
+        (Some(ConsensusProtocol::Paxos), _) => "paxos (acceptor)",
+    }
+}
+
+/// etcd and released versions have no gauge for it, and run Raft.
+fn protocol(page: &str) -> Option<ConsensusProtocol> {
+    let gauge = |protocol| format!("synod_consensus_protocol{{protocol=\"{protocol}\"}} 1");
+    let found = ConsensusProtocol::ALL.into_iter().find(|own| page.contains(&gauge(*own)));
+    found.or(page.contains("etcd_server_has_leader").then_some(ConsensusProtocol::Raft))
 }
 
 fn resident_memory(page: &str) -> Option<u64> {

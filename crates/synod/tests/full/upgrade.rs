@@ -8,7 +8,7 @@ mod writers;
 use std::collections::BTreeMap;
 
 use synod_testkit::load::{self, Load, WriteOutcome};
-use synod_testkit::{TIMEOUT, wait_for};
+use synod_testkit::{TIMEOUT, refused, succeed, wait_for};
 
 use cluster::{Cluster, NODES, Stop};
 use writers::{TABLE, Workload, Writer};
@@ -25,6 +25,9 @@ fn a_rolling_upgrade_under_load_applies_every_acknowledged_write_once() {
     let steps = [(0, 1, Stop::Graceful), (1, 1, Stop::Graceful), (2, 2, Stop::Kill)];
     for (node, leader, stop) in steps {
         cluster.move_leader_to(leader);
+        if node > 0 {
+            check_paxos_is_refused(&cluster);
+        }
         cluster.upgrade(node, stop);
         // Each version must be able to lead the other.
         for leader in [0, NODES - 1] {
@@ -32,6 +35,9 @@ fn a_rolling_upgrade_under_load_applies_every_acknowledged_write_once() {
             clients.require_progress(&format!("after upgrading node {node}, led by node {leader}"));
         }
     }
+
+    succeed(&["consensus", "set", "paxos", "--all", "--endpoints", &cluster.address(0).client]);
+    clients.require_progress("with Paxos");
 
     clients.stop_and_verify(&cluster);
     for node in 0..NODES {
@@ -86,6 +92,21 @@ impl Clients {
                 history.verify(&address);
             }
         }
+    }
+}
+
+/// Node 0 is upgraded, and the last node is not.
+fn check_paxos_is_refused(cluster: &Cluster) {
+    let endpoint = cluster.address(0).client;
+    let commands = [
+        "consensus set paxos",
+        "table alter redis --consensus paxos",
+        "table create new --consensus paxos",
+    ];
+    for command in commands {
+        let words: Vec<&str> = command.split(' ').chain(["--endpoints", &endpoint]).collect();
+        let reason = refused(&words, 1);
+        assert!(reason.contains("an older version of Synod"), "{reason}");
     }
 }
 

@@ -49,6 +49,11 @@ fn clients_of_a_survivor_notice_nothing_when_a_leader_of_four_partitions_is_kill
 }
 
 #[test]
+fn clients_of_a_survivor_notice_nothing_when_a_paxos_leader_is_killed() {
+    over_the_death_of_a_leader(|| Nodes::start_with(3, &["--consensus", "paxos"]), &BARE);
+}
+
+#[test]
 fn cluster_clients_work_on_four_partitions() {
     let nodes = four_partitions();
     let programs = [GoRedis, Redsync, RedisPy, Ioredis, BullMq];

@@ -140,8 +140,7 @@ impl PartitionHost {
             }
             Call::Remove(groups) => return self.remove((id, groups)),
             Call::Protocols => {
-                let all =
-                    self.replicas.iter().map(|(id, one)| (*id, one.membership.epoch.protocol));
+                let all = self.replicas.iter().map(|(id, one)| (*id, one.core.protocol()));
                 let others = all.filter(|(_, protocol)| *protocol != ConsensusProtocol::Raft);
                 Some(Ok(Outcome::Protocols(others.collect())))
             }

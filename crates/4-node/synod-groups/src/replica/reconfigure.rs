@@ -56,7 +56,7 @@ impl Replica {
         if !self.may_propose_change() {
             return Ok(Outcome::InProgress);
         }
-        if self.membership.epoch.protocol == protocol {
+        if self.membership.epoch.protocol == protocol && self.core.protocol() == protocol {
             return Ok(Outcome::Done);
         }
         match self.membership.all().into_iter().find(|node| !peers.knows_paxos(*node)) {

@@ -46,8 +46,8 @@ impl Node {
             self.reply(token, Err(RequestError::Stopped));
         } else if call == Call::ClusterView {
             let (leads, has_groups) = (self.state.leading.is_some(), self.groups.is_in_use);
-            let view =
-                Outcome::ClusterView(ClusterView { leads, has_groups, members: self.members() });
+            let (protocol, members) = (self.protocol(), self.members());
+            let view = Outcome::ClusterView(ClusterView { leads, has_groups, protocol, members });
             self.reply(token, Ok((self.header(), Response::Groups(Ok(view)))));
         } else if !self.state.applied.members.contains_key(&node) {
             self.reply(token, Ok((self.header(), Response::Groups(Err(CallError::Unreachable)))));

@@ -87,3 +87,27 @@ fn replicas_lie_in_as_many_zones_as_there_are_whatever_was_before() {
         }
     }
 }
+
+#[test]
+fn fewer_replicas_stay_balanced_and_in_different_zones() {
+    let hosts = Vec::from_iter((0..6).map(|n| host(n + 1, ["a", "b", "c"][n as usize % 3], 1)));
+    let mut claims = claims(2, 60);
+    for replicas in [5, 3, 1, 3, 2] {
+        let before = claims.clone();
+        claims.iter_mut().for_each(|claim| claim.replicas = replicas);
+        place(&hosts, &mut claims);
+        for claim in &claims {
+            let zones = BTreeSet::from_iter(claim.nodes.iter().map(|node| node.0 % 3));
+            assert_eq!((claim.nodes.len(), zones.len()), (replicas, replicas.min(3)));
+        }
+        assert!(hosts.iter().all(|host| load(&claims, host) <= bound(10.0 * replicas as f64)));
+        if before[0].nodes.len() > replicas {
+            let stays = |(new, old): &(&Claim, _)| {
+                let Claim { nodes, .. } = old;
+                new.nodes.iter().all(|node| nodes.contains(node))
+            };
+            let in_place = claims.iter().zip(before).filter(stays).count();
+            assert!(in_place >= 50, "only {in_place} partitions shrink without a copy");
+        }
+    }
+}

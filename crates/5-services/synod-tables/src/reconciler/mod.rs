@@ -67,7 +67,7 @@ impl Reconciler {
         while self.tasks.try_join_next().is_some() {}
         self.running.retain(|_, task| !task.is_finished());
         self.last_split.retain(|_, at| at.elapsed() < SPLIT_RETRY_INTERVAL);
-        let mut overview = router.collect_overview().await?;
+        let (mut overview, mut protocols) = router.collect_overview().await?;
         if (&overview.catalog, &overview.members) != (&self.placed.0, &self.placed.1) {
             let placed = router.edit(|catalog, members| {
                 catalog.rebalance(members);
@@ -77,11 +77,12 @@ impl Reconciler {
             if let Ok(catalog) = placed.await {
                 match catalog == overview.catalog {
                     true => self.placed = (catalog, overview.members.clone()),
-                    false => overview = router.collect_overview().await?,
+                    false => (overview, protocols) = router.collect_overview().await?,
                 }
             }
         }
-        for operation in self.planner.plan(started_at.elapsed(), &overview) {
+        let consensus = router.table_consensus(&overview, &protocols).await;
+        for operation in self.planner.plan(started_at.elapsed(), &overview, &consensus) {
             self.begin(router, operation);
         }
         Ok(())
@@ -92,7 +93,9 @@ impl Reconciler {
             Operation::Finish(table)
             | Operation::Split { table, .. }
             | Operation::Merge { table, .. } => Target::Table(table.clone()),
-            Operation::Reconfigure { group, .. } => Target::Group(*group),
+            Operation::Reconfigure { group, .. } | Operation::SetConsensus { group, .. } => {
+                Target::Group(*group)
+            }
             Operation::RemoveReplicas(node, _) => Target::Node(*node),
             Operation::ResolveTxn { group, id, .. } => Target::Txn(*group, *id),
             Operation::Retire(_) => Target::Retired,
@@ -130,13 +133,10 @@ async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
             calls.map(drop).map_err(|error| TableError::Unavailable(error.to_string()))
         }
         Operation::Reconfigure { table, group, voters } => {
-            let (context, call) = (router.retry_context(&table), LeaderCall::Reconfigure(voters));
-            while context.call_leader(group, call.clone(), false).await?
-                == Some(Outcome::InProgress)
-            {
-                context.backoff("the replicas are still being moved").await?;
-            }
-            Ok(())
+            repeat_until_done(router, &table, group, LeaderCall::Reconfigure(voters)).await
+        }
+        Operation::SetConsensus { table, group, protocol } => {
+            repeat_until_done(router, &table, group, LeaderCall::SetConsensus(protocol)).await
         }
         Operation::Split { table, group, span, bytes } => {
             let middle = match bytes {
@@ -152,6 +152,19 @@ async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
             router.finish(&table).await
         }
     }
+}
+
+async fn repeat_until_done(
+    router: &Router,
+    table: &str,
+    group: GroupId,
+    call: LeaderCall,
+) -> Result<(), TableError> {
+    let context = router.retry_context(table);
+    while context.call_leader(group, call.clone(), false).await? == Some(Outcome::InProgress) {
+        context.backoff("its replicas are still being changed").await?;
+    }
+    Ok(())
 }
 
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);

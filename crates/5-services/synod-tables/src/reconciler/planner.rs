@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_base::{GroupId, LogStart, NodeId};
+use synod_base::{ConsensusProtocol, GroupId, LogStart, NodeId};
 use synod_request::rows::{Key, Span, TxnId};
 
 use crate::catalog::MAX_PARTITIONS;
+use crate::consensus::TableConsensus;
 use crate::overview::{GroupStatus, Overview};
 use crate::table::{Partition, Scheme, Splitting, Table};
 
@@ -19,6 +20,11 @@ pub(super) enum Operation {
         table: String,
         group: GroupId,
         voters: Vec<NodeId>,
+    },
+    SetConsensus {
+        table: String,
+        group: GroupId,
+        protocol: ConsensusProtocol,
     },
     RemoveReplicas(NodeId, Vec<(GroupId, Option<LogStart>)>),
     Retire(Vec<GroupId>),
@@ -71,7 +77,12 @@ struct Round<'a> {
 }
 
 impl Planner {
-    pub fn plan(&mut self, now: Duration, overview: &Overview) -> Vec<Operation> {
+    pub fn plan(
+        &mut self,
+        now: Duration,
+        overview: &Overview,
+        consensus: &[TableConsensus],
+    ) -> Vec<Operation> {
         let mut led = overview.group_statuses();
         led.retain(|_, status| status.report.leads);
         let old = std::mem::take(self);
@@ -89,6 +100,8 @@ impl Planner {
                 Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => {}
             }
         }
+        // After the moves, because only a group's first operation starts.
+        consensus.iter().for_each(|table| round.plan_protocol(table));
         // A handover elsewhere in the table must not reset the merge timer of two neighbors.
         let busy = overview.catalog.tables.iter().filter(|table| !table.is_settled());
         for pair in busy.flat_map(|table| table.partitions.windows(2)) {
@@ -110,6 +123,16 @@ impl Round<'_> {
         }
         let retired = &self.overview.catalog.ledger.retired;
         self.operations.extend((!retired.is_empty()).then(|| Operation::Retire(retired.clone())));
+    }
+
+    /// A change needs all members of its group. Without them it would only delay other operations.
+    fn plan_protocol(&mut self, table: &TableConsensus) {
+        let is_up = |node| self.overview.survey(node).is_some();
+        let can_change =
+            |group: &GroupId| self.led.get(group).is_some_and(|s| s.members().all(is_up));
+        self.operations.extend(table.pending().filter(can_change).map(|group| {
+            Operation::SetConsensus { table: table.name.clone(), group, protocol: table.desired }
+        }));
     }
 
     fn plan_partition(&mut self, table: &Table, partition: &Partition) {

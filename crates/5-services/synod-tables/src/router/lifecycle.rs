@@ -19,29 +19,39 @@ use crate::error::TableError;
 use crate::table::{Handover, Partition, Scheme, Settings};
 
 impl Router {
-    pub(super) async fn create(&self, name: &str, settings: Settings) -> Result<(), TableError> {
+    /// Without a protocol, the table gets that of the coordination group.
+    pub(super) async fn create(
+        &self,
+        name: &str,
+        settings: Settings,
+        protocol: Option<ConsensusProtocol>,
+    ) -> Result<(), TableError> {
         let roster = self.roster().await?;
         // Validate with a dry run first, because the survey starts group traffic between the nodes.
-        self.read_catalog().await?.1.create(name, settings, &roster.members)?;
+        self.read_catalog().await?.catalog.create(name, settings, &roster.members)?;
+        let protocol = protocol.unwrap_or(roster.protocol);
+        self.check_support(name, protocol, &roster).await?;
         // Should somebody have deleted the ledger, a new table must still not get an old one's groups.
         let surveys = self.surveys(&roster.members).await;
         let highest = surveys.iter().map(|(_, survey)| survey.highest.0).max().unwrap_or(0);
-        let created = self.edit(|catalog, members| {
+        let created = self.edit_with_protocols(|catalog, protocols, members| {
             catalog.ledger.last_number = catalog.ledger.last_number.max(highest);
-            catalog.create(name, settings, members)
+            catalog.create(name, settings, members)?;
+            protocols.set(catalog.table(name)?, protocol);
+            Ok(())
         });
         created.await.map(drop)
     }
 
     /// Completes the table's pending creation, split or merge.
     pub(crate) async fn finish(&self, name: &str) -> Result<(), TableError> {
-        let (_, table) = self.read_table(name).await?;
+        let (table, protocol) = self.read_table_and_protocol(name).await?;
         let kind = match table.settings.scheme {
             Scheme::Slots(_) => PartitionKind::REDIS,
             Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
         };
         if !table.is_founded {
-            self.bootstrap(kind, &table.partitions).await;
+            self.bootstrap(kind, protocol, &table.partitions).await;
             let own = Command::Own(Span::default());
             for some in table.partitions.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
                 let context = self.retry_context(name);
@@ -54,7 +64,7 @@ impl Router {
         }
         let Some(handover) = &table.handover else { return Ok(()) };
         if handover.is_split() {
-            self.bootstrap(kind, std::slice::from_ref(&handover.taker)).await;
+            self.bootstrap(kind, protocol, std::slice::from_ref(&handover.taker)).await;
         }
         let context = self.retry_context(name);
         context.transfer(handover).await?;
@@ -96,12 +106,17 @@ impl Router {
     }
 
     /// Creates the initial replicas. An unreachable node later gets its replica from the leader.
-    async fn bootstrap(&self, kind: PartitionKind, partitions: &[Partition]) {
+    async fn bootstrap(
+        &self,
+        kind: PartitionKind,
+        protocol: ConsensusProtocol,
+        partitions: &[Partition],
+    ) {
         let nodes = BTreeSet::from_iter(partitions.iter().flat_map(|p| &p.nodes));
         let create_on = |node: NodeId| {
             let own = partitions.iter().filter(|partition| partition.nodes.contains(&node));
             let groups = own.map(|own| (own.group, own.nodes.clone())).collect();
-            let call = Call::Create { kind, protocol: ConsensusProtocol::Raft, groups };
+            let call = Call::Create { kind, protocol, groups };
             async move {
                 // Before the first table, hosts have not heard of each other.
                 if self.call(node, call.clone()).await == Err(CallError::Unreachable) {

@@ -7,6 +7,7 @@ mod commit;
 mod keyspace;
 mod lifecycle;
 mod records;
+mod replication;
 mod retry;
 mod rows;
 
@@ -51,7 +52,14 @@ impl Router {
         let begun = match ask {
             Ask::Txn { .. } | Ask::Scan { .. } => return Err(TableError::unexpected()),
             Ask::Describe { table } => return Ok(Reply::Table(self.read_table(&table).await?.1)),
-            Ask::Overview => return self.collect_overview().await.map(Reply::Overview),
+            Ask::Overview => return Ok(Reply::Overview(self.collect_overview().await?.0)),
+            Ask::Consensus => return self.consensus_report().await.map(Reply::Consensus),
+            Ask::SetConsensus(protocol) => {
+                return self.set_coordination_protocol(protocol).await.map(|()| Reply::Done);
+            }
+            Ask::Alter { table, change } => {
+                return self.alter(&table, change).await.map(|()| Reply::Done);
+            }
             Ask::ChangeSite { node, change } => {
                 self.edit(|catalog, members| catalog.change_site(&node, &change, members)).await?;
                 return Ok(Reply::Done);
@@ -63,7 +71,11 @@ impl Router {
                 return Ok(Reply::Done);
             }
             Ask::Create { table, settings } => {
-                self.create(&table, settings).await?;
+                self.create(&table, settings, None).await?;
+                table
+            }
+            Ask::CreateWith { table, settings, consensus } => {
+                self.create(&table, settings, Some(consensus)).await?;
                 table
             }
             Ask::Split { table, at } => {

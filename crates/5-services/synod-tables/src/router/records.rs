@@ -1,5 +1,5 @@
-//! The catalog in the key-value store: one key per table, and the ledger. Every change compares and writes
-//! the ledger, which serializes the changes.
+//! The catalog in the key-value store: one key per table, the ledger, and the tables' protocols. Every
+//! change compares and writes the ledger, which serializes the changes.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,18 +7,27 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use synod_base::{NodeId, Revision, Wire};
+use synod_base::{ConsensusProtocol, NodeId, Revision, Wire};
 use synod_client::{Consistency, Kv};
 use synod_request::Member;
 use synod_request::groups::{Call, CallError, HostReport, LEDGER_KEY, Outcome};
-use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest};
+use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest, TxnOp, TxnOpResult, TxnRequest};
 use tokio::time::timeout;
 
 use super::Router;
 use crate::catalog::{CATALOG_PREFIX, Catalog, MAX_PARTITIONS, check_name};
+use crate::consensus::TableProtocols;
 use crate::error::TableError;
 use crate::overview::Overview;
 use crate::table::Table;
+
+/// All records of the catalog at one revision.
+#[derive(Default)]
+pub(super) struct Records {
+    ledger_revision: Revision,
+    pub catalog: Catalog,
+    protocols: TableProtocols,
+}
 
 impl Router {
     /// The table as it is now, with the revision of its record.
@@ -31,6 +40,33 @@ impl Router {
             return Err(TableError::NoSuchTable(name.into()));
         };
         Ok((record.mod_revision, decode_table(&record)?))
+    }
+
+    /// A table and its desired protocol, at one revision.
+    pub(super) async fn read_table_and_protocol(
+        &self,
+        name: &str,
+    ) -> Result<(Table, ConsensusProtocol), TableError> {
+        check_name("table", name)?;
+        let read = |key: String| {
+            TxnOp::Range(RangeRequest { range: KeyRange::one(key), ..RangeRequest::default() })
+        };
+        let success = vec![read(key_of(name)), read(PROTOCOLS_KEY.into())];
+        let found = self.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await;
+        let responses = found.map_err(|e| TableError::from(e).into_retryable())?.1.responses;
+        let [TxnOpResult::Range(table), TxnOpResult::Range(protocols)] = &responses[..] else {
+            return Err(TableError::unexpected());
+        };
+        let table = table.kvs.first().ok_or_else(|| TableError::NoSuchTable(name.into()))?;
+        let table = decode_table(table)?;
+        let protocol = decode_protocols(protocols.kvs.first())?.of(&table);
+        Ok((table, protocol))
+    }
+
+    /// The desired consensus protocols of all tables.
+    pub async fn table_protocols(&self) -> Result<TableProtocols, TableError> {
+        let found = self.kv.get(PROTOCOLS_KEY).await;
+        decode_protocols(found.map_err(|e| TableError::from(e).into_retryable())?.1.as_ref())
     }
 
     /// Brings the copy of a table up to date.
@@ -49,14 +85,16 @@ impl Router {
         Ok(copy.1.clone())
     }
 
-    pub(super) async fn read_catalog(&self) -> Result<(Revision, Catalog), TableError> {
+    pub(super) async fn read_catalog(&self) -> Result<Records, TableError> {
         let all =
             RangeRequest { range: KeyRange::prefix(CATALOG_PREFIX), ..RangeRequest::default() };
         let found = self.kv.range(all, Consistency::Linearizable).await;
-        let (mut revision, mut catalog) = (Revision(0), Catalog::default());
+        let Records { mut ledger_revision, mut catalog, mut protocols } = Records::default();
         for record in found.map_err(|error| TableError::from(error).into_retryable())?.1.kvs {
             if record.key == LEDGER_KEY {
-                (revision, catalog.ledger) = (record.mod_revision, decode(&record)?);
+                (ledger_revision, catalog.ledger) = (record.mod_revision, decode(&record)?);
+            } else if record.key == PROTOCOLS_KEY {
+                protocols = decode(&record)?;
             } else {
                 // A stray key is an error for whoever asks for that table, not for all others.
                 catalog.tables.extend(decode_table(&record));
@@ -67,7 +105,7 @@ impl Router {
             let live = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
             catalog.ledger.retired.retain(|group| !live.contains(group));
         }
-        Ok((revision, catalog))
+        Ok(Records { ledger_revision, catalog, protocols })
     }
 
     /// Updates the catalog and returns the result. Only rebalancing can change more tables than fit in one
@@ -76,17 +114,33 @@ impl Router {
         &self,
         work: impl Fn(&mut Catalog, &[Member]) -> Result<(), TableError>,
     ) -> Result<Catalog, TableError> {
+        self.edit_with_protocols(|catalog, _, members| work(catalog, members)).await
+    }
+
+    /// Like `edit`, and also updates the tables' protocols.
+    pub(super) async fn edit_with_protocols(
+        &self,
+        work: impl Fn(&mut Catalog, &mut TableProtocols, &[Member]) -> Result<(), TableError>,
+    ) -> Result<Catalog, TableError> {
         for _ in 0..MAX_TRIES {
-            let (revision, old) = self.read_catalog().await?;
-            let mut new = old.clone();
-            work(&mut new, &self.roster().await?.members)?;
-            if new == old {
+            let Records { ledger_revision, catalog: old, protocols: old_protocols } =
+                self.read_catalog().await?;
+            let (mut new, mut protocols) = (old.clone(), old_protocols.clone());
+            work(&mut new, &mut protocols, &self.roster().await?.members)?;
+            if new == old && protocols == old_protocols {
                 return Ok(new);
             }
-            let mut change = Change::new().if_unchanged(LEDGER_KEY, revision);
+            let mut change = Change::new().if_unchanged(LEDGER_KEY, ledger_revision);
             change = change.put(LEDGER_KEY, encode(&new.ledger));
             for gone in old.tables.iter().filter(|table| new.table(&table.name).is_err()) {
                 change = change.delete(key_of(&gone.name));
+                protocols.set(gone, ConsensusProtocol::Raft);
+            }
+            if protocols != old_protocols {
+                change = match protocols.is_empty() {
+                    true => change.delete(PROTOCOLS_KEY),
+                    false => change.put(PROTOCOLS_KEY, encode(&protocols)),
+                };
             }
             let changed = new.tables.iter().filter(|table| old.table(&table.name) != Ok(table));
             for table in changed.take(TABLES_PER_EDIT) {
@@ -99,14 +153,14 @@ impl Router {
         Err(TableError::Unavailable("too many concurrent updates to the table catalog".into()))
     }
 
-    pub(crate) async fn collect_overview(&self) -> Result<Overview, TableError> {
-        let (_, catalog) = self.read_catalog().await?;
+    pub(crate) async fn collect_overview(&self) -> Result<(Overview, TableProtocols), TableError> {
+        let Records { catalog, protocols, .. } = self.read_catalog().await?;
         let roster = self.roster().await?;
         let surveys = match roster.has_groups || !catalog.tables.is_empty() {
             true => self.surveys(&roster.members).await,
             false => Vec::new(),
         };
-        Ok(Overview { catalog, members: roster.members, surveys })
+        Ok((Overview { catalog, members: roster.members, surveys }, protocols))
     }
 
     pub(super) async fn surveys(&self, members: &[Member]) -> Vec<(NodeId, HostReport)> {
@@ -135,6 +189,10 @@ fn decode<T: Wire>(record: &KeyValue) -> Result<T, TableError> {
     body.and_then(|body| T::from_bytes(body).ok()).ok_or_else(|| unreadable_record(record))
 }
 
+fn decode_protocols(record: Option<&KeyValue>) -> Result<TableProtocols, TableError> {
+    record.map_or_else(|| Ok(TableProtocols::default()), decode)
+}
+
 fn decode_table(record: &KeyValue) -> Result<Table, TableError> {
     let table: Table = decode(record)?;
     let is_whole = table.partitions.first().is_some_and(|first| first.from.stored().is_empty())
@@ -148,9 +206,12 @@ fn unreadable_record(record: &KeyValue) -> TableError {
     TableError::Invalid(format!("key {key:?} does not contain a record that this version can read"))
 }
 
+/// Exists only while a table uses another protocol than Raft.
+const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
+
 /// The first byte of every record.
 const FORMAT: u8 = 1;
 
 const MAX_TRIES: u32 = 50;
 const TABLES_PER_EDIT: usize = 32;
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);

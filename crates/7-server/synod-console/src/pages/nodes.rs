@@ -2,6 +2,7 @@
 
 use std::io;
 
+use synod_base::ConsensusProtocol;
 use synod_base::readable::{count, size};
 use synod_net::html;
 use synod_net::html::{Html, Section};
@@ -48,18 +49,17 @@ fn problem(health: &io::Result<MemberHealth>) -> Option<(Severity, &'static str)
 
 pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let (all, is_root) = (ask_all(request).await, request.is_root().await);
-    let rows = all.iter().map(|(member, health)| row(request, member, health, is_root));
+    let protocol = request.protocol().await?;
+    let rows = all.iter().map(|(member, health)| row(request, protocol, member, health, is_root));
     let headings = ["Member", "Role", "State", "Addresses", "Revision", "Disk usage", ""];
     let mut body = card("", table(headings, rows, "This node does not know of any members yet."));
     let status = &request.status;
     let own = facts([
         ("Version", text(env!("CARGO_PKG_VERSION"))),
         ("Cluster", code(request.header.cluster)),
-        ("Term", text(status.term)),
-        (
-            "Raft log",
-            html!("{} applied of {} committed", status.applied_index, status.commit_index),
-        ),
+        ("Consensus", text(protocol)),
+        (if protocol == ConsensusProtocol::Paxos { "Ballot" } else { "Term" }, text(status.term)),
+        ("Log", html!("{} applied of {} committed", status.applied_index, status.commit_index)),
         ("History", html!("from revision {}", status.compact_revision.0.max(1))),
         ("Stored", html!("{} of {}", size(status.stored_bytes), size(status.quota_bytes))),
     ]);
@@ -69,6 +69,7 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
 
 fn row(
     request: &PageRequest,
+    protocol: ConsensusProtocol,
     member: &Member,
     health: &io::Result<MemberHealth>,
     is_root: bool,
@@ -78,6 +79,11 @@ fn row(
         true => (text("learner"), offer(about(PROMOTE, member), "Promote")),
         false => (text("follower"), offer(about(LEAD, member), "Make leader")),
     };
+    let paxos_role = match member.is_learner {
+        _ if leader(request) == Some(member) => "proposer, acceptor and learner",
+        true => "not an acceptor",
+        false => "acceptor and learner",
+    };
     let (severity, word) = problem(health).unwrap_or((Severity::Good, "up"));
     let own = html!(" <span class='quiet'>(this node)</span>");
     let own = own.only_if(member.id == request.header.member);
@@ -85,7 +91,7 @@ fn row(
     let removal = offer(about(REMOVE, member), "Remove").only_if(request.members.len() > 1);
     [
         html!("{}{}{}", name(member), own, aside(code(member.id))),
-        role,
+        html!("{}{}", role, aside(paxos_role).only_if(protocol == ConsensusProtocol::Paxos)),
         html!("{}{}", severity.chip(word), health.as_ref().err().map(aside).unwrap_or_default()),
         html!("{}{}", member.client_urls.join(", "), peers),
         health.iter().map(|health| text(count(health.revision))).collect(),

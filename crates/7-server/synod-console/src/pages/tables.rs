@@ -48,11 +48,18 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
         Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => Html::default(),
     };
     let across = if own.settings.cross_partition { "atomic" } else { "rejected" };
+    let report = request.console.tables.consensus().await?;
+    let consensus = report.table(&own.name).map(|own| {
+        let pending = own.pending().count();
+        let note = aside(format!("{} pending", several(pending, "partition")));
+        html!("{}{}", own.desired.name(), note.only_if(pending > 0))
+    });
     let about = facts([
         ("Partitioning", scheme),
         ("Split threshold", splits),
         ("Partitions", partitions),
         ("Replication factor", text(own.settings.replicas)),
+        ("Consensus", consensus.unwrap_or_default()),
         ("Transactions", html!("{} across partitions", across)),
         ("Rows", rows),
         ("Size", bytes),

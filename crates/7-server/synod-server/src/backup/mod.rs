@@ -8,7 +8,7 @@ mod sending;
 mod users;
 
 pub use file::{SnapshotError, snapshot_status};
-pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore};
+pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore, restore_with};
 pub use save::{SaveError, save_snapshot};
 pub(crate) use sending::{MAX_SNAPSHOTS, Snapshots};
 pub use synod_backup::{Bump, HashCheck, SnapshotStatus};

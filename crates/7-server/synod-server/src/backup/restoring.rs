@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use synod_backup::{Bump, HashCheck, Snapshot, restore_keys};
 use synod_base::disk::RealDisk;
-use synod_base::{Instant, Revision};
+use synod_base::{ConsensusProtocol, Instant, Revision};
 use synod_node::{LogRetention, NodeConfig, PieceSize, Rules, boot};
 use synod_state::kv::Imported;
 use synod_storage::engine::{Engine, EngineError, FjallEngine, FjallOptions};
@@ -80,13 +80,21 @@ pub enum RestoreFailure {
 
 /// Makes the data folder of a member of a new cluster. If it fails, the folder is as empty as it was.
 pub fn restore(options: RestoreOptions) -> Result<Restored, RestoreFailure> {
+    restore_with(options, ConsensusProtocol::default())
+}
+
+/// As [`restore`], for a cluster that runs this consensus protocol.
+pub fn restore_with(
+    options: RestoreOptions,
+    protocol: ConsensusProtocol,
+) -> Result<Restored, RestoreFailure> {
     let member = options.member.checked()?;
     let path = options.snapshot;
     let file = SnapshotFile::open(&path)?;
     let snapshot = Snapshot::open(&file, options.check)
         .map_err(|source| SnapshotError::Open { path: path.clone(), source })?;
     let folder = DataFolder::create(&member.data)?;
-    let restored = fill(&folder, &member, |engine| {
+    let restored = fill(&folder, &member, protocol, |engine| {
         let restored = restore_keys(&snapshot, engine, options.bump)
             .map_err(|source| RestoreFailure::Keys { path: path.clone(), source })?;
         if !options.without_auth {
@@ -111,12 +119,13 @@ pub fn restore(options: RestoreOptions) -> Result<Restored, RestoreFailure> {
 fn fill(
     folder: &DataFolder,
     member: &ServerOptions,
+    protocol: ConsensusProtocol,
     restore_keys: impl FnOnce(&dyn Engine) -> Result<Imported, RestoreFailure>,
 ) -> Result<Restored, RestoreFailure> {
     let engine = FjallEngine::open(&folder.engine_path(), FjallOptions::default())?;
     let state = restore_keys(&engine)?;
     let Origin { mut identity, start, known } =
-        bootstrap_cluster(member, member.advertised_peer_urls());
+        bootstrap_cluster(member, member.advertised_peer_urls(), protocol);
     if known.len() > 1 {
         identity.cluster = restored_cluster_id(identity.cluster, &state);
     }

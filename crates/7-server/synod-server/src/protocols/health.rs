@@ -69,6 +69,9 @@ async fn version() -> Response {
 async fn metrics(State((node, metrics)): Server, headers: HeaderMap) -> Response {
     let accept = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
     let format = Format::negotiate(accept);
+    if let Ok((_, NodeResponse::Consensus(protocol))) = node.request(Request::Consensus).await {
+        metrics.set_consensus(protocol);
+    }
     let status = node.request(Request::Status).await;
     let node = match &status {
         Ok((header, NodeResponse::Status(status))) => Some((header, status)),

@@ -10,6 +10,7 @@ pub use locate::Locate;
 pub use members::{Drain, Place, Remove};
 pub use rebalance::Rebalance;
 pub use ring::RingCommand;
+pub use wait::Wait;
 
 use synod::NodeId;
 use synod::client::{ClientError, Consistency, Kv, Remote};
@@ -23,7 +24,7 @@ use super::output::{count, plain};
 pub async fn has_tables(remote: &Remote) -> Result<bool, ClientError> {
     let range = KeyRange::prefix(CATALOG_PREFIX);
     let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };
-    // One key is the ledger, which outlives the tables.
+    // One key is the ledger, which outlives the tables. All others exist only with a table.
     remote.range(request, Consistency::Serializable).await.map(|(_, found)| found.count > 1)
 }
 

@@ -24,12 +24,24 @@ impl Wait {
         remote: &Remote,
         left: impl Fn(&Overview) -> usize,
     ) -> Result<Overview, Failure> {
+        self.until_zero(remote, async |overview| Ok(left(overview))).await
+    }
+
+    /// Like `until_none`, for a count that needs further requests.
+    pub async fn until_zero(
+        &self,
+        remote: &Remote,
+        left: impl AsyncFn(&Overview) -> Result<usize, TableError>,
+    ) -> Result<Overview, Failure> {
         let (mut least, mut progress, mut last_message) =
             (usize::MAX, Instant::now(), String::new());
         loop {
-            let state = match remote.overview().await {
-                Ok(overview) => {
-                    let left = left(&overview);
+            let counted_now = async {
+                let overview = remote.overview().await?;
+                Ok((left(&overview).await?, overview))
+            };
+            let state = match counted_now.await {
+                Ok((left, overview)) => {
                     if left == 0 {
                         return Ok(overview);
                     }

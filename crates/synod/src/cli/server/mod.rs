@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use synod::ConsensusProtocol;
 use synod::jobs::size::parse_memory;
 use synod::server::{
     ExtraOptions, InitialState, KeepHistory, MAX_PARTITION_THREADS, ReadyInfo, ServerOptions,
@@ -19,6 +20,7 @@ use synod_base::address;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
 use tracing_subscriber::EnvFilter;
 
+use super::consensus::protocol_parser;
 use super::failure::Failure;
 use super::{Outcome, parse, threads};
 use protocol_flags::ProtocolFlags;
@@ -90,6 +92,9 @@ pub struct Flags {
     /// Token that distinguishes clusters with the same member names and addresses
     #[arg(long, value_name = "TOKEN")]
     initial_cluster_token: Option<String>,
+    /// Consensus protocol of a new cluster; used only on the first start [default: raft]
+    #[arg(long, env = "SYNOD_CONSENSUS", value_name = "PROTOCOL", value_parser = protocol_parser())]
+    consensus: Option<ConsensusProtocol>,
     /// Reject writes when free disk space falls below this many bytes
     #[arg(long, value_name = "SIZE", value_parser = parse::size)]
     disk_reserve_bytes: Option<u64>,
@@ -167,6 +172,7 @@ impl ServerCommand {
         extra.settings = self.flags.protocols.0.clone().or(settings.protocols.clone());
         extra.partition_threads = self.flags.partition_threads.or(settings.partition_threads);
         extra.network_threads = self.flags.network_threads.or(settings.network_threads);
+        extra.consensus = self.flags.consensus.or(settings.consensus);
         let tls = self.flags.tls.clone().or(settings.tls());
         let wal_dir = self.flags.wal_dir.clone().or(settings.wal_dir.clone());
         let mut options = settings.overridden(self.flags).into_options()?;

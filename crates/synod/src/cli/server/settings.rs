@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
+use synod::ConsensusProtocol;
 use synod::jobs::size::parse_memory;
 use synod::server::protocol::{self, SettingKind};
 use toml::de::{DeTable, ValueDeserializer};
@@ -34,6 +35,8 @@ pub struct Settings {
     pub initial_cluster: Option<String>,
     pub initial_cluster_state: Option<ClusterState>,
     pub initial_cluster_token: Option<String>,
+    #[serde(default, deserialize_with = "consensus")]
+    pub consensus: Option<ConsensusProtocol>,
     #[serde(default, deserialize_with = "size")]
     pub disk_reserve_bytes: Option<u64>,
     #[serde(default, deserialize_with = "size")]
@@ -93,6 +96,10 @@ fn partition_threads<'de, D: Deserializer<'de>>(
     parse_partition_threads(&i64::deserialize(value)?.to_string())
         .map(Some)
         .map_err(D::Error::custom)
+}
+
+fn consensus<'de, D: Deserializer<'de>>(value: D) -> Result<Option<ConsensusProtocol>, D::Error> {
+    String::deserialize(value)?.parse().map(Some).map_err(D::Error::custom)
 }
 
 fn size<'de, D: Deserializer<'de>>(value: D) -> Result<Option<u64>, D::Error> {
@@ -220,9 +227,13 @@ mod tests {
 
     #[test]
     fn protocol_keys_and_thread_counts_are_validated_with_their_line() {
-        for bad in
-            ["redis_mode = 'x'", "open_dns = 1", "listen_dns = 'a:1'", "partition_threads = 65"]
-        {
+        for bad in [
+            "redis_mode = 'x'",
+            "open_dns = 1",
+            "listen_dns = 'a:1'",
+            "partition_threads = 65",
+            "consensus = 'zab'",
+        ] {
             let error = Settings::parse(&format!("name = 'a'\n{bad}")).unwrap_err();
             assert!(error.starts_with("line 2: "), "{error}");
         }

@@ -4,13 +4,15 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use synod::ConsensusProtocol;
 use synod::tables::{Scheme, Settings, Splitting, Tables};
 
 use super::{Named, show};
+use crate::cli::consensus::protocol_parser;
 use crate::cli::failure::Failure;
 use crate::cli::{Outcome, parse};
 
-/// Create a table; its settings cannot be changed later
+/// Create a table; only its replicas and consensus protocol can be changed later
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:
   synod table create users --by range --split-size 16MiB
@@ -31,6 +33,9 @@ pub struct Create {
     /// Number of replicas per partition, limited by the number of nodes
     #[arg(long, value_name = "N", default_value_t = Settings::default().replicas)]
     replicas: u32,
+    /// Consensus protocol [default: that of the coordination group]
+    #[arg(long, value_name = "PROTOCOL", value_parser = protocol_parser())]
+    consensus: Option<ConsensusProtocol>,
     /// Split a range when it exceeds this size [default: 64MiB]
     #[arg(long, value_name = "SIZE", value_parser = parse::size)]
     split_size: Option<u64>,
@@ -61,7 +66,11 @@ impl Create {
             replicas: self.replicas,
             cross_partition: !self.no_cross_partition,
         };
-        let table = self.named.cluster.connect()?.create_table(&self.named.table, settings).await?;
+        let (remote, name) = (self.named.cluster.connect()?, &self.named.table);
+        let table = match self.consensus {
+            Some(protocol) => remote.create_table_with(name, settings, protocol).await?,
+            None => remote.create_table(name, settings).await?,
+        };
         Ok(writeln!(std::io::stdout(), "{}", show::headline(&table))?)
     }
 

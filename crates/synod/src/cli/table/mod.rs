@@ -1,6 +1,7 @@
 //! `synod table`: its commands, and those among them that are one request. Where partitions lie is the
 //! matter of `../partitions`.
 
+pub mod alter;
 mod create;
 mod import;
 mod read;
@@ -37,6 +38,7 @@ pub struct TableCommand {
 #[derive(Subcommand, Debug)]
 enum Command {
     Create(create::Create),
+    Alter(alter::Alter),
     List(show::List),
     Show(show::Show),
     /// Remove a table and all its rows
@@ -102,6 +104,7 @@ impl Command {
     async fn run(self) -> Outcome {
         let line = match self {
             Command::Create(command) => return command.run().await,
+            Command::Alter(command) => return command.run().await,
             Command::List(command) => return command.run().await,
             Command::Show(command) => return command.run().await,
             Command::Get(command) => return command.run().await,
@@ -139,7 +142,7 @@ impl Command {
 }
 
 /// Asks again, for a while, as long as nothing has happened and another try may help.
-async fn with_retries<T, F>(ask: impl Fn() -> F) -> Result<T, TableError>
+pub async fn with_retries<T, F>(ask: impl Fn() -> F) -> Result<T, TableError>
 where
     F: Future<Output = Result<T, TableError>>,
 {

@@ -4,11 +4,14 @@ use std::io::Write;
 
 use clap::Args;
 use serde_json::json;
-use synod::tables::{GroupStatus, Scheme, Settings, Summary, Table, Tables};
+use synod::ConsensusProtocol;
+use synod::client::Remote;
+use synod::tables::{ConsensusReport, GroupStatus, Scheme, Settings, Summary, Table, Tables};
 
 use super::Named;
 use crate::cli::Outcome;
 use crate::cli::connect::Cluster;
+use crate::cli::consensus::describe;
 use crate::cli::output::{count, print_table, size};
 use crate::cli::partitions::{counted, heading, keys_of, names, voters};
 
@@ -36,18 +39,21 @@ pub struct Show {
 
 impl List {
     pub async fn run(self) -> Outcome {
-        let overview = self.cluster.connect()?.overview().await?;
+        let remote = self.cluster.connect()?;
+        let (overview, report) = (remote.overview().await?, consensus_report(&remote).await);
         let (standings, mut out) = (overview.group_statuses(), std::io::stdout().lock());
-        let mut lines = heading("TABLE BY PARTITIONS REPLICAS ROWS SIZE");
+        let mut lines = heading("TABLE BY PARTITIONS REPLICAS ROWS SIZE CONSENSUS");
         for Table { name, settings, partitions, .. } in &overview.catalog.tables {
             let sum = |of: fn(Summary) -> u64| -> Option<u64> {
                 partitions.iter().map(|one| Some(of(standings.get(&one.group)?.summary()))).sum()
             };
             let (rows, bytes) = (sum(|one| one.rows), sum(|one| one.bytes));
+            let consensus = report.as_ref().and_then(|report| report.table(name));
             if self.json {
                 let object = json!({
                     "name": name, "by": by(settings), "partitions": partitions.len(),
                     "replicas": settings.replicas, "rows": rows, "bytes": bytes,
+                    "consensus": consensus.map(|own| own.desired.name()),
                 });
                 writeln!(out, "{object}")?;
             }
@@ -58,6 +64,7 @@ impl List {
                 settings.replicas.to_string(),
                 rows.map_or("?".into(), count),
                 bytes.map_or("?".into(), size),
+                consensus.map_or("?".into(), describe),
             ]);
         }
         if !self.json {
@@ -69,22 +76,27 @@ impl List {
 
 impl Show {
     pub async fn run(self) -> Outcome {
-        let overview = self.named.cluster.connect()?.overview().await?;
+        let remote = self.named.cluster.connect()?;
+        let (overview, report) = (remote.overview().await?, consensus_report(&remote).await);
         let table = overview.catalog.table(&self.named.table)?;
+        let consensus = report.as_ref().and_then(|report| report.table(&table.name));
         let (standings, mut out) = (overview.group_statuses(), std::io::stdout().lock());
-        let mut lines = heading("PARTITION KEYS LEADER NODES ROWS SIZE");
+        let mut lines = heading("PARTITION KEYS LEADER NODES ROWS SIZE CONSENSUS");
         for (place, partition) in table.partitions.iter().enumerate() {
             let standing = standings.get(&partition.group);
             let leader = standing.filter(|one| one.report.leads).map(|one| one.node);
             let (rows, bytes) =
                 standing.map(GroupStatus::summary).map(|s| (s.rows, s.bytes)).unzip();
             let nodes = voters(partition, standing);
+            let mut running = consensus.iter().flat_map(|own| &own.partitions);
+            let protocol = running.find(|(group, _)| *group == partition.group);
+            let protocol = protocol.and_then(|(_, runs)| runs.map(ConsensusProtocol::name));
             if self.json {
                 let nodes: Vec<_> = nodes.iter().map(|node| overview.name(*node)).collect();
                 let from = partition.from.is_well_formed().then(|| partition.from.to_string());
                 let object = json!({
                     "partition": place, "from": from, "nodes": nodes, "rows": rows, "bytes": bytes,
-                    "leader": leader.map(|node| overview.name(node)),
+                    "leader": leader.map(|node| overview.name(node)), "consensus": protocol,
                 });
                 writeln!(out, "{object}")?;
             }
@@ -95,6 +107,7 @@ impl Show {
                 names(&overview, nodes),
                 rows.map_or("?".into(), count),
                 bytes.map_or("?".into(), size),
+                protocol.unwrap_or("?").into(),
             ]);
         }
         if !self.json {
@@ -103,6 +116,11 @@ impl Show {
         }
         Ok(())
     }
+}
+
+/// `None` from a released server, which does not know the request.
+async fn consensus_report(remote: &Remote) -> Option<ConsensusReport> {
+    remote.consensus().await.ok()
 }
 
 /// `table users: 3 partitions by range`.

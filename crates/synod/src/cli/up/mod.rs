@@ -11,10 +11,12 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Args;
+use synod::ConsensusProtocol;
 use synod::server::protocol::Settings;
 use synod::server::{ExtraOptions, ServerOptions};
 
 use super::Outcome;
+use super::consensus::protocol_parser;
 use super::server::{DEFAULT_DATA, TlsFlags, parse_partition_threads, serve};
 use children::Children;
 use protocols::UpProtocolFlags;
@@ -42,6 +44,9 @@ pub struct Up {
     #[arg(long, value_name = "P", default_value_t = 2379,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(HIGHEST_PORT)))]
     client_port: u16,
+    /// Consensus protocol of a new cluster; used only on the first start [default: raft]
+    #[arg(long, env = "SYNOD_CONSENSUS", value_name = "PROTOCOL", value_parser = protocol_parser())]
+    consensus: Option<ConsensusProtocol>,
     #[command(flatten)]
     protocols: UpProtocolFlags,
     /// Number of threads that run table and Redis partitions [default: the number of cores]
@@ -65,6 +70,7 @@ impl Up {
         arguments.extend(
             self.partition_threads.map(|count| format!("--partition-threads={count}").into()),
         );
+        arguments.extend(self.consensus.map(|name| format!("--consensus={name}").into()));
         Children::start(&self.plan(), &arguments)?.supervise()
     }
 
@@ -78,6 +84,7 @@ impl Up {
         let mut extra = ExtraOptions::default();
         extra.settings = plan.settings;
         extra.partition_threads = self.partition_threads;
+        extra.consensus = self.consensus;
         serve(options, extra)
     }
 
@@ -126,6 +133,7 @@ mod tests {
             nodes: 3,
             data: "d".into(),
             client_port: 2379,
+            consensus: None,
             protocols: UpProtocolFlags::default(),
             partition_threads: None,
             tls,

@@ -5,4 +5,5 @@ mod commands;
 mod members;
 mod operator;
 mod ranges;
+mod replication;
 mod writers;

@@ -22,7 +22,11 @@ pub struct End {
 
 impl Operator {
     pub fn of(nodes: usize) -> Operator {
-        let cluster = Cluster::start(nodes);
+        Operator::with(nodes, &[])
+    }
+
+    pub fn with(nodes: usize, server_flags: &[&str]) -> Operator {
+        let cluster = Cluster::start_with(nodes, server_flags);
         Operator { endpoints: cluster.endpoints(), cluster }
     }
 

@@ -25,7 +25,7 @@ impl Consensus {
         Fault::ALL.into_iter().filter(move |fault| *fault != Fault::Hub || self != Consensus::Raft)
     }
 
-    /// The protocol of a new group. It is the same on every node and in every retry.
+    /// The first protocol of the coordination group, which new tables inherit.
     pub(super) fn initial(self, seed: u64) -> ConsensusProtocol {
         match self {
             Consensus::Raft => ConsensusProtocol::Raft,
@@ -48,14 +48,10 @@ pub(super) struct ProtocolChanges {
 }
 
 impl ProtocolChanges {
-    /// Sees each request of the tables' programs, and overrides the protocol of new partitions.
-    pub(super) fn intercept(&mut self, request: &mut Request, initial: ConsensusProtocol) {
-        match request {
-            Request::Groups { call: Call::Create { protocol, .. }, .. } => *protocol = initial,
-            Request::Groups { node, call: Call::Leader { group, .. } } => {
-                self.busy_partition = Some((*node, *group));
-            }
-            _ => {}
+    /// Sees each request of the tables' programs.
+    pub(super) fn on_request(&mut self, request: &Request) {
+        if let Request::Groups { node, call: Call::Leader { group, .. } } = request {
+            self.busy_partition = Some((*node, *group));
         }
     }
 
@@ -83,6 +79,8 @@ impl ProtocolChanges {
 }
 
 impl Run {
+    /// A partition is changed directly, which is faster than through the catalog. The reconciler then
+    /// changes it back.
     pub(super) fn change_protocol(&mut self) {
         if self.consensus != Consensus::Changing || self.world.now >= self.heal_at {
             return;

@@ -12,7 +12,7 @@ use synod_tables::{Ask, Reply, Router, TableError, Tables};
 /// Tables' names are no labels: there may be thousands.
 #[derive(Clone)]
 pub(super) struct MeteredRouter {
-    router: Router,
+    pub router: Router,
     kinds: Arc<[(Histogram, Counter); 4]>,
 }
 

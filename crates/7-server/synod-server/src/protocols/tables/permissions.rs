@@ -35,7 +35,7 @@ pub(super) async fn check(
         Ask::Txn { table, .. } | Ask::Scan { table, .. } | Ask::Describe { table } => {
             on_rows(table, Access::Read)
         }
-        Ask::Overview => {
+        Ask::Overview | Ask::Consensus => {
             let range = KeyRange::prefix(CATALOG_PREFIX);
             AuthQuestion::IsPermitted(Permission { access: Access::Read, range })
         }

@@ -39,6 +39,8 @@ impl Account {
 #[derive(Debug, Default)]
 pub(super) struct TableChecker {
     pub is_healed: bool,
+    /// Operators may change a table's consensus protocol.
+    pub changes_protocols: bool,
     /// Clients are to stop.
     pub is_closed: bool,
     /// What the last convergence check found.

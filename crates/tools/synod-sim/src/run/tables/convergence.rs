@@ -1,5 +1,5 @@
-//! Checks that the cluster converges after healing: each partition is only on its assigned nodes, its
-//! replicas are equal, no transaction is open, and a scan finds every stored row.
+//! Checks that the cluster converges after healing: each partition is only on its assigned nodes and runs
+//! its table's protocol, its replicas are equal, no transaction is open, and a scan finds every stored row.
 
 use std::time::Duration;
 
@@ -28,6 +28,9 @@ async fn look(
 ) -> Result<Vec<String>, TableError> {
     let overview = router.overview().await?;
     let mut problems = convergence_problems(&overview);
+    let mut consensus = router.consensus().await?.tables;
+    consensus.retain(|table| table.pending().next().is_some());
+    problems.extend(consensus.iter().map(|table| format!("wrong protocol: {table:?}")));
     // Reading would wake groups and end transactions, which must not be needed.
     if !problems.is_empty() {
         return Ok(problems);

@@ -20,7 +20,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, JoinSet};
 
-use super::{Alarm, Kind, Run};
+use super::{Alarm, Consensus, Kind, Run};
 use crate::faults::MILLIS;
 use crate::history::{TrueTime, Violation};
 use checker::Shared;
@@ -65,6 +65,7 @@ impl Run {
             return self.tables.sites.clear();
         }
         let nodes = self.world.hosts.len() as u64;
+        self.tables.checker.open().changes_protocols = self.consensus == Consensus::Changing;
         for host in self.world.hosts.values().filter(|host| host.is_up()) {
             let _entered = self.tables.runtime.enter();
             let site = self.tables.sites.entry(host.id).or_insert_with(|| {
@@ -128,8 +129,8 @@ impl Run {
             tokio::task::yield_now().await;
         });
         for (host, site) in &mut self.tables.sites {
-            while let Ok(Inbound::Request(mut request, reply)) = site.inbox.try_recv() {
-                self.protocol_changes.intercept(&mut request, self.consensus.initial(self.seed));
+            while let Ok(Inbound::Request(request, reply)) = site.inbox.try_recv() {
+                self.protocol_changes.on_request(&request);
                 self.next_number += 1;
                 let token = RequestToken(self.next_number);
                 if self.world.ask(*host, token, request) {

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use fastrand::Rng;
 use synod_base::Wire;
 use synod_tables::{
-    Expect, Key, Router, Scheme, Settings, SiteChange, Span, Splitting, TableError, Tables, Txn,
+    ConsensusProtocol, Expect, Key, Router, Scheme, Settings, SiteChange, Span, Splitting,
+    TableChange, TableError, Tables, Txn,
 };
 
 use super::checker::{Account, Shared};
@@ -15,7 +16,7 @@ use super::checker::{Account, Shared};
 pub(super) const TABLES: [&str; 2] = ["ranges", "hashed"];
 
 /// Coverage counters: each event must occur in some seed.
-pub(super) const COUNTED: &str = "transfers audits scans scribbles splits merges moves";
+pub(super) const COUNTED: &str = "transfers audits scans scribbles splits merges moves alterations";
 
 const ACCOUNTS: u64 = 8;
 /// Account IDs are multiples of this. The rows of `write_own_rows` lie between them.
@@ -178,8 +179,25 @@ async fn reconfigure(
         }
         6 if rng.bool() => drop(router.create_table("passing", Scheme::Modulo(2)).await?),
         6 => router.remove_table("passing").await?,
+        7 => alter(router, checker, rng, &TABLES).await?,
         _ => change_site(router, checker, rng, nodes).await?,
     }
+    Ok(())
+}
+
+/// Changes the number of replicas of one of these tables, and its protocol if the run allows that.
+pub(super) async fn alter(
+    router: &Router,
+    checker: &Shared,
+    rng: &mut Rng,
+    tables: &[&str],
+) -> Result<(), TableError> {
+    let mut change = TableChange::default();
+    change.replicas = Some([3, 3, 3, 2, 1][rng.usize(..5)]);
+    let protocol = ConsensusProtocol::ALL[rng.usize(..2)];
+    change.consensus = checker.open().changes_protocols.then_some(protocol);
+    router.alter_table(tables[rng.usize(..tables.len())], change).await?;
+    checker.open().count("alterations");
     Ok(())
 }
 

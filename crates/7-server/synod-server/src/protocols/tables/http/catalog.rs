@@ -1,9 +1,12 @@
-//! The HTTP handlers that create and remove tables, manage their partitions, and locate keys.
+//! The HTTP handlers that create, alter and remove tables, manage their partitions, and locate keys.
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synod_node::{Request, Response};
-use synod_tables::{Ask, Key, Overview, Scheme, Settings, Splitting, Table, Tables};
+use synod_tables::{
+    Ask, ConsensusProtocol, Key, Overview, Scheme, Settings, Splitting, Table, TableChange,
+    TableProtocols, Tables,
+};
 
 use super::encoding::JsonKey;
 use super::{Answer, ApiError, Call, ParsedRequest, to_response};
@@ -14,10 +17,18 @@ pub(super) struct Wanted {
     scheme: Option<String>,
     partitions: Option<u32>,
     replicas: Option<u32>,
+    consensus: Option<String>,
     cross_partition: Option<bool>,
     split_bytes: Option<u64>,
     split_rate: Option<u64>,
     merge_after_seconds: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Alteration {
+    replicas: Option<u32>,
+    consensus: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -60,14 +71,31 @@ impl Wanted {
 
 pub(super) async fn list(ParsedRequest(call, _): ParsedRequest) -> Answer {
     let overview = call.allowed(&Ask::Overview).await?.overview().await?;
-    let tables: Vec<_> = overview.catalog.tables.iter().map(outline).collect();
+    let protocols = protocols(&call).await;
+    let tables = overview.catalog.tables.iter().map(|table| outline(table, protocols.as_ref()));
+    let tables: Vec<_> = tables.collect();
     Ok(to_response(&json!({ "tables": tables })))
 }
 
 pub(super) async fn create(ParsedRequest(call, wanted): ParsedRequest<Wanted>) -> Answer {
     let settings = wanted.settings()?;
     let tables = call.allowed(&Ask::Create { table: call.table.clone(), settings }).await?;
-    to_json(&call, &tables.create_table(&call.table, settings).await?).await
+    let table = match parse_protocol(wanted.consensus)? {
+        Some(protocol) => tables.create_table_with(&call.table, settings, protocol).await?,
+        None => tables.create_table(&call.table, settings).await?,
+    };
+    to_json(&call, &table).await
+}
+
+pub(super) async fn alter(ParsedRequest(call, wanted): ParsedRequest<Alteration>) -> Answer {
+    let mut change = TableChange::default();
+    (change.replicas, change.consensus) = (wanted.replicas, parse_protocol(wanted.consensus)?);
+    call.ask(Ask::Alter { table: call.table.clone(), change }).await?;
+    Ok(to_response(&json!({})))
+}
+
+fn parse_protocol(name: Option<String>) -> Result<Option<ConsensusProtocol>, ApiError> {
+    name.map(|name| name.parse().map_err(ApiError::invalid)).transpose()
 }
 
 pub(super) async fn describe(ParsedRequest(call, _): ParsedRequest) -> Answer {
@@ -106,7 +134,8 @@ async fn described(call: &Call) -> Result<Table, ApiError> {
 }
 
 async fn to_json(call: &Call, table: &Table) -> Answer {
-    let (mut description, names) = (outline(table), names(call).await);
+    let mut description = outline(table, protocols(call).await.as_ref());
+    let names = names(call).await;
     description["map"] =
         (0..table.partitions.len()).map(|place| partition(table, place, &names)).collect();
     Ok(to_response(&description))
@@ -120,11 +149,17 @@ async fn names(call: &Call) -> Overview {
     }
 }
 
-fn outline(table: &Table) -> Value {
+/// For the same reason, a protocol that cannot be read is `null`.
+async fn protocols(call: &Call) -> Option<TableProtocols> {
+    call.api.router.router.table_protocols().await.ok()
+}
+
+fn outline(table: &Table, protocols: Option<&TableProtocols>) -> Value {
     let mut description = json!({
         "name": table.name,
         "partitions": table.partitions.len(),
         "replicas": table.settings.replicas,
+        "consensus": protocols.map(|protocols| protocols.of(table).name()),
         "cross_partition": table.settings.cross_partition,
         "settled": table.is_settled(),
     });

@@ -27,7 +27,8 @@ use super::{TableApi, permissions};
 use error::ApiError;
 
 pub(super) fn routes() -> Router<Arc<TableApi>> {
-    let table = get(catalog::describe).put(catalog::create).delete(catalog::remove);
+    let table =
+        get(catalog::describe).put(catalog::create).patch(catalog::alter).delete(catalog::remove);
     let row = get(rows::get).put(rows::put).delete(rows::delete);
     Router::new()
         .route("/synod/v1/tables", get(catalog::list))

@@ -19,7 +19,7 @@ use synod_tables::{REDIS_TABLE, Router, Scheme, Settings, Tables};
 use tokio::task::JoinSet;
 
 use super::checker::Shared;
-use super::work::{change_site, pause};
+use super::work::{alter, change_site, pause};
 use connection::Connection;
 pub(super) use observations::Observations;
 pub(super) use registers::Registers;
@@ -27,7 +27,7 @@ use work::Work;
 
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "gets sets swaps increments pops transfers audits fences \
-    pairs listings moves tryagains unknowns";
+    pairs listings moves alterations tryagains unknowns";
 
 /// What the clients of one process share.
 #[derive(Clone)]
@@ -85,7 +85,10 @@ impl Endpoint {
             pause(&mut rng, 300).await;
         }
         while !self.checker.open().is_healed {
-            let _done_or_not = change_site(&self.router, &self.checker, &mut rng, nodes).await;
+            let _done_or_not = match rng.u32(..4) {
+                0 => alter(&self.router, &self.checker, &mut rng, &[REDIS_TABLE]).await,
+                _ => change_site(&self.router, &self.checker, &mut rng, nodes).await,
+            };
             pause(&mut rng, 2_000 * nodes).await;
         }
     }
