@@ -13,7 +13,8 @@ use serde_json::{Map, Value};
 
 use crate::partitions::threads;
 use crate::{
-    apart, coordination, isolation, kills, kv, mapreduce, partitions, redis, services, work_dir,
+    apart, consensus, coordination, isolation, kills, kv, mapreduce, partitions, redis, services,
+    work_dir,
 };
 
 /// What to compare, and how.
@@ -32,6 +33,7 @@ use crate::{
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
     cargo xtask bench isolation                      coordination during slow Redis commands\n  \
     cargo xtask bench threads                        puts with one and two partition threads\n  \
+    cargo xtask bench consensus                      Raft beside Paxos, about 8 minutes\n  \
     cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
     cargo xtask bench kills --kill-at phases         the coordinator's node, in each phase\n  \
     cargo xtask bench apart                          a network between workers, as root\n  \
@@ -73,6 +75,8 @@ enum Part {
     Isolation(isolation::IsolationOptions),
     /// Table puts with one and with two partition threads, and their CPU time by thread.
     Threads(threads::ThreadOptions),
+    /// Raft beside Paxos: throughput, outages after faults, and changes of the protocol under load.
+    Consensus(consensus::ConsensusOptions),
 }
 
 impl Part {
@@ -85,6 +89,7 @@ impl Part {
         }
         parts.push(Part::Isolation(Parser::parse_from(["isolation"])));
         parts.push(Part::Threads(Parser::parse_from(["threads"])));
+        parts.push(Part::Consensus(Parser::parse_from(["consensus"])));
         parts
     }
 
@@ -97,6 +102,7 @@ impl Part {
             },
             Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),
             Part::Threads(options) => ("threads", threads::run(options, synod, work)?),
+            Part::Consensus(options) => ("consensus", consensus::run(options, synod, work)?),
         })
     }
 }

@@ -7,6 +7,7 @@ use clap::Parser;
 
 mod apart;
 mod bench;
+mod consensus;
 mod coordination;
 mod isolation;
 mod kills;

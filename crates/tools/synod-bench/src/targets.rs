@@ -31,6 +31,18 @@ pub const IDLE_MEGABYTES: Target = Target::Below(60.0);
 /// Requests a second over those of a lone Redis that syncs every write, with one node and with three.
 pub const OVER_REDIS: Target = Target::AtLeast(1.0);
 
+/// Paxos's puts per second over Raft's, with three nodes.
+pub const PAXOS_PUTS: Target = Target::AtLeast(0.95);
+
+/// Paxos's linearizable gets per second over Raft's, with three nodes.
+pub const PAXOS_GETS: Target = Target::AtLeast(0.9);
+
+/// Seconds until five Paxos voters take writes when only the links of a hub with an outdated log work.
+pub const PAXOS_HUB_BEHIND_SECONDS: Target = Target::AtMost(5.0);
+
+/// The longest gap between acknowledged writes while the consensus protocol changes, in seconds.
+pub const PROTOCOL_CHANGE_GAP_SECONDS: Target = Target::AtMost(0.5);
+
 /// The load that the ratios to etcd are demanded for.
 pub struct TargetLoad {
     pub clients: u32,

@@ -107,6 +107,37 @@ impl Cluster {
             let log = folder.join(format!("{}.log", name(number)));
             starts.push(Start { program: program.to_owned(), arguments, log });
         }
+        Cluster::launch(system, folder, starts, clients, peers, transport)
+    }
+
+    /// Starts Synods without TLS that listen on `peers` but reach each other through `proxies`, which must
+    /// already forward to those addresses. Every node also gets `flags`.
+    pub fn start_behind_proxies(
+        program: &Path,
+        [clients, peers, proxies]: [&[SocketAddr]; 3],
+        work: &WorkDir,
+        flags: &[String],
+    ) -> Result<Self> {
+        let folder = work.fresh(System::Synod.name())?;
+        let start = |number: usize| {
+            let mut arguments =
+                synod_arguments_listening_on(peers[number], number, &folder, clients, proxies);
+            arguments.extend_from_slice(flags);
+            let log = folder.join(format!("{}.log", name(number)));
+            Start { program: program.to_owned(), arguments, log }
+        };
+        let starts = (0..clients.len()).map(start).collect();
+        Cluster::launch(System::Synod, folder, starts, clients, proxies, Transport::Plain)
+    }
+
+    fn launch(
+        system: System,
+        folder: PathBuf,
+        starts: Vec<Start>,
+        clients: &[SocketAddr],
+        peers: &[SocketAddr],
+        transport: Transport,
+    ) -> Result<Self> {
         let mut nodes =
             starts.iter().map(|start| start.start(system)).collect::<Result<Vec<_>>>()?;
         // etcd does not say so; see `serves`.
@@ -145,6 +176,19 @@ impl Cluster {
         self.nodes.clear();
         self.nodes =
             self.starts.iter().map(|start| start.start(self.system)).collect::<Result<Vec<_>>>()?;
+        Ok(())
+    }
+
+    /// Sends SIGKILL to one node and waits for its end. [`Cluster::check`] fails until it is restarted.
+    pub fn kill(&mut self, number: usize) -> Result<()> {
+        let child = self.nodes[number].child();
+        child.kill()?;
+        Ok(child.wait().map(drop)?)
+    }
+
+    /// Starts a killed node again on its data. Does not wait for it.
+    pub fn restart(&mut self, number: usize) -> Result<()> {
+        self.nodes[number] = self.starts[number].start(self.system)?;
         Ok(())
     }
 
@@ -218,6 +262,17 @@ pub fn synod_arguments(
     clients: &[SocketAddr],
     peers: &[SocketAddr],
 ) -> Vec<String> {
+    synod_arguments_listening_on(peers[number], number, folder, clients, peers)
+}
+
+/// The other nodes connect to `peers[number]`, which need not be `listen_peer`.
+fn synod_arguments_listening_on(
+    listen_peer: SocketAddr,
+    number: usize,
+    folder: &Path,
+    clients: &[SocketAddr],
+    peers: &[SocketAddr],
+) -> Vec<String> {
     let cluster = peers.iter().enumerate().map(|(at, peer)| format!("{}={peer}", name(at)));
     strings(&[
         "server",
@@ -228,7 +283,7 @@ pub fn synod_arguments(
         "--listen-client",
         &clients[number].to_string(),
         "--listen-peer",
-        &peers[number].to_string(),
+        &listen_peer.to_string(),
         "--initial-cluster",
         &cluster.collect::<Vec<_>>().join(","),
     ])

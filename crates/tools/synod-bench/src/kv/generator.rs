@@ -214,7 +214,7 @@ pub async fn probe(endpoint: Endpoint, requests: &Requests) -> Result<(), CallEr
     connection.call::<RangeResponse>(&method, frame).await.map(drop)
 }
 
-const PUT: &str = "/etcdserverpb.KV/Put";
+pub const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const TXN: &str = "/etcdserverpb.KV/Txn";
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);

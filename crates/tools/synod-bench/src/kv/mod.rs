@@ -7,7 +7,7 @@
 mod certificate;
 pub mod cluster;
 mod coalescing;
-mod generator;
+pub mod generator;
 pub mod grpc;
 pub mod no_store;
 pub mod pressure;
@@ -44,7 +44,8 @@ pub struct LoadOptions {
     #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     clients: u32,
     /// Connections that they share, spread over all nodes.
-    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    #[arg(long, default_value_t = CONNECTIONS,
+        value_parser = clap::value_parser!(u32).range(1..=1_000))]
     connections: u32,
     /// Cluster sizes.
     #[arg(long, value_delimiter = ',', default_value = "1,3", value_name = "N,..",
@@ -225,8 +226,11 @@ fn heading(options: &LoadOptions, nodes: u8) -> String {
     )
 }
 
+/// How many connections the clients share by default.
+pub const CONNECTIONS: u32 = 16;
+
 /// After the start, before the memory of a node that does nothing is looked at.
 const IDLE: Duration = Duration::from_secs(5);
 
 /// Before a load counts.
-const WARM_UP: Duration = Duration::from_secs(1);
+pub const WARM_UP: Duration = Duration::from_secs(1);
