@@ -8,6 +8,7 @@
 //! which [`server::run_worker`] and [`server::submit_with`] are given to run them on a cluster.
 
 pub use synod_alerts as alerts;
+pub use synod_archive as backup;
 pub use synod_base::{ConsensusProtocol, LeaseId, NodeId, Revision, Term};
 pub use synod_client as client;
 pub use synod_jobs as jobs;

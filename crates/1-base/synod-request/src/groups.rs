@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 pub use synod_base::ConsensusProtocol;
-use synod_base::{GroupId, LogStart, NodeId, wire};
+use synod_base::{DecodeError, Decoder, GroupId, LogStart, NodeId, Wire, wire};
 use thiserror::Error;
 
 use crate::member::Member;
@@ -48,6 +48,41 @@ pub enum Call {
     ClusterView,
     /// Reports the replicas on the node that do not run Raft.
     Protocols,
+    /// Concerns the views of replicas that the node keeps for the backup with this ID.
+    Backup { backup: u64, call: BackupCall },
+}
+
+/// A step of a backup on one node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum BackupCall {
+    /// Keeps a view of the replica as it is, even if it is a follower or has no leader.
+    Capture(GroupId),
+    /// Reads the next keys of a view, starting at `from` and ending before `to`.
+    Read { group: GroupId, from: Bytes, to: Option<Bytes> },
+    /// Keeps the views from expiring.
+    Renew,
+    /// Drops the views, and resumes the groups that the backup has paused.
+    Release,
+}
+
+/// Consecutive keys of a replica's state. A key starts with the number of its engine space.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StateChunk {
+    /// Keys and values in turn, each with its length.
+    pub pairs: Bytes,
+    /// Where to continue, unless the range is complete.
+    pub next: Option<Bytes>,
+}
+
+impl StateChunk {
+    /// Decodes the contents of [`StateChunk::pairs`].
+    pub fn decode_pairs(pairs: Bytes) -> Result<Vec<(Bytes, Bytes)>, DecodeError> {
+        let (mut input, mut decoded) = (Decoder::new(pairs), Vec::new());
+        while input.remaining() > 0 {
+            decoded.push(Wire::take(&mut input)?);
+        }
+        Ok(decoded)
+    }
 }
 
 /// A request that only a group's leader can serve.
@@ -64,6 +99,11 @@ pub enum LeaderCall {
     Execute(Bytes),
     /// Takes the next step towards this protocol. All members must be reachable and support it.
     SetConsensus(ConsensusProtocol),
+    /// Stops proposing for at most two seconds, and keeps a view of the state for this backup.
+    Pause(u64),
+    /// Resumes proposing. `Done` if the log still ended at this position when the call arrived, and otherwise
+    /// `InProgress`.
+    Confirm { backup: u64, position: LogStart },
 }
 
 /// The response to a successful call.
@@ -79,6 +119,9 @@ pub enum Outcome {
     ClusterView(ClusterView),
     /// Sorted by group.
     Protocols(Vec<(GroupId, ConsensusProtocol)>),
+    /// The view contains all entries up to here, and no others.
+    Captured(LogStart),
+    StateChunk(StateChunk),
 }
 
 /// Why a call failed. Only after `Unknown` can it have taken effect.
@@ -105,7 +148,7 @@ pub enum CallError {
     #[error("timed out waiting for a response")]
     Unknown,
     /// Returned only for calls that older versions never make, because they cannot decode it.
-    #[error("node {0} runs an older version of Synod that supports only Raft: upgrade it first")]
+    #[error("node {0} runs an older version of Synod: upgrade it first")]
     OutdatedNode(NodeId),
 }
 
@@ -162,14 +205,19 @@ wire!(struct PartitionKind { 0 });
 wire!(enum Call {
     0 => Leader { group, call }, 1 => CreateUntyped(groups), 2 => Remove(groups), 3 => HostReport,
     4 => ClusterView, 5 => Create { kind, protocol, groups }, 6 => Protocols,
+    7 => Backup { backup, call },
 });
+wire!(enum BackupCall {
+    0 => Capture(group), 1 => Read { group, from, to }, 2 => Renew, 3 => Release,
+});
+wire!(struct StateChunk { pairs, next });
 wire!(enum LeaderCall {
     0 => Write(command), 1 => Read(query), 2 => Reconfigure(voters), 3 => Execute(call),
-    4 => SetConsensus(protocol),
+    4 => SetConsensus(protocol), 5 => Pause(backup), 6 => Confirm { backup, position },
 });
 wire!(enum Outcome {
     0 => Answer(answer), 1 => Done, 2 => InProgress, 3 => HostReport(host_report),
-    4 => ClusterView(view), 5 => Protocols(groups),
+    4 => ClusterView(view), 5 => Protocols(groups), 6 => Captured(position), 7 => StateChunk(chunk),
 });
 wire!(enum CallError {
     0 => NotLeader(leader), 1 => NoReplica, 2 => Unreachable, 3 => Overloaded, 4 => DiskFull,

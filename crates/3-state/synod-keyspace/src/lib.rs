@@ -16,7 +16,7 @@
 //! | `long_poll`, `pubsub` | subscriptions and undelivered messages |
 //! | `tree`, `system_trees` | collections, as B+trees of cells |
 //! | `store` | the leader's cached view of the cells, with undo |
-//! | `cells` | applying committed patches on every replica |
+//! | `cells`, `restore` | applying committed patches on every replica; adapting a restored state |
 //! | `kind`, `error`, `hashing`, `patch`, `cell`, `header` | formats and errors |
 
 mod cell;
@@ -31,6 +31,7 @@ mod leader;
 mod long_poll;
 mod patch;
 mod pubsub;
+mod restore;
 mod store;
 mod system_trees;
 #[cfg(test)]
@@ -39,3 +40,4 @@ mod tree;
 
 pub use cells::Cells;
 pub use leader::{Answered, Leader, Output};
+pub use restore::adapt_restored;

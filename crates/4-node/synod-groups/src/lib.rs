@@ -21,6 +21,7 @@ mod partition;
 mod peers;
 mod record;
 mod replica;
+mod restore;
 mod task;
 #[cfg(test)]
 mod tests;
@@ -38,4 +39,5 @@ pub use partition::{
     ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, OpenContext, Partition,
     PartitionStatus,
 };
+pub use restore::{ReplicaRestore, RestoredGroup};
 pub use task::{Task, run_tasks};

@@ -1,8 +1,8 @@
 //! [`Partition`]: the trait that a kind of replicated data implements.
 //!
-//! The host provides consensus, forwarding, membership changes, snapshots and log truncation. A
-//! partition keeps all its state in the engine that it is opened with, and a copy of that engine is its
-//! snapshot. It serves requests in either or both of two ways:
+//! The host provides consensus, forwarding, membership changes, snapshots, backups and log truncation.
+//! A partition keeps all its state in the engine that it is opened with, and a copy of that engine is its
+//! snapshot and its backup. It serves requests in either or both of two ways:
 //!
 //! - *Replicate, then execute* (rows). A `Write` is checked by [`Partition::check_command`], committed,
 //!   and applied on every replica. A `Read` passes a read barrier and goes to [`Partition::query`].
@@ -79,6 +79,12 @@ pub trait Partition: Send {
     /// Called on each tick, except during a task. Returns whether it needs a task.
     fn tick(&mut self, _wall_clock_ms: u64) -> bool {
         false
+    }
+
+    /// Adapts a state from a backup, before it first runs in a new cluster. All replicas must make the same
+    /// changes. The old cluster may have issued any ID or token below `first_id`.
+    fn on_restored(&self, _first_id: u64, _batch: &mut WriteBatch) -> Result<(), EngineError> {
+        Ok(())
     }
 
     /// What the host needs to know until the next task has ended.

@@ -92,6 +92,15 @@ pub(crate) struct TaskInput {
     /// Reads whose barrier is covered by `entries` and earlier tasks.
     pub queries: Vec<(ProposalId, Bytes)>,
     pub leader: Option<LeaderInput>,
+    /// All changes must be written, because the host takes a view afterwards.
+    pub capture: Option<Capture>,
+}
+
+/// A call that waits for a view of a replica's state.
+#[derive(Clone, Copy)]
+pub(crate) struct Capture {
+    pub id: ProposalId,
+    pub backup: u64,
 }
 
 pub(crate) struct CommittedEntry {
@@ -215,7 +224,8 @@ impl StateMachine {
             }
         }
         let starts_term = input.leader.as_ref().is_some_and(|new| new.term != record.applied.term);
-        let stored = partition.flush(starts_term || changed_at.is_some(), &mut batch);
+        let all = starts_term || changed_at.is_some() || input.capture.is_some();
+        let stored = partition.flush(all, &mut batch);
         assert!(stored.index >= record.applied.index, "the stored position moved back");
         assert!(changed_at <= Some(stored.index), "the stored membership is ahead of the state");
         self.scope.translate(batch, &mut self.unwritten);

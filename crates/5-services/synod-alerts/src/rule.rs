@@ -99,6 +99,13 @@ fn condition(words: &[&str]) -> Result<Condition, AlertError> {
         ["instance", "of", service @ .., "critical"] if !service.is_empty() => {
             Condition::InstanceCritical { service: Some(service.join(" ")) }
         }
+        ["backup", "older", "than", time] => {
+            let age = Expression::Value(Selector::all("synod_backup_age_seconds"));
+            let limit = seconds(time).ok_or_else(|| {
+                invalid(format!("invalid duration `{time}`; use a value such as 12h or 2d"))
+            })?;
+            Condition::Node(NodeCondition::Over(age, limit))
+        }
         ["disk", "full"] => Condition::Node(NodeCondition::DiskFull),
         ["disk", "under", amount] => Condition::Node(disk_under(amount)?),
         [first, .., side @ ("over" | "under"), bound] if *first != "disk" => {
@@ -185,8 +192,8 @@ fn is_name_char(c: char) -> bool {
 }
 
 const FORMS: &str = "`no leader`, `member down`, `instance critical`, `instance of SERVICE \
-    critical`, `disk full`, `disk under 10%`, `p99 over 50ms`, `METRIC over 5` or `rate of METRIC \
-    over 5`, optionally followed by a minimum duration such as `for 1m`";
+    critical`, `disk full`, `disk under 10%`, `backup older than 1d`, `p99 over 50ms`, `METRIC \
+    over 5` or `rate of METRIC over 5`, optionally followed by a minimum duration such as `for 1m`";
 const MAX_RULE_BYTES: usize = 640;
 const MAX_NAME_BYTES: usize = 100;
 const MAX_HOLD_SECONDS: f64 = 30.0 * 86_400.0;

@@ -88,6 +88,24 @@ impl Overview {
         named.map_or_else(|| node.to_string(), |member| member.name.clone())
     }
 
+    /// Whether the group has a leader, and a majority of its voters has responded. A quiesced leader may not
+    /// have noticed that its majority is gone.
+    #[must_use]
+    pub fn can_serve(&self, status: &GroupStatus<'_>) -> bool {
+        let voters = &status.report.voters;
+        let up = voters.iter().filter(|node| self.survey(**node).is_some()).count();
+        status.report.leads && 2 * up > voters.len()
+    }
+
+    /// The number of partitions that cannot serve, not counting those that are being created.
+    #[must_use]
+    pub fn unavailable_partitions(&self) -> usize {
+        let statuses = self.group_statuses();
+        let founded = self.catalog.tables.iter().filter(|table| table.is_founded);
+        let statuses = founded.flat_map(|table| &table.partitions).map(|p| statuses.get(&p.group));
+        statuses.filter(|status| !status.is_some_and(|status| self.can_serve(status))).count()
+    }
+
     /// The pending moves. For a dry run, change the members or sites first.
     #[must_use]
     pub fn moves(&self) -> Vec<Move> {

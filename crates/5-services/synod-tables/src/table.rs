@@ -1,6 +1,7 @@
 //! One table in the catalog: its settings, its partitions, and which of them has a key.
 
 use synod_base::{ConsensusProtocol, GroupId, NodeId, wire};
+use synod_request::groups::PartitionKind;
 use synod_request::rows::{Key, MAX_KEY_BYTES, Span};
 use synod_resp::slot;
 use xxhash_rust::xxh3::xxh3_64;
@@ -118,6 +119,15 @@ impl Handover {
 }
 
 impl Table {
+    /// The kind of its partitions.
+    #[must_use]
+    pub fn kind(&self) -> PartitionKind {
+        match self.settings.scheme {
+            Scheme::Slots(_) => PartitionKind::REDIS,
+            Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
+        }
+    }
+
     /// The index of the partition that owns this key.
     pub fn locate(&self, key: &Key) -> Result<usize, TableError> {
         ensure(key.is_well_formed() && key.stored().len() <= 1 + MAX_KEY_BYTES, || {

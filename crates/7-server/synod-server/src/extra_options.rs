@@ -3,6 +3,7 @@
 //! Programs may construct `ServerOptions` with a struct literal, so it cannot gain fields.
 
 use std::num::NonZeroUsize;
+use std::time::Duration;
 
 use synod_base::ConsensusProtocol;
 use synod_protocol::{Listener, Protocol, SettingError, Settings};
@@ -28,6 +29,18 @@ pub struct ExtraOptions {
     pub network_threads: Option<u8>,
     /// The coordination group's protocol, if this start creates the cluster. `None`: Raft.
     pub consensus: Option<ConsensusProtocol>,
+    /// Of the nodes that have a schedule, one takes each backup.
+    pub backups: Option<BackupSchedule>,
+}
+
+/// Regular backups of the whole cluster.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct BackupSchedule {
+    /// A directory on the node, or `s3://BUCKET/PREFIX`.
+    pub location: String,
+    pub interval: Duration,
+    /// How many scheduled backups are kept.
+    pub keep: NonZeroUsize,
 }
 
 /// The upper limit of [`ExtraOptions::partition_threads`].
@@ -41,6 +54,7 @@ impl Default for ExtraOptions {
             partition_threads: None,
             network_threads: None,
             consensus: None,
+            backups: None,
         }
     }
 }

@@ -23,14 +23,15 @@ mod threads;
 mod worker;
 
 pub use backup::{
-    Bump, HashCheck, RestoreFailure, RestoreOptions, Restored, SaveError, SnapshotError,
-    SnapshotStatus, restore, restore_with, save_snapshot, snapshot_status,
+    BackupRestore, BackupRestoreError, Bump, HashCheck, RestoreFailure, RestoreOptions, Restored,
+    RestoredBackup, SaveError, SnapshotError, SnapshotStatus, restore, restore_backup,
+    restore_with, save_snapshot, snapshot_status,
 };
 pub use data_folder::{WalDirError, set_wal_dir};
 #[allow(deprecated, reason = "a released name")]
 pub use deprecated::run_and_tell;
 pub use error::{FolderError, JoinError, OptionsError, ServerError};
-pub use extra_options::{ExtraOptions, MAX_PARTITION_THREADS};
+pub use extra_options::{BackupSchedule, ExtraOptions, MAX_PARTITION_THREADS};
 pub use listeners::Listeners;
 pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, KeepHistory, ServerOptions};
 pub use protocols::PROTOCOLS;

@@ -174,6 +174,7 @@ struct Startup<'a> {
 struct BootedNode {
     node_loop: NodeLoop,
     handle: NodeHandle,
+    engine: Arc<dyn Engine>,
     metrics: Arc<Metrics>,
     users: watch::Receiver<AuthSnapshot>,
     peers: PeerPort,
@@ -236,7 +237,7 @@ impl Startup<'_> {
         let node_loop = NodeLoop::new(LoopParts {
             node,
             wal,
-            engine,
+            engine: engine.clone(),
             transport,
             inbox,
             peer_events,
@@ -254,7 +255,7 @@ impl Startup<'_> {
             node_loop.has_leader(),
         ));
         let peers = PeerPort { local, dialer, listener: peers };
-        Ok(BootedNode { node_loop, handle, metrics, users: known, peers })
+        Ok(BootedNode { node_loop, handle, engine, metrics, users: known, peers })
     }
 
     fn start_protocols(
@@ -268,6 +269,8 @@ impl Startup<'_> {
         let context = ServerContext {
             shared: self.context(node, alerts.clone())?,
             options: self.options,
+            extra: self.extra,
+            engine: &node.engine,
             folder: self.folder,
             node_metrics: &node.metrics,
             alert_state: &alerts,

@@ -14,7 +14,7 @@ use synod_net::auth::max_concurrent_hashes;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
-use crate::backup::MAX_SNAPSHOTS;
+use crate::backup::{MAX_BACKUPS, MAX_SNAPSHOTS};
 use crate::data_folder::DataFolder;
 use crate::error::ServerError;
 use crate::extra_options::ExtraOptions;
@@ -234,9 +234,9 @@ fn stop_on_signals(stop: watch::Sender<bool>) -> std::io::Result<()> {
 const STUCK: &str = "a write to the storage engine has been stuck for more than a minute (its \
     background threads may have stopped after a disk error)";
 
-/// Threads for what blocks: persists of the store, name look-ups, and snapshots, which must not take the
-/// places of the others. Passwords have more of their own.
-const BLOCKING_THREADS: usize = 3 + MAX_SNAPSHOTS;
+/// Threads for what blocks: persists of the store, name look-ups, writing a scheduled backup, and snapshots
+/// and backups, which must not take the places of the others. Passwords have more of their own.
+const BLOCKING_THREADS: usize = 4 + MAX_SNAPSHOTS + MAX_BACKUPS;
 
 /// A persist may be under way when the server stops; it is not waited for longer than this.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -39,7 +39,9 @@ pub use metrics::JobMetrics;
 pub use options::{JobsOptions, TooLittleMemory};
 pub use permissions::check_job_records;
 pub use query::{read_job, read_jobs};
-pub use stores::{local_stores, local_stores_with, stores_of_job};
+pub use stores::{
+    Folder, NewFile, local_stores, local_stores_with, open_bucket_folder, stores_of_job,
+};
 pub use submit::{
     Cancelling, SubmitError, cancel_job, follow_job, retry_job, retry_job_with, submit, submit_job,
     submit_job_with, submit_with, wait_for_job,

@@ -17,6 +17,11 @@ impl Date {
         Date::of(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 
+    /// Whole seconds since 1970.
+    pub fn seconds(self) -> u64 {
+        self.0.as_secs()
+    }
+
     /// `2026-11-21 07:04:34,629`, as in Hadoop's log.
     pub fn for_log(self) -> String {
         // chrono ends at the year 262,142, so it only gets the position within the calendar's cycle.

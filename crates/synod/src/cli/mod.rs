@@ -5,6 +5,7 @@
 mod access;
 mod alerts;
 mod background;
+mod backup;
 mod child;
 mod compact;
 mod connect;
@@ -120,6 +121,7 @@ enum Command {
     Ring(partitions::RingCommand),
     Member(member::MemberCommand),
     Consensus(consensus::Consensus),
+    Backup(backup::Backup),
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
     Import(import::Import),
@@ -178,6 +180,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Ring(command) => command.run(),
         Command::Member(command) => command.run(),
         Command::Consensus(command) => command.run(),
+        Command::Backup(command) => command.run(),
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),
         Command::Import(command) => command.run(),
@@ -198,8 +201,8 @@ impl Command {
 
     /// Whether it serves, or runs tasks.
     fn opens_many_files(&self) -> bool {
-        use Command::{Etcd, Server, Up};
-        self.only_runs_jobs() || matches!(self, Up(_) | Server(_) | Etcd(_))
+        use Command::{Backup, Etcd, Server, Up};
+        self.only_runs_jobs() || matches!(self, Up(_) | Server(_) | Etcd(_) | Backup(_))
     }
 }
 

@@ -19,7 +19,8 @@ use super::{Outcome, parse};
 #[derive(Args, Debug)]
 #[command(
     after_help = "Restores keys, revisions, history and leases; lease TTLs start over. For a cluster with
-several members, run this once per member with the same snapshot file.
+several members, run this once per member with the same snapshot file. For tables and Redis keys,
+see `synod backup`.
 
 Examples:
   synod restore backup.db --data new       then: synod server --data new
@@ -31,21 +32,8 @@ pub struct Restore {
     /// File from `synod snapshot save` or `etcdctl snapshot save`, or the database of a stopped etcd
     #[arg(value_name = "SNAPSHOT")]
     snapshot: PathBuf,
-    /// Data directory to create; it must be empty or not exist
-    #[arg(long, value_name = "DIR", alias = "data-dir", default_value = DEFAULT_DATA)]
-    data: PathBuf,
-    /// Name that the member will be started with
-    #[arg(long, default_value = DEFAULT_NAME)]
-    name: String,
-    /// All members of the new cluster [default: only this member]
-    #[arg(long, value_name = "NAME=HOST:PORT,..")]
-    initial_cluster: Option<String>,
-    /// Cluster token that the member will be started with
-    #[arg(long, value_name = "TOKEN", default_value = DEFAULT_CLUSTER_TOKEN)]
-    initial_cluster_token: String,
-    /// Peer addresses to advertise [default: from --initial-cluster, otherwise 127.0.0.1:2380]
-    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
-    initial_advertise_peer_urls: Vec<String>,
+    #[command(flatten)]
+    member: MemberFlags,
     /// Consensus protocol of the new cluster; give all members the same
     #[arg(long, value_name = "PROTOCOL", default_value_t, value_parser = protocol_parser())]
     consensus: ConsensusProtocol,
@@ -64,11 +52,31 @@ pub struct Restore {
     without_auth: bool,
 }
 
-impl Restore {
-    pub fn run(self) -> Outcome {
+/// The member for which a data directory is restored.
+#[derive(Args, Debug)]
+pub struct MemberFlags {
+    /// Data directory to create; it must be empty or not exist
+    #[arg(long, value_name = "DIR", alias = "data-dir", default_value = DEFAULT_DATA)]
+    pub data: PathBuf,
+    /// Name that the member will be started with
+    #[arg(long, default_value = DEFAULT_NAME)]
+    name: String,
+    /// All members of the new cluster [default: only this member]
+    #[arg(long, value_name = "NAME=HOST:PORT,..")]
+    initial_cluster: Option<String>,
+    /// Cluster token that the member will be started with
+    #[arg(long, value_name = "TOKEN", default_value = DEFAULT_CLUSTER_TOKEN)]
+    initial_cluster_token: String,
+    /// Peer addresses to advertise [default: from --initial-cluster, otherwise 127.0.0.1:2380]
+    #[arg(long, value_name = "HOST:PORT,..", value_delimiter = ',')]
+    initial_advertise_peer_urls: Vec<String>,
+}
+
+impl MemberFlags {
+    pub fn options(&self) -> Result<ServerOptions, Failure> {
         let mut member = ServerOptions::new(&self.data, &self.name);
-        member.cluster_token = self.initial_cluster_token;
-        member.advertise_peer = self.initial_advertise_peer_urls;
+        member.cluster_token = self.initial_cluster_token.clone();
+        member.advertise_peer = self.initial_advertise_peer_urls.clone();
         match &self.initial_cluster {
             Some(cluster) => {
                 member.initial_cluster =
@@ -79,6 +87,13 @@ impl Restore {
             }
             None => {}
         }
+        Ok(member)
+    }
+}
+
+impl Restore {
+    pub fn run(self) -> Outcome {
+        let member = self.member.options()?;
         // For warnings about what is left out.
         start_log();
         let options = RestoreOptions {
@@ -101,7 +116,7 @@ impl Restore {
             out,
             "restored revision {} to {}: {} events, {} leases",
             restored.revision,
-            self.data.display(),
+            self.member.data.display(),
             count(restored.events),
             count(restored.leases)
         )?;

@@ -57,12 +57,8 @@ impl Snapshot {
                 writeln!(std::io::stdout(), "saved {} to {}", size(bytes), file.display())?;
                 if has_tables(&remote).await == Ok(true) {
                     eprintln!(
-                        "synod: the snapshot does not include table rows; see `synod table \
-                         export`"
-                    );
-                    eprintln!(
-                        "synod: the snapshot does not include Redis keys; copy them with `synod \
-                         import redis`"
+                        "synod: the snapshot does not include table rows or Redis keys; use `synod \
+                         backup create`"
                     );
                 }
                 Ok(())

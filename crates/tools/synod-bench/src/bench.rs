@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value};
 
-use crate::partitions::threads;
+use crate::partitions::{backup, threads};
 use crate::{
     apart, consensus, coordination, isolation, kills, kv, mapreduce, partitions, redis, services,
     work_dir,
@@ -34,6 +34,7 @@ use crate::{
     cargo xtask bench isolation                      coordination during slow Redis commands\n  \
     cargo xtask bench threads                        puts with one and two partition threads\n  \
     cargo xtask bench consensus                      Raft beside Paxos, about 8 minutes\n  \
+    cargo xtask bench backup --megabytes 1000        backup and restore of a table\n  \
     cargo xtask bench mapreduce                      jobs beside other engines, a few minutes\n  \
     cargo xtask bench kills --kill-at phases         the coordinator's node, in each phase\n  \
     cargo xtask bench apart                          a network between workers, as root\n  \
@@ -77,6 +78,8 @@ enum Part {
     Threads(threads::ThreadOptions),
     /// Raft beside Paxos: throughput, outages after faults, and changes of the protocol under load.
     Consensus(consensus::ConsensusOptions),
+    /// Backup and restore of a large table, and the latency of puts meanwhile.
+    Backup(backup::BackupOptions),
 }
 
 impl Part {
@@ -90,6 +93,7 @@ impl Part {
         parts.push(Part::Isolation(Parser::parse_from(["isolation"])));
         parts.push(Part::Threads(Parser::parse_from(["threads"])));
         parts.push(Part::Consensus(Parser::parse_from(["consensus"])));
+        parts.push(Part::Backup(Parser::parse_from(["backup"])));
         parts
     }
 
@@ -102,6 +106,7 @@ impl Part {
             },
             Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),
             Part::Threads(options) => ("threads", threads::run(options, synod, work)?),
+            Part::Backup(options) => ("backup", backup::run(options, synod, work)?),
             Part::Consensus(options) => ("consensus", consensus::run(options, synod, work)?),
         })
     }

@@ -21,6 +21,13 @@ impl Scope {
         Scope { outer, prefix }
     }
 
+    /// Splits a key of the outer engine, without the scope's prefix, into its space and the scope's key.
+    #[must_use]
+    pub fn split_key(key: &[u8]) -> Option<(Space, &[u8])> {
+        let (number, key) = key.split_first()?;
+        Some((Space::ALL.into_iter().find(|space| space.number() == *number)?, key))
+    }
+
     /// Moves a batch for this scope into one for the engine around it.
     pub fn translate(&self, inner: WriteBatch, outer: &mut WriteBatch) {
         let length = |(WriteOp::Put(_, key, _) | WriteOp::Delete(_, key)): &WriteOp| {

@@ -4,6 +4,7 @@
 //! A partition rejects keys that it does not serve, so a stale route costs only a retry. `prepared.rs`
 //! handles two-phase commit, `handover.rs` splits and merges, and `load_sample.rs` finds split keys.
 
+mod export;
 mod handover;
 mod load_sample;
 mod prepared;
@@ -21,6 +22,7 @@ use synod_request::rows::{
 use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
 
 use crate::Machine;
+pub use export::TableExport;
 use handover::Role;
 use load_sample::LoadSample;
 use prepared::Prepared;

@@ -22,12 +22,12 @@ pub(super) struct Prepared {
 }
 
 #[derive(Debug)]
-struct Record {
-    id: TxnId,
+pub(super) struct Record {
+    pub id: TxnId,
     /// Non-empty only in the primary.
     others: Vec<GroupId>,
     /// `None` once it is committed.
-    part: Option<Txn>,
+    pub part: Option<Txn>,
 }
 
 wire!(struct Record { id, others, part });
@@ -140,7 +140,7 @@ fn stored_key(id: TxnId) -> Vec<u8> {
 }
 
 /// In `Space::Meta`.
-const PREFIX: u8 = b't';
+pub(super) const PREFIX: u8 = b't';
 
 /// Transactions that may be open in one partition.
 const MAX_OPEN: usize = 1024;

@@ -16,6 +16,7 @@ use super::PartitionHost;
 use crate::effects::StopReason;
 use crate::kinds::inference;
 use crate::message::Message;
+use crate::task::Capture;
 
 /// The calls that were made on this node.
 #[derive(Debug, Default)]
@@ -111,7 +112,12 @@ impl PartitionHost {
     fn for_version_of(&self, peer: NodeId, call: Call) -> Result<Call, CallError> {
         match call {
             Call::Create { protocol: ConsensusProtocol::Paxos, .. }
-            | Call::Leader { call: LeaderCall::SetConsensus(_), .. }
+            | Call::Leader {
+                call:
+                    LeaderCall::SetConsensus(_) | LeaderCall::Pause(_) | LeaderCall::Confirm { .. },
+                ..
+            }
+            | Call::Backup { .. }
                 if !self.peers.knows_paxos(peer) =>
             {
                 Err(CallError::OutdatedNode(peer))
@@ -144,6 +150,7 @@ impl PartitionHost {
                 let others = all.filter(|(_, protocol)| *protocol != ConsensusProtocol::Raft);
                 Some(Ok(Outcome::Protocols(others.collect())))
             }
+            Call::Backup { backup, call } => self.serve_backup(now, id, backup, call)?,
             Call::HostReport => Some(Ok(Outcome::HostReport(self.host_report()))),
             // The node answers that before it comes here.
             Call::ClusterView => Some(Err(CallError::Malformed)),
@@ -194,6 +201,11 @@ impl PartitionHost {
                 Err(CallError::Malformed)
             }
             LeaderCall::Reconfigure(voters) => Ok(Some(replica.reconfigure(&voters, &self.peers))),
+            LeaderCall::Pause(backup) => replica.pause(now, Capture { id, backup }).map(|()| None),
+            LeaderCall::Confirm { backup, position } => {
+                replica.confirm(id, backup, position);
+                Ok(None)
+            }
             LeaderCall::SetConsensus(protocol) => {
                 replica.set_protocol(protocol, &self.peers).map(Some)
             }

@@ -26,7 +26,7 @@ use crate::replica::Replica;
 use crate::task::StateMachine;
 
 /// The log of a new group starts after this position.
-pub(super) const INITIAL_POSITION: LogStart = LogStart { index: LogIndex(1), term: Term(1) };
+pub(crate) const INITIAL_POSITION: LogStart = LogStart { index: LogIndex(1), term: Term(1) };
 
 /// Why a stored replica cannot be opened.
 #[derive(Debug, Error)]

@@ -6,6 +6,7 @@
 //!
 //! Which groups exist, and where, is decided in `synod-tables`.
 
+mod backups;
 mod calls;
 mod invariants;
 mod lifecycle;
@@ -14,6 +15,7 @@ mod retention;
 mod snapshots;
 mod tasks;
 
+pub(crate) use lifecycle::INITIAL_POSITION;
 pub use lifecycle::{OpenError, term_at};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -32,6 +34,7 @@ use crate::outbox::{LogWaiter, Outbox};
 use crate::peers::Peers;
 use crate::record::{StatePrefix, Tombstone};
 use crate::replica::Replica;
+use backups::Backups;
 use calls::Calls;
 use lifecycle::Removal;
 use snapshots::Transfers;
@@ -67,6 +70,7 @@ pub struct PartitionHost {
     calls: Calls,
     duplicates: Duplicates,
     transfers: Transfers,
+    backups: Backups,
     /// States to delete, each starting at this key.
     garbage: VecDeque<(StatePrefix, Bytes)>,
     out: Outbox,
@@ -107,6 +111,7 @@ impl PartitionHost {
             calls: Calls::default(),
             duplicates: Duplicates::default(),
             transfers: Transfers::default(),
+            backups: Backups::new(),
             garbage: VecDeque::new(),
             out: Outbox::default(),
             must_persist: false,
@@ -193,6 +198,8 @@ impl PartitionHost {
         send: &mut Vec<(NodeId, Bytes)>,
         log: &mut LogBatch,
     ) -> Result<(), StopReason> {
+        // Also while it is stalled, because the engine cannot be reopened under a view.
+        self.expire_views(now);
         if self.tasks.lack_space() || self.persist_retry_at.is_some_and(|at| now < at) {
             return Ok(());
         }

@@ -62,6 +62,9 @@ impl PartitionHost {
             None => self.tasks.without_space.remove(&prefix),
         };
         self.out.answers.append(&mut task.0.output.answers);
+        if let Some(capture) = task.0.input.capture.take() {
+            self.keep_view(now, capture, group, &task.0.record)?;
+        }
         if !task.0.input.close {
             let replica = self.replicas.get_mut(&group).expect("a replica outlives its task");
             replica.finish_task(now, task, &mut self.out);

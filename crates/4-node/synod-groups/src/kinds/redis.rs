@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use synod_base::{Decoder, LogStart, ProposalId, Wire};
-use synod_keyspace::{Answered, Cells, Leader, Output};
+use synod_keyspace::{Answered, Cells, Leader, Output, adapt_restored};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_request::rows::{Answer, Command, Summary};
 use synod_storage::engine::{EngineError, WriteBatch};
@@ -113,6 +113,10 @@ impl Partition for RedisPartition {
 
     fn tick(&mut self, wall_clock_ms: u64) -> bool {
         self.cells.tick() || self.leader.as_ref().is_some_and(|leader| leader.is_due(wall_clock_ms))
+    }
+
+    fn on_restored(&self, first_id: u64, batch: &mut WriteBatch) -> Result<(), EngineError> {
+        adapt_restored(&*self.context.engine, self.context.applied.index, first_id, batch)
     }
 
     fn status(&self) -> PartitionStatus {

@@ -4,6 +4,7 @@
 //! partition, so that elections and membership changes never wait for a task.
 
 mod apply_queue;
+mod capture;
 mod leader;
 mod linger;
 mod reconfigure;
@@ -28,8 +29,9 @@ use crate::outbox::{Durable, Outbox};
 use crate::partition::{HeldReply, Kind, PartitionStatus};
 use crate::peers::Peers;
 use crate::record::StatePrefix;
-use crate::task::StateMachine;
+use crate::task::{Capture, StateMachine};
 use apply_queue::ApplyQueue;
+use capture::Pause;
 use leader::LeaderState;
 use thrifty::ThriftyQuorum;
 use writes::Writes;
@@ -72,6 +74,12 @@ pub(crate) struct Replica {
     reads: Barrier<Unconfirmed>,
     apply_queue: ApplyQueue,
     leader: Option<LeaderState>,
+    /// A backup waits for a view of the state.
+    capture: Option<Capture>,
+    /// A backup has asked this leader to propose nothing.
+    pause: Option<Pause>,
+    /// The pause has ended since the last proposals.
+    was_resumed: bool,
 }
 
 /// What waits for a read barrier.
@@ -79,6 +87,12 @@ enum Unconfirmed {
     Query(ProposalId, Bytes),
     /// With the last entry that they may have seen.
     Replies(LogIndex, Vec<HeldReply>),
+    /// A backup asks whether the log still ends here.
+    Position {
+        id: ProposalId,
+        backup: u64,
+        position: LogStart,
+    },
 }
 
 impl Replica {
@@ -115,6 +129,9 @@ impl Replica {
             reads: Barrier::new(config.node, config.start_number),
             apply_queue: ApplyQueue::default(),
             leader: None,
+            capture: None,
+            pause: None,
+            was_resumed: false,
         }
     }
 
@@ -199,6 +216,7 @@ impl Replica {
     pub fn has_callers(&self) -> bool {
         self.reads.waiting_count() > 0
             || !self.writes.is_empty()
+            || self.pause.is_some()
             || self.leader.as_ref().is_some_and(LeaderState::has_callers)
     }
 

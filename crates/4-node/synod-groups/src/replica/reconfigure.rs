@@ -70,12 +70,14 @@ impl Replica {
         }
     }
 
-    /// Whether the applied membership is the latest, and an entry would not split a batch.
+    /// Whether the applied membership is the latest, and an entry would neither split a batch nor spoil a
+    /// backup.
     fn may_propose_change(&self) -> bool {
         let applied = (self.applied.term, self.applied.index);
         applied.0 == self.core.status().term
             && applied >= self.last_change
             && !self.is_proposing_batch()
+            && self.pause.is_none()
     }
 
     /// Transfers to the first of these voters that has caught up. Returns whether there is one.

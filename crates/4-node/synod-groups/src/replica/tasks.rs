@@ -50,6 +50,9 @@ impl Replica {
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
         machine.record.vote = self.vote;
         machine.input.leader = leader;
+        if self.can_capture() && (self.apply_queue.is_empty() || self.pause.is_none()) {
+            machine.input.capture = self.capture.take();
+        }
         if std::mem::take(&mut self.must_step_down) {
             machine.input.step_down = Some(self.core.status().leader);
         }
@@ -86,11 +89,12 @@ impl Replica {
             || self.must_step_down
             || self.is_due
             || self.status.needs_flush
+            || self.can_capture()
     }
 
     /// A leader starts when it has committed an entry of its term, and with it all earlier ones.
     fn wants_execution(&self) -> bool {
-        self.leader.as_ref().is_some_and(|leader| {
+        self.leader.as_ref().filter(|_| self.pause.is_none()).is_some_and(|leader| {
             leader.term == self.applied.term && leader.wants_task(&*self.core, self.awaits_round())
         })
     }

@@ -20,6 +20,8 @@ impl Replica {
         for (to, body) in self.thrifty.release(now) {
             out.send(to, Message::Consensus { group: self.group, body });
         }
+        self.end_overdue_pause(now, out);
+        self.was_resumed = false;
         if self.update_leadership(out) {
             self.propose(now, out);
         }
@@ -35,6 +37,9 @@ impl Replica {
         for confirmed in self.reads.take_ready(self.applied.index) {
             match confirmed {
                 Unconfirmed::Query(id, query) => self.apply_queue.push(Item::Query(id, query)),
+                Unconfirmed::Position { id, backup, position } => {
+                    self.on_confirmed(id, backup, position, out);
+                }
                 Unconfirmed::Replies(index, replies) => {
                     self.leader.as_mut().expect("replies end with their term").hold(index, replies);
                 }
@@ -48,7 +53,8 @@ impl Replica {
 
     /// Whether another turn would make progress without new input.
     pub fn wants_turn(&self) -> bool {
-        (self.reads.wants_round() && self.core.status().committed_in_term)
+        self.was_resumed
+            || (self.reads.wants_round() && self.core.status().committed_in_term)
             || self.leader.as_ref().is_some_and(|leader| leader.can_propose(&*self.core))
     }
 
@@ -68,10 +74,13 @@ impl Replica {
 
     pub(super) fn step_down(&mut self, new_leader: NodeId, out: &mut Outbox) {
         self.writes.redirect(new_leader, out);
+        self.end_pause_if(|_| true, out);
         self.reads.on_term_change();
         for unconfirmed in self.reads.take_overdue(Instant::ZERO) {
             match unconfirmed {
-                Unconfirmed::Query(id, _) => out.reject([id], CallError::NotLeader(new_leader)),
+                Unconfirmed::Query(id, _) | Unconfirmed::Position { id, .. } => {
+                    out.reject([id], CallError::NotLeader(new_leader));
+                }
                 Unconfirmed::Replies(_, replies) => {
                     out.reject(replies.into_iter().map(|reply| reply.id), CallError::Unknown);
                 }
@@ -88,7 +97,7 @@ impl Replica {
             leader.reject_overdue(now, self.me, out);
             leader.propose(&mut *self.core);
         }
-        if !self.is_proposing_batch() && !self.is_backlogged() {
+        if !self.is_proposing_batch() && !self.is_backlogged() && self.pause.is_none() {
             self.writes.propose(&mut *self.core, out);
         }
         self.reads.start_round(now, |context| self.core.read_index(context).is_ok());

@@ -1,6 +1,8 @@
 //! Findings about nodes: quorum, membership, disks and history. Uses etcd's metric names where they exist.
 
-use synod_base::readable::{count, size};
+use std::time::Duration;
+
+use synod_base::readable::{about, count, size};
 
 use super::{Finding, NodeDiagnostics, note, problem};
 use crate::scrape::{Scrape, Selector};
@@ -29,10 +31,32 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
             }
         }
     }
+    found.extend(overdue_backup(answers().map(|[_, scrape]| scrape)));
     found.extend(even_voters(voters(nodes).count()));
     found.extend(leader.or(answers().next()).and_then(|[_, scrape]| history(scrape)));
     found
 }
+
+/// A schedule is behind once it has missed a whole interval, or has failed without ever succeeding.
+fn overdue_backup<'a>(mut scrapes: impl Iterator<Item = &'a Scrape>) -> Option<Finding> {
+    let what = scrapes.find_map(|scrape| {
+        let interval = scrape.value("synod_backup_interval_seconds").filter(|time| *time > 0.0)?;
+        let age =
+            scrape.value("synod_backup_age_seconds").filter(|age| *age > 2.0 * interval + 5.0)?;
+        if age > NEVER_SECONDS {
+            let has_failed = scrape.value("synod_backup_failures_total")? > 0.0;
+            return has_failed.then(|| "No scheduled backup has succeeded.".to_owned());
+        }
+        let [age, interval] = [age, interval].map(|time| about(Duration::from_secs(time as u64)));
+        Some(format!("The last good backup is {age} old, but one is due every {interval}."))
+    })?;
+    let advice = "The nodes that have --backup-to log the reason. `synod backup create LOCATION` \
+                  takes a backup now.";
+    Some(problem(what, advice))
+}
+
+/// An age of 50 years is counted from 1970, because there was no backup.
+const NEVER_SECONDS: f64 = 50.0 * 365.0 * 86_400.0;
 
 fn lost_data(nodes: &[NodeDiagnostics]) -> Option<Finding> {
     let is_reported = |node: &&NodeDiagnostics| {

@@ -47,6 +47,7 @@ use retry::Retry;
 pub use access::{Access, Credentials};
 pub use admin::EndpointStatus;
 pub use connector::{Connection, connect, connect_for_http2};
+pub use unary::MessageStream;
 pub(crate) use watch::RemoteWatch;
 
 /// The only bound on the size of a range response.

@@ -1,11 +1,12 @@
-//! Unary calls with opaque messages, which share the failover and authentication of etcd's methods.
+//! Calls with opaque messages, which share the failover and authentication of etcd's methods.
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::client::Grpc;
 use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
+use super::login::Channel;
 use super::{MAX_RESPONSE_BYTES, Remote, RetryPolicy};
 use crate::error::ClientError;
 
@@ -24,15 +25,56 @@ impl Remote {
         let call = |channel| {
             let request = Request::new(message.clone());
             async move {
-                let mut grpc = Grpc::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
-                grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
-                let response =
-                    grpc.unary(request, PathAndQuery::from_static(path), BytesCodec).await;
+                let path = PathAndQuery::from_static(path);
+                let response = ready(channel).await?.unary(request, path, BytesCodec).await;
                 response.map(Response::into_inner)
             }
         };
         self.send_and_read(policy, call, read).await
     }
+}
+
+impl Remote {
+    /// Calls the server-streaming method at `path`, which must change nothing. It fails over only until the
+    /// stream has started.
+    pub async fn call_streaming(
+        &self,
+        path: &'static str,
+        message: Bytes,
+    ) -> Result<MessageStream, ClientError> {
+        let call = |channel| {
+            let request = Request::new(message.clone());
+            async move {
+                let path = PathAndQuery::from_static(path);
+                ready(channel).await?.server_streaming(request, path, BytesCodec).await
+            }
+        };
+        let messages = self.send(RetryPolicy::Idempotent, call).await?.into_inner();
+        Ok(MessageStream { endpoint: self.endpoint(self.preferred()).url.clone(), messages })
+    }
+}
+
+/// The responses to [`Remote::call_streaming`].
+#[derive(Debug)]
+pub struct MessageStream {
+    endpoint: String,
+    messages: Streaming<Bytes>,
+}
+
+impl MessageStream {
+    /// The next message, or `None` at the end.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
+        self.messages.message().await.map_err(|status| ClientError::ConnectionLost {
+            endpoint: self.endpoint.clone(),
+            reason: status.message().to_owned(),
+        })
+    }
+}
+
+async fn ready(channel: Channel) -> Result<Grpc<Channel>, Status> {
+    let mut grpc = Grpc::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+    grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
+    Ok(grpc)
 }
 
 /// Passes messages through unchanged.

@@ -1,10 +1,11 @@
-//! The reconciler drives the cluster toward the catalog, and adapts the catalog to membership, size and
-//! load.
+//! The reconciler drives the cluster toward the catalog, and adapts the catalog to membership, failed
+//! members, size and load.
 //!
 //! It runs on every node but acts only on the leader of the coordination group. Two active reconcilers are
 //! safe.
 
 mod planner;
+mod replacement;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,19 +19,59 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::catalog::Catalog;
 use crate::error::TableError;
+use crate::overview::Overview;
 use crate::router::Router;
 use planner::{Operation, Planner};
+use replacement::DownMembers;
+pub use replacement::REPLACED_PREFIX;
+
+/// How long a member is down before its replicas are rebuilt on the others.
+pub const DEFAULT_REPLACE_AFTER: Duration = Duration::from_mins(10);
+
+/// What the reconciler has found or done.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ReconcilerEvent {
+    /// After each round: so many partitions cannot serve. 0 on a node that is not the leader.
+    Unavailable(usize),
+    /// The member with this name has been down for too long, and is being drained.
+    Replacing(String),
+    /// That member has returned, and takes replicas again.
+    Readmitted(String),
+}
 
 /// Runs the reconciler forever. It does not access the store until a table exists.
 pub async fn reconcile(router: Router) {
+    reconcile_with(router, Some(DEFAULT_REPLACE_AFTER), drop).await;
+}
+
+/// Like [`reconcile`]. With `replace_after` set to `None`, only an operator drains members.
+pub async fn reconcile_with(
+    router: Router,
+    replace_after: Option<Duration>,
+    mut report: impl FnMut(ReconcilerEvent),
+) {
     let (started_at, mut reconciler) = (Instant::now(), Reconciler::default());
     loop {
         match router.roster().await {
             Ok(roster) if roster.leads && roster.has_groups => {
                 // The next round retries whatever failed.
-                drop(reconciler.round(&router, started_at).await);
+                if let Ok(overview) = reconciler.round(&router, started_at).await {
+                    report(ReconcilerEvent::Unavailable(overview.unavailable_partitions()));
+                    let now = started_at.elapsed();
+                    let down = &mut reconciler.down;
+                    if let Some(member) =
+                        replace_after.and_then(|at| down.observe(now, at, &overview))
+                    {
+                        router.replace(member).await.into_iter().for_each(&mut report);
+                    }
+                    router.readmit(&overview).await.into_iter().flatten().for_each(&mut report);
+                }
             }
-            _ => reconciler = Reconciler::default(),
+            _ => {
+                reconciler = Reconciler::default();
+                report(ReconcilerEvent::Unavailable(0));
+            }
         }
         match reconciler.tasks.is_empty() {
             true => sleep(RECONCILE_INTERVAL).await,
@@ -43,6 +84,7 @@ pub async fn reconcile(router: Router) {
 #[derive(Default)]
 struct Reconciler {
     planner: Planner,
+    down: DownMembers,
     /// The last input for which rebalancing changed nothing.
     placed: (Catalog, Vec<Member>),
     tasks: JoinSet<()>,
@@ -62,7 +104,11 @@ enum Target {
 }
 
 impl Reconciler {
-    async fn round(&mut self, router: &Router, started_at: Instant) -> Result<(), TableError> {
+    async fn round(
+        &mut self,
+        router: &Router,
+        started_at: Instant,
+    ) -> Result<Overview, TableError> {
         // Reap before collecting the overview, or an operation that ends meanwhile would restart.
         while self.tasks.try_join_next().is_some() {}
         self.running.retain(|_, task| !task.is_finished());
@@ -85,7 +131,7 @@ impl Reconciler {
         for operation in self.planner.plan(started_at.elapsed(), &overview, &consensus) {
             self.begin(router, operation);
         }
-        Ok(())
+        Ok(overview)
     }
 
     fn begin(&mut self, router: &Router, operation: Operation) {

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use super::{RetryContext, Router};
 use crate::catalog::Catalog;
 use crate::error::TableError;
-use crate::table::{Handover, Partition, Scheme, Settings};
+use crate::table::{Handover, Partition, Settings};
 
 impl Router {
     /// Without a protocol, the table gets that of the coordination group.
@@ -46,10 +46,7 @@ impl Router {
     /// Completes the table's pending creation, split or merge.
     pub(crate) async fn finish(&self, name: &str) -> Result<(), TableError> {
         let (table, protocol) = self.read_table_and_protocol(name).await?;
-        let kind = match table.settings.scheme {
-            Scheme::Slots(_) => PartitionKind::REDIS,
-            Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
-        };
+        let kind = table.kind();
         if !table.is_founded {
             self.bootstrap(kind, protocol, &table.partitions).await;
             let own = Command::Own(Span::default());

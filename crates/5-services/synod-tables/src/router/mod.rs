@@ -3,10 +3,11 @@
 //!
 //! The cache may be stale. A partition rejects keys that it does not serve, which triggers a refresh.
 
+mod capture;
 mod commit;
 mod keyspace;
 mod lifecycle;
-mod records;
+pub(crate) mod records;
 mod replication;
 mod retry;
 mod rows;
@@ -21,12 +22,13 @@ use crate::ask::{Ask, Reply};
 use crate::client::Tables;
 use crate::error::TableError;
 use crate::table::Table;
+pub use capture::{Capture, CapturedPartition, Section};
 use retry::RetryContext;
 
 /// Routes table requests to partition leaders. Clones share one cache. It checks no permissions.
 #[derive(Clone, Debug)]
 pub struct Router {
-    kv: Embedded,
+    pub(crate) kv: Embedded,
     cache: Arc<Mutex<RouteCache>>,
 }
 
@@ -62,6 +64,10 @@ impl Router {
             }
             Ask::ChangeSite { node, change } => {
                 self.edit(|catalog, members| catalog.change_site(&node, &change, members)).await?;
+                if change.drained.is_some() {
+                    // It is the operator's decision now, so the member's return must not undo it.
+                    self.forget_replacement(&node).await?;
+                }
                 return Ok(Reply::Done);
             }
             Ask::Remove { table } => {

@@ -23,10 +23,33 @@ use crate::table::Table;
 
 /// All records of the catalog at one revision.
 #[derive(Default)]
-pub(super) struct Records {
-    ledger_revision: Revision,
+pub(crate) struct Records {
+    pub ledger_revision: Revision,
     pub catalog: Catalog,
-    protocols: TableProtocols,
+    pub protocols: TableProtocols,
+}
+
+impl Records {
+    /// Takes the keys under the catalog's prefix, in order.
+    pub fn decode(stored: Vec<KeyValue>) -> Result<Self, TableError> {
+        let Records { mut ledger_revision, mut catalog, mut protocols } = Records::default();
+        for record in stored {
+            if record.key == LEDGER_KEY {
+                (ledger_revision, catalog.ledger) = (record.mod_revision, decode(&record)?);
+            } else if record.key == PROTOCOLS_KEY {
+                protocols = decode(&record)?;
+            } else {
+                // A stray key is an error for whoever asks for that table, not for all others.
+                catalog.tables.extend(decode_table(&record));
+            }
+        }
+        if !catalog.ledger.retired.is_empty() {
+            // Never retire a live group, even if the ledger was edited by hand.
+            let live = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
+            catalog.ledger.retired.retain(|group| !live.contains(group));
+        }
+        Ok(Records { ledger_revision, catalog, protocols })
+    }
 }
 
 impl Router {
@@ -89,23 +112,7 @@ impl Router {
         let all =
             RangeRequest { range: KeyRange::prefix(CATALOG_PREFIX), ..RangeRequest::default() };
         let found = self.kv.range(all, Consistency::Linearizable).await;
-        let Records { mut ledger_revision, mut catalog, mut protocols } = Records::default();
-        for record in found.map_err(|error| TableError::from(error).into_retryable())?.1.kvs {
-            if record.key == LEDGER_KEY {
-                (ledger_revision, catalog.ledger) = (record.mod_revision, decode(&record)?);
-            } else if record.key == PROTOCOLS_KEY {
-                protocols = decode(&record)?;
-            } else {
-                // A stray key is an error for whoever asks for that table, not for all others.
-                catalog.tables.extend(decode_table(&record));
-            }
-        }
-        if !catalog.ledger.retired.is_empty() {
-            // Never retire a live group, even if the ledger was edited by hand.
-            let live = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
-            catalog.ledger.retired.retain(|group| !live.contains(group));
-        }
-        Ok(Records { ledger_revision, catalog, protocols })
+        Records::decode(found.map_err(|error| TableError::from(error).into_retryable())?.1.kvs)
     }
 
     /// Updates the catalog and returns the result. Only rebalancing can change more tables than fit in one
@@ -176,11 +183,11 @@ impl Router {
     }
 }
 
-fn key_of(name: &str) -> String {
+pub(crate) fn key_of(name: &str) -> String {
     format!("{CATALOG_PREFIX}{name}")
 }
 
-fn encode(record: &impl Wire) -> Bytes {
+pub(crate) fn encode(record: &impl Wire) -> Bytes {
     [&[FORMAT][..], &record.to_bytes()].concat().into()
 }
 

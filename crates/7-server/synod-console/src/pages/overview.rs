@@ -7,7 +7,7 @@ use synod_net::html;
 use synod_net::html::{Html, Section};
 
 use super::summary::{Finding, Summary};
-use super::{alerts, jobs, keys, nodes, services, tasks};
+use super::{alerts, jobs, keys, nodes, services, tables, tasks};
 use crate::error::PageError;
 use crate::layout::Page;
 use crate::request::PageRequest;
@@ -19,6 +19,7 @@ pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
         (Section::Services, services::summary(request).await),
         (Section::Alerts, alerts::summary(request).await),
         (Section::Keys, Ok(keys::summary(request))),
+        (Section::Tables, tables::summary(request).await),
         (Section::Tasks, tasks::summary(request).await),
         (Section::Jobs, jobs::summary(request).await),
     ];

@@ -14,6 +14,7 @@ use synod_tables::{
     CATALOG_PREFIX, GroupId, GroupStatus, Overview, Partition, Scheme, Table, Tables,
 };
 
+use super::summary::{Finding, Summary};
 use crate::error::PageError;
 use crate::fields::Link;
 use crate::layout::Page;
@@ -23,6 +24,28 @@ use crate::widgets::{
 };
 
 pub(crate) const VIEW: &str = "/console/tables/view";
+
+/// Without a leader the catalog cannot be read, which the nodes' summary reports.
+pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError> {
+    let Some(overview) = overview(request).await? else {
+        let (figure, detail) = ("–".to_owned(), "no leader".to_owned());
+        return Ok(Summary { figure, detail, findings: Vec::new() });
+    };
+    let (look, tables) = (TableStatus::at(&overview), &overview.catalog.tables);
+    let finding = |own: &Table| {
+        let states: Vec<_> = own.partitions.iter().map(|one| look.state(own, one)).collect();
+        let worst = *states.iter().max().filter(|(severity, _)| *severity >= Severity::Warn)?;
+        let partitions =
+            several(states.iter().filter(|state| **state == worst).count(), "partition");
+        let what = format!("Table {}: {partitions} {}", own.name, worst.1);
+        Some(Finding { severity: worst.0, what, page: Link::to(VIEW).with("name", &own.name) })
+    };
+    Ok(Summary {
+        figure: several(tables.len(), "table"),
+        detail: several(tables.iter().map(|own| own.partitions.len()).sum(), "partition"),
+        findings: tables.iter().filter_map(finding).collect(),
+    })
+}
 
 pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let Some(overview) = overview(request).await? else { return Ok(leaderless()) };
@@ -173,7 +196,11 @@ impl<'a> TableStatus<'a> {
         let survey = self.overview.survey(member.id);
         let is_drained = site.drained == Some(member.id);
         let state = match survey {
-            None => Severity::Warn.chip("unreachable"),
+            None if !is_drained => Severity::Warn.chip("unreachable"),
+            None if self.overview.held_by(member.id) == 0 => {
+                Severity::Warn.chip("unreachable; replicas replaced")
+            }
+            None => Severity::Warn.chip("unreachable; replacing replicas"),
             Some(survey) if survey.is_full => Severity::Bad.chip("out of space"),
             Some(_) if !is_drained => Severity::Good.chip("up"),
             Some(_) if self.overview.held_by(member.id) == 0 => Severity::Plain.chip("drained"),

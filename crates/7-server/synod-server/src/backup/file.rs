@@ -44,6 +44,10 @@ pub(super) struct SnapshotFile {
 }
 
 impl SnapshotFile {
+    pub(super) fn of(file: File) -> io::Result<Self> {
+        Ok(SnapshotFile { length: file.metadata()?.len(), file })
+    }
+
     pub(super) fn open(path: &Path) -> Result<Self, SnapshotError> {
         let unreadable = |source| SnapshotError::Unreadable { path: path.to_owned(), source };
         let file = File::open(path).map_err(unreadable)?;

@@ -1,12 +1,17 @@
-//! Backups: streaming a snapshot of a running node, saving it, and restoring a data directory from it.
-//! The file format is in `synod-backup`.
+//! Snapshots of the key-value store, and backups of the whole cluster: streaming them from a running node,
+//! saving them, and restoring a data directory. The file formats are in `synod-backup` and `synod-archive`.
 
+mod archive_restore;
+mod archive_stream;
+mod catalog;
 mod file;
 mod restoring;
 mod save;
 mod sending;
 mod users;
 
+pub use archive_restore::{BackupRestore, BackupRestoreError, RestoredBackup, restore_backup};
+pub(crate) use archive_stream::{Backups, MAX_BACKUPS};
 pub use file::{SnapshotError, snapshot_status};
 pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore, restore_with};
 pub use save::{SaveError, save_snapshot};

@@ -16,6 +16,7 @@ use synod_storage::engine::{Engine, EngineError, FjallEngine, FjallOptions};
 use synod_storage::wal::WalLimits;
 use thiserror::Error;
 
+use super::catalog::start_tables_empty;
 use super::file::{SnapshotError, SnapshotFile};
 use super::users;
 use crate::bootstrap::{Origin, bootstrap_cluster};
@@ -94,18 +95,10 @@ pub fn restore_with(
     let snapshot = Snapshot::open(&file, options.check)
         .map_err(|source| SnapshotError::Open { path: path.clone(), source })?;
     let folder = DataFolder::create(&member.data)?;
-    let restored = fill(&folder, &member, protocol, |engine| {
-        let restored = restore_keys(&snapshot, engine, options.bump)
-            .map_err(|source| RestoreFailure::Keys { path: path.clone(), source })?;
-        if !options.without_auth {
-            users::import(&snapshot.auth, engine).map_err(|error| match error {
-                users::ImportError::Engine(error) => RestoreFailure::Engine(error),
-                users::ImportError::Record(error) => {
-                    RestoreFailure::Keys { path: path.clone(), source: error.into() }
-                }
-            })?;
-        }
-        Ok(restored)
+    let restored = fill(&folder, &member, protocol, |engine, origin| {
+        let imported = import(&snapshot, &path, &**engine, options.bump, options.without_auth)?;
+        start_tables_empty(engine, origin)?;
+        Ok(imported)
     });
     match restored {
         Ok(restored) => Ok(restored),
@@ -116,21 +109,42 @@ pub fn restore_with(
     }
 }
 
-fn fill(
+/// Writes a snapshot's keys, leases and users into an empty engine.
+pub(super) fn import(
+    snapshot: &Snapshot<'_>,
+    path: &Path,
+    engine: &dyn Engine,
+    bump: Bump,
+    without_auth: bool,
+) -> Result<Imported, RestoreFailure> {
+    let unusable = |source| RestoreFailure::Keys { path: path.to_owned(), source };
+    let restored = restore_keys(snapshot, engine, bump).map_err(unusable)?;
+    if !without_auth {
+        users::import(&snapshot.auth, engine).map_err(|error| match error {
+            users::ImportError::Engine(error) => RestoreFailure::Engine(error),
+            users::ImportError::Record(error) => unusable(error.into()),
+        })?;
+    }
+    Ok(restored)
+}
+
+/// Completes a new data directory whose engine `write_state` fills.
+pub(super) fn fill<E: From<RestoreFailure>>(
     folder: &DataFolder,
     member: &ServerOptions,
     protocol: ConsensusProtocol,
-    restore_keys: impl FnOnce(&dyn Engine) -> Result<Imported, RestoreFailure>,
-) -> Result<Restored, RestoreFailure> {
-    let engine = FjallEngine::open(&folder.engine_path(), FjallOptions::default())?;
-    let state = restore_keys(&engine)?;
-    let Origin { mut identity, start, known } =
-        bootstrap_cluster(member, member.advertised_peer_urls(), protocol);
+    write_state: impl FnOnce(&Arc<dyn Engine>, &Origin) -> Result<Imported, E>,
+) -> Result<Restored, E> {
+    let engine = FjallEngine::open(&folder.engine_path(), FjallOptions::default());
+    let engine: Arc<dyn Engine> = Arc::new(engine.map_err(RestoreFailure::from)?);
+    let origin = bootstrap_cluster(member, member.advertised_peer_urls(), protocol);
+    let state = write_state(&engine, &origin)?;
+    let Origin { mut identity, start, known } = origin;
     if known.len() > 1 {
         identity.cluster = restored_cluster_id(identity.cluster, &state);
     }
-    found(folder.path(), Arc::new(engine), &identity, start)?;
-    folder.store(&Identity { stage: Stage::Started, ..identity })?;
+    found(folder.path(), engine, &identity, start)?;
+    folder.store(&Identity { stage: Stage::Started, ..identity }).map_err(RestoreFailure::from)?;
     Ok(Restored {
         revision: state.revision,
         events: state.events,

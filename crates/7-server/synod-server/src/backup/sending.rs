@@ -11,7 +11,7 @@ use synod_client::{NodeHandle, SnapshotChunk, SnapshotChunks, SnapshotSource};
 use synod_node::meta::{Applied, MetaError, RecoveryMarkers};
 use synod_node::{Request, RequestError};
 use synod_state::kv::{FrozenKv, KeyRange, OpenError, RangeRequest};
-use synod_storage::engine::{Engine, EngineError};
+use synod_storage::engine::{Engine, EngineError, EngineRead};
 use thiserror::Error;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::error::SendError;
@@ -41,7 +41,7 @@ pub(crate) struct Snapshots {
 
 /// Why a snapshot ends early.
 #[derive(Debug, Error)]
-enum SendingError {
+pub(super) enum SendingError {
     #[error(transparent)]
     Engine(#[from] EngineError),
     #[error(transparent)]
@@ -76,16 +76,7 @@ impl Snapshots {
 
     fn send(&self, chunks: mpsc::Sender<SnapshotChunk>) -> Result<(), SendingError> {
         let view = self.engine.snapshot()?;
-        // While another member's state is being moved in, this one is neither the old nor the new.
-        if RecoveryMarkers::load(&*view)?.installing.is_some() {
-            return Err(SendingError::MovingIn);
-        }
-        let applied = Applied::load(&*view)?;
-        let origin = Origin {
-            applied: applied.position,
-            members: applied.members.into_values().collect(),
-            auth: users::export(&*view)?,
-        };
+        let origin = origin_of(&*view)?;
         let state = FrozenKv::open(&*view)?;
         let export = Export::measure(state, &origin, DiscardWriter { chunks: &chunks })?;
         let mut out = ChunkWriter {
@@ -97,6 +88,20 @@ impl Snapshots {
         let hash = export.write(&mut out)?;
         Ok(out.send(hash.to_vec(), true).map_err(ExportError::Io)?)
     }
+}
+
+/// Everything that a snapshot has beside the keys and leases.
+pub(super) fn origin_of(view: &dyn EngineRead) -> Result<Origin, SendingError> {
+    // While another member's state is being moved in, this one is neither the old nor the new.
+    if RecoveryMarkers::load(view)?.installing.is_some() {
+        return Err(SendingError::MovingIn);
+    }
+    let applied = Applied::load(view)?;
+    Ok(Origin {
+        applied: applied.position,
+        members: applied.members.into_values().collect(),
+        auth: users::export(view)?,
+    })
 }
 
 impl std::fmt::Debug for Snapshots {

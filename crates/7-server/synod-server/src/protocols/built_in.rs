@@ -7,10 +7,12 @@ use std::sync::Arc;
 use synod_net::port::{NeedsLeader, PortOptions};
 use synod_net::response::not_found;
 use synod_protocol::{Context, Protocol, Service};
+use synod_storage::engine::Engine;
 use tokio::task::JoinSet;
 
-use super::{alerts, compaction, etcd, health, jobs, json};
+use super::{alerts, backups, compaction, etcd, health, jobs, json};
 use crate::data_folder::DataFolder;
+use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
@@ -21,6 +23,7 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     json::start,
     health::start,
     compaction::start,
+    backups::start,
     alerts::start,
     jobs::pages,
     jobs::worker,
@@ -30,6 +33,8 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
 pub(crate) struct ServerContext<'a> {
     pub shared: Context,
     pub options: &'a ServerOptions,
+    pub extra: &'a ExtraOptions,
+    pub engine: &'a Arc<dyn Engine>,
     pub folder: &'a DataFolder,
     pub node_metrics: &'a Arc<Metrics>,
     pub alert_state: &'a alerts::AlertState,

@@ -3,6 +3,7 @@
 //! `built_in.rs` starts the parts that need the server's internals and are always present.
 
 pub(crate) mod alerts;
+mod backups;
 mod built_in;
 mod compaction;
 mod consul;
@@ -10,6 +11,7 @@ mod coordination;
 mod directory;
 mod dns;
 mod etcd;
+mod grpc_frames;
 mod health;
 mod jobs;
 mod json;

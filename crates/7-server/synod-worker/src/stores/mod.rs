@@ -4,6 +4,7 @@
 //! the one at the given endpoints. `s3/` implements `s3://BUCKET/KEY`, objects in an S3-compatible store.
 
 mod background;
+mod folder;
 mod kv;
 #[cfg(feature = "s3")]
 mod s3;
@@ -16,6 +17,7 @@ use synod_client::{Access, Kv, Remote, RemoteOptions};
 use synod_jobs::{JobError, Stores};
 use tokio::runtime::Handle;
 
+pub use folder::{Folder, NewFile, open_bucket_folder};
 pub(super) use kv::{input_range, output_range};
 
 /// What one job of a cluster may read and write: files, objects, and the keys of `store`, all at the

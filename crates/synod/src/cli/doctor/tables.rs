@@ -64,12 +64,8 @@ fn findings(overview: &Overview) -> Vec<Finding> {
             findings.push(Finding { is_problem: true, what, advice });
         }
     };
-    // A leader at rest may not have noticed that its majority is gone.
-    let unled = matching_partitions(overview, |partition, standing| {
-        let voters = voters(partition, standing);
-        let live = voters.iter().filter(|voter| overview.survey(**voter).is_some()).count();
-        2 * live <= voters.len() || !standing.is_some_and(|standing| standing.report.leads)
-    });
+    let unled =
+        matching_partitions(overview, |_, status| !status.is_some_and(|s| overview.can_serve(s)));
     let advice = "Their rows are unavailable. Start the nodes that host them; `synod table show \
                   TABLE` lists those nodes.";
     report(unled, "There is no leader for", advice.into());

@@ -1,5 +1,6 @@
 //! `synod server`: one node, configured by flags and a file. Flags override the file.
 
+mod backups;
 pub mod protocol_flags;
 mod settings;
 mod tls;
@@ -23,6 +24,7 @@ use tracing_subscriber::EnvFilter;
 use super::consensus::protocol_parser;
 use super::failure::Failure;
 use super::{Outcome, parse, threads};
+use backups::BackupFlags;
 use protocol_flags::ProtocolFlags;
 use settings::{JobMemory, Settings, Time};
 pub use tls::{TlsFlags, identity};
@@ -105,6 +107,8 @@ pub struct Flags {
     /// Compact key history older than this, such as 24h [default: keep all history]
     #[arg(long, value_name = "TIME", value_parser = parse::duration)]
     keep_history: Option<Duration>,
+    #[command(flatten)]
+    backups: BackupFlags,
     /// Maximum size of a key-value request, up to 10485760 (10 MiB) [default: 1572864]
     #[arg(long, value_name = "BYTES", value_parser = parse::size)]
     max_request_bytes: Option<u64>,
@@ -173,6 +177,7 @@ impl ServerCommand {
         extra.partition_threads = self.flags.partition_threads.or(settings.partition_threads);
         extra.network_threads = self.flags.network_threads.or(settings.network_threads);
         extra.consensus = self.flags.consensus.or(settings.consensus);
+        extra.backups = self.flags.backups.schedule(&settings)?;
         let tls = self.flags.tls.clone().or(settings.tls());
         let wal_dir = self.flags.wal_dir.clone().or(settings.wal_dir.clone());
         let mut options = settings.overridden(self.flags).into_options()?;

@@ -42,6 +42,9 @@ pub struct Settings {
     #[serde(default, deserialize_with = "size")]
     pub quota_bytes: Option<u64>,
     pub keep_history: Option<Time>,
+    pub backup_to: Option<String>,
+    pub backup_every: Option<Time>,
+    pub backup_keep: Option<NonZeroUsize>,
     #[serde(default, deserialize_with = "size")]
     pub max_request_bytes: Option<u64>,
     pub max_client_connections: Option<usize>,

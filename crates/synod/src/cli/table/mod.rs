@@ -3,6 +3,7 @@
 
 pub mod alter;
 mod create;
+mod export;
 mod import;
 mod read;
 mod show;
@@ -18,7 +19,7 @@ use super::Outcome;
 use super::connect::{Cluster, block_on};
 use super::stdin;
 
-pub use import::resolve_key_flag;
+pub use import::{resolve_key_flag, write_rows};
 
 /// Manage tables, whose rows are partitioned across the nodes
 #[derive(Args, Debug)]
@@ -67,12 +68,7 @@ enum Command {
     /// Merge the range that starts at a key into the preceding range
     #[command(after_help = "Example:\n  synod table merge users 1000")]
     Merge(Row),
-    /// Print all rows, one JSON object per line
-    #[command(after_help = "Rows written during the export may or may not be included.
-
-Example:
-  synod table export users > users.jsonl")]
-    Export(Named),
+    Export(export::Export),
     Import(import::Import),
 }
 
@@ -111,7 +107,7 @@ impl Command {
             Command::Scan(command) => return command.run().await,
             Command::Txn(command) => return command.run().await,
             Command::Import(command) => return command.run().await,
-            Command::Export(named) => return read::Scan::export(named).run().await,
+            Command::Export(command) => return command.run().await,
             Command::Remove(Named { table, cluster }) => {
                 cluster.connect()?.remove_table(&table).await?;
                 format!("table {table} removed")

@@ -63,7 +63,7 @@ impl Get {
 
 impl Scan {
     pub(super) fn export(named: Named) -> Scan {
-        Scan { from: None, to: None, limit: 0, form: Form { json: true, ..Form::default() }, named }
+        Scan { from: None, to: None, limit: 0, form: Form::json(), named }
     }
 
     pub async fn run(self) -> Outcome {
@@ -95,6 +95,10 @@ impl Scan {
 }
 
 impl Form {
+    pub fn json() -> Form {
+        Form { json: true, ..Form::default() }
+    }
+
     pub fn print(&self, out: &mut impl Write, key: &Key, value: &[u8]) -> io::Result<()> {
         if self.json {
             // An id is a string, too: many readers of JSON round large numbers.

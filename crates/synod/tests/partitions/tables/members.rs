@@ -97,3 +97,36 @@ fn a_dead_member_with_the_only_copy_of_rows_is_removed_only_by_force() {
     assert!(op.replicas("safe").iter().all(|nodes| nodes.len() == 2));
     assert_eq!(op.run("table get safe 1"), "1\nkept\n");
 }
+
+#[test]
+fn the_replicas_of_a_member_that_stays_down_are_rebuilt_and_it_takes_some_again_when_it_returns() {
+    let mut op = Operator::with(4, &["--replace-after", "3s"]);
+    op.cluster.nodes.iter().for_each(|node| drop(op.id_of(&node.name)));
+    op.create("t --partitions 8");
+    op.create("single --partitions 4 --replicas 1");
+    op.endpoints = op.cluster.clients()[..3].join(",");
+    let writers = Writers::start(&op.cluster.clients()[..3], "t", Duration::from_millis(10));
+    op.cluster.nodes[3].kill();
+    wait_for("three replicas without n4", TIMEOUT, || {
+        op.replicas("t")
+            .iter()
+            .all(|nodes| nodes.len() == 3 && !nodes.contains(&"n4".into()))
+            .then_some(())
+    });
+    let clients = op.cluster.clients();
+    let shows = |path: &str, words: &str| {
+        let page = |client: &String| synod_testkit::http::get(client, path).map(|(_, page)| page);
+        wait_for(words, TIMEOUT, || {
+            clients.iter().filter_map(page).find(|page| page.contains(words))
+        });
+    };
+    // The only copy of one partition is on n4, and nothing can replace it.
+    shows("/console/tables", "unreachable; replacing replicas");
+    shows("/", "Table single: 1 partition without a quorum");
+    shows("/metrics", "synod_partitions_unavailable 1");
+
+    op.cluster.nodes[3].start();
+    wait_for("n4 to take replicas", TIMEOUT, || (op.held("t", "n4") > 0).then_some(()));
+    op.run(REBALANCE);
+    writers.check(&op);
+}

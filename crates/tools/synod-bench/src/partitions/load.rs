@@ -151,7 +151,7 @@ impl Phase {
         self.puts() / self.took.as_secs_f64()
     }
 
-    fn p99(&self) -> Duration {
+    pub fn p99(&self) -> Duration {
         self.waits[self.waits.len() * 99 / 100]
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Each part has clusters of its own. All runs on one thread, so nothing may block while clients put.
 
+pub mod backup;
 mod idle;
 mod load;
 mod moving;

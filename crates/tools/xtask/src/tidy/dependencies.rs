@@ -23,7 +23,7 @@ const LEVELS: &[&[&str]] = &[
     &["synod-api", "synod-rpc", "synod-alerts", "synod-redis"],
     &["synod-net"],
     &["synod-protocol", "synod-worker"],
-    &["synod-redis-server", "synod-console"],
+    &["synod-redis-server", "synod-console", "synod-archive"],
     &["synod-server", "synod-sim"],
     &["synod", "synod-bench"],
 ];

@@ -10,7 +10,7 @@ use synod_state::kv::KeyRange;
 use synod_tables::{Ask, CATALOG_PREFIX};
 
 /// Who asks; `None` where nobody need say it. Strangers are refused before their request is read.
-pub(super) fn caller(sender: Option<Sender>) -> Result<Option<Identity>, RequestError> {
+pub(crate) fn caller(sender: Option<Sender>) -> Result<Option<Identity>, RequestError> {
     match sender.map(|Sender(who)| who).transpose()? {
         Some(Identity::Nobody) => Err(AuthRefusal::UserEmpty.into()),
         who => Ok(who),
@@ -18,7 +18,7 @@ pub(super) fn caller(sender: Option<Sender>) -> Result<Option<Identity>, Request
 }
 
 /// Refuses unless this one may ask that.
-pub(super) async fn check(
+pub(crate) async fn check(
     node: &NodeHandle,
     who: Option<&Identity>,
     ask: &Ask,

@@ -6,6 +6,7 @@
 //! the client, and `http.rs` is its transport.
 
 mod bucket;
+mod folder;
 mod http;
 mod keys;
 mod listing;

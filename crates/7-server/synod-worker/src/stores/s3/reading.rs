@@ -16,7 +16,7 @@ use synod_jobs::input::InputFile;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
-use super::bucket::Bucket;
+use super::bucket::{Bucket, Object};
 use super::worker_local_error;
 
 /// Bytes of a piece: two of them are held.
@@ -56,7 +56,19 @@ impl ObjectReader {
     ) -> ObjectReader {
         let InputFile { path, bytes, modified, version, .. } = input.clone();
         let source = Source { bucket, name: path, key, bytes, modified, e_tag: version };
-        let end = range.end.saturating_add(BEHIND_BYTES).min(bytes);
+        ObjectReader::start(runtime, source, range)
+    }
+
+    pub(super) fn whole(
+        (bucket, runtime): (Arc<Bucket>, Handle),
+        name: PathBuf,
+        Object { key, bytes, modified, e_tag }: Object,
+    ) -> ObjectReader {
+        ObjectReader::start(runtime, Source { bucket, name, key, bytes, modified, e_tag }, 0..bytes)
+    }
+
+    fn start(runtime: Handle, source: Source, range: Range<u64>) -> ObjectReader {
+        let end = range.end.saturating_add(BEHIND_BYTES).min(source.bytes);
         let source = Arc::new(source);
         let mut reader =
             ObjectReader { runtime, source, end, at: range.start, next: None, piece: Bytes::new() };

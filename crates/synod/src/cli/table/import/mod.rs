@@ -71,16 +71,18 @@ impl Import {
         loop {
             let mut batch = Batch::default();
             let has_more = batch.fill(&mut rows, &table);
-            with_retries(|| write(&remote, &self.table, &batch.rows)).await.map_err(|error| {
-                let cause = match error {
-                    TableError::Unavailable(why) => why,
-                    other => other.to_string(),
-                };
-                let first = batch.first_line.unwrap_or(rows.line());
-                Failure::Failed(format!(
-                    "{cause}; rows from line {first} onward may not have been imported"
-                ))
-            })?;
+            with_retries(|| write_rows(&remote, &self.table, &batch.rows)).await.map_err(
+                |error| {
+                    let cause = match error {
+                        TableError::Unavailable(why) => why,
+                        other => other.to_string(),
+                    };
+                    let first = batch.first_line.unwrap_or(rows.line());
+                    Failure::Failed(format!(
+                        "{cause}; rows from line {first} onward may not have been imported"
+                    ))
+                },
+            )?;
             written += batch.rows.len();
             let done = format!("{} imported", counted(written, "row"));
             let bad = |why| format!("line {}: {why}; {done} before this line", rows.line());
@@ -125,7 +127,11 @@ impl Batch {
 }
 
 /// One transaction for each partition: that needs no locks, and every table takes it.
-async fn write(remote: &Remote, name: &str, batch: &[(Key, Bytes)]) -> Result<(), TableError> {
+pub async fn write_rows(
+    remote: &Remote,
+    name: &str,
+    batch: &[(Key, Bytes)],
+) -> Result<(), TableError> {
     let table = remote.describe_table(name).await?;
     let mut parts: BTreeMap<usize, Txn> = BTreeMap::new();
     for (key, value) in batch {

@@ -4,6 +4,7 @@
 //! - `row-forked`: two writes have made the same version of a row.
 //! - `refused-write`: a write is read of which its client was told that it did not happen.
 //! - `atomic`: all accounts, read in one transaction, do not add up to 0.
+//! - `backup` (`backups.rs`): a backup lacks a write from before it began, or has half of a transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -56,6 +56,8 @@ fn convergence_problems(overview: &Overview) -> Vec<String> {
     let unsettled = catalog.tables.iter().filter(|table| !table.is_settled());
     problems.extend(unsettled.map(|table| format!("not settled: {table:?}")));
     problems.extend(catalog.ledger.retired.iter().map(|group| format!("{group} is not forgotten")));
+    let drained = catalog.ledger.sites.iter().filter(|site| site.drained.is_some());
+    problems.extend(drained.map(|site| format!("{} has returned but is still drained", site.name)));
     let mut wanted = 0;
     for claim in catalog.claims() {
         wanted += claim.nodes.len();

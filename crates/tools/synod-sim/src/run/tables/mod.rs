@@ -4,6 +4,7 @@
 //! simulated time. They crash with the host's process. `checker.rs` checks what they observe, and
 //! `convergence.rs` the final state. Redis clients (`redis/`) can replace the row clients.
 
+mod backups;
 mod checker;
 mod convergence;
 mod redis;
@@ -15,7 +16,7 @@ use std::time::Duration;
 use synod_base::NodeId;
 use synod_client::{Inbound, NodeHandle};
 use synod_node::{Reply, RequestToken};
-use synod_tables::{Router, reconcile};
+use synod_tables::{ReconcilerEvent, Router, reconcile_with};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, JoinSet};
@@ -72,7 +73,12 @@ impl Run {
                 let (node, inbox) = NodeHandle::new(INBOX);
                 let (router, checker) = (Router::new(node), &self.tables.checker);
                 let mut tasks = JoinSet::new();
-                tasks.spawn(reconcile(router.clone()));
+                let counts = checker.clone();
+                tasks.spawn(reconcile_with(router.clone(), Some(REPLACE_AFTER), move |event| {
+                    if let ReconcilerEvent::Replacing(_) = event {
+                        counts.open().count("replacements");
+                    }
+                }));
                 let endpoint = (self.kind == Kind::Redis)
                     .then(|| Endpoint::new(router.clone(), host.id, checker.clone()));
                 let rng = &mut self.rng;
@@ -83,6 +89,7 @@ impl Run {
                     tasks.spawn(work::write_own_rows(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::operate(router.clone(), checker.clone(), rng.fork(), nodes));
                 }
+                tasks.spawn(backups::take_backups(router.clone(), checker.clone(), rng.fork()));
                 if host.id == NodeId(1) {
                     tasks.spawn(convergence::inspect(router, checker.clone(), endpoint));
                 }
@@ -141,6 +148,8 @@ impl Run {
     }
 }
 
+/// Shorter than many faults, so that members are replaced and return.
+const REPLACE_AFTER: Duration = Duration::from_secs(1);
 const TICK: u64 = 5 * MILLIS;
 const WORK_AFTER_HEALING: u64 = 4_000 * MILLIS;
 /// The time limit for convergence. The run ends as soon as the cluster has converged.

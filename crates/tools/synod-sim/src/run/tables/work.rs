@@ -16,11 +16,12 @@ use super::checker::{Account, Shared};
 pub(super) const TABLES: [&str; 2] = ["ranges", "hashed"];
 
 /// Coverage counters: each event must occur in some seed.
-pub(super) const COUNTED: &str = "transfers audits scans scribbles splits merges moves alterations";
+pub(super) const COUNTED: &str =
+    "transfers audits scans scribbles splits merges moves alterations backups replacements";
 
-const ACCOUNTS: u64 = 8;
+pub(super) const ACCOUNTS: u64 = 8;
 /// Account IDs are multiples of this. The rows of `write_own_rows` lie between them.
-const ACCOUNT_ID_STRIDE: u64 = 1_000_000;
+pub(super) const ACCOUNT_ID_STRIDE: u64 = 1_000_000;
 
 /// Moves money between accounts, and reads them all.
 pub(super) async fn bank(router: Router, checker: Shared, mut rng: Rng) {

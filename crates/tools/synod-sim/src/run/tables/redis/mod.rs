@@ -27,7 +27,7 @@ use work::Work;
 
 /// Coverage counters: each event must occur in some seed.
 pub(super) const COUNTED: &str = "gets sets swaps increments pops transfers audits fences \
-    pairs listings moves alterations tryagains unknowns";
+    pairs listings moves alterations backups replacements tryagains unknowns";
 
 /// What the clients of one process share.
 #[derive(Clone)]

@@ -1,0 +1,73 @@
+//! [`TableExport`]: the rows that a table has, given the stored states of its partitions at one moment.
+//!
+//! A partition's stored rows are not enough. During a split or merge, two partitions store the same rows. And
+//! a committed transaction may still be only prepared in some of its partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use synod_base::GroupId;
+use synod_request::rows::{Key, Span, TxnId};
+use synod_storage::engine::{EngineError, Scope, Space};
+
+use super::handover::Role;
+use super::prepared::{PREFIX, Record};
+use super::{HEADER, Header, decode};
+
+/// Pass it the keys of all partitions: first those that are not rows, and then the rows.
+#[derive(Debug, Default)]
+pub struct TableExport {
+    headers: BTreeMap<GroupId, Header>,
+    committed: BTreeSet<TxnId>,
+    /// The transaction that has locked each key, and what it would write there.
+    prepared: BTreeMap<Key, (TxnId, Option<Bytes>)>,
+}
+
+impl TableExport {
+    /// Takes one key of a partition's state, and returns its row if the table has that row.
+    pub fn add(
+        &mut self,
+        group: GroupId,
+        key: &[u8],
+        value: Bytes,
+    ) -> Result<Option<(Key, Bytes)>, EngineError> {
+        match Scope::split_key(key) {
+            Some((Space::Data, key)) => {
+                let key = Key::from_stored(key);
+                let is_replaced =
+                    self.prepared.get(&key).is_some_and(|(id, _)| self.committed.contains(id));
+                return Ok((!is_replaced && self.owns(group, &key)).then_some((key, value)));
+            }
+            Some((Space::Meta, HEADER)) => drop(self.headers.insert(group, decode(value)?)),
+            Some((Space::Meta, [PREFIX, ..])) => match decode(value)? {
+                Record { id, part: None, .. } => drop(self.committed.insert(id)),
+                Record { id, part: Some(part), .. } => {
+                    self.prepared
+                        .extend(part.writes.into_iter().map(|(key, new)| (key, (id, new))));
+                }
+            },
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    /// The remaining rows: those that committed transactions have yet to write.
+    pub fn finish(self) -> impl Iterator<Item = (Key, Bytes)> {
+        let committed = self.prepared.into_iter();
+        committed.filter_map(move |(key, (id, value))| {
+            Some((key, value.filter(|_| self.committed.contains(&id))?))
+        })
+    }
+
+    fn owns(&self, group: GroupId, key: &Key) -> bool {
+        let serves = |header: &Header| header.span.as_ref().is_some_and(|s: &Span| s.contains(key));
+        match self.headers.get(&group) {
+            Some(header) if serves(header) => true,
+            // Until the target serves the span, only the sealed source has all its rows.
+            Some(Header { role: Role::Sealed { span, .. }, .. }) => {
+                span.contains(key) && !self.headers.values().any(serves)
+            }
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Writes replicas from a backup into the engine of a node that has not started.
+//!
+//! A restored replica looks as if it had received a snapshot. It keeps the group's ID and log position,
+//! because a state may refer to both.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{ConsensusProtocol, GroupId, HardState, LogStart, NodeId};
+use synod_consensus::Membership;
+use synod_request::groups::PartitionKind;
+use synod_storage::engine::{Engine, EngineError, Scope, Space, WriteBatch};
+
+use crate::host::INITIAL_POSITION;
+use crate::kinds::{self, KINDS};
+use crate::partition::{ApplyError, OpenContext};
+use crate::record::{ReplicaRecord, StatePrefix};
+
+/// A group of the new cluster. It must be the same on every node.
+#[derive(Clone, Debug)]
+pub struct RestoredGroup {
+    pub group: GroupId,
+    pub kind: PartitionKind,
+    pub protocol: ConsensusProtocol,
+    pub voters: Vec<NodeId>,
+    /// The position of the state in the backup, or the command that starts an empty partition in its place.
+    pub state: Result<LogStart, Bytes>,
+}
+
+/// Fills the engine of one node. Nothing is durable before [`Engine::persist`].
+pub struct ReplicaRestore {
+    pub engine: Arc<dyn Engine>,
+    pub node: NodeId,
+    /// See [`Partition::on_restored`](crate::Partition::on_restored).
+    pub first_id: u64,
+}
+
+impl ReplicaRestore {
+    /// Adds keys to a replica's state.
+    pub fn add(&self, group: GroupId, pairs: Vec<(Bytes, Bytes)>) -> Result<(), EngineError> {
+        let (start, mut batch) = (prefix_of(group).start(), WriteBatch::default());
+        for (key, value) in pairs {
+            batch.put(Space::Data, [&start[..], &key].concat(), value);
+        }
+        self.engine.write(batch)
+    }
+
+    /// Completes a replica that has all its keys.
+    pub fn finish(&self, restored: RestoredGroup) -> Result<(), ApplyError> {
+        let RestoredGroup { group, kind, protocol, voters, state } = restored;
+        let unknown = || EngineError::Io(format!("partitions of kind {} are unknown", kind.0));
+        let open = kinds::find(KINDS, kind).ok_or_else(unknown)?.open;
+        let (prefix, applied) = (prefix_of(group), state.clone().unwrap_or(INITIAL_POSITION));
+        let scope = Arc::new(Scope::new(self.engine.clone(), prefix.start()));
+        let mut partition =
+            open(OpenContext { engine: scope.clone(), applied, node: self.node, seed: 0 })?;
+        let mut batch = WriteBatch::default();
+        let applied = match state {
+            Ok(position) => position,
+            Err(command) => {
+                let position = LogStart { index: applied.index.next(), ..applied };
+                partition.apply(position, &command, &mut batch, None)?;
+                partition.flush(true, &mut batch)
+            }
+        };
+        partition.on_restored(self.first_id, &mut batch)?;
+        scope.write(batch)?;
+        let record = ReplicaRecord {
+            kind: Some(kind),
+            prefix,
+            installed: applied,
+            vote: HardState { term: applied.term, voted_for: NodeId::NONE },
+            applied,
+            membership: Membership::of_voters(voters).with_protocol(protocol),
+        };
+        let mut batch = WriteBatch::default();
+        record.save(group, &mut batch);
+        Ok(self.engine.write(batch)?)
+    }
+}
+
+/// A running host allocates only numbers above 2^32.
+fn prefix_of(group: GroupId) -> StatePrefix {
+    StatePrefix(u64::from(group.0))
+}

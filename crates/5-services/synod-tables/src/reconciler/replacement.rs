@@ -1,0 +1,150 @@
+//! Replaces the replicas of a member that stays down, by draining it, and undoes that when it returns.
+//!
+//! A move adds a replica before it removes one, so it never weakens a majority. A member is drained only if
+//! the others can hold all its replicas, because otherwise partitions would shrink.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use synod_base::NodeId;
+use synod_client::{Consistency, Kv};
+use synod_request::Member;
+use synod_request::kv::{Change, KeyRange, RangeRequest};
+
+use super::ReconcilerEvent;
+use crate::catalog::SiteChange;
+use crate::error::TableError;
+use crate::overview::Overview;
+use crate::router::Router;
+
+/// Followed by a member's name, the key marks that it was drained automatically. The value is its ID.
+pub const REPLACED_PREFIX: &str = "synod/replaced/";
+
+/// Since when each member has not responded. A new leader starts again.
+#[derive(Debug, Default)]
+pub(super) struct DownMembers(BTreeMap<NodeId, Duration>);
+
+impl DownMembers {
+    /// Returns a member to replace, if one has been down for `limit`.
+    pub fn observe<'a>(
+        &mut self,
+        now: Duration,
+        limit: Duration,
+        overview: &'a Overview,
+    ) -> Option<&'a Member> {
+        let down = overview.members.iter().filter(|member| overview.survey(member.id).is_none());
+        let since = |member: &Member| (member.id, self.0.get(&member.id).copied().unwrap_or(now));
+        self.0 = down.clone().map(since).collect();
+        down.filter(|member| now - self.0[&member.id] >= limit)
+            .find(|member| can_replace(member, overview))
+    }
+}
+
+fn can_replace(member: &Member, overview: &Overview) -> bool {
+    let hosts = overview.catalog.hosts(&overview.members);
+    let has_space = |node| overview.survey(node).is_some_and(|own| !own.is_full);
+    let usable = hosts.iter().filter(|host| has_space(host.id)).count();
+    let mut own = overview.catalog.claims();
+    own.retain(|claim| claim.nodes.contains(&member.id));
+    hosts.iter().any(|host| host.id == member.id)
+        && !own.is_empty()
+        && own.iter().all(|claim| claim.nodes.len() <= usable)
+}
+
+impl Router {
+    /// The mark comes first, so that a member is never drained without one.
+    pub(super) async fn replace(&self, member: &Member) -> Result<ReconcilerEvent, TableError> {
+        let mark = Change::new().put(key_of(&member.name), member.id.to_string());
+        self.kv.txn(mark.into_txn()).await?;
+        self.set_drained(member, true).await?;
+        Ok(ReconcilerEvent::Replacing(member.name.clone()))
+    }
+
+    /// Lets the replaced members that respond take replicas again.
+    pub(super) async fn readmit(
+        &self,
+        overview: &Overview,
+    ) -> Result<Vec<ReconcilerEvent>, TableError> {
+        let is_back = |member: &&Member| {
+            overview.catalog.site(&member.name).drained == Some(member.id)
+                && overview.survey(member.id).is_some()
+        };
+        let back: Vec<&Member> = overview.members.iter().filter(is_back).collect();
+        if back.is_empty() {
+            return Ok(Vec::new());
+        }
+        let all = RangeRequest { range: KeyRange::prefix(REPLACED_PREFIX), ..Default::default() };
+        let marks = self.kv.range(all, Consistency::Linearizable).await?.1.kvs;
+        let mut events = Vec::new();
+        for member in back {
+            let (key, id) = (key_of(&member.name), member.id.to_string());
+            if marks.iter().any(|mark| mark.key == key && mark.value == id) {
+                self.set_drained(member, false).await?;
+                self.forget_replacement(&member.name).await?;
+                events.push(ReconcilerEvent::Readmitted(member.name.clone()));
+            }
+        }
+        Ok(events)
+    }
+
+    pub(crate) async fn forget_replacement(&self, name: &str) -> Result<(), TableError> {
+        self.kv.txn(Change::new().delete(key_of(name)).into_txn()).await?;
+        Ok(())
+    }
+
+    async fn set_drained(&self, member: &Member, is_drained: bool) -> Result<(), TableError> {
+        let change = SiteChange { drained: Some(is_drained), ..SiteChange::default() };
+        let edit =
+            self.edit(|catalog, members| catalog.change_site(&member.name, &change, members));
+        edit.await.map(drop)
+    }
+}
+
+fn key_of(name: &str) -> String {
+    format!("{REPLACED_PREFIX}{name}")
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_request::groups::HostReport;
+
+    use super::*;
+    use crate::table::{Scheme, Settings};
+
+    /// Member 1 is down.
+    fn cluster(size: u64, replicas: u32) -> Overview {
+        let member = |n| Member { id: NodeId(n), name: format!("n{n}"), ..Member::default() };
+        let mut overview =
+            Overview { members: (1..=size).map(member).collect(), ..Default::default() };
+        let settings = Settings { replicas, ..Scheme::Hash(8).into() };
+        overview.catalog.create("t", settings, &overview.members).unwrap();
+        overview.surveys = (2..=size).map(|n| (NodeId(n), HostReport::default())).collect();
+        overview
+    }
+
+    fn replaced(down: &mut DownMembers, second: u64, overview: &Overview) -> Option<u64> {
+        let [now, limit] = [second, 600].map(Duration::from_secs);
+        down.observe(now, limit, overview).map(|member| member.id.0)
+    }
+
+    #[test]
+    fn a_member_is_replaced_only_after_it_was_down_for_the_whole_time() {
+        let (mut down, overview) = (DownMembers::default(), cluster(4, 3));
+        let mut healthy = overview.clone();
+        healthy.surveys.push((NodeId(1), HostReport::default()));
+        assert_eq!(replaced(&mut down, 0, &overview), None);
+        assert_eq!(replaced(&mut down, 500, &healthy), None);
+        assert_eq!(replaced(&mut down, 700, &overview), None);
+        assert_eq!(replaced(&mut down, 1300, &overview), Some(1));
+    }
+
+    #[test]
+    fn a_member_stays_if_the_others_cannot_hold_its_replicas() {
+        let mut full = cluster(4, 3);
+        full.surveys[0].1.is_full = true;
+        for overview in [cluster(3, 3), cluster(5, 5), full] {
+            let mut down = DownMembers::default();
+            assert_eq!([0, 900].map(|at| replaced(&mut down, at, &overview)), [None, None]);
+        }
+    }
+}

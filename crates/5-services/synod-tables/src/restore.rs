@@ -1,0 +1,74 @@
+//! The catalog of a cluster that is restored from a backup: the same tables and groups on other members.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use synod_base::Wire;
+use synod_request::Member;
+use synod_request::groups::LEDGER_KEY;
+use synod_request::kv::KeyValue;
+use synod_request::rows::{Command, Span};
+
+use crate::catalog::Catalog;
+use crate::consensus::TableProtocols;
+use crate::error::TableError;
+use crate::placement::place;
+use crate::router::records::{Records, encode, key_of};
+use crate::table::{Scheme, Table};
+
+/// It depends only on the old catalog and the new members, so every member computes the same.
+#[derive(Debug)]
+pub struct RestoredCatalog {
+    pub catalog: Catalog,
+    pub protocols: TableProtocols,
+}
+
+impl RestoredCatalog {
+    /// Places all partitions on these members. Zones and weights stay with the names of the nodes.
+    #[must_use]
+    pub fn new(mut catalog: Catalog, protocols: TableProtocols, members: &[Member]) -> Self {
+        let ledger = &mut catalog.ledger;
+        (ledger.retired, ledger.removed) = Default::default();
+        ledger.sites.iter_mut().for_each(|site| site.drained = None);
+        if catalog.hosts(members).is_empty() {
+            catalog.ledger.sites.clear();
+        }
+        let mut claims = catalog.claims();
+        claims.iter_mut().for_each(|claim| claim.nodes.clear());
+        place(&catalog.hosts(members), &mut claims);
+        let placed: BTreeMap<_, _> = claims.into_iter().map(|c| (c.group, c.nodes)).collect();
+        for Table { partitions, handover, .. } in &mut catalog.tables {
+            let taker = handover.as_mut().map(|handover| &mut handover.taker);
+            for partition in partitions.iter_mut().chain(taker) {
+                partition.nodes = placed.get(&partition.group).cloned().unwrap_or_default();
+            }
+        }
+        RestoredCatalog { catalog, protocols }
+    }
+
+    /// For a snapshot, which has the catalog's keys but no partitions. A split or merge is abandoned.
+    pub fn without_data(records: Vec<KeyValue>, members: &[Member]) -> Result<Self, TableError> {
+        let Records { mut catalog, protocols, .. } = Records::decode(records)?;
+        catalog.tables.iter_mut().for_each(|table| table.handover = None);
+        Ok(RestoredCatalog::new(catalog, protocols, members))
+    }
+
+    /// The keys and values that replace those of the old catalog.
+    #[must_use]
+    pub fn records(&self) -> Vec<(String, Bytes)> {
+        let Catalog { tables, ledger } = &self.catalog;
+        let tables = tables.iter().map(|table| (key_of(&table.name), encode(table)));
+        let ledger = (*ledger != Default::default()).then(|| (LEDGER_KEY.into(), encode(ledger)));
+        tables.chain(ledger).collect()
+    }
+
+    /// The command with which an empty partition takes the place of the one with this index.
+    #[must_use]
+    pub fn first_command(table: &Table, index: usize) -> Bytes {
+        let span = match table.settings.scheme {
+            Scheme::Range(_) => table.span(index),
+            Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => Span::default(),
+        };
+        Command::Own(span).to_bytes()
+    }
+}

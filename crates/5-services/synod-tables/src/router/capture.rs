@@ -1,0 +1,266 @@
+//! Captures all partitions at one moment for a backup, and reads the views that their nodes keep.
+//!
+//! Each leader pauses and takes a view. When all have, the caller takes a view of the key-value store. Then
+//! each leader confirms that its log has not grown. So all views show the moment of that one, as a power
+//! failure of all nodes would. Transactions, splits and merges recover from that by design.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join_all};
+use synod_base::{GroupId, LogStart, NodeId, Revision, wire};
+use synod_client::Kv;
+use synod_request::groups::{BackupCall, Call, CallError, LEDGER_KEY, LeaderCall, Outcome};
+use synod_request::kv::KeyValue;
+use tokio::time::{Instant, sleep};
+
+use super::Router;
+use super::records::Records;
+use crate::catalog::Catalog;
+use crate::consensus::TableProtocols;
+use crate::error::TableError;
+use crate::overview::Overview;
+
+/// The catalog, and the views of its partitions.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Capture {
+    /// Identifies the views on the nodes.
+    pub id: u64,
+    pub catalog: Catalog,
+    pub protocols: TableProtocols,
+    /// All partitions of the catalog, unless only one node was captured.
+    pub partitions: Vec<CapturedPartition>,
+}
+
+/// The view of one replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CapturedPartition {
+    pub group: GroupId,
+    pub node: NodeId,
+    /// The last log entry in it.
+    pub position: LogStart,
+    /// The approximate size of its data.
+    pub bytes: u64,
+}
+
+/// A part of a partition's state. The rows of a table can be interpreted only with the metadata of all its
+/// partitions, so a backup has that first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Section {
+    Metadata,
+    Data,
+}
+
+impl Capture {
+    /// The view of this group, if there is one.
+    #[must_use]
+    pub fn partition(&self, group: GroupId) -> Option<&CapturedPartition> {
+        let found = self.partitions.binary_search_by_key(&group, |partition| partition.group);
+        found.ok().map(|index| &self.partitions[index])
+    }
+
+    /// The nodes that keep a view.
+    #[must_use]
+    pub fn nodes(&self) -> BTreeSet<NodeId> {
+        self.partitions.iter().map(|partition| partition.node).collect()
+    }
+}
+
+impl Section {
+    /// The first key of this section.
+    #[must_use]
+    pub fn start(self) -> Bytes {
+        match self {
+            Section::Metadata => Bytes::new(),
+            Section::Data => Bytes::from_static(DATA_SPACE),
+        }
+    }
+}
+
+impl Router {
+    /// Captures all partitions at the moment at which it calls `view_store`. This node's key-value store is
+    /// up to date then. `first_id` must be random.
+    pub async fn capture<V>(
+        &self,
+        first_id: u64,
+        view_store: impl Fn(Revision) -> V,
+    ) -> Result<(Capture, V), TableError> {
+        let (started_at, mut id) = (Instant::now(), first_id);
+        loop {
+            id = id.wrapping_add(1);
+            match self.try_capture(id, &view_store).await.map_err(TableError::into_retryable) {
+                Err(TableError::Unavailable(_)) if started_at.elapsed() < CAPTURE_TIMEOUT => {}
+                result => return result,
+            }
+            // Clients get more time than the attempts, and two backups drift apart.
+            let jitter = Duration::from_millis(id.wrapping_mul(0x9e37_79b9) % 100);
+            sleep(started_at.elapsed() / 2 + jitter).await;
+        }
+    }
+
+    async fn try_capture<V>(
+        &self,
+        id: u64,
+        view_store: &impl Fn(Revision) -> V,
+    ) -> Result<(Capture, V), TableError> {
+        let (overview, _) = self.collect_overview().await?;
+        let Records { ledger_revision, catalog, protocols } = self.read_catalog().await?;
+        let partitions = leaders(&catalog, &overview)?;
+        let mut capture = Capture { id, catalog, protocols, partitions };
+        let paused = async {
+            let pause = |one| self.pause(id, one);
+            let pauses: Vec<_> = capture.partitions.iter_mut().map(pause).collect();
+            try_join_all(pauses).await?;
+            let view = view_store(self.kv.get(LEDGER_KEY).await?.0.revision);
+            let confirms: Vec<_> = capture.partitions.iter().map(|p| self.confirm(id, p)).collect();
+            try_join_all(confirms).await?;
+            let ledger = self.kv.get(LEDGER_KEY).await?.1;
+            match ledger.map_or(Revision(0), |ledger| ledger.mod_revision) == ledger_revision {
+                true => Ok(view),
+                false => Err(TableError::Unavailable("the tables kept changing".into())),
+            }
+        };
+        match paused.await {
+            Ok(view) => Ok((capture, view)),
+            Err(error) => {
+                self.release(&capture).await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn pause(&self, id: u64, partition: &mut CapturedPartition) -> Result<(), TableError> {
+        let CapturedPartition { group, node, .. } = *partition;
+        match self.call(node, Call::Leader { group, call: LeaderCall::Pause(id) }).await {
+            Ok(Outcome::Captured(position)) => partition.position = position,
+            other => return Err(failure(group, other)),
+        }
+        Ok(())
+    }
+
+    async fn confirm(&self, backup: u64, partition: &CapturedPartition) -> Result<(), TableError> {
+        let CapturedPartition { group, node, position, .. } = *partition;
+        let call = LeaderCall::Confirm { backup, position };
+        match self.call(node, Call::Leader { group, call }).await {
+            Ok(Outcome::Done) => Ok(()),
+            other => Err(failure(group, other)),
+        }
+    }
+
+    /// Captures the replicas on `node` as they are, which needs no leader. They may lag by different amounts.
+    /// `records` are the catalog's keys on that node, in order.
+    pub async fn capture_node(
+        &self,
+        id: u64,
+        node: NodeId,
+        records: Vec<KeyValue>,
+    ) -> Result<Capture, TableError> {
+        let Records { catalog, protocols, .. } = Records::decode(records)?;
+        let mut partitions = Vec::new();
+        // Without tables, a call would start traffic that the first release does not understand.
+        let surveys = match catalog.tables.is_empty() {
+            true => Vec::new(),
+            false => match self.call(node, Call::HostReport).await {
+                Ok(Outcome::HostReport(report)) => vec![(node, report)],
+                _ => return Err(TableError::Unavailable("this node does not respond".into())),
+            },
+        };
+        let listed = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
+        let overview = Overview { surveys, ..Overview::default() };
+        for (group, status) in overview.group_statuses() {
+            if listed.contains(&group) {
+                let call = Call::Backup { backup: id, call: BackupCall::Capture(group) };
+                let position = match self.call(node, call).await {
+                    Ok(Outcome::Captured(position)) => position,
+                    other => return Err(failure(group, other)),
+                };
+                let bytes = status.summary().bytes;
+                partitions.push(CapturedPartition { group, node, position, bytes });
+            }
+        }
+        Ok(Capture { id, catalog, protocols, partitions })
+    }
+
+    /// Reads the keys of a section from `from` on. Returns them as in `StateChunk`, and where to continue.
+    pub async fn read_captured(
+        &self,
+        backup: u64,
+        partition: &CapturedPartition,
+        section: Section,
+        from: Bytes,
+    ) -> Result<(Bytes, Option<Bytes>), TableError> {
+        let CapturedPartition { group, node, .. } = *partition;
+        let to = (section == Section::Metadata).then(|| Section::Data.start());
+        let call = Call::Backup { backup, call: BackupCall::Read { group, from, to } };
+        let started_at = Instant::now();
+        loop {
+            match self.call(node, call.clone()).await {
+                Ok(Outcome::StateChunk(chunk)) => return Ok((chunk.pairs, chunk.next)),
+                Err(CallError::NoReplica) => {
+                    return Err(TableError::Unavailable(format!(
+                        "node {node} restarted during the backup, or the backup stalled"
+                    )));
+                }
+                Err(_) if started_at.elapsed() < READ_TIMEOUT => sleep(READ_BACKOFF).await,
+                other => return Err(failure(group, other)),
+            }
+        }
+    }
+
+    /// Keeps the views for another minute.
+    pub async fn renew(&self, capture: &Capture) {
+        self.tell_nodes(capture, BackupCall::Renew).await;
+    }
+
+    /// Drops the views. A node that misses this drops them when they expire.
+    pub async fn release(&self, capture: &Capture) {
+        self.tell_nodes(capture, BackupCall::Release).await;
+    }
+
+    async fn tell_nodes(&self, capture: &Capture, call: BackupCall) {
+        let call = Call::Backup { backup: capture.id, call };
+        let calls = capture.nodes().into_iter().map(|node| self.call(node, call.clone()));
+        join_all(Vec::from_iter(calls)).await;
+    }
+}
+
+/// The leaders of all partitions, sorted by group. Nothing is paused unless each has one.
+fn leaders(catalog: &Catalog, overview: &Overview) -> Result<Vec<CapturedPartition>, TableError> {
+    let (statuses, mut leaders) = (overview.group_statuses(), Vec::new());
+    for table in &catalog.tables {
+        for (index, partition) in table.all_partitions().enumerate() {
+            let group = partition.group;
+            let led =
+                statuses.get(&group).filter(|one| table.is_founded && overview.can_serve(one));
+            let status = led.ok_or_else(|| {
+                let name = &table.name;
+                TableError::Unavailable(format!("partition {index} of table {name} has no leader"))
+            })?;
+            let (node, position, bytes) =
+                (status.node, status.report.applied, status.summary().bytes);
+            leaders.push(CapturedPartition { group, node, position, bytes });
+        }
+    }
+    leaders.sort_unstable_by_key(|leader| leader.group);
+    Ok(leaders)
+}
+
+fn failure(group: GroupId, result: Result<Outcome, CallError>) -> TableError {
+    match result {
+        Err(error @ CallError::OutdatedNode(_)) => TableError::Invalid(error.to_string()),
+        Err(error) => TableError::Unavailable(format!("group {group}: {error}")),
+        Ok(_) => TableError::Unavailable(format!("group {group} changed while it was paused")),
+    }
+}
+
+/// The number of `Space::Data`, the last space of a partition.
+const DATA_SPACE: &[u8] = &[6];
+
+/// No attempt starts later. It covers several elections.
+const CAPTURE_TIMEOUT: Duration = Duration::from_secs(15);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_BACKOFF: Duration = Duration::from_millis(100);
+
+wire!(struct Capture { id, catalog, protocols, partitions });
+wire!(struct CapturedPartition { group, node, position, bytes });

@@ -1,0 +1,46 @@
+//! Why a backup cannot be taken or read.
+
+use std::io;
+
+use synod_tables::TableError;
+use thiserror::Error;
+
+/// A failed operation on a backup. It has left no file behind.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// The cluster could not provide the backup now. Try again.
+    #[error("the backup failed: {0}")]
+    Unavailable(String),
+    /// The cluster refused it.
+    #[error(transparent)]
+    Refused(TableError),
+    #[error("{0}")]
+    Io(#[source] io::Error),
+    #[error("it is not a Synod backup; for a snapshot of etcd or Synod, use `synod restore`")]
+    NotABackup,
+    #[error("it has format version {0}, which needs a newer version of Synod")]
+    NewerFormat(u32),
+    #[error("the backup is incomplete: it ends after {0} bytes")]
+    Incomplete(u64),
+    #[error("the backup is damaged at byte {offset}: {what}")]
+    Damaged { offset: u64, what: String },
+    #[error("there is no backup")]
+    NoBackup,
+}
+
+impl From<TableError> for BackupError {
+    fn from(error: TableError) -> Self {
+        match error.into_retryable() {
+            TableError::Unavailable(why) => BackupError::Unavailable(why),
+            other => BackupError::Refused(other),
+        }
+    }
+}
+
+impl From<io::Error> for BackupError {
+    /// A download reports its errors through `Read`.
+    fn from(error: io::Error) -> Self {
+        error.downcast::<TableError>().map_or_else(BackupError::Io, BackupError::from)
+    }
+}

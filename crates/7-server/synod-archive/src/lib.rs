@@ -1,0 +1,22 @@
+//! Backup files, each of which holds a whole cluster at one moment.
+//!
+//! `format` is the file, which is also what a node streams. `location` stores files in a directory or a
+//! bucket, `download` fetches one from a node, and `rows` reads a table from one. `synod-server/src/backup`
+//! produces the stream and restores data directories. Reading and writing block.
+
+mod download;
+mod error;
+mod format;
+mod location;
+mod rows;
+#[cfg(test)]
+mod tests;
+
+pub use download::{BACKUP_PATH, BackupRequest, Download, Message};
+pub use error::BackupError;
+pub use format::{BlockEncoder, Manifest, Reader, Record};
+pub use location::{Listed, Location, Trigger};
+pub use rows::TableRows;
+
+/// The key that holds the time of the last complete backup, in seconds since 1970.
+pub const LAST_BACKUP_KEY: &str = "synod/backup/last";

@@ -1,0 +1,54 @@
+//! Reads the rows of one table from a backup.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use synod_base::GroupId;
+use synod_request::groups::{PartitionKind, StateChunk};
+use synod_state::rows::TableExport;
+use synod_tables::{Key, Table, TableError};
+
+use crate::error::BackupError;
+use crate::format::{Reader, Record};
+
+/// Yields each row once. The rows of a partition are in key order, but partitions alternate.
+pub struct TableRows {
+    pub reader: Reader,
+    pub table: Table,
+    groups: BTreeSet<GroupId>,
+    /// `None` at the end.
+    export: Option<TableExport>,
+}
+
+impl TableRows {
+    /// Fails unless the backup has a table of rows with this name.
+    pub fn new(reader: Reader, name: &str) -> Result<Self, BackupError> {
+        let table = reader.manifest.capture.catalog.table(name)?.clone();
+        if table.kind() != PartitionKind::ROWS {
+            let why =
+                format!("table {name} has no rows, and is restored only with a whole cluster");
+            return Err(TableError::Invalid(why).into());
+        }
+        let groups = table.all_partitions().map(|partition| partition.group).collect();
+        Ok(TableRows { reader, table, groups, export: Some(TableExport::default()) })
+    }
+
+    /// The next rows, which may be none. `None` after the end of an intact backup.
+    pub fn next_rows(&mut self) -> Result<Option<Vec<(Key, Bytes)>>, BackupError> {
+        let Some(export) = &mut self.export else { return Ok(None) };
+        let mut rows = Vec::new();
+        match self.reader.next_record()? {
+            Some(Record::Partition { group, pairs }) if self.groups.contains(&group) => {
+                let pairs = StateChunk::decode_pairs(pairs).map_err(|e| self.reader.damaged(e))?;
+                for (key, value) in pairs {
+                    rows.extend(
+                        export.add(group, &key, value).map_err(|e| self.reader.damaged(e))?,
+                    );
+                }
+            }
+            Some(_) => {}
+            None => rows.extend(self.export.take().into_iter().flat_map(TableExport::finish)),
+        }
+        Ok(Some(rows))
+    }
+}

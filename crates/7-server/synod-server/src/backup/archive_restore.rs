@@ -1,0 +1,183 @@
+//! Creates the data directory of a new cluster's member from a backup of a whole cluster.
+//!
+//! Each member reads the whole backup, and keeps the key-value store and the partitions that are placed on
+//! it. The same backup, members and restore time give all members the same state, without communication.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use synod_archive::{BackupError, Reader, Record};
+use synod_backup::{Bump, HashCheck, Snapshot};
+use synod_base::Revision;
+use synod_groups::{ApplyError, ReplicaRestore};
+use synod_request::groups::StateChunk;
+use synod_state::kv::Imported;
+use synod_storage::engine::{Engine, EngineError};
+use synod_tables::RestoredCatalog;
+use thiserror::Error;
+
+use super::catalog::{groups_on, write_catalog};
+use super::file::SnapshotFile;
+use super::restoring::{RestoreFailure, fill, import};
+use crate::bootstrap::Origin;
+use crate::data_folder::DataFolder;
+use crate::options::ServerOptions;
+
+/// For which member a backup is restored. Start from [`BackupRestore::new`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BackupRestore {
+    /// As it will be started: its directory, name, cluster token, initial cluster and peer addresses.
+    pub member: ServerOptions,
+    /// The current time in seconds since 1970, which must be the same for all members. Revisions and fencing
+    /// tokens continue from a number derived from it, above all that the old cluster can have issued.
+    pub time_seconds: u64,
+    /// Leave out the users and roles.
+    pub without_auth: bool,
+}
+
+/// What the new data directory has.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct RestoredBackup {
+    pub revision: Revision,
+    /// The partitions that are placed on this member.
+    pub replicas: usize,
+}
+
+/// Why a backup was not restored. The data directory is as empty as it was.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum BackupRestoreError {
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
+    Directory(#[from] RestoreFailure),
+    #[error("cannot restore a partition: {0}")]
+    Partition(#[from] ApplyError),
+    #[error(
+        "the restore time {time} is not a time in seconds between the backup's ({backup}) and the \
+         year 2200; check the clock"
+    )]
+    Time { time: u64, backup: u64 },
+}
+
+impl BackupRestore {
+    /// Restores the users too.
+    #[must_use]
+    pub fn new(member: ServerOptions, time_seconds: u64) -> Self {
+        BackupRestore { member, time_seconds, without_auth: false }
+    }
+}
+
+impl From<EngineError> for BackupRestoreError {
+    fn from(error: EngineError) -> Self {
+        RestoreFailure::from(error).into()
+    }
+}
+
+/// Creates a member's data directory. `progress` gets the bytes of the backup that have been read.
+pub fn restore_backup(
+    mut backup: Reader,
+    options: BackupRestore,
+    progress: &mut dyn FnMut(u64),
+) -> Result<RestoredBackup, BackupRestoreError> {
+    let member = options.member.checked().map_err(RestoreFailure::from)?;
+    let (time, taken) = (options.time_seconds, backup.manifest.time_ms / 1000);
+    if !(taken..LATEST_TIME_SECONDS).contains(&time) {
+        return Err(BackupRestoreError::Time { time, backup: taken });
+    }
+    let folder = DataFolder::create(&member.data).map_err(RestoreFailure::from)?;
+    let (protocol, mut replicas) = (backup.manifest.protocol, 0);
+    let mut restore = Restore { backup: &mut backup, first_id: first_id(time), progress };
+    let restored = fill(&folder, &member, protocol, |engine, origin| {
+        let (imported, next) =
+            restore.key_value_store(folder.path(), engine, options.without_auth)?;
+        replicas = restore.tables(engine, origin, next)?;
+        Ok::<_, BackupRestoreError>(imported)
+    });
+    if restored.is_err() {
+        folder.discard().map_err(RestoreFailure::from)?;
+    }
+    Ok(RestoredBackup { revision: restored?.revision, replicas })
+}
+
+struct Restore<'a> {
+    backup: &'a mut Reader,
+    first_id: u64,
+    progress: &'a mut dyn FnMut(u64),
+}
+
+impl Restore<'_> {
+    fn next_record(&mut self) -> Result<Option<Record>, BackupError> {
+        (self.progress)(self.backup.offset());
+        self.backup.next_record()
+    }
+
+    /// Also returns the first record after the snapshot.
+    fn key_value_store(
+        &mut self,
+        folder: &Path,
+        engine: &Arc<dyn Engine>,
+        without_auth: bool,
+    ) -> Result<(Imported, Option<Record>), BackupRestoreError> {
+        // The snapshot's format needs random access. The file has no name, so nothing is left of it.
+        let path = folder.join("snapshot.part");
+        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path);
+        let mut file = file.map_err(BackupError::Io)?;
+        fs::remove_file(&path).map_err(BackupError::Io)?;
+        let next = loop {
+            match self.next_record()? {
+                Some(Record::Snapshot(bytes)) => file.write_all(&bytes).map_err(BackupError::Io)?,
+                other => break other,
+            }
+        };
+        let file = SnapshotFile::of(file).map_err(BackupError::Io)?;
+        let snapshot = Snapshot::open(&file, HashCheck::Demanded)
+            .map_err(|error| self.backup.damaged(format!("its key-value store {error}")))?;
+        let bump = Bump(self.first_id.saturating_sub(self.backup.manifest.revision).max(1));
+        Ok((import(&snapshot, folder, &**engine, bump, without_auth)?, next))
+    }
+
+    /// Writes the new catalog and this member's replicas, and returns their number.
+    fn tables(
+        &mut self,
+        engine: &Arc<dyn Engine>,
+        origin: &Origin,
+        mut next: Option<Record>,
+    ) -> Result<usize, BackupRestoreError> {
+        let capture = &self.backup.manifest.capture;
+        let (old, protocols) = (capture.catalog.clone(), capture.protocols.clone());
+        let catalog = RestoredCatalog::new(old, protocols, &origin.known);
+        write_catalog(engine, &catalog)?;
+        let node = origin.identity.node;
+        let own = groups_on(node, &catalog, |group| Some(capture.partition(group)?.position));
+        let replicas = ReplicaRestore { engine: engine.clone(), node, first_id: self.first_id };
+        while let Some(record) = next {
+            let Record::Partition { group, pairs } = record else {
+                return Err(self.backup.damaged("its records are out of order").into());
+            };
+            if own.contains_key(&group) {
+                let pairs = StateChunk::decode_pairs(pairs).map_err(|e| self.backup.damaged(e))?;
+                replicas.add(group, pairs)?;
+            }
+            next = self.next_record()?;
+        }
+        let count = own.len();
+        own.into_values().try_for_each(|group| replicas.finish(group))?;
+        Ok(count)
+    }
+}
+
+/// Counts microseconds from 2026. No cluster issues a million revisions or tokens per second over its whole
+/// life, so this is ahead of them even if the old cluster was itself restored. It stays exact in the doubles
+/// of JavaScript and Lua.
+fn first_id(time_seconds: u64) -> u64 {
+    const START_OF_2026: u64 = 1_767_225_600;
+    (time_seconds + 1).saturating_sub(START_OF_2026) * 1_000_000
+}
+
+/// The start of the year 2200. A larger number is probably in milliseconds.
+const LATEST_TIME_SECONDS: u64 = 7_258_118_400;

@@ -1,0 +1,254 @@
+//! Streams a backup of the whole cluster from this node, at the pace of its reader.
+//!
+//! A task captures the cluster and fetches the partitions' views from their nodes. A blocking thread exports
+//! this node's view of the key-value store, and compresses everything.
+
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use synod_archive::{BackupRequest, BlockEncoder, Manifest, Message, Record};
+use synod_backup::{Export, ExportError};
+use synod_base::{NodeId, Revision};
+use synod_client::NodeHandle;
+use synod_node::{Request, Response};
+use synod_state::kv::FrozenKv;
+use synod_storage::engine::{Engine, EngineRead};
+use synod_tables::{CATALOG_PREFIX, Capture, Router, Section, TableError};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use super::catalog::catalog_records;
+use super::sending::{SendingError, origin_of};
+
+/// Backups that one node streams at a time.
+pub(crate) const MAX_BACKUPS: usize = 2;
+
+type View = Box<dyn EngineRead + Send>;
+
+/// Takes backups. It checks no permissions.
+#[derive(Clone)]
+pub(crate) struct Backups {
+    engine: Arc<dyn Engine>,
+    node: NodeHandle,
+    router: Router,
+    stop: watch::Receiver<bool>,
+    permits: Arc<Semaphore>,
+}
+
+impl Backups {
+    pub(crate) fn new(
+        engine: Arc<dyn Engine>,
+        node: NodeHandle,
+        router: Router,
+        stop: watch::Receiver<bool>,
+    ) -> Self {
+        Backups { engine, node, router, stop, permits: Arc::new(Semaphore::new(MAX_BACKUPS)) }
+    }
+
+    /// Starts a backup. Dropping the receiver cancels it.
+    pub(crate) fn stream(&self, request: BackupRequest) -> mpsc::Receiver<Message> {
+        let (sender, messages) = mpsc::channel(MAX_QUEUED);
+        let (backups, mut stop) = (self.clone(), self.stop.clone());
+        tokio::spawn(async move {
+            let result = tokio::select! {
+                result = backups.send(request, sender.clone()) => result,
+                _ = stop.wait_for(|stop| *stop) => Err(unavailable("the node is shutting down")),
+            };
+            if let Err(error) = result {
+                drop(timeout(READER_TIMEOUT, sender.send(Err(error))).await);
+            }
+        });
+        messages
+    }
+
+    async fn send(
+        &self,
+        request: BackupRequest,
+        out: mpsc::Sender<Message>,
+    ) -> Result<(), TableError> {
+        let permit = self.permits.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| unavailable("this node is already taking two backups"))?;
+        let (manifest, view) = self.capture(&request).await?;
+        let view = (!matches!(request, BackupRequest::StaleTable(_))).then_some(view);
+        let capture = manifest.capture.clone();
+        let (records, to_compress) = mpsc::channel(MAX_QUEUED);
+        let compressed = spawn_blocking(move || {
+            let _permit = permit;
+            Output::write_file(&manifest, view, to_compress, out)
+        });
+        let fetched = async {
+            self.fetch_partitions(&capture, &records).await?;
+            records.send(None).await.map_err(|_| reader_gone())
+        };
+        let renew = async {
+            loop {
+                sleep(RENEW_INTERVAL).await;
+                self.router.renew(&capture).await;
+            }
+        };
+        let fetched = tokio::select! { fetched = fetched => fetched, never = renew => never };
+        drop(records);
+        self.router.release(&capture).await;
+        compressed.await.map_err(unavailable)?.map_err(unavailable).and(fetched)
+    }
+
+    async fn capture(&self, request: &BackupRequest) -> Result<(Manifest, View), TableError> {
+        let (Ok((header, Response::Status(status))), Ok((_, Response::Consensus(protocol)))) =
+            (self.node.request(Request::Status).await, self.node.request(Request::Consensus).await)
+        else {
+            return Err(unavailable("the node is shutting down or overloaded"));
+        };
+        let view = |revision: Revision| (revision, SystemTime::now(), self.engine.snapshot());
+        let (capture, (revision, time, view)) = match request {
+            BackupRequest::Consistent => self.router.capture(fastrand::u64(..), view).await?,
+            BackupRequest::Stale | BackupRequest::StaleTable(_) => {
+                let (revision, time, view) = view(header.revision);
+                let view = view.map_err(unavailable)?;
+                let (capture, view) = self.capture_node(header.member, request, view).await?;
+                (capture, (revision, time, Ok(view)))
+            }
+        };
+        let partition_bytes: u64 = capture.partitions.iter().map(|own| own.bytes).sum();
+        let manifest = Manifest {
+            time_ms: time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64,
+            cluster: header.cluster.0,
+            revision: revision.0.unsigned_abs(),
+            is_stale: *request != BackupRequest::Consistent,
+            protocol,
+            expected_bytes: status.stored_bytes + partition_bytes,
+            capture,
+        };
+        Ok((manifest, view.map_err(unavailable)?))
+    }
+
+    /// The catalog comes from the view, because a node that restarted without a leader serves no reads.
+    async fn capture_node(
+        &self,
+        node: NodeId,
+        request: &BackupRequest,
+        view: View,
+    ) -> Result<(Capture, View), TableError> {
+        let read = spawn_blocking(move || (catalog_records(&*view), view));
+        let (records, view) = read.await.map_err(unavailable)?;
+        let mut records = records.map_err(unavailable)?;
+        if let BackupRequest::StaleTable(name) = request {
+            records.retain(|record| record.key[CATALOG_PREFIX.len()..] == *name.as_bytes());
+        }
+        Ok((self.router.capture_node(fastrand::u64(..), node, records).await?, view))
+    }
+
+    /// Reads from all nodes at once, one chunk at a time from each.
+    async fn fetch_partitions(
+        &self,
+        capture: &Capture,
+        records: &mpsc::Sender<Option<Record>>,
+    ) -> Result<(), TableError> {
+        let fetch = async |node, section: Section| {
+            for partition in capture.partitions.iter().filter(|own| own.node == node) {
+                let mut next = Some(section.start());
+                while let Some(from) = next {
+                    let pairs;
+                    (pairs, next) =
+                        self.router.read_captured(capture.id, partition, section, from).await?;
+                    if !pairs.is_empty() {
+                        let record = Record::Partition { group: partition.group, pairs };
+                        records.send(Some(record)).await.map_err(|_| reader_gone())?;
+                    }
+                }
+            }
+            Ok::<(), TableError>(())
+        };
+        for section in [Section::Metadata, Section::Data] {
+            let fetches: Vec<_> = capture.nodes().into_iter().map(|n| fetch(n, section)).collect();
+            try_join_all(fetches).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Compresses records and sends them. As a `Write`, it takes the snapshot of the key-value store.
+struct Output {
+    encoder: BlockEncoder,
+    messages: mpsc::Sender<Message>,
+    snapshot: Vec<u8>,
+}
+
+impl Output {
+    /// `None` in `records` completes the file. If the channel closes before that, the file has no end.
+    fn write_file(
+        manifest: &Manifest,
+        view: Option<View>,
+        mut records: mpsc::Receiver<Option<Record>>,
+        messages: mpsc::Sender<Message>,
+    ) -> Result<(), SendingError> {
+        let (encoder, start) = BlockEncoder::start(manifest).map_err(ExportError::Io)?;
+        send(&messages, start).map_err(ExportError::Io)?;
+        let mut output = Output { encoder, messages, snapshot: Vec::new() };
+        if let Some(view) = view {
+            let origin = origin_of(&*view)?;
+            let export = Export::measure(FrozenKv::open(&*view)?, &origin, io::sink())?;
+            let hash = export.write(&mut output)?;
+            output.write_all(&hash).and_then(|()| output.flush()).map_err(ExportError::Io)?;
+        }
+        while let Some(record) = records.blocking_recv() {
+            let Some(record) = record else {
+                let end = output.encoder.finish().and_then(|end| send(&output.messages, end));
+                return Ok(end.map_err(ExportError::Io)?);
+            };
+            output.record(&record).map_err(ExportError::Io)?;
+        }
+        Ok(())
+    }
+
+    fn record(&mut self, record: &Record) -> io::Result<()> {
+        send(&self.messages, self.encoder.record(record)?)
+    }
+}
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let taken = bytes.len().min(SNAPSHOT_RECORD_BYTES - self.snapshot.len());
+        self.snapshot.extend_from_slice(&bytes[..taken]);
+        if self.snapshot.len() == SNAPSHOT_RECORD_BYTES {
+            self.flush()?;
+        }
+        Ok(taken)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        match std::mem::take(&mut self.snapshot) {
+            bytes if bytes.is_empty() => Ok(()),
+            bytes => self.record(&Record::Snapshot(bytes.into())),
+        }
+    }
+}
+
+fn send(messages: &mpsc::Sender<Message>, bytes: Bytes) -> io::Result<()> {
+    match Handle::current().block_on(timeout(READER_TIMEOUT, messages.send(Ok(bytes)))) {
+        Ok(Ok(())) => Ok(()),
+        _ => Err(io::Error::other(READER_GONE)),
+    }
+}
+
+fn reader_gone() -> TableError {
+    unavailable(READER_GONE)
+}
+
+fn unavailable(why: impl ToString) -> TableError {
+    TableError::Unavailable(why.to_string())
+}
+
+const READER_GONE: &str = "the client stopped reading";
+
+/// Records that wait for compression, and blocks that wait for the reader.
+const MAX_QUEUED: usize = 8;
+const SNAPSHOT_RECORD_BYTES: usize = 256 * 1024;
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Views keep the engine from freeing disk space, so a reader that takes nothing for this long loses them.
+const READER_TIMEOUT: Duration = Duration::from_secs(60);

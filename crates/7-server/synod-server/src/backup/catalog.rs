@@ -1,0 +1,93 @@
+//! The table catalog in a storage engine that no node serves from: reading it, and moving its partitions to
+//! the members of a restored cluster.
+
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use synod_base::{GroupId, LogStart, NodeId};
+use synod_groups::{ApplyError, ReplicaRestore, RestoredGroup};
+use synod_state::Machine;
+use synod_state::kv::{Command, EventKind, FrozenKv, KeyValue, Kv, PutRequest};
+use synod_storage::engine::{Engine, EngineError, EngineRead, WriteBatch};
+use synod_tables::{CATALOG_PREFIX, RestoredCatalog};
+
+use crate::bootstrap::Origin;
+
+/// The current keys of the catalog, in order. It reads the whole history.
+pub(super) fn catalog_records(view: &dyn EngineRead) -> Result<Vec<KeyValue>, EngineError> {
+    let store = FrozenKv::open(view).map_err(|error| EngineError::Damaged(error.to_string()))?;
+    let mut records = BTreeMap::new();
+    store.events(&mut |_, event| {
+        if event.kv.key.starts_with(CATALOG_PREFIX.as_bytes()) {
+            records
+                .insert(event.kv.key.clone(), (event.kind == EventKind::Put).then_some(event.kv));
+        }
+        ControlFlow::Continue(())
+    })?;
+    Ok(records.into_values().flatten().collect())
+}
+
+pub(super) fn write_catalog(
+    engine: &Arc<dyn Engine>,
+    catalog: &RestoredCatalog,
+) -> Result<(), EngineError> {
+    let (mut kv, mut batch) = (Kv::load(engine.clone())?, WriteBatch::default());
+    for (key, value) in catalog.records() {
+        let put = PutRequest { key: key.into(), value, ..PutRequest::default() };
+        kv.execute(&Command::Put(put), &mut batch)?.expect("a put without a lease is not refused");
+    }
+    engine.write(batch)
+}
+
+/// The groups that are placed on a node. Those without a position in the backup start empty.
+pub(super) fn groups_on(
+    node: NodeId,
+    RestoredCatalog { catalog, protocols }: &RestoredCatalog,
+    position_of: impl Fn(GroupId) -> Option<LogStart>,
+) -> BTreeMap<GroupId, RestoredGroup> {
+    let mut groups = BTreeMap::new();
+    for table in &catalog.tables {
+        let (kind, protocol) = (table.kind(), protocols.of(table));
+        for (index, partition) in table.all_partitions().enumerate() {
+            let (group, voters) = (partition.group, partition.nodes.clone());
+            let state = match position_of(group) {
+                _ if !voters.contains(&node) => continue,
+                Some(position) => Ok(position),
+                // The reconciler creates the missing target of a split.
+                None if index == table.partitions.len() => continue,
+                None => Err(RestoredCatalog::first_command(table, index)),
+            };
+            groups.insert(group, RestoredGroup { group, kind, protocol, voters, state });
+        }
+    }
+    groups
+}
+
+/// Gives the tables that a restored snapshot lists empty partitions, so that they serve.
+pub(super) fn start_tables_empty(
+    engine: &Arc<dyn Engine>,
+    origin: &Origin,
+) -> Result<(), EngineError> {
+    let restored = RestoredCatalog::without_data(catalog_records(&**engine)?, &origin.known);
+    // Keys that are no catalog, such as those of an etcd's user, stay as they are.
+    let Some(restored) = restored.ok().filter(|own| !own.catalog.tables.is_empty()) else {
+        return Ok(());
+    };
+    let names = Vec::from_iter(restored.catalog.tables.iter().map(|table| &*table.name));
+    tracing::warn!(
+        "a snapshot has no rows or Redis keys, so these tables are restored empty: {}; `synod \
+         backup` includes them",
+        names.join(", ")
+    );
+    write_catalog(engine, &restored)?;
+    let node = origin.identity.node;
+    let replicas = ReplicaRestore { engine: engine.clone(), node, first_id: 0 };
+    for group in groups_on(node, &restored, |_| None).into_values() {
+        replicas.finish(group).map_err(|error| match error {
+            ApplyError::Engine(error) => error,
+            ApplyError::Malformed(error) => EngineError::Damaged(error.to_string()),
+        })?;
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! Backups of the whole cluster: the gRPC method that streams one, the schedule, and their metrics.
+
+mod schedule;
+mod status;
+
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::post;
+use futures_util::{StreamExt, stream};
+use synod_api::etcd::Rejection;
+use synod_api::etcd::service::is_grpc;
+use synod_archive::{BACKUP_PATH, BackupRequest};
+use synod_base::Wire;
+use synod_client::{Embedded, NodeHandle};
+use synod_net::origin::is_cross_site;
+use synod_net::response::text;
+use synod_node::RequestError;
+use synod_protocol::Service;
+use synod_state::auth::AuthQuestion;
+use synod_tables::Ask;
+use tonic::Status;
+
+use super::ServerContext;
+use super::grpc_frames::{read_message, respond_with};
+use super::tables::permissions;
+use crate::backup::Backups;
+use schedule::Scheduler;
+use status::BackupStatus;
+
+pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
+    let (node, mut stop) = (context.node.clone(), context.stop.clone());
+    let backups =
+        Backups::new(context.engine.clone(), node.clone(), context.tables.clone(), stop.clone());
+    let (kv, schedule) = (Embedded::new(node.clone()), context.extra.backups.clone());
+    let status =
+        context.metrics.with(|registry| BackupStatus::new(&kv, schedule.as_ref(), registry));
+    let scheduler = schedule.map(|schedule| Scheduler {
+        schedule,
+        kv,
+        backups: backups.clone(),
+        status: status.clone(),
+    });
+    let task = async move {
+        let scheduled = async {
+            match scheduler {
+                Some(scheduler) => scheduler.run().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            () = scheduled => {}
+            () = status.update_metrics() => {}
+            _ = stop.wait_for(|stop| *stop) => {}
+        }
+    };
+    let routes = Router::new().route(BACKUP_PATH, post(answer)).with_state((node, backups));
+    Some(Service::new(routes).with_task(task))
+}
+
+async fn answer(
+    State((node, backups)): State<(NodeHandle, Backups)>,
+    request: Request,
+) -> Response {
+    if !is_grpc(request.headers()) || is_cross_site(&request) {
+        return text(StatusCode::NOT_FOUND, "404 page not found\n");
+    }
+    match authorized(&node, request).await {
+        Ok(Some(request)) => {
+            let mut messages = backups.stream(request);
+            let messages = stream::poll_fn(move |context| messages.poll_recv(context));
+            respond_with(messages.map(|message| message.to_bytes()))
+        }
+        Ok(None) => Status::invalid_argument("the backup request is malformed").into_http(),
+        Err(error) => Status::from(Rejection::from(error)).into_http(),
+    }
+}
+
+/// A backup has all data and the password hashes, so it needs the root role.
+async fn authorized(
+    node: &NodeHandle,
+    mut request: Request,
+) -> Result<Option<BackupRequest>, RequestError> {
+    let who = permissions::caller(request.extensions_mut().remove())?;
+    let wanted = read_message(request.into_body(), MAX_REQUEST_BYTES).await;
+    match (&wanted, who) {
+        (Some(BackupRequest::StaleTable(table)), who) => {
+            permissions::check(node, who.as_ref(), &Ask::Describe { table: table.clone() }).await?;
+        }
+        (_, Some(who)) => {
+            node.request_by(who, synod_node::Request::AskAuth(AuthQuestion::IsRoot)).await?;
+        }
+        (_, None) => {}
+    }
+    Ok(wanted)
+}
+
+const MAX_REQUEST_BYTES: usize = 1024;

@@ -1,0 +1,115 @@
+//! Takes a backup whenever the last scheduled one is older than the interval. A lock in the key-value store
+//! selects one of the nodes that have a schedule. If that node fails, the next one takes the backup.
+
+use std::time::Duration;
+
+use synod_archive::{
+    BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, Trigger,
+};
+use synod_client::{ClientError, Embedded, Kv, OwnershipError, Session};
+use synod_state::kv::Change;
+use thiserror::Error;
+use tokio::task::{JoinError, spawn_blocking};
+use tokio::time::sleep;
+
+use super::status::{BackupStatus, now, time_in};
+use crate::backup::Backups;
+use crate::extra_options::BackupSchedule;
+
+pub(super) struct Scheduler {
+    pub schedule: BackupSchedule,
+    pub kv: Embedded,
+    pub backups: Backups,
+    pub status: BackupStatus,
+}
+
+#[derive(Debug, Error)]
+enum ScheduleError {
+    #[error(transparent)]
+    Store(#[from] ClientError),
+    #[error(transparent)]
+    Lock(#[from] OwnershipError),
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    #[error(transparent)]
+    Thread(#[from] JoinError),
+}
+
+impl Scheduler {
+    pub async fn run(self) {
+        let longest_wait = self.schedule.interval.min(MAX_WAIT);
+        loop {
+            // Without a leader there is nothing to do, and other alerts report that.
+            let wait = match self.time_until_due().await {
+                Ok(Duration::ZERO) => match self.take_turn().await {
+                    Ok(()) => LOCK_RETRY_INTERVAL,
+                    Err(error) => {
+                        self.status.failures.inc();
+                        let location = &self.schedule.location;
+                        tracing::warn!("the scheduled backup to {location} failed: {error}");
+                        longest_wait
+                    }
+                },
+                Ok(wait) => wait.min(longest_wait),
+                Err(_) => LOCK_RETRY_INTERVAL,
+            };
+            sleep(wait).await;
+        }
+    }
+
+    async fn time_until_due(&self) -> Result<Duration, ClientError> {
+        let last = Duration::from_secs(time_in(self.kv.get(SCHEDULED_KEY).await?.1.as_ref()));
+        // A time far in the future comes from a wrong clock, and must not stop all backups.
+        let wait = last.saturating_add(self.schedule.interval).saturating_sub(now());
+        Ok(if wait > self.schedule.interval.saturating_mul(2) { Duration::ZERO } else { wait })
+    }
+
+    /// Takes the backup, unless another node is doing so or has just done so.
+    async fn take_turn(&self) -> Result<(), ScheduleError> {
+        let session = Session::open(&self.kv, LOCK_TTL_SECONDS).await?;
+        let result = async {
+            if session.try_lock(LOCK_NAME).await?.is_some()
+                && self.time_until_due().await?.is_zero()
+            {
+                self.take_backup().await?;
+            }
+            Ok(())
+        };
+        let result = result.await;
+        // Otherwise the lease expires.
+        drop(session.close().await);
+        result
+    }
+
+    async fn take_backup(&self) -> Result<(), ScheduleError> {
+        let BackupSchedule { location, keep, .. } = self.schedule.clone();
+        let download = Download::new(self.backups.stream(BackupRequest::Consistent));
+        let saved = spawn_blocking(move || {
+            let location = Location::open(&location)?;
+            let Listed { path, manifest, .. } =
+                location.save(download, Trigger::Schedule, &mut |_, _| {})?;
+            let manifest = manifest?;
+            tracing::info!("saved the backup {path}");
+            match location.prune(manifest.cluster, keep.get()) {
+                Ok(paths) => {
+                    paths.iter().for_each(|old| tracing::info!("deleted the backup {old}"))
+                }
+                Err(error) => tracing::warn!("cannot delete old backups: {error}"),
+            }
+            Ok::<_, BackupError>(manifest.time_ms / 1000)
+        });
+        let time = saved.await??.to_string();
+        let change = Change::new().put(SCHEDULED_KEY, time.clone()).put(LAST_BACKUP_KEY, time);
+        self.kv.txn(change.into_txn()).await?;
+        Ok(())
+    }
+}
+
+/// The time of the last scheduled backup, in seconds since 1970.
+const SCHEDULED_KEY: &str = "synod/backup/scheduled";
+const LOCK_NAME: &[u8] = b"synod/backup/lock";
+const LOCK_TTL_SECONDS: i64 = 15;
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Also the delay after a failure, unless the interval is shorter.
+const MAX_WAIT: Duration = Duration::from_secs(60);

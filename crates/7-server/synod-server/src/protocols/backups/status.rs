@@ -1,0 +1,75 @@
+//! When the cluster was last backed up, as this node knows it, and the metrics that show it.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::registry::Registry;
+use synod_archive::LAST_BACKUP_KEY;
+use synod_base::Revision;
+use synod_client::Embedded;
+use synod_client::mirror::{Mirror, Records};
+use synod_state::kv::{Event, KeyRange, KeyValue};
+
+use crate::extra_options::BackupSchedule;
+
+#[derive(Clone)]
+pub(super) struct BackupStatus {
+    pub failures: Counter,
+    last: Mirror<LastBackup>,
+    age_seconds: Gauge,
+}
+
+/// In seconds since 1970: 0 if there was none, and `None` until the key has been read.
+#[derive(Debug, Default)]
+struct LastBackup(Option<u64>);
+
+impl BackupStatus {
+    pub fn new(kv: &Embedded, schedule: Option<&BackupSchedule>, registry: &mut Registry) -> Self {
+        let (age_seconds, interval, failures) = <(Gauge, Gauge, Counter)>::default();
+        let help = "Seconds since the last complete backup, or since 1970 if there was none";
+        registry.register("synod_backup_age_seconds", help, age_seconds.clone());
+        interval.set(schedule.map_or(0, |schedule| seconds(schedule.interval)));
+        let help = "Seconds between scheduled backups; 0 if this node has no schedule";
+        registry.register("synod_backup_interval_seconds", help, interval);
+        let help = "Scheduled backups that failed on this node";
+        registry.register("synod_backup_failures", help, failures.clone());
+        let last = Mirror::start(kv, KeyRange::one(LAST_BACKUP_KEY));
+        BackupStatus { failures, last, age_seconds }
+    }
+
+    pub async fn update_metrics(&self) {
+        loop {
+            let last = self.last.wait_for(|last| last.0).await;
+            self.age_seconds.set(seconds(now().saturating_sub(Duration::from_secs(last))));
+            let changed = self.last.wait_for(|new| (new.0 != Some(last)).then_some(()));
+            drop(tokio::time::timeout(UPDATE_INTERVAL, changed).await);
+        }
+    }
+}
+
+impl Records for LastBackup {
+    fn load(_: Revision, keys: Vec<KeyValue>) -> Self {
+        LastBackup(Some(time_in(keys.first())))
+    }
+
+    fn apply(&mut self, event: Event) {
+        self.0 = Some(time_in(Some(&event.kv)));
+    }
+}
+
+/// The number in a key, or 0.
+pub(super) fn time_in(record: Option<&KeyValue>) -> u64 {
+    record.and_then(|record| str::from_utf8(&record.value).ok()?.parse().ok()).unwrap_or(0)
+}
+
+/// The time since 1970.
+pub(super) fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+fn seconds(time: Duration) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
+}
+
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,222 @@
+//! `synod backup`: backups of everything in a cluster. Files are read and written on a blocking thread.
+
+mod bar;
+mod restore;
+
+use std::io::Write;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use synod::backup::{
+    BackupError, BackupRequest, Download, LAST_BACKUP_KEY, Listed, Location, Manifest, Reader,
+    Trigger,
+};
+use synod::client::{Kv, Remote};
+use synod::kv::PutRequest;
+
+use super::Outcome;
+use super::connect::{Cluster, block_on};
+use super::dates::Date;
+use super::failure::Failure;
+use super::output::{plain, print_table, size};
+use super::partitions::{counted, heading};
+use bar::Bar;
+
+/// Back up a whole cluster, and list, verify or restore backups
+#[derive(Args, Debug)]
+#[command(
+    after_help = "A backup has the key-value store, users, all tables and the Redis keys at one moment.
+A LOCATION is a directory or s3://BUCKET/PREFIX. For regular backups, see `synod server --backup-to`.
+
+Examples:
+  synod backup create backups
+  synod backup restore backups --data new      then: synod server --data new"
+)]
+pub struct Backup {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand, Debug)]
+enum Command {
+    /// Back up a running cluster into a new file
+    #[command(after_help = "Examples:
+  synod backup create s3://bucket/synod
+  synod backup create backups --stale --endpoints 10.0.0.1:2379")]
+    Create {
+        /// Directory or s3://BUCKET/PREFIX
+        location: String,
+        /// Take what one node has, even without a majority; recent writes may be missing
+        #[arg(long)]
+        stale: bool,
+        #[command(flatten)]
+        cluster: Cluster,
+    },
+    /// List the backups in a location, oldest first
+    #[command(after_help = "Example:\n  synod backup list backups")]
+    List {
+        /// Directory or s3://BUCKET/PREFIX
+        location: String,
+        /// Print one JSON object per backup
+        #[arg(long)]
+        json: bool,
+    },
+    /// Check that a backup is complete and undamaged
+    #[command(after_help = "Example:\n  synod backup verify backups")]
+    Verify {
+        /// Backup file, or a location for its newest backup
+        backup: String,
+    },
+    Restore(restore::Restore),
+}
+
+impl Backup {
+    pub fn run(self) -> Outcome {
+        match self.command {
+            Command::Create { location, stale, cluster } => {
+                block_on(async { create(&cluster.connect()?, &location, stale).await })
+            }
+            Command::List { location, json } => list(&location, json),
+            Command::Verify { backup } => {
+                let (path, manifest) = verify(&backup)?;
+                warn_if_stale(&manifest);
+                Ok(writeln!(std::io::stdout(), "{path} is intact: {}", contents(&manifest))?)
+            }
+            Command::Restore(command) => command.run(),
+        }
+    }
+}
+
+async fn create(remote: &Remote, location: &str, stale: bool) -> Outcome {
+    let request = if stale { BackupRequest::Stale } else { BackupRequest::Consistent };
+    let mut attempt = 0;
+    let Listed { path, bytes, manifest } = loop {
+        attempt += 1;
+        let (download, target) = (Download::start(remote, &request), location.to_owned());
+        let saved = blocking(move || {
+            let (mut bar, mut has_started) = (Bar::new("backing up"), false);
+            let saved = Location::open(&target).and_then(|target| {
+                target.save(download, Trigger::Manual, &mut |done, all| {
+                    has_started = true;
+                    bar.show(done, all);
+                })
+            });
+            (saved, has_started)
+        });
+        match saved.await? {
+            (Ok(saved), _) => break saved,
+            // The node has already retried everything up to the start.
+            (Err(error @ BackupError::Unavailable(_)), has_started)
+                if attempt < if has_started { MAX_ATTEMPTS } else { 2 } =>
+            {
+                eprintln!("synod: {error}; starting again");
+            }
+            (Err(error @ BackupError::Unavailable(_)), _) if !stale => {
+                let advice = "if a majority is lost for good, --stale saves what one node has";
+                return Err(Failure::Failed(format!("{error}; {advice}")));
+            }
+            (Err(error), _) => return Err(failure(location, error)),
+        }
+    };
+    let manifest = manifest.map_err(|error| failure(&path, error))?;
+    warn_if_stale(&manifest);
+    if !stale {
+        let (key, value) = (LAST_BACKUP_KEY.into(), (manifest.time_ms / 1000).to_string().into());
+        if let Err(error) = remote.put(PutRequest { key, value, ..PutRequest::default() }).await {
+            eprintln!(
+                "synod: the backup is complete, but the cluster has not recorded it: {error}"
+            );
+        }
+    }
+    Ok(writeln!(std::io::stdout(), "saved {} to {path}: {}", size(bytes), contents(&manifest))?)
+}
+
+fn list(location: &str, json: bool) -> Outcome {
+    let all = Location::open(location).and_then(|opened| opened.list());
+    let (mut out, mut lines) = (std::io::stdout().lock(), heading("BACKUP TIME SIZE CONTENTS"));
+    for Listed { path, bytes, manifest } in all.map_err(|error| failure(location, error))? {
+        let known = manifest.as_ref().ok();
+        if json {
+            let tables = known.map(|own| &own.capture.catalog.tables);
+            let object = json!({
+                "path": path, "bytes": bytes, "time": known.map(time_of),
+                "revision": known.map(|own| own.revision), "stale": known.map(|own| own.is_stale),
+                "tables": tables.map(|all| Vec::from_iter(all.iter().map(|table| &table.name))),
+                "error": manifest.as_ref().err().map(ToString::to_string),
+            });
+            writeln!(out, "{object}")?;
+        }
+        let what = manifest.as_ref().map_or_else(ToString::to_string, contents);
+        lines.push(vec![plain(&path), known.map_or("?".into(), time_of), size(bytes), what]);
+    }
+    if !json {
+        print_table(&mut out, &lines)?;
+    }
+    Ok(())
+}
+
+/// Reads a backup to its end. Returns its path and manifest.
+fn verify(backup: &str) -> Result<(String, Manifest), Failure> {
+    let (mut reader, path, bytes) = open(backup)?;
+    let mut bar = Bar::new("verifying");
+    while reader.next_record().map_err(|error| failure(&path, error))?.is_some() {
+        bar.show(reader.offset(), bytes);
+    }
+    Ok((path, reader.manifest))
+}
+
+fn open(backup: &str) -> Result<(Reader, String, u64), Failure> {
+    Location::open_backup(backup).map_err(|error| failure(backup, error))
+}
+
+/// Says what a stale backup may lack.
+pub fn warn_if_stale(manifest: &Manifest) {
+    if !manifest.is_stale {
+        return;
+    }
+    eprintln!(
+        "synod: warning: this is what one node had applied; recent writes may be missing, and a \
+         transaction over several partitions may be incomplete"
+    );
+    for table in &manifest.capture.catalog.tables {
+        let missing = Vec::from_iter(manifest.missing(table).iter().map(ToString::to_string));
+        if !missing.is_empty() {
+            eprintln!(
+                "synod: warning: that node had no replica of {} of table {}: {}",
+                counted(missing.len(), "partition"),
+                table.name,
+                missing.join(", ")
+            );
+        }
+    }
+}
+
+fn contents(manifest: &Manifest) -> String {
+    let tables = counted(manifest.capture.catalog.tables.len(), "table");
+    let stale = if manifest.is_stale { ", stale" } else { "" };
+    format!("revision {}, {tables}{stale}", manifest.revision)
+}
+
+fn time_of(manifest: &Manifest) -> String {
+    Date::of(Duration::from_millis(manifest.time_ms)).for_programs()
+}
+
+/// Names the file or location, unless the cluster is at fault.
+pub fn failure(name: &str, error: BackupError) -> Failure {
+    match error {
+        BackupError::Refused(error) => error.into(),
+        BackupError::Unavailable(_) => Failure::Failed(error.to_string()),
+        error => Failure::Failed(format!("{name}: {error}")),
+    }
+}
+
+/// Runs `work` on another thread, while the runtime serves the connections.
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    tokio::task::spawn_blocking(work).await.map_err(|error| Failure::Failed(error.to_string()))
+}
+
+/// A backup starts again if a node that it reads from fails.
+const MAX_ATTEMPTS: u32 = 5;

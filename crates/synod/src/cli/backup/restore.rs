@@ -1,0 +1,160 @@
+//! `synod backup restore`: the data directory of a new cluster's member, or one table of a live cluster.
+
+use std::io::Write;
+
+use bytes::Bytes;
+use clap::Args;
+use synod::backup::TableRows;
+use synod::client::Remote;
+use synod::server::{BackupRestore, BackupRestoreError, ServerOptions, restore_backup};
+use synod::tables::{Key, MAX_TXN_STEPS, Tables};
+use tokio::runtime::Handle;
+
+use super::bar::Bar;
+use super::{blocking, failure, open, time_of, verify, warn_if_stale};
+use crate::cli::Outcome;
+use crate::cli::connect::{Cluster, block_on};
+use crate::cli::dates::Date;
+use crate::cli::failure::Failure;
+use crate::cli::partitions::counted;
+use crate::cli::restore::MemberFlags;
+use crate::cli::server::start_log;
+use crate::cli::table::{with_retries, write_rows};
+
+/// Create the data directory of a new cluster's member, or copy one table into a live cluster
+#[derive(Args, Debug)]
+#[command(
+    after_help = "The new cluster may have any number of members. Run this once for each, with the same backup
+and the same --restore-time. The first member in --initial-cluster prints one if it is omitted.
+
+Examples:
+  synod backup restore backups --data new       then: synod server --data new
+  synod backup restore backups --data new1 --name n1 \\
+    --initial-cluster n1=10.0.0.1:2380,n2=10.0.0.2:2380,n3=10.0.0.3:2380
+  synod backup restore backups --table users --as old_users"
+)]
+pub struct Restore {
+    /// Backup file, or a location for its newest backup
+    backup: String,
+    #[command(flatten)]
+    member: MemberFlags,
+    /// Current time in seconds since 1970, the same for all members; revisions and fencing tokens
+    /// continue from a number derived from it
+    #[arg(long, value_name = "SECONDS")]
+    restore_time: Option<u64>,
+    /// Do not restore users and roles; every client will have read and write access
+    #[arg(long)]
+    without_auth: bool,
+    /// Restore only this table, into the running cluster at --endpoints
+    #[arg(long, value_name = "NAME",
+        conflicts_with_all = ["data", "name", "initial_cluster", "restore_time", "without_auth"])]
+    table: Option<String>,
+    /// Name of the new table, which must not exist [default: the name in the backup]
+    #[arg(long = "as", value_name = "NAME", requires = "table")]
+    new_name: Option<String>,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl Restore {
+    pub fn run(self) -> Outcome {
+        match &self.table {
+            Some(table) => self.restore_table(table, self.new_name.as_ref().unwrap_or(table)),
+            None => self.restore_member(),
+        }
+    }
+
+    fn restore_member(&self) -> Outcome {
+        let member = self.member.options()?;
+        let has_peers = member.initial_cluster.iter().any(|(name, _)| *name != member.name);
+        let time = self.restore_time.map_or_else(|| choose_time(&member), Ok)?;
+        let (reader, path, bytes) = open(&self.backup)?;
+        let taken = time_of(&reader.manifest);
+        warn_if_stale(&reader.manifest);
+        start_log();
+        let mut options = BackupRestore::new(member, time);
+        options.without_auth = self.without_auth;
+        let mut bar = Bar::new("restoring");
+        let restored = restore_backup(reader, options, &mut |done| bar.show(done, bytes));
+        drop(bar);
+        let restored = restored.map_err(|error| match error {
+            BackupRestoreError::Backup(error) => failure(&path, error),
+            BackupRestoreError::Directory(error) => error.into(),
+            error => Failure::Failed(error.to_string()),
+        })?;
+        let (mut out, data) = (std::io::stdout().lock(), self.member.data.display());
+        let replicas = counted(restored.replicas, "partition");
+        writeln!(out, "restored the cluster as of {taken} to {data}, with {replicas}")?;
+        writeln!(out, "revisions continue after {}", restored.revision)?;
+        if has_peers && self.restore_time.is_none() {
+            writeln!(out, "restore the other members from {path} with --restore-time {time}")?;
+        }
+        Ok(())
+    }
+
+    fn restore_table(&self, table: &str, name: &str) -> Outcome {
+        let (reader, path, bytes) = open(&self.backup)?;
+        let rows = TableRows::new(reader, table).map_err(|error| failure(&path, error))?;
+        let (settings, protocol) =
+            (rows.table.settings, rows.reader.manifest.capture.protocols.of(&rows.table));
+        drop(rows);
+        warn_if_stale(&verify(&path)?.1);
+        let rows = TableRows::new(open(&path)?.0, table).map_err(|error| failure(&path, error))?;
+        let count = block_on(async {
+            let remote = self.cluster.connect()?;
+            remote.create_table_with(name, settings, protocol).await?;
+            let (target, new_name) = (remote.clone(), name.to_owned());
+            let copied =
+                blocking(move || copy_rows(rows, &path, bytes, &target, &new_name)).await?;
+            if copied.is_err() && with_retries(|| remote.remove_table(name)).await.is_err() {
+                eprintln!("synod: table {name} is incomplete; remove it with `synod table remove`");
+            }
+            copied
+        })?;
+        Ok(writeln!(std::io::stdout(), "restored {} to table {name}", counted(count, "row"))?)
+    }
+}
+
+/// Only one member may read the clock, because all must derive the same state.
+fn choose_time(member: &ServerOptions) -> Result<u64, Failure> {
+    match member.initial_cluster.first() {
+        Some((first, _)) if *first != member.name => Err(Failure::WrongUse(format!(
+            "all members need the same --restore-time: restore {first} first, which prints one, or \
+             give all of them the output of one `date +%s`"
+        ))),
+        _ => Ok(Date::now().seconds()),
+    }
+}
+
+/// Runs on a blocking thread. Returns the number of rows.
+fn copy_rows(
+    mut rows: TableRows,
+    path: &str,
+    bytes: u64,
+    remote: &Remote,
+    name: &str,
+) -> Result<usize, Failure> {
+    let (mut bar, mut count) = (Bar::new("restoring"), 0);
+    while let Some(some) = rows.next_rows().map_err(|error| failure(path, error))? {
+        let mut rest: &[(Key, Bytes)] = &some;
+        while !rest.is_empty() {
+            let batch;
+            (batch, rest) = rest.split_at(batch_length(rest));
+            Handle::current().block_on(with_retries(|| write_rows(remote, name, batch)))?;
+        }
+        count += some.len();
+        bar.show(rows.reader.offset(), bytes);
+    }
+    Ok(count)
+}
+
+/// How many of these rows fit into one transaction. A batch ends with the row that brings it to 1 MiB.
+fn batch_length(rows: &[(Key, Bytes)]) -> usize {
+    let mut bytes = 0;
+    let fits = |(key, value): &&(Key, Bytes)| {
+        let before = bytes;
+        bytes += key.stored().len() + value.len();
+        before < 1 << 20
+    };
+    rows.iter().take(MAX_TXN_STEPS).take_while(fits).count()
+}

@@ -1,0 +1,69 @@
+//! Backups during the faults. The rows in each must be the tables at one moment after it began.
+
+use std::collections::BTreeMap;
+
+use fastrand::Rng;
+use synod_request::groups::{PartitionKind, StateChunk};
+use synod_state::rows::TableExport;
+use synod_tables::{Capture, Key, Router, Section, Table, TableError};
+
+use super::checker::{Account, Shared};
+use super::work::{ACCOUNT_ID_STRIDE, ACCOUNTS, TABLES, pause};
+
+/// With Redis clients there are no rows to check, but the pauses must not harm them.
+pub(super) async fn take_backups(router: Router, checker: Shared, mut rng: Rng) {
+    loop {
+        pause(&mut rng, 6_000).await;
+        if checker.open().is_closed {
+            return;
+        }
+        let before = checker.open().newest.clone();
+        let Ok((capture, ())) = router.capture(rng.u64(..), |_| ()).await else { continue };
+        for name in TABLES {
+            let Ok(table) = capture.catalog.table(name) else { continue };
+            let Ok(rows) = read_accounts(&router, &checker, &capture, table).await else {
+                continue;
+            };
+            let mut checker = checker.open();
+            for (account, seen) in (0..).zip(&rows) {
+                let least = before.get(&(name, account)).copied().unwrap_or(0);
+                checker.require(seen.version >= least, "backup", || {
+                    format!("{name} {account}: {seen:?} lacks version {least}")
+                });
+            }
+            let sum = rows.iter().fold(0, |sum: u64, one| sum.wrapping_add(one.balance));
+            checker.require(sum == 0, "backup", || format!("{name}: half a transfer in {rows:?}"));
+        }
+        router.release(&capture).await;
+        checker.open().count("backups");
+    }
+}
+
+async fn read_accounts(
+    router: &Router,
+    checker: &Shared,
+    capture: &Capture,
+    table: &Table,
+) -> Result<Vec<Account>, TableError> {
+    assert_eq!(table.kind(), PartitionKind::ROWS);
+    let (mut export, mut rows) = (TableExport::default(), Vec::new());
+    for section in [Section::Metadata, Section::Data] {
+        for partition in table.all_partitions() {
+            let captured = capture.partition(partition.group).expect("all are captured");
+            let mut next = Some(section.start());
+            while let Some(from) = next {
+                let pairs;
+                (pairs, next) = router.read_captured(capture.id, captured, section, from).await?;
+                for (key, value) in StateChunk::decode_pairs(pairs).expect("a chunk has pairs") {
+                    rows.extend(export.add(captured.group, &key, value).expect("it is intact"));
+                }
+            }
+        }
+    }
+    rows.extend(export.finish());
+    let (count, rows) = (rows.len(), BTreeMap::from_iter(rows));
+    let mut checker = checker.open();
+    checker.require(rows.len() == count, "backup", || format!("{} has a row twice", table.name));
+    let value = |account: u64| rows.get(&Key::from(account * ACCOUNT_ID_STRIDE));
+    Ok((0..ACCOUNTS).map(|account| Account::of(value(account))).collect())
+}
