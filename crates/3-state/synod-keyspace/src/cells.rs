@@ -40,6 +40,8 @@ pub struct Cells {
     flush_point: Progress,
     stored: Progress,
     size: (u64, u64),
+    /// The index as of which the header was written when these cells were loaded.
+    newest_loaded: LogIndex,
 }
 
 /// The first bytes of its key, for sorting, and the cell.
@@ -65,7 +67,8 @@ impl Cells {
 
     /// Opens the cells of an engine that has applied all entries up to `at`.
     pub fn load(engine: Arc<dyn Engine>, at: LogStart, seed: u64) -> Result<Self, EngineError> {
-        let header = Header::of_cell(read(&*engine, &[HEADER])?.map(|cell| cell.0).as_deref())?;
+        let (header, as_of) = read(&*engine, &[HEADER])?.unzip();
+        let header = Header::of_cell(header.as_deref())?;
         let start = Progress { position: at, patches: 0 };
         Ok(Cells {
             engine,
@@ -82,6 +85,7 @@ impl Cells {
             flush_point: start,
             stored: start,
             size: size_in(&header),
+            newest_loaded: as_of.unwrap_or_default(),
         })
     }
 
@@ -244,6 +248,12 @@ impl Cells {
     #[must_use]
     pub fn stored_patches(&self) -> u64 {
         self.stored.patches
+    }
+
+    /// The newest log index of any cell when they were loaded. Every flush writes the header first.
+    #[must_use]
+    pub fn newest_loaded(&self) -> LogIndex {
+        self.newest_loaded
     }
 
     /// How many keys there are, and how many bytes.

@@ -16,7 +16,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::{DecodeError, LogStart, NodeId, ProposalId, Term};
+use synod_base::{DecodeError, LogIndex, LogStart, NodeId, ProposalId, Term};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
 use thiserror::Error;
@@ -148,6 +148,9 @@ pub struct PartitionStatus {
     pub unwritten_bytes: u64,
     /// It needs another task to continue flushing.
     pub needs_flush: bool,
+    /// If it was opened after an interrupted flush, the entry up to which that flush went. The stored state
+    /// is inconsistent until the log has been applied this far.
+    pub consistent_from: LogIndex,
 }
 
 /// The input of [`Partition::execute`].

@@ -8,7 +8,9 @@ use synod_base::disk::VirtualDisk;
 use synod_base::{ClusterId, Decoder, GroupId, Instant, LogStart, NodeId, Wire};
 use synod_request::RequestToken;
 use synod_request::groups::ConsensusProtocol::{Paxos, Raft};
-use synod_request::groups::{Call, CallError, CallResult, LeaderCall, Outcome, PartitionKind};
+use synod_request::groups::{
+    BackupCall, Call, CallError, CallResult, LeaderCall, Outcome, PartitionKind,
+};
 use synod_request::rows::{Command, Span, Txn};
 use synod_resp::partition::{self, Answer, Batch, Ticket};
 use synod_storage::engine::{Engine, EngineError, MemoryEngine, Space, WriteBatch};
@@ -308,4 +310,36 @@ fn paxos_is_refused_while_a_member_is_down_or_of_version_2() {
         assert_eq!(fixture.call(node, call), Some(Err(CallError::OutdatedNode(PEER))));
     }
     assert_eq!(fixture.call(PEER, Call::Protocols), Some(Ok(Outcome::Protocols(Vec::new()))));
+}
+
+#[test]
+fn a_pause_holds_writes_until_it_is_confirmed_or_times_out() {
+    let mut fixture = Fixture::with(create(TOPIC, ME));
+    let leader = |call| Call::Leader { group: GROUP, call };
+    for (backup, ticks, outcome) in [(1, 0, Outcome::Done), (2, 150, Outcome::InProgress)] {
+        let paused = fixture.call(ME, leader(LeaderCall::Pause(backup)));
+        let Some(Ok(Outcome::Captured(position))) = paused else { panic!("{paused:?}") };
+        let write = RequestToken(fixture.number);
+        assert_eq!(fixture.call(ME, leader(append("held"))), None);
+        fixture.run(ticks);
+        let confirm = leader(LeaderCall::Confirm { backup, position });
+        assert_eq!(fixture.call(ME, confirm), Some(Ok(outcome)));
+        assert!(matches!(fixture.results.get(&write), Some(Ok(Outcome::Answer(_)))));
+    }
+}
+
+#[test]
+fn a_replica_without_a_leader_completes_an_interrupted_flush_before_it_is_captured() {
+    let mut fixture = Fixture::with(create(PartitionKind::REDIS, ME));
+    fixture.increment(1).unwrap();
+    let mut before = fixture.record();
+    let capture = Call::Backup { backup: 1, call: BackupCall::Capture(GROUP) };
+    let flushed = fixture.call(ME, capture.clone());
+    assert_ne!(fixture.record().applied, before.applied);
+    // As if the crash had come before the record's write, in a group whose other voter is lost.
+    before.membership.voters.push(PEER);
+    let mut batch = WriteBatch::default();
+    before.save(GROUP, &mut batch);
+    fixture.engine.write(batch).unwrap();
+    assert_eq!(fixture.restart(KINDS).unwrap().call(ME, capture), flushed);
 }

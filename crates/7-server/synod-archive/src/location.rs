@@ -92,11 +92,15 @@ impl Location {
         Ok(listed.collect())
     }
 
-    /// Deletes a cluster's scheduled backups except the newest `keep`. Returns their paths.
+    /// Deletes a cluster's scheduled backups except the newest `keep`, and the partial files that killed nodes
+    /// left before the newest. Returns their paths.
     pub fn prune(&self, cluster: u64, keep: usize) -> Result<Vec<String>, BackupError> {
-        let mut own = self.files()?;
-        own.retain(|(name, _)| name.ends_with(&suffix(cluster, Trigger::Schedule)));
+        let (suffix, mut own) = (suffix(cluster, Trigger::Schedule), self.files()?);
+        own.retain(|(name, _)| name.ends_with(&suffix));
+        let (mut partial, part_suffix) = (self.folder.list()?, format!("{suffix}.part"));
+        partial.retain(|file| file.0.ends_with(&part_suffix) && Some(file) < own.last());
         own.truncate(own.len().saturating_sub(keep));
+        own.extend(partial);
         let delete = |(name, _): &(String, u64)| {
             self.folder.delete(name)?;
             Ok(self.path_of(name))

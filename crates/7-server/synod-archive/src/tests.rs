@@ -62,7 +62,8 @@ fn an_interrupted_backup_leaves_no_file_and_retention_deletes_only_its_own() {
     for (cluster, time_ms) in [(2, 2), (1, 3), (1, 4), (1, 5)] {
         save(parts(cluster, time_ms).concat(), Trigger::Schedule).unwrap();
     }
-    assert_eq!(location.prune(1, 2).unwrap().len(), 1);
+    std::fs::write(format!("{}.part", location.list().unwrap()[2].path), "").unwrap();
+    assert_eq!(location.prune(1, 2).unwrap().len(), 2);
     let times = location.list().unwrap().into_iter().map(|one| one.manifest.unwrap().time_ms);
     assert_eq!(Vec::from_iter(times), [1, 2, 4, 5]);
     assert_eq!(Location::open_backup(path).unwrap().0.manifest.time_ms, 5);

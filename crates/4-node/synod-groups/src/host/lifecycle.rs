@@ -237,23 +237,26 @@ impl PartitionHost {
         if log.hard_state != record.vote {
             self.out.records.push(LogRecord::HardState { group, state: record.vote });
         }
-        let timing = self.config.timing;
+        let kind = self.kind_of(group, &record)?;
+        record.kind = kind.map(|kind| kind.id);
+        let kind = kind.unwrap_or(inference::WHILE_UNKNOWN);
+        let machine = StateMachine::open(&self.config, self.engine.clone(), group, record, kind)?;
+        // What a flush had reached was committed, so it is applied again even without a leader.
+        let flushed = machine.output.status.consistent_from;
+        let is_logged = flushed > log.start.index && term_at(&log, flushed).is_some();
+        let (record, timing) = (&machine.record, self.config.timing);
         let start = CoreStart {
             node: self.config.node,
             seed: self.config.seed ^ u64::from(group.0).rotate_left(24),
             hard_state: record.vote,
             start: log.start,
             entries: log.entries.clone(),
-            committed: log.committed,
+            committed: log.committed.max(is_logged.then_some(flushed)),
             membership: record.membership.clone(),
             applied: record.applied.index,
             ticks: CoreTicks { heartbeat: timing.heartbeat_ticks, election: timing.election_ticks },
         };
         let core = new_core(start)?;
-        let kind = self.kind_of(group, &record)?;
-        record.kind = kind.map(|kind| kind.id);
-        let kind = kind.unwrap_or(inference::WHILE_UNKNOWN);
-        let machine = StateMachine::open(&self.config, self.engine.clone(), group, record, kind)?;
         let mut replica = Replica::new(&self.config, core, kind, machine);
         replica.on_appended(&log.entries);
         replica.campaign_if_designated();

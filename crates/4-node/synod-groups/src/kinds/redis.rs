@@ -125,6 +125,7 @@ impl Partition for RedisPartition {
             summary: Summary { rows, bytes, open: Vec::new() }.to_bytes(),
             unwritten_bytes: self.cells.unwritten_bytes() as u64,
             needs_flush: self.cells.is_due(),
+            consistent_from: self.cells.newest_loaded(),
         }
     }
 }

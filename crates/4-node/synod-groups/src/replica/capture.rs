@@ -31,8 +31,11 @@ impl Replica {
         Ok(())
     }
 
-    /// Captures the state after the next task.
+    /// Captures the state after the next task. A state that the log cannot complete counts as none.
     pub fn capture(&mut self, capture: Capture) -> Result<(), CallError> {
+        if self.core.status().commit_index < self.status.consistent_from {
+            return Err(CallError::NoReplica);
+        }
         if self.capture.is_some() || self.pause.is_some() {
             return Err(CallError::Overloaded);
         }
@@ -81,12 +84,13 @@ impl Replica {
 
     /// Whether a task that applies all queued entries would leave the state to capture.
     pub(super) fn can_capture(&self) -> bool {
-        self.capture.is_some()
-            && (self.pause.is_none() || {
-                let status = self.core.status();
-                (self.applied.term, self.applied.index) == (status.term, status.last_index)
-                    && !self.is_proposing_batch()
-            })
+        if self.capture.is_none() || self.applied.index < self.status.consistent_from {
+            return false;
+        }
+        let status = self.core.status();
+        let has_applied_all =
+            (self.applied.term, self.applied.index) == (status.term, status.last_index);
+        self.pause.is_none() || (has_applied_all && !self.is_proposing_batch())
     }
 }
 

@@ -50,7 +50,7 @@ impl Replica {
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
         machine.record.vote = self.vote;
         machine.input.leader = leader;
-        if self.can_capture() && (self.apply_queue.is_empty() || self.pause.is_none()) {
+        if self.can_capture() && self.apply_queue.is_empty() {
             machine.input.capture = self.capture.take();
         }
         if std::mem::take(&mut self.must_step_down) {

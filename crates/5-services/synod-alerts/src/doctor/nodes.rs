@@ -76,8 +76,8 @@ fn lost_data(nodes: &[NodeDiagnostics]) -> Option<Finding> {
         0 => None,
         count if 2 * count > voters(nodes).count() => Some(problem(
             format!("{what} They are a majority, so there are two clusters with different data."),
-            "Stop the clients, and run `synod snapshot save` against a member that kept its data. \
-             To return to that data, create a new cluster from the snapshot with `synod restore`. \
+            "Stop the clients, and run `synod backup create --stale` against a member that kept its \
+             data. To return to that data, create a new cluster with `synod backup restore`. \
              To keep the new data, replace the members that kept the old data.",
         )),
         _ => Some(problem(
@@ -93,7 +93,8 @@ fn no_leader(nodes: &[NodeDiagnostics]) -> Finding {
     let (all, up) = (voters(nodes).count(), voters(nodes).filter(|n| n.pages.is_ok()).count());
     let needed = all / 2 + 1;
     let start = "Start the members that are down. If a majority is permanently lost, run `synod \
-        snapshot save` against a running member and create a new cluster with `synod restore`.";
+        backup create --stale` against a running member and create a new cluster with `synod \
+        backup restore`.";
     match all {
         0 => problem(what, start),
         _ if up >= needed => problem(

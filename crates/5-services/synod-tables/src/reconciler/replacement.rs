@@ -1,7 +1,8 @@
 //! Replaces the replicas of a member that stays down, by draining it, and undoes that when it returns.
 //!
 //! A move adds a replica before it removes one, so it never weakens a majority. A member is drained only if
-//! the others can hold all its replicas, because otherwise partitions would shrink.
+//! the others can hold all its replicas, because otherwise partitions would shrink. All its partitions must
+//! also be serving, or the catalog would no longer show where their data is.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -46,9 +47,11 @@ fn can_replace(member: &Member, overview: &Overview) -> bool {
     let usable = hosts.iter().filter(|host| has_space(host.id)).count();
     let mut own = overview.catalog.claims();
     own.retain(|claim| claim.nodes.contains(&member.id));
+    let statuses = overview.group_statuses();
+    let serves = |group| statuses.get(&group).is_some_and(|status| overview.can_serve(status));
     hosts.iter().any(|host| host.id == member.id)
         && !own.is_empty()
-        && own.iter().all(|claim| claim.nodes.len() <= usable)
+        && own.iter().all(|claim| claim.nodes.len() <= usable && serves(claim.group))
 }
 
 impl Router {
@@ -106,7 +109,7 @@ fn key_of(name: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use synod_request::groups::HostReport;
+    use synod_request::groups::{HostReport, ReplicaReport};
 
     use super::*;
     use crate::table::{Scheme, Settings};
@@ -118,7 +121,23 @@ mod tests {
             Overview { members: (1..=size).map(member).collect(), ..Default::default() };
         let settings = Settings { replicas, ..Scheme::Hash(8).into() };
         overview.catalog.create("t", settings, &overview.members).unwrap();
-        overview.surveys = (2..=size).map(|n| (NodeId(n), HostReport::default())).collect();
+        let claims = overview.catalog.claims();
+        let report = |node| {
+            let own = claims.iter().filter(|claim| claim.nodes.contains(&node));
+            let replicas = own.map(|claim| ReplicaReport {
+                group: claim.group,
+                leads: true,
+                rests: false,
+                remembers: true,
+                applied: Default::default(),
+                voters: claim.nodes.clone(),
+                learners: Vec::new(),
+                calls: 0,
+                summary: Default::default(),
+            });
+            (node, HostReport { replicas: replicas.collect(), ..HostReport::default() })
+        };
+        overview.surveys = (2..=size).map(NodeId).map(report).collect();
         overview
     }
 
@@ -139,10 +158,10 @@ mod tests {
     }
 
     #[test]
-    fn a_member_stays_if_the_others_cannot_hold_its_replicas() {
+    fn a_member_stays_if_the_others_cannot_hold_its_replicas_or_a_majority_is_lost() {
         let mut full = cluster(4, 3);
         full.surveys[0].1.is_full = true;
-        for overview in [cluster(3, 3), cluster(5, 5), full] {
+        for overview in [cluster(3, 3), cluster(5, 5), full, cluster(4, 2), cluster(4, 1)] {
             let mut down = DownMembers::default();
             assert_eq!([0, 900].map(|at| replaced(&mut down, at, &overview)), [None, None]);
         }

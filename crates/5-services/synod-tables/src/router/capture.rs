@@ -173,6 +173,7 @@ impl Router {
                 let call = Call::Backup { backup: id, call: BackupCall::Capture(group) };
                 let position = match self.call(node, call).await {
                     Ok(Outcome::Captured(position)) => position,
+                    Err(CallError::NoReplica) => continue,
                     other => return Err(failure(group, other)),
                 };
                 let bytes = status.summary().bytes;

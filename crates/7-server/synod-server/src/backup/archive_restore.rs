@@ -11,6 +11,7 @@ use std::sync::Arc;
 use synod_archive::{BackupError, Reader, Record};
 use synod_backup::{Bump, HashCheck, Snapshot};
 use synod_base::Revision;
+use synod_base::checksum::crc32c_append;
 use synod_groups::{ApplyError, ReplicaRestore};
 use synod_request::groups::StateChunk;
 use synod_state::kv::Imported;
@@ -96,7 +97,10 @@ pub fn restore_backup(
         let (imported, next) =
             restore.key_value_store(folder.path(), engine, options.without_auth)?;
         replicas = restore.tables(engine, origin, next)?;
-        Ok::<_, BackupRestoreError>(imported)
+        // The cluster's ID derives from this. Two backups may differ only in their partitions.
+        let id = restore.backup.manifest.capture.id.to_le_bytes();
+        let checksum = crc32c_append(imported.checksum, &id);
+        Ok::<_, BackupRestoreError>(Imported { checksum, ..imported })
     });
     if restored.is_err() {
         folder.discard().map_err(RestoreFailure::from)?;

@@ -14,6 +14,7 @@ use synod_backup::{Export, ExportError};
 use synod_base::{NodeId, Revision};
 use synod_client::NodeHandle;
 use synod_node::{Request, Response};
+use synod_request::groups::PartitionKind;
 use synod_state::kv::FrozenKv;
 use synod_storage::engine::{Engine, EngineRead};
 use synod_tables::{CATALOG_PREFIX, Capture, Router, Section, TableError};
@@ -139,7 +140,16 @@ impl Backups {
         if let BackupRequest::StaleTable(name) = request {
             records.retain(|record| record.key[CATALOG_PREFIX.len()..] == *name.as_bytes());
         }
-        Ok((self.router.capture_node(fastrand::u64(..), node, records).await?, view))
+        let capture = self.router.capture_node(fastrand::u64(..), node, records).await?;
+        // The permission to read a table's rows does not cover Redis keys.
+        if let BackupRequest::StaleTable(name) = request
+            && capture.catalog.table(name)?.kind() != PartitionKind::ROWS
+        {
+            self.router.release(&capture).await;
+            let why = format!("table {name} has no rows; use `synod backup create --stale`");
+            return Err(TableError::Invalid(why));
+        }
+        Ok((capture, view))
     }
 
     /// Reads from all nodes at once, one chunk at a time from each.

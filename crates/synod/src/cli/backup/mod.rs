@@ -90,7 +90,7 @@ impl Backup {
 
 async fn create(remote: &Remote, location: &str, stale: bool) -> Outcome {
     let request = if stale { BackupRequest::Stale } else { BackupRequest::Consistent };
-    let mut attempt = 0;
+    let (mut attempt, mut may_fail_over) = (0, true);
     let Listed { path, bytes, manifest } = loop {
         attempt += 1;
         let (download, target) = (Download::start(remote, &request), location.to_owned());
@@ -106,9 +106,11 @@ async fn create(remote: &Remote, location: &str, stale: bool) -> Outcome {
         });
         match saved.await? {
             (Ok(saved), _) => break saved,
-            // The node has already retried everything up to the start.
+            // The node itself retries everything up to the start. So that is repeated only once, in case
+            // the node is the one that is cut off.
             (Err(error @ BackupError::Unavailable(_)), has_started)
-                if attempt < if has_started { MAX_ATTEMPTS } else { 2 } =>
+                if attempt < MAX_ATTEMPTS
+                    && (has_started || std::mem::take(&mut may_fail_over)) =>
             {
                 eprintln!("synod: {error}; starting again");
             }

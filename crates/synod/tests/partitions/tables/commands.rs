@@ -171,7 +171,7 @@ fn after_a_restore_a_table_is_removed_and_imported() {
     node.start();
     node.wait_ready();
     op.endpoints = node.client();
-    has(&op.run("table list"), "t hash 2 3 ? ?");
+    has(&op.run("table list"), "t hash 2 3 0 0 B");
     op.run("table remove t");
     op.create("t");
     assert_eq!(op.feed("table import t", rows).out, "1 row imported\n");

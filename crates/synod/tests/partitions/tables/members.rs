@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::operator::{Operator, has};
 use super::writers::Writers;
-use synod_testkit::{TIMEOUT, print_uncaptured, wait_for};
+use synod_testkit::{TIMEOUT, http, print_uncaptured, wait_for};
 
 const REBALANCE: &str = "rebalance --patience 60s";
 
@@ -103,7 +103,6 @@ fn the_replicas_of_a_member_that_stays_down_are_rebuilt_and_it_takes_some_again_
     let mut op = Operator::with(4, &["--replace-after", "3s"]);
     op.cluster.nodes.iter().for_each(|node| drop(op.id_of(&node.name)));
     op.create("t --partitions 8");
-    op.create("single --partitions 4 --replicas 1");
     op.endpoints = op.cluster.clients()[..3].join(",");
     let writers = Writers::start(&op.cluster.clients()[..3], "t", Duration::from_millis(10));
     op.cluster.nodes[3].kill();
@@ -113,20 +112,27 @@ fn the_replicas_of_a_member_that_stays_down_are_rebuilt_and_it_takes_some_again_
             .all(|nodes| nodes.len() == 3 && !nodes.contains(&"n4".into()))
             .then_some(())
     });
-    let clients = op.cluster.clients();
-    let shows = |path: &str, words: &str| {
-        let page = |client: &String| synod_testkit::http::get(client, path).map(|(_, page)| page);
-        wait_for(words, TIMEOUT, || {
-            clients.iter().filter_map(page).find(|page| page.contains(words))
-        });
-    };
-    // The only copy of one partition is on n4, and nothing can replace it.
-    shows("/console/tables", "unreachable; replacing replicas");
-    shows("/", "Table single: 1 partition without a quorum");
-    shows("/metrics", "synod_partitions_unavailable 1");
+    shows(&op, "/console/tables", "unreachable; replicas replaced");
 
     op.cluster.nodes[3].start();
     wait_for("n4 to take replicas", TIMEOUT, || (op.held("t", "n4") > 0).then_some(()));
     op.run(REBALANCE);
     writers.check(&op);
+}
+
+#[test]
+fn a_partition_that_cannot_serve_shows_in_the_console_and_the_metrics() {
+    let mut op = three();
+    op.create("single --partitions 3 --replicas 1");
+    op.cluster.nodes[2].kill();
+    shows(&op, "/", "Table single: 1 partition without a quorum");
+    shows(&op, "/metrics", "synod_partitions_unavailable 1");
+}
+
+/// Waits until the page has these words on some node.
+fn shows(op: &Operator, path: &str, words: &str) {
+    let page = |client: &String| http::get(client, path).map(|(_, page)| page);
+    wait_for(words, TIMEOUT, || {
+        op.cluster.clients().iter().filter_map(page).find(|page| page.contains(words))
+    });
 }
