@@ -9,7 +9,7 @@ use crate::listpack::Builder;
 use crate::{Field, Group, Stream, StreamEntry, StreamId, Value};
 
 /// Entries in a node of a stream, as Redis has it by default.
-const NODE_ENTRIES: usize = 100;
+pub const NODE_ENTRIES: usize = 100;
 
 /// Its type in one byte, then the value.
 pub fn encode(value: &Value) -> Vec<u8> {
@@ -24,17 +24,15 @@ pub fn encode(value: &Value) -> Vec<u8> {
         Value::Hash(fields) => out.hash(fields),
         Value::SortedSet(members) => {
             out.begin(format::ZSET_2, members.len());
-            for (member, score) in members {
-                out.string(member);
-                out.0.extend(score.to_le_bytes());
-            }
+            members.iter().for_each(|(member, score)| out.scored(member, *score));
         }
         Value::Stream(stream) => out.stream(stream),
     }
     out.0
 }
 
-struct Output(Vec<u8>);
+#[derive(Debug, Default)]
+pub struct Output(pub Vec<u8>);
 
 impl Output {
     fn begin(&mut self, rdb_type: u8, length: usize) {
@@ -46,7 +44,7 @@ impl Output {
         self.number(length as u64);
     }
 
-    fn number(&mut self, number: u64) {
+    pub fn number(&mut self, number: u64) {
         let bytes = number.to_be_bytes();
         let (first, rest) = match number {
             0..0x40 => (bytes[7], &bytes[8..]),
@@ -58,7 +56,7 @@ impl Output {
         self.0.extend_from_slice(rest);
     }
 
-    fn string(&mut self, bytes: &[u8]) {
+    pub fn string(&mut self, bytes: &[u8]) {
         self.length(bytes.len());
         self.0.extend_from_slice(bytes);
     }
@@ -78,22 +76,38 @@ impl Output {
         self.0.push(if earliest.is_some() { format::HASH_TTL } else { format::HASH });
         self.0.extend(earliest.into_iter().flat_map(u64::to_le_bytes));
         self.length(fields.len());
-        for field in fields {
-            if let Some(earliest) = earliest {
-                self.number(field.expires_at.map_or(0, |at| (at - earliest).saturating_add(1)));
-            }
-            self.string(&field.name);
-            self.string(&field.value);
+        fields.iter().for_each(|field| self.field(field, earliest));
+    }
+
+    pub fn field(&mut self, field: &Field, earliest: Option<u64>) {
+        if let Some(earliest) = earliest {
+            self.number(field.expires_at.map_or(0, |at| (at - earliest).saturating_add(1)));
         }
+        self.string(&field.name);
+        self.string(&field.value);
+    }
+
+    pub fn scored(&mut self, member: &[u8], score: f64) {
+        self.string(member);
+        self.0.extend(score.to_le_bytes());
     }
 
     fn stream(&mut self, stream: &Stream) {
         self.begin(format::STREAM_2, stream.entries.len().div_ceil(NODE_ENTRIES));
-        for entries in stream.entries.chunks(NODE_ENTRIES) {
+        self.stream_nodes(&stream.entries);
+        self.stream_end(stream, stream.entries.len() as u64);
+    }
+
+    pub fn stream_nodes(&mut self, entries: &[StreamEntry]) {
+        for entries in entries.chunks(NODE_ENTRIES) {
             self.string(&raw_id(entries[0].id));
             self.string(&node(&entries[0], entries));
         }
-        self.length(stream.entries.len());
+    }
+
+    /// Of the stream's entries, only the first is used.
+    pub fn stream_end(&mut self, stream: &Stream, length: u64) {
+        self.number(length);
         self.id(stream.last_id);
         self.id(stream.entries.first().map(|entry| entry.id).unwrap_or_default());
         self.id(stream.max_deleted_id);

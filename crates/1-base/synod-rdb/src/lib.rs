@@ -1,10 +1,12 @@
-//! Redis's serialized values and snapshots: [`dump`] and [`restore`] for one value, [`Reader`] for a file.
+//! Redis's serialized values and snapshots: [`dump`] and [`restore`] for one value, [`Reader`] and
+//! [`FilePart`] for a file.
 //!
 //! Every encoding is read, the plainest is written. No length in the input is trusted.
 
 mod decode;
 mod encode;
 mod error;
+mod file;
 mod format;
 mod input;
 mod listpack;
@@ -19,6 +21,7 @@ mod tests;
 mod value;
 
 pub use error::RdbError;
+pub use file::{FileFrame, FilePart, Layout};
 pub use payload::{MAX_RESTORED_BYTES, dump, restore};
 pub use reader::{Key, Piece, Reader, Record};
 pub use value::{Consumer, Field, Group, Pending, Stream, StreamEntry, StreamId, Value};

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 pub use synod_base::ConsensusProtocol;
-use synod_base::{DecodeError, Decoder, GroupId, LogStart, NodeId, Wire, wire};
+use synod_base::{DecodeError, Decoder, GroupId, LogIndex, LogStart, NodeId, Wire, wire};
 use thiserror::Error;
 
 use crate::member::Member;
@@ -52,7 +52,7 @@ pub enum Call {
     Backup { backup: u64, call: BackupCall },
 }
 
-/// A step of a backup on one node.
+/// A step of a backup, or of a comparison of replicas, on one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum BackupCall {
     /// Keeps a view of the replica as it is, even if it is a follower or has no leader.
@@ -63,6 +63,14 @@ pub enum BackupCall {
     Renew,
     /// Drops the views, and resumes the groups that the backup has paused.
     Release,
+    /// A follower applies no further entries until `CaptureAt`, for at most two seconds.
+    Hold(GroupId),
+    /// A held follower applies the entries up to this index, and keeps a view.
+    CaptureAt { group: GroupId, index: LogIndex },
+    /// Like `Read`, but with a checksum in place of the pairs. It is the same on all intact replicas.
+    Checksum { group: GroupId, from: Bytes },
+    /// Answers a request of the partition's kind from a view.
+    Export { group: GroupId, request: Bytes },
 }
 
 /// Consecutive keys of a replica's state. A key starts with the number of its engine space.
@@ -209,6 +217,8 @@ wire!(enum Call {
 });
 wire!(enum BackupCall {
     0 => Capture(group), 1 => Read { group, from, to }, 2 => Renew, 3 => Release,
+    4 => Hold(group), 5 => CaptureAt { group, index }, 6 => Checksum { group, from },
+    7 => Export { group, request },
 });
 wire!(struct StateChunk { pairs, next });
 wire!(enum LeaderCall {

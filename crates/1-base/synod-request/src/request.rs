@@ -204,7 +204,7 @@ pub struct NodeStatus {
     pub disk_bytes: u64,
     /// The state's part of them.
     pub state_bytes: u64,
-    /// Keys, values and their history, as the quota counts them.
+    /// What the quota counts: keys, values, their history, and this node's rows and Redis keys.
     pub stored_bytes: u64,
     /// What those may grow to: the quota, or as much as the disk has room for.
     pub quota_bytes: u64,

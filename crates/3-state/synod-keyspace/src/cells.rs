@@ -65,6 +65,12 @@ impl Cells {
         Ok(read(engine, &[HEADER])?.is_some())
     }
 
+    /// A stored value without the index as of which it was written, which differs between replicas.
+    #[must_use]
+    pub fn without_index(value: &[u8]) -> &[u8] {
+        &value[..value.len().saturating_sub(size_of::<u64>())]
+    }
+
     /// Opens the cells of an engine that has applied all entries up to `at`.
     pub fn load(engine: Arc<dyn Engine>, at: LogStart, seed: u64) -> Result<Self, EngineError> {
         let (header, as_of) = read(&*engine, &[HEADER])?.unzip();

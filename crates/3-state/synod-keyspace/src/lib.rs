@@ -10,7 +10,7 @@
 //!
 //! | modules | role |
 //! |---|---|
-//! | `leader` | batches, receipts, blocked clients, cross-partition transactions |
+//! | `leader`, `export` | batches, receipts, blocked clients, cross-partition transactions; RDB files |
 //! | `commands` | one handler per Redis command |
 //! | `db` | keys with their types, expiry and keyspace events |
 //! | `long_poll`, `pubsub` | subscriptions and undelivered messages |
@@ -24,6 +24,7 @@ mod cells;
 mod commands;
 mod db;
 mod error;
+pub mod export;
 mod hashing;
 mod header;
 mod kind;

@@ -87,6 +87,22 @@ pub trait Partition: Send {
         Ok(())
     }
 
+    /// The part of a stored value that is the same on all replicas at one log position.
+    fn replicated_part(value: &[u8]) -> &[u8]
+    where
+        Self: Sized,
+    {
+        value
+    }
+
+    /// Answers a request from a read-only view of a completely flushed state. `None` if it is malformed.
+    fn export(_view: Arc<dyn Engine>, _request: Bytes) -> Result<Option<Bytes>, EngineError>
+    where
+        Self: Sized,
+    {
+        Ok(None)
+    }
+
     /// What the host needs to know until the next task has ended.
     fn status(&self) -> PartitionStatus;
 }
@@ -98,7 +114,11 @@ pub struct Kind {
     pub(crate) executes_on_leader: bool,
     pub(crate) open: fn(OpenContext) -> Result<Box<dyn Partition>, EngineError>,
     pub(crate) check_command: fn(&Bytes, bool) -> Result<(), CallError>,
+    pub(crate) replicated_part: fn(&[u8]) -> &[u8],
+    pub(crate) export: Export,
 }
+
+type Export = fn(Arc<dyn Engine>, Bytes) -> Result<Option<Bytes>, EngineError>;
 
 impl Kind {
     /// `P` implements the groups that have this ID in their record.
@@ -109,6 +129,8 @@ impl Kind {
             executes_on_leader: false,
             open: |context| Ok(Box::new(P::open(context)?)),
             check_command: P::check_command,
+            replicated_part: P::replicated_part,
+            export: P::export,
         }
     }
 
@@ -144,6 +166,8 @@ pub enum ApplyError {
 pub struct PartitionStatus {
     /// An encoded `rows::Summary`, for placement and for `synod table show`.
     pub summary: Bytes,
+    /// The size of its data. Counts against the node's quota.
+    pub stored_bytes: u64,
     /// Applied but not flushed. Counts against the free disk space.
     pub unwritten_bytes: u64,
     /// It needs another task to continue flushing.

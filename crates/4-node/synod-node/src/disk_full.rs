@@ -42,10 +42,15 @@ impl Node {
         self.io.disk_full || self.state.engine_retry.is_some() || self.is_installing()
     }
 
-    /// Whether the quota is exceeded. All members store the same data, so a transfer would not help.
+    /// What the quota counts: the key-value store, and this node's replicas of partitions.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.state.kv.stored_bytes() + self.groups.stored_bytes
+    }
+
+    /// Whether the quota is exceeded. Members store about the same, so a transfer would not help.
     pub(crate) fn is_over_quota(&self) -> bool {
         let quota = self.config.rules.quota_bytes;
-        quota.is_some_and(|quota| self.state.kv.stored_bytes() > quota)
+        quota.is_some_and(|quota| self.stored_bytes() > quota)
     }
 
     /// Transfers leadership once the disk has been full for `TRANSFER_DELAY`.

@@ -463,7 +463,7 @@ impl Node {
     pub fn status(&self) -> NodeStatus {
         let status = self.consensus.core.status();
         let state_bytes = self.state.engine.disk_bytes();
-        let (stored_bytes, quota) = (self.state.kv.stored_bytes(), self.config.rules.quota_bytes);
+        let (stored_bytes, quota) = (self.stored_bytes(), self.config.rules.quota_bytes);
         NodeStatus {
             leader: status.leader,
             term: status.term,

@@ -192,7 +192,8 @@ impl Node {
         }
         if Kv::needs_room(&command) {
             self.io.quota_alarm = self.is_over_quota();
-            if self.lacks_space() || self.io.quota_alarm {
+            let is_exempt = || reserved::is_maintenance(self.identities.of(token), &command);
+            if self.lacks_space() || (self.io.quota_alarm && !is_exempt()) {
                 return Err(RequestError::DiskFull);
             }
         }

@@ -24,6 +24,8 @@ struct Prefix {
 
 const RESERVED: Prefix = Prefix { start: b"synod/", end: b"synod0" };
 const CATALOG: Prefix = Prefix { start: b"synod/tables/", end: b"synod/tables0" };
+const MAINTENANCE_PREFIXES: [&[u8]; 4] =
+    [b"synod/backup/", b"synod/repairs/", b"synod/replaced/", b"synod/replacing/"];
 
 /// The command to propose instead of this one, if it has to be rewritten.
 pub(crate) fn protect(who: &Identity, command: &Command) -> Result<Option<Command>, AuthRefusal> {
@@ -52,6 +54,18 @@ pub(crate) fn merge_results(original: &Command, result: &mut CommandResult) {
             }
         }
     }
+}
+
+/// Whether a node writes this to move, repair or back up data, which has to work above the quota too.
+pub(crate) fn is_maintenance(who: &Identity, command: &Command) -> bool {
+    let Command::Txn(txn) = command else { return false };
+    let is_record = |op: &TxnOp| match op {
+        TxnOp::Put(put) => MAINTENANCE_PREFIXES.iter().any(|prefix| put.key.starts_with(prefix)),
+        TxnOp::Range(_) | TxnOp::DeleteRange(_) => true,
+        TxnOp::Txn(_) => false,
+    };
+    is_catalog_update(who, txn)
+        || (*who == Identity::Node && txn.success.iter().chain(&txn.failure).all(is_record))
 }
 
 /// Every update of the catalog is a node's transaction that is conditional on the ledger.

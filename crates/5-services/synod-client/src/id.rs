@@ -2,6 +2,9 @@
 //!
 //! The key holds the highest reserved number. A reservation with an unknown outcome is abandoned, so IDs
 //! may be skipped but never repeat. They increase per client, not across clients.
+//!
+//! A backup lacks the reservations that followed it. So in a restored cluster, sequences continue above the
+//! revision, which the restore has raised past all that the old cluster can have issued.
 
 use bytes::Bytes;
 use synod_request::Happened;
@@ -46,12 +49,15 @@ impl<K: Kv> IdAllocator<K> {
     }
 
     async fn take_block(&self) -> Result<Block, NumberError> {
-        let mut seen = cas::read(&self.kv, &self.key).await?;
+        let (header, found) = self.kv.get(self.key.clone()).await?;
+        let mut seen = cas::decode(&self.key, found.as_ref())?;
+        let floor = Some(header.revision.0).filter(|revision| *revision >= RESTORED_REVISION);
         for _ in 0..cas::MAX_ATTEMPTS {
             let overflow = || NumberError::Overflow { key: cas::name(&self.key) };
-            let last = seen.number.checked_add(self.block_size).ok_or_else(overflow)?;
+            let reserved = floor.map_or(seen.number, |floor| floor.max(seen.number));
+            let last = reserved.checked_add(self.block_size).ok_or_else(overflow)?;
             match cas::compare_and_set(&self.kv, &self.key, seen, last).await {
-                Ok(Outcome::Done) => return Ok(Block { next: seen.number + 1, last }),
+                Ok(Outcome::Done) => return Ok(Block { next: reserved + 1, last }),
                 Ok(Outcome::Conflict(present)) => seen = present,
                 // If the write was applied, that block stays unused and we reserve the next one.
                 Err(NumberError::Client(error)) if error.happened() == Happened::Unknown => {
@@ -63,3 +69,6 @@ impl<K: Kv> IdAllocator<K> {
         Err(NumberError::Contended { key: cas::name(&self.key) })
     }
 }
+
+/// Only a restore from a backup raises the revision this far.
+const RESTORED_REVISION: i64 = 1 << 40;

@@ -27,8 +27,9 @@ pub use consensus::{ConsensusReport, TableConsensus, TableProtocols};
 pub use deprecated::{Report, Standing, Survey, keep};
 pub use error::TableError;
 pub use overview::{GroupStatus, Move, Overview};
-pub use reconciler::REPLACED_PREFIX;
-pub use reconciler::{DEFAULT_REPLACE_AFTER, ReconcilerEvent, reconcile, reconcile_with};
+pub use reconciler::{
+    Healing, REPAIRS_PREFIX, REPLACED_PREFIX, ReconcilerEvent, reconcile, reconcile_with,
+};
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use restore::RestoredCatalog;
 pub use router::{Capture, CapturedPartition, Router, Section};

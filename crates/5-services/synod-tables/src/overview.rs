@@ -8,6 +8,7 @@ use synod_request::groups::{HostReport, ReplicaReport};
 use synod_request::rows::Summary;
 
 use crate::catalog::Catalog;
+use crate::table::{Partition, Table};
 
 /// The desired and the observed state of all tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -104,6 +105,25 @@ impl Overview {
         let founded = self.catalog.tables.iter().filter(|table| table.is_founded);
         let statuses = founded.flat_map(|table| &table.partitions).map(|p| statuses.get(&p.group));
         statuses.filter(|status| !status.is_some_and(|status| self.can_serve(status))).count()
+    }
+
+    /// A table of which a partition would lack a running majority if this node lost its data.
+    #[must_use]
+    pub fn table_that_needs(&self, node: NodeId) -> Option<&Table> {
+        let statuses = self.group_statuses();
+        let needs = |partition: &Partition| {
+            let status = statuses.get(&partition.group);
+            let voters = status.map_or(&partition.nodes, |status| &status.report.voters);
+            let has_replica = |own: &HostReport| {
+                own.replicas.binary_search_by_key(&partition.group, |one| one.group).is_ok()
+            };
+            let is_up = |voter: &&NodeId| self.survey(**voter).is_some_and(has_replica);
+            let others = voters.iter().filter(|voter| **voter != node).filter(is_up).count();
+            // Without a leader, the voters may have changed since they were reported.
+            let is_led = status.is_some_and(|status| status.report.leads);
+            2 * others <= voters.len() && (voters.contains(&node) || !is_led)
+        };
+        self.catalog.tables.iter().find(|table| table.all_partitions().any(needs))
     }
 
     /// The pending moves. For a dry run, change the members or sites first.

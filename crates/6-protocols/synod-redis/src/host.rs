@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use synod_base::NodeId;
 use synod_resp::Reply;
 use synod_resp::commands::Spec;
@@ -23,8 +24,8 @@ pub trait Host: Send + Sync {
     /// Handles `RESET`: restores the identity of a new connection.
     fn log_out(&mut self);
 
-    /// Runs an `ACL` subcommand, or a `SYNOD.…` command that no partition handles. For a command with the
-    /// flag `BLOCKS`, the future is dropped if the client disconnects.
+    /// Runs an `ACL` subcommand, `SAVE`, `BGSAVE`, `LASTSAVE`, or a `SYNOD.…` command that no partition
+    /// handles. For a command with the flag `BLOCKS`, the future is dropped if the client disconnects.
     fn run<'a>(&'a mut self, spec: &'static Spec, words: &'a [Bytes]) -> BoxFuture<'a, Reply>;
 
     /// The addresses of all nodes that accept Redis clients, including this one. Called only once the
@@ -38,6 +39,28 @@ pub trait Host: Send + Sync {
 
     /// Lines for the section `Server` of `INFO`.
     fn info(&self) -> Vec<(&'static str, String)>;
+
+    /// Lines about RDB files for the section `Persistence` of `INFO`.
+    fn persistence(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// Read-only settings for `CONFIG GET`.
+    fn settings(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
+    /// Handles `SYNC`: an RDB file of all keys as they are now.
+    fn rdb_file(&self) -> BoxFuture<'_, Result<RdbFile, Reply>> {
+        Box::pin(async { Err(Reply::error("ERR this server cannot create RDB files")) })
+    }
+}
+
+/// An RDB file to send to a client.
+pub struct RdbFile {
+    pub length: u64,
+    /// It ends early if the file cannot be read.
+    pub chunks: BoxStream<'static, Vec<u8>>,
 }
 
 /// What a client may do.

@@ -14,7 +14,7 @@ mod session;
 mod subscriptions;
 mod topology;
 
-pub use host::{Access, Address, ConnectionAddrs, Host, ServiceStats};
+pub use host::{Access, Address, ConnectionAddrs, Host, RdbFile, ServiceStats};
 pub use mode::RedisMode;
 pub use service::RedisService;
 

@@ -92,8 +92,8 @@ impl Location {
         Ok(listed.collect())
     }
 
-    /// Deletes a cluster's scheduled backups except the newest `keep`, and the partial files that killed nodes
-    /// left before the newest. Returns their paths.
+    /// Deletes a cluster's scheduled backups except the newest `keep`, and the partial files that killed
+    /// nodes left before the newest. Returns their paths.
     pub fn prune(&self, cluster: u64, keep: usize) -> Result<Vec<String>, BackupError> {
         let (suffix, mut own) = (suffix(cluster, Trigger::Schedule), self.files()?);
         own.retain(|(name, _)| name.ends_with(&suffix));

@@ -1,6 +1,7 @@
 //! What a server provides to its protocols.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::Router;
@@ -28,6 +29,7 @@ pub struct Context {
     /// This member's name.
     pub name: String,
     pub node_id: NodeId,
+    pub data_directory: PathBuf,
     /// Has all permissions; act for a client with [`NodeHandle::on_behalf_of`].
     pub node: NodeHandle,
     /// This node's copy of the service registry.

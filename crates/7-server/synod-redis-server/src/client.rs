@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use synod_api::etcd::common_name::CommonName;
 use synod_net::auth::AuthSnapshot;
 use synod_node::{Identity, RequestError};
-use synod_redis::{Access, Address, Host, RedisMode};
+use synod_redis::{Access, Address, Host, RdbFile, RedisMode};
 use synod_resp::Reply;
 use synod_resp::commands::Spec;
 use synod_state::auth::{AuthRefusal, AuthRevision};
@@ -107,6 +107,9 @@ impl Host for Client {
             let (Ok(reply) | Err(reply)) = match spec.name.strip_prefix("acl|") {
                 Some("whoami") => Ok(self.user().into()),
                 Some(command) => acl::run(server, who, command, Args::after(2, args)).await,
+                None if spec.name.ends_with("save") => {
+                    Ok(server.rdb_files.run(spec.name, &args[1..]).await)
+                }
                 None => objects::run(server, who, spec.name, Args::after(1, args)).await,
             };
             reply
@@ -115,6 +118,18 @@ impl Host for Client {
 
     fn addresses(&self) -> BoxFuture<'_, Vec<Address>> {
         Box::pin(self.server.addresses.all())
+    }
+
+    fn persistence(&self) -> Vec<(&'static str, String)> {
+        self.server.rdb_files.info()
+    }
+
+    fn settings(&self) -> Vec<(&'static str, String)> {
+        self.server.rdb_files.settings()
+    }
+
+    fn rdb_file(&self) -> BoxFuture<'_, Result<RdbFile, Reply>> {
+        Box::pin(self.server.rdb_files.for_transfer())
     }
 
     fn mode(&self) -> RedisMode {

@@ -10,6 +10,8 @@ mod metrics;
 mod objects;
 mod permissions;
 mod protocol;
+mod rdb_export;
+mod rdb_files;
 mod rules;
 mod server;
 

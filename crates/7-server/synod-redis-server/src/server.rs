@@ -25,6 +25,7 @@ use crate::addresses::Addresses;
 use crate::client::Client;
 use crate::metrics;
 use crate::protocol::{LISTENER, mode};
+use crate::rdb_files::RdbFiles;
 
 /// One task per socket. Without sockets, nothing is started and no metric is registered.
 pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
@@ -38,6 +39,7 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
         service,
         mode: mode(&context.settings),
         addresses: Addresses::new(context, first.socket.local_addr()?),
+        rdb_files: RdbFiles::new(context.tables.clone(), &context.data_directory),
         node: context.node.clone(),
         name: context.name.clone(),
         objects: context.objects.clone(),
@@ -60,6 +62,7 @@ pub(crate) struct RedisServer {
     service: Arc<RedisService>,
     pub mode: RedisMode,
     pub addresses: Arc<Addresses>,
+    pub rdb_files: Arc<RdbFiles>,
     pub node: NodeHandle,
     pub name: String,
     pub objects: Objects,

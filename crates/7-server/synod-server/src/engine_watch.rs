@@ -6,6 +6,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -109,6 +110,10 @@ impl Engine for WatchedEngine {
 
     fn working_bytes(&self) -> u64 {
         self.engine.working_bytes()
+    }
+
+    fn verify(&self, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Result<(), EngineError> {
+        self.engine.verify(pace)
     }
 
     fn reclaim(&self, control: &ReclaimControl) -> Result<(), EngineError> {

@@ -17,15 +17,17 @@ mod node_loop;
 mod options;
 mod peer;
 mod protocols;
+mod repair;
+mod repair_log;
 mod running;
 mod server;
 mod threads;
 mod worker;
 
 pub use backup::{
-    BackupRestore, BackupRestoreError, Bump, HashCheck, RestoreFailure, RestoreOptions, Restored,
-    RestoredBackup, SaveError, SnapshotError, SnapshotStatus, restore, restore_backup,
-    restore_with, save_snapshot, snapshot_status,
+    BackupRestore, BackupRestoreError, Bump, HashCheck, RecoverError, RestoreFailure,
+    RestoreOptions, Restored, RestoredBackup, SaveError, SnapshotError, SnapshotStatus, recover,
+    restore, restore_backup, restore_with, save_snapshot, snapshot_status,
 };
 pub use data_folder::{WalDirError, set_wal_dir};
 #[allow(deprecated, reason = "a released name")]
@@ -37,6 +39,7 @@ pub use options::{DEFAULT_CLUSTER_TOKEN, InitialState, KeepHistory, ServerOption
 pub use protocols::PROTOCOLS;
 pub use protocols::released::DiscoveryAddresses;
 pub use protocols::services::Probes;
+pub use repair::is_repair_pending;
 pub use server::{ReadyInfo, Server, run, run_with};
 pub use synod_api::consul::{Datacenter, InvalidDatacenter};
 pub use synod_api::etcd::API_VERSION;

@@ -17,7 +17,7 @@ use synod_protocol::Context;
 use synod_protocol::objects::Objects;
 use synod_registry::View;
 use synod_state::kv::{KeyRange, RangeRequest};
-use synod_storage::engine::{Engine, FjallEngine, FjallOptions};
+use synod_storage::engine::{Engine, EngineError, FjallEngine, FjallOptions};
 use synod_storage::wal::WalLimits;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 
 use crate::backup::Snapshots;
 use crate::bootstrap::{Origin, find_origin};
-use crate::data_folder::{DataFolder, Identity, Stage};
+use crate::data_folder::{DataFolder, Identity, Rebuild, Stage};
 use crate::engine_watch::WatchedEngine;
 use crate::error::{OptionsError, ServerError};
 use crate::extra_options::ExtraOptions;
@@ -35,11 +35,12 @@ use crate::metrics::Metrics;
 use crate::node_loop::{Clock, LoopParts, NodeLoop};
 use crate::options::ServerOptions;
 use crate::peer::{
-    Dialer, Directories, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Topic, Transport,
-    refuse_all,
+    Dialer, Directories, HELLO_TIMEOUT, Listener, Local, PEER_EVENTS_WAITING, Replacer, Topic,
+    Transport, refuse_all,
 };
 use crate::protocols::alerts::AlertState;
 use crate::protocols::{self, PeerPort, ServerContext};
+use crate::repair;
 use crate::server::{ReadyInfo, make_runtime};
 
 /// A node with its ports open, about to run.
@@ -47,6 +48,9 @@ pub(crate) struct Running {
     info: ReadyInfo,
     node: NodeHandle,
     node_loop: NodeLoop,
+    engine: Arc<dyn Engine>,
+    /// An error that the file scrub has found.
+    failed: mpsc::Receiver<EngineError>,
     /// The client port, and the protocols' tasks.
     protocol_tasks: JoinSet<()>,
     /// Tells them to end: when the server is to stop, and when the node has ended by itself.
@@ -55,7 +59,7 @@ pub(crate) struct Running {
     is_ready: watch::Sender<bool>,
     _network: NetworkThreads,
     /// Held until the end.
-    _folder: DataFolder,
+    folder: DataFolder,
 }
 
 impl Running {
@@ -74,10 +78,15 @@ impl Running {
         let dialer = Dialer::new(peer_tls.as_ref().map(|tls| tls.dialing.clone()));
         let early = peer_sockets(&listeners, peer_tls.as_ref())?;
         let protocol = extra.consensus.unwrap_or_default();
+        let origin = async {
+            let rejoining = repair::prepare(&options, &folder, &dialer).await?;
+            let options = rejoining.as_ref().unwrap_or(&options);
+            find_origin(options, protocol, &folder, &listeners, &dialer).await
+        };
         let origin = tokio::select! {
             // A restart knows its identity at once, so it refuses no peer.
             biased;
-            origin = find_origin(&options, protocol, &folder, &listeners, &dialer) => origin?,
+            origin = origin => origin?,
             never = refuse_all(early) => match never {},
             _ = stop.wait_for(|stop| *stop) => return Ok(None),
         };
@@ -90,7 +99,9 @@ impl Running {
         };
         let network = NetworkThreads::start(extra.network_thread_count(), make_runtime).await;
         let network = network.map_err(ServerError::Runtime)?;
+        let (fail, failed) = mpsc::channel(1);
         let startup = Startup {
+            fail,
             dispatcher: network.dispatcher(),
             options: &options,
             extra: &extra,
@@ -100,22 +111,26 @@ impl Running {
             is_ready: watch::Sender::new(false),
             stop_protocols: forward_stop(stop.clone()),
         };
-        let node = startup.boot_node(origin, dialer, stop, on_stuck)?;
+        let node = startup.boot_node(origin, dialer, stop, on_stuck);
+        let node = node.inspect_err(|error| repair::on_boot_error(&options, error))?;
+        Rebuild::Repair.end(folder.path())?;
         for (socket, acceptor) in peer_sockets(&listeners, peer_tls.as_ref())? {
             tokio::spawn(node.peers.listener.clone().run(socket, acceptor));
         }
         let protocol_tasks = startup.start_protocols(&node, listeners)?;
         let Startup { is_ready, stop_protocols, .. } = startup;
-        let BootedNode { handle: node, node_loop, .. } = node;
+        let BootedNode { handle: node, node_loop, engine, .. } = node;
         Ok(Some(Running {
             info,
             node,
             node_loop,
+            engine,
+            failed,
             protocol_tasks,
             stop_protocols,
             is_ready,
             _network: network,
-            _folder: folder,
+            folder,
         }))
     }
 
@@ -136,7 +151,14 @@ impl Running {
         ready: impl FnOnce(ReadyInfo),
     ) -> Result<(), ServerError> {
         let takeover = self.node_loop.takeover();
-        let mut node_loop = Box::pin(self.node_loop.run());
+        let (node_loop, mut failed) = (self.node_loop.run(), self.failed);
+        let mut node_loop = Box::pin(async move {
+            tokio::select! {
+                biased;
+                ended = node_loop => ended,
+                Some(error) = failed.recv() => Err(error.into()),
+            }
+        });
         // `ready` is not `Send`, so until then the loop stays on this thread.
         let ended = runtime.block_on(async {
             tokio::select! {
@@ -154,13 +176,14 @@ impl Running {
         // Requests under way have been answered, by an error at worst, and these answers leave. All waits for
         // others have limits.
         runtime.block_on(async { while self.protocol_tasks.join_next().await.is_some() {} });
-        ended
+        ended.inspect_err(|error| repair::on_stop(self.folder.path(), &*self.engine, error))
     }
 }
 
 /// What the steps of [`Running::boot`] share.
 struct Startup<'a> {
     dispatcher: Dispatcher,
+    fail: mpsc::Sender<EngineError>,
     options: &'a ServerOptions,
     extra: &'a ExtraOptions,
     folder: &'a DataFolder,
@@ -274,8 +297,11 @@ impl Startup<'_> {
             folder: self.folder,
             node_metrics: &node.metrics,
             alert_state: &alerts,
+            fail: &self.fail,
             is_loopback: listeners.are_loopback(),
         };
+        let kv = Embedded::new(node.handle.clone());
+        listener.set_replacer(Replacer { kv, router: context.tables.clone() });
         protocols::start(&context, &self.extra.protocols, listeners).map_err(ServerError::Runtime)
     }
 
@@ -290,6 +316,7 @@ impl Startup<'_> {
             settings: self.extra.settings.clone(),
             name: options.name.clone(),
             node_id: node.peers.local.node,
+            data_directory: self.folder.path().to_owned(),
             node: handle.clone(),
             services: View::start(&Embedded::new(handle.clone()), synod_registry::keys::all()),
             tables: synod_tables::Router::new(handle.clone()),

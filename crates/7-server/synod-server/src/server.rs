@@ -234,9 +234,10 @@ fn stop_on_signals(stop: watch::Sender<bool>) -> std::io::Result<()> {
 const STUCK: &str = "a write to the storage engine has been stuck for more than a minute (its \
     background threads may have stopped after a disk error)";
 
-/// Threads for what blocks: persists of the store, name look-ups, writing a scheduled backup, and snapshots
-/// and backups, which must not take the places of the others. Passwords have more of their own.
-const BLOCKING_THREADS: usize = 4 + MAX_SNAPSHOTS + MAX_BACKUPS;
+/// Threads for what blocks: persists of the store, name look-ups, writing a scheduled backup, the file
+/// scrub, and snapshots and backups, which must not take the places of the others. Passwords have more of
+/// their own.
+const BLOCKING_THREADS: usize = 5 + MAX_SNAPSHOTS + MAX_BACKUPS;
 
 /// A persist may be under way when the server stops; it is not waited for longer than this.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);

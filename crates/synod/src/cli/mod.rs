@@ -34,6 +34,7 @@ mod partitions;
 mod pipeline;
 mod progress;
 mod put;
+mod recover;
 mod restore;
 mod run;
 mod run_flags;
@@ -124,6 +125,7 @@ enum Command {
     Backup(backup::Backup),
     Snapshot(snapshot::Snapshot),
     Restore(restore::Restore),
+    Recover(recover::Recover),
     Import(import::Import),
     Status(status::Status),
     Alerts(alerts::AlertsCommand),
@@ -183,6 +185,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Backup(command) => command.run(),
         Command::Snapshot(command) => command.run(),
         Command::Restore(command) => command.run(),
+        Command::Recover(command) => command.run(),
         Command::Import(command) => command.run(),
         Command::Status(command) => command.run(),
         Command::Alerts(command) => command.run(),

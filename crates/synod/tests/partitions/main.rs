@@ -7,6 +7,7 @@ mod redis_access;
 mod redis_clients;
 mod redis_import;
 mod redis_objects;
+mod redis_rdb;
 mod redis_topology;
 mod table_api;
 mod tables;

@@ -147,6 +147,13 @@ pub fn run(kind: Kind, consensus: Consensus, seed: u64) -> Report {
     run.until(run.stop_at);
     let end = run.stop_at + DRAIN_TIME;
     run.until(end);
+    // A lease may expire in the last moment, and followers learn of the commit with the next heartbeat.
+    for _ in 0..4 {
+        if run.is_commit_in_flight() {
+            run.stop_at += 500 * MILLIS;
+            run.until(run.stop_at + DRAIN_TIME);
+        }
+    }
     run.finish()
 }
 

@@ -16,6 +16,7 @@ impl Permissions {
         let may_run = match spec.name {
             "config|set" | "config|resetstat" | "client|kill" | "client|unblock" => writes_all,
             "monitor" => false,
+            "save" | "bgsave" | "sync" => reads_all,
             name if name.starts_with("pubsub|") => reads_all,
             _ if !spec.is(ALL_PARTITIONS) => true,
             _ => (reads_all || !spec.is(READ)) && (writes_all || !spec.is(WRITE)),

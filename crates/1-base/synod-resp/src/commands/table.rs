@@ -102,6 +102,7 @@ pub(super) const ROWS: &[(u16, Keys, &str)] = &[
     (LOCAL, NONE, "ping:-1 echo:2 select:2 info:-1"),
     (0, NONE, "time:1"),
     (SESSION, NONE, "hello:-1 auth:-2 quit:-1 reset:1 role:1 wait:3 lastsave:1 monitor:1"),
+    (SESSION, NONE, "save:1 bgsave:-1 sync:1 replconf:-1"),
     (SESSION, NONE, "multi:1 exec:1 discard:1 unwatch:1"),
     (SESSION | READ, ALL, "watch:-2"),
     (SESSION, NONE, "client|id:2 client|getname:2 client|setname:3 client|setinfo:4 client|list:-2 client|info:2"),

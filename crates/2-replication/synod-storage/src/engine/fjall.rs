@@ -16,6 +16,7 @@ mod journal;
 mod reclaim;
 mod trees;
 mod usage;
+mod verify;
 
 use std::ops::{Bound, ControlFlow};
 use std::path::{Path, PathBuf};
@@ -261,6 +262,11 @@ impl Engine for FjallEngine {
         self.read().as_ref().map_or(0, |open| usage::working_bytes(&open.trees))
     }
 
+    fn verify(&self, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Result<(), EngineError> {
+        let files = verify::table_files(&self.read().as_ref().ok_or_else(closed)?.trees);
+        verify::verify(&files, pace)
+    }
+
     fn reclaim(&self, control: &ReclaimControl) -> Result<(), EngineError> {
         // A clone counts as a reader, and does not hold the lock that reopening needs.
         let Some(open) = self.read().clone() else { return Ok(()) };
@@ -408,7 +414,7 @@ fn from_fjall(error: fjall::Error) -> EngineError {
         fjall::Error::Io(e) | fjall::Error::Storage(fjall::LsmError::Io(e)) => from_io(&e),
         fjall::Error::Locked => EngineError::Io(journal::LOCKED.to_owned()),
         fjall::Error::Poisoned => EngineError::Io(STOPPED.to_owned()),
-        fjall::Error::InvalidVersion(version) => EngineError::Damaged(format!(
+        fjall::Error::InvalidVersion(version) => EngineError::Io(format!(
             "the files were written by an incompatible version: {version:?}"
         )),
         other => EngineError::Damaged(other.to_string()),

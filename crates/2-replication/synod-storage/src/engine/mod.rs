@@ -3,6 +3,7 @@
 
 mod fjall;
 mod memory;
+mod read_only;
 mod scope;
 
 #[cfg(test)]
@@ -10,6 +11,7 @@ mod conformance;
 
 pub use self::fjall::{FjallEngine, FjallOptions};
 pub use self::memory::MemoryEngine;
+pub use self::read_only::ReadOnlyEngine;
 pub use self::scope::Scope;
 
 use std::ops::ControlFlow;
@@ -172,6 +174,12 @@ pub trait Engine: EngineRead + Send + Sync {
     /// may take long and may run beside all other calls. It is quick if nothing was deleted since
     /// the last call.
     fn reclaim(&self, _control: &ReclaimControl) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Reads its files, and fails with `Damaged` if one does not match its checksum. `pace` is called with the
+    /// size of each read, and may sleep or end the pass. It may run beside all other calls.
+    fn verify(&self, _pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Result<(), EngineError> {
         Ok(())
     }
 

@@ -32,7 +32,7 @@ fn export(db: &mut Db, name: &Bytes, object: Object) -> Result<Value> {
         Kind::List => Value::List(tree.all(db)?.into_iter().map(|item| item.value).collect()),
         Kind::Set => Value::Set(tree.all(db)?.iter().map(member_of).collect()),
         Kind::SortedSet => Value::SortedSet(sorted_sets::all(db, object)?),
-        Kind::Stream => Value::Stream(streams::export(db, object)?),
+        Kind::Stream => Value::Stream(streams::export(db, object, u64::MAX)?),
         Kind::Hash => {
             let mut items = tree.all(db)?;
             items.sort_by_cached_key(|item| Field::read(&item.value).rank);

@@ -17,6 +17,7 @@ mod lcs;
 mod lists;
 mod members;
 mod pubsub;
+mod rdb;
 mod scripts;
 mod sets;
 mod sort;
@@ -26,3 +27,4 @@ mod strings;
 
 pub(crate) use admission::admit_transaction;
 pub(crate) use dispatch::run;
+pub(crate) use rdb::RdbKey;

@@ -14,6 +14,7 @@ use super::{Leader, MALFORMED, failure_answer};
 use crate::db::Db;
 use crate::error::{Halt, Result, ensure};
 use crate::system_trees::{LOANS, TXN_RECORDS};
+use crate::tree::Item;
 
 /// The home partition's record of a transaction, from `Begin` to `Forget`.
 struct TxnRecord {
@@ -25,10 +26,30 @@ struct TxnRecord {
 
 wire!(struct TxnRecord { id, began, changed });
 
+/// The keys that this partition has lent.
+pub(crate) fn loans(db: &mut Db) -> Result<Vec<(TxnId, Vec<DbKey>)>> {
+    let decode = |loan: Item| Ok((TxnId::from_bytes(loan.key)?, Vec::from_bytes(loan.value)?));
+    LOANS.all(db)?.into_iter().map(decode).collect()
+}
+
+/// The new value of a borrowed key, if its transaction ran here and changed it.
+pub(crate) fn committed_change(db: &mut Db, id: TxnId, key: &DbKey) -> Result<Option<KeyDump>> {
+    let changed = txn_record(db, id)?.and_then(|record| record.changed);
+    Ok(changed.into_iter().flatten().find(|dump| dump.0 == *key))
+}
+
+/// The borrowed keys that the transactions which ran here have changed.
+pub(crate) fn committed_keys(db: &mut Db) -> Result<Vec<(TxnId, Vec<DbKey>)>> {
+    let keys = |item: Item| {
+        let TxnRecord { id, changed, .. } = TxnRecord::from_bytes(item.value)?;
+        Ok((id, changed.into_iter().flatten().map(|dump| dump.0).collect()))
+    };
+    TXN_RECORDS.all(db)?.into_iter().map(keys).collect()
+}
+
 impl Leader {
     pub(super) fn load_loans(&mut self) -> Result<()> {
-        for loan in LOANS.all(&mut self.db)? {
-            let (id, keys) = (TxnId::from_bytes(loan.key)?, Vec::from_bytes(loan.value)?);
+        for (id, keys) in loans(&mut self.db)? {
             self.db.lent.extend(keys.into_iter().map(|key| (key, id)));
             self.listings.on_lent(id, self.db.now());
         }

@@ -6,7 +6,7 @@
 
 mod batches;
 mod blocking;
-mod cross_partition;
+pub(crate) mod cross_partition;
 mod listings;
 mod publications;
 mod receipts;

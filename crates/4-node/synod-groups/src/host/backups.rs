@@ -1,17 +1,22 @@
-//! The views of replicas that backups read. A view is a snapshot of the engine, so it stays the same while
-//! its replica changes, moves or is removed. It is lost when the node stops.
+//! The views of replicas that backups, exports and the scrub read. A view is a snapshot of the engine, so it
+//! stays the same while its replica changes, moves or is removed. It is lost when the node stops.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use synod_base::checksum::crc32c_append;
 use synod_base::{Encoder, GroupId, Instant, ProposalId};
 use synod_request::groups::{BackupCall, CallError, CallResult, Outcome, StateChunk};
-use synod_storage::engine::{EngineError, EngineRead, Space};
+use synod_storage::engine::{EngineError, EngineRead, ReadOnlyEngine, Scope, Space};
 
 use super::PartitionHost;
+use crate::kinds::{self, inference};
+use crate::partition::Kind;
 use crate::record::{ReplicaRecord, StatePrefix};
+use crate::replica::Replica;
 use crate::task::Capture;
 
 /// By the ID of the backup.
@@ -25,8 +30,9 @@ pub(super) struct Backup {
 }
 
 struct View {
-    engine: Box<dyn EngineRead + Send>,
+    engine: Arc<ReadOnlyEngine>,
     prefix: StatePrefix,
+    kind: Kind,
 }
 
 impl PartitionHost {
@@ -39,26 +45,33 @@ impl PartitionHost {
         call: BackupCall,
     ) -> Result<Option<CallResult>, EngineError> {
         self.backups.entry(backup).and_modify(|own| own.expires_at = now + VIEW_TIMEOUT);
+        let capture = Capture { id, backup };
+        let target_bytes = self.config.snapshot_chunk_bytes.min(CHUNK_BYTES);
         Ok(Some(match call {
             BackupCall::Capture(group) => {
-                let replica = self.replicas.get_mut(&group).ok_or(CallError::NoReplica);
-                match replica.and_then(|replica| replica.capture(Capture { id, backup })) {
-                    Ok(()) => {
-                        self.ready.insert(group);
-                        return Ok(None);
-                    }
-                    Err(error) => Err(error),
-                }
+                return Ok(self.with_replica(group, |one| one.capture(capture)).err().map(Err));
             }
-            BackupCall::Read { group, from, to } => {
-                match self.backups.get(&backup).and_then(|own| own.views.get(&group)) {
-                    Some(view) => {
-                        let target_bytes = self.config.snapshot_chunk_bytes.min(CHUNK_BYTES);
-                        Ok(Outcome::StateChunk(view.read(&from, to.as_deref(), target_bytes)?))
-                    }
-                    None => Err(CallError::NoReplica),
-                }
+            BackupCall::CaptureAt { group, index } => {
+                let started = self.with_replica(group, |one| one.capture_at(capture, index));
+                return Ok(started.err().map(Err));
             }
+            BackupCall::Hold(group) => {
+                self.with_replica(group, |one| one.hold(now, backup)).map(|()| Outcome::Done)
+            }
+            BackupCall::Read { group, from, to } => self.with_view(backup, group, |view| {
+                let chunk = view.read(&from, to.as_deref(), target_bytes, |value| value)?;
+                Ok(Ok(Outcome::StateChunk(chunk)))
+            })?,
+            BackupCall::Checksum { group, from } => self.with_view(backup, group, |view| {
+                let chunk = view.read(&from, None, target_bytes, view.kind.replicated_part)?;
+                let pairs = crc32c_append(0, &chunk.pairs).to_le_bytes().to_vec().into();
+                Ok(Ok(Outcome::StateChunk(StateChunk { pairs, ..chunk })))
+            })?,
+            BackupCall::Export { group, request } => self.with_view(backup, group, |view| {
+                let state = Arc::new(Scope::new(view.engine.clone(), view.prefix.start()));
+                let answer = (view.kind.export)(state, request)?;
+                Ok(answer.map(Outcome::Answer).ok_or(CallError::Malformed))
+            })?,
             BackupCall::Renew => Ok(Outcome::Done),
             BackupCall::Release => {
                 self.backups.remove(&backup);
@@ -70,6 +83,26 @@ impl PartitionHost {
                 Ok(Outcome::Done)
             }
         }))
+    }
+
+    fn with_replica(
+        &mut self,
+        group: GroupId,
+        change: impl FnOnce(&mut Replica) -> Result<(), CallError>,
+    ) -> Result<(), CallError> {
+        change(self.replicas.get_mut(&group).ok_or(CallError::NoReplica)?)?;
+        self.ready.insert(group);
+        Ok(())
+    }
+
+    fn with_view(
+        &self,
+        backup: u64,
+        group: GroupId,
+        read: impl FnOnce(&View) -> Result<CallResult, EngineError>,
+    ) -> Result<CallResult, EngineError> {
+        let view = self.backups.get(&backup).and_then(|own| own.views.get(&group));
+        view.map_or(Ok(Err(CallError::NoReplica)), read)
     }
 
     /// Called between two tasks of the replica, after one that has written all changes.
@@ -84,7 +117,12 @@ impl PartitionHost {
             self.out.reject([id], CallError::Overloaded);
             return Ok(());
         }
-        let view = View { engine: self.engine.snapshot()?, prefix: record.prefix };
+        let kind = record.kind.and_then(|id| kinds::find(self.config.kinds, id));
+        let view = View {
+            engine: Arc::new(ReadOnlyEngine::new(self.engine.snapshot()?)),
+            prefix: record.prefix,
+            kind: kind.unwrap_or(inference::WHILE_UNKNOWN),
+        };
         let own = self.backups.entry(backup).or_default();
         own.views.insert(group, view);
         own.expires_at = now + VIEW_TIMEOUT;
@@ -103,6 +141,7 @@ impl View {
         from: &[u8],
         to: Option<&[u8]>,
         target_bytes: usize,
+        part_of: fn(&[u8]) -> &[u8],
     ) -> Result<StateChunk, EngineError> {
         let start = self.prefix.start();
         let from = [&start[..], from].concat();
@@ -114,7 +153,7 @@ impl View {
                 next = Some(Bytes::copy_from_slice(key));
                 return ControlFlow::Break(());
             }
-            pairs.bytes(key).bytes(value);
+            pairs.bytes(key).bytes(part_of(value));
             ControlFlow::Continue(())
         })?;
         Ok(StateChunk { pairs: pairs.into_bytes(), next })

@@ -188,7 +188,7 @@ impl PartitionHost {
         match call {
             LeaderCall::Write(command) => {
                 let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
-                replica.write(id, command, is_full).map(|()| None)
+                replica.write(id, command, is_full || self.is_over_quota).map(|()| None)
             }
             LeaderCall::Read(query) => replica.read(id, query).map(|()| None),
             LeaderCall::Execute(call) => {

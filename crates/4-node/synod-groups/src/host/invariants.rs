@@ -22,7 +22,8 @@ impl PartitionHost {
             let is_runnable = self.tasks.runnable.contains(group);
             assert!(!is_runnable || !replica.is_task_running(), "group {group} would run twice");
             if !self.ready.contains(group) {
-                let is_scheduled = is_runnable || replica.is_task_running();
+                // Every tick makes a held replica ready.
+                let is_scheduled = is_runnable || replica.is_task_running() || replica.is_held();
                 assert!(is_scheduled || !replica.has_partition_work(), "group {group} is stuck");
                 let must_tick = replica.is_leader() && replica.has_callers();
                 assert!(

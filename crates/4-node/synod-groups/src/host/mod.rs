@@ -50,6 +50,10 @@ pub struct PartitionHost {
     /// Only the disk's reserve is left.
     pub is_full: bool,
     pub full_peers: FullPeers,
+    /// The node stores more than its quota, so its leaders reject commands that add data.
+    pub is_over_quota: bool,
+    /// The data of all replicas, as of the last tick.
+    pub stored_bytes: u64,
     /// Since 1970, by this node's clock.
     pub wall_clock_ms: u64,
     is_stopping: bool,
@@ -98,6 +102,8 @@ impl PartitionHost {
             is_in_use: false,
             is_full: false,
             full_peers: FullPeers::default(),
+            is_over_quota: false,
+            stored_bytes: 0,
             wall_clock_ms: 0,
             is_stopping: false,
             replicas: BTreeMap::new(),

@@ -31,8 +31,10 @@ impl PartitionHost {
         for node in self.peers.tick(timing.election_ticks) {
             self.on_peer_changed(node, timing.election_ticks - 1);
         }
+        self.stored_bytes = 0;
         // The timers of a partition also run while its group is quiesced.
         for (group, replica) in &mut self.replicas {
+            self.stored_bytes += replica.status.stored_bytes;
             if replica.tick_partition(self.wall_clock_ms) {
                 self.ready.insert(*group);
             }

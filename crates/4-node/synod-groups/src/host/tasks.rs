@@ -44,7 +44,11 @@ impl PartitionHost {
         self.tasks.runnable.retain(|group| {
             let Some(replica) = self.replicas.get_mut(group) else { return false };
             let is_full = self.is_full || replica.lacks_space(&self.full_peers, &self.peers);
-            tasks.extend(replica.start_task(now, self.wall_clock_ms, is_full));
+            tasks.extend(replica.start_task(
+                now,
+                self.wall_clock_ms,
+                is_full || self.is_over_quota,
+            ));
             replica.wants_task()
         });
     }

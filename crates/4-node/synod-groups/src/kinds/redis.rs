@@ -1,11 +1,13 @@
 //! A Redis partition: the leader executes commands, and the log carries their effects as patches.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use synod_base::{Decoder, LogStart, ProposalId, Wire};
-use synod_keyspace::{Answered, Cells, Leader, Output, adapt_restored};
+use synod_keyspace::{Answered, Cells, Leader, Output, adapt_restored, export};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_request::rows::{Answer, Command, Summary};
-use synod_storage::engine::{EngineError, WriteBatch};
+use synod_storage::engine::{Engine, EngineError, WriteBatch};
 
 use crate::partition::{
     ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, OpenContext, Partition,
@@ -119,10 +121,20 @@ impl Partition for RedisPartition {
         adapt_restored(&*self.context.engine, self.context.applied.index, first_id, batch)
     }
 
+    fn replicated_part(value: &[u8]) -> &[u8] {
+        Cells::without_index(value)
+    }
+
+    fn export(view: Arc<dyn Engine>, request: Bytes) -> Result<Option<Bytes>, EngineError> {
+        let Ok(request) = Wire::from_bytes(request) else { return Ok(None) };
+        Ok(Some(export::respond(view, request)?.to_bytes()))
+    }
+
     fn status(&self) -> PartitionStatus {
         let (rows, bytes) = self.cells.size();
         PartitionStatus {
             summary: Summary { rows, bytes, open: Vec::new() }.to_bytes(),
+            stored_bytes: bytes,
             unwritten_bytes: self.cells.unwritten_bytes() as u64,
             needs_flush: self.cells.is_due(),
             consistent_from: self.cells.newest_loaded(),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use synod_base::{Decoder, LogStart, Wire};
 use synod_request::groups::{CallError, PartitionKind};
-use synod_request::rows::{Command, Query};
+use synod_request::rows::{Command, Query, Summary};
 use synod_state::Machine;
 use synod_state::rows::Rows;
 use synod_storage::engine::{EngineError, WriteBatch};
@@ -66,6 +66,8 @@ impl Partition for RowsPartition {
     }
 
     fn status(&self) -> PartitionStatus {
-        PartitionStatus { summary: self.rows.summary(), ..PartitionStatus::default() }
+        let summary = self.rows.summary();
+        let stored_bytes = Summary::from_bytes(summary.clone()).map_or(0, |own| own.bytes);
+        PartitionStatus { summary, stored_bytes, ..PartitionStatus::default() }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use synod_base::{NodeId, ProposalId};
+use synod_base::{LogIndex, NodeId, ProposalId};
 use synod_request::groups::CallError;
 
 use crate::outbox::Outbox;
@@ -27,10 +27,19 @@ impl ApplyQueue {
         self.items.push_back(item);
     }
 
-    /// Moves the work for one task into its input.
-    pub fn fill(&mut self, input: &mut TaskInput) {
+    /// Whether `fill` would move anything.
+    pub fn has_work_up_to(&self, limit: LogIndex) -> bool {
+        self.items.front().is_some_and(|item| match item {
+            Item::Entry(entry) => entry.position.index <= limit,
+            Item::Query(..) => true,
+        })
+    }
+
+    /// Moves the work for one task into its input, but no entry after `limit`.
+    pub fn fill(&mut self, input: &mut TaskInput, limit: LogIndex) {
         let rest_bytes = self.size_bytes.saturating_sub(TASK_BYTES);
         while self.size_bytes > rest_bytes
+            && self.has_work_up_to(limit)
             && let Some(item) = self.items.pop_front()
         {
             self.size_bytes -= item.size_bytes();

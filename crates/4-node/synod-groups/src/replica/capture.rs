@@ -27,6 +27,7 @@ impl Replica {
             return Err(CallError::Overloaded);
         }
         self.capture(capture)?;
+        self.hold = None;
         self.pause = Some(Pause { backup: capture.backup, until: now + MAX_PAUSE });
         Ok(())
     }
@@ -60,13 +61,16 @@ impl Replica {
         self.resume(backup, out);
     }
 
-    /// Returns whether this backup had paused the replica.
+    /// Returns whether this backup had paused or held the replica.
     pub fn resume(&mut self, backup: u64, out: &mut Outbox) -> bool {
         self.end_pause_if(|pause| pause.backup == backup, out)
+            || self.end_hold_if(|hold| hold.backup == backup, out)
     }
 
     pub(super) fn end_overdue_pause(&mut self, now: Instant, out: &mut Outbox) {
         self.end_pause_if(|pause| pause.until <= now, out);
+        let is_leader = self.hold.is_some() && self.is_leader();
+        self.end_hold_if(|hold| is_leader || hold.until <= now, out);
     }
 
     pub(super) fn end_pause_if(
@@ -85,6 +89,9 @@ impl Replica {
     /// Whether a task that applies all queued entries would leave the state to capture.
     pub(super) fn can_capture(&self) -> bool {
         if self.capture.is_none() || self.applied.index < self.status.consistent_from {
+            return false;
+        }
+        if self.hold.is_some_and(|hold| self.applied.index < hold.limit) {
             return false;
         }
         let status = self.core.status();

@@ -5,6 +5,7 @@
 
 mod apply_queue;
 mod capture;
+mod hold;
 mod leader;
 mod linger;
 mod reconfigure;
@@ -32,6 +33,7 @@ use crate::record::StatePrefix;
 use crate::task::{Capture, StateMachine};
 use apply_queue::ApplyQueue;
 use capture::Pause;
+use hold::Hold;
 use leader::LeaderState;
 use thrifty::ThriftyQuorum;
 use writes::Writes;
@@ -78,6 +80,8 @@ pub(crate) struct Replica {
     capture: Option<Capture>,
     /// A backup has asked this leader to propose nothing.
     pause: Option<Pause>,
+    /// A comparison of replicas has asked this follower to apply nothing.
+    hold: Option<Hold>,
     /// The pause has ended since the last proposals.
     was_resumed: bool,
 }
@@ -131,6 +135,7 @@ impl Replica {
             leader: None,
             capture: None,
             pause: None,
+            hold: None,
             was_resumed: false,
         }
     }

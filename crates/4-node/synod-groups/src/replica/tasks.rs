@@ -24,14 +24,14 @@ impl Replica {
         self.is_task_running() || !self.apply_queue.is_empty() || self.must_step_down
     }
 
-    /// Returns whether the partition's timers need a task.
+    /// Returns whether the partition's timers need a task, or a hold may have to end.
     pub fn tick_partition(&mut self, wall_clock_ms: u64) -> bool {
         let partition = self.machine.as_mut().and_then(|machine| machine.partition.as_mut());
         if partition.is_some_and(|partition| partition.tick(wall_clock_ms)) {
             self.is_due = true;
             self.leader.iter_mut().for_each(|leader| leader.is_due = true);
         }
-        self.is_due
+        self.is_due || self.is_held()
     }
 
     pub fn is_delayed(&self, now: Instant) -> bool {
@@ -45,13 +45,14 @@ impl Replica {
     /// `None` if there is nothing to do, or if an open batch waits for more calls.
     pub fn start_task(&mut self, now: Instant, wall_clock_ms: u64, is_full: bool) -> Option<Task> {
         let needs_apply = self.needs_apply();
-        self.apply_queue.fill(&mut self.machine.as_mut()?.input);
+        let limit = self.apply_limit();
+        self.apply_queue.fill(&mut self.machine.as_mut()?.input, limit);
         let leader = self.leader_input(now, wall_clock_ms, is_full);
         let mut machine = self.machine.take_if(|_| needs_apply || leader.is_some())?;
         machine.record.vote = self.vote;
         machine.input.leader = leader;
-        if self.can_capture() && self.apply_queue.is_empty() {
-            machine.input.capture = self.capture.take();
+        if self.can_capture() && !self.apply_queue.has_work_up_to(limit) {
+            (machine.input.capture, self.hold) = (self.capture.take(), None);
         }
         if std::mem::take(&mut self.must_step_down) {
             machine.input.step_down = Some(self.core.status().leader);
@@ -85,7 +86,7 @@ impl Replica {
     }
 
     fn needs_apply(&self) -> bool {
-        !self.apply_queue.is_empty()
+        self.apply_queue.has_work_up_to(self.apply_limit())
             || self.must_step_down
             || self.is_due
             || self.status.needs_flush

@@ -27,6 +27,7 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
                     found.extend(lag(&name, scrape, earlier));
                 }
                 found.extend(space(&name, scrape));
+                found.extend(damage(&name, scrape));
                 found.extend(slow_wal(&name, pages));
             }
         }
@@ -34,6 +35,24 @@ pub(super) fn findings(nodes: &[NodeDiagnostics]) -> Vec<Finding> {
     found.extend(overdue_backup(answers().map(|[_, scrape]| scrape)));
     found.extend(even_voters(voters(nodes).count()));
     found.extend(leader.or(answers().next()).and_then(|[_, scrape]| history(scrape)));
+    found
+}
+
+fn damage(name: &str, scrape: &Scrape) -> Vec<Finding> {
+    let mut found = Vec::new();
+    if scrape.is_set("synod_storage_damaged") {
+        found.push(problem(
+            format!("A file of {name} is corrupt, and the node cannot be rebuilt safely."),
+            "Its log says why. Start the members that are down, and give every table three \
+             replicas. Otherwise restore a backup.",
+        ));
+    }
+    if scrape.is_set("synod_replicas_differ") {
+        found.push(problem(
+            "The replicas of a partition differ, and no majority of them agrees.".to_owned(),
+            "The console's nodes page names the partition. Restore its table from a backup.",
+        ));
+    }
     found
 }
 
@@ -179,7 +198,7 @@ fn quota(name: &str, scrape: &Scrape) -> Option<Finding> {
     let what = format!("{name} is {how}: {} of {}.", size(stored as u64), size(quota as u64));
     Some(problem(
         what,
-        format!("Delete keys, or raise --quota-bytes. {}", compaction_advice(scrape)),
+        format!("Delete data, or raise --quota-bytes. {}", compaction_advice(scrape)),
     ))
 }
 

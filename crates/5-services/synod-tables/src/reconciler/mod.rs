@@ -1,11 +1,12 @@
 //! The reconciler drives the cluster toward the catalog, and adapts the catalog to membership, failed
-//! members, size and load.
+//! members, size and load. It also scrubs the replicas.
 //!
 //! It runs on every node but acts only on the leader of the coordination group. Two active reconcilers are
 //! safe.
 
 mod planner;
 mod replacement;
+mod scrub;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,9 +25,28 @@ use crate::router::Router;
 use planner::{Operation, Planner};
 use replacement::DownMembers;
 pub use replacement::REPLACED_PREFIX;
+use scrub::Scrub;
 
-/// How long a member is down before its replicas are rebuilt on the others.
-pub const DEFAULT_REPLACE_AFTER: Duration = Duration::from_mins(10);
+/// Followed by a time in milliseconds, a key describes what the cluster did to heal itself.
+pub const REPAIRS_PREFIX: &str = "synod/repairs/";
+
+/// What the reconciler repairs without an operator. `None` switches that off.
+#[derive(Clone, Copy, Debug)]
+pub struct Healing {
+    /// How long a member is down before its replicas are rebuilt on the others.
+    pub replace_after: Option<Duration>,
+    /// How often the replicas of each partition are compared.
+    pub scrub_every: Option<Duration>,
+}
+
+impl Default for Healing {
+    fn default() -> Self {
+        Healing {
+            replace_after: Some(Duration::from_mins(10)),
+            scrub_every: Some(Duration::from_hours(24)),
+        }
+    }
+}
 
 /// What the reconciler has found or done.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -38,17 +58,21 @@ pub enum ReconcilerEvent {
     Replacing(String),
     /// That member has returned, and takes replicas again.
     Readmitted(String),
+    /// The replicas of a partition are equal, or they differ and no majority agrees.
+    Compared { table: String, partition: usize, are_equal: bool },
+    /// This member's replica differs from the majority, and is being rebuilt.
+    Rebuilding { table: String, partition: usize, member: String },
 }
 
 /// Runs the reconciler forever. It does not access the store until a table exists.
 pub async fn reconcile(router: Router) {
-    reconcile_with(router, Some(DEFAULT_REPLACE_AFTER), drop).await;
+    reconcile_with(router, Healing::default(), drop).await;
 }
 
-/// Like [`reconcile`]. With `replace_after` set to `None`, only an operator drains members.
+/// Like [`reconcile`], and reports its events.
 pub async fn reconcile_with(
     router: Router,
-    replace_after: Option<Duration>,
+    Healing { replace_after, scrub_every }: Healing,
     mut report: impl FnMut(ReconcilerEvent),
 ) {
     let (started_at, mut reconciler) = (Instant::now(), Reconciler::default());
@@ -56,9 +80,12 @@ pub async fn reconcile_with(
         match router.roster().await {
             Ok(roster) if roster.leads && roster.has_groups => {
                 // The next round retries whatever failed.
-                if let Ok(overview) = reconciler.round(&router, started_at).await {
+                if let Ok(overview) = reconciler.round(&router, started_at, &mut report).await {
                     report(ReconcilerEvent::Unavailable(overview.unavailable_partitions()));
                     let now = started_at.elapsed();
+                    if let Some(interval) = scrub_every {
+                        reconciler.scrub.start(&router, now, interval, &overview);
+                    }
                     let down = &mut reconciler.down;
                     if let Some(member) =
                         replace_after.and_then(|at| down.observe(now, at, &overview))
@@ -85,6 +112,7 @@ pub async fn reconcile_with(
 struct Reconciler {
     planner: Planner,
     down: DownMembers,
+    scrub: Scrub,
     /// The last input for which rebalancing changed nothing.
     placed: (Catalog, Vec<Member>),
     tasks: JoinSet<()>,
@@ -108,6 +136,7 @@ impl Reconciler {
         &mut self,
         router: &Router,
         started_at: Instant,
+        report: &mut impl FnMut(ReconcilerEvent),
     ) -> Result<Overview, TableError> {
         // Reap before collecting the overview, or an operation that ends meanwhile would restart.
         while self.tasks.try_join_next().is_some() {}
@@ -128,20 +157,26 @@ impl Reconciler {
             }
         }
         let consensus = router.table_consensus(&overview, &protocols).await;
+        if let Some((event, repair)) = self.scrub.finish(&overview)
+            && repair.is_none_or(|repair| self.begin(router, repair))
+        {
+            report(event);
+        }
         for operation in self.planner.plan(started_at.elapsed(), &overview, &consensus) {
             self.begin(router, operation);
         }
         Ok(overview)
     }
 
-    fn begin(&mut self, router: &Router, operation: Operation) {
+    /// Returns whether the operation has started.
+    fn begin(&mut self, router: &Router, operation: Operation) -> bool {
         let target = match &operation {
             Operation::Finish(table)
             | Operation::Split { table, .. }
             | Operation::Merge { table, .. } => Target::Table(table.clone()),
-            Operation::Reconfigure { group, .. } | Operation::SetConsensus { group, .. } => {
-                Target::Group(*group)
-            }
+            Operation::Reconfigure { group, .. }
+            | Operation::SetConsensus { group, .. }
+            | Operation::Rebuild { group, .. } => Target::Group(*group),
             Operation::RemoveReplicas(node, _) => Target::Node(*node),
             Operation::ResolveTxn { group, id, .. } => Target::Txn(*group, *id),
             Operation::Retire(_) => Target::Retired,
@@ -149,11 +184,11 @@ impl Reconciler {
         let kind = std::mem::discriminant(&target);
         let same_kind = self.running.keys().filter(|other| std::mem::discriminant(*other) == kind);
         if same_kind.count() >= MAX_OPERATIONS_PER_KIND || self.running.contains_key(&target) {
-            return;
+            return false;
         }
         if let Operation::Split { group, .. } = &operation {
             if self.last_split.contains_key(group) {
-                return;
+                return false;
             }
             self.last_split.insert(*group, Instant::now());
         }
@@ -164,6 +199,7 @@ impl Reconciler {
             }
         });
         self.running.insert(target, task);
+        true
     }
 }
 
@@ -183,6 +219,9 @@ async fn run(router: &Router, operation: Operation) -> Result<(), TableError> {
         }
         Operation::SetConsensus { table, group, protocol } => {
             repeat_until_done(router, &table, group, LeaderCall::SetConsensus(protocol)).await
+        }
+        Operation::Rebuild { table, group, node, voters } => {
+            scrub::discard_replica(router, &table, (group, node), voters).await
         }
         Operation::Split { table, group, span, bytes } => {
             let middle = match bytes {

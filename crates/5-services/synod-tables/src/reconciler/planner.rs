@@ -26,6 +26,13 @@ pub(super) enum Operation {
         group: GroupId,
         protocol: ConsensusProtocol,
     },
+    /// Discard the replica on `node`, which leaves these voters.
+    Rebuild {
+        table: String,
+        group: GroupId,
+        node: NodeId,
+        voters: Vec<NodeId>,
+    },
     RemoveReplicas(NodeId, Vec<(GroupId, Option<LogStart>)>),
     Retire(Vec<GroupId>),
     ResolveTxn {

@@ -158,6 +158,14 @@ mod tests {
     }
 
     #[test]
+    fn a_member_may_lose_its_data_only_if_every_partition_keeps_a_majority() {
+        assert!(cluster(3, 3).table_that_needs(NodeId(1)).is_none());
+        for (overview, node) in [(cluster(3, 3), 2), (cluster(4, 2), 1), (cluster(4, 1), 1)] {
+            assert!(overview.table_that_needs(NodeId(node)).is_some());
+        }
+    }
+
+    #[test]
     fn a_member_stays_if_the_others_cannot_hold_its_replicas_or_a_majority_is_lost() {
         let mut full = cluster(4, 3);
         full.surveys[0].1.is_full = true;

@@ -53,6 +53,12 @@ pub enum Section {
 }
 
 impl Capture {
+    /// A capture without views yet. `records` are the catalog's keys, in order.
+    pub fn of_catalog(id: u64, records: Vec<KeyValue>) -> Result<Self, TableError> {
+        let Records { catalog, protocols, .. } = Records::decode(records)?;
+        Ok(Capture { id, catalog, protocols, partitions: Vec::new() })
+    }
+
     /// The view of this group, if there is one.
     #[must_use]
     pub fn partition(&self, group: GroupId) -> Option<&CapturedPartition> {
@@ -76,6 +82,12 @@ impl Section {
             Section::Data => Bytes::from_static(DATA_SPACE),
         }
     }
+
+    /// The first key after this section, unless it is the last.
+    #[must_use]
+    pub fn end(self) -> Option<Bytes> {
+        (self == Section::Metadata).then(|| Section::Data.start())
+    }
 }
 
 impl Router {
@@ -86,10 +98,25 @@ impl Router {
         first_id: u64,
         view_store: impl Fn(Revision) -> V,
     ) -> Result<(Capture, V), TableError> {
+        self.capture_only(None, first_id, view_store).await
+    }
+
+    /// Captures the partitions of one table at one moment. There are none if it does not exist.
+    pub async fn capture_table(&self, first_id: u64, name: &str) -> Result<Capture, TableError> {
+        Ok(self.capture_only(Some(name), first_id, |_| ()).await?.0)
+    }
+
+    async fn capture_only<V>(
+        &self,
+        table: Option<&str>,
+        first_id: u64,
+        view_store: impl Fn(Revision) -> V,
+    ) -> Result<(Capture, V), TableError> {
         let (started_at, mut id) = (Instant::now(), first_id);
         loop {
             id = id.wrapping_add(1);
-            match self.try_capture(id, &view_store).await.map_err(TableError::into_retryable) {
+            match self.try_capture(table, id, &view_store).await.map_err(TableError::into_retryable)
+            {
                 Err(TableError::Unavailable(_)) if started_at.elapsed() < CAPTURE_TIMEOUT => {}
                 result => return result,
             }
@@ -101,11 +128,13 @@ impl Router {
 
     async fn try_capture<V>(
         &self,
+        only: Option<&str>,
         id: u64,
         view_store: &impl Fn(Revision) -> V,
     ) -> Result<(Capture, V), TableError> {
         let (overview, _) = self.collect_overview().await?;
-        let Records { ledger_revision, catalog, protocols } = self.read_catalog().await?;
+        let Records { ledger_revision, mut catalog, protocols } = self.read_catalog().await?;
+        catalog.tables.retain(|table| only.is_none_or(|name| table.name == name));
         let partitions = leaders(&catalog, &overview)?;
         let mut capture = Capture { id, catalog, protocols, partitions };
         let paused = async {
@@ -156,8 +185,7 @@ impl Router {
         node: NodeId,
         records: Vec<KeyValue>,
     ) -> Result<Capture, TableError> {
-        let Records { catalog, protocols, .. } = Records::decode(records)?;
-        let mut partitions = Vec::new();
+        let Capture { catalog, protocols, mut partitions, .. } = Capture::of_catalog(id, records)?;
         // Without tables, a call would start traffic that the first release does not understand.
         let surveys = match catalog.tables.is_empty() {
             true => Vec::new(),
@@ -191,13 +219,37 @@ impl Router {
         section: Section,
         from: Bytes,
     ) -> Result<(Bytes, Option<Bytes>), TableError> {
-        let CapturedPartition { group, node, .. } = *partition;
-        let to = (section == Section::Metadata).then(|| Section::Data.start());
-        let call = Call::Backup { backup, call: BackupCall::Read { group, from, to } };
-        let started_at = Instant::now();
+        let call = BackupCall::Read { group: partition.group, from, to: section.end() };
+        match self.ask_view(backup, partition, call).await? {
+            Outcome::StateChunk(chunk) => Ok((chunk.pairs, chunk.next)),
+            _ => Err(TableError::unexpected()),
+        }
+    }
+
+    /// Answers a request of the partition's kind from its view.
+    pub async fn export_captured(
+        &self,
+        backup: u64,
+        partition: &CapturedPartition,
+        request: Bytes,
+    ) -> Result<Bytes, TableError> {
+        let call = BackupCall::Export { group: partition.group, request };
+        match self.ask_view(backup, partition, call).await? {
+            Outcome::Answer(answer) => Ok(answer),
+            _ => Err(TableError::unexpected()),
+        }
+    }
+
+    async fn ask_view(
+        &self,
+        backup: u64,
+        &CapturedPartition { group, node, .. }: &CapturedPartition,
+        call: BackupCall,
+    ) -> Result<Outcome, TableError> {
+        let (call, started_at) = (Call::Backup { backup, call }, Instant::now());
         loop {
             match self.call(node, call.clone()).await {
-                Ok(Outcome::StateChunk(chunk)) => return Ok((chunk.pairs, chunk.next)),
+                Ok(outcome) => return Ok(outcome),
                 Err(CallError::NoReplica) => {
                     return Err(TableError::Unavailable(format!(
                         "node {node} restarted during the backup, or the backup stalled"

@@ -70,6 +70,7 @@ impl Session<'_> {
         let mut all = BTreeMap::from_iter(known);
         all.extend(locked(&self.service.ignored_settings).clone());
         all.extend(all.clone().into_iter().map(|(n, is)| (n.replace("listpack", "ziplist"), is)));
+        all.extend(self.host.settings().into_iter().map(|(name, is)| (name.into(), is)));
         all.insert("maxclients".into(), self.service.max_clients.to_string());
         if SETTINGS.into_iter().any(is_wanted) {
             all.extend(

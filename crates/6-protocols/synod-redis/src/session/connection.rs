@@ -59,8 +59,13 @@ impl<'a> Connection<'a> {
         while !self.is_eof && self.exchange().await.is_ok() {}
     }
 
+    /// Writes all output, without reading.
+    pub async fn flush(&mut self) -> io::Result<()> {
+        poll_fn(|context| self.poll_write(context)).await
+    }
+
     pub async fn close(&mut self) -> io::Result<()> {
-        poll_fn(|context| self.poll_write(context)).await?;
+        self.flush().await?;
         self.stream.shutdown().await
     }
 

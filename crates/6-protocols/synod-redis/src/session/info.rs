@@ -64,8 +64,8 @@ impl Session<'_> {
         all.iter().for_each(|reported| stats.add(&reported.script_stats));
         let mut settings = all.iter().flat_map(|reported| &reported.settings);
         let quota = settings.find(|one| one.0 == "maxmemory").map_or("0", |one| &one.1);
-        let server =
-            String::from_iter(self.host.info().iter().map(|(n, is)| format!("{n}:{is}\n")));
+        let [server, files] = [self.host.info(), self.host.persistence()]
+            .map(|lines| String::from_iter(lines.iter().map(|(n, is)| format!("{n}:{is}\n"))));
         let memory =
             sums(&["used_memory", "used_memory_lua", "used_disk", "number_of_cached_scripts"]);
         let human = format!("used_memory_human:{:.2}M", sum("used_memory") as f64 / 1_048_576.0);
@@ -74,8 +74,7 @@ impl Session<'_> {
             "total_commands_processed:{commands}\ntotal_error_replies:{}\n",
             stats.errors()
         );
-        let saving =
-            "loading:0\naof_enabled:1\nrdb_bgsave_in_progress:0\naof_rewrite_in_progress:0\n";
+        let saving = format!("loading:0\naof_enabled:1\n{files}aof_rewrite_in_progress:0\n");
         let mode = self.mode_name();
         let is_cluster = match self.mode {
             RedisMode::Auto => all.len() > 1,
@@ -89,7 +88,7 @@ impl Session<'_> {
                 "Memory",
                 format!("{memory}{human}\nmaxmemory:{quota}\nmaxmemory_policy:noeviction\n"),
             ),
-            ("Persistence", sums(&["rdb_changes_since_last_save"]) + saving),
+            ("Persistence", sums(&["rdb_changes_since_last_save"]) + &saving),
             (
                 "Stats",
                 totals + &sums(&["expired_keys"]) + "evicted_keys:0\nmigrate_cached_sockets:0\n",

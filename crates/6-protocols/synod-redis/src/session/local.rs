@@ -38,7 +38,9 @@ impl Session<'_> {
             "hello" => self.hello(args).await?,
             "auth" => self.log_in(args).await?,
             "wait" => int(&args[0]).and(int(&args[1])).and(self.synced_replicas().await)?.into(),
-            "lastsave" => self.last_save().await?,
+            "save" | "bgsave" | "lastsave" => self.run_on_host(spec, words).await,
+            "replconf" => self.replconf(args)?,
+            "sync" => return self.send_rdb_file(out).await,
             _ => self.run_simple(spec, args)?,
         };
         reply.encode(self.protocol, out);
@@ -158,14 +160,5 @@ impl Session<'_> {
             ("role", if is_replica { "replica" } else { "master" }.into()),
             ("modules", Reply::Array(Vec::new())),
         ]))
-    }
-
-    /// Returns the current time, because every acknowledged write is on disk.
-    async fn last_save(&mut self) -> Result<Reply, CommandError> {
-        let (words, mut bytes) = (vec![Bytes::from("time")], Vec::new());
-        let spec = synod_resp::commands::named(&words[0]).expect("it has a row");
-        self.run_single(spec, words, &mut bytes).await?;
-        int(bytes.split(|byte| *byte == b'\n').nth(2).unwrap_or_default().trim_ascii())
-            .map(Reply::Int)
     }
 }

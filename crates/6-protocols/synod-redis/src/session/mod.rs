@@ -11,6 +11,7 @@ mod introspection;
 mod local;
 mod monitor;
 mod pubsub;
+mod rdb_transfer;
 mod routing;
 mod stats;
 mod subscribe;

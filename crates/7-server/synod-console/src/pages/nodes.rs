@@ -1,12 +1,15 @@
-//! Cluster members with their role and health; transferring leadership, promoting, removing.
+//! Cluster members with their role and health; transferring leadership, promoting, removing; repairs.
 
 use std::io;
 
 use synod_base::ConsensusProtocol;
 use synod_base::readable::{count, size};
+use synod_client::{Consistency, Kv};
 use synod_net::html;
 use synod_net::html::{Html, Section};
 use synod_node::{Member, Request, RequestError};
+use synod_state::kv::{KeyRange, RangeRequest};
+use synod_tables::REPAIRS_PREFIX;
 
 use super::summary::{Finding, Summary};
 use super::tables;
@@ -16,7 +19,7 @@ use crate::layout::Page;
 use crate::peers::{MemberHealth, ask_all};
 use crate::request::PageRequest;
 use crate::widgets::{
-    Severity, actions, aside, card, code, confirmation, facts, offer, table, text,
+    Severity, actions, aside, card, code, confirmation, facts, offer, table, text, when,
 };
 
 pub(crate) const LEAD: &str = "/console/nodes/lead";
@@ -64,7 +67,23 @@ pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
         ("Stored", html!("{} of {}", size(status.stored_bytes), size(status.quota_bytes))),
     ]);
     body += card("This node", own);
+    if is_root {
+        body += card("Repairs", repairs(request).await?);
+    }
     Ok(Page::new("Nodes", body))
+}
+
+/// What the cluster has done to heal itself, newest first.
+async fn repairs(request: &PageRequest) -> Result<Html, PageError> {
+    let range = KeyRange::prefix(REPAIRS_PREFIX);
+    let newest = RangeRequest { range, limit: 1000, ..RangeRequest::default() };
+    let records = request.kv.range(newest, Consistency::Serializable).await?.1.kvs;
+    let rows = records.iter().rev().map(|record| {
+        let time_ms = str::from_utf8(&record.key[REPAIRS_PREFIX.len()..]).ok();
+        let time = time_ms.and_then(|number| number.parse().ok()).map(when);
+        [text(time.unwrap_or_default()), text(String::from_utf8_lossy(&record.value))]
+    });
+    Ok(table(["When", "What"], rows, "Nothing has needed a repair."))
 }
 
 fn row(

@@ -81,7 +81,7 @@ impl From<EngineError> for BackupRestoreError {
 
 /// Creates a member's data directory. `progress` gets the bytes of the backup that have been read.
 pub fn restore_backup(
-    mut backup: Reader,
+    backup: Reader,
     options: BackupRestore,
     progress: &mut dyn FnMut(u64),
 ) -> Result<RestoredBackup, BackupRestoreError> {
@@ -91,9 +91,24 @@ pub fn restore_backup(
         return Err(BackupRestoreError::Time { time, backup: taken });
     }
     let folder = DataFolder::create(&member.data).map_err(RestoreFailure::from)?;
+    let restored = restore_into(&folder, backup, BackupRestore { member, ..options }, progress);
+    if restored.is_err() {
+        folder.discard().map_err(RestoreFailure::from)?;
+    }
+    restored
+}
+
+/// The directory must have no state. After an error it has a part of the backup.
+pub(super) fn restore_into(
+    folder: &DataFolder,
+    mut backup: Reader,
+    options: BackupRestore,
+    progress: &mut dyn FnMut(u64),
+) -> Result<RestoredBackup, BackupRestoreError> {
     let (protocol, mut replicas) = (backup.manifest.protocol, 0);
-    let mut restore = Restore { backup: &mut backup, first_id: first_id(time), progress };
-    let restored = fill(&folder, &member, protocol, |engine, origin| {
+    let mut restore =
+        Restore { backup: &mut backup, first_id: first_id(options.time_seconds), progress };
+    let restored = fill(folder, &options.member, protocol, |engine, origin| {
         let (imported, next) =
             restore.key_value_store(folder.path(), engine, options.without_auth)?;
         replicas = restore.tables(engine, origin, next)?;
@@ -102,9 +117,6 @@ pub fn restore_backup(
         let checksum = crc32c_append(imported.checksum, &id);
         Ok::<_, BackupRestoreError>(Imported { checksum, ..imported })
     });
-    if restored.is_err() {
-        folder.discard().map_err(RestoreFailure::from)?;
-    }
     Ok(RestoredBackup { revision: restored?.revision, replicas })
 }
 

@@ -3,19 +3,18 @@
 //! A task captures the cluster and fetches the partitions' views from their nodes. A blocking thread exports
 //! this node's view of the key-value store, and compresses everything.
 
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use synod_archive::{BackupRequest, BlockEncoder, Manifest, Message, Record};
-use synod_backup::{Export, ExportError};
+use synod_archive::{BackupRequest, Manifest, Message, Record};
+use synod_backup::ExportError;
 use synod_base::{NodeId, Revision};
 use synod_client::NodeHandle;
 use synod_node::{Request, Response};
 use synod_request::groups::PartitionKind;
-use synod_state::kv::FrozenKv;
 use synod_storage::engine::{Engine, EngineRead};
 use synod_tables::{CATALOG_PREFIX, Capture, Router, Section, TableError};
 use tokio::runtime::Handle;
@@ -23,8 +22,9 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
+use super::archive_writer::ArchiveWriter;
 use super::catalog::catalog_records;
-use super::sending::{SendingError, origin_of};
+use super::sending::SendingError;
 
 /// Backups that one node streams at a time.
 pub(crate) const MAX_BACKUPS: usize = 2;
@@ -80,7 +80,7 @@ impl Backups {
         let (records, to_compress) = mpsc::channel(MAX_QUEUED);
         let compressed = spawn_blocking(move || {
             let _permit = permit;
-            Output::write_file(&manifest, view, to_compress, out)
+            write_file(&manifest, view, to_compress, out)
         });
         let fetched = async {
             self.fetch_partitions(&capture, &records).await?;
@@ -121,7 +121,8 @@ impl Backups {
             revision: revision.0.unsigned_abs(),
             is_stale: *request != BackupRequest::Consistent,
             protocol,
-            expected_bytes: status.stored_bytes + partition_bytes,
+            // The node's own size includes its replicas, which in a small cluster are all partitions.
+            expected_bytes: status.stored_bytes.max(partition_bytes),
             capture,
         };
         Ok((manifest, view.map_err(unavailable)?))
@@ -181,61 +182,23 @@ impl Backups {
     }
 }
 
-/// Compresses records and sends them. As a `Write`, it takes the snapshot of the key-value store.
-struct Output {
-    encoder: BlockEncoder,
+/// `None` in `records` completes the file. If the channel closes before that, the file has no end.
+fn write_file(
+    manifest: &Manifest,
+    view: Option<View>,
+    mut records: mpsc::Receiver<Option<Record>>,
     messages: mpsc::Sender<Message>,
-    snapshot: Vec<u8>,
-}
-
-impl Output {
-    /// `None` in `records` completes the file. If the channel closes before that, the file has no end.
-    fn write_file(
-        manifest: &Manifest,
-        view: Option<View>,
-        mut records: mpsc::Receiver<Option<Record>>,
-        messages: mpsc::Sender<Message>,
-    ) -> Result<(), SendingError> {
-        let (encoder, start) = BlockEncoder::start(manifest).map_err(ExportError::Io)?;
-        send(&messages, start).map_err(ExportError::Io)?;
-        let mut output = Output { encoder, messages, snapshot: Vec::new() };
-        if let Some(view) = view {
-            let origin = origin_of(&*view)?;
-            let export = Export::measure(FrozenKv::open(&*view)?, &origin, io::sink())?;
-            let hash = export.write(&mut output)?;
-            output.write_all(&hash).and_then(|()| output.flush()).map_err(ExportError::Io)?;
-        }
-        while let Some(record) = records.blocking_recv() {
-            let Some(record) = record else {
-                let end = output.encoder.finish().and_then(|end| send(&output.messages, end));
-                return Ok(end.map_err(ExportError::Io)?);
-            };
-            output.record(&record).map_err(ExportError::Io)?;
-        }
-        Ok(())
+) -> Result<(), SendingError> {
+    let mut sink = |bytes| send(&messages, bytes);
+    let mut writer = ArchiveWriter::start(manifest, &mut sink).map_err(ExportError::Io)?;
+    if let Some(view) = view {
+        writer.key_value_store(&*view)?;
     }
-
-    fn record(&mut self, record: &Record) -> io::Result<()> {
-        send(&self.messages, self.encoder.record(record)?)
+    while let Some(record) = records.blocking_recv() {
+        let Some(record) = record else { return Ok(writer.finish().map_err(ExportError::Io)?) };
+        writer.record(&record).map_err(ExportError::Io)?;
     }
-}
-
-impl Write for Output {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(SNAPSHOT_RECORD_BYTES - self.snapshot.len());
-        self.snapshot.extend_from_slice(&bytes[..taken]);
-        if self.snapshot.len() == SNAPSHOT_RECORD_BYTES {
-            self.flush()?;
-        }
-        Ok(taken)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        match std::mem::take(&mut self.snapshot) {
-            bytes if bytes.is_empty() => Ok(()),
-            bytes => self.record(&Record::Snapshot(bytes.into())),
-        }
-    }
+    Ok(())
 }
 
 fn send(messages: &mpsc::Sender<Message>, bytes: Bytes) -> io::Result<()> {
@@ -257,7 +220,6 @@ const READER_GONE: &str = "the client stopped reading";
 
 /// Records that wait for compression, and blocks that wait for the reader.
 const MAX_QUEUED: usize = 8;
-const SNAPSHOT_RECORD_BYTES: usize = 256 * 1024;
 const RENEW_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Views keep the engine from freeing disk space, so a reader that takes nothing for this long loses them.

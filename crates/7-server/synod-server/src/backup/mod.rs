@@ -3,8 +3,11 @@
 
 mod archive_restore;
 mod archive_stream;
+mod archive_writer;
 mod catalog;
 mod file;
+mod offline_node;
+mod recovery;
 mod restoring;
 mod save;
 mod sending;
@@ -13,6 +16,7 @@ mod users;
 pub use archive_restore::{BackupRestore, BackupRestoreError, RestoredBackup, restore_backup};
 pub(crate) use archive_stream::{Backups, MAX_BACKUPS};
 pub use file::{SnapshotError, snapshot_status};
+pub use recovery::{RecoverError, recover};
 pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore, restore_with};
 pub use save::{SaveError, save_snapshot};
 pub(crate) use sending::{MAX_SNAPSHOTS, Snapshots};

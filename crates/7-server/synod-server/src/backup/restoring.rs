@@ -160,7 +160,14 @@ fn found(
     identity: &Identity,
     start: synod_node::Start,
 ) -> Result<(), RestoreFailure> {
-    let config = NodeConfig {
+    let disk = Arc::new(RealDisk::new(folder));
+    boot(disk, engine, offline_config(identity), start, Instant::ZERO)?;
+    Ok(())
+}
+
+/// For a node that is booted without a network.
+pub(super) fn offline_config(identity: &Identity) -> NodeConfig {
+    NodeConfig {
         node: identity.node,
         cluster: identity.cluster,
         name: identity.name.clone(),
@@ -171,8 +178,5 @@ fn found(
         wal_limits: WalLimits::default(),
         rules: Rules::default(),
         piece: PieceSize::default(),
-    };
-    let disk = Arc::new(RealDisk::new(folder));
-    boot(disk, engine, config, start, Instant::ZERO)?;
-    Ok(())
+    }
 }

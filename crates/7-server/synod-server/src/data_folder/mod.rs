@@ -5,6 +5,9 @@
 //! identity.toml      format version, cluster, member; see `identity.rs`
 //! identity.toml.new  the same, while it is written
 //! directory-ids.toml the IDs of this directory and of the peers'; see `directory_ids.rs`
+//! peer-urls.txt      where the other members are; see `rebuild.rs`
+//! repair.toml, recovery.toml  a rebuild of the directory is in progress
+//! dump.rdb           the Redis keys, after `BGSAVE`
 //! engine/            the store's own files
 //! wal/               the write-ahead log, through `Disk`; or a link to it, see `wal_dir.rs`
 //! alerts.0, alerts.1 rules and alerts as last known, if any; see `protocols/alerts/state_file.rs`
@@ -18,10 +21,12 @@
 mod directory_ids;
 mod identity;
 mod lock;
+mod rebuild;
 mod wal_dir;
 
 pub(crate) use directory_ids::{DirectoryId, DirectoryIds};
 pub(crate) use identity::{Identity, Stage};
+pub(crate) use rebuild::{FormerMember, Rebuild, load_peer_urls, store_peer_urls};
 pub(crate) use wal_dir::wal_path;
 pub use wal_dir::{WalDirError, set_wal_dir};
 

@@ -17,7 +17,7 @@ use synod_storage::wal::segment_number;
 use thiserror::Error;
 
 use super::lock::LockedFile;
-use super::{DataFolder, make, sync_dir};
+use super::{DataFolder, Rebuild, make, sync_dir};
 use crate::error::FolderError;
 
 /// Why a directory cannot hold the write-ahead log. No log was lost or changed.
@@ -102,7 +102,10 @@ pub fn set_wal_dir(data: &Path, wal_dir: &Path) -> Result<(), WalDirError> {
     }
     match (has_run, own.is_empty(), found.is_empty()) {
         (false, _, false) => return Err(WalDirError::Occupied { path }),
-        (true, true, true) => return Err(WalDirError::Missing { path }),
+        // An interrupted rebuild may already have deleted the log.
+        (true, true, true) if !Rebuild::is_any_pending(&data) => {
+            return Err(WalDirError::Missing { path });
+        }
         (true, false, _) if current != path => {
             if link.is_symlink() {
                 return Err(WalDirError::Elsewhere { path, current });
@@ -140,6 +143,16 @@ pub(super) fn check_linked_is_empty(data: &Path) -> Result<(), FolderError> {
         Ok(_) => Err(FolderError::NotEmpty { path }),
         Err(source) => Err(FolderError::Unusable { path, source }),
     }
+}
+
+/// Deletes the log in the dedicated directory, if there is one. It fails for the log of another directory.
+pub(super) fn clear_linked(data: &Path) -> io::Result<()> {
+    let Some(path) = linked(data) else { return Ok(()) };
+    if let Some(owner) = other_owner(&resolve(&path)?, &resolve(data)?) {
+        return Err(io::Error::other(format!("its log belongs to {}", owner.display())));
+    }
+    segments(&path)?.iter().try_for_each(|name| fs::remove_file(path.join(name)))?;
+    sync_dir(&path)
 }
 
 /// Keeps a restart from using an empty mount point, or the log of another data directory.

@@ -1,7 +1,7 @@
 //! The handshake of a peer connection, which identifies and validates both ends.
 
 use bytes::Bytes;
-use synod_base::{ClusterId, DecodeError, Decoder, Encoder, NodeId};
+use synod_base::{ClusterId, DecodeError, Decoder, Encoder, NodeId, Wire};
 use synod_node::Member;
 use thiserror::Error;
 
@@ -48,12 +48,14 @@ pub(super) enum Hello {
     Join,
     /// A peer that will exchange gossip (`gossip.rs`).
     Gossip { topic: Topic, cluster: ClusterId, from: NodeId, to: NodeId },
+    /// A member with corrupt files asks to be removed, and added again under a new ID (`replace.rs`).
+    Replace { cluster: ClusterId, member: NodeId, peer_urls: Vec<String> },
 }
 
 /// What the dialled node answers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum HelloAnswer {
-    /// Frames may come.
+    /// Frames may come, or the member has been replaced.
     Welcome,
     /// The response to `Hello::Join`.
     Members(JoinAnswer),
@@ -96,6 +98,9 @@ pub(super) enum HelloRefusal {
     /// One of the two has another data directory than the other has recorded.
     #[error("member {0} has lost its data directory")]
     LostData(NodeId),
+    /// The response to `Hello::Replace`, with the reason.
+    #[error("{0}")]
+    NotReplaced(String),
 }
 
 impl Hello {
@@ -116,6 +121,9 @@ impl Hello {
             }
             Hello::Join => {
                 out.u8(1);
+            }
+            Hello::Replace { cluster, member, peer_urls } => {
+                peer_urls.put(out.u8(5).u64(cluster.0).u64(member.0));
             }
         }
         out.into_bytes()
@@ -146,6 +154,11 @@ impl Hello {
                 },
             },
             1 => Hello::Join,
+            5 => Hello::Replace {
+                cluster: ClusterId(input.u64("cluster")?),
+                member: NodeId(input.u64("member")?),
+                peer_urls: Wire::take(&mut input)?,
+            },
             kind @ (2 | 3) => Hello::Gossip {
                 topic: if kind == 2 { Topic::Alerts } else { Topic::Redis },
                 cluster: ClusterId(input.u64("cluster")?),
@@ -161,7 +174,9 @@ impl Hello {
     /// Whether a peer's hello fits the node it reached.
     pub(super) fn check(&self, local: &Local) -> Result<(), HelloRefusal> {
         match self {
-            Hello::Peer { cluster, .. } | Hello::Gossip { cluster, .. }
+            Hello::Peer { cluster, .. }
+            | Hello::Gossip { cluster, .. }
+            | Hello::Replace { cluster, .. }
                 if *cluster != local.cluster =>
             {
                 Err(HelloRefusal::OtherCluster(local.cluster))
@@ -204,6 +219,7 @@ impl HelloAnswer {
             HelloAnswer::Refused(HelloRefusal::TooMany) => out.u8(6),
             HelloAnswer::Refused(HelloRefusal::Starting) => out.u8(7),
             HelloAnswer::Refused(HelloRefusal::LostData(member)) => out.u8(8).u64(member.0),
+            HelloAnswer::Refused(HelloRefusal::NotReplaced(why)) => out.u8(9).str(why),
         };
         out.into_bytes()
     }
@@ -232,6 +248,7 @@ impl HelloAnswer {
             6 => HelloAnswer::Refused(HelloRefusal::TooMany),
             7 => HelloAnswer::Refused(HelloRefusal::Starting),
             8 => HelloAnswer::Refused(HelloRefusal::LostData(NodeId(input.u64("member")?))),
+            9 => HelloAnswer::Refused(HelloRefusal::NotReplaced(input.str("reason")?)),
             v => return Err(DecodeError::Invalid { what: "answer kind", value: u64::from(v) }),
         };
         input.finish()?;

@@ -1,7 +1,7 @@
 //! The peer port: accepts connections, runs the handshake, and reads frames until an error or the end.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -21,6 +21,7 @@ use super::error::ServeError;
 use super::frame::{FrameReadError, FrameReader, put_frame};
 use super::gossip::Gossip;
 use super::hello::{Hello, HelloAnswer, HelloRefusal, Local, MAX_HELLO_BYTES, Topic};
+use super::replace::Replacer;
 
 /// An accepted connection, as the node's loop knows it.
 #[derive(Debug)]
@@ -52,6 +53,7 @@ struct Shared {
     slots: Arc<Semaphore>,
     alert_gossip: Arc<Gossip>,
     redis_gossip: Arc<Gossip>,
+    replacer: OnceLock<Replacer>,
     warnings: Mutex<LogLimit>,
     hello_timeout: Duration,
 }
@@ -88,11 +90,17 @@ impl Listener {
                 newest: Mutex::default(),
                 alert_gossip: Arc::default(),
                 redis_gossip: Arc::default(),
+                replacer: OnceLock::new(),
                 slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
                 warnings: Mutex::new(LogLimit::new()),
                 hello_timeout,
             }),
         }
+    }
+
+    /// Lets it replace members that ask for that.
+    pub(crate) fn set_replacer(&self, replacer: Replacer) {
+        self.shared.replacer.get_or_init(|| replacer);
     }
 
     /// The gossip state of a topic, which bypasses the node.
@@ -195,6 +203,15 @@ impl Shared {
                 answer(reader, &HelloAnswer::Members(members)).await?;
                 Ok(Session::Done)
             }
+            Ok(Hello::Replace { member, peer_urls, .. }) => {
+                let replacer = self.replacer.get().ok_or(ServeError::NodeStopped)?;
+                let response = match replacer.replace(member, peer_urls).await {
+                    Ok(()) => HelloAnswer::Welcome,
+                    Err(why) => HelloAnswer::Refused(HelloRefusal::NotReplaced(why.to_string())),
+                };
+                answer(reader, &response).await?;
+                Ok(Session::Done)
+            }
             Ok(Hello::Gossip { topic, .. }) => {
                 answer(reader, &HelloAnswer::Welcome).await?;
                 Ok(Session::Gossip(topic))
@@ -268,6 +285,7 @@ pub(super) fn describe(refusal: &HelloRefusal) -> &'static str {
         HelloRefusal::TooMany => "too many connections",
         HelloRefusal::Starting => "this node is starting for the first time",
         HelloRefusal::LostData(_) => "the sender or this node has lost its data directory",
+        HelloRefusal::NotReplaced(_) => "the sender cannot be replaced now",
     }
 }
 

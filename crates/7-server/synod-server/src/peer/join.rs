@@ -132,7 +132,7 @@ async fn ask(dialer: &Dialer, url: &str) -> Result<JoinAnswer, DialError> {
     }
 }
 
-fn find(members: &[Member], own_urls: &[String]) -> Option<Member> {
+pub(super) fn find(members: &[Member], own_urls: &[String]) -> Option<Member> {
     let own = |url: &String| own_urls.iter().any(|u| host_and_port(u) == host_and_port(url));
     members.iter().find(|member| member.peer_urls.iter().any(own)).cloned()
 }

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use synod_net::port::{NeedsLeader, PortOptions};
 use synod_net::response::not_found;
 use synod_protocol::{Context, Protocol, Service};
-use synod_storage::engine::Engine;
+use synod_storage::engine::{Engine, EngineError};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{alerts, backups, compaction, etcd, health, jobs, json};
+use super::{alerts, backups, compaction, etcd, file_scrub, health, jobs, json};
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
@@ -24,6 +25,7 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     health::start,
     compaction::start,
     backups::start,
+    file_scrub::start,
     alerts::start,
     jobs::pages,
     jobs::worker,
@@ -38,6 +40,8 @@ pub(crate) struct ServerContext<'a> {
     pub folder: &'a DataFolder,
     pub node_metrics: &'a Arc<Metrics>,
     pub alert_state: &'a alerts::AlertState,
+    /// Stops the node with this error.
+    pub fail: &'a mpsc::Sender<EngineError>,
     /// Whether only this machine can reach the server.
     pub is_loopback: bool,
 }

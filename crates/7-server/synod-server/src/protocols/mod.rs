@@ -11,6 +11,7 @@ mod coordination;
 mod directory;
 mod dns;
 mod etcd;
+mod file_scrub;
 mod grpc_frames;
 mod health;
 mod jobs;

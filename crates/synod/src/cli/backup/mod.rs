@@ -27,7 +27,7 @@ use bar::Bar;
 #[derive(Args, Debug)]
 #[command(
     after_help = "A backup has the key-value store, users, all tables and the Redis keys at one moment.
-A LOCATION is a directory or s3://BUCKET/PREFIX. For regular backups, see `synod server --backup-to`.
+A LOCATION is a directory or s3://BUCKET/PREFIX. For a schedule, see `synod server --backup-to`.
 
 Examples:
   synod backup create backups

@@ -110,8 +110,11 @@ pub struct Etcd {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
     #[arg(default_value = "true", default_missing_value = "true", value_parser = is_on)]
     strict_reconfig_check: bool,
-    /// Reject writes while keys, values and their history exceed this size; 0 means limited only by
-    /// disk space
+    /// Make this member the only member of a new cluster, as `synod recover` does
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true)]
+    #[arg(default_value = "false", default_missing_value = "true", value_parser = is_on)]
+    force_new_cluster: bool,
+    /// Reject writes while the stored data exceeds this size; 0 means limited only by disk space
     #[arg(long, value_name = "BYTES", default_value_t = 0, allow_negative_numbers = true)]
     #[arg(value_parser = parse::signed_size)]
     quota_backend_bytes: i64,
@@ -166,7 +169,11 @@ impl Etcd {
         let start_log = || log::start(&outputs, level, format);
         // As in etcd, an empty value means the default.
         let wal_dir = self.wal_dir.clone().filter(|dir| !dir.is_empty()).map(PathBuf::from);
-        serve_with(self.into_options()?, Default::default(), wal_dir, start_log, || {
+        let (is_forced, options) = (self.force_new_cluster, self.into_options()?);
+        if is_forced {
+            super::recover::force_new_cluster(&options.data, &options.advertise_peer)?;
+        }
+        serve_with(options, Default::default(), wal_dir, start_log, || {
             log::write_message(&outputs, READY)
         })
     }

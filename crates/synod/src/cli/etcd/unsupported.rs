@@ -155,7 +155,6 @@ const SETTINGS: &[(&str, bool, Support)] = &[
     ("enable-v2", true, Missing),
     ("enable-v2v3", false, Missing),
     ("feature-gates", false, Nothing),
-    ("force-new-cluster", true, Missing),
     ("grpc-keepalive-interval", false, Nothing),
     ("grpc-keepalive-min-time", false, Nothing),
     ("grpc-keepalive-timeout", false, Nothing),
@@ -212,7 +211,7 @@ mod tests {
 
     #[test]
     fn what_a_node_would_lack_is_refused_by_name_unless_it_is_off() {
-        for flag in ["force-new-cluster", "enable-v2", "experimental-enable-distributed-tracing"] {
+        for flag in ["enable-v2", "experimental-enable-distributed-tracing"] {
             assert!(judged(flag, None).unwrap_err().starts_with(&format!("--{flag} is")));
             assert!(judged(flag, Some("1")).unwrap_err().starts_with(&format!("--{flag}=1 is")));
             assert_eq!(judged(flag, Some("false")), Ok(()));

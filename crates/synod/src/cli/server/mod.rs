@@ -8,6 +8,7 @@ mod tls;
 use std::io::{IsTerminal, Write};
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use synod::ConsensusProtocol;
 use synod::jobs::size::parse_memory;
 use synod::server::{
     ExtraOptions, InitialState, KeepHistory, MAX_PARTITION_THREADS, ReadyInfo, ServerOptions,
+    is_repair_pending,
 };
 use synod_base::address;
 use synod_base::limits::LARGEST_REQUEST_BYTES;
@@ -213,15 +215,31 @@ pub fn serve_with(
         .listeners()
         .filter_map(|listener| Some((listener, extra.settings.get(&listener.listen)?.to_owned())))
         .collect();
-    synod::server::run_with(options, extra, |ready, opened| {
+    let (data, is_repairing) = (options.data.clone(), is_repair_pending(&options.data));
+    let has_served = std::cell::Cell::new(false);
+    let ended = synod::server::run_with(options, extra, |ready, opened| {
+        has_served.set(true);
         on_ready();
         print_ready(&ready);
         for (listener, addresses) in requested {
             print_port(&ready, listener.name, &addresses, opened.of(listener));
         }
         super::systemd::notify_ready();
-    })?;
-    Ok(())
+    });
+    if ended.is_err() && (has_served.get() || !is_repairing) && is_repair_pending(&data) {
+        return Err(Failure::Failed(format!("cannot restart for the repair: {}", restart())));
+    }
+    Ok(ended?)
+}
+
+/// Replaces this process with a new run of the same command. It returns only if that fails.
+fn restart() -> std::io::Error {
+    let mut arguments = std::env::args_os();
+    let name = arguments.next().unwrap_or_default();
+    match std::env::current_exe() {
+        Ok(program) => std::process::Command::new(program).arg0(name).args(arguments).exec(),
+        Err(error) => error,
+    }
 }
 
 /// Warnings and worse on stderr; SYNOD_LOG (for example `info` or `synod_server=debug`) says else.

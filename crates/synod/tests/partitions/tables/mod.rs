@@ -3,6 +3,7 @@
 mod backups;
 mod catalog;
 mod commands;
+mod healing;
 mod members;
 mod operator;
 mod ranges;

@@ -106,6 +106,12 @@ impl Run {
         }
     }
 
+    pub(super) fn is_commit_in_flight(&self) -> bool {
+        let nodes = self.world.hosts.values().filter_map(|host| Some(&host.process.as_ref()?.node));
+        let revisions = Vec::from_iter(nodes.map(|node| node.kv().revision()));
+        revisions.iter().min() != revisions.iter().max()
+    }
+
     /// After healing: every member that has a machine is there, equal, and serves.
     fn check_convergence(&mut self) {
         let mut states = BTreeMap::new();

@@ -82,7 +82,7 @@ pub(super) fn all(db: &mut Db, set: Object) -> Result<Vec<(Bytes, f64)>> {
     within(db, set, 0..u64::MAX)
 }
 
-fn within(db: &mut Db, set: Object, ranks: Range<u64>) -> Result<Vec<Scored>> {
+pub(super) fn within(db: &mut Db, set: Object, ranks: Range<u64>) -> Result<Vec<Scored>> {
     Ok(set.second_tree().items(db, ranks)?.iter().map(scored).collect())
 }
 

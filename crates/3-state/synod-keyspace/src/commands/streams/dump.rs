@@ -1,4 +1,6 @@
-//! All of a stream at once, for `DUMP` and `RESTORE`.
+//! A stream in Redis's own form, for `DUMP`, `RESTORE` and RDB files.
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use synod_rdb::{self as rdb, Consumer, Pending, StreamEntry, StreamId};
@@ -9,21 +11,33 @@ use super::stream::{Entry, Stream};
 use super::syntax::ALL;
 use crate::db::{Db, Object};
 use crate::error::Result;
+use crate::tree::Item;
 
-pub(crate) fn export(db: &mut Db, object: Object) -> Result<rdb::Stream> {
+/// The stream with its first `count` entries.
+pub(crate) fn export(db: &mut Db, object: Object, count: u64) -> Result<rdb::Stream> {
     let stream = Stream::of(db, object)?;
-    let entry = |Entry { id, words }| StreamEntry {
-        id: id.into(),
-        fields: words.as_chunks::<2>().0.iter().cloned().map(Into::into).collect(),
-    };
     let groups = stream.groups(db)?.into_iter().map(|group| export_group(db, group));
     Ok(rdb::Stream {
         groups: groups.collect::<Result<_>>()?,
-        entries: stream.oldest(db, EVERY_ID, ALL)?.into_iter().map(entry).collect(),
+        entries: export_entries(db, object, 0..count)?,
         last_id: stream.counters.last_id.into(),
         max_deleted_id: stream.counters.deleted_id.into(),
         entries_added: stream.counters.added,
     })
+}
+
+pub(crate) fn export_entries(
+    db: &mut Db,
+    object: Object,
+    ranks: Range<u64>,
+) -> Result<Vec<StreamEntry>> {
+    let items = object.tree().items(db, ranks)?;
+    let entry = |item: &Item| {
+        let Entry { id, words } = Entry::read(db, Id::of_key(&item.key), &item.value)?;
+        let fields = words.as_chunks::<2>().0.iter().cloned().map(Into::into).collect();
+        Ok(StreamEntry { id: id.into(), fields })
+    };
+    items.iter().map(entry).collect()
 }
 
 fn export_group(db: &mut Db, group: Group) -> Result<rdb::Group> {

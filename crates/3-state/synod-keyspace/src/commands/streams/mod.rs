@@ -13,7 +13,7 @@ mod syntax;
 mod trim;
 mod xgroup;
 
-pub(super) use dump::{export, import};
+pub(super) use dump::{export, export_entries, import};
 
 use super::args::Family;
 use super::members;

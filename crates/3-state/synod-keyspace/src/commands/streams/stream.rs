@@ -101,7 +101,7 @@ impl Stream {
 }
 
 impl Entry {
-    fn read(db: &mut Db, id: Id, value: &Bytes) -> Result<Entry> {
+    pub fn read(db: &mut Db, id: Id, value: &Bytes) -> Result<Entry> {
         let (mut rest, mut words) = (&value[..], Vec::new());
         while !rest.is_empty() {
             db.charge(ELEMENT_COST)?;

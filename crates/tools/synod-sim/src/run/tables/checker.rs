@@ -5,6 +5,7 @@
 //! - `refused-write`: a write is read of which its client was told that it did not happen.
 //! - `atomic`: all accounts, read in one transaction, do not add up to 0.
 //! - `backup` (`backups.rs`): a backup lacks a write from before it began, or has half of a transfer.
+//! - `scrub` (`corruption.rs`): replicas are found to differ although nothing has corrupted one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -42,6 +43,8 @@ pub(super) struct TableChecker {
     pub is_healed: bool,
     /// Operators may change a table's consensus protocol.
     pub changes_protocols: bool,
+    /// A replica has been made to differ.
+    pub is_corrupted: bool,
     /// Clients are to stop.
     pub is_closed: bool,
     /// What the last convergence check found.

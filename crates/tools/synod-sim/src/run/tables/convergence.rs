@@ -3,18 +3,25 @@
 
 use std::time::Duration;
 
+use synod_client::NodeHandle;
 use synod_tables::{Overview, Router, TableError, Tables};
 
 use super::checker::Shared;
+use super::corruption::unrepaired;
 use super::redis::Endpoint;
 use super::work::{TABLES, audit, scan};
 
 /// Repeats the check once the clients have stopped.
-pub(super) async fn inspect(router: Router, checker: Shared, endpoint: Option<Endpoint>) {
+pub(super) async fn inspect(
+    node: NodeHandle,
+    router: Router,
+    checker: Shared,
+    endpoint: Option<Endpoint>,
+) {
     loop {
         tokio::time::sleep(Duration::from_secs(2)).await;
         if checker.open().is_closed {
-            let looked = look(&router, &checker, endpoint.as_ref()).await;
+            let looked = look(&node, &router, &checker, endpoint.as_ref()).await;
             let problems = looked.unwrap_or_else(|error| vec![error.to_string()]);
             checker.open().problems = Some(problems);
         }
@@ -22,6 +29,7 @@ pub(super) async fn inspect(router: Router, checker: Shared, endpoint: Option<En
 }
 
 async fn look(
+    node: &NodeHandle,
     router: &Router,
     checker: &Shared,
     endpoint: Option<&Endpoint>,
@@ -34,6 +42,12 @@ async fn look(
     // Reading would wake groups and end transactions, which must not be needed.
     if !problems.is_empty() {
         return Ok(problems);
+    }
+    if checker.open().is_corrupted {
+        problems = unrepaired(node, &overview).await;
+        if !problems.is_empty() {
+            return Ok(problems);
+        }
     }
     if let Some(endpoint) = endpoint {
         return Ok(Vec::from_iter(endpoint.inspect().await));

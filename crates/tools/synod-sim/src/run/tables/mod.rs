@@ -7,6 +7,7 @@
 mod backups;
 mod checker;
 mod convergence;
+mod corruption;
 mod redis;
 mod work;
 
@@ -16,7 +17,7 @@ use std::time::Duration;
 use synod_base::NodeId;
 use synod_client::{Inbound, NodeHandle};
 use synod_node::{Reply, RequestToken};
-use synod_tables::{ReconcilerEvent, Router, reconcile_with};
+use synod_tables::{Healing, Router, reconcile_with};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinError, JoinSet};
@@ -71,13 +72,11 @@ impl Run {
             let _entered = self.tables.runtime.enter();
             let site = self.tables.sites.entry(host.id).or_insert_with(|| {
                 let (node, inbox) = NodeHandle::new(INBOX);
-                let (router, checker) = (Router::new(node), &self.tables.checker);
+                let (router, checker) = (Router::new(node.clone()), &self.tables.checker);
                 let mut tasks = JoinSet::new();
                 let counts = checker.clone();
-                tasks.spawn(reconcile_with(router.clone(), Some(REPLACE_AFTER), move |event| {
-                    if let ReconcilerEvent::Replacing(_) = event {
-                        counts.open().count("replacements");
-                    }
+                tasks.spawn(reconcile_with(router.clone(), HEALING, move |event| {
+                    corruption::on_event(&mut counts.open(), &event);
                 }));
                 let endpoint = (self.kind == Kind::Redis)
                     .then(|| Endpoint::new(router.clone(), host.id, checker.clone()));
@@ -91,7 +90,7 @@ impl Run {
                 }
                 tasks.spawn(backups::take_backups(router.clone(), checker.clone(), rng.fork()));
                 if host.id == NodeId(1) {
-                    tasks.spawn(convergence::inspect(router, checker.clone(), endpoint));
+                    tasks.spawn(convergence::inspect(node, router, checker.clone(), endpoint));
                 }
                 Site { inbox, waiting: BTreeMap::new(), tasks }
             });
@@ -99,8 +98,19 @@ impl Run {
                 std::panic::resume_unwind(JoinError::into_panic(panic));
             }
         }
+        self.maybe_corrupt_a_replica();
         self.alarm_at(now + TICK, Alarm::Tables);
         self.step_tables();
+    }
+
+    /// At most once in a run, and in many runs never.
+    fn maybe_corrupt_a_replica(&mut self) {
+        let mut checker = self.tables.checker.open();
+        if !checker.is_corrupted && !checker.is_healed && self.rng.u32(..CORRUPTION_TICKS) == 0 {
+            let host = self.world.hosts.values().nth(self.rng.usize(..self.world.hosts.len()));
+            checker.is_corrupted =
+                host.is_some_and(|host| corruption::corrupt(&host.engine, &mut self.rng));
+        }
     }
 
     pub(super) fn on_table_reply(&mut self, host: NodeId, token: RequestToken, reply: Reply) {
@@ -148,8 +158,13 @@ impl Run {
     }
 }
 
-/// Shorter than many faults, so that members are replaced and return.
-const REPLACE_AFTER: Duration = Duration::from_secs(1);
+/// Shorter than many faults, so that members are replaced and return, and comparisons are interrupted.
+const HEALING: Healing = Healing {
+    replace_after: Some(Duration::from_secs(1)),
+    scrub_every: Some(Duration::from_nanos(1)),
+};
+/// The mean time until a replica is corrupted.
+const CORRUPTION_TICKS: u32 = 5_000;
 const TICK: u64 = 5 * MILLIS;
 const WORK_AFTER_HEALING: u64 = 4_000 * MILLIS;
 /// The time limit for convergence. The run ends as soon as the cluster has converged.

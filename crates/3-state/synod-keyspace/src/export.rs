@@ -1,0 +1,174 @@
+//! Reads a partition's stored state as parts of an RDB file. Each request is independent and can be repeated.
+//!
+//! A cross-partition command may have committed in its home partition without having returned its keys. Such
+//! a key is left out by its owner, and written from the home's record.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::wire;
+use synod_rdb::{FilePart, Layout};
+use synod_resp::limits::DATABASES;
+use synod_resp::partition::{DbKey, TxnId};
+use synod_storage::engine::{Engine, EngineError};
+
+use crate::commands::RdbKey;
+use crate::db::{Db, key_range_of};
+use crate::error::{CommandError, Halt, Result};
+use crate::hashing::SCAN_HASH_BYTES;
+use crate::leader::cross_partition::{committed_change, committed_keys, loans};
+use crate::pubsub::PubSub;
+use crate::store::Store;
+use crate::system_trees::LIBRARIES;
+
+/// What is asked of one partition.
+#[derive(Clone, Debug)]
+pub enum Request {
+    /// The cross-partition commands in progress.
+    Transactions,
+    /// The next part of a source. The cursor starts as the default.
+    Part { source: Source, cursor: Cursor },
+}
+
+/// What is written to the file.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// The libraries of functions, which all partitions have.
+    Libraries,
+    /// All keys but these.
+    KeysExcept(Vec<DbKey>),
+    /// A key as this transaction has left it. Ask its home partition.
+    Borrowed { id: TxnId, key: DbKey },
+}
+
+/// A position in a source.
+#[derive(Clone, Debug, Default)]
+pub struct Cursor {
+    db: u32,
+    /// The cell of the next key. Empty at the start of a database.
+    cell: Bytes,
+    /// The elements of that key that have been written.
+    offset: u64,
+    /// The bytes from this position on that have been sent. A large element takes several responses.
+    sent_bytes: u64,
+}
+
+/// The response to a [`Request`].
+#[derive(Debug)]
+pub enum Response {
+    /// The keys that this partition has lent, and the borrowed keys whose changes it has committed.
+    Transactions { lent: Vec<(TxnId, Vec<DbKey>)>, committed: Vec<(TxnId, Vec<DbKey>)> },
+    /// `has_expiring_fields`: the file needs the version of Redis 7.4.
+    Part { bytes: Bytes, has_expiring_fields: bool, next: Option<Cursor> },
+    /// A limit was exceeded.
+    Failed(String),
+}
+
+wire!(enum Request { 0 => Transactions, 1 => Part { source, cursor } });
+wire!(enum Source { 0 => Libraries, 1 => KeysExcept(keys), 2 => Borrowed { id, key } });
+wire!(struct Cursor { db, cell, offset, sent_bytes });
+wire!(enum Response {
+    0 => Transactions { lent, committed }, 1 => Part { bytes, has_expiring_fields, next },
+    2 => Failed(why),
+});
+
+/// Answers from a state that has no buffered changes. It does not write to the engine.
+pub fn respond(state: Arc<dyn Engine>, request: Request) -> Result<Response, EngineError> {
+    let db = Db::new(Store::open(state, 0)?, 0, PubSub::new(0, 0, 0));
+    let mut export = Export { db, out: FilePart::default(), has_expiring_fields: false };
+    export.respond(request).or_else(|error| match error {
+        CommandError::Reply(why) => Ok(Response::Failed(String::from_utf8_lossy(&why).into())),
+        CommandError::Halt(halt) => match *halt {
+            Halt::Engine(error) => Err(error),
+            Halt::Exceeded(why) => Ok(Response::Failed(why)),
+            other => Ok(Response::Failed(format!("{other:?}"))),
+        },
+    })
+}
+
+struct Export {
+    db: Db,
+    out: FilePart,
+    has_expiring_fields: bool,
+}
+
+impl Export {
+    fn respond(&mut self, request: Request) -> Result<Response> {
+        let Request::Part { source, cursor } = request else {
+            let (lent, committed) = (loans(&mut self.db)?, committed_keys(&mut self.db)?);
+            return Ok(Response::Transactions { lent, committed });
+        };
+        let mut next = None;
+        match source {
+            Source::Libraries => {
+                LIBRARIES.all(&mut self.db)?.iter().for_each(|one| self.out.library(&one.value));
+            }
+            Source::KeysExcept(keys) => next = self.keys(&cursor, &keys)?,
+            Source::Borrowed { id, key } => self.borrowed(id, &key)?,
+        }
+        let rest = self.out.bytes().get(cursor.sent_bytes as usize..).unwrap_or_default();
+        if rest.len() > MAX_RESPONSE_BYTES {
+            let sent_bytes = cursor.sent_bytes + MAX_RESPONSE_BYTES as u64;
+            next = Some(Cursor { sent_bytes, ..cursor });
+        }
+        let bytes = Bytes::copy_from_slice(&rest[..rest.len().min(MAX_RESPONSE_BYTES)]);
+        Ok(Response::Part { bytes, has_expiring_fields: self.has_expiring_fields, next })
+    }
+
+    fn keys(&mut self, cursor: &Cursor, except: &[DbKey]) -> Result<Option<Cursor>> {
+        let has_keys = |db: &u32| self.db.header.databases.0[*db as usize].keys > 0;
+        let Some(db) = (cursor.db..DATABASES).find(has_keys) else { return Ok(None) };
+        let at = |cell, offset| Ok(Some(Cursor { db, cell, offset, sent_bytes: 0 }));
+        self.db.caller.db = db;
+        if cursor.cell.is_empty() {
+            self.out.select_db(db);
+        }
+        let (start, end) = key_range_of(self.db.database().id);
+        let (cells, rest) =
+            self.db.list(start.as_slice().max(&cursor.cell[..]), &end, KEYS_PER_PART)?;
+        for cell in cells {
+            let name = cell.slice(start.len() + SCAN_HASH_BYTES..);
+            if self.out.bytes().len() >= PART_BYTES {
+                return at(cell, 0);
+            } else if except.contains(&(db, name.clone())) {
+                continue;
+            }
+            let offset = if cell == cursor.cell { cursor.offset } else { 0 };
+            if let Some(offset) = self.key(name, offset, PART_BYTES)? {
+                return at(cell, offset);
+            }
+        }
+        rest.map_or(Ok(Some(Cursor { db: db + 1, ..Cursor::default() })), |cell| at(cell, 0))
+    }
+
+    fn borrowed(&mut self, id: TxnId, key: &DbKey) -> Result<()> {
+        let change = committed_change(&mut self.db, id, key)?;
+        if let Some(((db, name), contents @ Some(_))) = change {
+            self.db.caller.db = db;
+            self.db.unpack(&name, contents)?;
+            self.out.select_db(db);
+            self.key(name, 0, usize::MAX)?;
+        }
+        Ok(())
+    }
+
+    /// Writes a key until the output has `max_bytes`. Returns the offset to continue at.
+    fn key(&mut self, name: Bytes, offset: u64, max_bytes: usize) -> Result<Option<u64>> {
+        self.db.end_command();
+        let Some(object) = self.db.peek(&name)? else { return Ok(None) };
+        let key = RdbKey::new(&mut self.db, name, object)?;
+        self.has_expiring_fields |= matches!(key.layout, Layout::Hash(Some(_)));
+        let mut next = key.write(&mut self.db, offset, &mut self.out)?;
+        while let Some(offset) = next.filter(|_| self.out.bytes().len() < max_bytes) {
+            next = key.write(&mut self.db, offset, &mut self.out)?;
+        }
+        Ok(next)
+    }
+}
+
+/// A node's event loop produces a part, so it must be quick.
+const PART_BYTES: usize = 128 * 1024;
+const KEYS_PER_PART: usize = 256;
+
+/// Fits into a frame between nodes.
+const MAX_RESPONSE_BYTES: usize = 2 * 1024 * 1024;

@@ -1,0 +1,161 @@
+//! Writes all Redis keys, as they are at one moment, to an RDB file. The partitions' leaders keep views, and
+//! encode them (`synod-keyspace/src/export.rs`).
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use synod_base::{DecodeError, Wire};
+use synod_keyspace::export::{Cursor, Request, Response, Source};
+use synod_rdb::FileFrame;
+use synod_tables::{Capture, CapturedPartition, REDIS_TABLE, Router, Scheme, TableError};
+use thiserror::Error;
+use tokio::task::{JoinError, spawn_blocking};
+use tokio::time::sleep;
+
+#[derive(Debug, Error)]
+pub(crate) enum ExportError {
+    #[error(transparent)]
+    Table(#[from] TableError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Thread(#[from] JoinError),
+    #[error(transparent)]
+    Malformed(#[from] DecodeError),
+    #[error("a partition cannot be exported: {0}")]
+    Partition(String),
+}
+
+/// Fills an empty file, and returns its length.
+pub(crate) async fn export(router: &Router, file: Arc<File>) -> Result<u64, ExportError> {
+    let capture = router.capture_table(fastrand::u64(..), REDIS_TABLE).await?;
+    let export = Export {
+        router,
+        capture: &capture,
+        file,
+        length: FileFrame::HEADER_BYTES,
+        frame: FileFrame::default(),
+        has_expiring_fields: false,
+    };
+    let renew = async {
+        loop {
+            sleep(RENEW_INTERVAL).await;
+            router.renew(&capture).await;
+        }
+    };
+    let length = tokio::select! { length = export.run() => length, never = renew => never };
+    router.release(&capture).await;
+    length
+}
+
+struct Export<'a> {
+    router: &'a Router,
+    capture: &'a Capture,
+    file: Arc<File>,
+    length: u64,
+    frame: FileFrame,
+    has_expiring_fields: bool,
+}
+
+impl Export<'_> {
+    async fn run(mut self) -> Result<u64, ExportError> {
+        for (partition, source) in self.sources().await? {
+            self.append(&partition, source).await?;
+        }
+        let (header, end) = std::mem::take(&mut self.frame).finish(self.has_expiring_fields);
+        let length = self.length + end.len() as u64;
+        self.write_at(0, header.into()).await?;
+        self.write_at(self.length, end.into()).await?;
+        Ok(length)
+    }
+
+    /// Everything that the file must have, each with the partition that has it.
+    async fn sources(&self) -> Result<Vec<(CapturedPartition, Source)>, ExportError> {
+        let tables = self.capture.catalog.tables.iter();
+        let partitions = tables.filter(|table| matches!(table.settings.scheme, Scheme::Slots(_)));
+        let partitions = partitions.flat_map(|table| &table.partitions);
+        let partitions = Vec::from_iter(partitions.filter_map(|p| self.capture.partition(p.group)));
+        let (mut all_lent, mut all_committed) = (Vec::new(), Vec::new());
+        for partition in &partitions {
+            let response = self.ask(partition, Request::Transactions).await?;
+            let Response::Transactions { lent, committed } = response else {
+                return Err(unexpected());
+            };
+            all_lent.push(lent);
+            all_committed.extend(committed.into_iter().map(|(id, keys)| (**partition, id, keys)));
+        }
+        let mut sources = Vec::from_iter(partitions.first().map(|p| (**p, Source::Libraries)));
+        for (partition, lent) in partitions.into_iter().zip(all_lent) {
+            let mut outdated = Vec::new();
+            for (id, keys) in lent {
+                let Some((home, _, changed)) = all_committed.iter().find(|txn| txn.1 == id) else {
+                    continue;
+                };
+                for key in keys.into_iter().filter(|key| changed.contains(key)) {
+                    outdated.push(key.clone());
+                    sources.push((*home, Source::Borrowed { id, key }));
+                }
+            }
+            sources.push((*partition, Source::KeysExcept(outdated)));
+        }
+        Ok(sources)
+    }
+
+    async fn append(
+        &mut self,
+        partition: &CapturedPartition,
+        source: Source,
+    ) -> Result<(), ExportError> {
+        let mut cursor = Some(Cursor::default());
+        while let Some(from) = cursor {
+            let response =
+                self.ask(partition, Request::Part { source: source.clone(), cursor: from }).await?;
+            let Response::Part { bytes, has_expiring_fields, next } = response else {
+                return Err(unexpected());
+            };
+            self.frame.add(&bytes);
+            self.has_expiring_fields |= has_expiring_fields;
+            let offset = self.length;
+            (self.length, cursor) = (offset + bytes.len() as u64, next);
+            self.write_at(offset, bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn ask(
+        &self,
+        partition: &CapturedPartition,
+        request: Request,
+    ) -> Result<Response, ExportError> {
+        let response = self.router.export_captured(self.capture.id, partition, request.to_bytes());
+        match Response::from_bytes(response.await?)? {
+            Response::Failed(why) => Err(ExportError::Partition(why)),
+            response => Ok(response),
+        }
+    }
+
+    async fn write_at(&self, offset: u64, bytes: Bytes) -> Result<(), ExportError> {
+        let file = self.file.clone();
+        let write = move || {
+            let disk = rustix::fs::fstatvfs(&*file)?;
+            match disk.f_bavail.saturating_mul(disk.f_frsize) < MIN_FREE_BYTES {
+                true => Err(io::Error::from(io::ErrorKind::StorageFull)),
+                false => file.write_all_at(&bytes, offset),
+            }
+        };
+        Ok(spawn_blocking(write).await??)
+    }
+}
+
+fn unexpected() -> ExportError {
+    ExportError::Partition("unexpected response".into())
+}
+
+const RENEW_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The file shares its disk with the node, which must not run out of space.
+const MIN_FREE_BYTES: u64 = 512 * 1024 * 1024;

@@ -1,0 +1,140 @@
+//! Replaces a member whose files are corrupt, at its own request: removes it, and adds a member with the same
+//! addresses. The node then joins with an empty data directory.
+//!
+//! It needs a new ID because it may have lost votes and acknowledged entries. It deletes nothing before a
+//! peer has confirmed that every group has a majority without it. The request can be repeated at any peer.
+
+use std::time::Duration;
+
+use synod_base::NodeId;
+use synod_client::{ClientError, Embedded, Kv};
+use synod_node::{Member, Request, RequestError, Response};
+use synod_state::kv::Change;
+use synod_tables::{Router, TableError, Tables};
+use thiserror::Error;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::dialer::Dialer;
+use super::error::DialError;
+use super::hello::{Hello, HelloAnswer};
+use super::join::find;
+use super::link::exchange;
+use crate::data_folder::Identity;
+use crate::repair_log;
+
+/// Asks the peers in turn until one has replaced this member. The error lists their last responses.
+pub(crate) async fn request_replacement(
+    identity: &Identity,
+    peer_urls: &[String],
+    others: &[String],
+    dialer: &Dialer,
+    time_limit: Duration,
+) -> Result<(), String> {
+    let (cluster, member) = (identity.cluster, identity.node);
+    let hello = Hello::Replace { cluster, member, peer_urls: peer_urls.to_vec() };
+    let deadline = Instant::now() + time_limit;
+    loop {
+        let mut reasons = Vec::new();
+        for other in others {
+            let answer = timeout(ASK_TIMEOUT, ask(dialer, other, &hello)).await;
+            match answer.unwrap_or(Err(DialError::JoinTimeout)) {
+                Ok(()) => return Ok(()),
+                Err(error) => reasons.push(format!("{other}: {error}")),
+            }
+        }
+        if Instant::now() >= deadline {
+            return Err(reasons.join("; "));
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn ask(dialer: &Dialer, url: &str, hello: &Hello) -> Result<(), DialError> {
+    let mut stream = dialer.dial(&dialer.address(url)).await?;
+    match exchange(&mut stream, hello).await? {
+        HelloAnswer::Welcome => Ok(()),
+        HelloAnswer::Refused(refusal) => Err(DialError::Refused(refusal)),
+        HelloAnswer::Members(_) => Err(DialError::UnexpectedResponse { request: "replacement" }),
+    }
+}
+
+/// The peer's side.
+#[derive(Clone, Debug)]
+pub(crate) struct Replacer {
+    pub kv: Embedded,
+    pub router: Router,
+}
+
+#[derive(Debug, Error)]
+pub(crate) enum ReplaceError {
+    #[error("a partition of table {0} has no running majority without this member")]
+    Needed(String),
+    #[error("the other members are not a majority, or one of them is not running")]
+    MembersDown,
+    #[error("the cluster knows this member under other peer URLs: {0}")]
+    OtherUrls(String),
+    #[error("an operator has removed this member")]
+    Removed,
+    #[error(transparent)]
+    Request(#[from] RequestError),
+    #[error(transparent)]
+    Store(#[from] ClientError),
+    #[error(transparent)]
+    Tables(#[from] TableError),
+}
+
+impl Replacer {
+    pub(super) async fn replace(
+        &self,
+        id: NodeId,
+        peer_urls: Vec<String>,
+    ) -> Result<(), ReplaceError> {
+        // It tells this removal from an operator's, if the addition has to be repeated.
+        let intent = format!("{REPLACING_PREFIX}{id}");
+        let mut members = self.members(Request::MemberList { linearizable: true }).await?;
+        self.check_partitions(id).await?;
+        if let Some(old) = members.iter().find(|member| member.id == id) {
+            if find(std::slice::from_ref(old), &peer_urls).is_none() {
+                return Err(ReplaceError::OtherUrls(old.peer_urls.join(", ")));
+            }
+            let role = if old.is_learner { LEARNER } else { "voter" };
+            let record = format!("{role} {}", old.name);
+            self.kv.txn(Change::new().put(intent.clone(), record).into_txn()).await?;
+            members = self.members(Request::MemberRemove { id }).await?;
+        }
+        let record = self.kv.get(intent.clone()).await?.1.map(|record| record.value);
+        let record = String::from_utf8_lossy(record.as_deref().unwrap_or_default());
+        let old = record.split_once(' ');
+        if find(&members, &peer_urls).is_none() {
+            let (role, _) = old.ok_or(ReplaceError::Removed)?;
+            self.members(Request::MemberAdd { peer_urls, learner: role == LEARNER }).await?;
+        }
+        if let Some((_, name)) = old {
+            self.kv.txn(Change::new().delete(intent).into_txn()).await?;
+            let what = format!("member {name} has corrupt files; rebuilding it from the others");
+            repair_log::record(self.kv.clone(), what).await;
+        }
+        Ok(())
+    }
+
+    /// Fails unless all partitions can do without this member's replicas.
+    pub(crate) async fn check_partitions(&self, id: NodeId) -> Result<(), ReplaceError> {
+        let overview = self.router.overview().await?;
+        let needed = overview.table_that_needs(id);
+        needed.map_or(Ok(()), |table| Err(ReplaceError::Needed(table.name.clone())))
+    }
+
+    pub(crate) async fn members(&self, request: Request) -> Result<Vec<Member>, RequestError> {
+        match self.kv.node().request(request).await? {
+            (_, Response::Members { members, .. }) => Ok(members),
+            _ => unreachable!("a membership request returns the members"),
+        }
+    }
+}
+
+/// Followed by the member's ID. The value is its role, a space and its name.
+const REPLACING_PREFIX: &str = "synod/replacing/";
+const LEARNER: &str = "learner";
+
+const ASK_TIMEOUT: Duration = Duration::from_secs(6);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);

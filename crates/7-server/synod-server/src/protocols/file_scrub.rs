@@ -1,0 +1,146 @@
+//! Verifies the checksums of this node's files in the background. If one is corrupt, it stops the node for its
+//! repair (`repair.rs`), but only when the cluster can do without the node.
+
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use prometheus_client::metrics::gauge::Gauge;
+use synod_base::NodeId;
+use synod_client::Embedded;
+use synod_node::Request;
+use synod_protocol::{PeerExchange, Service, Topic};
+use synod_storage::engine::{Engine, EngineError};
+use tokio::sync::{mpsc, watch};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::ServerContext;
+use super::tables::healing;
+use crate::data_folder::{load_peer_urls, store_peer_urls};
+use crate::peer::{ReplaceError, Replacer};
+use crate::repair_log;
+
+pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
+    let scrub = FileScrub {
+        replacer: Replacer {
+            kv: Embedded::new(context.node.clone()),
+            router: context.tables.clone(),
+        },
+        engine: context.engine.clone(),
+        peers: context.peers.clone(),
+        id: context.node_id,
+        name: context.name.clone(),
+        data: context.data_directory.clone(),
+        is_damaged: Gauge::default(),
+        stop: context.stop.clone(),
+    };
+    let help = "1 if a file of this node is corrupt, and the node waits until it can be rebuilt";
+    context
+        .metrics
+        .with(|all| all.register("synod_storage_damaged", help, scrub.is_damaged.clone()));
+    // The tables protocol reports an invalid setting.
+    let interval = healing(&context.settings).ok().and_then(|healing| healing.scrub_every);
+    let (fail, mut stop) = (context.fail.clone(), context.stop.clone());
+    Some(Service::default().with_task(async move {
+        tokio::select! {
+            _ = futures_util::future::join(scrub.store_peer_urls(), scrub.run(interval, fail)) => {}
+            _ = stop.wait_for(|stop| *stop) => {}
+        }
+    }))
+}
+
+struct FileScrub {
+    replacer: Replacer,
+    engine: Arc<dyn Engine>,
+    peers: Arc<dyn PeerExchange>,
+    id: NodeId,
+    name: String,
+    data: PathBuf,
+    is_damaged: Gauge,
+    stop: watch::Receiver<bool>,
+}
+
+impl FileScrub {
+    async fn run(&self, interval: Option<Duration>, fail: mpsc::Sender<EngineError>) {
+        let Some(interval) = interval else { return };
+        // At a random time, so that nodes take turns and frequent restarts do not prevent it.
+        sleep(interval.mul_f64(fastrand::f64())).await;
+        loop {
+            match self.verify().await {
+                Ok(()) => self.is_damaged.set(0),
+                Err(error @ EngineError::Damaged(_)) => {
+                    self.wait_until_replaceable(&error).await;
+                    return drop(fail.send(error).await);
+                }
+                Err(error) => {
+                    tracing::warn!("cannot verify the storage engine's files: {error}");
+                    0
+                }
+            };
+            sleep(interval).await;
+        }
+    }
+
+    async fn verify(&self) -> Result<(), EngineError> {
+        let (engine, stop) = (self.engine.clone(), self.stop.clone());
+        let mut pace = move |bytes| {
+            std::thread::sleep(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
+            if *stop.borrow() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        let verified = spawn_blocking(move || engine.verify(&mut pace)).await;
+        verified.unwrap_or_else(|error| Err(EngineError::Io(error.to_string())))
+    }
+
+    /// The node serves meanwhile. A read of the corrupt block stops it.
+    async fn wait_until_replaceable(&self, damage: &EngineError) {
+        while let Err(why) = self.check_replaceable().await {
+            if self.is_damaged.set(1) == 0 {
+                let name = &self.name;
+                let what = format!("member {name} cannot be rebuilt now, because {why}: {damage}");
+                repair_log::record(self.replacer.kv.clone(), what).await;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn check_replaceable(&self) -> Result<(), ReplaceError> {
+        let mut voters = self.replacer.members(Request::MemberList { linearizable: true }).await?;
+        voters.retain(|member| !member.is_learner);
+        // Any exchange shows whether a member runs.
+        let others = voters.iter().filter(|member| member.id != self.id);
+        let calls = Vec::from_iter(others.map(|one| self.peers.fetch(Topic::RedisAddress, one)));
+        let responses = join_all(calls).await;
+        let running = responses.iter().flatten().count();
+        // The new member can be added only while all voters run.
+        if running < responses.len() || 2 * running <= voters.len() {
+            return Err(ReplaceError::MembersDown);
+        }
+        self.replacer.check_partitions(self.id).await
+    }
+
+    async fn store_peer_urls(&self) {
+        let mut stored = load_peer_urls(&self.data).unwrap_or_default();
+        loop {
+            let members = self.replacer.members(Request::MemberList { linearizable: false }).await;
+            let members = members.unwrap_or_default();
+            let others = members.iter().filter(|member| member.id != self.id);
+            let urls = Vec::from_iter(others.filter_map(|one| one.peer_urls.first().cloned()));
+            // A member that has just joined knows no members yet.
+            if !members.is_empty() && urls != stored {
+                let data = self.data.clone();
+                let store = spawn_blocking(move || store_peer_urls(&data, &urls).map(|()| urls));
+                // On a full disk, the next round tries again.
+                if let Ok(Ok(urls)) = store.await {
+                    stored = urls;
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+const BYTES_PER_SECOND: f64 = 32.0 * 1024.0 * 1024.0;
+const POLL_INTERVAL: Duration = Duration::from_secs(2);

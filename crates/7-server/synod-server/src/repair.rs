@@ -1,0 +1,114 @@
+//! Repairs a member whose files are corrupt. The node stops and leaves a record. Its next start asks the peers
+//! to replace it (`peer/replace.rs`), deletes its state, and joins as a new member.
+//!
+//! All partitions share the engine's files, and a corrupt block also stops their compaction. So it is the
+//! whole node that is rebuilt.
+
+use std::io;
+use std::ops::ControlFlow;
+use std::path::Path;
+
+use synod_node::meta::MetaError;
+use synod_node::{BootError, StopReason};
+use synod_state::kv::OpenError;
+use synod_storage::engine::{Engine, EngineError};
+use synod_storage::wal::WalError;
+
+use crate::data_folder::{DataFolder, FormerMember, Rebuild, Stage, load_peer_urls};
+use crate::error::{FolderError, ServerError};
+use crate::options::{InitialState, ServerOptions};
+use crate::peer::{Dialer, request_replacement};
+
+/// Whether the node with this data directory has found its files corrupt, so that its next start rebuilds it
+/// from the other members.
+#[must_use]
+pub fn is_repair_pending(data: &Path) -> bool {
+    Rebuild::Repair.is_pending(data)
+}
+
+/// Schedules a repair if a start has failed because of corrupt files.
+pub(crate) fn on_boot_error(options: &ServerOptions, error: &ServerError) {
+    if let ServerError::Engine(EngineError::Damaged(_))
+    | ServerError::Boot(
+        BootError::Log(WalError::Damaged { .. })
+        | BootError::Engine(EngineError::Damaged(_))
+        | BootError::Meta(MetaError::Engine(EngineError::Damaged(_)))
+        | BootError::State(OpenError::Engine(EngineError::Damaged(_))),
+    ) = error
+    {
+        schedule(&options.data, error);
+    }
+}
+
+/// Schedules a repair if a running node has stopped because of corrupt files. The checksums decide that, not
+/// the error: a compaction reports nothing but its failure, and a bug must not cost a replica.
+pub(crate) fn on_stop(data: &Path, engine: &dyn Engine, error: &ServerError) {
+    if matches!(error, ServerError::Engine(_) | ServerError::Stopped(StopReason::Storage(_)))
+        && let Err(EngineError::Damaged(_)) = engine.verify(&mut |_| ControlFlow::Continue(()))
+    {
+        schedule(data, error);
+    }
+}
+
+/// A member without peers has nobody to be rebuilt from.
+fn schedule(data: &Path, cause: &ServerError) {
+    let begin = || {
+        let identity = DataFolder::stored_identity(data)?.filter(|own| own.stage == Stage::Started);
+        if let Some(identity) = identity
+            && !load_peer_urls(data)?.is_empty()
+        {
+            Rebuild::Repair.begin(data, &FormerMember::from(&identity))?;
+            tracing::error!("this member will be rebuilt from the others: {cause}");
+        }
+        Ok::<(), FolderError>(())
+    };
+    if let Err(error) = begin() {
+        tracing::error!("cannot schedule a repair: {error}");
+    }
+}
+
+/// Runs a pending repair up to the join, and returns the options to join with.
+pub(crate) async fn prepare(
+    options: &ServerOptions,
+    folder: &DataFolder,
+    dialer: &Dialer,
+) -> Result<Option<ServerOptions>, ServerError> {
+    let data = folder.path();
+    let refused =
+        |why: String| FolderError::Unusable { path: data.into(), source: io::Error::other(why) };
+    if Rebuild::Recovery.load(data)?.is_some() {
+        return Err(
+            refused("its recovery was interrupted: run `synod recover` again".into()).into()
+        );
+    }
+    let Some(former) = Rebuild::Repair.load(data)? else { return Ok(None) };
+    let mut own = options.advertised_peer_urls();
+    if own.is_empty() {
+        own = former.peer_urls;
+    }
+    let others = load_peer_urls(data)?;
+    if let Some(identity) =
+        DataFolder::stored_identity(data)?.filter(|id| id.stage == Stage::Started)
+    {
+        if identity.node.to_string() != former.member_id {
+            // The new member had started.
+            return Ok(None);
+        }
+        identity.check(data, &options.name, &options.cluster_token)?;
+        let replaced = request_replacement(&identity, &own, &others, dialer, options.join_timeout);
+        replaced.await.map_err(|why| {
+            refused(format!(
+                "its files are corrupt, and the member cannot be rebuilt now ({why}). Start it \
+                 again to retry, or delete {} to start with the files as they are",
+                Rebuild::Repair.file_name()
+            ))
+        })?;
+    }
+    folder.clear()?;
+    Ok(Some(ServerOptions {
+        initial_state: InitialState::Existing,
+        initial_cluster: others.into_iter().map(|url| (String::new(), url)).collect(),
+        advertise_peer: own,
+        ..options.clone()
+    }))
+}
