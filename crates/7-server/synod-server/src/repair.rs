@@ -1,5 +1,5 @@
-//! Repairs a member whose files are corrupt. The node stops and leaves a record. Its next start asks the peers
-//! to replace it (`peer/replace.rs`), deletes its state, and joins as a new member.
+//! Repairs a member whose files are corrupt. The node stops and leaves a record. Its next start asks the
+//! peers to replace it (`peer/replace.rs`), deletes its state, and joins as a new member.
 //!
 //! All partitions share the engine's files, and a corrupt block also stops their compaction. So it is the
 //! whole node that is rebuilt.

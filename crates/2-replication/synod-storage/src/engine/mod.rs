@@ -177,8 +177,8 @@ pub trait Engine: EngineRead + Send + Sync {
         Ok(())
     }
 
-    /// Reads its files, and fails with `Damaged` if one does not match its checksum. `pace` is called with the
-    /// size of each read, and may sleep or end the pass. It may run beside all other calls.
+    /// Reads its files, and fails with `Damaged` if one does not match its checksum. `pace` is called with
+    /// the size of each read, and may sleep or end the pass. It may run beside all other calls.
     fn verify(&self, _pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Result<(), EngineError> {
         Ok(())
     }

@@ -22,8 +22,8 @@ pub(super) struct OfflineNode {
 }
 
 impl OfflineNode {
-    /// Applies all entries of all logs. A follower does not know which of them are committed, and any may have
-    /// been acknowledged. Afterwards the member must never take part in its cluster again.
+    /// Applies all entries of all logs. A follower does not know which of them are committed, and any may
+    /// have been acknowledged. Afterwards the member must never take part in its cluster again.
     pub fn with_whole_log(
         folder: &Path,
         identity: &Identity,

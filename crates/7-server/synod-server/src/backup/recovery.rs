@@ -1,8 +1,8 @@
 //! Turns the data directory of a stopped member into a new cluster of that member alone.
 //!
 //! It writes a backup of all that the member has, verifies it, and restores it in place. So the result has a
-//! new cluster ID, which the old members reject, and revisions and tokens above the old cluster's. A record in
-//! the directory keeps the node from starting until an interrupted recovery has been repeated.
+//! new cluster ID, which the old members reject, and revisions and tokens above the old cluster's. A record
+//! in the directory keeps the node from starting until an interrupted recovery has been repeated.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Write};

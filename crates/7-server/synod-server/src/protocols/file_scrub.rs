@@ -1,9 +1,10 @@
-//! Verifies the checksums of this node's files in the background. If one is corrupt, it stops the node for its
-//! repair (`repair.rs`), but only when the cluster can do without the node.
+//! Verifies the checksums of this node's files in the background. If one is corrupt, it stops the node for
+//! its repair (`repair.rs`), but only when the cluster can do without the node.
 
 use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -86,9 +87,13 @@ impl FileScrub {
 
     async fn verify(&self) -> Result<(), EngineError> {
         let (engine, stop) = (self.engine.clone(), self.stop.clone());
-        let mut pace = move |bytes| {
-            std::thread::sleep(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND));
-            if *stop.borrow() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        // Dropping this future ends the pass.
+        let (_is_wanted, dropped) = std::sync::mpsc::channel::<()>();
+        let mut pace = move |bytes| match dropped
+            .recv_timeout(Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND))
+        {
+            Err(RecvTimeoutError::Timeout) if !*stop.borrow() => ControlFlow::Continue(()),
+            _ => ControlFlow::Break(()),
         };
         let verified = spawn_blocking(move || engine.verify(&mut pace)).await;
         verified.unwrap_or_else(|error| Err(EngineError::Io(error.to_string())))

@@ -217,6 +217,7 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ),
     ("synod-tables/src/router/", &["clock"], "pauses between tries, and deadlines"),
     ("synod-tables/src/reconciler/mod.rs", &["clock"], "when to look again"),
+    ("synod-tables/src/reconciler/scrub.rs", &["clock"], "limits the rate of a comparison"),
     ("synod-tables/src/client.rs", &["clock"], "as above"),
     ("synod-redis/src/", &["clock"], "timeouts of clients, and pauses between tries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
