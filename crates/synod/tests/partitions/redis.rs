@@ -181,7 +181,7 @@ fn what_passes_a_limit_changes_nothing_and_the_connection_goes_on() {
     refuses(client.call(&["set", &"k".repeat(70_000), "v"]), "ERR key name exceeds the limit");
     let endless = "redis.call('set', 'k', 'v') while true do end";
     refuses(client.call(&["eval", endless, "0"]), "ERR Script exceeded");
-    refuses(client.ask("save"), "ERR unknown command 'save'");
+    refuses(client.ask("nosuch"), "ERR unknown command 'nosuch'");
     assert_eq!(client.ask("dbsize"), Reply::Int(0));
     (0..5000).for_each(|_| client.send(&["incr", "k"]));
     (1..=5000).for_each(|count| assert_eq!(client.receive(), Reply::Int(count)));
