@@ -25,7 +25,8 @@ impl Transaction {
     pub fn queue(&mut self, spec: &'static Spec, words: Words) -> Reply {
         self.bytes += size_of_words(&words);
         // The objects of the SDK are not in the partition, and would not be atomic with it.
-        let is_forbidden = spec.name.starts_with("synod.") || matches!(spec.name, "hello" | "auth");
+        let is_forbidden = spec.name.starts_with("synod.")
+            || matches!(spec.name, "hello" | "auth" | "save" | "sync");
         let refusal = if self.bytes > MAX_COMMAND_BYTES {
             ProtocolError::TooLarge.into()
         } else if spec.is(LOCAL) && is_forbidden {
