@@ -4,6 +4,8 @@
 //! flag. A struct is its fields, and a variant its tag and fields, in the order listed in
 //! [`wire!`](crate::wire!). That list defines the format.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
 
 use crate::{
@@ -98,9 +100,17 @@ macro_rules! plain {
 plain!(bool, |out, flag| out.bool(*flag), |input| input.bool("flag"));
 plain!(u32, |out, number| out.var(u64::from(*number)), |input| input.var_u32("number"));
 plain!(u64, |out, number| out.var(*number), |input| input.var("number"));
+plain!(i16, |out, number| out.var_i64(i64::from(*number)), narrow);
+plain!(i32, |out, number| out.var_i64(i64::from(*number)), narrow);
+plain!(i64, |out, number| out.var_i64(*number), |input| input.var_i64("number"));
 plain!(Bytes, |out, bytes| out.bytes(bytes), |input| input.bytes("bytes"));
 plain!(String, |out, text| out.str(text), |input| input.str("text"));
 plain!(NodeId, |out, node| out.u64(node.0), |input| input.u64("node").map(NodeId));
+
+fn narrow<T: TryFrom<i64>>(input: &mut Decoder) -> Result<T, DecodeError> {
+    let value = input.var_i64("number")?;
+    T::try_from(value).map_err(|_| DecodeError::Invalid { what: "number", value: value as u64 })
+}
 
 wire!(struct GroupId { 0 });
 wire!(struct Term { 0 });
@@ -123,6 +133,31 @@ impl<T: Wire> Wire for Vec<T> {
             all.push(T::take(input)?);
         }
         Ok(all)
+    }
+}
+
+impl<T: Wire + Ord> Wire for BTreeSet<T> {
+    fn put(&self, out: &mut Encoder) {
+        out.var(self.len() as u64);
+        self.iter().for_each(|item| item.put(out));
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        (0..input.count("set")?).map(|_| T::take(input)).collect()
+    }
+}
+
+impl<K: Wire + Ord, V: Wire> Wire for BTreeMap<K, V> {
+    fn put(&self, out: &mut Encoder) {
+        out.var(self.len() as u64);
+        for (key, value) in self {
+            key.put(out);
+            value.put(out);
+        }
+    }
+
+    fn take(input: &mut Decoder) -> Result<Self, DecodeError> {
+        (0..input.count("map")?).map(|_| <(K, V)>::take(input)).collect()
     }
 }
 

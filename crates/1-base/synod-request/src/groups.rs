@@ -23,6 +23,10 @@ impl PartitionKind {
     pub const ROWS: Self = PartitionKind(1);
     /// A range of Redis hash slots.
     pub const REDIS: Self = PartitionKind(2);
+    /// A partition of a topic.
+    pub const TOPIC: Self = PartitionKind(3);
+    /// The consumer groups and transactions of all topics.
+    pub const TOPIC_COORDINATOR: Self = PartitionKind(4);
 }
 
 /// A request to one node's partition host.

@@ -6,4 +6,5 @@
 //! log from the engine's applied index (which is in the same atomic batch as the data) restores it.
 
 pub mod engine;
+pub mod files;
 pub mod wal;

@@ -19,12 +19,14 @@ mod message;
 mod outbox;
 mod partition;
 mod peers;
+mod readers;
 mod record;
 mod replica;
 mod restore;
 mod task;
 #[cfg(test)]
 mod tests;
+mod view;
 
 pub use barrier::Barrier;
 pub use config::{COORDINATION, HostConfig, Timing};
@@ -39,5 +41,7 @@ pub use partition::{
     ApplyError, Batching, Execution, HeldReply, Kind, LeaderInput, OpenContext, Partition,
     PartitionStatus,
 };
+pub use readers::{Reader, Readers};
 pub use restore::{ReplicaRestore, RestoredGroup};
 pub use task::{Task, run_tasks};
+pub use view::Storage;

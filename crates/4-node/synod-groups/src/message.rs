@@ -9,6 +9,7 @@ use synod_base::{
 };
 use synod_consensus::Membership;
 use synod_request::groups::{Call, CallResult, PartitionKind};
+use synod_storage::files::FileTable;
 
 /// The first byte of a host's frame, where the coordination group's frames have their group ID.
 pub const HOST_FRAME_TAG: u8 = 0;
@@ -72,6 +73,11 @@ pub(crate) enum Message {
         kind: Option<PartitionKind>,
         chunk: SnapshotChunk,
     },
+    /// The receiver of a snapshot already has these parts of its files.
+    HasFiles {
+        transfer: u64,
+        files: FileTable,
+    },
 }
 
 /// A part of a replica's state. The first chunk is empty, so a rejection costs nothing.
@@ -93,6 +99,7 @@ wire!(enum Message {
     0 => Consensus { group, body }, 1 => Quiesce { group, term, commit }, 2 => NoReplica(group),
     3 => Call { id, start_number, call }, 4 => Answer { id, result }, 5 => Chunk(chunk),
     6 => ChunkAck { transfer, next }, 7 => TypedChunk { kind, chunk },
+    8 => HasFiles { transfer, files },
 });
 wire!(struct SnapshotChunk {
     group, transfer, sequence, term, applied, membership, pairs, is_last

@@ -1,25 +1,29 @@
 //! [`Partition`]: the trait that a kind of replicated data implements.
 //!
 //! The host provides consensus, forwarding, membership changes, snapshots, backups and log truncation.
-//! A partition keeps all its state in the engine that it is opened with, and a copy of that engine is its
-//! snapshot and its backup. It serves requests in either or both of two ways:
+//! A partition keeps all its state in the engine and the files that it is opened with, and a copy of them
+//! is its snapshot and its backup. It serves requests in either or both of two ways:
 //!
 //! - *Replicate, then execute* (rows). A `Write` is checked by [`Partition::check_command`], committed,
 //!   and applied on every replica. A `Read` passes a read barrier and goes to [`Partition::query`].
 //! - *Execute, then replicate* (Redis). An `Execute` goes to [`Partition::execute`] on the leader only,
 //!   which returns its effects as log entries. The host holds the replies until they are committed.
 //!
-//! One task calls, in this order: `step_down`, `apply` for each entry, `flush`; then the batch is
-//! written; then `on_written`, `query` for each read, `execute`, `status`. These may take any time. The
-//! other functions run on the node's thread and must return quickly.
+//! One task calls, in this order: `step_down`, `apply` for each entry, `write_files`, `flush`; then the
+//! batch is written; then `on_written`, `query` for each read, `execute`, `status`. These may take any time.
+//! The other functions run on the node's thread and must return quickly.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_base::limits::{MAX_ENTRY_BYTES, MAX_PEER_FRAME_BYTES};
 use synod_base::{DecodeError, LogIndex, LogStart, NodeId, ProposalId, Term};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
+use synod_storage::files::FileSet;
 use thiserror::Error;
+
+use crate::readers::Reader;
 
 /// The state machine of one replica. An [`EngineError`] or [`ApplyError`] stops the node.
 pub trait Partition: Send {
@@ -44,6 +48,11 @@ pub trait Partition: Send {
         results: Option<&mut Vec<Bytes>>,
     ) -> Result<(), ApplyError>;
 
+    /// Writes to its files, and syncs them if `all` is set. After `NoSpace` it is called again.
+    fn write_files(&mut self, _all: bool) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// Adds buffered changes to the batch: all of them if `all` is set, otherwise as many as it likes.
     /// Returns the position up to which the engine is complete with this batch. Later entries are
     /// applied again after a restart.
@@ -61,6 +70,12 @@ pub trait Partition: Send {
     /// Answers a read from the applied state. `None` if the query is malformed.
     fn query(&mut self, _query: Bytes) -> Result<Option<Bytes>, EngineError> {
         Ok(None)
+    }
+
+    /// A handle for reading the applied state on other threads. It is listed in
+    /// [`Readers`](crate::Readers) while the replica is open.
+    fn reader(&self) -> Option<Reader> {
+        None
     }
 
     /// Executes calls on state that is ahead of the log. Before the first call of a term, all entries
@@ -112,6 +127,7 @@ pub trait Partition: Send {
 pub struct Kind {
     pub(crate) id: PartitionKind,
     pub(crate) executes_on_leader: bool,
+    pub(crate) max_command_bytes: usize,
     pub(crate) open: fn(OpenContext) -> Result<Box<dyn Partition>, EngineError>,
     pub(crate) check_command: fn(&Bytes, bool) -> Result<(), CallError>,
     pub(crate) replicated_part: fn(&[u8]) -> &[u8],
@@ -127,6 +143,7 @@ impl Kind {
         Kind {
             id,
             executes_on_leader: false,
+            max_command_bytes: MAX_ENTRY_BYTES - HEADERS_BYTES,
             open: |context| Ok(Box::new(P::open(context)?)),
             check_command: P::check_command,
             replicated_part: P::replicated_part,
@@ -139,12 +156,24 @@ impl Kind {
     pub const fn executes_on_leader(self) -> Self {
         Kind { executes_on_leader: true, ..self }
     }
+
+    /// Allows commands that need a larger log entry of their own.
+    #[must_use]
+    pub const fn with_max_command_bytes(self, max_command_bytes: usize) -> Self {
+        assert!(MAX_ENTRY_BYTES + max_command_bytes + HEADERS_BYTES < MAX_PEER_FRAME_BYTES);
+        Kind { max_command_bytes, ..self }
+    }
 }
+
+/// More than a call and its frame add to a command.
+const HEADERS_BYTES: usize = 64 * 1024;
 
 /// What a partition is opened with.
 pub struct OpenContext {
     /// The replica's own part of the node's engine. Write only through the batches of a task.
     pub engine: Arc<dyn Engine>,
+    /// Its append-only files, for data that is too large for the engine.
+    pub files: FileSet,
     /// The engine has all entries up to here.
     pub applied: LogStart,
     pub node: NodeId,

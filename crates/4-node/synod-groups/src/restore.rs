@@ -9,12 +9,14 @@ use bytes::Bytes;
 use synod_base::{ConsensusProtocol, GroupId, HardState, LogStart, NodeId};
 use synod_consensus::Membership;
 use synod_request::groups::PartitionKind;
-use synod_storage::engine::{Engine, EngineError, Scope, Space, WriteBatch};
+use synod_storage::engine::{Engine, EngineError, WriteBatch};
+use synod_storage::files::FileSet;
 
 use crate::host::INITIAL_POSITION;
 use crate::kinds::{self, KINDS};
 use crate::partition::{ApplyError, OpenContext};
 use crate::record::{ReplicaRecord, StatePrefix};
+use crate::view::Storage;
 
 /// A group of the new cluster. It must be the same on every node.
 #[derive(Clone, Debug)]
@@ -29,7 +31,7 @@ pub struct RestoredGroup {
 
 /// Fills the engine of one node. Nothing is durable before [`Engine::persist`].
 pub struct ReplicaRestore {
-    pub engine: Arc<dyn Engine>,
+    pub storage: Storage,
     pub node: NodeId,
     /// See [`Partition::on_restored`](crate::Partition::on_restored).
     pub first_id: u64,
@@ -38,11 +40,7 @@ pub struct ReplicaRestore {
 impl ReplicaRestore {
     /// Adds keys to a replica's state.
     pub fn add(&self, group: GroupId, pairs: Vec<(Bytes, Bytes)>) -> Result<(), EngineError> {
-        let (start, mut batch) = (prefix_of(group).start(), WriteBatch::default());
-        for (key, value) in pairs {
-            batch.put(Space::Data, [&start[..], &key].concat(), value);
-        }
-        self.engine.write(batch)
+        self.storage.receive(prefix_of(group), pairs, WriteBatch::default())
     }
 
     /// Completes a replica that has all its keys.
@@ -51,9 +49,15 @@ impl ReplicaRestore {
         let unknown = || EngineError::Io(format!("partitions of kind {} are unknown", kind.0));
         let open = kinds::find(KINDS, kind).ok_or_else(unknown)?.open;
         let (prefix, applied) = (prefix_of(group), state.clone().unwrap_or(INITIAL_POSITION));
-        let scope = Arc::new(Scope::new(self.engine.clone(), prefix.start()));
+        if !self.storage.finish_receiving(prefix)? {
+            return Err(
+                EngineError::Damaged(format!("group {group} lacks a part of its files")).into()
+            );
+        }
+        let scope = Arc::new(self.storage.scope(prefix));
+        let files = FileSet::open(self.storage.files.clone(), prefix.0, &*scope)?;
         let mut partition =
-            open(OpenContext { engine: scope.clone(), applied, node: self.node, seed: 0 })?;
+            open(OpenContext { engine: scope.clone(), files, applied, node: self.node, seed: 0 })?;
         let mut batch = WriteBatch::default();
         let applied = match state {
             Ok(position) => position,
@@ -75,7 +79,7 @@ impl ReplicaRestore {
         };
         let mut batch = WriteBatch::default();
         record.save(group, &mut batch);
-        Ok(self.engine.write(batch)?)
+        Ok(self.storage.engine.write(batch)?)
     }
 }
 

@@ -7,10 +7,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use synod_base::{GroupId, LogStart, NodeId, ProposalId};
+use synod_base::{GroupId, LogIndex, LogStart, NodeId, ProposalId};
 use synod_consensus::Membership;
 use synod_request::groups::{CallError, CallResult, Outcome};
-use synod_storage::engine::{Engine, EngineError, Scope, WriteBatch};
+use synod_storage::engine::{EngineError, Scope, WriteBatch};
+use synod_storage::files::FileSet;
 
 use crate::config::HostConfig;
 use crate::effects::StopReason;
@@ -18,6 +19,7 @@ use crate::partition::{
     ApplyError, Execution, Kind, LeaderInput, OpenContext, Partition, PartitionStatus,
 };
 use crate::record::ReplicaRecord;
+use crate::view::Storage;
 
 /// Work for one partition. Pass it to [`run_tasks`], and then give it back to the node.
 pub struct Task(pub(crate) Box<StateMachine>);
@@ -54,7 +56,7 @@ pub fn run_tasks(tasks: &mut [Task]) {
     }
     let written = match tasks.first() {
         Some(Task(first)) if !batch.is_empty() => {
-            first.engine.write(batch).map_err(TaskError::from)
+            first.storage.engine.write(batch).map_err(TaskError::from)
         }
         _ => Ok(()),
     };
@@ -72,8 +74,10 @@ pub(crate) struct StateMachine {
     pub record: ReplicaRecord,
     pub input: TaskInput,
     pub output: TaskOutput,
-    engine: Arc<dyn Engine>,
+    storage: Storage,
     scope: Scope,
+    /// What `apply` has produced, and the last membership change among its entries, until `flush`.
+    unflushed: (WriteBatch, Option<LogIndex>),
     /// Kept until the engine has accepted it, so that the write can be retried.
     unwritten: WriteBatch,
     node: NodeId,
@@ -145,7 +149,7 @@ fn fatal(error: EngineError) -> TaskError {
 impl StateMachine {
     pub fn open(
         config: &HostConfig,
-        engine: Arc<dyn Engine>,
+        storage: Storage,
         group: GroupId,
         record: ReplicaRecord,
         kind: Kind,
@@ -153,11 +157,12 @@ impl StateMachine {
         let mut machine = Box::new(StateMachine {
             group,
             partition: None,
-            scope: Scope::new(engine.clone(), record.prefix.start()),
+            scope: storage.scope(record.prefix),
             record,
             input: TaskInput::default(),
             output: TaskOutput::default(),
-            engine,
+            storage,
+            unflushed: Default::default(),
             unwritten: WriteBatch::default(),
             node: config.node,
             seed: config.seed ^ u64::from(group.0),
@@ -168,8 +173,9 @@ impl StateMachine {
 
     fn load(&mut self, kind: Kind) -> Result<(), EngineError> {
         let (engine, applied) = (Arc::new(self.scope.clone()), self.record.applied);
+        let files = FileSet::open(self.storage.files.clone(), self.record.prefix.0, &self.scope)?;
         let partition =
-            (kind.open)(OpenContext { engine, applied, node: self.node, seed: self.seed })?;
+            (kind.open)(OpenContext { engine, files, applied, node: self.node, seed: self.seed })?;
         self.output.status = partition.status();
         self.partition = Some(partition);
         Ok(())
@@ -203,28 +209,26 @@ impl StateMachine {
     fn apply_entries(&mut self) -> Result<(), TaskError> {
         let StateMachine { group, record, input, output, .. } = self;
         let partition = self.partition.as_mut().expect("a closed replica gets no entries");
-        let (mut batch, mut results, mut changed_at) = (WriteBatch::default(), Vec::new(), None);
+        let ((batch, changed_at), mut results) = (&mut self.unflushed, Vec::new());
         for CommittedEntry { position, payload, membership, callers } in input.entries.drain(..) {
             let wanted = (!callers.is_empty()).then_some(&mut results);
-            partition.apply(position, &payload, &mut batch, wanted).map_err(
-                |error| match error {
-                    ApplyError::Engine(error) => fatal(error),
-                    ApplyError::Malformed(error) => TaskError::Fatal(StopReason::malformed_entry(
-                        *group,
-                        position.index,
-                        &error,
-                    )),
-                },
-            )?;
+            partition.apply(position, &payload, batch, wanted).map_err(|error| match error {
+                ApplyError::Engine(error) => fatal(error),
+                ApplyError::Malformed(error) => {
+                    TaskError::Fatal(StopReason::malformed_entry(*group, position.index, &error))
+                }
+            })?;
             assert_eq!(results.len(), callers.len(), "each command has one result");
             let results = results.drain(..).map(|result| Ok(Outcome::Answer(result)));
             output.answers.extend(callers.into_iter().zip(results));
             if let Some(membership) = membership {
-                (record.membership, changed_at) = (*membership, Some(position.index));
+                (record.membership, *changed_at) = (*membership, Some(position.index));
             }
         }
         let starts_term = input.leader.as_ref().is_some_and(|new| new.term != record.applied.term);
         let all = starts_term || changed_at.is_some() || input.capture.is_some();
+        partition.write_files(all)?;
+        let (mut batch, changed_at) = std::mem::take(&mut self.unflushed);
         let stored = partition.flush(all, &mut batch);
         assert!(stored.index >= record.applied.index, "the stored position moved back");
         assert!(changed_at <= Some(stored.index), "the stored membership is ahead of the state");
@@ -240,7 +244,7 @@ impl StateMachine {
     fn write_leading_chunks(&mut self) -> Result<(), EngineError> {
         let mut written = 0;
         let result = self.unwritten.ops.chunks_exact(CHUNK_OPERATIONS).try_for_each(|chunk| {
-            self.engine.write(WriteBatch { ops: chunk.to_vec() })?;
+            self.storage.engine.write(WriteBatch { ops: chunk.to_vec() })?;
             written += chunk.len();
             Ok(())
         });

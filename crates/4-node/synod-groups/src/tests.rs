@@ -113,7 +113,9 @@ impl Fixture {
             snapshot_chunk_bytes: 4096,
             kinds,
         };
-        let mut host = PartitionHost::new(config, Arc::new(engine.clone()));
+        let files = synod_storage::files::FileStore::open(Arc::new(disk.clone())).unwrap();
+        let storage = crate::Storage { engine: Arc::new(engine.clone()), files };
+        let mut host = PartitionHost::new(config, storage);
         wal.append(&host.recover(recovered.groups)?).unwrap();
         let (now, number, sent, results) = Default::default();
         let mut fixture =

@@ -17,10 +17,11 @@ use synod_base::{
 };
 use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, new_core};
 pub use synod_groups::Timing;
-use synod_groups::{HostConfig, KINDS, PartitionHost, term_at};
+use synod_groups::{HostConfig, KINDS, PartitionHost, Storage, term_at};
 use synod_state::auth::Auth;
 use synod_state::kv::{Kv, OpenError, PieceSize};
 use synod_storage::engine::{Engine, EngineError, WriteBatch};
+use synod_storage::files::FileStore;
 use synod_storage::wal::{
     LogRecord, Recovered, RecoveredGroup, Wal, WalError, WalIdentity, WalLimits,
 };
@@ -150,7 +151,7 @@ pub fn boot(
     now: Instant,
 ) -> Result<(Node, Wal), BootError> {
     let identity = WalIdentity { cluster: config.cluster, node: config.node };
-    let (mut wal, recovered) = Wal::open(disk, WAL_DIR, identity, config.wal_limits)?;
+    let (mut wal, recovered) = Wal::open(disk.clone(), WAL_DIR, identity, config.wal_limits)?;
     let markers = RecoveryMarkers::load(&*engine)?;
     match markers.installing {
         Some(position) => snapshot::install(&*engine, position)?,
@@ -179,7 +180,8 @@ pub fn boot(
     let group = reconcile(&applied, &markers, recovered.groups.get(&COORDINATION), &mut records);
     let start_number = recovered.start_number + 1;
     records.push(LogRecord::NodeStart { start_number });
-    let mut groups = PartitionHost::new(config.for_host(start_number), Arc::clone(&engine));
+    let storage = Storage { engine: engine.clone(), files: FileStore::open(disk)? };
+    let mut groups = PartitionHost::new(config.for_host(start_number), storage);
     records.extend(groups.recover(recovered.groups)?);
     wal.append(&records)?;
     wal.sync()?;

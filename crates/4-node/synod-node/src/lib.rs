@@ -38,7 +38,7 @@ pub use boot::{BootError, LogRetention, NodeConfig, Start, Timing, boot};
 pub use effects::{DeferredRead, Effects, LogBatch, StopReason};
 pub use node::{FrameError, Node};
 pub use rules::Rules;
-pub use synod_groups::{Task, run_tasks};
+pub use synod_groups::{Readers, Storage, Task, run_tasks};
 pub use synod_request::{Identity, Member, member, request, request::*};
 pub use synod_state::kv::PieceSize;
 pub use watch::{StreamId, WatchDelivery, WatchEvent, WatchKind, WatchRequest, WatchSpec};

@@ -462,7 +462,7 @@ impl Node {
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         let status = self.consensus.core.status();
-        let state_bytes = self.state.engine.disk_bytes();
+        let state_bytes = self.state.engine.disk_bytes() + self.groups.storage.files.disk_bytes();
         let (stored_bytes, quota) = (self.stored_bytes(), self.config.rules.quota_bytes);
         NodeStatus {
             leader: status.leader,

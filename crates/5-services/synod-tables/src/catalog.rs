@@ -9,20 +9,21 @@ use synod_request::rows::{Key, Span};
 
 use crate::error::{TableError, ensure};
 use crate::placement::{Claim, Host, place};
-use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table};
+use crate::table::{Handover, Partition, REDIS_TABLE, Scheme, Settings, Table, belongs_to_topics};
 
 /// The prefix of the catalog's keys in the key-value store.
 pub const CATALOG_PREFIX: &str = "synod/tables/";
 
-/// The limit on the partitions of all tables together.
-pub const MAX_PARTITIONS: usize = 4096;
+/// The limit on the partitions of all tables and topics together. A backup calls all of them at once.
+pub const MAX_PARTITIONS: usize = 16_000;
+const _: () = assert!(MAX_PARTITIONS < synod_base::limits::MAX_WAITING_PROPOSALS);
 
 const MAX_REPLICAS: u32 = 7;
 const MAX_WEIGHT: u32 = 100;
 const MAX_NAME_BYTES: usize = 64;
 const MAX_SITES: usize = 1024;
 /// The limit on retired groups whose removal some member has not acknowledged.
-const MAX_RETIRED: usize = 16 * MAX_PARTITIONS;
+const MAX_RETIRED: usize = 64 * 1024;
 
 /// All tables and the desired placement of their partitions.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -167,7 +168,7 @@ impl Catalog {
         settings: Settings,
         members: &[Member],
     ) -> Result<(), TableError> {
-        check_name("table", name)?;
+        check_table_name(name)?;
         let Err(index) = self.tables.binary_search_by(|table| table.name.as_str().cmp(name)) else {
             return Err(TableError::Exists(name.into()));
         };
@@ -198,7 +199,10 @@ impl Catalog {
         check_replicas(settings.replicas)?;
         let partitions = self.new_partitions(count as usize, settings, members)?;
         let name = name.to_owned();
-        let table = Table { name, settings, is_founded: false, partitions, handover: None };
+        let mut table = Table { name, settings, is_founded: false, partitions, handover: None };
+        if table.topic_name().is_some() {
+            table.settings.scheme = Scheme::Modulo(0);
+        }
         self.tables.insert(index, table);
         Ok(())
     }
@@ -219,10 +223,32 @@ impl Catalog {
         Ok(())
     }
 
-    /// Marks the table whose first partition is `group` as serving.
-    pub(crate) fn mark_bootstrapped(&mut self, group: GroupId) {
-        let own = self.tables.iter_mut().filter(|table| table.partitions[0].group == group);
-        own.for_each(|table| table.is_founded = true);
+    /// Raises the number of a topic's partitions.
+    pub(crate) fn grow(
+        &mut self,
+        name: &str,
+        count: usize,
+        members: &[Member],
+    ) -> Result<(), TableError> {
+        let index = self.index_of(name)?;
+        let (table, old) = (&self.tables[index], self.tables[index].partitions.len());
+        ensure(count > old, || format!("the topic already has {old} partitions"))?;
+        table.check_settled()?;
+        let new = self.new_partitions(count - old, table.settings, members)?;
+        self.tables[index].partitions.extend(new);
+        self.tables[index].is_founded = false;
+        Ok(())
+    }
+
+    /// Marks a table as serving, unless it has been replaced or has grown since it was read.
+    pub(crate) fn mark_bootstrapped(&mut self, started: &Table) {
+        let last_group = |table: &Table| table.partitions.last().map(|last| last.group);
+        for table in self.tables.iter_mut().filter(|own| last_group(own) == last_group(started)) {
+            table.is_founded = true;
+            if table.topic_name().is_some() {
+                table.settings.scheme = Scheme::Modulo(table.partitions.len() as u32);
+            }
+        }
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Result<(), TableError> {
@@ -336,6 +362,11 @@ impl Catalog {
 fn check_replicas(count: u32) -> Result<(), TableError> {
     let is_valid = (1..=MAX_REPLICAS).contains(&count);
     ensure(is_valid, || format!("a partition must have 1 to {MAX_REPLICAS} replicas"))
+}
+
+/// The broker validates the names of topics.
+pub(crate) fn check_table_name(name: &str) -> Result<(), TableError> {
+    if belongs_to_topics(name) { Ok(()) } else { check_name("table", name) }
 }
 
 pub(crate) fn check_name(of: &str, name: &str) -> Result<(), TableError> {

@@ -32,7 +32,9 @@ pub use reconciler::{
 };
 pub use remote::{ASK_PATH, MAX_ASK_BYTES};
 pub use restore::RestoredCatalog;
-pub use router::{Capture, CapturedPartition, Router, Section};
+pub use router::{
+    Capture, CapturedPartition, NewTopic, Router, Section, TopicCatalog, TopicConfig,
+};
 pub use synod_base::{ConsensusProtocol, GroupId};
 pub use synod_request::groups::{HostReport, ReplicaReport};
 pub use synod_request::rows::{
@@ -40,5 +42,6 @@ pub use synod_request::rows::{
     Span, Summary, Txn, TxnResult,
 };
 pub use table::{
-    Handover, Partition, REDIS_TABLE, Scheme, Settings, Splitting, Table, TableChange, hash_of,
+    COORDINATOR_TABLE, Handover, Partition, REDIS_TABLE, Scheme, Settings, Splitting, TOPIC_PREFIX,
+    Table, TableChange, hash_of,
 };

@@ -102,8 +102,8 @@ impl Overview {
     #[must_use]
     pub fn unavailable_partitions(&self) -> usize {
         let statuses = self.group_statuses();
-        let founded = self.catalog.tables.iter().filter(|table| table.is_founded);
-        let statuses = founded.flat_map(|table| &table.partitions).map(|p| statuses.get(&p.group));
+        let started = self.catalog.tables.iter().flat_map(|t| &t.partitions[..t.started_count()]);
+        let statuses = started.map(|p| statuses.get(&p.group));
         statuses.filter(|status| !status.is_some_and(|status| self.can_serve(status))).count()
     }
 

@@ -13,7 +13,7 @@ use crate::catalog::Catalog;
 use crate::consensus::TableProtocols;
 use crate::error::TableError;
 use crate::placement::place;
-use crate::router::records::{Records, encode, key_of};
+use crate::router::records::{Records, encode, encode_table, key_of};
 use crate::table::{Scheme, Table};
 
 /// It depends only on the old catalog and the new members, so every member computes the same.
@@ -57,7 +57,7 @@ impl RestoredCatalog {
     #[must_use]
     pub fn records(&self) -> Vec<(String, Bytes)> {
         let Catalog { tables, ledger } = &self.catalog;
-        let tables = tables.iter().map(|table| (key_of(&table.name), encode(table)));
+        let tables = tables.iter().map(|table| (key_of(&table.name), encode_table(table)));
         let ledger = (*ledger != Default::default()).then(|| (LEDGER_KEY.into(), encode(ledger)));
         tables.chain(ledger).collect()
     }
@@ -65,6 +65,9 @@ impl RestoredCatalog {
     /// The command with which an empty partition takes the place of the one with this index.
     #[must_use]
     pub fn first_command(table: &Table, index: usize) -> Bytes {
+        if table.belongs_to_topics() {
+            return Bytes::from_static(NOOP_COMMAND);
+        }
         let span = match table.settings.scheme {
             Scheme::Range(_) => table.span(index),
             Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Slots(_) => Span::default(),
@@ -72,3 +75,6 @@ impl RestoredCatalog {
         Command::Own(span).to_bytes()
     }
 }
+
+/// Of a topic's partition, and of the coordinator.
+const NOOP_COMMAND: &[u8] = &[0];

@@ -11,6 +11,12 @@ use crate::error::{TableError, ensure};
 /// The name of the table that holds the Redis keys.
 pub const REDIS_TABLE: &str = "redis";
 
+/// The partitions of a topic form a table with this prefix and its name. No other table's name has a colon.
+pub const TOPIC_PREFIX: &str = "topic:";
+
+/// The table whose only partition holds the consumer groups and transactions of all topics.
+pub const COORDINATOR_TABLE: &str = "topics:coordinator";
+
 /// Table settings. Only `replicas` can be changed after creation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Settings {
@@ -123,8 +129,32 @@ impl Table {
     #[must_use]
     pub fn kind(&self) -> PartitionKind {
         match self.settings.scheme {
+            _ if self.name == COORDINATOR_TABLE => PartitionKind::TOPIC_COORDINATOR,
+            _ if self.topic_name().is_some() => PartitionKind::TOPIC,
             Scheme::Slots(_) => PartitionKind::REDIS,
             Scheme::Hash(_) | Scheme::Modulo(_) | Scheme::Range(_) => PartitionKind::ROWS,
+        }
+    }
+
+    /// The name of the topic that it holds.
+    #[must_use]
+    pub fn topic_name(&self) -> Option<&str> {
+        self.name.strip_prefix(TOPIC_PREFIX)
+    }
+
+    /// Whether it holds a topic, or the topics' coordinator.
+    #[must_use]
+    pub fn belongs_to_topics(&self) -> bool {
+        belongs_to_topics(&self.name)
+    }
+
+    /// How many of its partitions have started serving. A topic can grow, so its scheme records that number.
+    #[must_use]
+    pub fn started_count(&self) -> usize {
+        match self.settings.scheme {
+            _ if self.is_founded => self.partitions.len(),
+            Scheme::Modulo(count) if self.topic_name().is_some() => count as usize,
+            _ => 0,
         }
     }
 
@@ -192,6 +222,10 @@ impl Table {
         }
         Some(handover)
     }
+}
+
+pub(crate) fn belongs_to_topics(name: &str) -> bool {
+    name.starts_with(TOPIC_PREFIX) || name == COORDINATOR_TABLE
 }
 
 /// XXH3 of the stored key. If a text key has a non-empty tag between `{` and the next `}`, only the tag is

@@ -4,6 +4,7 @@
 pub mod accept;
 pub mod auth;
 mod der;
+pub mod grpc_frames;
 pub mod html;
 pub mod http_client;
 pub mod listen;

@@ -36,6 +36,9 @@ pub struct Context {
     pub services: View,
     /// Routes requests to partitions. It checks no permissions.
     pub tables: synod_tables::Router,
+    pub broker: Arc<synod_kafka::Broker>,
+    /// A client of `broker` with all permissions.
+    pub topics: synod_topics::TopicClient,
     pub alerts: Arc<dyn AlertSource>,
     pub objects: Objects,
     pub peers: Arc<dyn PeerExchange>,
@@ -117,4 +120,5 @@ pub trait PeerExchange: Send + Sync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Topic {
     RedisAddress,
+    KafkaAddress,
 }

@@ -9,9 +9,9 @@ use std::ops::ControlFlow;
 use std::path::Path;
 
 use synod_node::meta::MetaError;
-use synod_node::{BootError, StopReason};
+use synod_node::{BootError, StopReason, Storage};
 use synod_state::kv::OpenError;
-use synod_storage::engine::{Engine, EngineError};
+use synod_storage::engine::EngineError;
 use synod_storage::wal::WalError;
 
 use crate::data_folder::{DataFolder, FormerMember, Rebuild, Stage, load_peer_urls};
@@ -42,9 +42,10 @@ pub(crate) fn on_boot_error(options: &ServerOptions, error: &ServerError) {
 
 /// Schedules a repair if a running node has stopped because of corrupt files. The checksums decide that, not
 /// the error: a compaction reports nothing but its failure, and a bug must not cost a replica.
-pub(crate) fn on_stop(data: &Path, engine: &dyn Engine, error: &ServerError) {
+pub(crate) fn on_stop(data: &Path, storage: &Storage, error: &ServerError) {
+    let verify = || storage.engine.verify(&mut |_| ControlFlow::Continue(())).err();
     if matches!(error, ServerError::Engine(_) | ServerError::Stopped(StopReason::Storage(_)))
-        && let Err(EngineError::Damaged(_)) = engine.verify(&mut |_| ControlFlow::Continue(()))
+        && let Some(EngineError::Damaged(_)) = storage.files.damage().or_else(verify)
     {
         schedule(data, error);
     }

@@ -7,12 +7,14 @@ use std::time::Duration;
 use synod_base::disk::RealDisk;
 use synod_base::limits::MAX_WAITING_PROPOSALS;
 use synod_client::{Embedded, NodeHandle};
+use synod_kafka::Broker;
+use synod_kafka_server::broker_options;
 use synod_net::auth::{AuthSnapshot, Authenticator, Passwords, Signer};
 use synod_net::listen::Bound;
 use synod_net::port::PortOptions;
 use synod_net::threads::{Dispatcher, NetworkThreads};
 use synod_net::tls::{Acceptor, Port, PortTls};
-use synod_node::{LogRetention, NodeConfig, PieceSize, Request, Start, boot};
+use synod_node::{LogRetention, NodeConfig, PieceSize, Readers, Request, Start, Storage, boot};
 use synod_protocol::Context;
 use synod_protocol::objects::Objects;
 use synod_registry::View;
@@ -48,7 +50,7 @@ pub(crate) struct Running {
     info: ReadyInfo,
     node: NodeHandle,
     node_loop: NodeLoop,
-    engine: Arc<dyn Engine>,
+    storage: Storage,
     /// An error that the file scrub has found.
     failed: mpsc::Receiver<EngineError>,
     /// The client port, and the protocols' tasks.
@@ -119,12 +121,12 @@ impl Running {
         }
         let protocol_tasks = startup.start_protocols(&node, listeners)?;
         let Startup { is_ready, stop_protocols, .. } = startup;
-        let BootedNode { handle: node, node_loop, engine, .. } = node;
+        let BootedNode { handle: node, node_loop, storage, .. } = node;
         Ok(Some(Running {
             info,
             node,
             node_loop,
-            engine,
+            storage,
             failed,
             protocol_tasks,
             stop_protocols,
@@ -176,7 +178,7 @@ impl Running {
         // Requests under way have been answered, by an error at worst, and these answers leave. All waits for
         // others have limits.
         runtime.block_on(async { while self.protocol_tasks.join_next().await.is_some() {} });
-        ended.inspect_err(|error| repair::on_stop(self.folder.path(), &*self.engine, error))
+        ended.inspect_err(|error| repair::on_stop(self.folder.path(), &self.storage, error))
     }
 }
 
@@ -197,7 +199,8 @@ struct Startup<'a> {
 struct BootedNode {
     node_loop: NodeLoop,
     handle: NodeHandle,
-    engine: Arc<dyn Engine>,
+    storage: Storage,
+    readers: Readers,
     metrics: Arc<Metrics>,
     users: watch::Receiver<AuthSnapshot>,
     peers: PeerPort,
@@ -257,6 +260,7 @@ impl Startup<'_> {
         let snapshots = Snapshots::new(engine.clone(), handle.clone());
         let handle = handle.with_snapshots(Arc::new(snapshots));
         let (users, known) = watch::channel(AuthSnapshot::of(node.auth()));
+        let (storage, readers) = (node.storage(), node.readers());
         let node_loop = NodeLoop::new(LoopParts {
             node,
             wal,
@@ -278,7 +282,7 @@ impl Startup<'_> {
             node_loop.has_leader(),
         ));
         let peers = PeerPort { local, dialer, listener: peers };
-        Ok(BootedNode { node_loop, handle, engine, metrics, users: known, peers })
+        Ok(BootedNode { node_loop, handle, storage, readers, metrics, users: known, peers })
     }
 
     fn start_protocols(
@@ -293,7 +297,8 @@ impl Startup<'_> {
             shared: self.context(node, alerts.clone())?,
             options: self.options,
             extra: self.extra,
-            engine: &node.engine,
+            engine: &node.storage.engine,
+            files: &node.storage.files,
             folder: self.folder,
             node_metrics: &node.metrics,
             alert_state: &alerts,
@@ -312,6 +317,10 @@ impl Startup<'_> {
         let authenticator =
             Arc::new(Authenticator::new(users.clone(), options.auth_token_ttl, jwt));
         let passwords = Passwords::new(handle.clone(), authenticator.clone(), options.bcrypt_cost);
+        let tables = synod_tables::Router::new(handle.clone());
+        let broker =
+            broker_options(&self.extra.settings, node.peers.local.node, node.readers.clone());
+        let broker = Broker::new(tables.clone(), broker);
         Ok(Context {
             settings: self.extra.settings.clone(),
             name: options.name.clone(),
@@ -319,7 +328,9 @@ impl Startup<'_> {
             data_directory: self.folder.path().to_owned(),
             node: handle.clone(),
             services: View::start(&Embedded::new(handle.clone()), synod_registry::keys::all()),
-            tables: synod_tables::Router::new(handle.clone()),
+            tables,
+            topics: broker.client(),
+            broker,
             alerts: Arc::new(alerts),
             objects: Objects::new(handle),
             peers: Arc::new(node.peers.clone()),

@@ -44,6 +44,11 @@ pub trait Disk: Send + Sync {
     /// Renames a file within the tree, replacing `to`. Atomic; durable after `sync_dir`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
+    /// Gives a file a second name, which must be new. Durable after `sync_dir`.
+    fn hard_link(&self, _from: &str, _to: &str) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Removes a file. Durable after `sync_dir`.
     fn remove(&self, path: &str) -> io::Result<()>;
 

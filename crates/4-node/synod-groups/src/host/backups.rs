@@ -2,37 +2,29 @@
 //! stays the same while its replica changes, moves or is removed. It is lost when the node stops.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use synod_base::checksum::crc32c_append;
 use synod_base::{Encoder, GroupId, Instant, ProposalId};
 use synod_request::groups::{BackupCall, CallError, CallResult, Outcome, StateChunk};
-use synod_storage::engine::{EngineError, EngineRead, ReadOnlyEngine, Scope, Space};
+use synod_storage::engine::EngineError;
 
 use super::PartitionHost;
 use crate::kinds::{self, inference};
 use crate::partition::Kind;
-use crate::record::{ReplicaRecord, StatePrefix};
+use crate::record::ReplicaRecord;
 use crate::replica::Replica;
 use crate::task::Capture;
+use crate::view::View;
 
 /// By the ID of the backup.
 pub(super) type Backups = BTreeMap<u64, Backup>;
 
 #[derive(Default)]
 pub(super) struct Backup {
-    views: BTreeMap<GroupId, View>,
+    views: BTreeMap<GroupId, (View, Kind)>,
     /// A view keeps the engine from freeing disk space, so an abandoned one must end.
     expires_at: Instant,
-}
-
-struct View {
-    engine: Arc<ReadOnlyEngine>,
-    prefix: StatePrefix,
-    kind: Kind,
 }
 
 impl PartitionHost {
@@ -58,20 +50,25 @@ impl PartitionHost {
             BackupCall::Hold(group) => {
                 self.with_replica(group, |one| one.hold(now, backup)).map(|()| Outcome::Done)
             }
-            BackupCall::Read { group, from, to } => self.with_view(backup, group, |view| {
-                let chunk = view.read(&from, to.as_deref(), target_bytes, |value| value)?;
+            BackupCall::Read { group, from, to } => self.with_view(backup, group, |view, _| {
+                let chunk = read_chunk(view, (&from, to.as_deref()), target_bytes, |value| value)?;
                 Ok(Ok(Outcome::StateChunk(chunk)))
             })?,
-            BackupCall::Checksum { group, from } => self.with_view(backup, group, |view| {
-                let chunk = view.read(&from, None, target_bytes, view.kind.replicated_part)?;
-                let pairs = crc32c_append(0, &chunk.pairs).to_le_bytes().to_vec().into();
-                Ok(Ok(Outcome::StateChunk(StateChunk { pairs, ..chunk })))
-            })?,
-            BackupCall::Export { group, request } => self.with_view(backup, group, |view| {
-                let state = Arc::new(Scope::new(view.engine.clone(), view.prefix.start()));
-                let answer = (view.kind.export)(state, request)?;
-                Ok(answer.map(Outcome::Answer).ok_or(CallError::Malformed))
-            })?,
+            BackupCall::Checksum { group, from } => {
+                self.with_view(backup, group, |view, kind| {
+                    // The keys include the checksums of the files, which each node verifies itself.
+                    let keys = (&from[..], Some(&[u8::MAX][..]));
+                    let chunk = read_chunk(view, keys, target_bytes, kind.replicated_part)?;
+                    let pairs = crc32c_append(0, &chunk.pairs).to_le_bytes().to_vec().into();
+                    Ok(Ok(Outcome::StateChunk(StateChunk { pairs, ..chunk })))
+                })?
+            }
+            BackupCall::Export { group, request } => {
+                self.with_view(backup, group, |view, kind| {
+                    let answer = (kind.export)(view.state(), request)?;
+                    Ok(answer.map(Outcome::Answer).ok_or(CallError::Malformed))
+                })?
+            }
             BackupCall::Renew => Ok(Outcome::Done),
             BackupCall::Release => {
                 self.backups.remove(&backup);
@@ -96,13 +93,13 @@ impl PartitionHost {
     }
 
     fn with_view(
-        &self,
+        &mut self,
         backup: u64,
         group: GroupId,
-        read: impl FnOnce(&View) -> Result<CallResult, EngineError>,
+        read: impl FnOnce(&mut View, Kind) -> Result<CallResult, EngineError>,
     ) -> Result<CallResult, EngineError> {
-        let view = self.backups.get(&backup).and_then(|own| own.views.get(&group));
-        view.map_or(Ok(Err(CallError::NoReplica)), read)
+        let view = self.backups.get_mut(&backup).and_then(|own| own.views.get_mut(&group));
+        view.map_or(Ok(Err(CallError::NoReplica)), |(view, kind)| read(view, *kind))
     }
 
     /// Called between two tasks of the replica, after one that has written all changes.
@@ -118,11 +115,7 @@ impl PartitionHost {
             return Ok(());
         }
         let kind = record.kind.and_then(|id| kinds::find(self.config.kinds, id));
-        let view = View {
-            engine: Arc::new(ReadOnlyEngine::new(self.engine.snapshot()?)),
-            prefix: record.prefix,
-            kind: kind.unwrap_or(inference::WHILE_UNKNOWN),
-        };
+        let view = (self.storage.view(record.prefix)?, kind.unwrap_or(inference::WHILE_UNKNOWN));
         let own = self.backups.entry(backup).or_default();
         own.views.insert(group, view);
         own.expires_at = now + VIEW_TIMEOUT;
@@ -135,29 +128,18 @@ impl PartitionHost {
     }
 }
 
-impl View {
-    fn read(
-        &self,
-        from: &[u8],
-        to: Option<&[u8]>,
-        target_bytes: usize,
-        part_of: fn(&[u8]) -> &[u8],
-    ) -> Result<StateChunk, EngineError> {
-        let start = self.prefix.start();
-        let from = [&start[..], from].concat();
-        let to = to.map_or_else(|| self.prefix.end(), |to| [&start[..], to].concat().into());
-        let (mut pairs, mut next) = (Encoder::new(), None);
-        self.engine.scan(Space::Data, &from, Some(&to), &mut |key, value| {
-            let key = &key[start.len()..];
-            if pairs.len() >= target_bytes {
-                next = Some(Bytes::copy_from_slice(key));
-                return ControlFlow::Break(());
-            }
-            pairs.bytes(key).bytes(part_of(value));
-            ControlFlow::Continue(())
-        })?;
-        Ok(StateChunk { pairs: pairs.into_bytes(), next })
-    }
+fn read_chunk(
+    view: &mut View,
+    range: (&[u8], Option<&[u8]>),
+    target_bytes: usize,
+    part_of: fn(&[u8]) -> &[u8],
+) -> Result<StateChunk, EngineError> {
+    let mut pairs = Encoder::new();
+    let next = view.read(range, target_bytes, &mut |key, value| {
+        let before = pairs.len();
+        pairs.bytes(key).bytes(part_of(value)).len() - before
+    })?;
+    Ok(StateChunk { pairs: pairs.into_bytes(), next })
 }
 
 const VIEW_TIMEOUT: Duration = Duration::from_secs(60);

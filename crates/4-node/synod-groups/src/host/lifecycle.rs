@@ -7,12 +7,12 @@
 //! A node without a replica neither votes nor acknowledges. After a removal it keeps its vote, and accepts
 //! only a snapshot in which it is a member again, since that contains all it ever helped to commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synod_base::{GroupId, HardState, LogIndex, LogStart, NodeId, ProposalId, Term};
 use synod_consensus::{CoreStart, CoreStartError, CoreTicks, Membership, new_core};
 use synod_request::groups::{CallError, CallResult, ConsensusProtocol, Outcome, PartitionKind};
-use synod_storage::engine::{EngineError, Scope, WriteBatch};
+use synod_storage::engine::{EngineError, WriteBatch};
 use synod_storage::wal::{LogRecord, RecoveredGroup};
 use thiserror::Error;
 
@@ -47,10 +47,10 @@ impl PartitionHost {
         mut logs: BTreeMap<GroupId, RecoveredGroup>,
     ) -> Result<Vec<LogRecord>, OpenError> {
         logs.remove(&COORDINATION);
-        let records = Record::load_all(&*self.engine)?;
+        let records = Record::load_all(&*self.storage.engine)?;
         if !records.is_empty() {
             // A killed process leaves records that a power failure could still lose.
-            self.engine.persist()?;
+            self.storage.engine.persist()?;
         }
         for (group, record) in records {
             match (record, logs.remove(&group)) {
@@ -67,9 +67,11 @@ impl PartitionHost {
             );
             return Err(EngineError::Damaged(what).into());
         }
-        for prefix in StatePrefix::load_garbage(&*self.engine)? {
+        for prefix in StatePrefix::load_garbage(&*self.storage.engine)? {
             self.discard(prefix);
         }
+        let live = BTreeSet::from_iter(self.replicas.values().map(|replica| replica.prefix.0));
+        self.storage.files.retain_owners(|owner| live.contains(&owner));
         self.is_in_use = !self.replicas.is_empty() || !self.garbage.is_empty();
         self.logged_bytes = self.replicas.values().map(|replica| replica.core.log_bytes()).sum();
         Ok(std::mem::take(&mut self.out.records))
@@ -205,11 +207,12 @@ impl PartitionHost {
         if let Some(old) = self.replicas.get(&group) {
             old.prefix.mark_garbage(&mut batch);
         }
-        if !had_space(self.engine.write(batch))? {
+        if !had_space(self.storage.engine.write(batch))? {
             return Ok(false);
         }
         self.must_persist = true;
         if let Some(old) = self.replicas.remove(&group) {
+            self.readers.set(group, None);
             self.discard(old.prefix);
             self.tasks.closing.push(old.close(&mut self.out));
         }
@@ -240,7 +243,7 @@ impl PartitionHost {
         let kind = self.kind_of(group, &record)?;
         record.kind = kind.map(|kind| kind.id);
         let kind = kind.unwrap_or(inference::WHILE_UNKNOWN);
-        let machine = StateMachine::open(&self.config, self.engine.clone(), group, record, kind)?;
+        let machine = StateMachine::open(&self.config, self.storage.clone(), group, record, kind)?;
         // What a flush had reached was committed, so it is applied again even without a leader.
         let flushed = machine.output.status.consistent_from;
         let is_logged = flushed > log.start.index && term_at(&log, flushed).is_some();
@@ -257,6 +260,7 @@ impl PartitionHost {
             ticks: CoreTicks { heartbeat: timing.heartbeat_ticks, election: timing.election_ticks },
         };
         let core = new_core(start)?;
+        self.readers.set(group, machine.partition.as_ref().and_then(|own| own.reader()));
         let mut replica = Replica::new(&self.config, core, kind, machine);
         replica.on_appended(&log.entries);
         replica.campaign_if_designated();
@@ -267,7 +271,7 @@ impl PartitionHost {
 
     fn kind_of(&self, group: GroupId, record: &ReplicaRecord) -> Result<Option<Kind>, EngineError> {
         let Some(id) = record.kind else {
-            return inference::from_state(&Scope::new(self.engine.clone(), record.prefix.start()));
+            return inference::from_state(&self.storage.scope(record.prefix));
         };
         kinds::find(self.config.kinds, id).map(Some).ok_or_else(|| {
             EngineError::Io(format!(

@@ -19,11 +19,10 @@ pub(crate) use lifecycle::INITIAL_POSITION;
 pub use lifecycle::{OpenError, term_at};
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_base::{DecodeError, GroupId, Instant, NodeId};
-use synod_storage::engine::{Engine, EngineError, WriteBatch};
+use synod_storage::engine::{EngineError, WriteBatch};
 
 use crate::config::HostConfig;
 use crate::duplicates::Duplicates;
@@ -32,8 +31,10 @@ use crate::full_peers::FullPeers;
 use crate::message::{self, Frame, FrameHeader, Message};
 use crate::outbox::{LogWaiter, Outbox};
 use crate::peers::Peers;
+use crate::readers::Readers;
 use crate::record::{StatePrefix, Tombstone};
 use crate::replica::Replica;
+use crate::view::Storage;
 use backups::Backups;
 use calls::Calls;
 use lifecycle::Removal;
@@ -44,7 +45,8 @@ use tasks::Tasks;
 /// [`take_tasks`](Self::take_tasks).
 pub struct PartitionHost {
     config: HostConfig,
-    engine: Arc<dyn Engine>,
+    pub storage: Storage,
+    pub readers: Readers,
     /// Until then it must get no turn, because the first release does not understand its frames.
     pub is_in_use: bool,
     /// Only the disk's reserve is left.
@@ -95,10 +97,11 @@ pub struct PartitionHost {
 impl PartitionHost {
     /// A host without replicas. [`recover`](Self::recover) opens the stored ones.
     #[must_use]
-    pub fn new(config: HostConfig, engine: Arc<dyn Engine>) -> Self {
+    pub fn new(config: HostConfig, storage: Storage) -> Self {
         PartitionHost {
             config,
-            engine,
+            storage,
+            readers: Readers::default(),
             is_in_use: false,
             is_full: false,
             full_peers: FullPeers::default(),
@@ -168,6 +171,7 @@ impl PartitionHost {
             Message::TypedChunk { kind, chunk } => {
                 self.on_chunk(now, from, kind, chunk)?;
             }
+            Message::HasFiles { transfer, files } => self.transfers.skip(transfer, files),
             Message::ChunkAck { transfer, next } => self.on_chunk_ack(transfer, next)?,
         }
         Ok(())
@@ -210,7 +214,7 @@ impl PartitionHost {
             return Ok(());
         }
         self.resume_removals()?;
-        self.must_persist = self.must_persist && !had_space(self.engine.persist())?;
+        self.must_persist = self.must_persist && !had_space(self.storage.engine.persist())?;
         self.persist_retry_at = self.must_persist.then(|| self.retry_time(now));
         if !self.must_persist {
             self.turn_replicas(now)?;
@@ -333,14 +337,15 @@ impl PartitionHost {
     }
 
     fn discard(&mut self, prefix: StatePrefix) {
+        self.storage.files.discard(prefix.0);
         self.garbage.push_back((prefix, prefix.start()));
     }
 
     fn collect_garbage(&mut self) -> Result<(), EngineError> {
         let Some((prefix, from)) = self.garbage.front_mut() else { return Ok(()) };
         let mut batch = WriteBatch::default();
-        let next = prefix.delete_some(from, &*self.engine, &mut batch)?;
-        if had_space(self.engine.write(batch))? {
+        let next = prefix.delete_some(from, &*self.storage.engine, &mut batch)?;
+        if had_space(self.storage.engine.write(batch))? {
             match next {
                 Some(next) => *from = next,
                 None => drop(self.garbage.pop_front()),

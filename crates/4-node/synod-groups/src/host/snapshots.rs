@@ -2,22 +2,24 @@
 //!
 //! The leader sends an engine snapshot of its prefix, one chunk at a time. The receiver fills a prefix that
 //! is marked as garbage until the last chunk arrives, so a crash or a timeout leaves nothing behind.
+//! It reuses the files of its old replica, so only their new parts are sent.
 //! Consensus only learns that the transfer has ended, and then probes the member's position.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use bytes::Bytes;
 use synod_base::{GroupId, HardState, Instant, NodeId};
 use synod_request::groups::PartitionKind;
-use synod_storage::engine::{EngineError, EngineRead, Space, WriteBatch};
+use synod_storage::engine::{EngineError, WriteBatch};
+use synod_storage::files::FileTable;
 
 use super::{PartitionHost, had_space};
 use crate::effects::StopReason;
 use crate::kinds::inference;
 use crate::message::{Message, SnapshotChunk};
 use crate::record::{ReplicaRecord, StatePrefix};
+use crate::view::View;
 
 #[derive(Default)]
 pub(super) struct Transfers {
@@ -28,7 +30,7 @@ pub(super) struct Transfers {
 
 struct Outgoing {
     to: NodeId,
-    view: Box<dyn EngineRead + Send>,
+    view: View,
     /// As of `view`.
     record: ReplicaRecord,
     /// Not acknowledged yet.
@@ -45,6 +47,13 @@ struct Incoming {
 }
 
 impl Transfers {
+    /// Only the response to the first chunk counts, so the skipped parts do not change while files are sent.
+    pub fn skip(&mut self, transfer: u64, files: FileTable) {
+        if let Some(outgoing) = self.outgoing.get_mut(&transfer).filter(|o| o.chunk.sequence == 0) {
+            outgoing.view.files.skipped = files;
+        }
+    }
+
     pub fn incoming_prefixes(&self) -> impl Iterator<Item = StatePrefix> {
         self.incoming.values().map(|incoming| incoming.prefix)
     }
@@ -81,7 +90,7 @@ impl PartitionHost {
         let timeout = RESEND_AFTER * MAX_ATTEMPTS;
         let silent =
             self.transfers.incoming.extract_if(.., |_, one| one.last_chunk_at + timeout < now);
-        self.garbage.extend(silent.map(|(_, one)| (one.prefix, one.prefix.start())));
+        Vec::from_iter(silent).into_iter().for_each(|(_, one)| self.discard(one.prefix));
         Ok(())
     }
 
@@ -109,7 +118,7 @@ impl PartitionHost {
             pairs: Vec::new(),
             is_last: false,
         };
-        let (view, next_key) = (self.engine.snapshot()?, record.prefix.start());
+        let (view, next_key) = (self.storage.view(record.prefix)?, Bytes::new());
         let outgoing =
             Outgoing { to, view, record, chunk, next_key, attempts: 0, send_at: Instant::ZERO };
         self.transfers.outgoing.insert(transfer, outgoing);
@@ -163,6 +172,20 @@ impl PartitionHost {
         Ok(())
     }
 
+    fn start_receiving(&mut self, now: Instant, (from, transfer): (NodeId, u64), group: GroupId) {
+        let prefix = StatePrefix(self.next_number());
+        let incoming = self.transfers.incoming.entry((from, transfer)).or_insert_with(|| {
+            if let Some(old) = self.replicas.get(&group) {
+                self.storage.files.link_files(old.prefix.0, prefix.0);
+            }
+            Incoming { prefix, next: 0, last_chunk_at: now }
+        });
+        let files = self.storage.files.files_of(incoming.prefix.0);
+        if !files.is_empty() {
+            self.out.send(from, Message::HasFiles { transfer, files });
+        }
+    }
+
     /// Returns the chunk that is needed next.
     fn store_chunk(
         &mut self,
@@ -179,21 +202,15 @@ impl PartitionHost {
             return Ok(None);
         }
         if chunk.sequence == 0 && self.transfers.incoming.len() < MAX_INCOMING {
-            let new =
-                Incoming { prefix: StatePrefix(self.next_number()), next: 0, last_chunk_at: now };
-            self.transfers.incoming.entry(key).or_insert(new);
+            self.start_receiving(now, key, group);
         }
         let Some(incoming) = self.transfers.incoming.get_mut(&key) else { return Ok(None) };
         if chunk.sequence != incoming.next {
             return Ok(Some(incoming.next));
         }
-        let (prefix, start) = (incoming.prefix, incoming.prefix.start());
-        let mut batch = WriteBatch::default();
+        let (prefix, mut batch) = (incoming.prefix, WriteBatch::default());
         prefix.mark_garbage(&mut batch);
-        for (key, value) in chunk.pairs {
-            batch.put(Space::Data, [&start[..], &key].concat(), value);
-        }
-        if !had_space(self.engine.write(batch))? {
+        if !had_space(self.storage.receive(prefix, chunk.pairs, batch))? {
             return Ok(None);
         }
         (incoming.next, incoming.last_chunk_at) = (chunk.sequence + 1, now);
@@ -202,7 +219,7 @@ impl PartitionHost {
         }
         let vote = HardState { term, voted_for: NodeId::NONE };
         let record = ReplicaRecord { kind, prefix, installed: applied, vote, applied, membership };
-        if self.install(group, record)? {
+        if self.storage.finish_receiving(prefix)? && self.install(group, record)? {
             self.transfers.incoming.remove(&key);
         }
         Ok(None)
@@ -211,21 +228,15 @@ impl PartitionHost {
 
 impl Outgoing {
     fn read_next_chunk(&mut self, target_bytes: usize) -> Result<(), EngineError> {
-        let (from, end) = (self.next_key.clone(), self.record.prefix.end());
-        let (chunk, mut bytes) = (&mut self.chunk, 0);
+        let chunk = &mut self.chunk;
         chunk.pairs.clear();
-        (chunk.sequence, chunk.is_last) = (chunk.sequence + 1, true);
-        (self.attempts, self.send_at) = (0, Instant::ZERO);
-        self.view.scan(Space::Data, &from, Some(&end), &mut |key, value| {
-            let key = Bytes::copy_from_slice(key);
-            if bytes >= target_bytes {
-                (self.next_key, chunk.is_last) = (key, false);
-                return ControlFlow::Break(());
-            }
-            bytes += key.len() + value.len();
-            chunk.pairs.push((key.slice(end.len()..), Bytes::copy_from_slice(value)));
-            ControlFlow::Continue(())
-        })
+        let next = self.view.read((&self.next_key, None), target_bytes, &mut |key, value| {
+            chunk.pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+            key.len() + value.len()
+        })?;
+        (chunk.sequence, chunk.is_last) = (chunk.sequence + 1, next.is_none());
+        (self.next_key, self.attempts, self.send_at) = (next.unwrap_or_default(), 0, Instant::ZERO);
+        Ok(())
     }
 }
 

@@ -1,15 +1,17 @@
 //! The kinds of partition that a node hosts.
 
+mod coordinator;
 pub(crate) mod inference;
 mod redis;
 mod rows;
+mod topic;
 
 use synod_request::groups::PartitionKind;
 
 use crate::partition::Kind;
 
 /// Every kind of partition.
-pub const KINDS: &[Kind] = &[rows::KIND, redis::KIND];
+pub const KINDS: &[Kind] = &[rows::KIND, redis::KIND, topic::KIND, coordinator::KIND];
 
 pub(crate) fn find(kinds: &[Kind], id: PartitionKind) -> Option<Kind> {
     kinds.iter().find(|kind| kind.id == id).copied()

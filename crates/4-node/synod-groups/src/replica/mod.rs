@@ -146,6 +146,9 @@ impl Replica {
         command: Bytes,
         is_full: bool,
     ) -> Result<(), CallError> {
+        if command.len() > self.kind.max_command_bytes {
+            return Err(CallError::Malformed);
+        }
         (self.kind.check_command)(&command, is_full)?;
         self.writes.push(id, command).inspect(|()| self.call_count += 1)
     }

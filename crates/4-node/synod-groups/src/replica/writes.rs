@@ -24,9 +24,7 @@ pub(super) struct Writes {
 
 impl Writes {
     pub fn push(&mut self, id: ProposalId, command: Bytes) -> Result<(), CallError> {
-        if command.len() > MAX_COMMAND_BYTES {
-            return Err(CallError::Malformed);
-        } else if self.queued_bytes > MAX_QUEUED_BYTES {
+        if self.queued_bytes > MAX_QUEUED_BYTES {
             return Err(CallError::Overloaded);
         }
         self.queued_bytes += command.len();
@@ -36,18 +34,23 @@ impl Writes {
 
     /// An entry's payload is the concatenation of its commands.
     pub fn propose(&mut self, core: &mut dyn Core, out: &mut Outbox) {
-        while !self.queued.is_empty() && core.proposal_room() >= MAX_ENTRY_BYTES {
-            let mut payload = Vec::with_capacity(self.queued_bytes.min(MAX_ENTRY_BYTES));
-            let mut ids = Vec::new();
-            while let Some((id, command)) = self.queued.front()
-                && payload.len() + command.len() <= MAX_ENTRY_BYTES
-            {
-                payload.extend_from_slice(command);
-                ids.push(*id);
-                self.queued.pop_front();
-            }
+        while let Some((_, first)) = self.queued.front()
+            && core.proposal_room() >= MAX_ENTRY_BYTES.max(first.len())
+        {
+            let mut size_bytes = 0;
+            let fitting = self.queued.iter().take_while(|(_, command)| {
+                size_bytes += command.len();
+                size_bytes <= MAX_ENTRY_BYTES
+            });
+            let count = fitting.count().max(1);
+            let (ids, commands): (Vec<_>, Vec<_>) = self.queued.drain(..count).unzip();
+            let payload = match &commands[..] {
+                // A forwarded command would keep its whole frame in memory.
+                [only] if only.is_unique() => only.clone(),
+                several => several.concat().into(),
+            };
             self.queued_bytes -= payload.len();
-            if core.propose(vec![payload.into()]).is_err() {
+            if core.propose(vec![payload]).is_err() {
                 return out.reject(ids, CallError::Overloaded);
             }
             let status = core.status();
@@ -100,6 +103,3 @@ impl Writes {
 
 /// Commands that wait for room in one group's log.
 const MAX_QUEUED_BYTES: usize = 16 * 1024 * 1024;
-
-/// A command must fit into one log entry, and into one frame together with its call's header.
-const MAX_COMMAND_BYTES: usize = MAX_ENTRY_BYTES - 64 * 1024;

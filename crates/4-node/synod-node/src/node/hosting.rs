@@ -1,7 +1,7 @@
 //! Connects the partition host (`synod-groups`) to the node's requests, turn and WAL.
 
 use synod_base::{Instant, NodeId};
-use synod_groups::Task;
+use synod_groups::{Readers, Storage, Task};
 use synod_request::groups::{Call, CallError, ClusterView, Outcome};
 
 use super::Node;
@@ -13,6 +13,19 @@ impl Node {
     /// long as it returns true.
     pub fn leave_groups(&mut self) -> bool {
         self.groups.is_in_use && self.groups.prepare_stop()
+    }
+
+    /// The executor must call `files.sync` on it regularly, on any thread. Until then, what partitions have
+    /// written to files stays in the WAL.
+    #[must_use]
+    pub fn storage(&self) -> Storage {
+        self.groups.storage.clone()
+    }
+
+    /// For reading this node's replicas without a request.
+    #[must_use]
+    pub fn readers(&self) -> Readers {
+        self.groups.readers.clone()
     }
 
     /// Sets the Unix time. Call it before each turn: Redis keys expire by their leader's wall clock.

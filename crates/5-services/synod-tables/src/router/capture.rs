@@ -133,7 +133,7 @@ impl Router {
         view_store: &impl Fn(Revision) -> V,
     ) -> Result<(Capture, V), TableError> {
         let (overview, _) = self.collect_overview().await?;
-        let Records { ledger_revision, mut catalog, protocols } = self.read_catalog().await?;
+        let Records { ledger_revision, mut catalog, protocols, .. } = self.read_catalog().await?;
         catalog.tables.retain(|table| only.is_none_or(|name| table.name == name));
         let partitions = leaders(&catalog, &overview)?;
         let mut capture = Capture { id, catalog, protocols, partitions };

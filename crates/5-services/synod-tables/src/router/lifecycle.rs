@@ -9,14 +9,15 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use synod_base::{GroupId, NodeId};
-use synod_request::groups::{Call, CallError, ConsensusProtocol, PartitionKind};
+use synod_request::groups::{Call, CallError, ConsensusProtocol, LeaderCall, PartitionKind};
 use synod_request::rows::{Answer, Command, Cursor, Key, MAX_PAGE_ROWS, Query, Span, Step};
 use tokio::time::{sleep, timeout};
 
 use super::{RetryContext, Router};
 use crate::catalog::Catalog;
 use crate::error::TableError;
-use crate::table::{Handover, Partition, Settings};
+use crate::restore::RestoredCatalog;
+use crate::table::{Handover, Partition, Settings, Table};
 
 impl Router {
     /// Without a protocol, the table gets that of the coordination group.
@@ -48,16 +49,8 @@ impl Router {
         let (table, protocol) = self.read_table_and_protocol(name).await?;
         let kind = table.kind();
         if !table.is_founded {
-            self.bootstrap(kind, protocol, &table.partitions).await;
-            let own = Command::Own(Span::default());
-            for some in table.partitions.chunks(MAX_CONCURRENT_ASSIGNMENTS) {
-                let context = self.retry_context(name);
-                let calls: Vec<_> = some.iter().map(|one| context.write(one.group, &own)).collect();
-                try_join_all(calls).await?;
-            }
-            return self
-                .update_catalog(|catalog| catalog.mark_bootstrapped(table.partitions[0].group))
-                .await;
+            self.start_partitions(&table, protocol).await?;
+            return self.update_catalog(|catalog| catalog.mark_bootstrapped(&table)).await;
         }
         let Some(handover) = &table.handover else { return Ok(()) };
         if handover.is_split() {
@@ -70,6 +63,22 @@ impl Router {
                 == Answer::Retry
         {}
         self.update_catalog(|catalog| catalog.complete_handover(handover.number)).await
+    }
+
+    /// Creates the groups of a table's new partitions, and waits until each has committed an entry.
+    pub(super) async fn start_partitions(
+        &self,
+        table: &Table,
+        protocol: ConsensusProtocol,
+    ) -> Result<(), TableError> {
+        let first = LeaderCall::Write(RestoredCatalog::first_command(table, 0));
+        for some in table.partitions[table.started_count()..].chunks(MAX_CONCURRENT_ASSIGNMENTS) {
+            self.bootstrap(table.kind(), protocol, some).await;
+            let context = self.retry_context(&table.name);
+            let calls = some.iter().map(|one| context.call_leader(one.group, first.clone(), false));
+            try_join_all(Vec::from_iter(calls)).await?;
+        }
+        Ok(())
     }
 
     /// Asks every member to delete these groups, and forgets them once all have acknowledged.
@@ -94,7 +103,10 @@ impl Router {
         }
     }
 
-    async fn update_catalog(&self, change: impl Fn(&mut Catalog)) -> Result<(), TableError> {
+    pub(super) async fn update_catalog(
+        &self,
+        change: impl Fn(&mut Catalog),
+    ) -> Result<(), TableError> {
         let updated = self.edit(|catalog, _| {
             change(catalog);
             Ok(())

@@ -11,6 +11,7 @@ pub(crate) mod records;
 mod replication;
 mod retry;
 mod rows;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,11 +20,13 @@ use synod_base::{GroupId, NodeId, Revision};
 use synod_client::{Embedded, NodeHandle};
 
 use crate::ask::{Ask, Reply};
+use crate::catalog::check_name;
 use crate::client::Tables;
 use crate::error::TableError;
-use crate::table::Table;
+use crate::table::{Table, belongs_to_topics};
 pub use capture::{Capture, CapturedPartition, Section};
 use retry::RetryContext;
+pub use topics::{NewTopic, TopicCatalog, TopicConfig};
 
 /// Routes table requests to partition leaders. Clones share one cache. It checks no permissions.
 #[derive(Clone, Debug)]
@@ -102,6 +105,16 @@ impl Router {
 
 impl Tables for Router {
     async fn ask(&self, ask: Ask) -> Result<Reply, TableError> {
+        // Only the broker creates, deletes, reads and writes topics.
+        if let Ask::Txn { table, .. }
+        | Ask::Scan { table, .. }
+        | Ask::Create { table, .. }
+        | Ask::CreateWith { table, .. }
+        | Ask::Remove { table } = &ask
+            && belongs_to_topics(table)
+        {
+            check_name("table", table)?;
+        }
         let only_reads = ask.only_reads();
         let reply = match ask {
             Ask::Txn { table, txn } => {

@@ -1,7 +1,7 @@
-//! The catalog in the key-value store: one key per table, the ledger, and the tables' protocols. Every
-//! change compares and writes the ledger, which serializes the changes.
+//! The catalog in the key-value store: one key per table, the ledger, the tables' protocols, and the topics'
+//! configs. Every change compares and writes the ledger, which serializes the changes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,30 +14,35 @@ use synod_request::groups::{Call, CallError, HostReport, LEDGER_KEY, Outcome};
 use synod_request::kv::{Change, KeyRange, KeyValue, RangeRequest, TxnOp, TxnOpResult, TxnRequest};
 use tokio::time::timeout;
 
-use super::Router;
-use crate::catalog::{CATALOG_PREFIX, Catalog, MAX_PARTITIONS, check_name};
+use super::{Router, TopicConfig};
+use crate::catalog::{CATALOG_PREFIX, Catalog, MAX_PARTITIONS, check_table_name};
 use crate::consensus::TableProtocols;
 use crate::error::TableError;
 use crate::overview::Overview;
 use crate::table::Table;
 
 /// All records of the catalog at one revision.
-#[derive(Default)]
+#[derive(Clone, PartialEq, Default)]
 pub(crate) struct Records {
     pub ledger_revision: Revision,
     pub catalog: Catalog,
     pub protocols: TableProtocols,
+    /// By table name, for the topics that have any.
+    pub configs: BTreeMap<String, TopicConfig>,
 }
 
 impl Records {
     /// Takes the keys under the catalog's prefix, in order.
     pub fn decode(stored: Vec<KeyValue>) -> Result<Self, TableError> {
-        let Records { mut ledger_revision, mut catalog, mut protocols } = Records::default();
+        let Records { mut ledger_revision, mut catalog, mut protocols, mut configs } =
+            Records::default();
         for record in stored {
             if record.key == LEDGER_KEY {
                 (ledger_revision, catalog.ledger) = (record.mod_revision, decode(&record)?);
             } else if record.key == PROTOCOLS_KEY {
                 protocols = decode(&record)?;
+            } else if let Some(name) = record.key.strip_prefix(CONFIG_PREFIX.as_bytes()) {
+                configs.insert(String::from_utf8_lossy(name).into(), decode(&record)?);
             } else {
                 // A stray key is an error for whoever asks for that table, not for all others.
                 catalog.tables.extend(decode_table(&record));
@@ -48,14 +53,41 @@ impl Records {
             let live = BTreeSet::from_iter(catalog.claims().into_iter().map(|claim| claim.group));
             catalog.ledger.retired.retain(|group| !live.contains(group));
         }
-        Ok(Records { ledger_revision, catalog, protocols })
+        Ok(Records { ledger_revision, catalog, protocols, configs })
+    }
+
+    fn change_to(&self, Records { catalog, mut protocols, mut configs, .. }: Records) -> Change {
+        let mut change = Change::new().if_unchanged(LEDGER_KEY, self.ledger_revision);
+        change = change.put(LEDGER_KEY, encode(&catalog.ledger));
+        for gone in self.catalog.tables.iter().filter(|old| catalog.table(&old.name).is_err()) {
+            change = change.delete(key_of(&gone.name));
+            protocols.set(gone, ConsensusProtocol::Raft);
+            if configs.remove(&gone.name).is_some() {
+                change = change.delete(format!("{CONFIG_PREFIX}{}", gone.name));
+            }
+        }
+        if protocols != self.protocols {
+            change = match protocols.is_empty() {
+                true => change.delete(PROTOCOLS_KEY),
+                false => change.put(PROTOCOLS_KEY, encode(&protocols)),
+            };
+        }
+        for (name, new) in configs.iter().filter(|(name, new)| self.configs.get(*name) != Some(new))
+        {
+            change = change.put(format!("{CONFIG_PREFIX}{name}"), encode(new));
+        }
+        let changed = catalog.tables.iter().filter(|new| self.catalog.table(&new.name) != Ok(new));
+        for table in changed.take(TABLES_PER_EDIT) {
+            change = change.put(key_of(&table.name), encode_table(table));
+        }
+        change
     }
 }
 
 impl Router {
     /// The table as it is now, with the revision of its record.
     pub(super) async fn read_table(&self, name: &str) -> Result<(Revision, Table), TableError> {
-        check_name("table", name)?;
+        check_table_name(name)?;
         let found =
             self.kv.get(key_of(name)).await.map_err(|e| TableError::from(e).into_retryable())?;
         let Some(record) = found.1 else {
@@ -70,7 +102,7 @@ impl Router {
         &self,
         name: &str,
     ) -> Result<(Table, ConsensusProtocol), TableError> {
-        check_name("table", name)?;
+        check_table_name(name)?;
         let read = |key: String| {
             TxnOp::Range(RangeRequest { range: KeyRange::one(key), ..RangeRequest::default() })
         };
@@ -129,32 +161,23 @@ impl Router {
         &self,
         work: impl Fn(&mut Catalog, &mut TableProtocols, &[Member]) -> Result<(), TableError>,
     ) -> Result<Catalog, TableError> {
+        let edited = self.edit_records(|new, members| {
+            work(&mut new.catalog, &mut new.protocols, members).map(|()| new.catalog.clone())
+        });
+        edited.await
+    }
+
+    /// Like `edit`, for all records. Returns the result of the attempt that took effect.
+    pub(super) async fn edit_records<T>(
+        &self,
+        work: impl Fn(&mut Records, &[Member]) -> Result<T, TableError>,
+    ) -> Result<T, TableError> {
         for _ in 0..MAX_TRIES {
-            let Records { ledger_revision, catalog: old, protocols: old_protocols } =
-                self.read_catalog().await?;
-            let (mut new, mut protocols) = (old.clone(), old_protocols.clone());
-            work(&mut new, &mut protocols, &self.roster().await?.members)?;
-            if new == old && protocols == old_protocols {
-                return Ok(new);
-            }
-            let mut change = Change::new().if_unchanged(LEDGER_KEY, ledger_revision);
-            change = change.put(LEDGER_KEY, encode(&new.ledger));
-            for gone in old.tables.iter().filter(|table| new.table(&table.name).is_err()) {
-                change = change.delete(key_of(&gone.name));
-                protocols.set(gone, ConsensusProtocol::Raft);
-            }
-            if protocols != old_protocols {
-                change = match protocols.is_empty() {
-                    true => change.delete(PROTOCOLS_KEY),
-                    false => change.put(PROTOCOLS_KEY, encode(&protocols)),
-                };
-            }
-            let changed = new.tables.iter().filter(|table| old.table(&table.name) != Ok(table));
-            for table in changed.take(TABLES_PER_EDIT) {
-                change = change.put(key_of(&table.name), encode(table));
-            }
-            if self.kv.txn(change.into_txn()).await?.1.succeeded {
-                return Ok(new);
+            let old = self.read_catalog().await?;
+            let mut new = old.clone();
+            let result = work(&mut new, &self.roster().await?.members)?;
+            if new == old || self.kv.txn(old.change_to(new).into_txn()).await?.1.succeeded {
+                return Ok(result);
             }
         }
         Err(TableError::Unavailable("too many concurrent updates to the table catalog".into()))
@@ -191,8 +214,14 @@ pub(crate) fn encode(record: &impl Wire) -> Bytes {
     [&[FORMAT][..], &record.to_bytes()].concat().into()
 }
 
+pub(crate) fn encode_table(table: &Table) -> Bytes {
+    let format = if table.belongs_to_topics() { TOPIC_FORMAT } else { FORMAT };
+    [&[format][..], &table.to_bytes()].concat().into()
+}
+
 fn decode<T: Wire>(record: &KeyValue) -> Result<T, TableError> {
-    let body = (record.value.first() == Some(&FORMAT)).then(|| record.value.slice(1..));
+    let body =
+        matches!(record.value[..], [FORMAT | TOPIC_FORMAT, ..]).then(|| record.value.slice(1..));
     body.and_then(|body| T::from_bytes(body).ok()).ok_or_else(|| unreadable_record(record))
 }
 
@@ -216,9 +245,14 @@ fn unreadable_record(record: &KeyValue) -> TableError {
 /// Exists only while a table uses another protocol than Raft.
 const PROTOCOLS_KEY: &str = "synod/tables/.consensus";
 
-/// The first byte of every record.
+/// Followed by the name of a topic's table.
+const CONFIG_PREFIX: &str = "synod/tables/.config/";
+
+/// The first byte of a record.
 const FORMAT: u8 = 1;
+/// That of a table which belongs to topics. Released versions skip it, instead of taking it for rows.
+const TOPIC_FORMAT: u8 = 2;
 
 const MAX_TRIES: u32 = 50;
-const TABLES_PER_EDIT: usize = 32;
+pub(super) const TABLES_PER_EDIT: usize = 32;
 pub(super) const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -78,7 +78,11 @@ impl Router {
     }
 
     /// Asks a node to create no groups, which fails if it does not know the protocol.
-    async fn probe(&self, node: NodeId, protocol: ConsensusProtocol) -> Result<(), CallError> {
+    pub(super) async fn probe(
+        &self,
+        node: NodeId,
+        protocol: ConsensusProtocol,
+    ) -> Result<(), CallError> {
         let call = Call::Create { kind: PartitionKind::ROWS, protocol, groups: Vec::new() };
         let deadline = Instant::now() + SURVEY_TIMEOUT;
         loop {

@@ -12,7 +12,7 @@ use synod_archive::{BackupError, Reader, Record};
 use synod_backup::{Bump, HashCheck, Snapshot};
 use synod_base::Revision;
 use synod_base::checksum::crc32c_append;
-use synod_groups::{ApplyError, ReplicaRestore};
+use synod_groups::{ApplyError, ReplicaRestore, Storage};
 use synod_request::groups::StateChunk;
 use synod_state::kv::Imported;
 use synod_storage::engine::{Engine, EngineError};
@@ -108,10 +108,10 @@ pub(super) fn restore_into(
     let (protocol, mut replicas) = (backup.manifest.protocol, 0);
     let mut restore =
         Restore { backup: &mut backup, first_id: first_id(options.time_seconds), progress };
-    let restored = fill(folder, &options.member, protocol, |engine, origin| {
+    let restored = fill(folder, &options.member, protocol, |storage, origin| {
         let (imported, next) =
-            restore.key_value_store(folder.path(), engine, options.without_auth)?;
-        replicas = restore.tables(engine, origin, next)?;
+            restore.key_value_store(folder.path(), &storage.engine, options.without_auth)?;
+        replicas = restore.tables(storage, origin, next)?;
         // The cluster's ID derives from this. Two backups may differ only in their partitions.
         let id = restore.backup.manifest.capture.id.to_le_bytes();
         let checksum = crc32c_append(imported.checksum, &id);
@@ -160,17 +160,17 @@ impl Restore<'_> {
     /// Writes the new catalog and this member's replicas, and returns their number.
     fn tables(
         &mut self,
-        engine: &Arc<dyn Engine>,
+        storage: &Storage,
         origin: &Origin,
         mut next: Option<Record>,
     ) -> Result<usize, BackupRestoreError> {
         let capture = &self.backup.manifest.capture;
         let (old, protocols) = (capture.catalog.clone(), capture.protocols.clone());
         let catalog = RestoredCatalog::new(old, protocols, &origin.known);
-        write_catalog(engine, &catalog)?;
+        write_catalog(&storage.engine, &catalog)?;
         let node = origin.identity.node;
         let own = groups_on(node, &catalog, |group| Some(capture.partition(group)?.position));
-        let replicas = ReplicaRestore { engine: engine.clone(), node, first_id: self.first_id };
+        let replicas = ReplicaRestore { storage: storage.clone(), node, first_id: self.first_id };
         while let Some(record) = next {
             let Record::Partition { group, pairs } = record else {
                 return Err(self.backup.damaged("its records are out of order").into());

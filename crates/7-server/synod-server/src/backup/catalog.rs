@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use synod_base::{GroupId, LogStart, NodeId};
-use synod_groups::{ApplyError, ReplicaRestore, RestoredGroup};
+use synod_groups::{ApplyError, ReplicaRestore, RestoredGroup, Storage};
 use synod_state::Machine;
 use synod_state::kv::{Command, EventKind, FrozenKv, KeyValue, Kv, PutRequest};
 use synod_storage::engine::{Engine, EngineError, EngineRead, WriteBatch};
@@ -65,10 +65,8 @@ pub(super) fn groups_on(
 }
 
 /// Gives the tables that a restored snapshot lists empty partitions, so that they serve.
-pub(super) fn start_tables_empty(
-    engine: &Arc<dyn Engine>,
-    origin: &Origin,
-) -> Result<(), EngineError> {
+pub(super) fn start_tables_empty(storage: &Storage, origin: &Origin) -> Result<(), EngineError> {
+    let engine = &storage.engine;
     let restored = RestoredCatalog::without_data(catalog_records(&**engine)?, &origin.known);
     // Keys that are no catalog, such as those of an etcd's user, stay as they are.
     let Some(restored) = restored.ok().filter(|own| !own.catalog.tables.is_empty()) else {
@@ -82,7 +80,7 @@ pub(super) fn start_tables_empty(
     );
     write_catalog(engine, &restored)?;
     let node = origin.identity.node;
-    let replicas = ReplicaRestore { engine: engine.clone(), node, first_id: 0 };
+    let replicas = ReplicaRestore { storage: storage.clone(), node, first_id: 0 };
     for group in groups_on(node, &restored, |_| None).into_values() {
         replicas.finish(group).map_err(|error| match error {
             ApplyError::Engine(error) => error,

@@ -80,7 +80,8 @@ pub fn recover(data: &Path, peer_urls: &[String]) -> Result<Option<Manifest>, Re
             }
             // Once it has begun, the member cannot return to its cluster.
             engine.verify(&mut |_| ControlFlow::Continue(()))?;
-            let (needed, free) = (engine.disk_bytes(), DataFolder::free_bytes(data)?);
+            let (needed, free) =
+                (engine.disk_bytes() + segment_bytes(data), DataFolder::free_bytes(data)?);
             if free < needed {
                 return Err(RecoverError::NoSpace { needed, free });
             }
@@ -104,6 +105,11 @@ pub fn recover(data: &Path, peer_urls: &[String]) -> Result<Option<Manifest>, Re
     Rebuild::Recovery.end(data)?;
     fs::remove_file(&copy)?;
     Ok(Some(verified.manifest))
+}
+
+fn segment_bytes(data: &Path) -> u64 {
+    let files = fs::read_dir(data.join(synod_storage::files::DIRECTORY)).into_iter().flatten();
+    files.filter_map(|file| Some(file.ok()?.metadata().ok()?.len())).sum()
 }
 
 fn write_copy(

@@ -10,9 +10,10 @@ use std::sync::Arc;
 use synod_backup::{Bump, HashCheck, Snapshot, restore_keys};
 use synod_base::disk::RealDisk;
 use synod_base::{ConsensusProtocol, Instant, Revision};
-use synod_node::{LogRetention, NodeConfig, PieceSize, Rules, boot};
+use synod_node::{LogRetention, NodeConfig, PieceSize, Rules, Storage, boot};
 use synod_state::kv::Imported;
 use synod_storage::engine::{Engine, EngineError, FjallEngine, FjallOptions};
+use synod_storage::files::FileStore;
 use synod_storage::wal::WalLimits;
 use thiserror::Error;
 
@@ -95,9 +96,10 @@ pub fn restore_with(
     let snapshot = Snapshot::open(&file, options.check)
         .map_err(|source| SnapshotError::Open { path: path.clone(), source })?;
     let folder = DataFolder::create(&member.data)?;
-    let restored = fill(&folder, &member, protocol, |engine, origin| {
-        let imported = import(&snapshot, &path, &**engine, options.bump, options.without_auth)?;
-        start_tables_empty(engine, origin)?;
+    let restored = fill(&folder, &member, protocol, |storage, origin| {
+        let imported =
+            import(&snapshot, &path, &*storage.engine, options.bump, options.without_auth)?;
+        start_tables_empty(storage, origin)?;
         Ok(imported)
     });
     match restored {
@@ -133,12 +135,14 @@ pub(super) fn fill<E: From<RestoreFailure>>(
     folder: &DataFolder,
     member: &ServerOptions,
     protocol: ConsensusProtocol,
-    write_state: impl FnOnce(&Arc<dyn Engine>, &Origin) -> Result<Imported, E>,
+    write_state: impl FnOnce(&Storage, &Origin) -> Result<Imported, E>,
 ) -> Result<Restored, E> {
     let engine = FjallEngine::open(&folder.engine_path(), FjallOptions::default());
     let engine: Arc<dyn Engine> = Arc::new(engine.map_err(RestoreFailure::from)?);
     let origin = bootstrap_cluster(member, member.advertised_peer_urls(), protocol);
-    let state = write_state(&engine, &origin)?;
+    let files =
+        FileStore::open(Arc::new(RealDisk::new(folder.path()))).map_err(RestoreFailure::from)?;
+    let state = write_state(&Storage { engine: engine.clone(), files }, &origin)?;
     let Origin { mut identity, start, known } = origin;
     if known.len() > 1 {
         identity.cluster = restored_cluster_id(identity.cluster, &state);

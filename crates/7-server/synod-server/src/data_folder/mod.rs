@@ -9,6 +9,7 @@
 //! repair.toml, recovery.toml  a rebuild of the directory is in progress
 //! dump.rdb           the Redis keys, after `BGSAVE`
 //! engine/            the store's own files
+//! segments/          the records of topics
 //! wal/               the write-ahead log, through `Disk`; or a link to it, see `wal_dir.rs`
 //! alerts.0, alerts.1 rules and alerts as last known, if any; see `protocols/alerts/state_file.rs`
 //! jobs/              map outputs of running jobs; removed when a node that takes jobs starts
@@ -34,6 +35,8 @@ use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+
+use synod_storage::files;
 
 use crate::error::FolderError;
 use lock::FolderLock;
@@ -101,7 +104,10 @@ impl DataFolder {
     /// The files and directories that hold copies of keys and values.
     pub(crate) fn state_paths(&self) -> Vec<PathBuf> {
         let alerts = ["alerts.0", "alerts.1"].map(|name| self.path.join(name));
-        [self.engine_path(), wal_path(&self.path)].into_iter().chain(alerts).collect()
+        [self.engine_path(), self.path.join(files::DIRECTORY), wal_path(&self.path)]
+            .into_iter()
+            .chain(alerts)
+            .collect()
     }
 
     /// Where map outputs are kept as long as their job lives.
@@ -205,7 +211,8 @@ fn sync_dir(path: &Path) -> io::Result<()> {
 }
 
 /// What a start makes in the folder, in the order in which it may be removed again.
-const OWN_NAMES: [&str; 4] = ["engine", "wal", identity::TEMPORARY_NAME, identity::FILE_NAME];
+const OWN_NAMES: [&str; 5] =
+    ["engine", files::DIRECTORY, "wal", identity::TEMPORARY_NAME, identity::FILE_NAME];
 
 #[cfg(test)]
 mod tests;

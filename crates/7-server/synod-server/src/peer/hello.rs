@@ -21,6 +21,8 @@ pub(crate) enum Topic {
     Alerts = 2,
     /// Where a node takes Redis's clients.
     Redis = 3,
+    /// The address of a node's Kafka listener.
+    Kafka = 6,
 }
 
 /// The data directories that the sender of a hello expects at both ends (`directories.rs`).
@@ -159,8 +161,12 @@ impl Hello {
                 member: NodeId(input.u64("member")?),
                 peer_urls: Wire::take(&mut input)?,
             },
-            kind @ (2 | 3) => Hello::Gossip {
-                topic: if kind == 2 { Topic::Alerts } else { Topic::Redis },
+            kind @ (2 | 3 | 6) => Hello::Gossip {
+                topic: match kind {
+                    2 => Topic::Alerts,
+                    3 => Topic::Redis,
+                    _ => Topic::Kafka,
+                },
                 cluster: ClusterId(input.u64("cluster")?),
                 from: NodeId(input.u64("from")?),
                 to: NodeId(input.u64("to")?),

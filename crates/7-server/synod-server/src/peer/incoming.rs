@@ -53,6 +53,7 @@ struct Shared {
     slots: Arc<Semaphore>,
     alert_gossip: Arc<Gossip>,
     redis_gossip: Arc<Gossip>,
+    kafka_gossip: Arc<Gossip>,
     replacer: OnceLock<Replacer>,
     warnings: Mutex<LogLimit>,
     hello_timeout: Duration,
@@ -90,6 +91,7 @@ impl Listener {
                 newest: Mutex::default(),
                 alert_gossip: Arc::default(),
                 redis_gossip: Arc::default(),
+                kafka_gossip: Arc::default(),
                 replacer: OnceLock::new(),
                 slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
                 warnings: Mutex::new(LogLimit::new()),
@@ -135,6 +137,7 @@ impl Shared {
         match topic {
             Topic::Alerts => &self.alert_gossip,
             Topic::Redis => &self.redis_gossip,
+            Topic::Kafka => &self.kafka_gossip,
         }
     }
 

@@ -8,10 +8,11 @@ use synod_net::port::{NeedsLeader, PortOptions};
 use synod_net::response::not_found;
 use synod_protocol::{Context, Protocol, Service};
 use synod_storage::engine::{Engine, EngineError};
+use synod_storage::files::FileStore;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{alerts, backups, compaction, etcd, file_scrub, health, jobs, json};
+use super::{alerts, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json};
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
@@ -26,6 +27,7 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     compaction::start,
     backups::start,
     file_scrub::start,
+    file_sync::start,
     alerts::start,
     jobs::pages,
     jobs::worker,
@@ -37,6 +39,7 @@ pub(crate) struct ServerContext<'a> {
     pub options: &'a ServerOptions,
     pub extra: &'a ExtraOptions,
     pub engine: &'a Arc<dyn Engine>,
+    pub files: &'a Arc<FileStore>,
     pub folder: &'a DataFolder,
     pub node_metrics: &'a Arc<Metrics>,
     pub alert_state: &'a alerts::AlertState,

@@ -14,6 +14,7 @@ use synod_client::Embedded;
 use synod_node::Request;
 use synod_protocol::{PeerExchange, Service, Topic};
 use synod_storage::engine::{Engine, EngineError};
+use synod_storage::files::FileStore;
 use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -31,6 +32,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
             router: context.tables.clone(),
         },
         engine: context.engine.clone(),
+        files: context.files.clone(),
         peers: context.peers.clone(),
         id: context.node_id,
         name: context.name.clone(),
@@ -56,6 +58,7 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
 struct FileScrub {
     replacer: Replacer,
     engine: Arc<dyn Engine>,
+    files: Arc<FileStore>,
     peers: Arc<dyn PeerExchange>,
     id: NodeId,
     name: String,
@@ -66,27 +69,40 @@ struct FileScrub {
 
 impl FileScrub {
     async fn run(&self, interval: Option<Duration>, fail: mpsc::Sender<EngineError>) {
-        let Some(interval) = interval else { return };
+        let damage = tokio::select! {
+            Some(damage) = self.scrub(interval) => damage,
+            damage = self.damage_found_by_reads() => damage,
+        };
+        self.wait_until_replaceable(&damage).await;
+        drop(fail.send(damage).await);
+    }
+
+    /// Runs until it finds damage, unless it is switched off.
+    async fn scrub(&self, interval: Option<Duration>) -> Option<EngineError> {
         // At a random time, so that nodes take turns and frequent restarts do not prevent it.
-        sleep(interval.mul_f64(fastrand::f64())).await;
+        sleep(interval?.mul_f64(fastrand::f64())).await;
         loop {
             match self.verify().await {
-                Ok(()) => self.is_damaged.set(0),
-                Err(error @ EngineError::Damaged(_)) => {
-                    self.wait_until_replaceable(&error).await;
-                    return drop(fail.send(error).await);
-                }
-                Err(error) => {
-                    tracing::warn!("cannot verify the storage engine's files: {error}");
-                    0
-                }
-            };
-            sleep(interval).await;
+                Ok(()) => {}
+                Err(error @ EngineError::Damaged(_)) => return Some(error),
+                Err(error) => tracing::warn!("cannot verify this node's files: {error}"),
+            }
+            sleep(interval?).await;
+        }
+    }
+
+    /// A corrupt segment fails only the fetches that need it.
+    async fn damage_found_by_reads(&self) -> EngineError {
+        loop {
+            match self.files.damage() {
+                Some(damage) => return damage,
+                None => sleep(POLL_INTERVAL).await,
+            }
         }
     }
 
     async fn verify(&self) -> Result<(), EngineError> {
-        let (engine, stop) = (self.engine.clone(), self.stop.clone());
+        let (engine, files, stop) = (self.engine.clone(), self.files.clone(), self.stop.clone());
         // Dropping this future ends the pass.
         let (_is_wanted, dropped) = std::sync::mpsc::channel::<()>();
         let mut pace = move |bytes| match dropped
@@ -95,11 +111,13 @@ impl FileScrub {
             Err(RecvTimeoutError::Timeout) if !*stop.borrow() => ControlFlow::Continue(()),
             _ => ControlFlow::Break(()),
         };
-        let verified = spawn_blocking(move || engine.verify(&mut pace)).await;
+        let verified =
+            spawn_blocking(move || engine.verify(&mut pace).and_then(|()| files.verify(&mut pace)))
+                .await;
         verified.unwrap_or_else(|error| Err(EngineError::Io(error.to_string())))
     }
 
-    /// The node serves meanwhile. A read of the corrupt block stops it.
+    /// The node serves meanwhile. A read of a corrupt block of the engine stops it.
     async fn wait_until_replaceable(&self, damage: &EngineError) {
         while let Err(why) = self.check_replaceable().await {
             if self.is_damaged.set(1) == 0 {

@@ -12,7 +12,7 @@ mod directory;
 mod dns;
 mod etcd;
 mod file_scrub;
-mod grpc_frames;
+mod file_sync;
 mod health;
 mod jobs;
 mod json;
@@ -30,6 +30,7 @@ pub(crate) use peer_exchange::PeerPort;
 /// The protocols that a server runs by default. Flags and start-up lines appear in this order.
 pub const PROTOCOLS: &[Protocol] = &[
     synod_redis_server::PROTOCOL,
+    synod_kafka_server::PROTOCOL,
     consul::PROTOCOL,
     dns::PROTOCOL,
     coordination::PROTOCOL,

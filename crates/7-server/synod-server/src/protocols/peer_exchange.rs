@@ -33,5 +33,6 @@ impl PeerExchange for PeerPort {
 fn wire_topic(topic: Topic) -> peer::Topic {
     match topic {
         Topic::RedisAddress => peer::Topic::Redis,
+        Topic::KafkaAddress => peer::Topic::Kafka,
     }
 }

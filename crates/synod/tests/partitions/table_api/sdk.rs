@@ -85,7 +85,7 @@ async fn the_largest_requests_pass_and_larger_ones_are_told_the_limit() {
     is_invalid(tables.transact("t", puts(MAX_TXN_STEPS as u64 + 1, 1)).await, "1000");
     is_invalid(tables.get_row("t", "k".repeat(MAX_KEY_BYTES + 1)).await, "256");
     is_invalid(tables.scan("t", Span::default(), 1001).await, "1000");
-    is_invalid(tables.create_table("u", Scheme::Hash(4096)).await, "4096");
+    is_invalid(tables.create_table("u", Scheme::Hash(16_000)).await, "16000");
     is_invalid(tables.create_table("a/b", Scheme::Hash(1)).await, "name");
     let odd = tables.0.call_unary(ASK_PATH, vec![200].into(), true, Ok).await.unwrap();
     is_invalid::<Reply>(Wire::from_bytes(odd).unwrap(), "the request is malformed");

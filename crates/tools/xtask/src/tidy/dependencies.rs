@@ -12,18 +12,19 @@ use toml::Table;
 const LEVELS: &[&[&str]] = &[
     &[FEATURES, "xtask"],
     &["synod-base", "synod-proto"],
-    &["synod-request", "synod-resp", "synod-rdb"],
+    &["synod-request", "synod-resp", "synod-rdb", "synod-kafka-wire"],
     &["synod-storage", "synod-consensus", "synod-lua"],
     &["synod-state", "synod-keyspace", "synod-explain"],
+    &["synod-topic-log", "synod-topic-coordinator"],
     &["synod-groups"],
     &["synod-node", "synod-backup"],
     &["synod-client"],
-    &["synod-testkit"],
+    &["synod-testkit", "synod-topics"],
     &["synod-jobs", "synod-tasks", "synod-registry", "synod-tables"],
-    &["synod-api", "synod-rpc", "synod-alerts", "synod-redis"],
+    &["synod-api", "synod-rpc", "synod-alerts", "synod-redis", "synod-kafka"],
     &["synod-net"],
     &["synod-protocol", "synod-worker"],
-    &["synod-redis-server", "synod-console", "synod-archive"],
+    &["synod-redis-server", "synod-kafka-server", "synod-console", "synod-archive"],
     &["synod-server", "synod-sim"],
     &["synod", "synod-bench"],
 ];
@@ -35,8 +36,8 @@ const FEATURES: &str = "synod-features";
 const WITHOUT_FEATURES: [&str; 3] = [FEATURES, "synod-testkit", "xtask"];
 
 /// Linked by programs that are only clients of a cluster, so they must not depend on `NODE_INTERNALS`.
-const CLIENT_CRATES: [&str; 5] =
-    ["synod-client", "synod-tables", "synod-jobs", "synod-tasks", "synod-rpc"];
+const CLIENT_CRATES: [&str; 6] =
+    ["synod-client", "synod-topics", "synod-tables", "synod-jobs", "synod-tasks", "synod-rpc"];
 
 /// Needed only by a node, and slow to compile because of fjall and the raft crate.
 const NODE_INTERNALS: [&str; 2] = ["synod-storage", "synod-consensus"];

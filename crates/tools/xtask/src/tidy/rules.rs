@@ -220,6 +220,8 @@ const ALLOWLIST: &[(&str, &[&str], &str)] = &[
     ("synod-tables/src/reconciler/scrub.rs", &["clock"], "limits the rate of a comparison"),
     ("synod-tables/src/client.rs", &["clock"], "as above"),
     ("synod-redis/src/", &["clock"], "timeouts of clients, and pauses between tries"),
+    ("synod-kafka/src/", &["clock"], "timeouts of clients, and periodic maintenance"),
+    ("synod-topics/src/", &["clock"], "deadlines, and pauses between retries"),
     ("synod-tasks/src/", &["clock"], "when tasks are due, and when to look again"),
     (
         "synod-storage/src/engine/fjall/reclaim.rs",

@@ -195,6 +195,17 @@ impl Disk for VirtualDisk {
         Ok(())
     }
 
+    fn hard_link(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut state = self.lock();
+        state.check_writable()?;
+        if state.lookup(to).is_ok() {
+            return Err(Errno::EXIST.into());
+        }
+        let (inode, (dir, name)) = (state.lookup(from)?, split(to));
+        state.directory(dir)?.link(name, inode);
+        Ok(())
+    }
+
     fn remove(&self, path: &str) -> io::Result<()> {
         let mut state = self.lock();
         state.check_writable()?;

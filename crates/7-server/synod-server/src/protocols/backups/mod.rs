@@ -14,6 +14,7 @@ use synod_api::etcd::service::is_grpc;
 use synod_archive::{BACKUP_PATH, BackupRequest};
 use synod_base::Wire;
 use synod_client::{Embedded, NodeHandle};
+use synod_net::grpc_frames::{read_message, respond_with};
 use synod_net::origin::is_cross_site;
 use synod_net::response::text;
 use synod_node::RequestError;
@@ -23,7 +24,6 @@ use synod_tables::Ask;
 use tonic::Status;
 
 use super::ServerContext;
-use super::grpc_frames::{read_message, respond_with};
 use super::tables::permissions;
 use crate::backup::Backups;
 use schedule::Scheduler;

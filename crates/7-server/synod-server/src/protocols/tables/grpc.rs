@@ -11,6 +11,7 @@ use axum::response::Response;
 use synod_api::etcd::Rejection;
 use synod_api::etcd::service::is_grpc;
 use synod_base::Wire;
+use synod_net::grpc_frames::{read_message, respond_with};
 use synod_net::origin::is_cross_site;
 use synod_net::response::text;
 use synod_node::RequestError;
@@ -18,7 +19,6 @@ use synod_tables::{Ask, MAX_ASK_BYTES, Reply, TableError, Tables};
 use tonic::Status;
 
 use super::{TableApi, permissions};
-use crate::protocols::grpc_frames::{read_message, respond_with};
 
 pub(super) async fn answer(State(api): State<Arc<TableApi>>, request: Request) -> Response {
     if !is_grpc(request.headers()) || is_cross_site(&request) {

@@ -10,11 +10,12 @@ use futures_util::{Stream, StreamExt, stream};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use synod_base::Wire;
-use synod_net::response::respond;
 use tonic::Status;
 
+use crate::response::respond;
+
 /// The only message of a request. `None` if it is malformed, compressed or too long.
-pub(super) async fn read_message<T: Wire>(body: Body, max_bytes: usize) -> Option<T> {
+pub async fn read_message<T: Wire>(body: Body, max_bytes: usize) -> Option<T> {
     let body = to_bytes(body, PREFIX_BYTES + max_bytes).await.ok()?;
     let (&[compressed, length @ ..], message) = body.split_first_chunk::<PREFIX_BYTES>()?;
     let is_whole = compressed == 0 && u32::from_be_bytes(length) as usize == message.len();
@@ -22,7 +23,7 @@ pub(super) async fn read_message<T: Wire>(body: Body, max_bytes: usize) -> Optio
 }
 
 /// A response with these messages and the status OK.
-pub(super) fn respond_with(messages: impl Stream<Item = Bytes> + Send + 'static) -> Response {
+pub fn respond_with(messages: impl Stream<Item = Bytes> + Send + 'static) -> Response {
     let data = messages.map(|message| {
         let length = (message.len() as u32).to_be_bytes();
         Frame::data(Bytes::from([&[0][..], &length, &message].concat()))

@@ -1,0 +1,93 @@
+//! The APIs that Synod serves, with their versions.
+
+use crate::Field;
+use crate::messages::*;
+
+/// One kind of request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Api {
+    pub key: i16,
+    pub min_version: i16,
+    pub max_version: i16,
+    first_flexible_version: i16,
+    type_name: &'static str,
+}
+
+impl Api {
+    /// Kafka's name, such as `Produce`.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        self.type_name.trim_end_matches("Request")
+    }
+
+    pub(crate) fn is_flexible(&self, version: i16) -> bool {
+        version >= self.first_flexible_version
+    }
+}
+
+/// A request, and the type of its response.
+pub trait Request: Field + Send + Sync + 'static {
+    const API: Api;
+    /// `API.key`, for use in patterns.
+    const KEY: i16 = Self::API.key;
+    type Response: Field + Send + 'static;
+}
+
+macro_rules! apis {
+    ($($key:literal, $min:literal..=$max:literal, $flexible:expr, $request:ty => $response:ty;)*) => {
+        /// All of them.
+        pub const APIS: &[Api] = &[$(<$request>::API),*];
+
+        $(impl Request for $request {
+            const API: Api = Api {
+                key: $key,
+                min_version: $min,
+                max_version: $max,
+                first_flexible_version: $flexible,
+                type_name: stringify!($request),
+            };
+            type Response = $response;
+        })*
+    };
+}
+
+// Key, versions, and the first flexible version. Older librdkafka switches features off unless Produce,
+// FindCoordinator and InitProducerId start at version 0.
+apis! {
+    0, 0..=11, 9, ProduceRequest => ProduceResponse;
+    1, 4..=12, 12, FetchRequest => FetchResponse;
+    2, 1..=7, 6, ListOffsetsRequest => ListOffsetsResponse;
+    3, 0..=12, 9, MetadataRequest => MetadataResponse;
+    8, 2..=9, 8, OffsetCommitRequest => OffsetCommitResponse;
+    9, 1..=9, 6, OffsetFetchRequest => OffsetFetchResponse;
+    10, 0..=4, 3, FindCoordinatorRequest => FindCoordinatorResponse;
+    11, 0..=9, 6, JoinGroupRequest => JoinGroupResponse;
+    12, 0..=4, 4, HeartbeatRequest => HeartbeatResponse;
+    13, 0..=5, 4, LeaveGroupRequest => LeaveGroupResponse;
+    14, 0..=5, 4, SyncGroupRequest => SyncGroupResponse;
+    15, 0..=5, 5, DescribeGroupsRequest => DescribeGroupsResponse;
+    16, 0..=5, 3, ListGroupsRequest => ListGroupsResponse;
+    17, 0..=1, i16::MAX, SaslHandshakeRequest => SaslHandshakeResponse;
+    18, 0..=4, 3, ApiVersionsRequest => ApiVersionsResponse;
+    19, 2..=7, 5, CreateTopicsRequest => CreateTopicsResponse;
+    20, 1..=6, 4, DeleteTopicsRequest => DeleteTopicsResponse;
+    21, 0..=2, 2, DeleteRecordsRequest => DeleteRecordsResponse;
+    22, 0..=4, 2, InitProducerIdRequest => InitProducerIdResponse;
+    24, 0..=3, 3, AddPartitionsToTxnRequest => PartitionErrorsResponse;
+    25, 0..=3, 3, AddOffsetsToTxnRequest => ErrorResponse;
+    26, 0..=3, 3, EndTxnRequest => ErrorResponse;
+    28, 0..=3, 3, TxnOffsetCommitRequest => PartitionErrorsResponse;
+    32, 1..=4, 4, DescribeConfigsRequest => DescribeConfigsResponse;
+    33, 0..=2, 2, AlterConfigsRequest => AlterConfigsResponse;
+    35, 1..=4, 2, DescribeLogDirsRequest => DescribeLogDirsResponse;
+    36, 0..=2, 2, SaslAuthenticateRequest => SaslAuthenticateResponse;
+    37, 0..=3, 2, CreatePartitionsRequest => CreatePartitionsResponse;
+    42, 0..=2, 2, DeleteGroupsRequest => DeleteGroupsResponse;
+    44, 0..=1, 1, IncrementalAlterConfigsRequest => AlterConfigsResponse;
+    47, 0..=0, i16::MAX, OffsetDeleteRequest => OffsetDeleteResponse;
+    60, 0..=1, 0, DescribeClusterRequest => DescribeClusterResponse;
+    65, 0..=0, 0, DescribeTransactionsRequest => DescribeTransactionsResponse;
+    66, 0..=1, 0, ListTransactionsRequest => ListTransactionsResponse;
+    68, 0..=1, 0, ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
+    69, 0..=1, 0, ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse;
+}

@@ -1,0 +1,346 @@
+//! [`FileStore`]: the files of all replicas on a node.
+//!
+//! A file is opened for each access. That costs microseconds, and idle partitions then need no descriptors.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::ops::{ControlFlow, RangeInclusive};
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+
+use synod_base::disk::{Disk, OpenMode};
+
+use super::FileCursor;
+use super::table::{self, Contents, FileTable};
+use crate::engine::{Engine, EngineError, EngineRead};
+
+/// Where the files are, in the data directory. It is created with the first file.
+pub const DIRECTORY: &str = "segments";
+
+/// One file of one replica.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct FileId {
+    /// The number of the replica's state on this node.
+    pub owner: u64,
+    pub number: u64,
+}
+
+/// Any thread may use it, but each owner has one writer. The executor calls [`FileStore::sync`].
+pub struct FileStore {
+    disk: Arc<dyn Disk>,
+    state: Mutex<State>,
+    /// Syncs are numbered from 1. The first counter changes only while `state` is locked.
+    pub(super) started_sync: AtomicU64,
+    pub(super) completed_sync: AtomicU64,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// What has been written. After a restart it is empty until the owner is opened.
+    pub files: BTreeMap<FileId, Contents>,
+    /// Each with the number of the sync that will cover it.
+    unsynced: BTreeMap<FileId, u64>,
+    pub unsynced_bytes: u64,
+    has_directory: bool,
+    has_new_names: bool,
+    /// No table in the engine lists them, but that may not be durable yet.
+    garbage: Vec<FileId>,
+    /// The number of views of each owner.
+    pub views: BTreeMap<u64, usize>,
+    /// After a failed sync, no later one proves anything.
+    sync_error: Option<String>,
+    damage: Option<String>,
+    syncer: Option<Waker>,
+}
+
+impl FileStore {
+    /// Lists the files, and reads none.
+    pub fn open(disk: Arc<dyn Disk>) -> Result<Arc<Self>, EngineError> {
+        let names = match disk.list(DIRECTORY) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            names => names.map_err(|error| from_io(DIRECTORY, &error))?,
+        };
+        let files =
+            names.iter().filter_map(|name| Some((FileId::parse(name)?, Contents::default())));
+        let state = Mutex::new(State { files: files.collect(), ..State::default() });
+        Ok(Arc::new(FileStore { disk, state, started_sync: 0.into(), completed_sync: 0.into() }))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the number of the sync that makes it durable. After `NoSpace` it may be repeated.
+    pub(super) fn append(&self, id: FileId, bytes: &[u8]) -> Result<u64, EngineError> {
+        let (path, known) = (id.path(), self.lock().files.get(&id).copied());
+        let write = || {
+            if known.is_none() {
+                self.create_directory()?;
+                self.disk.open(&path, OpenMode::CreateNew)?;
+                self.lock().files.insert(id, Contents::default());
+            }
+            let before = known.unwrap_or_default();
+            self.disk.open(&path, OpenMode::Existing)?.write_at(before.length, bytes)?;
+            Ok(before.extended(bytes))
+        };
+        let contents = write().map_err(|error| from_io(&path, &error))?;
+        let mut state = self.lock();
+        state.has_new_names |= contents.length == bytes.len() as u64;
+        state.unsynced_bytes += bytes.len() as u64;
+        if state.unsynced_bytes >= SYNC_AT_BYTES {
+            state.syncer.take().into_iter().for_each(Waker::wake);
+        }
+        Ok(self.set_unsynced(&mut state, id, contents))
+    }
+
+    fn set_unsynced(&self, state: &mut State, id: FileId, contents: Contents) -> u64 {
+        let sync = self.started_sync.load(SeqCst) + 1;
+        state.files.insert(id, contents);
+        state.unsynced.insert(id, sync);
+        sync
+    }
+
+    fn create_directory(&self) -> io::Result<()> {
+        if !self.lock().has_directory {
+            self.disk.create_dir_all(DIRECTORY)?;
+            self.disk.sync_dir("")?;
+            self.lock().has_directory = true;
+        }
+        Ok(())
+    }
+
+    /// Fills the buffer. A file that is missing or too short counts as `Damaged`.
+    pub fn read(&self, id: FileId, position: u64, buffer: &mut [u8]) -> Result<(), EngineError> {
+        let path = id.path();
+        let file = self.disk.open(&path, OpenMode::Existing);
+        match file.and_then(|file| file.read_at(position, buffer)) {
+            Ok(length) if length == buffer.len() => Ok(()),
+            Ok(_) => Err(EngineError::Damaged(format!("{path} is too short"))),
+            Err(error) => Err(from_io(&path, &error)),
+        }
+    }
+
+    /// Whether so much is unsynced that a sync should start now. If not, `waker` is woken when it is.
+    pub fn is_sync_due(&self, waker: &Waker) -> bool {
+        let mut state = self.lock();
+        state.syncer = Some(waker.clone());
+        state.unsynced_bytes >= SYNC_AT_BYTES
+    }
+
+    /// Whether [`FileStore::sync`] has anything to do.
+    pub fn needs_sync(&self) -> bool {
+        let state = self.lock();
+        state.unsynced_bytes > 0 || !state.garbage.is_empty()
+    }
+
+    /// Makes all earlier appends durable, and deletes unused files. One call runs at a time. An error must
+    /// stop the node.
+    pub fn sync(&self, engine: &dyn Engine) -> Result<(), EngineError> {
+        let mut state = self.lock();
+        let sync = self.started_sync.fetch_add(1, SeqCst) + 1;
+        let (ids, bytes) = (Vec::from_iter(state.unsynced.keys().copied()), state.unsynced_bytes);
+        let has_new_names = std::mem::take(&mut state.has_new_names);
+        drop(state);
+        self.sync_files(&ids, has_new_names)?;
+        let mut state = self.lock();
+        state.unsynced.retain(|_, needed| *needed > sync);
+        state.unsynced_bytes -= bytes;
+        drop(state);
+        self.completed_sync.store(sync, SeqCst);
+        self.delete_garbage(engine)
+    }
+
+    /// Makes one owner's files durable. Only its writer may call it.
+    pub(super) fn sync_owner(&self, owner: u64) -> Result<(), EngineError> {
+        let ids = Vec::from_iter(self.lock().unsynced.range(ids_of(owner)).map(|(id, _)| *id));
+        self.sync_files(&ids, !ids.is_empty())?;
+        self.lock().unsynced.extract_if(ids_of(owner), |_, _| true).for_each(drop);
+        Ok(())
+    }
+
+    fn sync_files(&self, ids: &[FileId], has_new_names: bool) -> Result<(), EngineError> {
+        let sync = |id: &FileId| match self.disk.open(&id.path(), OpenMode::Existing) {
+            // A snapshot has replaced it meanwhile.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            file => file?.sync_data(),
+        };
+        let mut result = ids.iter().try_for_each(sync);
+        if has_new_names && result.is_ok() {
+            result = self.disk.sync_dir(DIRECTORY);
+        }
+        let mut state = self.lock();
+        if let Err(error) = result {
+            state.sync_error = Some(format!("cannot sync the files in {DIRECTORY}: {error}"));
+        }
+        state.sync_error.clone().map_or(Ok(()), |why| Err(EngineError::Io(why)))
+    }
+
+    fn delete_garbage(&self, engine: &dyn Engine) -> Result<(), EngineError> {
+        let unused = {
+            let State { garbage, views, .. } = &mut *self.lock();
+            Vec::from_iter(garbage.extract_if(.., |id| !views.contains_key(&id.owner)))
+        };
+        if unused.is_empty() {
+            return Ok(());
+        }
+        match engine.persist() {
+            Ok(()) => unused.into_iter().try_for_each(|id| self.delete_now(id))?,
+            Err(EngineError::NoSpace(_)) => self.lock().garbage.extend(unused),
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    pub(super) fn delete_now(&self, id: FileId) -> Result<(), EngineError> {
+        self.lock().files.remove(&id);
+        match self.disk.remove(&id.path()) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(from_io(&id.path(), &error)),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn delete_later(&self, ids: RangeInclusive<FileId>) {
+        let State { files, garbage, .. } = &mut *self.lock();
+        garbage.extend(files.extract_if(ids, |_, _| true).map(|(id, _)| id));
+    }
+
+    /// Deletes the files of an owner to which the engine no longer refers.
+    pub fn discard(&self, owner: u64) {
+        self.delete_later(ids_of(owner));
+    }
+
+    /// At startup: discards all other owners.
+    pub fn retain_owners(&self, is_live: impl Fn(u64) -> bool) {
+        let State { files, garbage, .. } = &mut *self.lock();
+        garbage.extend(files.extract_if(.., |id, _| !is_live(id.owner)).map(|(id, _)| id));
+    }
+
+    /// What an owner has written.
+    pub fn files_of(&self, owner: u64) -> FileTable {
+        self.lock().files.range(ids_of(owner)).map(|(id, own)| (id.number, *own)).collect()
+    }
+
+    /// Starts a new owner with hard links to the files of an older state of the same partition. A file that
+    /// cannot be linked is left out, and so will be received.
+    pub fn link_files(&self, from: u64, to: u64) {
+        for (number, contents) in self.files_of(from) {
+            let (old, new) = (FileId { owner: from, number }, FileId { owner: to, number });
+            if self.disk.hard_link(&old.path(), &new.path()).is_ok() {
+                let mut state = self.lock();
+                state.has_new_names = true;
+                self.set_unsynced(&mut state, new, contents);
+            }
+        }
+    }
+
+    /// Stores what a view has read. A chunk that does not continue its file is left out.
+    pub fn receive(&self, owner: u64, at: FileCursor, bytes: &[u8]) -> Result<(), EngineError> {
+        let id = FileId { owner, number: at.number };
+        let known = self.lock().files.get(&id).copied();
+        if at.before.length > 0 && known != Some(at.before) {
+            return Ok(());
+        } else if at.before.length == 0 && known.is_some() {
+            self.delete_now(id)?;
+        }
+        self.append(id, bytes).map(drop)
+    }
+
+    /// Makes the received files durable. Returns whether they match the file table in `state`.
+    pub fn finish_receiving(
+        &self,
+        owner: u64,
+        state: &dyn EngineRead,
+    ) -> Result<bool, EngineError> {
+        self.sync_owner(owner)?;
+        let received = self.files_of(owner);
+        Ok(table::load(state)?.iter().all(|(number, own)| received.get(number) == Some(own)))
+    }
+
+    /// The size of the files that are in use.
+    pub fn disk_bytes(&self) -> u64 {
+        self.lock().files.values().map(|contents| contents.length).sum()
+    }
+
+    /// Remembers the error if it says that a file is corrupt, and returns it.
+    pub fn note_error(&self, error: EngineError) -> EngineError {
+        if let EngineError::Damaged(what) = &error {
+            self.lock().damage = Some(what.clone());
+        }
+        error
+    }
+
+    /// The last corruption that a read has found.
+    pub fn damage(&self) -> Option<EngineError> {
+        self.lock().damage.clone().map(EngineError::Damaged)
+    }
+
+    /// Like [`Engine::verify`].
+    pub fn verify(
+        &self,
+        pace: &mut dyn FnMut(usize) -> ControlFlow<()>,
+    ) -> Result<(), EngineError> {
+        let files = self.lock().files.clone();
+        for (id, expected) in files {
+            let mut seen = Contents::default();
+            while seen.length < expected.length {
+                if pace(VERIFY_BYTES).is_break() {
+                    return Ok(());
+                }
+                match self.read_checked(id, &mut seen, expected, VERIFY_BYTES) {
+                    Ok(_) => {}
+                    Err(_) if self.lock().files.get(&id).is_none() => break,
+                    Err(error) => return Err(self.note_error(error)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the bytes after `seen`, and verifies the checksum if they are the last.
+    pub(super) fn read_checked(
+        &self,
+        id: FileId,
+        seen: &mut Contents,
+        expected: Contents,
+        max_bytes: usize,
+    ) -> Result<Vec<u8>, EngineError> {
+        let mut bytes = vec![0; (expected.length - seen.length).min(max_bytes as u64) as usize];
+        self.read(id, seen.length, &mut bytes)?;
+        *seen = seen.extended(&bytes);
+        if seen.length == expected.length && *seen != expected {
+            return Err(EngineError::Damaged(format!("{} fails its checksum", id.path())));
+        }
+        Ok(bytes)
+    }
+}
+
+impl FileId {
+    /// Relative to the data directory.
+    #[must_use]
+    pub fn path(self) -> String {
+        format!("{DIRECTORY}/{:016x}-{:08x}", self.owner, self.number)
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        let ((owner, number), hex) = (name.split_once('-')?, |own| u64::from_str_radix(own, 16));
+        Some(FileId { owner: hex(owner).ok()?, number: hex(number).ok()? })
+    }
+}
+
+fn ids_of(owner: u64) -> RangeInclusive<FileId> {
+    FileId { owner, number: 0 }..=FileId { owner, number: u64::MAX }
+}
+
+fn from_io(path: &str, error: &io::Error) -> EngineError {
+    let what = format!("{path}: {error}");
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => EngineError::NoSpace(what),
+        ErrorKind::NotFound => EngineError::Damaged(what),
+        _ => EngineError::Io(what),
+    }
+}
+
+/// The log keeps what is unsynced, also in memory.
+const SYNC_AT_BYTES: u64 = 8 * 1024 * 1024;
+const VERIFY_BYTES: usize = 1024 * 1024;

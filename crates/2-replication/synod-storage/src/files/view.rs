@@ -1,0 +1,103 @@
+//! [`FileView`]: a replica's files as of an engine snapshot, for state transfers and backups.
+//!
+//! They travel as key-value pairs after those of the engine. The key of a chunk is a [`FileCursor`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{Wire, wire};
+
+use super::table::{self, Contents, FileTable};
+use super::{FileId, FileStore};
+use crate::engine::{EngineError, EngineRead};
+
+/// While it exists, none of the owner's files is deleted.
+pub struct FileView {
+    store: Arc<FileStore>,
+    owner: u64,
+    table: FileTable,
+    /// What the receiver already has.
+    pub skipped: FileTable,
+}
+
+/// A position in a file. It carries the checksum so far, so that a view needs no state for each reader.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct FileCursor {
+    pub(super) number: u64,
+    pub(super) before: Contents,
+}
+
+wire!(struct FileCursor { number, before });
+
+impl FileCursor {
+    /// It sorts after the keys of all engine spaces.
+    #[must_use]
+    pub fn to_key(self) -> Bytes {
+        [&[KEY_TAG][..], &self.to_bytes()].concat().into()
+    }
+
+    /// `None` for a key of the engine.
+    #[must_use]
+    pub fn from_key(key: &[u8]) -> Option<Self> {
+        Self::from_bytes(Bytes::copy_from_slice(key.strip_prefix(&[KEY_TAG])?)).ok()
+    }
+}
+
+impl FileView {
+    /// `state` must be the owner's current state in the engine.
+    pub fn new(
+        store: Arc<FileStore>,
+        owner: u64,
+        state: &dyn EngineRead,
+    ) -> Result<Self, EngineError> {
+        let table = table::load(state)?;
+        *store.lock().views.entry(owner).or_default() += 1;
+        Ok(FileView { store, owner, table, skipped: FileTable::new() })
+    }
+
+    /// The first bytes to read in the files from this number on.
+    #[must_use]
+    pub fn seek(&self, from: u64) -> Option<FileCursor> {
+        self.table.range(from..).find_map(|(&number, whole)| {
+            let theirs = self.skipped.get(&number);
+            let before = theirs.filter(|own| own.length < whole.length).copied();
+            let cursor = FileCursor { number, before: before.unwrap_or_default() };
+            (theirs != Some(whole)).then_some(cursor)
+        })
+    }
+
+    /// Visits one chunk, and returns where to continue. A corrupt file fails at its last chunk.
+    pub fn read(
+        &mut self,
+        at: FileCursor,
+        max_bytes: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]),
+    ) -> Result<Option<FileCursor>, EngineError> {
+        let FileCursor { number, mut before } = at;
+        let whole = self.table.get(&number).filter(|whole| before.length < whole.length);
+        let Some(&whole) = whole else { return Ok(None) };
+        let id = FileId { owner: self.owner, number };
+        match self.store.read_checked(id, &mut before, whole, max_bytes) {
+            Ok(bytes) => visit(&at.to_key(), &bytes),
+            // The receiver's part may be the wrong one. Sending the whole file decides it.
+            Err(_) if self.skipped.remove(&number).is_some() => return Ok(self.seek(number)),
+            Err(error) => return Err(self.store.note_error(error)),
+        }
+        Ok(if before == whole {
+            self.seek(number + 1)
+        } else {
+            Some(FileCursor { number, before })
+        })
+    }
+}
+
+impl Drop for FileView {
+    fn drop(&mut self) {
+        let views = &mut self.store.lock().views;
+        if let Some(count @ 2..) = views.remove(&self.owner) {
+            views.insert(self.owner, count - 1);
+        }
+    }
+}
+
+const KEY_TAG: u8 = 7;

@@ -1,0 +1,249 @@
+//! [`Coordinator`]: the leader's state for one term. It dispatches calls, runs timers, and collects changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use synod_base::{ProposalId, Wire};
+use synod_kafka_wire::ErrorCode;
+use synod_storage::engine::{Engine, EngineError};
+
+use crate::call::{Call, GroupCall, Offsets, PartitionId, TxnCall};
+use crate::classic::Wait;
+use crate::context::{Context, reply};
+use crate::group::{Group, Progress};
+use crate::records::{self, Key, MAX_RECORD_BYTES};
+use crate::transactions::{Transaction, TxnState};
+
+/// Set the clock, pass it calls, and then take the results with [`turn`](Self::turn).
+#[derive(Default)]
+pub struct Coordinator {
+    context: Context,
+    groups: BTreeMap<String, Group>,
+    /// The groups that have timers.
+    active: BTreeSet<String>,
+    transactions: BTreeMap<String, Transaction>,
+    /// The transactional IDs whose transactions are not complete.
+    open: BTreeSet<String>,
+    waiters: Vec<Waiter>,
+    replies: Vec<(ProposalId, Bytes)>,
+    next_timers_ms: u64,
+    next_expiry_ms: u64,
+}
+
+/// A join or sync that waits for other members.
+struct Waiter {
+    call: ProposalId,
+    group: String,
+    wait: Wait,
+    deadline_ms: u64,
+}
+
+impl Coordinator {
+    /// Reads all records. Every member's session starts over.
+    pub fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
+        let mut loaded = Coordinator { next_expiry_ms: EXPIRY_INTERVAL_MS, ..Self::default() };
+        let Coordinator { context, groups, active, transactions, open, .. } = &mut loaded;
+        records::load(engine, |key, value| {
+            match key {
+                Key::LastNumber => context.last_number = Wire::from_bytes(value)?,
+                Key::Group(id) => drop(groups.insert(id, Wire::from_bytes(value)?)),
+                Key::Offset { group, partition } => {
+                    let offsets = &mut groups.entry(group).or_default().offsets.0;
+                    offsets.insert(partition, Wire::from_bytes(value)?);
+                }
+                Key::Txn(id) => drop(transactions.insert(id, Wire::from_bytes(value)?)),
+            }
+            Ok(())
+        })?;
+        active.extend(groups.keys().cloned());
+        open.extend(transactions.values().filter(|txn| txn.is_open()).map(|txn| txn.id.clone()));
+        Ok(loaded)
+    }
+
+    /// Returns whether a timer needs a turn.
+    pub fn set_clock(&mut self, wall_clock_ms: u64) -> bool {
+        self.context.set_clock(wall_clock_ms);
+        let now_ms = self.context.now_ms;
+        now_ms >= self.next_expiry_ms || (now_ms >= self.next_timers_ms && !self.active.is_empty())
+    }
+
+    /// The reply comes with this turn or a later one.
+    pub fn on_call(&mut self, call_id: ProposalId, call: Call) {
+        let result = match call {
+            Call::Group { id, call } => match self.on_group_call(&id, call) {
+                Ok(Progress::Waiting(wait)) => {
+                    let deadline_ms = self.context.now_ms + MAX_WAIT_MS;
+                    return self.waiters.push(Waiter {
+                        call: call_id,
+                        group: id,
+                        wait,
+                        deadline_ms,
+                    });
+                }
+                Ok(Progress::Done(reply)) => Ok(reply),
+                Err(code) => Err(code),
+            },
+            Call::ListGroups => {
+                reply(Vec::from_iter(self.groups.iter().map(|(id, group)| group.listed(id))))
+            }
+            Call::FetchOffsets { group, only } => reply(self.fetch_offsets(&group, only)),
+            Call::NewProducer => reply(self.context.new_producer()),
+            Call::Txn { id, producer, call } => self.check_txn_call(&id, &call).and_then(|()| {
+                let txn = self.transactions.entry(id.clone());
+                let txn = txn.or_insert_with(|| Transaction::new(id.clone()));
+                let result = txn.on_call(producer, call, &mut self.context);
+                self.open.extend(txn.is_open().then_some(id));
+                result.and_then(reply)
+            }),
+            Call::ListTxns(Some(id)) => {
+                reply(Vec::from_iter(self.transactions.get(&id).map(Transaction::without_offsets)))
+            }
+            Call::ListTxns(None) => {
+                reply(Vec::from_iter(self.transactions.values().map(Transaction::without_offsets)))
+            }
+            Call::UnfinishedTxns => {
+                let unfinished = |id| self.transactions.get_mut(id)?.unfinished(&mut self.context);
+                reply(Vec::from_iter(self.open.iter().filter_map(unfinished)))
+            }
+            Call::CompleteTxn { id, txn } => {
+                self.complete_txn(&id, txn);
+                reply(true)
+            }
+        };
+        self.replies.push((call_id, encode(result)));
+    }
+
+    fn on_group_call(&mut self, id: &str, call: GroupCall) -> Result<Progress, ErrorCode> {
+        use GroupCall::{Delete, DeleteOffsets, DescribeClassic, DescribeConsumer};
+        let exists = self.groups.contains_key(id);
+        let must_exist =
+            matches!(call, Delete | DeleteOffsets(_) | DescribeClassic | DescribeConsumer);
+        ErrorCode::GROUP_ID_NOT_FOUND.unless(exists || !must_exist)?;
+        let deletes = matches!(call, Delete);
+        let group = self.groups.entry(id.into()).or_default();
+        let result = group.on_call(id, call, &mut self.context);
+        if group.has_timers() {
+            self.active.insert(id.into());
+        } else if !exists && group.offsets.0.is_empty() {
+            self.groups.remove(id);
+        }
+        if deletes && result.is_ok() {
+            self.delete_group(id);
+        }
+        result
+    }
+
+    fn delete_group(&mut self, id: &str) {
+        let offsets = self.groups.remove(id).unwrap_or_default().offsets.0;
+        let keys = offsets.into_keys().map(|partition| Key::Offset { group: id.into(), partition });
+        self.context.changed.extend(keys.chain([Key::Group(id.into())]));
+    }
+
+    fn fetch_offsets(
+        &self,
+        group: &str,
+        only: Option<BTreeSet<PartitionId>>,
+    ) -> (Offsets, BTreeSet<PartitionId>) {
+        let is_wanted = |id: &PartitionId| only.as_ref().is_none_or(|only| only.contains(id));
+        let committed = self.groups.get(group).into_iter().flat_map(|own| &own.offsets.0);
+        let committed = committed.filter(|(id, _)| is_wanted(id)).map(|(id, at)| (*id, at.clone()));
+        let pending = self.open.iter().filter_map(|id| self.transactions[id].offsets.get(group));
+        (committed.collect(), pending.flat_map(Offsets::keys).copied().filter(is_wanted).collect())
+    }
+
+    fn check_txn_call(&self, id: &str, call: &TxnCall) -> Result<(), ErrorCode> {
+        let is_known = self.transactions.contains_key(id) || matches!(call, TxnCall::Init { .. });
+        ErrorCode::INVALID_PRODUCER_ID_MAPPING.unless(is_known)?;
+        let TxnCall::CommitOffsets { group, committer, .. } = call else { return Ok(()) };
+        self.groups.get(group).unwrap_or(&Group::default()).check_committer(committer, true)
+    }
+
+    fn complete_txn(&mut self, id: &str, number: u64) {
+        let Some(txn) = self.transactions.get_mut(id).filter(|txn| txn.number == number) else {
+            return;
+        };
+        let TxnState::Prepared { commit } = txn.state else { return };
+        txn.set_state(TxnState::Complete { commit }, &mut self.context);
+        txn.partitions.clear();
+        self.open.remove(id);
+        for (group, offsets) in std::mem::take(&mut txn.offsets).into_iter().filter(|_| commit) {
+            self.groups.entry(group.clone()).or_default().commit(
+                &group,
+                offsets,
+                &mut self.context,
+            );
+        }
+    }
+
+    /// Returns log entries, and the replies that may be sent when those are committed.
+    pub fn turn(&mut self) -> (Vec<Bytes>, Vec<(ProposalId, Bytes)>) {
+        self.run_timers();
+        self.waiters.retain(|Waiter { call, group, wait, deadline_ms }| {
+            let is_overdue = *deadline_ms <= self.context.now_ms;
+            let result = match self.groups.get(group).and_then(Group::classic) {
+                Some(group) => group.poll(wait, is_overdue).transpose(),
+                None => Some(Err(ErrorCode::UNKNOWN_MEMBER_ID)),
+            };
+            let is_waiting = result.is_none();
+            self.replies.extend(result.map(|result| (*call, encode(result))));
+            is_waiting
+        });
+        let changed = std::mem::take(&mut self.context.changed).into_iter();
+        let entries = records::to_entries(changed.map(|key| (key.clone(), self.record(&key))));
+        (entries, std::mem::take(&mut self.replies))
+    }
+
+    /// The term has ended. Returns the waiting calls, which can be repeated on the next leader.
+    #[must_use]
+    pub fn end(self) -> Vec<ProposalId> {
+        self.waiters.into_iter().map(|waiter| waiter.call).collect()
+    }
+
+    fn run_timers(&mut self) {
+        let Context { now_ms, wall_clock_ms, .. } = self.context;
+        if now_ms >= self.next_timers_ms {
+            self.next_timers_ms = now_ms + TIMER_INTERVAL_MS;
+            self.active.retain(|id| {
+                self.groups.get_mut(id).is_some_and(|own| own.run_timers(id, &mut self.context))
+            });
+        }
+        if now_ms >= self.next_expiry_ms {
+            self.next_expiry_ms = now_ms + EXPIRY_INTERVAL_MS;
+            let since_ms = wall_clock_ms.saturating_sub(RETENTION_MS);
+            let unused = self.groups.iter().filter(|(_, group)| !group.was_used_since(since_ms));
+            for id in Vec::from_iter(unused.map(|(id, _)| id.clone())) {
+                self.delete_group(&id);
+            }
+            let is_unused = |txn: &Transaction| !txn.is_open() && txn.updated_ms < since_ms;
+            let unused = self.transactions.extract_if(.., |_, txn| is_unused(txn));
+            self.context.changed.extend(unused.map(|(id, _)| Key::Txn(id)));
+        }
+    }
+
+    fn record(&self, key: &Key) -> Option<Bytes> {
+        Some(match key {
+            Key::LastNumber => self.context.last_number.to_bytes(),
+            Key::Group(id) => {
+                let group = self.groups.get(id)?;
+                let whole = Some(group.to_bytes()).filter(|bytes| bytes.len() <= MAX_RECORD_BYTES);
+                // The members of a larger group join again after a leader change.
+                whole.unwrap_or_else(|| group.without_members().to_bytes())
+            }
+            Key::Offset { group, partition } => {
+                self.groups.get(group)?.offsets.0.get(partition)?.to_bytes()
+            }
+            Key::Txn(id) => self.transactions.get(id)?.to_bytes(),
+        })
+    }
+}
+
+fn encode(result: Result<Bytes, ErrorCode>) -> Bytes {
+    result.unwrap_or_else(|code| Err::<bool, _>(code).to_bytes())
+}
+
+/// Below the timeout of a call, and below the shortest session timeout.
+const MAX_WAIT_MS: u64 = 2000;
+const TIMER_INTERVAL_MS: u64 = 100;
+const EXPIRY_INTERVAL_MS: u64 = 10 * 60 * 1000;
+/// Of unused groups and transactional IDs.
+const RETENTION_MS: u64 = 7 * 24 * 60 * 60 * 1000;

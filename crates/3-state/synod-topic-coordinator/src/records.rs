@@ -1,0 +1,103 @@
+//! The coordinator's stored records, and the log entries that change them.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use synod_base::limits::MAX_ENTRY_BYTES;
+use synod_base::{DecodeError, Decoder, Encoder, Wire, wire};
+use synod_storage::engine::{Engine, EngineError, Space, WriteBatch};
+
+use crate::call::PartitionId;
+
+/// The limit on a group's members or a transaction, so that each fits into one log entry with its key.
+pub(crate) const MAX_RECORD_BYTES: usize = MAX_ENTRY_BYTES - 256 * 1024;
+
+/// A log entry is a sequence of these.
+#[derive(Debug)]
+pub enum Change {
+    /// Shows that a new partition commits.
+    Noop,
+    /// `None` deletes the record.
+    Set { key: Bytes, value: Option<Bytes> },
+}
+
+/// Changes are logged in this order. If only some entries commit, no number is reused, and no transaction is
+/// complete without its offsets.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Key {
+    /// The last number given to a producer, a transaction or a member.
+    LastNumber,
+    Group(String),
+    Offset {
+        group: String,
+        partition: PartitionId,
+    },
+    Txn(String),
+}
+
+/// A field that is not stored. A new leader starts with its default.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Volatile<T>(pub T);
+
+wire!(enum Change { 0 => Noop, 1 => Set { key, value } });
+wire!(enum Key { 0 => LastNumber, 1 => Group(id), 2 => Offset { group, partition }, 3 => Txn(id) });
+
+impl<T: Default> Wire for Volatile<T> {
+    fn put(&self, _out: &mut Encoder) {}
+
+    fn take(_input: &mut Decoder) -> Result<Self, DecodeError> {
+        Ok(Self::default())
+    }
+}
+
+impl Change {
+    /// Runs on every replica.
+    pub fn apply(self, batch: &mut WriteBatch) {
+        match self {
+            Change::Noop => {}
+            Change::Set { key, value: Some(value) } => batch.put(Space::Data, key, value),
+            Change::Set { key, value: None } => batch.delete(Space::Data, key),
+        }
+    }
+}
+
+pub(crate) fn to_entries(changes: impl Iterator<Item = (Key, Option<Bytes>)>) -> Vec<Bytes> {
+    let mut entries: Vec<Vec<u8>> = Vec::new();
+    for (key, value) in changes {
+        let change = Change::Set { key: key.to_bytes(), value }.to_bytes();
+        match entries.last_mut().filter(|last| last.len() + change.len() <= MAX_ENTRY_BYTES) {
+            Some(last) => last.extend_from_slice(&change),
+            None => entries.push(change.into()),
+        }
+    }
+    entries.into_iter().map(Bytes::from).collect()
+}
+
+pub(crate) fn load(
+    engine: &dyn Engine,
+    mut visit: impl FnMut(Key, Bytes) -> Result<(), DecodeError>,
+) -> Result<(), EngineError> {
+    let mut result = Ok(());
+    engine.scan(Space::Data, &[], None, &mut |key, value| {
+        let key = Key::from_bytes(Bytes::copy_from_slice(key));
+        result = key.and_then(|key| visit(key, Bytes::copy_from_slice(value)));
+        if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    result.map_err(damaged)
+}
+
+/// Continues the producer IDs of a restored cluster above those that the old one can have issued.
+pub fn adapt_restored(
+    engine: &dyn Engine,
+    first_id: u64,
+    batch: &mut WriteBatch,
+) -> Result<(), EngineError> {
+    let key = Key::LastNumber.to_bytes();
+    let last = engine.get(Space::Data, &key)?.map_or(Ok(0), u64::from_bytes).map_err(damaged)?;
+    batch.put(Space::Data, key, last.max(first_id).to_bytes());
+    Ok(())
+}
+
+fn damaged(error: DecodeError) -> EngineError {
+    EngineError::Damaged(format!("cannot decode a record of the topic coordinator: {error}"))
+}

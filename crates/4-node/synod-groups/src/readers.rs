@@ -1,0 +1,30 @@
+//! [`Readers`]: the handles through which protocols read local replicas without a task.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock};
+
+use synod_base::GroupId;
+
+/// The result of [`Partition::reader`](crate::Partition::reader).
+pub type Reader = Arc<dyn Any + Send + Sync>;
+
+/// The readers of a node's replicas. Clones share them.
+#[derive(Clone, Default)]
+pub struct Readers(Arc<RwLock<BTreeMap<GroupId, Reader>>>);
+
+impl Readers {
+    /// `None` unless this node has a replica whose reader has that type.
+    #[must_use]
+    pub fn get<T: Any + Send + Sync>(&self, group: GroupId) -> Option<Arc<T>> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).get(&group)?.clone().downcast().ok()
+    }
+
+    pub(crate) fn set(&self, group: GroupId, reader: Option<Reader>) {
+        let mut readers = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        match reader {
+            Some(reader) => readers.insert(group, reader),
+            None => readers.remove(&group),
+        };
+    }
+}

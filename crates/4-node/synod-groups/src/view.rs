@@ -1,0 +1,95 @@
+//! [`View`]: a replica's stored state at one log position, as key-value pairs. It stays the same while the
+//! replica changes or is removed. The chunks of its files follow the keys of the engine.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_storage::engine::{
+    Engine, EngineError, EngineRead, ReadOnlyEngine, Scope, Space, WriteBatch,
+};
+use synod_storage::files::{FileCursor, FileStore, FileView};
+
+use crate::record::StatePrefix;
+
+/// Where a node keeps the states of its replicas.
+#[derive(Clone)]
+pub struct Storage {
+    pub engine: Arc<dyn Engine>,
+    pub files: Arc<FileStore>,
+}
+
+pub(crate) struct View {
+    engine: Arc<ReadOnlyEngine>,
+    prefix: StatePrefix,
+    pub files: FileView,
+}
+
+impl Storage {
+    pub(crate) fn scope(&self, prefix: StatePrefix) -> Scope {
+        Scope::new(self.engine.clone(), prefix.start())
+    }
+
+    /// Only between two tasks of the replica.
+    pub(crate) fn view(&self, prefix: StatePrefix) -> Result<View, EngineError> {
+        let files = FileView::new(self.files.clone(), prefix.0, &self.scope(prefix))?;
+        Ok(View { engine: Arc::new(ReadOnlyEngine::new(self.engine.snapshot()?)), prefix, files })
+    }
+
+    /// Stores pairs of a view under a new prefix, together with `batch`.
+    pub(crate) fn receive(
+        &self,
+        prefix: StatePrefix,
+        pairs: Vec<(Bytes, Bytes)>,
+        mut batch: WriteBatch,
+    ) -> Result<(), EngineError> {
+        let start = prefix.start();
+        for (key, value) in pairs {
+            match FileCursor::from_key(&key) {
+                Some(at) => self.files.receive(prefix.0, at, &value)?,
+                None => batch.put(Space::Data, [&start[..], &key].concat(), value),
+            }
+        }
+        self.engine.write(batch)
+    }
+
+    /// Returns whether the received state has all its files. They are durable afterwards.
+    pub(crate) fn finish_receiving(&self, prefix: StatePrefix) -> Result<bool, EngineError> {
+        self.files.finish_receiving(prefix.0, &self.scope(prefix))
+    }
+}
+
+impl View {
+    pub fn state(&self) -> Arc<dyn Engine> {
+        Arc::new(Scope::new(self.engine.clone(), self.prefix.start()))
+    }
+
+    /// Visits pairs until they reach `target_bytes`, and returns the next key. `visit` returns the size
+    /// that a pair counts for. Files are included only if the range has no end.
+    pub fn read(
+        &mut self,
+        (from, to): (&[u8], Option<&[u8]>),
+        target_bytes: usize,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> usize,
+    ) -> Result<Option<Bytes>, EngineError> {
+        if let Some(at) = FileCursor::from_key(from) {
+            let next =
+                self.files.read(at, target_bytes, &mut |key, value| _ = visit(key, value))?;
+            return Ok(next.map(FileCursor::to_key));
+        }
+        let start = self.prefix.start();
+        let from = [&start[..], from].concat();
+        let end = to.map_or_else(|| self.prefix.end(), |to| [&start[..], to].concat().into());
+        let (mut bytes, mut next) = (0, None);
+        self.engine.scan(Space::Data, &from, Some(&end), &mut |key, value| {
+            let key = &key[start.len()..];
+            if bytes >= target_bytes {
+                next = Some(Bytes::copy_from_slice(key));
+                return ControlFlow::Break(());
+            }
+            bytes += visit(key, value);
+            ControlFlow::Continue(())
+        })?;
+        Ok(next.or_else(|| self.files.seek(0).filter(|_| to.is_none()).map(FileCursor::to_key)))
+    }
+}

@@ -1,0 +1,191 @@
+//! Topics in the catalog, and calls to their partitions. Names here are those of the topics' tables.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures_util::future::{join_all, try_join_all};
+use synod_base::{ClusterId, ConsensusProtocol, GroupId, NodeId, Revision};
+use synod_client::Kv;
+use synod_request::groups::{Call, CallError, LEDGER_KEY, LeaderCall, Outcome};
+use synod_request::{Member, Request};
+
+use super::Router;
+use super::records::{Records, TABLES_PER_EDIT};
+use super::retry::call_result;
+use crate::error::{TableError, ensure};
+use crate::overview::Overview;
+use crate::table::{Scheme, Settings, Table};
+
+/// The configs that are set on a topic. The broker interprets them.
+pub type TopicConfig = BTreeMap<String, String>;
+
+/// The tables that belong to topics.
+#[derive(Debug)]
+pub struct TopicCatalog {
+    pub cluster: ClusterId,
+    /// Of the catalog's last change.
+    pub revision: Revision,
+    pub tables: Vec<(Table, TopicConfig)>,
+}
+
+/// A topic to create, or the coordinator.
+#[derive(Clone, Debug)]
+pub struct NewTopic {
+    pub table: String,
+    pub partitions: u32,
+    pub replicas: u32,
+    pub config: TopicConfig,
+}
+
+impl Router {
+    /// Reads the catalog, linearizably. `None` if it still has the revision `known`.
+    pub async fn read_topics(
+        &self,
+        known: Option<Revision>,
+    ) -> Result<Option<TopicCatalog>, TableError> {
+        let (header, ledger) = self.kv.get(LEDGER_KEY).await?;
+        if known == Some(ledger.map_or(Revision(0), |ledger| ledger.mod_revision)) {
+            return Ok(None);
+        }
+        let Records { ledger_revision, catalog, mut configs, .. } = self.read_catalog().await?;
+        let tables = catalog.tables.into_iter().filter(Table::belongs_to_topics).map(|table| {
+            let config = configs.remove(&table.name).unwrap_or_default();
+            (table, config)
+        });
+        let (cluster, tables) = (header.cluster, tables.collect());
+        Ok(Some(TopicCatalog { cluster, revision: ledger_revision, tables }))
+    }
+
+    /// Whether any node has partitions. It does not access the store.
+    pub async fn has_partitions(&self) -> bool {
+        self.roster().await.is_ok_and(|view| view.has_groups)
+    }
+
+    /// The members and their replicas, without the catalog. It needs no leader.
+    pub async fn survey_members(&self) -> Result<Overview, TableError> {
+        let view = self.roster().await?;
+        let surveys = if view.has_groups { self.surveys(&view.members).await } else { Vec::new() };
+        Ok(Overview { members: view.members, surveys, ..Overview::default() })
+    }
+
+    /// Returns a result for each, normally when their partitions serve.
+    pub async fn create_topics(&self, topics: &[NewTopic]) -> Vec<Result<(), TableError>> {
+        let mut results = Vec::new();
+        for some in topics.chunks(TABLES_PER_EDIT) {
+            let created = self.create_in_one_edit(some).await;
+            results.extend(created.unwrap_or_else(|error| vec![Err(error); some.len()]));
+        }
+        results
+    }
+
+    async fn create_in_one_edit(
+        &self,
+        topics: &[NewTopic],
+    ) -> Result<Vec<Result<(), TableError>>, TableError> {
+        let view = self.roster().await?;
+        if !self.read_catalog().await?.catalog.tables.iter().any(Table::belongs_to_topics) {
+            self.check_topic_support(&view.members).await?;
+        }
+        let edited = self.edit_records(|Records { catalog, protocols, configs, .. }, members| {
+            let create = |new: &NewTopic| {
+                let settings =
+                    Settings { replicas: new.replicas, ..Scheme::Modulo(new.partitions).into() };
+                catalog.create(&new.table, settings, members)?;
+                if !new.config.is_empty() {
+                    configs.insert(new.table.clone(), new.config.clone());
+                }
+                catalog.table(&new.table).inspect(|own| protocols.set(own, view.protocol)).cloned()
+            };
+            Ok(Vec::from_iter(topics.iter().map(create)))
+        });
+        let results = edited.await?;
+        let tables = Vec::from_iter(results.iter().flatten());
+        let starts = Vec::from_iter(tables.iter().map(|t| self.start_partitions(t, view.protocol)));
+        // If this fails, the reconciler completes it.
+        if try_join_all(starts).await.is_ok() {
+            drop(
+                self.update_catalog(|all| tables.iter().for_each(|t| all.mark_bootstrapped(t)))
+                    .await,
+            );
+        }
+        Ok(results.into_iter().map(|result| result.map(drop)).collect())
+    }
+
+    /// Topics came with the same version as Paxos. An older member that is down gets no replicas.
+    async fn check_topic_support(&self, members: &[Member]) -> Result<(), TableError> {
+        let started = Vec::from_iter(members.iter().filter(|member| !member.name.is_empty()));
+        let probes =
+            Vec::from_iter(started.iter().map(|m| self.probe(m.id, ConsensusProtocol::Paxos)));
+        started.iter().zip(join_all(probes).await).try_for_each(|(Member { name, .. }, result)| {
+            ensure(!matches!(result, Err(CallError::OutdatedNode(_))), || {
+                format!("member {name} runs a version of Synod without topics: upgrade it first")
+            })
+        })
+    }
+
+    /// Raises the number of partitions to `count`.
+    pub async fn grow_topic(&self, table: &str, count: usize) -> Result<(), TableError> {
+        self.edit(|catalog, members| catalog.grow(table, count, members)).await?;
+        // If this fails, the reconciler completes it.
+        drop(self.finish(table).await);
+        Ok(())
+    }
+
+    /// Deletes the topic whose first partition is `first`.
+    pub async fn remove_topic(&self, table: &str, first: GroupId) -> Result<(), TableError> {
+        let edited =
+            self.edit(|catalog, _| match catalog.table(table)?.partitions[0].group == first {
+                true => catalog.remove(table),
+                false => Err(TableError::NoSuchTable(table.into())),
+            });
+        // The reconciler retries for members that are unreachable now.
+        drop(self.retire(edited.await?.ledger.retired).await);
+        Ok(())
+    }
+
+    /// Replaces a topic's config atomically with what `change` makes of it.
+    pub async fn configure_topic<E>(
+        &self,
+        table: &str,
+        change: impl Fn(TopicConfig) -> Result<TopicConfig, E>,
+    ) -> Result<Result<(), E>, TableError> {
+        let edited = self.edit_records(|Records { catalog, configs, .. }, _| {
+            catalog.table(table)?;
+            let new = change(configs.get(table).cloned().unwrap_or_default());
+            Ok(new.map(|new| drop(configs.insert(table.into(), new))))
+        });
+        edited.await
+    }
+
+    /// Finds the partition's leader and calls it. Only a read is resent after an unknown outcome.
+    pub async fn call_partition(
+        &self,
+        table: &str,
+        group: GroupId,
+        call: LeaderCall,
+    ) -> Result<Bytes, TableError> {
+        let at_most_once = !matches!(call, LeaderCall::Read(_));
+        match Box::pin(self.retry_context(table).call_leader(group, call, at_most_once)).await? {
+            Some(Outcome::Answer(answer)) => Ok(answer),
+            Some(_) => Err(TableError::unexpected()),
+            None => Err(TableError::NoSuchTable(table.into())),
+        }
+    }
+
+    /// Sends a command to one node before it returns, so commands keep their order. It never retries.
+    pub fn begin_write(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        command: Bytes,
+    ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
+        let call = Call::Leader { group, call: LeaderCall::Write(command) };
+        let reply = self.kv.node().begin(Request::Groups { node, call });
+        async move {
+            match call_result(reply.await)? {
+                Outcome::Answer(answer) => Ok(answer),
+                _ => Err(CallError::Unknown),
+            }
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! The membership of consumer groups. The broker checks rights and resolves topics, and the coordinator
+//! decides.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use regex::RegexBuilder;
+use synod_base::Wire;
+use synod_kafka_wire::messages::*;
+use synod_kafka_wire::{ErrorCode, RequestHeader};
+use synod_topic_coordinator::{
+    Call, Client, ConsumerHeartbeat, GroupCall, HeartbeatReply, Subscription, TopicId,
+};
+
+use crate::broker::{NO_COORDINATOR, for_all, or_empty};
+use crate::host::Access;
+use crate::session::Session;
+use crate::topics::Topics;
+
+impl Session<'_> {
+    pub(super) async fn call_group<T: Wire>(
+        &self,
+        id: &str,
+        call: GroupCall,
+    ) -> Result<T, ErrorCode> {
+        let access = match call {
+            GroupCall::DescribeClassic | GroupCall::DescribeConsumer => Access::Describe,
+            GroupCall::Delete | GroupCall::DeleteOffsets(_) => Access::Manage,
+            _ => Access::Read,
+        };
+        self.check_group(id, access)?;
+        self.broker.coordinate(Call::Group { id: id.into(), call }).await
+    }
+
+    fn client(&self, header: &RequestHeader) -> Client {
+        Client { id: header.client_id.clone(), host: self.host.client_host() }
+    }
+
+    pub async fn join_group(
+        &self,
+        mut request: JoinGroupRequest,
+        header: &RequestHeader,
+    ) -> JoinGroupResponse {
+        let member_id = request.member_id.clone();
+        loop {
+            let (client, needs_member_id) = (self.client(header), header.version >= 4);
+            let call = GroupCall::Join { request: request.clone(), client, needs_member_id };
+            match self.call_group(&request.group_id, call).await {
+                Ok(JoinGroupResponse {
+                    error: ErrorCode::REQUEST_TIMED_OUT, member_id, ..
+                }) => {
+                    request.member_id = member_id;
+                }
+                Ok(response) => return response,
+                Err(error) => return JoinGroupResponse { error, member_id, ..Default::default() },
+            }
+        }
+    }
+
+    pub async fn sync_group(&self, request: SyncGroupRequest) -> SyncGroupResponse {
+        loop {
+            match self.call_group(&request.group_id, GroupCall::Sync(request.clone())).await {
+                Ok(response) => return response,
+                Err(ErrorCode::REQUEST_TIMED_OUT) => {}
+                Err(error) => return SyncGroupResponse { error, ..Default::default() },
+            }
+        }
+    }
+
+    pub async fn heartbeat(&self, request: HeartbeatRequest) -> HeartbeatResponse {
+        let id = request.group_id.clone();
+        let result = self.call_group::<bool>(&id, GroupCall::Heartbeat(request)).await;
+        HeartbeatResponse { error: ErrorCode::of(&result), ..Default::default() }
+    }
+
+    pub async fn leave_group(
+        &self,
+        request: LeaveGroupRequest,
+        header: &RequestHeader,
+    ) -> LeaveGroupResponse {
+        let LeaveGroupRequest { group_id, member_id, mut members } = request;
+        let has_list = header.version >= 3;
+        if !has_list {
+            members.push(LeavingMember { member_id, ..Default::default() });
+        }
+        let result = self.call_group::<Vec<_>>(&group_id, GroupCall::Leave(members.clone())).await;
+        let error = match result.as_deref() {
+            Ok([only]) if !has_list => *only,
+            _ => ErrorCode::of(&result),
+        };
+        let members = members.into_iter().zip(result.unwrap_or_default()).map(|(own, error)| {
+            LeftMember { member_id: own.member_id, instance_id: own.instance_id, error }
+        });
+        LeaveGroupResponse { error, members: members.collect(), ..Default::default() }
+    }
+
+    pub async fn consumer_heartbeat(
+        &self,
+        request: ConsumerGroupHeartbeatRequest,
+        header: &RequestHeader,
+    ) -> ConsumerGroupHeartbeatResponse {
+        let (mut known, mut topics) = (self.broker.topics.cached(), None);
+        let send = async {
+            loop {
+                let call = GroupCall::ConsumerHeartbeat(ConsumerHeartbeat {
+                    request: request.clone(),
+                    client: self.client(header),
+                    revision: known.revision.map_or(0, |revision| revision.0),
+                    topics: topics.take(),
+                });
+                match self.call_group(&request.group_id, call).await? {
+                    HeartbeatReply::Response(response) => return Ok(response),
+                    HeartbeatReply::NeedsTopics(subscription) => {
+                        known = self.broker.topics.latest().await.ok_or(NO_COORDINATOR)?;
+                        topics = Some(self.resolve(&subscription, &known)?);
+                    }
+                }
+            }
+        };
+        send.await.unwrap_or_else(|error| ConsumerGroupHeartbeatResponse {
+            error,
+            error_message: (error == ErrorCode::GROUP_ID_NOT_FOUND)
+                .then(|| "the group has members that use the classic protocol".into()),
+            ..Default::default()
+        })
+    }
+
+    fn resolve(
+        &self,
+        wanted: &Subscription,
+        topics: &Topics,
+    ) -> Result<BTreeMap<TopicId, i32>, ErrorCode> {
+        wanted.names.iter().try_for_each(|name| self.check_topic(name, Access::Describe))?;
+        let regex = RegexBuilder::new(&format!("^(?:{})$", wanted.regex))
+            .size_limit(MAX_REGEX_BYTES)
+            .build();
+        let regex = regex.or(Err(ErrorCode::INVALID_REGULAR_EXPRESSION))?;
+        let matches =
+            |name| regex.is_match(name) && self.check_topic(name, Access::Describe).is_ok();
+        let named = wanted.names.iter().filter_map(|name| topics.by_name.get(name));
+        let all = named.chain(topics.by_name.values().filter(|topic| matches(&topic.name)));
+        Ok(all.map(|topic| (topic.id, topic.partitions.len() as i32)).collect())
+    }
+
+    pub async fn describe_groups(&self, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
+        let groups = for_all(&distinct(request.group_ids), |id| {
+            Box::pin(async move {
+                let described = match self.call_group(id, GroupCall::DescribeClassic).await {
+                    Ok(described) => described,
+                    Err(ErrorCode::GROUP_ID_NOT_FOUND) => {
+                        DescribedGroup { state: "Dead".into(), ..Default::default() }
+                    }
+                    Err(error) => DescribedGroup { error, ..Default::default() },
+                };
+                DescribedGroup { group_id: id.clone(), ..described }
+            })
+        })
+        .await;
+        DescribeGroupsResponse { groups, ..Default::default() }
+    }
+
+    pub async fn describe_consumer_groups(
+        &self,
+        request: ConsumerGroupDescribeRequest,
+    ) -> ConsumerGroupDescribeResponse {
+        let mut groups = for_all(&distinct(request.group_ids), |id| {
+            Box::pin(async move {
+                let failed = |error| DescribedConsumerGroup { error, ..Default::default() };
+                let described = self.call_group(id, GroupCall::DescribeConsumer).await;
+                DescribedConsumerGroup { group_id: id.clone(), ..described.unwrap_or_else(failed) }
+            })
+        })
+        .await;
+        let topics = self.broker.topics.latest().await.unwrap_or(self.broker.topics.cached());
+        let members = groups.iter_mut().flat_map(|group| &mut group.members);
+        for assignment in members.flat_map(|own| [&mut own.assignment, &mut own.target_assignment])
+        {
+            assignment.topics.retain_mut(|own| {
+                let topic = self.find_topic(&topics, "", own.topic_id);
+                topic.map(|topic| own.name.clone_from(&topic.name)).is_ok()
+            });
+        }
+        ConsumerGroupDescribeResponse { groups, ..Default::default() }
+    }
+
+    pub async fn list_groups(&self, request: ListGroupsRequest) -> ListGroupsResponse {
+        let result = self.list::<ListedGroup>(Call::ListGroups).await;
+        let (error, mut groups) = (ErrorCode::of(&result), result.unwrap_or_default());
+        let passes = |filter: &[String], value: &str| {
+            filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(value))
+        };
+        groups.retain(|group| {
+            passes(&request.states, &group.state)
+                && passes(&request.types, &group.group_type)
+                && self.check_group(&group.group_id, Access::Describe).is_ok()
+        });
+        ListGroupsResponse { error, groups, ..Default::default() }
+    }
+
+    /// Kafka's clients ask every broker and join the lists, so only the first broker has any.
+    pub(super) async fn list<T: Wire>(&self, call: Call) -> Result<Vec<T>, ErrorCode> {
+        let first = self.host.addresses().await.and_then(|all| all.keys().next().copied());
+        if first.is_some_and(|first| first != self.broker.options.node) {
+            return Ok(Vec::new());
+        }
+        or_empty(self.broker.coordinate(call).await).map_err(|code| match code {
+            NO_COORDINATOR => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            code => code,
+        })
+    }
+
+    pub async fn delete_groups(&self, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
+        let groups = for_all(&distinct(request.group_ids), |id| {
+            Box::pin(async move {
+                let error = ErrorCode::of(&self.call_group::<bool>(id, GroupCall::Delete).await);
+                DeletedGroup { group_id: id.clone(), error }
+            })
+        })
+        .await;
+        DeleteGroupsResponse { groups, ..Default::default() }
+    }
+}
+
+/// Repeating an ID must not multiply the size of a response.
+pub(super) fn distinct(mut ids: Vec<String>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    ids.retain(|id| seen.insert(id.clone()));
+    ids
+}
+
+const MAX_REGEX_BYTES: usize = 4 * 1024 * 1024;

@@ -1,0 +1,54 @@
+//! ListOffsets and DeleteRecords. Both go to the partitions' leaders from any broker.
+
+use synod_kafka_wire::ErrorCode;
+use synod_kafka_wire::messages::*;
+use synod_topic_log::{Command, Query};
+
+use super::respond;
+use crate::broker::for_all;
+use crate::host::Access;
+use crate::session::Session;
+
+impl Session<'_> {
+    pub async fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
+        let (topics, read_committed) = (&self.broker.topics.latest().await, request.read_committed);
+        let results = for_all(&ByTopic::flatten(&request.topics), |&(name, asked)| {
+            Box::pin(async move {
+                self.check_topic(name, Access::Describe)?;
+                let (topic, group) =
+                    topics.as_ref().ok_or(UNAVAILABLE)?.partition(name, asked.index)?;
+                let query = Query::ListOffset { timestamp: asked.timestamp, read_committed };
+                self.broker.query(topic, group, query).await
+            })
+        })
+        .await;
+        let topics = respond(&request.topics, results, |asked, result| {
+            let (error, (offset, timestamp)) = (ErrorCode::of(&result), result.unwrap_or((-1, -1)));
+            ListedOffset { index: asked.index, error, timestamp, offset, ..Default::default() }
+        });
+        ListOffsetsResponse { topics, ..Default::default() }
+    }
+
+    pub async fn delete_records(&self, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
+        let topics = &self.broker.topics.latest().await;
+        let results = for_all(&ByTopic::flatten(&request.topics), |&(name, asked)| {
+            Box::pin(async move {
+                self.check_topic(name, Access::Manage)?;
+                let (topic, group) =
+                    topics.as_ref().ok_or(UNAVAILABLE)?.partition(name, asked.index)?;
+                ErrorCode::POLICY_VIOLATION
+                    .unless(topic.policy.deletes || !topic.policy.compacts)?;
+                self.broker.write(topic, group, Command::DeleteBefore(asked.offset)).await
+            })
+        })
+        .await;
+        let topics = respond(&request.topics, results, |asked, result| DeletedRecords {
+            index: asked.index,
+            low_watermark: result.unwrap_or(-1),
+            error: ErrorCode::of(&result),
+        });
+        DeleteRecordsResponse { topics, ..Default::default() }
+    }
+}
+
+const UNAVAILABLE: ErrorCode = ErrorCode::NOT_LEADER_OR_FOLLOWER;

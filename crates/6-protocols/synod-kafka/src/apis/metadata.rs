@@ -1,0 +1,249 @@
+//! Describes the cluster: brokers, leaders and sizes.
+//!
+//! The broker that is asked names itself as the controller, and in place of a leader without a Kafka
+//! listener. Leader epochs are -1, because clients use them to detect truncation, which never happens.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use synod_base::{GroupId, NodeId};
+use synod_kafka_wire::messages::*;
+use synod_kafka_wire::{ErrorCode, RequestHeader};
+use synod_tables::Partition;
+use synod_topic_coordinator::TopicId;
+
+use super::topics::check_name;
+use crate::host::{Access, Address, Addresses};
+use crate::placement::Placement;
+use crate::session::{CloseReason, Session};
+use crate::topics::{Topic, Topics, broker_id};
+
+/// The cluster as one client may see it.
+struct Cluster {
+    me: NodeId,
+    addresses: Addresses,
+    placement: Arc<Placement>,
+}
+
+impl Session<'_> {
+    pub async fn metadata(
+        &self,
+        header: RequestHeader,
+        body: Bytes,
+    ) -> Result<Vec<Bytes>, CloseReason> {
+        let request: MetadataRequest = header.decode_body(body)?;
+        let asked = request.topics.filter(|asked| header.version > 0 || !asked.is_empty());
+        let asked =
+            asked.map(|all| BTreeSet::from_iter(all.into_iter().map(|t| (t.name, t.topic_id))));
+        let latest = self.broker.topics.latest().await;
+        let creates = request.allow_auto_topic_creation && self.broker.options.auto_create_topics;
+        let mut unavailable = BTreeSet::new();
+        if let Some(topics) = latest.as_ref().filter(|_| creates) {
+            let names = asked.iter().flatten().filter_map(|(name, _)| name.clone());
+            let missing = Vec::from_iter(names.filter(|name| topics.get(name).is_err()));
+            unavailable = self.auto_create(missing).await;
+        }
+        let (topics, cluster) = (self.broker.topics.cached(), self.cluster().await);
+        // An empty list would tell the client that its topics were deleted.
+        topics.revision.ok_or(CloseReason::Unavailable)?;
+        let describe = |(name, topic_id): (Option<String>, u128)| {
+            let name = name.unwrap_or_default();
+            let error = match self.find_topic(&topics, &name, topic_id) {
+                Ok(topic) => return cluster.describe(topic),
+                Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID)
+                    if latest.is_none() || unavailable.contains(&name) =>
+                {
+                    ErrorCode::LEADER_NOT_AVAILABLE
+                }
+                Err(code) => code,
+            };
+            TopicMetadata { error, name, topic_id, ..Default::default() }
+        };
+        let brokers = cluster.addresses.iter().map(|(node, address)| BrokerMetadata {
+            node_id: broker_id(*node),
+            host: address.host.clone(),
+            port: address.port.into(),
+            rack: None,
+        });
+        Ok(header.encode_response::<MetadataRequest>(&MetadataResponse {
+            brokers: brokers.collect(),
+            cluster_id: topics.cluster_id.clone(),
+            controller_id: broker_id(cluster.me),
+            topics: match asked {
+                Some(asked) => asked.into_iter().map(describe).collect(),
+                None => self.visible(&topics).map(|topic| cluster.describe(topic)).collect(),
+            },
+            ..Default::default()
+        }))
+    }
+
+    /// Returns the topics that the client should ask for again.
+    async fn auto_create(&self, names: Vec<String>) -> BTreeSet<String> {
+        if names.is_empty() {
+            return BTreeSet::new();
+        }
+        let topics = names.into_iter().map(|name| CreatableTopic { name, ..Default::default() });
+        let request = CreateTopicsRequest { topics: topics.collect(), ..Default::default() };
+        let created = Box::pin(self.create_topics(request)).await.topics.into_iter();
+        let may_exist = |code: ErrorCode| {
+            code.is_retriable()
+                || [ErrorCode::NONE, ErrorCode::TOPIC_ALREADY_EXISTS].contains(&code)
+        };
+        created.filter(|topic| may_exist(topic.error)).map(|topic| topic.name).collect()
+    }
+
+    /// By its ID if the name is empty.
+    pub(super) fn find_topic<'t>(
+        &self,
+        topics: &'t Topics,
+        name: &str,
+        id: u128,
+    ) -> Result<&'t Topic, ErrorCode> {
+        let name = match (name, id) {
+            ("", 1..) => {
+                topics.name_of(TopicId::from_uuid(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?
+            }
+            _ => name,
+        };
+        self.check_topic(name, Access::Describe)?;
+        check_name(name).map_err(|error| error.code)?;
+        Ok(topics.get(name)?)
+    }
+
+    fn visible<'t>(&self, topics: &'t Topics) -> impl Iterator<Item = &'t Arc<Topic>> {
+        topics.by_name.values().filter(|own| self.check_topic(&own.name, Access::Describe).is_ok())
+    }
+
+    /// Synod's own client gets the members' names in place of addresses.
+    async fn cluster(&self) -> Cluster {
+        let (me, placement) = (self.broker.options.node, self.broker.placement.latest().await);
+        let addresses = self.host.addresses().await.unwrap_or_else(|| {
+            let members = placement.members.clone().into_iter();
+            Arc::new(members.map(|(node, host)| (node, Address { host, port: 0 })).collect())
+        });
+        Cluster { me, addresses, placement }
+    }
+
+    pub async fn describe_cluster(&self, _: DescribeClusterRequest) -> DescribeClusterResponse {
+        let Some(topics) = self.broker.topics.latest().await else {
+            return DescribeClusterResponse {
+                error: ErrorCode::REQUEST_TIMED_OUT,
+                ..Default::default()
+            };
+        };
+        let cluster = self.cluster().await;
+        let brokers = cluster.addresses.iter().map(|(node, Address { host, port })| {
+            let (node_id, host, port) = (broker_id(*node), host.clone(), i32::from(*port));
+            DescribedBroker { node_id, host, port, rack: None }
+        });
+        DescribeClusterResponse {
+            cluster_id: topics.cluster_id.clone(),
+            controller_id: broker_id(cluster.me),
+            brokers: brokers.collect(),
+            ..Default::default()
+        }
+    }
+
+    /// Any broker would do, because each forwards to the coordinator's leader.
+    pub async fn find_coordinator(
+        &self,
+        request: FindCoordinatorRequest,
+    ) -> FindCoordinatorResponse {
+        let cluster = self.cluster().await;
+        let leader = self.broker.topics.cached().coordinator.and_then(|own| cluster.broker_of(own));
+        let node = leader.unwrap_or(cluster.me);
+        let find = |key: String| {
+            let allowed = match request.key_type {
+                0 => self.check_group(&key, Access::Describe),
+                1 => self.check_transactional_id(&key, Access::Describe),
+                _ => Err(ErrorCode::INVALID_REQUEST),
+            };
+            let address = cluster.addresses.get(&node).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+            match allowed.and(address).cloned() {
+                Ok(Address { host, port }) => {
+                    let (node_id, port) = (broker_id(node), port.into());
+                    FoundCoordinator { key, node_id, host, port, ..Default::default() }
+                }
+                Err(error) => FoundCoordinator { key, error, ..Default::default() },
+            }
+        };
+        let FoundCoordinator { error, node_id, host, port, .. } = find(request.key);
+        let coordinators = request.keys.into_iter().map(find).collect();
+        FindCoordinatorResponse { error, node_id, host, port, coordinators, ..Default::default() }
+    }
+
+    /// Lists this node's replicas, or all partitions for Synod's own client. The sizes are the leaders'.
+    pub async fn describe_log_dirs(
+        &self,
+        request: DescribeLogDirsRequest,
+    ) -> DescribeLogDirsResponse {
+        let Some(topics) = self.broker.topics.latest().await else {
+            return DescribeLogDirsResponse {
+                error: ErrorCode::REQUEST_TIMED_OUT,
+                ..Default::default()
+            };
+        };
+        let (cluster, lists_all) = (self.cluster().await, self.host.addresses().await.is_none());
+        let asked = request.topics.as_deref().map(|all| BTreeSet::from_iter(ByTopic::flatten(all)));
+        let mut sizes = Vec::new();
+        for topic in self.visible(&topics) {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if asked.as_ref().is_none_or(|asked| asked.contains(&(&*topic.name, &index)))
+                    && let Some(replicas) = cluster.placement.groups.get(&partition.group)
+                    && (lists_all || replicas.voters.contains(&cluster.me))
+                {
+                    let size_bytes = replicas.size_bytes as i64;
+                    sizes.push((
+                        &*topic.name,
+                        PartitionSize { index, size_bytes, ..Default::default() },
+                    ));
+                }
+            }
+        }
+        let (path, topics) = ("segments".into(), ByTopic::collect(sizes));
+        let log_dirs = vec![LogDir { path, topics, ..Default::default() }];
+        DescribeLogDirsResponse { log_dirs, ..Default::default() }
+    }
+}
+
+impl Cluster {
+    /// The node that clients should use for a partition.
+    fn broker_of(&self, group: GroupId) -> Option<NodeId> {
+        let leader = self.placement.leader(group)?;
+        Some(if self.addresses.contains_key(&leader) { leader } else { self.me })
+    }
+
+    fn describe(&self, topic: &Topic) -> TopicMetadata {
+        let partitions =
+            (0..).zip(&topic.partitions).map(|(n, own)| self.describe_partition(n, own));
+        TopicMetadata {
+            error: ErrorCode::of(
+                &ErrorCode::LEADER_NOT_AVAILABLE.unless(!topic.partitions.is_empty()),
+            ),
+            name: topic.name.clone(),
+            topic_id: topic.id.to_uuid(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    }
+
+    fn describe_partition(&self, index: i32, partition: &Partition) -> PartitionMetadata {
+        let leader = self.broker_of(partition.group).ok_or(ErrorCode::LEADER_NOT_AVAILABLE);
+        let reported = self.placement.groups.get(&partition.group);
+        let mut voters = reported.map_or(&partition.nodes, |own| &own.voters).clone();
+        // Tools take the first for the preferred leader.
+        voters.sort_by_key(|voter| Some(voter) != partition.nodes.first());
+        let (up, down) = voters.iter().partition(|voter| self.placement.responding.contains(voter));
+        let ids = |nodes: Vec<NodeId>| nodes.into_iter().map(broker_id).collect();
+        PartitionMetadata {
+            error: ErrorCode::of(&leader),
+            index,
+            leader_id: leader.map_or(-1, broker_id),
+            replicas: ids(voters),
+            in_sync_replicas: ids(up),
+            offline_replicas: ids(down),
+            ..Default::default()
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The committed offsets of groups. They are stored by topic ID, so they end with their topic.
+//!
+//! "No offset" makes a consumer start over. So a broker that cannot confirm its list of topics fails the
+//! request instead.
+
+use std::collections::BTreeSet;
+
+use synod_kafka_wire::batch::Producer;
+use synod_kafka_wire::messages::*;
+use synod_kafka_wire::{ErrorCode, RequestHeader};
+use synod_topic_coordinator::{Call, Committer, GroupCall, Offset, Offsets, PartitionId, TxnCall};
+
+use super::respond;
+use super::transactions::for_old_version;
+use crate::broker::{NO_COORDINATOR, for_all, or_empty};
+use crate::host::Access;
+use crate::session::Session;
+use crate::topics::Topics;
+
+/// The partitions of a commit.
+struct Commit {
+    asked: Vec<ByTopic<i32>>,
+    checks: Vec<Result<(), ErrorCode>>,
+}
+
+impl Session<'_> {
+    pub async fn commit_offsets(&self, request: OffsetCommitRequest) -> OffsetCommitResponse {
+        let OffsetCommitRequest { group_id, generation, member_id, instance_id, topics, .. } =
+            request;
+        let (commit, offsets) = self.check_offsets(&topics).await;
+        let committer = Committer { generation, member_id, instance_id };
+        let result =
+            self.call_group::<bool>(&group_id, GroupCall::Commit { committer, offsets }).await;
+        OffsetCommitResponse { topics: commit.respond(result.map(drop)), ..Default::default() }
+    }
+
+    pub async fn commit_txn_offsets(
+        &self,
+        request: TxnOffsetCommitRequest,
+    ) -> PartitionErrorsResponse {
+        let TxnOffsetCommitRequest { group_id, generation, member_id, instance_id, .. } = request;
+        let topics = ByTopic::map(&request.topics, |_, own| {
+            let TxnOffsetCommitPartition { index, offset, leader_epoch, metadata } = own.clone();
+            OffsetCommitPartition { index, offset, leader_epoch, metadata }
+        });
+        let (commit, offsets) = self.check_offsets(&topics).await;
+        let send = async {
+            self.check_group(&group_id, Access::Read)?;
+            let committer = Committer { generation, member_id, instance_id };
+            let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+            let call = TxnCall::CommitOffsets { group: group_id, committer, offsets };
+            self.call_txn(&request.transactional_id, producer, call).await
+        };
+        let result = send.await.map(drop).map_err(for_old_version);
+        PartitionErrorsResponse { topics: commit.respond(result), ..Default::default() }
+    }
+
+    /// Also returns the valid offsets.
+    async fn check_offsets(&self, asked: &[ByTopic<OffsetCommitPartition>]) -> (Commit, Offsets) {
+        let (topics, mut offsets) = (self.broker.topics.latest().await, Offsets::new());
+        let checks = Vec::from_iter(ByTopic::flatten(asked).into_iter().map(|(name, own)| {
+            let OffsetCommitPartition { index, offset, leader_epoch, metadata } = own.clone();
+            let id = self.partition_id(topics.as_deref(), name, index, Access::Read)?;
+            ErrorCode::OFFSET_METADATA_TOO_LARGE.unless(metadata.len() <= MAX_METADATA_BYTES)?;
+            offsets.insert(id, Offset { offset, leader_epoch, metadata, committed_ms: 0 });
+            Ok(())
+        }));
+        (Commit { asked: ByTopic::map(asked, |_, own| own.index), checks }, offsets)
+    }
+
+    pub(super) fn partition_id(
+        &self,
+        latest: Option<&Topics>,
+        name: &str,
+        index: i32,
+        access: Access,
+    ) -> Result<PartitionId, ErrorCode> {
+        self.check_topic(name, access)?;
+        latest.ok_or(NO_COORDINATOR)?.partition_id(name, index)
+    }
+
+    pub async fn fetch_offsets(
+        &self,
+        request: OffsetFetchRequest,
+        header: &RequestHeader,
+    ) -> OffsetFetchResponse {
+        let OffsetFetchRequest { group_id, topics, mut groups, require_stable } = request;
+        let (has_list, mut seen) = (header.version >= 8, BTreeSet::new());
+        if !has_list {
+            groups.push(OffsetFetchGroup { group_id, topics, ..Default::default() });
+        }
+        groups.retain(|group| seen.insert(group.group_id.clone()));
+        let latest = &self.broker.topics.latest().await;
+        let mut groups = for_all(&groups, |group| {
+            Box::pin(async move {
+                let result = self.offsets_of(group, latest.as_deref(), require_stable).await;
+                let error = ErrorCode::of(&result);
+                // Version 1 has errors only for partitions.
+                let asked =
+                    group.topics.as_deref().filter(|_| header.version == 1).unwrap_or_default();
+                let failed = ByTopic::map(asked, |_, &index| FetchedOffset {
+                    index,
+                    error,
+                    ..Default::default()
+                });
+                GroupOffsets {
+                    group_id: group.group_id.clone(),
+                    topics: result.unwrap_or(failed),
+                    error,
+                }
+            })
+        })
+        .await;
+        let GroupOffsets { topics, error, .. } = groups.pop_if(|_| !has_list).unwrap_or_default();
+        OffsetFetchResponse { topics, error, groups, ..Default::default() }
+    }
+
+    async fn offsets_of(
+        &self,
+        OffsetFetchGroup { group_id, topics: asked, .. }: &OffsetFetchGroup,
+        latest: Option<&Topics>,
+        require_stable: bool,
+    ) -> Result<Vec<ByTopic<FetchedOffset>>, ErrorCode> {
+        self.check_group(group_id, Access::Describe)?;
+        let topics = latest.ok_or(NO_COORDINATOR)?;
+        let only = asked.as_deref().map(|asked| {
+            let asked = ByTopic::flatten(asked).into_iter();
+            asked.filter_map(|(name, index)| topics.partition_id(name, *index).ok()).collect()
+        });
+        let call = Call::FetchOffsets { group: group_id.clone(), only };
+        let (offsets, mut unstable): (Offsets, BTreeSet<PartitionId>) =
+            or_empty(self.broker.coordinate(call).await)?;
+        unstable.retain(|_| require_stable);
+        let all = || self.by_name(topics, &offsets.keys().chain(&unstable).copied().collect());
+        Ok(ByTopic::map(&asked.clone().unwrap_or_else(all), |name, &index| {
+            let id = topics.partition_id(name, index).ok();
+            let is_stable = id.is_none_or(|id| !unstable.contains(&id));
+            let checked = self.check_topic(name, Access::Describe);
+            let error =
+                ErrorCode::of(&checked.and(ErrorCode::UNSTABLE_OFFSET_COMMIT.unless(is_stable)));
+            match id.and_then(|id| offsets.get(&id)).filter(|_| error == ErrorCode::NONE).cloned() {
+                Some(Offset { offset, leader_epoch, metadata, .. }) => {
+                    FetchedOffset { index, offset, leader_epoch, metadata, error }
+                }
+                None => FetchedOffset { index, error, ..Default::default() },
+            }
+        }))
+    }
+
+    /// Leaves out the topics that were deleted, or that the client may not see.
+    pub(super) fn by_name(
+        &self,
+        topics: &Topics,
+        ids: &BTreeSet<PartitionId>,
+    ) -> Vec<ByTopic<i32>> {
+        let named = ids.iter().filter_map(|id| Some((topics.name_of(id.topic)?, id.index)));
+        ByTopic::collect(named.filter(|(name, _)| self.check_topic(name, Access::Describe).is_ok()))
+    }
+
+    pub async fn delete_offsets(&self, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
+        let latest = self.broker.topics.latest().await;
+        let ids =
+            Vec::from_iter(ByTopic::flatten(&request.topics).into_iter().map(|(name, index)| {
+                Ok((
+                    name.to_owned(),
+                    self.partition_id(latest.as_deref(), name, *index, Access::Read)?,
+                ))
+            }));
+        let call = GroupCall::DeleteOffsets(ids.iter().flatten().cloned().collect());
+        let in_use: BTreeSet<PartitionId> = match self.call_group(&request.group_id, call).await {
+            Ok(in_use) => in_use,
+            Err(error) => return OffsetDeleteResponse { error, ..Default::default() },
+        };
+        let check = |(_, id)| ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC.unless(!in_use.contains(&id));
+        let topics = respond(&request.topics, ids, |&index, id| PartitionError {
+            index,
+            error: ErrorCode::of(&id.and_then(check)),
+        });
+        OffsetDeleteResponse { topics, ..Default::default() }
+    }
+}
+
+impl Commit {
+    fn respond(self, result: Result<(), ErrorCode>) -> Vec<ByTopic<PartitionError>> {
+        respond(&self.asked, self.checks, |&index, check| PartitionError {
+            index,
+            error: ErrorCode::of(&check.and(result)),
+        })
+    }
+}
+
+const MAX_METADATA_BYTES: usize = 4096;

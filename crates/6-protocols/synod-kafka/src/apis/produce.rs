@@ -1,0 +1,200 @@
+//! Produce: validates each batch, and passes it to its partition once. Retries are the client's, because
+//! only it can keep them in order. With `acks=1` too, the response waits for a majority.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use synod_base::{Encoder, Wire};
+use synod_kafka_wire::batch::{Batch, BatchError, BatchHeader, Producer};
+use synod_kafka_wire::messages::*;
+use synod_kafka_wire::{Compression, ErrorCode, KafkaError, RequestHeader};
+use synod_request::groups::CallError;
+use synod_topic_log::{Append, Command, LogReader};
+
+use super::respond;
+use super::routing::Route;
+use crate::broker::decode;
+use crate::config::Policy;
+use crate::host::Access;
+use crate::session::{CloseReason, Response, Session};
+
+struct ValidBatch {
+    route: Route,
+    header: BatchHeader,
+    bytes: Bytes,
+}
+
+impl Session<'_> {
+    pub async fn produce(
+        &self,
+        header: RequestHeader,
+        body: Bytes,
+    ) -> Result<Response<'_>, CloseReason> {
+        let request: ProduceRequest = header.decode_body(body)?;
+        let (acks, asked) = (request.acks, ByTopic::map(&request.topics, |_, own| own.index));
+        let now_ms = self.broker.now_ms();
+        let batches = match self.validate_request(&request, now_ms).await {
+            Ok(batches) => batches,
+            Err(code) => ByTopic::flatten(&asked).iter().map(|_| Err(code.into())).collect(),
+        };
+        let appends =
+            Vec::from_iter(batches.into_iter().map(|one| one.map(|one| self.append(one, now_ms))));
+        Ok(Box::pin(async move {
+            let mut results: Vec<Result<_, KafkaError>> = Vec::with_capacity(appends.len());
+            for append in appends {
+                results.push(async { append?.await }.await);
+            }
+            let mut errors = results.iter().filter_map(|result| result.as_ref().err());
+            self.broker.counters.failed_batches.fetch_add(errors.clone().count() as u64, Relaxed);
+            match errors.next() {
+                _ if acks != 0 => Ok(encode(&header, &asked, results)),
+                Some(error) => Err(CloseReason::Unacknowledged(error.code)),
+                None => Ok(Vec::new()),
+            }
+        }))
+    }
+
+    /// The response to a request that is too large, of which this is the start.
+    pub fn refuse_produce(&self, start: Bytes) -> Option<Vec<Bytes>> {
+        let (header, body) = RequestHeader::decode(start).ok()?;
+        let request = header.decode_produce_start(body).ok().filter(|own| own.acks != 0)?;
+        let asked = ByTopic::map(&request.topics, |_, own| own.index);
+        let count = ByTopic::flatten(&asked).len();
+        self.broker.counters.failed_batches.fetch_add(count as u64, Relaxed);
+        Some(encode(&header, &asked, vec![Err(ErrorCode::MESSAGE_TOO_LARGE.into()); count]))
+    }
+
+    async fn validate_request(
+        &self,
+        request: &ProduceRequest,
+        now_ms: i64,
+    ) -> Result<Vec<Result<ValidBatch, KafkaError>>, ErrorCode> {
+        ErrorCode::INVALID_REQUIRED_ACKS.unless((-1..=1).contains(&request.acks))?;
+        if let Some(id) = request.transactional_id.as_ref().filter(|id| !id.is_empty()) {
+            self.check_transactional_id(id, Access::Write)?;
+        }
+        let partitions = ByTopic::flatten(&request.topics);
+        let names = partitions.iter().map(|(name, own)| (*name, own.index)).collect();
+        let routes = self.route(names, Access::Write, request.acks != 0).await;
+        let batches = Vec::from_iter(partitions.iter().map(|(_, own)| own.records.clone()));
+        let codec = |bytes| BatchHeader::parse(bytes).and_then(|header| header.compression());
+        let is_quick = batches.iter().all(|bytes| codec(bytes) == Ok(Compression::None))
+            && batches.iter().map(Bytes::len).sum::<usize>() <= MAX_INLINE_BYTES;
+        let validate_all = move || {
+            Vec::from_iter(routes.into_iter().zip(batches).map(|(route, bytes)| {
+                let route = route?;
+                let bytes = validate(bytes, &route.topic.policy, now_ms)?;
+                Ok(ValidBatch { route, header: BatchHeader::parse(&bytes)?, bytes })
+            }))
+        };
+        match is_quick {
+            true => Ok(validate_all()),
+            false => self.broker.blocking(&self.broker.decompressions, validate_all).await,
+        }
+    }
+
+    /// The batch is on its way when this returns.
+    fn append(
+        &self,
+        ValidBatch { route: Route { topic, group, leader }, header, bytes }: ValidBatch,
+        now_ms: i64,
+    ) -> impl Future<Output = Result<ProducedPartition, KafkaError>> + Send {
+        let (broker, Policy { segment_bytes, segment_ms, .. }) = (self.broker, topic.policy);
+        if header.base_sequence == 0 {
+            self.state().awaiting_first_batch.insert(group);
+        }
+        let follows_first_batch = self.state().awaiting_first_batch.contains(&group);
+        let mut command = Encoder::with_capacity(bytes.len() + size_of::<Append>());
+        let append =
+            Append { now_ms, segment_bytes, segment_ms, follows_first_batch, batch: bytes };
+        Command::Append(append).put(&mut command);
+        let result = broker.router.begin_write(leader, group, command.into_bytes());
+        async move {
+            let answer = result.await.inspect_err(|_| broker.placement.invalidate());
+            let base_offset = decode(answer.map_err(to_kafka_error)?)?;
+            if follows_first_batch {
+                self.state().awaiting_first_batch.remove(&group);
+            }
+            broker.counters.produced_records.fetch_add(header.record_count as u64, Relaxed);
+            broker.counters.produced_bytes.fetch_add(header.size_bytes as u64, Relaxed);
+            let log = broker.options.readers.get::<LogReader>(group);
+            Ok(ProducedPartition {
+                base_offset,
+                log_append_time_ms: if header.has_log_append_time() { now_ms } else { -1 },
+                log_start_offset: log.map_or(-1, |log| log.bounds().start),
+                ..Default::default()
+            })
+        }
+    }
+}
+
+/// Reads every record, because one that consumers cannot decode would stop them. Returns the batch to store.
+fn validate(bytes: Bytes, policy: &Policy, now_ms: i64) -> Result<Bytes, KafkaError> {
+    let (size, limit) = (bytes.len(), policy.max_batch_bytes);
+    if size > limit {
+        let why = format!("the batch has {size} bytes; the topic's max.message.bytes is {limit}");
+        return Err(ErrorCode::MESSAGE_TOO_LARGE.because(why));
+    }
+    let require = |holds: bool, why| holds.then_some(()).ok_or(BatchError::Invalid(why));
+    let batch = Batch::parse(&bytes)?;
+    batch.verify()?;
+    let mut header = batch.header;
+    header.base_offset = 0;
+    require(header.size_bytes == size, "a request may have only one batch for each partition")?;
+    require(!header.is_control(), "only the broker writes control batches")?;
+    let has_valid_producer = match header.producer {
+        Producer { id: -1, .. } => !header.is_transactional(),
+        Producer { id, epoch } => id >= 0 && epoch >= 0 && header.base_sequence >= 0,
+    };
+    require(has_valid_producer, "its producer ID, epoch or sequence number is negative")?;
+    let allowed_times = now_ms.saturating_sub(policy.timestamp_before_max_ms)
+        ..=now_ms.saturating_add(policy.timestamp_after_max_ms);
+    let (mut count, mut max_timestamp) = (0, -1);
+    for record in header.records(&batch.decompress()?) {
+        let (record, ignores_time) = (record?, policy.uses_log_append_time);
+        require(record.offset == count, "its offsets are not consecutive")?;
+        require(record.key.is_some() || !policy.compacts, "a compacted topic needs keys")?;
+        if !(ignores_time || record.timestamp == -1 || allowed_times.contains(&record.timestamp)) {
+            let why = format!("the timestamp {} is too far from now ({now_ms})", record.timestamp);
+            return Err(ErrorCode::INVALID_TIMESTAMP.because(why));
+        }
+        (count, max_timestamp) = (count + 1, max_timestamp.max(record.timestamp));
+    }
+    let is_complete = count == i64::from(header.record_count) && count == header.end_offset();
+    require(is_complete, "its record count is wrong")?;
+    Ok(if policy.uses_log_append_time {
+        batch.with_timestamp(now_ms, true)
+    } else if max_timestamp != header.max_timestamp {
+        // Some clients leave this field unset, and retention relies on it.
+        batch.with_timestamp(max_timestamp, false)
+    } else {
+        bytes
+    })
+}
+
+fn to_kafka_error(error: CallError) -> KafkaError {
+    let code = match error {
+        CallError::Unknown => ErrorCode::REQUEST_TIMED_OUT,
+        CallError::Overloaded => ErrorCode::NOT_ENOUGH_REPLICAS,
+        CallError::DiskFull => ErrorCode::KAFKA_STORAGE_ERROR,
+        _ => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+    };
+    code.because(error.to_string())
+}
+
+fn encode(
+    header: &RequestHeader,
+    asked: &[ByTopic<i32>],
+    results: Vec<Result<ProducedPartition, KafkaError>>,
+) -> Vec<Bytes> {
+    let topics = respond(asked, results, |&index, result| match result {
+        Ok(produced) => ProducedPartition { index, ..produced },
+        Err(KafkaError { code: error, message }) => {
+            ProducedPartition { index, error, error_message: Some(message), ..Default::default() }
+        }
+    });
+    header.encode_response::<ProduceRequest>(&ProduceResponse { topics, throttle_time_ms: 0 })
+}
+
+/// Validating more would hold up the other connections of the thread.
+const MAX_INLINE_BYTES: usize = 4 * 1024 * 1024;

@@ -1,0 +1,69 @@
+//! Decides for each partition of a produce or fetch request whether this broker serves it, forwards it, or
+//! sends the client to the leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_base::{GroupId, NodeId};
+use synod_kafka_wire::ErrorCode;
+
+use crate::host::{Access, Addresses};
+use crate::placement::Placement;
+use crate::session::Session;
+use crate::topics::{Topic, Topics};
+
+#[derive(Clone)]
+pub(super) struct Route {
+    pub topic: Arc<Topic>,
+    pub group: GroupId,
+    pub leader: NodeId,
+}
+
+impl Session<'_> {
+    /// No partition is refused because of a stale cache. `may_redirect` is false if the client gets no
+    /// response.
+    pub(super) async fn route(
+        &self,
+        partitions: Vec<(&str, i32)>,
+        access: Access,
+        may_redirect: bool,
+    ) -> Vec<Result<Route, ErrorCode>> {
+        let (broker, me) = (self.broker, self.broker.options.node);
+        let route_all = |topics: &Topics, placement: &Placement, addresses: &Option<Addresses>| {
+            Vec::from_iter(partitions.iter().map(|&(name, index)| {
+                self.check_topic(name, access)?;
+                let (topic, group) = topics.partition(name, index)?;
+                let leader = placement.leader(group).ok_or(NOT_LEADER)?;
+                let has_listener = addresses.as_ref().is_some_and(|all| all.contains_key(&leader));
+                NOT_LEADER.unless(leader == me || !has_listener)?;
+                Ok(Route { topic: topic.clone(), group, leader })
+            }))
+        };
+        // A write finds out if this node no longer leads. A read of the local files does not.
+        let max_age = if access == Access::Write { Duration::MAX } else { MAX_AGE_FOR_READS };
+        let placement = match broker.placement.cached(max_age) {
+            Some(placement) => placement,
+            None => broker.placement.latest().await,
+        };
+        let routes = route_all(&broker.topics.cached(), &placement, &None);
+        if routes.iter().all(|route| route.as_ref().is_ok_and(|route| route.leader == me)) {
+            return routes;
+        }
+        let addresses = if may_redirect { self.host.addresses().await } else { None };
+        let routes = route_all(&broker.topics.cached(), &placement, &addresses);
+        if routes.iter().all(Result::is_ok) {
+            return routes;
+        }
+        let latest = broker.topics.latest().await;
+        let routes =
+            route_all(&broker.topics.cached(), &*broker.placement.latest().await, &addresses);
+        let confirmed = |code| match code {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if latest.is_none() => NOT_LEADER,
+            code => code,
+        };
+        routes.into_iter().map(|route| route.map_err(confirmed)).collect()
+    }
+}
+
+const NOT_LEADER: ErrorCode = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+const MAX_AGE_FOR_READS: Duration = Duration::from_secs(2);

@@ -1,0 +1,21 @@
+//! A Kafka broker over any byte stream.
+//!
+//! Each node has one [`Broker`]. It keeps no durable state: topics are in the table catalog, records in
+//! their partitions (`synod-topic-log`), and groups and transactions in the coordinator's partition
+//! (`synod-topic-coordinator`). Any broker can serve any request by forwarding it. Kafka's clients are sent
+//! to a partition's leader, which saves that hop.
+
+mod apis;
+mod broker;
+mod cleaner;
+mod config;
+mod connection;
+mod host;
+mod maintenance;
+mod placement;
+mod session;
+mod topics;
+
+pub use broker::{Broker, BrokerOptions, Counters};
+pub use host::{Access, Address, Addresses, Host, Resource, Unrestricted};
+pub use session::CloseReason;

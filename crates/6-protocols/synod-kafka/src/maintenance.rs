@@ -1,0 +1,155 @@
+//! A broker's background work for the partitions that its node leads: retention, compaction, and
+//! transactions that their producers have not finished. Each step is safe on any node at any time, and is
+//! tried again in the next round if it fails.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join4;
+use synod_base::GroupId;
+use synod_kafka_wire::ErrorCode;
+use synod_kafka_wire::batch::Producer;
+use synod_topic_coordinator::{Call, Markers, Transaction, TxnState};
+use synod_topic_log::{Command, LogReader, Query, Segment};
+use tokio::time::sleep;
+
+use crate::broker::{Broker, for_all};
+use crate::config::Policy;
+use crate::placement::Placement;
+use crate::topics::Topic;
+
+/// A partition that this node leads.
+pub(crate) struct Led {
+    pub topic: Arc<Topic>,
+    pub group: GroupId,
+    pub log: Arc<LogReader>,
+}
+
+impl Broker {
+    /// Runs forever. It accesses nothing while the cluster has no partitions.
+    pub async fn maintain(&self) {
+        let refresh = async {
+            loop {
+                sleep(INTERVAL).await;
+                if self.router.has_partitions().await {
+                    self.topics.latest().await;
+                }
+            }
+        };
+        let compact = async {
+            loop {
+                for partition in self.next_cleanup(|policy| policy.compacts).await {
+                    if let Err(code) = self.compact(&partition).await {
+                        tracing::info!(
+                            "compaction of topic {} stopped: {code}",
+                            partition.topic.name
+                        );
+                    }
+                }
+            }
+        };
+        Box::pin(join4(refresh, compact, self.enforce_retention(), self.finish_txns())).await;
+    }
+
+    async fn recent_placement(&self) -> Arc<Placement> {
+        match self.placement.cached(self.options.cleanup_interval) {
+            Some(placement) => placement,
+            None => self.placement.latest().await,
+        }
+    }
+
+    /// Waits for the next round, and returns the partitions with records. Their configs are current.
+    async fn next_cleanup(&self, is_wanted: fn(&Policy) -> bool) -> Vec<Led> {
+        sleep(self.options.cleanup_interval).await;
+        let mut led = Vec::new();
+        if self.topics.cached().by_name.values().any(|topic| is_wanted(&topic.policy))
+            && let Some(topics) = self.topics.latest().await
+        {
+            let placement = self.recent_placement().await;
+            for topic in topics.by_name.values().filter(|topic| is_wanted(&topic.policy)) {
+                for group in topic.partitions.iter().map(|partition| partition.group) {
+                    if placement.leader(group) == Some(self.options.node)
+                        && let Some(log) = self.options.readers.get::<LogReader>(group)
+                        && log.bounds().start < log.bounds().end
+                    {
+                        led.push(Led { topic: topic.clone(), group, log });
+                    }
+                }
+            }
+        }
+        led
+    }
+
+    async fn enforce_retention(&self) {
+        let mut unstable = BTreeSet::new();
+        loop {
+            let (led, before) = (self.next_cleanup(|_| true).await, std::mem::take(&mut unstable));
+            let (mut expired, mut stuck) = (Vec::new(), Vec::new());
+            for partition in &led {
+                let (bounds, segments, _) = partition.log.segments();
+                let start = retained_from(&segments, &partition.topic.policy, self.now_ms());
+                expired.extend(start.map(|start| (partition, start)));
+                if bounds.stable < bounds.end {
+                    unstable.insert((partition.group, bounds.stable));
+                    stuck
+                        .extend(before.get(&(partition.group, bounds.stable)).and(Some(partition)));
+                }
+            }
+            for_all(&expired, |(own, start)| {
+                Box::pin(self.write(&own.topic, own.group, Command::DeleteBefore(*start)))
+            })
+            .await;
+            if !stuck.is_empty() {
+                let _tried = self.end_forgotten_txns(&stuck).await;
+            }
+        }
+    }
+
+    /// After a recovery from one node, a partition can have an open transaction that the coordinator has
+    /// completed or never seen. Otherwise such a transaction has its markers, and this changes nothing.
+    async fn end_forgotten_txns(&self, stuck: &[&Led]) -> Result<(), ErrorCode> {
+        let oldest: Vec<Result<Option<(Producer, u64)>, _>> =
+            for_all(stuck, |own| Box::pin(self.query(&own.topic, own.group, Query::OldestTxn)))
+                .await;
+        let known: Vec<Transaction> = self.coordinate(Call::ListTxns(None)).await?;
+        for (partition, oldest) in stuck.iter().zip(oldest) {
+            let Ok(Some((producer, txn))) = oldest else { continue };
+            let known = known.iter().find(|known| known.number == txn);
+            if !known.is_some_and(Transaction::is_open) {
+                let commit =
+                    known.is_some_and(|own| own.state == TxnState::Complete { commit: true });
+                let command = Command::EndTxn { producer, txn, commit, now_ms: self.now_ms() };
+                self.write(&partition.topic, partition.group, command).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn finish_txns(&self) {
+        loop {
+            sleep(INTERVAL).await;
+            if let Some(group) = self.topics.cached().coordinator
+                && self.recent_placement().await.leader(group) == Some(self.options.node)
+                && let Ok(unfinished) = self.coordinate::<Vec<Markers>>(Call::UnfinishedTxns).await
+            {
+                for_all(&unfinished, |markers| Box::pin(self.finish_txn(markers))).await;
+            }
+        }
+    }
+}
+
+/// The new start offset, if whole segments are too old or not needed to keep `retention.bytes`.
+fn retained_from(segments: &[Segment], policy: &Policy, now_ms: i64) -> Option<i64> {
+    let mut rest_bytes: u64 = segments.iter().map(|segment| segment.size_bytes).sum();
+    let expired = segments.iter().take_while(|segment| {
+        rest_bytes -= segment.size_bytes;
+        let time =
+            if segment.max_timestamp < 0 { segment.modified_ms } else { segment.max_timestamp };
+        (0..now_ms.saturating_sub(time)).contains(&policy.retention_ms)
+            || (0..=rest_bytes as i64).contains(&policy.retention_bytes)
+    });
+    expired.last().filter(|_| policy.deletes).map(|segment| segment.end_offset)
+}
+
+const INTERVAL: Duration = Duration::from_secs(1);

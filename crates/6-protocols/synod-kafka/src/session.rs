@@ -1,0 +1,181 @@
+//! [`Session`]: one client's state, and the dispatch of its requests to the handlers in `apis`.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use synod_base::GroupId;
+use synod_kafka_wire::messages::*;
+use synod_kafka_wire::{APIS, ErrorCode, MalformedMessage, Request, RequestHeader};
+use thiserror::Error;
+
+use crate::apis::Sasl;
+use crate::broker::Broker;
+use crate::host::{Access, Host, Resource};
+
+/// The parts of a response. There are none for `acks=0`.
+pub(crate) type Response<'a> = BoxFuture<'a, Result<Vec<Bytes>, CloseReason>>;
+
+pub(crate) struct Session<'a> {
+    pub broker: &'a Broker,
+    pub host: &'a dyn Host,
+    state: Mutex<SessionState>,
+}
+
+#[derive(Default)]
+pub(crate) struct SessionState {
+    pub sasl: Sasl,
+    /// The partitions that were sent a batch with sequence number 0 which has not succeeded.
+    pub awaiting_first_batch: BTreeSet<GroupId>,
+}
+
+/// Why a connection ends.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+pub enum CloseReason {
+    #[error("the client disconnected")]
+    Disconnected,
+    #[error("the client was idle or too slow")]
+    Timeout,
+    #[error(transparent)]
+    Malformed(#[from] MalformedMessage),
+    #[error("a request of {0} bytes is too large; the client may be using TLS or another protocol")]
+    TooLarge(usize),
+    #[error("version {version} of API {key} is not supported")]
+    Unsupported { key: i16, version: i16 },
+    #[error("the client has not authenticated; it must use SASL with the mechanism PLAIN")]
+    NotAuthenticated,
+    #[error("the cluster has no leader")]
+    Unavailable,
+    #[error("a batch with acks=0 failed with {0}")]
+    Unacknowledged(ErrorCode),
+}
+
+impl From<io::Error> for CloseReason {
+    fn from(_: io::Error) -> Self {
+        CloseReason::Disconnected
+    }
+}
+
+impl<'a> Session<'a> {
+    pub fn new(broker: &'a Broker, host: &'a dyn Host) -> Self {
+        Session { broker, host, state: Mutex::default() }
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, SessionState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Does what must precede the next request. The response does the rest when it is polled.
+    pub fn start(&self, request: Bytes) -> BoxFuture<'_, Result<Response<'_>, CloseReason>> {
+        Box::pin(async move {
+            self.broker.counters.requests.fetch_add(1, Relaxed);
+            if self.expects_bare_token()? {
+                return self.authenticate_bare(&request).await.map(ready);
+            }
+            let (header, body) = RequestHeader::decode(request)?;
+            let RequestHeader { api_key: key, version, .. } = header;
+            let api = APIS.iter().find(|api| api.key == key);
+            let is_known =
+                api.is_some_and(|api| (api.min_version..=api.max_version).contains(&version));
+            match key {
+                ApiVersionsRequest::KEY => Ok(ready(api_versions(header, is_known))),
+                _ if !is_known => Err(CloseReason::Unsupported { key, version }),
+                SaslHandshakeRequest::KEY => self.sasl_handshake(&header, body).map(ready),
+                SaslAuthenticateRequest::KEY => self.authenticate(&header, body).await.map(ready),
+                _ if !self.host.is_admitted() => Err(CloseReason::NotAuthenticated),
+                ProduceRequest::KEY => self.produce(header, body).await,
+                _ => self.dispatch(header, body),
+            }
+        })
+    }
+
+    fn dispatch(&self, header: RequestHeader, body: Bytes) -> Result<Response<'_>, CloseReason> {
+        macro_rules! handlers {
+            ($($request:ident => $handler:ident $(($header:ident))?,)*) => {
+                match header.api_key {
+                    $($request::KEY => Ok(Box::pin(async move {
+                        let response = self.$handler(header.decode_body(body)? $(, &$header)?).await;
+                        Ok(header.encode_response::<$request>(&response))
+                    })),)*
+                    MetadataRequest::KEY => Ok(Box::pin(self.metadata(header, body))),
+                    key => Err(CloseReason::Unsupported { key, version: header.version }),
+                }
+            };
+        }
+        handlers! {
+            FetchRequest => fetch,
+            ListOffsetsRequest => list_offsets,
+            DeleteRecordsRequest => delete_records,
+            DescribeClusterRequest => describe_cluster,
+            DescribeLogDirsRequest => describe_log_dirs,
+            FindCoordinatorRequest => find_coordinator,
+            CreateTopicsRequest => create_topics,
+            DeleteTopicsRequest => delete_topics,
+            CreatePartitionsRequest => create_partitions,
+            DescribeConfigsRequest => describe_configs,
+            AlterConfigsRequest => alter_configs,
+            IncrementalAlterConfigsRequest => alter_configs_incrementally,
+            JoinGroupRequest => join_group(header),
+            SyncGroupRequest => sync_group,
+            HeartbeatRequest => heartbeat,
+            LeaveGroupRequest => leave_group(header),
+            ConsumerGroupHeartbeatRequest => consumer_heartbeat(header),
+            DescribeGroupsRequest => describe_groups,
+            ConsumerGroupDescribeRequest => describe_consumer_groups,
+            ListGroupsRequest => list_groups,
+            DeleteGroupsRequest => delete_groups,
+            OffsetCommitRequest => commit_offsets,
+            OffsetFetchRequest => fetch_offsets(header),
+            OffsetDeleteRequest => delete_offsets,
+            InitProducerIdRequest => init_producer(header),
+            AddPartitionsToTxnRequest => add_partitions_to_txn(header),
+            AddOffsetsToTxnRequest => add_offsets_to_txn(header),
+            TxnOffsetCommitRequest => commit_txn_offsets,
+            EndTxnRequest => end_txn(header),
+            DescribeTransactionsRequest => describe_transactions,
+            ListTransactionsRequest => list_transactions,
+        }
+    }
+
+    pub fn check_topic(&self, name: &str, access: Access) -> Result<(), ErrorCode> {
+        let is_permitted = self.host.is_permitted(Resource::Topic, name, access);
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED.unless(is_permitted)
+    }
+
+    pub fn check_group(&self, id: &str, access: Access) -> Result<(), ErrorCode> {
+        let is_permitted = self.host.is_permitted(Resource::Group, id, access);
+        ErrorCode::GROUP_AUTHORIZATION_FAILED.unless(is_permitted)?;
+        ErrorCode::INVALID_GROUP_ID.unless((1..=MAX_ID_BYTES).contains(&id.len()))
+    }
+
+    pub fn check_transactional_id(&self, id: &str, access: Access) -> Result<(), ErrorCode> {
+        let is_permitted = self.host.is_permitted(Resource::TransactionalId, id, access);
+        ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.unless(is_permitted)?;
+        ErrorCode::INVALID_REQUEST.unless((1..=MAX_ID_BYTES).contains(&id.len()))
+    }
+}
+
+fn ready(response: Vec<Bytes>) -> Response<'static> {
+    Box::pin(async { Ok(response) })
+}
+
+/// A newer request is answered in version 0, and the client asks again.
+fn api_versions(mut header: RequestHeader, is_known: bool) -> Vec<Bytes> {
+    let apis = APIS.iter().map(|api| ApiVersion {
+        key: api.key,
+        min_version: api.min_version,
+        max_version: api.max_version,
+    });
+    let mut response = ApiVersionsResponse { apis: apis.collect(), ..Default::default() };
+    if !is_known {
+        (header.version, response.error) = (0, ErrorCode::UNSUPPORTED_VERSION);
+        response.apis.retain(|api| api.key == header.api_key);
+    }
+    header.encode_response::<ApiVersionsRequest>(&response)
+}
+
+/// A group's ID is part of the key of each of its offsets.
+const MAX_ID_BYTES: usize = 4096;

@@ -1,0 +1,127 @@
+//! This node's copy of the topics in the catalog.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synod_base::{GroupId, NodeId, Revision};
+use synod_kafka_wire::ErrorCode;
+use synod_tables::{Partition, Router, TopicCatalog, TopicConfig};
+use synod_topic_coordinator::{PartitionId, TopicId};
+use tokio::time::timeout;
+
+use crate::config::Policy;
+
+pub(crate) struct Topic {
+    pub id: TopicId,
+    pub name: String,
+    pub table: String,
+    /// Those that have started. None while the topic is being created.
+    pub partitions: Vec<Partition>,
+    pub config: TopicConfig,
+    pub policy: Policy,
+}
+
+/// All topics at one revision.
+#[derive(Default)]
+pub(crate) struct Topics {
+    /// `None` before the first read.
+    pub revision: Option<Revision>,
+    pub cluster_id: String,
+    pub by_name: BTreeMap<String, Arc<Topic>>,
+    pub by_id: BTreeMap<TopicId, Arc<Topic>>,
+    pub coordinator: Option<GroupId>,
+}
+
+pub(crate) struct TopicCache {
+    router: Router,
+    topics: Mutex<Arc<Topics>>,
+}
+
+impl Topic {
+    pub fn group(&self, index: i32) -> Result<GroupId, ErrorCode> {
+        let partition = usize::try_from(index).ok().and_then(|index| self.partitions.get(index));
+        Ok(partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.group)
+    }
+}
+
+impl Topics {
+    fn new(TopicCatalog { cluster, revision, tables }: TopicCatalog) -> Self {
+        let cluster_id = format!("synod-{:016x}", cluster.0);
+        let mut topics = Topics { revision: Some(revision), cluster_id, ..Topics::default() };
+        for (mut table, config) in tables {
+            let first = table.partitions[0].group;
+            let Some(name) = table.topic_name().map(String::from) else {
+                topics.coordinator = Some(first);
+                continue;
+            };
+            table.partitions.truncate(table.started_count());
+            let topic = Arc::new(Topic {
+                id: TopicId(first.0),
+                name: name.clone(),
+                table: table.name,
+                partitions: table.partitions,
+                policy: Policy::new(&config),
+                config,
+            });
+            topics.by_id.insert(topic.id, topic.clone());
+            topics.by_name.insert(name, topic);
+        }
+        topics
+    }
+
+    pub fn get(&self, name: &str) -> Result<&Arc<Topic>, ErrorCode> {
+        self.by_name.get(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    }
+
+    pub fn partition(&self, name: &str, index: i32) -> Result<(&Arc<Topic>, GroupId), ErrorCode> {
+        let topic = self.get(name)?;
+        Ok((topic, topic.group(index)?))
+    }
+
+    pub fn partition_id(&self, name: &str, index: i32) -> Result<PartitionId, ErrorCode> {
+        Ok(PartitionId { topic: self.partition(name, index)?.0.id, index })
+    }
+
+    pub fn by_partition_id(&self, id: PartitionId) -> Option<(&Topic, GroupId)> {
+        let topic = self.by_id.get(&id.topic)?;
+        Some((topic, topic.group(id.index).ok()?))
+    }
+
+    pub fn name_of(&self, id: TopicId) -> Option<&str> {
+        Some(&self.by_id.get(&id)?.name)
+    }
+}
+
+impl TopicCache {
+    pub fn new(router: Router) -> Self {
+        TopicCache { router, topics: Mutex::default() }
+    }
+
+    /// Maintenance refreshes it every second.
+    pub fn cached(&self) -> Arc<Topics> {
+        self.topics.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// It includes every change that has completed. `None` if the coordination group does not respond.
+    pub fn latest(&self) -> BoxFuture<'_, Option<Arc<Topics>>> {
+        Box::pin(async {
+            let read = timeout(READ_TIMEOUT, self.router.read_topics(self.cached().revision));
+            let new = read.await.ok()?.ok()?.map(Topics::new);
+            let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(new) = new.filter(|new| new.revision > topics.revision) {
+                *topics = Arc::new(new);
+            }
+            Some(topics.clone())
+        })
+    }
+}
+
+/// Kafka's broker IDs have 31 bits.
+pub(crate) fn broker_id(node: NodeId) -> i32 {
+    (node.0 % 1_000_000_000) as i32
+}
+
+/// It covers an election.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);

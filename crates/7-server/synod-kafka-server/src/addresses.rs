@@ -1,0 +1,92 @@
+//! The Kafka addresses of the running nodes. Peers are asked on demand, so nothing is stored.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use synod_base::NodeId;
+use synod_base::address::host_and_port;
+use synod_client::NodeHandle;
+use synod_kafka::{Address, Addresses};
+use synod_node::{Member, Request, Response};
+use synod_protocol::{Context, PeerExchange, Topic};
+use tokio::time::timeout;
+
+use crate::protocol::LISTENER;
+
+pub(crate) struct BrokerAddresses {
+    me: NodeId,
+    advertised: Option<Address>,
+    node: NodeHandle,
+    peers: Arc<dyn PeerExchange>,
+    others: Mutex<BTreeMap<NodeId, Address>>,
+    asked_at: tokio::sync::Mutex<Option<Instant>>,
+}
+
+impl BrokerAddresses {
+    /// Publishes this node's address. For a wildcard, the host is that of its other ports.
+    pub fn new(context: &Context, listening: SocketAddr) -> Arc<Self> {
+        let advertised = LISTENER.advertised_url(&context.settings).and_then(|url| parse(&url));
+        let Address { host, port } = advertised.clone().unwrap_or_else(|| {
+            let urls =
+                [&[listening.to_string()][..], &context.client_urls, &context.peer_urls].concat();
+            let is_wildcard = listening.ip().is_unspecified();
+            let is_local = |ip: IpAddr| ip.is_unspecified() || (is_wildcard && ip.is_loopback());
+            let mut hosts = urls.iter().filter_map(|url| Some(parse(url)?.host));
+            let host = hosts.find(|host| !host.parse().is_ok_and(is_local));
+            Address { host: host.unwrap_or_else(|| "localhost".into()), port: listening.port() }
+        });
+        context.peers.publish(Topic::KafkaAddress, format!("{host}:{port}").into());
+        let (me, node, peers) = (context.node_id, context.node.clone(), context.peers.clone());
+        let (others, asked_at) = Default::default();
+        Arc::new(BrokerAddresses { me, advertised, node, peers, others, asked_at })
+    }
+
+    /// For a client that has reached this node at `reached`.
+    pub async fn all(self: &Arc<Self>, reached: SocketAddr) -> Addresses {
+        let mut asked_at = self.asked_at.lock().await;
+        if asked_at.is_none_or(|at| at.elapsed() > CACHE_TTL) {
+            let wait = if asked_at.is_none() { TIMEOUT } else { REFRESH_WAIT };
+            drop(timeout(wait, tokio::spawn(self.clone().ask_all())).await);
+            *asked_at = Some(Instant::now());
+        }
+        let own =
+            || Address { host: reached.ip().to_canonical().to_string(), port: reached.port() };
+        let mut all = self.others().clone();
+        all.insert(self.me, self.advertised.clone().unwrap_or_else(own));
+        Arc::new(all)
+    }
+
+    async fn ask_all(self: Arc<Self>) {
+        let listed = self.node.request(Request::MemberList { linearizable: false }).await;
+        let Ok((_, Response::Members { mut members, .. })) = listed else { return };
+        members.retain(|member| member.id != self.me);
+        self.others().retain(|id, _| members.iter().any(|member| member.id == *id));
+        join_all(members.iter().map(|member| self.ask(member))).await;
+    }
+
+    /// Admin clients wait for every broker that is listed, so one that does not respond is left out.
+    async fn ask(&self, member: &Member) {
+        let value = timeout(TIMEOUT, self.peers.fetch(Topic::KafkaAddress, member)).await;
+        match value.ok().flatten().and_then(|value| parse(str::from_utf8(&value).ok()?)) {
+            Some(address) => self.others().insert(member.id, address),
+            None => self.others().remove(&member.id),
+        };
+    }
+
+    fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, Address>> {
+        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn parse(url: &str) -> Option<Address> {
+    let (host, port) = host_and_port(url).rsplit_once(':')?;
+    Some(Address { host: host.trim_matches(['[', ']']).into(), port: port.parse().ok()? })
+}
+
+const CACHE_TTL: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// Once addresses are known, a peer that hangs delays a client only this long.
+const REFRESH_WAIT: Duration = Duration::from_millis(100);

@@ -1,0 +1,94 @@
+//! One client's identity and rights. Roles apply to keys, so the topic T is checked as `synod/topics/T`.
+
+use std::net::SocketAddr;
+use std::sync::{Mutex, PoisonError};
+
+use futures_util::future::BoxFuture;
+use synod_kafka::{Access, Addresses, Host, Resource};
+use synod_kafka_wire::{ErrorCode, KafkaError};
+use synod_net::auth::{AuthSnapshot, User};
+use synod_node::{Identity, RequestError};
+use synod_state::auth::Access::{Read, ReadWrite, Write};
+use synod_state::auth::{AuthRefusal, ROOT};
+
+use crate::server::KafkaServer;
+
+pub(crate) struct Client<'a> {
+    server: &'a KafkaServer,
+    who: Mutex<Identity>,
+    /// `None` for a call over gRPC.
+    ends: Option<Ends>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Ends {
+    pub local: SocketAddr,
+    pub remote: SocketAddr,
+}
+
+impl<'a> Client<'a> {
+    pub fn new(server: &'a KafkaServer, who: Identity, ends: Option<Ends>) -> Self {
+        Client { server, who: Mutex::new(who), ends }
+    }
+
+    /// A user that was deleted, or whose password has changed, must authenticate again.
+    fn user<'s>(&self, known: &'s AuthSnapshot) -> Option<&'s User> {
+        let who = self.who.lock().unwrap_or_else(PoisonError::into_inner);
+        let Identity::User { name, proved_at } = &*who else { return None };
+        known.users.get(&**name).filter(|user| user.since <= *proved_at)
+    }
+}
+
+impl Host for Client<'_> {
+    fn is_admitted(&self) -> bool {
+        let known = self.server.users.borrow();
+        !known.enabled || self.user(&known).is_some()
+    }
+
+    fn log_in(&self, user: String, password: String) -> BoxFuture<'_, Result<(), KafkaError>> {
+        Box::pin(async move {
+            match self.server.logins.log_in(user, password).await {
+                Ok(who) => *self.who.lock().unwrap_or_else(PoisonError::into_inner) = who,
+                // So clients can get their passwords first. They connect again when it is enabled.
+                Err(RequestError::Forbidden(AuthRefusal::NotEnabled)) => {}
+                Err(RequestError::Forbidden(_)) => {
+                    let why = "authentication failed: invalid user name or password";
+                    return Err(ErrorCode::SASL_AUTHENTICATION_FAILED.because(why));
+                }
+                Err(error) => return Err(ErrorCode::REQUEST_TIMED_OUT.because(error.to_string())),
+            }
+            Ok(())
+        })
+    }
+
+    fn is_permitted(&self, resource: Resource, name: &str, access: Access) -> bool {
+        let known = self.server.users.borrow();
+        let Some(user) = self.user(&known).filter(|_| known.enabled) else { return !known.enabled };
+        let key = match resource {
+            Resource::Topic => format!("synod/topics/{name}"),
+            Resource::Group => format!("synod/topic-groups/{name}"),
+            Resource::TransactionalId => format!("synod/topic-transactions/{name}"),
+        };
+        let has = |right| {
+            let mut granted = user.roles.iter().filter_map(|role| known.roles.get(role)).flatten();
+            granted.any(|own| {
+                [right, ReadWrite].contains(&own.access) && own.range.contains(key.as_bytes())
+            })
+        };
+        user.roles.contains(ROOT)
+            || match access {
+                Access::Describe => has(Read) || has(Write),
+                Access::Read => has(Read),
+                Access::Write => has(Write),
+                Access::Manage => has(Read) && has(Write),
+            }
+    }
+
+    fn addresses(&self) -> BoxFuture<'_, Option<Addresses>> {
+        Box::pin(async { Some(self.server.addresses.as_ref()?.all(self.ends?.local).await) })
+    }
+
+    fn client_host(&self) -> String {
+        self.ends.map(|ends| format!("/{}", ends.remote.ip().to_canonical())).unwrap_or_default()
+    }
+}

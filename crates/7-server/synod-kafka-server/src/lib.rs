@@ -1,0 +1,10 @@
+//! Connects the Kafka broker (`synod-kafka`) to a server: its port, the SDK's gRPC method, users and metrics.
+
+mod addresses;
+mod client;
+mod grpc;
+mod metrics;
+mod protocol;
+mod server;
+
+pub use protocol::{LISTENER, PROTOCOL, broker_options};
