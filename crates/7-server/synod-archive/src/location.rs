@@ -144,6 +144,7 @@ struct Directory(PathBuf);
 /// Written as `NAME.part`.
 struct PartFile {
     file: File,
+    unsynced_bytes: usize,
     part: PathBuf,
     path: PathBuf,
 }
@@ -174,7 +175,7 @@ impl Folder for Directory {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
         let (path, part) = (self.0.join(name), self.0.join(format!("{name}.part")));
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part)?;
-        Ok(Box::new(PartFile { file, part, path }))
+        Ok(Box::new(PartFile { file, unsynced_bytes: 0, part, path }))
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {
@@ -184,7 +185,11 @@ impl Folder for Directory {
 
 impl Write for PartFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write(bytes)
+        if self.unsynced_bytes >= SYNC_EVERY_BYTES {
+            self.file.sync_data()?;
+            self.unsynced_bytes = 0;
+        }
+        self.file.write(bytes).inspect(|written| self.unsynced_bytes += written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -206,6 +211,9 @@ impl Drop for PartFile {
         drop(fs::remove_file(&self.part));
     }
 }
+
+/// One large sync at the end would delay the log of a node on the same disk.
+const SYNC_EVERY_BYTES: usize = 1 << 20;
 
 const SUFFIX: &str = ".backup";
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use synod_client::Remote;
 use synod_tables::{Scheme, Tables, Txn};
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::task::spawn_blocking;
 use wait4::Wait4;
 
 use super::load::{Load, THINK_TIME, nothing_for};
@@ -81,28 +81,25 @@ async fn measure(bench: Bench<'_>, bytes: u64) -> Result<Value> {
     }))
 }
 
-/// Half of each value is random, so that it compresses to about half.
+/// Half of each value is random, so that it compresses to about half. It fills one partition after another,
+/// because interleaved key ranges cause compactions that stall writes for a long time.
 async fn fill(client: &Remote, rows: u64) -> Result<()> {
-    let mut writers = JoinSet::new();
+    let mut rng = fastrand::Rng::with_seed(1);
     for partition in 0..PARTITIONS {
-        let (client, mut rng) = (client.clone(), fastrand::Rng::with_seed(partition));
         let mut ids = (partition..rows).step_by(PARTITIONS as usize).peekable();
-        writers.spawn(async move {
-            while ids.peek().is_some() {
-                let txn = ids.by_ref().take(ROWS_AT_ONCE).fold(Txn::default(), |txn, id| {
-                    let mut value = vec![b'x'; VALUE_BYTES];
-                    rng.fill(&mut value[..VALUE_BYTES / 2]);
-                    txn.put(id, Bytes::from(value))
-                });
-                let started = Instant::now();
-                while let Err(error) = client.transact(TABLE, txn.clone()).await {
-                    ensure!(started.elapsed() < super::TIMEOUT, "filling the table: {error}");
-                }
+        while ids.peek().is_some() {
+            let txn = ids.by_ref().take(ROWS_AT_ONCE).fold(Txn::default(), |txn, id| {
+                let mut value = vec![b'x'; VALUE_BYTES];
+                rng.fill(&mut value[..VALUE_BYTES / 2]);
+                txn.put(id, Bytes::from(value))
+            });
+            let started = Instant::now();
+            while let Err(error) = client.transact(TABLE, txn.clone()).await {
+                ensure!(started.elapsed() < FILL_TIMEOUT, "filling the table: {error}");
             }
-            Ok(())
-        });
+        }
     }
-    writers.join_all().await.into_iter().collect()
+    Ok(())
 }
 
 async fn timed(mut command: Command) -> Result<Run> {
@@ -126,6 +123,7 @@ impl Run {
     }
 }
 
+const FILL_TIMEOUT: Duration = Duration::from_mins(5);
 const PARTITIONS: u64 = 8;
 const VALUE_BYTES: usize = 1000;
 const ROWS_AT_ONCE: usize = 500;
