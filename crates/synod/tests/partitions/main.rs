@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
 
+mod kafka_clients;
 mod redis;
 mod redis_access;
 mod redis_clients;
@@ -12,3 +13,4 @@ mod redis_topology;
 mod table_api;
 mod tables;
 mod threads;
+mod topics;

@@ -8,13 +8,13 @@
 //! The libraries are where `.ci/run packages python clients` puts them. A program that lacks its own is
 //! left out aloud, unless SYNOD_TEST_REQUIRE_CLIENTS=1.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 
 use Program::{BullMq, Celery, GoRedis, Ioredis, RedisCli, RedisPy, Redsync, Rueidis};
 use synod_resp::Reply;
-use synod_testkit::clients::{libraries, program};
+use synod_testkit::clients::{build_go, node, python, script, works};
 use synod_testkit::process::Process;
 use synod_testkit::redis::{Nodes, RealRedis};
 use synod_testkit::{TIMEOUT, leave_out};
@@ -197,44 +197,9 @@ impl Program {
 }
 
 fn go(library: &str) -> Option<Command> {
-    // Not `go run`, which would leave the program behind when it is killed.
-    static BUILT: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-        let folder = libraries("go");
-        folder.join("pkg/mod/cache/download/github.com/redis/rueidis/@v").exists().then(|| {
-            let built = Path::new(env!("CARGO_TARGET_TMPDIR")).join("redis-go");
-            let mut go = Command::new(folder.join("bin/go"));
-            go.env("GOPATH", &folder).envs([("GOPROXY", "off"), ("CGO_ENABLED", "0")]);
-            go.current_dir(program("redis-go"))
-                .args(["build", "-buildvcs=false", "-o"])
-                .arg(&built);
-            assert!(go.status().unwrap().success(), "{go:?}");
-            built
-        })
-    });
+    static BUILT: LazyLock<Option<PathBuf>> =
+        LazyLock::new(|| build_go("github.com/redis/rueidis", "redis-go"));
     let mut command = Command::new(BUILT.as_ref()?);
     command.arg(library);
     Some(command)
-}
-
-fn python(library: &str, path: &str) -> Option<Command> {
-    let python = std::env::var("SYNOD_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
-    let look = format!("import importlib.util as u; assert u.find_spec('{library}')");
-    works(&python, &["-c", &look]).then(|| script(&python, path))
-}
-
-fn node(library: &str, path: &str) -> Option<Command> {
-    let modules = libraries("node").join("node_modules");
-    let mut node = script("node", path);
-    node.env("NODE_PATH", &modules);
-    (modules.join(library).exists() && works("node", &["--version"])).then_some(node)
-}
-
-fn script(interpreter: &str, path: &str) -> Command {
-    let mut command = Command::new(interpreter);
-    command.arg(program(path));
-    command
-}
-
-fn works(program: &str, arguments: &[&str]) -> bool {
-    Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
 }

@@ -28,3 +28,44 @@ pub fn xds_client(folder: &Path) -> Option<Command> {
     assert!(build.status().unwrap().success());
     Some(Command::new(built))
 }
+
+/// Builds a Go test program; `None` if the module that it needs is missing. `go run` would leave the program
+/// behind when it is killed.
+pub fn build_go(module: &str, name: &str) -> Option<PathBuf> {
+    let folder = libraries("go");
+    folder.join("pkg/mod/cache/download").join(module).join("@v").exists().then(|| {
+        let built = target_dir().join("tmp").join(name);
+        let mut go = Command::new(folder.join("bin/go"));
+        go.env("GOPATH", &folder).envs([("GOPROXY", "off"), ("CGO_ENABLED", "0")]);
+        go.current_dir(program(name)).args(["build", "-buildvcs=false", "-o"]).arg(&built);
+        assert!(go.status().unwrap().success(), "{go:?}");
+        built
+    })
+}
+
+/// Runs a Python test program; `None` if its library is missing.
+pub fn python(library: &str, path: &str) -> Option<Command> {
+    let python = std::env::var("SYNOD_TEST_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let look = format!("import importlib.util as u; assert u.find_spec('{library}')");
+    works(&python, &["-c", &look]).then(|| script(&python, path))
+}
+
+/// Runs a Node test program; `None` if its library is missing.
+pub fn node(library: &str, path: &str) -> Option<Command> {
+    let modules = libraries("node").join("node_modules");
+    let mut node = script("node", path);
+    node.env("NODE_PATH", &modules);
+    (modules.join(library).exists() && works("node", &["--version"])).then_some(node)
+}
+
+/// Runs a test program with this interpreter.
+pub fn script(interpreter: &str, path: &str) -> Command {
+    let mut command = Command::new(interpreter);
+    command.arg(program(path));
+    command
+}
+
+/// Whether a program is installed and succeeds with these arguments.
+pub fn works(program: &str, arguments: &[&str]) -> bool {
+    Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success())
+}

@@ -117,6 +117,15 @@ impl Cluster {
         wrapper: impl Fn(usize) -> Vec<String>,
         arguments: &[&str],
     ) -> Cluster {
+        Cluster::start_adjusted(nodes, arguments, |number, node| node.wrapper = wrapper(number))
+    }
+
+    /// The same, with each node and its number passed to `adjust` before it starts.
+    pub fn start_adjusted(
+        nodes: usize,
+        arguments: &[&str],
+        adjust: impl Fn(usize, &mut Node),
+    ) -> Cluster {
         let folder = TempDir::new().expect("a folder can be made");
         let mut nodes: Vec<Node> =
             (1..=nodes).map(|number| Node::new(&format!("n{number}"), folder.path())).collect();
@@ -125,9 +134,9 @@ impl Cluster {
         let members: Vec<String> =
             nodes.iter().map(|node| format!("{}={scheme}://{}", node.name, node.peer())).collect();
         for (number, node) in nodes.iter_mut().enumerate() {
-            node.wrapper = wrapper(number);
             node.arguments = vec!["--initial-cluster".to_owned(), members.join(",")];
             node.arguments.extend(arguments.iter().map(|&argument| argument.to_owned()));
+            adjust(number, node);
             node.start();
         }
         nodes.iter_mut().for_each(Node::wait_ready);

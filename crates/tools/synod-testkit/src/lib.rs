@@ -13,6 +13,7 @@ pub mod etcd;
 pub mod etcdctl;
 pub mod greeting;
 pub mod http;
+pub mod kafka;
 pub mod load;
 pub mod mount;
 pub mod parts;
