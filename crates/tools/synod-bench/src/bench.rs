@@ -13,8 +13,8 @@ use serde_json::{Map, Value};
 
 use crate::partitions::{backup, threads};
 use crate::{
-    apart, consensus, coordination, isolation, kills, kv, mapreduce, partitions, redis, services,
-    work_dir,
+    apart, consensus, coordination, isolation, kafka, kills, kv, mapreduce, partitions, redis,
+    services, work_dir,
 };
 
 /// What to compare, and how.
@@ -31,6 +31,8 @@ use crate::{
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
     cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
+    cargo xtask bench kafka                          topics beside Apache Kafka, about 5 minutes\n  \
+    cargo xtask bench kafka --parts idle,large       10,000 partitions, and one of 10 GB\n  \
     cargo xtask bench isolation                      coordination during slow Redis commands\n  \
     cargo xtask bench threads                        puts with one and two partition threads\n  \
     cargo xtask bench consensus                      Raft beside Paxos, about 8 minutes\n  \
@@ -72,6 +74,8 @@ pub struct Arguments {
 enum Part {
     /// Redis's protocol beside redis-server.
     Redis(redis::RedisOptions),
+    /// Topics beside Apache Kafka, idle partitions, and a large partition.
+    Kafka(kafka::KafkaOptions),
     /// Latency of etcd puts and lease renewals, and leader changes, during slow Redis commands.
     Isolation(isolation::IsolationOptions),
     /// Table puts with one and with two partition threads, and their CPU time by thread.
@@ -90,6 +94,11 @@ impl Part {
             Some(why) => println!("bench: Redis's protocol is not measured: {why}"),
             None => parts.push(Part::Redis(Parser::parse_from(["redis"]))),
         }
+        let topics = Parser::parse_from(["kafka"]);
+        match kafka::missing_prerequisite(&topics) {
+            Some(why) => println!("bench: topics are not measured: {why}"),
+            None => parts.push(Part::Kafka(topics)),
+        }
         parts.push(Part::Isolation(Parser::parse_from(["isolation"])));
         parts.push(Part::Threads(Parser::parse_from(["threads"])));
         parts.push(Part::Consensus(Parser::parse_from(["consensus"])));
@@ -104,6 +113,7 @@ impl Part {
                 Some(why) => bail!("{why}"),
                 None => ("redis", redis::run(options, synod, work)?),
             },
+            Part::Kafka(options) => ("kafka", kafka::run(options, synod, work)?),
             Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),
             Part::Threads(options) => ("threads", threads::run(options, synod, work)?),
             Part::Backup(options) => ("backup", backup::run(options, synod, work)?),

@@ -10,6 +10,7 @@ mod bench;
 mod consensus;
 mod coordination;
 mod isolation;
+mod kafka;
 mod kills;
 mod kv;
 mod mapreduce;

@@ -31,6 +31,24 @@ pub const IDLE_MEGABYTES: Target = Target::Below(60.0);
 /// Requests a second over those of a lone Redis that syncs every write, with one node and with three.
 pub const OVER_REDIS: Target = Target::AtLeast(1.0);
 
+/// Records produced per second over those of a Kafka that syncs every write.
+pub const OVER_SYNCING_KAFKA: Target = Target::AtLeast(2.0);
+
+/// Records per second over those of Kafka with its default settings.
+pub const OVER_KAFKA: Target = Target::AtLeast(1.0);
+
+/// Peak resident memory over Kafka's.
+pub const MEMORY_OVER_KAFKA: Target = Target::AtMost(0.2);
+
+/// Resident memory per idle partition of a topic.
+pub const IDLE_TOPIC_PARTITION_KIB: Target = Target::AtMost(30.0);
+
+/// From the start of a node with a partition of 10 GB until it acknowledges a record.
+pub const LARGE_TOPIC_RESTART_SECONDS: Target = Target::AtMost(1.0);
+
+/// The produce rate while a consumer reads a large partition from the start, over the rate without it.
+pub const PRODUCE_BESIDE_READER: Target = Target::AtLeast(0.8);
+
 /// Paxos's puts per second over Raft's, with three nodes.
 pub const PAXOS_PUTS: Target = Target::AtLeast(0.95);
 
