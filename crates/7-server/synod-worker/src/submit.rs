@@ -142,7 +142,8 @@ fn with_needed_permissions(mut error: SubmitError, spec: &JobSpec) -> SubmitErro
     {
         let urls = needed_for_urls(spec).map(|(url, permission)| match permission.access {
             Access::Read => format!(", read on {url}"),
-            Access::Write | Access::ReadWrite => format!(", readwrite on {url}"),
+            Access::Write => format!(", write on {url}"),
+            Access::ReadWrite => format!(", readwrite on {url}"),
         });
         let urls: String = urls.collect();
         *message =

@@ -20,6 +20,7 @@ use synod_net::html::{Html, Section};
 use synod_net::port::{ClientBytes, ClientPort, PortOptions};
 use synod_state::auth::{Access, Permission};
 use synod_state::kv::KeyRange;
+use synod_topics::TopicClient;
 use tokio::sync::{oneshot, watch};
 
 use super::failpoints::Failpoints;
@@ -58,11 +59,12 @@ impl Worker {
     pub fn in_node(
         self,
         node: NodeHandle,
+        topics: TopicClient,
         protected: Vec<PathBuf>,
         metrics: JobMetrics,
     ) -> (Router, BoxFuture<'static, ()>) {
         let service = JobService::new(Embedded::new(node), self.facts(), self.options, self.stop);
-        let task = service.protecting(protected).counting_in(metrics).run();
+        let task = service.with_topics(topics).protecting(protected).counting_in(metrics).run();
         (JobFiles::new(self.folder).routes(), Box::pin(task))
     }
 
@@ -78,7 +80,8 @@ impl Worker {
         let facts = self.facts();
         let (keep_serving, stop_port) = watch::channel(false);
         let port = port_of_worker(kv.clone(), &facts, stop_port);
-        let service = JobService::new(kv, facts, self.options, self.stop)
+        let service = JobService::new(kv.clone(), facts, self.options, self.stop)
+            .with_topics(TopicClient::new(kv))
             .draining_when(drain)
             .notifying_when_following(ready);
         let task = async move {

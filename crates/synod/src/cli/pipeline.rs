@@ -88,12 +88,14 @@ impl Pipeline {
         for mut spec in specs {
             spec.staging_folder.clone_from(&self.store.staging);
             let started = Instant::now();
+            self.store.fix_offsets(&mut spec, &cluster)?;
             let (id, summary) = run_stage(&spec, &cluster, &self.store)?;
             warn_of_given_up(&summary.manifest);
             let (output, took) = (spec.output.as_path(), started.elapsed());
             let done = Done {
                 name: &spec.job,
                 id: id.as_ref(),
+                inputs: &spec.inputs,
                 output,
                 took: Some(took),
                 summary: &summary,

@@ -25,17 +25,17 @@ use super::store_flags::StoreFlags;
 use super::summary::{Done, warn_of_given_up, warn_of_left_out};
 use super::{Outcome, job_help};
 
-/// Run a MapReduce job over files or the keys of a key-value store
+/// Run a MapReduce job over files, topics or the keys of a key-value store
 #[derive(Args, Debug)]
 #[command(after_help = job_help::text())]
 pub struct Run {
     /// Job to run; the built-in jobs are listed below
     job: String,
-    /// Inputs: files, directories, glob patterns, kv://PREFIX for keys and values in a key-value store, or
-    /// s3://BUCKET/KEY for objects
+    /// Inputs: files, directories, glob patterns, kv://PREFIX for keys and values in a key-value store,
+    /// topic://NAME for the records of a topic, or s3://BUCKET/KEY for objects
     #[arg(required = true, value_name = "INPUT")]
     inputs: Vec<PathBuf>,
-    /// Output directory, kv://PREFIX or s3://BUCKET/KEY; must not exist yet
+    /// Output directory, kv://PREFIX or s3://BUCKET/KEY, which must not exist; or topic://NAME to append to
     #[arg(long, value_name = "DIR")]
     output: PathBuf,
     /// Number of reduce tasks, and therefore of output part files
@@ -85,7 +85,8 @@ pub struct Run {
 impl Run {
     pub fn run(self) -> Outcome {
         let started = Instant::now();
-        let spec = self.spec()?;
+        let mut spec = self.spec()?;
+        self.store.fix_offsets(&mut spec, &self.cluster())?;
         let progress = Arc::new(Progress::new());
         if self.background {
             return self.submit_detached(&spec, &progress);
@@ -95,7 +96,7 @@ impl Run {
             let only_maps = self.flags.only_maps();
             let here =
                 LocalContext { stores: self.store.stores(&self.access)?, only_maps, log: NoLog };
-            run_locally(spec, here, &progress, self.view(RATE_WINDOW), OnInterrupt::Cancel)?
+            run_locally(spec.clone(), here, &progress, self.view(RATE_WINDOW), OnInterrupt::Cancel)?
                 .map_err(of_job)?
         } else {
             let cluster = self.cluster();
@@ -112,8 +113,14 @@ impl Run {
             warn_of_left_out(&summary.manifest);
         }
         let (output, took) = (self.output.as_path(), started.elapsed());
-        let done =
-            Done { name: &self.job, id: id.as_ref(), output, took: Some(took), summary: &summary };
+        let done = Done {
+            name: &self.job,
+            id: id.as_ref(),
+            inputs: &spec.inputs,
+            output,
+            took: Some(took),
+            summary: &summary,
+        };
         let mut out = BufWriter::new(std::io::stdout().lock());
         match () {
             () if self.json => done.print_json(&mut out)?,

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use synod::jobs::Stores;
-use synod::server::local_stores_with;
+use synod::jobs::{JobSpec, Stores};
+use synod::server::{fix_topic_offsets, local_stores_with};
 
 use super::access::AccessFlags;
+use super::connect::Cluster;
 use super::failure::Failure;
 
 /// What names the replicated store if no flag does.
@@ -15,11 +16,11 @@ pub const ENDPOINTS_VARIABLE: &str = "SYNOD_ENDPOINTS";
 /// Where the stores are.
 #[derive(Args, Debug)]
 pub struct StoreFlags {
-    /// Key-value store for kv:// paths when the job runs locally; a job on a cluster uses that
+    /// Store for kv:// and topic:// paths when the job runs locally; a job on a cluster uses that
     /// cluster's store
     #[arg(long, env = ENDPOINTS_VARIABLE, value_delimiter = ',', value_name = "HOST:PORT,..")]
     store: Vec<String>,
-    /// Directory that holds part files until they are published to a kv:// or s3:// output; on a
+    /// Directory that holds part files until they are published to a kv://, topic:// or s3:// output; on a
     /// cluster, it must be shared by all nodes
     #[arg(long, value_name = "DIR")]
     pub staging: Option<PathBuf>,
@@ -30,4 +31,18 @@ impl StoreFlags {
     pub fn stores(&self, access: &AccessFlags) -> Result<Stores, Failure> {
         Ok(local_stores_with(&self.store, access.read()?))
     }
+
+    /// Fixes the offsets of a job's topics. `cluster` has no endpoints if the job runs locally.
+    pub fn fix_offsets(&self, spec: &mut JobSpec, cluster: &Cluster) -> Result<(), Failure> {
+        let endpoints = if cluster.endpoints.is_empty() { &self.store } else { &cluster.endpoints };
+        if topic_inputs(&spec.inputs).next().is_some() {
+            fix_topic_offsets(spec, endpoints, cluster.access.read()?)?;
+        }
+        Ok(())
+    }
+}
+
+/// The inputs that are topics.
+pub fn topic_inputs(inputs: &[PathBuf]) -> impl Iterator<Item = &str> {
+    inputs.iter().filter_map(|input| input.to_str().filter(|url| url.starts_with("topic://")))
 }

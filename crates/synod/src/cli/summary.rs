@@ -1,7 +1,7 @@
 //! What `synod run` and `synod jobs show` print of a job that is done: one screen for people, or JSON.
 
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::json;
@@ -12,6 +12,7 @@ use synod::jobs::input_warnings;
 use synod::jobs::{Counters, JobSummary};
 
 use super::output::{self, count, duration, plain, size};
+use super::store_flags::topic_inputs;
 
 /// Slowest tasks that are shown.
 const SLOWEST: usize = 3;
@@ -30,6 +31,8 @@ pub struct Done<'a> {
     pub name: &'a str,
     /// Its name on the cluster, if it ran on one.
     pub id: Option<&'a JobId>,
+    /// The topics among them are shown, because their URLs hold the offsets.
+    pub inputs: &'a [PathBuf],
     /// Where its output is.
     pub output: &'a Path,
     /// How long it took, if that is known.
@@ -58,6 +61,7 @@ impl Done<'_> {
         if let Some(id) = self.id {
             row(out, "job", &id.to_string())?;
         }
+        topic_inputs(self.inputs).try_for_each(|url| row(out, "read", &plain(url)))?;
         let counters = &manifest.counters;
         let files = manifest.parts.len() as u64 + manifest.cut.parts;
         for (name, text) in facts(counters, report, files) {
@@ -86,6 +90,7 @@ impl Done<'_> {
             // As far as it is text: JSON has no other.
             "output": self.output.to_string_lossy(),
             "seconds": self.took.map(|took| took.as_secs_f64()),
+            "topics": Vec::from_iter(topic_inputs(self.inputs)),
             "splits": splits,
             "input_bytes": input_bytes,
             "warnings": input_warnings::warnings(&manifest.counters),
@@ -296,7 +301,9 @@ mod tests {
         let (name, output) = ("wordcount", Path::new("/tmp/out"));
         let took = Some(Duration::from_millis(2_340));
         let mut out = Vec::new();
-        Done { name, id: None, output, took, summary: &summary }.print(&mut out).unwrap();
+        Done { name, id: None, inputs: &[], output, took, summary: &summary }
+            .print(&mut out)
+            .unwrap();
         String::from_utf8(out).unwrap()
     }
 

@@ -25,7 +25,9 @@ pub(super) fn worker(context: &ServerContext<'_>) -> Option<Service> {
         options: context.options.jobs.clone(),
         stop: context.stop.clone(),
     };
-    let (routes, task) =
-        worker.in_node(context.node.clone(), context.folder.state_paths(), metrics);
+    let (node, topics) = (context.node.clone(), context.topics.clone());
+    let mut protected = context.folder.state_paths();
+    protected.extend(context.extra.backups.iter().map(|schedule| schedule.location.clone().into()));
+    let (routes, task) = worker.in_node(node, topics, protected, metrics);
     Some(Service::new(routes).with_task(task))
 }

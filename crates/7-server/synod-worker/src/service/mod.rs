@@ -28,6 +28,7 @@ use synod_client::{ClientError, Consistency, Kv, WatchBatch, Watcher};
 use synod_jobs::cluster::names::PREFIX;
 use synod_jobs::cluster::{Change, JobId, TaskId, TaskSelector, View, WorkerId};
 use synod_jobs::{JobSpec, Stores};
+use synod_topics::TopicClient;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -69,6 +70,7 @@ pub(crate) struct NodeFacts {
 /// The service; `run` is all it does.
 pub(crate) struct JobService<K: Kv> {
     kv: K,
+    topics: Option<TopicClient>,
     facts: NodeFacts,
     options: JobsOptions,
     /// Files and directories that no job may use as an input or output.
@@ -184,6 +186,7 @@ impl<K: Kv> JobService<K> {
             facts,
             options,
             protected: Vec::new(),
+            topics: None,
             id: worker_id(),
             build: String::new(),
             building: None,
@@ -214,6 +217,12 @@ impl<K: Kv> JobService<K> {
     #[must_use]
     pub(crate) fn protecting(mut self, paths: Vec<PathBuf>) -> Self {
         self.protected = paths;
+        self
+    }
+
+    /// Lets jobs read and write topics.
+    pub(crate) fn with_topics(mut self, topics: TopicClient) -> Self {
+        self.topics = Some(topics);
         self
     }
 
@@ -289,7 +298,8 @@ impl<K: Kv> JobService<K> {
 
     /// The stores of a job with these inputs.
     fn stores(&self, inputs: &[PathBuf]) -> Stores {
-        let stores = stores_for_inputs(self.kv.clone(), Handle::current(), inputs);
+        let stores =
+            stores_for_inputs(self.kv.clone(), self.topics.clone(), Handle::current(), inputs);
         self.facts.failpoints.stores(stores.protecting(&self.protected))
     }
 

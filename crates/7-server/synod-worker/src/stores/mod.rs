@@ -2,23 +2,28 @@
 //!
 //! `kv/` implements `kv://PREFIX`, a key range of a replicated store: the cluster's own, or for a local job
 //! the one at the given endpoints. `s3/` implements `s3://BUCKET/KEY`, objects in an S3-compatible store.
+//! `topic/` implements `topic://NAME`, on the same cluster as the keys.
 
 mod background;
 mod folder;
 mod kv;
 #[cfg(feature = "s3")]
 mod s3;
+mod topic;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use synod_base::address;
 use synod_client::{Access, Kv, Remote, RemoteOptions};
-use synod_jobs::{JobError, Stores};
+use synod_jobs::input::scheme_of;
+use synod_jobs::{JobError, JobSpec, Stores};
+use synod_topics::TopicClient;
 use tokio::runtime::Handle;
 
 pub use folder::{Folder, NewFile, open_bucket_folder};
 pub(super) use kv::{input_range, output_range};
+pub(super) use topic::permission_range as topic_range;
 
 /// What one job of a cluster may read and write: files, objects, and the keys of `store`, all at the
 /// revision that is the present one when the job is planned.
@@ -30,35 +35,80 @@ pub fn stores_of_job<K: Kv>(store: K, runtime: Handle) -> Stores {
     with_all(kv::KeyRanges::new(open))
 }
 
-/// The same, but no keys can be read outside these inputs, whatever the job's stored plan says.
-pub(super) fn stores_for_inputs<K: Kv>(store: K, runtime: Handle, inputs: &[PathBuf]) -> Stores {
+/// The same with topics. Neither keys nor topics can be read outside these inputs, whatever the job's stored
+/// plan says.
+pub(super) fn stores_for_inputs<K: Kv>(
+    store: K,
+    topics: Option<TopicClient>,
+    runtime: Handle,
+    inputs: &[PathBuf],
+) -> Stores {
+    let connection = topics.map(|client| (client, runtime.clone()));
     let open = move |_: &Path| Ok((store.clone(), runtime.clone()));
-    with_all(kv::KeyRanges::new(open).restricted_to(inputs))
+    let stores = with_all(kv::KeyRanges::new(open).restricted_to(inputs));
+    let Some(connection) = connection else { return stores };
+    let connect = Box::new(move |_: &Path| Ok(connection.clone()));
+    with_topics(stores, topic::Topics::new(connect, Some(inputs.to_vec())))
 }
 
-/// What one job in this process may read: files, and the keys of the store at these endpoints, `host:port`.
-/// It is asked only if the job names keys. Calls into it block.
+/// What one job in this process may read: files, and the keys and topics of the cluster at these endpoints,
+/// `host:port`. It is asked only if the job names any. Calls into it block.
 pub fn local_stores(endpoints: &[String]) -> Stores {
     local_stores_with(endpoints, Access::default())
 }
 
 /// Like [`local_stores`], for a store that requires authentication.
 pub fn local_stores_with(endpoints: &[String], access: Access) -> Stores {
+    let keys = kv::KeyRanges::new(connector(endpoints, access.clone(), "key-value store"));
+    with_topics(with_all(keys), remote_topics(endpoints, access))
+}
+
+/// Writes the current offsets into the job's `topic://` inputs. The spec then shows what is read, and every
+/// pass or retry reads the same. Without this call, each is planned with its own offsets. It blocks.
+pub fn fix_topic_offsets(
+    spec: &mut JobSpec,
+    endpoints: &[String],
+    access: Access,
+) -> Result<(), JobError> {
+    let topics = remote_topics(endpoints, access);
+    for input in spec.inputs.iter_mut().filter(|input| scheme_of(input) == Some(topic::SCHEME)) {
+        *input = topics.with_offsets(input)?;
+    }
+    Ok(())
+}
+
+fn remote_topics(endpoints: &[String], access: Access) -> topic::Topics {
+    let connect = connector(endpoints, access, "store for topics");
+    let connect =
+        move |url: &Path| connect(url).map(|(remote, runtime)| (TopicClient::new(remote), runtime));
+    topic::Topics::new(Box::new(connect), None)
+}
+
+fn connector(
+    endpoints: &[String],
+    access: Access,
+    store: &'static str,
+) -> impl Fn(&Path) -> Result<(Remote, Handle), JobError> + use<> {
     let endpoints = address::endpoints(endpoints);
-    let open = move |name: &Path| {
+    move |name: &Path| {
         let bad = |what: String| JobError::BadSpec { what: format!("{}: {what}", name.display()) };
         if endpoints.is_empty() {
-            let what = "no key-value store is specified: pass --store HOST:PORT, or run the job \
-                        on the store's cluster with --endpoints HOST:PORT";
-            return Err(bad(what.to_owned()));
+            return Err(bad(format!(
+                "no {store} is specified: pass --store HOST:PORT, or run the job on the store's \
+                 cluster with --endpoints HOST:PORT"
+            )));
         }
         let runtime = background::runtime().map_err(|error| JobError::io("read", name, error))?;
         // The client's connections belong to the runtime.
         let _inside = runtime.enter();
         let remote = Remote::with_access(&endpoints, RemoteOptions::default(), &access);
         Ok((remote.map_err(|error| bad(error.to_string()))?, runtime.clone()))
-    };
-    with_all(kv::KeyRanges::new(open))
+    }
+}
+
+fn with_topics(stores: Stores, topics: topic::Topics) -> Stores {
+    let topics = Arc::new(topics);
+    stores.with(topic::SCHEME, topics.clone()).with_output(topic::SCHEME, topics)
 }
 
 fn with_all<K: Kv>(keys: kv::KeyRanges<K>) -> Stores {

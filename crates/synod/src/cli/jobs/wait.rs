@@ -51,7 +51,8 @@ pub async fn wait(
         warn_of_left_out(&summary.manifest);
     }
     let (name, output) = (spec.display_name(), spec.output.as_path());
-    let done = Done { name, id: Some(id), output, took: took(kv, id).await?, summary: &summary };
+    let (inputs, took) = (&spec.inputs, took(kv, id).await?);
+    let done = Done { name, id: Some(id), inputs, output, took, summary: &summary };
     match () {
         () if as_json => done.print_json(out)?,
         () if is_quiet => {}

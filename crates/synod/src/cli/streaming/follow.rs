@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synod::jobs::streaming::arguments::Arguments;
 use synod::jobs::{JobSpec, JobSummary, Phase, Progress, Snapshot, Stores};
-use synod::server::{SubmitError, local_stores_with};
+use synod::server::{SubmitError, fix_topic_offsets, local_stores_with};
 
 use super::log;
 use super::run::{Stop, Style};
@@ -17,7 +17,7 @@ use crate::cli::failure::Failure;
 use crate::cli::output::plain;
 use crate::cli::progress::{StderrPrinter, View as Bar};
 use crate::cli::running_job::{NODE_TIMEOUT, OnInterrupt, Watcher, on_cluster};
-use crate::cli::store_flags::ENDPOINTS_VARIABLE;
+use crate::cli::store_flags::{ENDPOINTS_VARIABLE, topic_inputs};
 
 fn cluster(endpoints: &str) -> Cluster {
     let access = AccessFlags::from_environment();
@@ -61,9 +61,21 @@ pub fn submit(
 
 /// What a job that runs here may read.
 pub fn stores(arguments: &Arguments) -> Result<Stores, Failure> {
-    let configured = arguments.value("store").map(str::to_owned);
-    let configured = configured.or_else(|| std::env::var(ENDPOINTS_VARIABLE).ok());
-    Ok(local_stores_with(configured.as_slice(), AccessFlags::from_environment().read()?))
+    Ok(local_stores_with(store(arguments).as_slice(), AccessFlags::from_environment().read()?))
+}
+
+/// Fixes the offsets of the job's topics.
+pub fn with_topic_offsets(mut spec: JobSpec, arguments: &Arguments) -> Result<JobSpec, Stop> {
+    if topic_inputs(&spec.inputs).next().is_some() {
+        let endpoints = arguments.value("endpoints").map(str::to_owned).or(store(arguments));
+        let access = AccessFlags::from_environment().read()?;
+        fix_topic_offsets(&mut spec, endpoints.as_slice(), access).map_err(Stop::Job)?;
+    }
+    Ok(spec)
+}
+
+fn store(arguments: &Arguments) -> Option<String> {
+    arguments.value("store").map(str::to_owned).or_else(|| std::env::var(ENDPOINTS_VARIABLE).ok())
 }
 
 /// What is seen of a running job: a bar for a person at a terminal; else lines, and always for scripts that

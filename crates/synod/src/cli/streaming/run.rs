@@ -18,7 +18,7 @@ use synod::jobs::streaming::locations::{HDFS_ROOT_VARIABLE, Locations};
 use synod::jobs::streaming::settings::Settings;
 use synod::jobs::{JobError, Progress};
 
-use super::follow::{View, stores, submit, submit_only};
+use super::follow::{View, stores, submit, submit_only, with_topic_offsets};
 use super::log::{self, CommandLog};
 use super::on::{HandOver, refuse_what_was_meant_for_another};
 use crate::cli::Outcome;
@@ -28,6 +28,7 @@ use crate::cli::running_job::{
     CLUSTER_RATE_WINDOW, LocalContext, OnInterrupt, RATE_WINDOW, run_locally,
 };
 use crate::cli::signals::INTERRUPTED;
+use crate::cli::store_flags::topic_inputs;
 use crate::cli::summary::Done;
 
 /// For whom the messages are.
@@ -177,7 +178,13 @@ fn new_job_id() -> String {
 /// Runs the job and tells how it goes.
 fn run(submission: &Submission, arguments: &Arguments, style: Style) -> Result<(), Stop> {
     let started = Instant::now();
-    let spec = &submission.spec;
+    let spec = &with_topic_offsets(submission.spec.clone(), arguments)?;
+    for url in topic_inputs(&spec.inputs) {
+        match style {
+            Style::Hadoop => log::info("streaming.StreamJob", &format!("Reading {url}")),
+            Style::Synod => eprintln!("streaming: reading {url}"),
+        }
+    }
     let job_id = submission.properties.get_or("mapreduce.job.id", "");
     let progress = Arc::new(Progress::new());
     if style == Style::Hadoop {
@@ -230,7 +237,14 @@ fn run(submission: &Submission, arguments: &Arguments, style: Style) -> Result<(
             if arguments.has("json") {
                 let name = spec.name.as_deref().unwrap_or(&spec.job);
                 let (output, took) = (spec.output.as_path(), started.elapsed());
-                let done = Done { name, id: None, output, took: Some(took), summary: &summary };
+                let done = Done {
+                    name,
+                    id: None,
+                    inputs: &spec.inputs,
+                    output,
+                    took: Some(took),
+                    summary: &summary,
+                };
                 return Ok(done.print_json(&mut out)?);
             }
             writeln!(

@@ -4,7 +4,7 @@
 pub mod alter;
 mod create;
 mod export;
-mod import;
+pub mod import;
 mod read;
 mod show;
 mod txn;

@@ -7,7 +7,7 @@
 mod claiming;
 mod cutting;
 mod name;
-mod pairs;
+pub(super) mod pairs;
 mod reading;
 mod writing;
 

@@ -12,7 +12,7 @@ use synod_jobs::{JobError, Progress, Publication};
 
 /// How many pairs have been written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Position {
+pub(crate) struct Position {
     /// Whole part files.
     pub parts: usize,
     /// Pairs of the next one.
@@ -20,7 +20,7 @@ pub(super) struct Position {
 }
 
 /// The pairs of all part files in their order.
-pub(super) struct Pairs<'a> {
+pub(crate) struct Pairs<'a> {
     files: &'a Publication<'a>,
     at: Position,
     open: Option<BufReader<File>>,
@@ -28,7 +28,7 @@ pub(super) struct Pairs<'a> {
 
 impl<'a> Pairs<'a> {
     /// From a position on.
-    pub(super) fn from(files: &'a Publication<'a>, at: Position) -> Result<Pairs<'a>, JobError> {
+    pub(crate) fn from(files: &'a Publication<'a>, at: Position) -> Result<Pairs<'a>, JobError> {
         let mut pairs = Pairs { files, at: Position { pairs: 0, ..at }, open: None };
         while pairs.at.pairs < at.pairs {
             if pairs.next()?.is_none() {
@@ -42,7 +42,7 @@ impl<'a> Pairs<'a> {
     }
 
     /// The next pair and the position behind it.
-    pub(super) fn next(&mut self) -> Result<Option<(Bytes, Bytes, Position)>, JobError> {
+    pub(crate) fn next(&mut self) -> Result<Option<(Bytes, Bytes, Position)>, JobError> {
         loop {
             let Some(part) = self.files.manifest.parts.get(self.at.parts) else { return Ok(None) };
             let path = self.files.folder.join(&part.name);
@@ -73,11 +73,11 @@ fn tab_in(line: &[u8]) -> usize {
 }
 
 /// Checks that every part file has one line per record, and returns the number of pairs.
-pub(super) fn check(files: &Publication<'_>, progress: &Progress) -> Result<u64, JobError> {
+pub(crate) fn check(files: &Publication<'_>, progress: &Progress) -> Result<u64, JobError> {
     let Manifest { parts, side_files, .. } = files.manifest;
     if let Some(side) = side_files.first() {
         let what = format!(
-            "a task wrote the side file {}: side files cannot be stored as keys",
+            "a task wrote the side file {}: side files cannot be stored as keys or in a topic",
             side.name
         );
         return Err(failed(files.output, what));

@@ -15,9 +15,11 @@ const MAPRED: EngineProgram = EngineProgram {
 
 /// Returns only if that could not be done.
 pub fn run(words: &[String]) -> Failure {
-    if let Some(input) = words.iter().find(|word| word.starts_with("kv://")) {
+    if let Some(input) =
+        words.iter().find(|word| word.starts_with("kv://") || word.starts_with("topic://"))
+    {
         return Failure::WrongUse(format!(
-            "{input}: only Synod can read from a key-value store; omit --on hadoop"
+            "{input}: only Synod can read from a key-value store or a topic; omit --on hadoop"
         ));
     }
     let program = match MAPRED.find(&[]) {

@@ -2,7 +2,7 @@
 //! the first bad row, with all rows before that written.
 
 mod csv;
-mod encoding;
+pub mod encoding;
 mod header;
 mod json;
 mod key_flag;

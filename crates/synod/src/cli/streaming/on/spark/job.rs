@@ -136,9 +136,11 @@ impl SparkJob {
         let (Some(output), false) = (output, inputs.is_empty()) else {
             return wrong("required arguments: -input <path> and -output <path>".to_owned());
         };
-        if let Some(input) = inputs.iter().find(|input| input.starts_with("kv://")) {
+        if let Some(input) =
+            inputs.iter().find(|input| input.starts_with("kv://") || input.starts_with("topic://"))
+        {
             return wrong(format!(
-                "{input}: only Synod can read from a key-value store; omit --on spark"
+                "{input}: only Synod can read from a key-value store or a topic; omit --on spark"
             ));
         }
         // Names that Spark understands may mean nothing here.
