@@ -23,7 +23,7 @@ pub fn to_text(trace: &Trace) -> String {
 fn steps(trace: &Trace) -> String {
     let mut out = String::new();
     let mut printed_rules = Vec::new();
-    for ((number, step), told) in
+    for ((number, step), described) in
         trace.steps.iter().enumerate().skip(1).zip(narration::narrate(trace))
     {
         if number > 1 && !matches!(step.event, Event::Receive(_) | Event::Sync) {
@@ -31,11 +31,11 @@ fn steps(trace: &Trace) -> String {
         }
         let columns = format!("{number:>4} {:>5}  {}  ", step.at_ms, name(step.node));
         let indent = " ".repeat(columns.len());
-        out += &wrap_phrases(&columns, [vec![told.cause], told.actions].concat());
-        if let Some(reason) = told.commit_reason {
+        out += &wrap_phrases(&columns, [vec![described.cause], described.actions].concat());
+        if let Some(reason) = described.commit_reason {
             out += &wrap(&format!("{indent}=> "), &format!("{indent}   "), &reason);
         }
-        if let Some(rule) = told.rule.filter(|rule| !printed_rules.contains(rule)) {
+        if let Some(rule) = described.rule.filter(|rule| !printed_rules.contains(rule)) {
             let margin = format!("{indent}| ");
             out += &wrap(&margin, &margin, rule);
             printed_rules.push(rule);

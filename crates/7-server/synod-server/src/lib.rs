@@ -27,7 +27,7 @@ mod worker;
 pub use backup::{
     BackupRestore, BackupRestoreError, Bump, HashCheck, RecoverError, RestoreFailure,
     RestoreOptions, Restored, RestoredBackup, SaveError, SnapshotError, SnapshotStatus, recover,
-    restore, restore_backup, restore_with, save_snapshot, snapshot_status,
+    recover_for, restore, restore_backup, restore_with, save_snapshot, snapshot_status,
 };
 pub use data_folder::{WalDirError, set_wal_dir};
 #[allow(deprecated, reason = "a released name")]
@@ -49,8 +49,8 @@ pub use synod_node::{Rules, Timing};
 pub use synod_protocol as protocol;
 pub use synod_redis::RedisMode;
 pub use synod_worker::{
-    Cancelling, JobsOptions, SubmitError, cancel_job, follow_job, local_stores, local_stores_with,
-    read_job, read_jobs, retry_job, retry_job_with, stores_of_job, submit, submit_job,
-    submit_job_with, submit_with, wait_for_job,
+    Cancelling, JobsOptions, SubmitError, cancel_job, fix_topic_offsets, follow_job, local_stores,
+    local_stores_with, read_job, read_jobs, retry_job, retry_job_with, stores_of_job, submit,
+    submit_job, submit_job_with, submit_with, wait_for_job,
 };
 pub use worker::{WorkerOptions, WorkerReady, run_worker};

@@ -293,8 +293,12 @@ impl Startup<'_> {
         let PeerPort { local, dialer, listener } = &node.peers;
         let alerts =
             AlertState::new(&node.handle, *local, dialer.clone(), listener.gossip(Topic::Alerts));
+        let shared = self.context(node, alerts.clone())?;
+        let (kv, router) = (Embedded::new(node.handle.clone()), shared.tables.clone());
+        let replacer = Replacer { local: *local, dialer: dialer.clone(), kv, router };
         let context = ServerContext {
-            shared: self.context(node, alerts.clone())?,
+            shared,
+            replacer: &replacer,
             options: self.options,
             extra: self.extra,
             engine: &node.storage.engine,
@@ -305,8 +309,7 @@ impl Startup<'_> {
             fail: &self.fail,
             is_loopback: listeners.are_loopback(),
         };
-        let kv = Embedded::new(node.handle.clone());
-        listener.set_replacer(Replacer { kv, router: context.tables.clone() });
+        listener.set_replacer(replacer.clone());
         protocols::start(&context, &self.extra.protocols, listeners).map_err(ServerError::Runtime)
     }
 

@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use synod::server::{RecoverError, is_repair_pending, recover};
+use synod::server::{RecoverError, ServerOptions, is_repair_pending, recover, recover_for};
 
 use super::Outcome;
 use super::backup::warn_if_stale;
@@ -46,12 +46,18 @@ impl Recover {
 }
 
 /// For etcd's `--force-new-cluster`, which a first start ignores.
-pub fn force_new_cluster(data: &Path, peer_urls: &[String]) -> Outcome {
+pub fn force_new_cluster(options: &ServerOptions) -> Outcome {
+    let data = &options.data;
     // The process restarts with the same flags for a repair, and the cluster may have grown since.
     if is_repair_pending(data) {
+        writeln!(
+            std::io::stderr(),
+            "warning: --force-new-cluster is ignored while a repair is pending; if the other \
+             members are lost, run `synod recover`"
+        )?;
         return Ok(());
     }
-    match recover(data, peer_urls) {
+    match recover_for(options) {
         Ok(manifest) => manifest.iter().for_each(warn_if_stale),
         Err(RecoverError::NoData) => {}
         Err(error) => return Err(failure(data, &error)),

@@ -86,8 +86,11 @@ impl Node {
             if let Err(reason) = self.groups.turn(now, members, &mut effects.send, &mut log) {
                 self.stop(reason);
             }
-            self.groups.is_over_quota = self.is_over_quota();
-            self.io.quota_alarm = self.groups.is_over_quota;
+            // Only a change sets the alarm, so that an operator can disarm it.
+            if self.groups.is_over_quota != self.is_over_quota() {
+                self.groups.is_over_quota = self.is_over_quota();
+                self.io.quota_alarm = self.groups.is_over_quota;
+            }
             self.groups.count_logged(&log.records);
             if is_shared || !log.records.is_empty() || !log.send_after.is_empty() {
                 effects.log.push(log);

@@ -54,6 +54,8 @@ impl Default for Healing {
 pub enum ReconcilerEvent {
     /// After each round: so many partitions cannot serve. 0 on a node that is not the leader.
     Unavailable(usize),
+    /// After each round: the names of all tables. Empty on a node that is not the leader.
+    Tables(Vec<String>),
     /// The member with this name has been down for too long, and is being drained.
     Replacing(String),
     /// That member has returned, and takes replicas again.
@@ -82,6 +84,8 @@ pub async fn reconcile_with(
                 // The next round retries whatever failed.
                 if let Ok(overview) = reconciler.round(&router, started_at, &mut report).await {
                     report(ReconcilerEvent::Unavailable(overview.unavailable_partitions()));
+                    let names = overview.catalog.tables.iter().map(|table| table.name.clone());
+                    report(ReconcilerEvent::Tables(names.collect()));
                     let now = started_at.elapsed();
                     if let Some(interval) = scrub_every {
                         reconciler.scrub.start(&router, now, interval, &overview);
@@ -98,6 +102,7 @@ pub async fn reconcile_with(
             _ => {
                 reconciler = Reconciler::default();
                 report(ReconcilerEvent::Unavailable(0));
+                report(ReconcilerEvent::Tables(Vec::new()));
             }
         }
         match reconciler.tasks.is_empty() {

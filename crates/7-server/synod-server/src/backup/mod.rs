@@ -16,7 +16,7 @@ mod users;
 pub use archive_restore::{BackupRestore, BackupRestoreError, RestoredBackup, restore_backup};
 pub(crate) use archive_stream::{Backups, MAX_BACKUPS};
 pub use file::{SnapshotError, snapshot_status};
-pub use recovery::{RecoverError, recover};
+pub use recovery::{RecoverError, recover, recover_for};
 pub use restoring::{RestoreFailure, RestoreOptions, Restored, restore, restore_with};
 pub use save::{SaveError, save_snapshot};
 pub(crate) use sending::{MAX_SNAPSHOTS, Snapshots};

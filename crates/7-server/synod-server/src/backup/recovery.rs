@@ -54,6 +54,16 @@ pub enum RecoverError {
     Restore(#[from] BackupRestoreError),
 }
 
+/// Like [`recover`], but only if a node with these options can then start on the directory.
+pub fn recover_for(options: &ServerOptions) -> Result<Option<Manifest>, RecoverError> {
+    let ServerOptions { data, name, cluster_token, advertise_peer, .. } =
+        options.clone().checked()?;
+    if let Some(identity) = DataFolder::stored_identity(&data)? {
+        identity.check(&data, &name, &cluster_token)?;
+    }
+    recover(&data, &advertise_peer)
+}
+
 /// Makes the member with this data directory the only member of a new cluster. It keeps its peer URLs, unless
 /// others are given. Returns what it had, or `None` if it already was the only member.
 pub fn recover(data: &Path, peer_urls: &[String]) -> Result<Option<Manifest>, RecoverError> {

@@ -103,10 +103,11 @@ impl DataFolder {
 
     /// The files and directories that hold copies of keys and values.
     pub(crate) fn state_paths(&self) -> Vec<PathBuf> {
-        let alerts = ["alerts.0", "alerts.1"].map(|name| self.path.join(name));
+        let files = ["alerts.0", "alerts.1", "dump.rdb", "dump.rdb.part", "recovery.backup"]
+            .map(|name| self.path.join(name));
         [self.engine_path(), self.path.join(files::DIRECTORY), wal_path(&self.path)]
             .into_iter()
-            .chain(alerts)
+            .chain(files)
             .collect()
     }
 

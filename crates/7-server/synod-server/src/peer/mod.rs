@@ -33,7 +33,7 @@ pub(crate) use gossip::{Gossip, GossipClient};
 pub(crate) use hello::{JoinAnswer, Local, Topic};
 pub(crate) use incoming::{Connection, HELLO_TIMEOUT, Listener};
 pub(crate) use join::{check_founder, join_cluster};
-pub(crate) use replace::{ReplaceError, Replacer, request_replacement};
+pub(crate) use replace::{Replacer, request_replacement};
 pub(crate) use starting::refuse_all;
 pub(crate) use transport::Transport;
 

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use synod_base::NodeId;
 use synod_client::{ClientError, Embedded, Kv};
 use synod_node::{Member, Request, RequestError, Response};
@@ -19,6 +20,7 @@ use super::error::DialError;
 use super::hello::{Hello, HelloAnswer};
 use super::join::find;
 use super::link::exchange;
+use super::{GossipClient, Local, Topic};
 use crate::data_folder::Identity;
 use crate::repair_log;
 
@@ -61,6 +63,8 @@ async fn ask(dialer: &Dialer, url: &str, hello: &Hello) -> Result<(), DialError>
 /// The peer's side.
 #[derive(Clone, Debug)]
 pub(crate) struct Replacer {
+    pub local: Local,
+    pub dialer: Dialer,
     pub kv: Embedded,
     pub router: Router,
 }
@@ -97,6 +101,7 @@ impl Replacer {
             if find(std::slice::from_ref(old), &peer_urls).is_none() {
                 return Err(ReplaceError::OtherUrls(old.peer_urls.join(", ")));
             }
+            self.check_replaceable(id).await?;
             let role = if old.is_learner { LEARNER } else { "voter" };
             let record = format!("{role} {}", old.name);
             self.kv.txn(Change::new().put(intent.clone(), record).into_txn()).await?;
@@ -117,8 +122,31 @@ impl Replacer {
         Ok(())
     }
 
+    /// Fails unless the member can be removed and added again.
+    pub(crate) async fn check_replaceable(&self, id: NodeId) -> Result<(), ReplaceError> {
+        let mut voters = self.members(Request::MemberList { linearizable: true }).await?;
+        voters.retain(|member| !member.is_learner);
+        let others = voters.iter().filter(|member| ![id, self.local.node].contains(&member.id));
+        let calls = Vec::from_iter(others.map(|one| self.ping(one)));
+        let responses = join_all(calls).await;
+        let remaining = voters.iter().filter(|member| member.id != id).count();
+        // The new member can be added only while all voters run.
+        if responses.contains(&None) || 2 * remaining <= voters.len() {
+            return Err(ReplaceError::MembersDown);
+        }
+        self.check_partitions(id).await
+    }
+
+    /// Any exchange shows whether a member runs.
+    async fn ping(&self, member: &Member) -> Option<()> {
+        let url = member.peer_urls.first()?;
+        let client =
+            GossipClient::dial(&self.dialer, self.local, member.id, url, Topic::Redis).await?;
+        client.call(&[]).await.map(drop)
+    }
+
     /// Fails unless all partitions can do without this member's replicas.
-    pub(crate) async fn check_partitions(&self, id: NodeId) -> Result<(), ReplaceError> {
+    async fn check_partitions(&self, id: NodeId) -> Result<(), ReplaceError> {
         let overview = self.router.overview().await?;
         let needed = overview.table_that_needs(id);
         needed.map_or(Ok(()), |table| Err(ReplaceError::Needed(table.name.clone())))

@@ -12,12 +12,15 @@ use synod_storage::files::FileStore;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::{alerts, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json};
+use super::{
+    alerts, backups, compaction, etcd, file_scrub, file_sync, health, jobs, json, topic_metrics,
+};
 use crate::data_folder::DataFolder;
 use crate::extra_options::ExtraOptions;
 use crate::listeners::Listeners;
 use crate::metrics::Metrics;
 use crate::options::ServerOptions;
+use crate::peer::Replacer;
 
 /// Each returns `None` if the options disable it.
 const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
@@ -29,6 +32,7 @@ const BUILT_IN: &[fn(&ServerContext<'_>) -> Option<Service>] = &[
     file_scrub::start,
     file_sync::start,
     alerts::start,
+    topic_metrics::start,
     jobs::pages,
     jobs::worker,
 ];
@@ -40,6 +44,7 @@ pub(crate) struct ServerContext<'a> {
     pub extra: &'a ExtraOptions,
     pub engine: &'a Arc<dyn Engine>,
     pub files: &'a Arc<FileStore>,
+    pub replacer: &'a Replacer,
     pub folder: &'a DataFolder,
     pub node_metrics: &'a Arc<Metrics>,
     pub alert_state: &'a alerts::AlertState,

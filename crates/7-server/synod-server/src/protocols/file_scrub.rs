@@ -7,12 +7,10 @@ use std::sync::Arc;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use prometheus_client::metrics::gauge::Gauge;
 use synod_base::NodeId;
-use synod_client::Embedded;
 use synod_node::Request;
-use synod_protocol::{PeerExchange, Service, Topic};
+use synod_protocol::Service;
 use synod_storage::engine::{Engine, EngineError};
 use synod_storage::files::FileStore;
 use tokio::sync::{mpsc, watch};
@@ -22,18 +20,14 @@ use tokio::time::sleep;
 use super::ServerContext;
 use super::tables::healing;
 use crate::data_folder::{load_peer_urls, store_peer_urls};
-use crate::peer::{ReplaceError, Replacer};
+use crate::peer::Replacer;
 use crate::repair_log;
 
 pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
     let scrub = FileScrub {
-        replacer: Replacer {
-            kv: Embedded::new(context.node.clone()),
-            router: context.tables.clone(),
-        },
+        replacer: context.replacer.clone(),
         engine: context.engine.clone(),
         files: context.files.clone(),
-        peers: context.peers.clone(),
         id: context.node_id,
         name: context.name.clone(),
         data: context.data_directory.clone(),
@@ -59,7 +53,6 @@ struct FileScrub {
     replacer: Replacer,
     engine: Arc<dyn Engine>,
     files: Arc<FileStore>,
-    peers: Arc<dyn PeerExchange>,
     id: NodeId,
     name: String,
     data: PathBuf,
@@ -119,7 +112,7 @@ impl FileScrub {
 
     /// The node serves meanwhile. A read of a corrupt block of the engine stops it.
     async fn wait_until_replaceable(&self, damage: &EngineError) {
-        while let Err(why) = self.check_replaceable().await {
+        while let Err(why) = self.replacer.check_replaceable(self.id).await {
             if self.is_damaged.set(1) == 0 {
                 let name = &self.name;
                 let what = format!("member {name} cannot be rebuilt now, because {why}: {damage}");
@@ -127,21 +120,6 @@ impl FileScrub {
             }
             sleep(POLL_INTERVAL).await;
         }
-    }
-
-    async fn check_replaceable(&self) -> Result<(), ReplaceError> {
-        let mut voters = self.replacer.members(Request::MemberList { linearizable: true }).await?;
-        voters.retain(|member| !member.is_learner);
-        // Any exchange shows whether a member runs.
-        let others = voters.iter().filter(|member| member.id != self.id);
-        let calls = Vec::from_iter(others.map(|one| self.peers.fetch(Topic::RedisAddress, one)));
-        let responses = join_all(calls).await;
-        let running = responses.iter().flatten().count();
-        // The new member can be added only while all voters run.
-        if running < responses.len() || 2 * running <= voters.len() {
-            return Err(ReplaceError::MembersDown);
-        }
-        self.replacer.check_partitions(self.id).await
     }
 
     async fn store_peer_urls(&self) {

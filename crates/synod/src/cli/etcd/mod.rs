@@ -171,7 +171,7 @@ impl Etcd {
         let wal_dir = self.wal_dir.clone().filter(|dir| !dir.is_empty()).map(PathBuf::from);
         let (is_forced, options) = (self.force_new_cluster, self.into_options()?);
         if is_forced {
-            super::recover::force_new_cluster(&options.data, &options.advertise_peer)?;
+            super::recover::force_new_cluster(&options)?;
         }
         serve_with(options, Default::default(), wal_dir, start_log, || {
             log::write_message(&outputs, READY)

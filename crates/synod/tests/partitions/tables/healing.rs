@@ -174,6 +174,8 @@ fn etcds_force_new_cluster_starts_a_survivor_alone() {
     op.insist("put k v");
     op.cluster.nodes[..2].iter_mut().for_each(Node::kill);
     let node = &op.cluster.nodes[0];
+    let mut misnamed = synod(&["etcd", "--force-new-cluster", "--name", "n9", "--data-dir"]);
+    assert!(!misnamed.arg(node.data()).output().unwrap().status.success());
     let mut command = synod(&["etcd", "--force-new-cluster", "--name", "n1"]);
     command.args(["--initial-cluster-token", "synod-cluster", "--data-dir"]).arg(node.data());
     for flag in ["listen-client", "advertise-client", "listen-peer", "initial-advertise-peer"] {

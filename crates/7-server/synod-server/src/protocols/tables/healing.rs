@@ -79,6 +79,11 @@ impl Events {
                 self.unavailable.set(count as i64);
                 return;
             }
+            ReconcilerEvent::Tables(names) => {
+                self.different.retain(|(table, _)| names.contains(table));
+                self.has_differences.set((!self.different.is_empty()).into());
+                return;
+            }
             ReconcilerEvent::Replacing(name) => {
                 format!("member {name} stays down; rebuilding its replicas on the other nodes")
             }
