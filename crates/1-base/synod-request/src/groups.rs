@@ -162,6 +162,9 @@ pub enum CallError {
     /// Returned only for calls that older versions never make, because they cannot decode it.
     #[error("node {0} runs an older version of Synod: upgrade it first")]
     OutdatedNode(NodeId),
+    /// Only for reads of a view.
+    #[error("one of its segment files is corrupt or unreadable")]
+    UnreadableFile,
 }
 
 /// The result of a [`Call`].
@@ -235,7 +238,7 @@ wire!(enum Outcome {
 });
 wire!(enum CallError {
     0 => NotLeader(leader), 1 => NoReplica, 2 => Unreachable, 3 => Overloaded, 4 => DiskFull,
-    5 => Malformed, 6 => Unknown, 7 => OutdatedNode(node),
+    5 => Malformed, 6 => Unknown, 7 => OutdatedNode(node), 8 => UnreadableFile,
 });
 wire!(struct HostReport { is_full, highest, replicas });
 wire!(struct ReplicaReport {

@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::call::{PartitionId, TopicId};
 
+/// The partition count and the subscribers of each topic.
+type Topics = BTreeMap<TopicId, (i32, Vec<usize>)>;
+
 pub(crate) struct Subscriber<'a> {
     /// With their partition counts. Members learn of a higher count at different times.
     pub topics: &'a BTreeMap<TopicId, i32>,
@@ -35,30 +38,35 @@ pub(crate) fn uniform(members: &mut [Subscriber<'_>]) {
         }
     }
     // Each move makes the loads more even, so this ends.
-    while topics.iter().filter(|(topic, own)| move_one(members, **topic, &own.1)).count() > 0 {}
+    while let Some((from, partition, to)) = next_move(members, &topics) {
+        members[from].target.remove(&partition);
+        members[to].target.insert(partition);
+    }
 }
 
-/// Moves a partition of the topic from its most loaded owner, if that improves the balance.
-fn move_one(members: &mut [Subscriber<'_>], topic: TopicId, subscribers: &[usize]) -> bool {
+/// A move that improves the balance, from the most loaded member that has one.
+fn next_move(members: &[Subscriber<'_>], topics: &Topics) -> Option<(usize, PartitionId, usize)> {
     let load = |member: usize| members[member].target.len();
-    let to = least_loaded(members, subscribers);
-    let partitions = PartitionId { topic, index: 0 }..PartitionId { topic, index: i32::MAX };
-    let overloaded = subscribers.iter().filter(|from| load(**from) > load(to) + 1);
-    let owners = overloaded.filter_map(|&from| {
-        Some((from, *members[from].target.range(partitions.clone()).next_back()?))
-    });
-    let Some((from, partition)) = owners.max_by_key(|(from, _)| load(*from)) else { return false };
-    members[from].target.remove(&partition);
-    members[to].target.insert(partition)
+    let lowest = (0..members.len()).map(load).min()?;
+    let mut donors = Vec::from_iter((0..members.len()).filter(|from| load(*from) > lowest + 1));
+    donors.sort_by_key(|from| load(*from));
+    donors.into_iter().rev().find_map(|from| {
+        let owned = &members[from].target;
+        let of_previous_topic =
+            |one: &&PartitionId| owned.range(..PartitionId { index: 0, ..**one }).next_back();
+        std::iter::successors(owned.last(), of_previous_topic).find_map(|partition| {
+            let to = least_loaded(members, &topics[&partition.topic].1);
+            (load(from) > load(to) + 1).then_some((from, *partition, to))
+        })
+    })
 }
 
 fn least_loaded(members: &[Subscriber<'_>], among: &[usize]) -> usize {
     *among.iter().min_by_key(|own| members[**own].target.len()).expect("a topic has a subscriber")
 }
 
-/// The partition count and the subscribers of each topic.
-fn by_topic(members: &[Subscriber<'_>]) -> BTreeMap<TopicId, (i32, Vec<usize>)> {
-    let mut topics: BTreeMap<_, (i32, Vec<usize>)> = BTreeMap::new();
+fn by_topic(members: &[Subscriber<'_>]) -> Topics {
+    let mut topics = Topics::new();
     for (member, subscriber) in members.iter().enumerate() {
         for (topic, &count) in subscriber.topics {
             let (highest, subscribers) = topics.entry(*topic).or_default();

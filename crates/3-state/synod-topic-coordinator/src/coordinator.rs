@@ -1,6 +1,7 @@
 //! [`Coordinator`]: the leader's state for one term. It dispatches calls, runs timers, and collects changes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use synod_base::{ProposalId, Wire};
@@ -28,6 +29,24 @@ pub struct Coordinator {
     replies: Vec<(ProposalId, Bytes)>,
     next_timers_ms: u64,
     next_expiry_ms: u64,
+}
+
+/// Lets the node's broker skip its check for unfinished transactions, which would wake an idle group.
+#[derive(Default)]
+pub struct TxnActivity {
+    is_idle: AtomicBool,
+}
+
+impl TxnActivity {
+    /// Whether this replica leads, and has no open transaction.
+    pub fn is_idle(&self) -> bool {
+        self.is_idle.load(Relaxed)
+    }
+
+    /// Call it after each turn, and with `None` at the end of the term.
+    pub fn update(&self, leader: Option<&Coordinator>) {
+        self.is_idle.store(leader.is_some_and(|leader| leader.open.is_empty()), Relaxed);
+    }
 }
 
 /// A join or sync that waits for other members.
@@ -119,6 +138,7 @@ impl Coordinator {
         let must_exist =
             matches!(call, Delete | DeleteOffsets(_) | DescribeClassic | DescribeConsumer);
         ErrorCode::GROUP_ID_NOT_FOUND.unless(exists || !must_exist)?;
+        ErrorCode::POLICY_VIOLATION.unless(exists || self.groups.len() < MAX_IDS)?;
         let deletes = matches!(call, Delete);
         let group = self.groups.entry(id.into()).or_default();
         let result = group.on_call(id, call, &mut self.context);
@@ -152,8 +172,10 @@ impl Coordinator {
     }
 
     fn check_txn_call(&self, id: &str, call: &TxnCall) -> Result<(), ErrorCode> {
-        let is_known = self.transactions.contains_key(id) || matches!(call, TxnCall::Init { .. });
-        ErrorCode::INVALID_PRODUCER_ID_MAPPING.unless(is_known)?;
+        if !self.transactions.contains_key(id) {
+            ErrorCode::INVALID_PRODUCER_ID_MAPPING.unless(matches!(call, TxnCall::Init { .. }))?;
+            ErrorCode::POLICY_VIOLATION.unless(self.transactions.len() < MAX_IDS)?;
+        }
         let TxnCall::CommitOffsets { group, committer, .. } = call else { return Ok(()) };
         self.groups.get(group).unwrap_or(&Group::default()).check_committer(committer, true)
     }
@@ -243,6 +265,8 @@ fn encode(result: Result<Bytes, ErrorCode>) -> Bytes {
 
 /// Below the timeout of a call, and below the shortest session timeout.
 const MAX_WAIT_MS: u64 = 2000;
+/// Of groups, and of transactional IDs. A full disk refuses neither, so that consumers can drain topics.
+const MAX_IDS: usize = 1_000_000;
 const TIMER_INTERVAL_MS: u64 = 100;
 const EXPIRY_INTERVAL_MS: u64 = 10 * 60 * 1000;
 /// Of unused groups and transactional IDs.

@@ -159,7 +159,7 @@ impl LogReader {
                 Ok(found) => return Ok(found),
                 Err(_) if has_changed => {}
                 // The replica was removed, and its last task has yet to run.
-                Err(_) if self.store.files_of(self.owner).is_empty() => {
+                Err(_) if !self.store.has_files(self.owner) => {
                     return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
                 }
                 Err(error) => {

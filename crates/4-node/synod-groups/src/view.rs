@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use synod_request::groups::CallError;
 use synod_storage::engine::{
     Engine, EngineError, EngineRead, ReadOnlyEngine, Scope, Space, WriteBatch,
 };
@@ -71,11 +72,13 @@ impl View {
         (from, to): (&[u8], Option<&[u8]>),
         target_bytes: usize,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> usize,
-    ) -> Result<Option<Bytes>, EngineError> {
+    ) -> Result<Result<Option<Bytes>, CallError>, EngineError> {
         if let Some(at) = FileCursor::from_key(from) {
-            let next =
-                self.files.read(at, target_bytes, &mut |key, value| _ = visit(key, value))?;
-            return Ok(next.map(FileCursor::to_key));
+            let next = self.files.read(at, target_bytes, &mut |key, value| _ = visit(key, value));
+            // The node keeps serving. The file store has noted the damage for the scrub.
+            return Ok(next
+                .map(|at| at.map(FileCursor::to_key))
+                .or(Err(CallError::UnreadableFile)));
         }
         let start = self.prefix.start();
         let from = [&start[..], from].concat();
@@ -90,6 +93,6 @@ impl View {
             bytes += visit(key, value);
             ControlFlow::Continue(())
         })?;
-        Ok(next.or_else(|| self.files.seek(0).filter(|_| to.is_none()).map(FileCursor::to_key)))
+        Ok(Ok(next.or_else(|| self.files.seek(0).filter(|_| to.is_none()).map(FileCursor::to_key))))
     }
 }

@@ -34,8 +34,10 @@ pub struct Broker {
     /// In bytes.
     pub(crate) large_requests: Semaphore,
     /// Each may need the memory of the largest uncompressed batch.
-    pub(crate) decompressions: Semaphore,
-    pub(crate) file_reads: Semaphore,
+    pub(crate) decompressions: Arc<Semaphore>,
+    pub(crate) file_reads: Arc<Semaphore>,
+    /// Producers wait here, because a partition that refused one batch and took the next would reorder them.
+    pub(crate) appends: Arc<Semaphore>,
     pub(crate) last_watch_id: AtomicU64,
 }
 
@@ -76,8 +78,9 @@ impl Broker {
             router,
             catalog_change: Mutex::default(),
             large_requests: Semaphore::new(LARGE_REQUESTS_BYTES),
-            decompressions: Semaphore::new(MAX_DECOMPRESSIONS),
-            file_reads: Semaphore::new(MAX_FILE_READS),
+            decompressions: Semaphore::new(MAX_DECOMPRESSIONS).into(),
+            file_reads: Semaphore::new(MAX_FILE_READS).into(),
+            appends: Semaphore::new(APPEND_PERMITS).into(),
             last_watch_id: AtomicU64::new(0),
         })
     }
@@ -98,12 +101,12 @@ impl Broker {
 
     pub(crate) async fn blocking<T: Send + 'static>(
         &self,
-        limit: &Semaphore,
+        limit: &Arc<Semaphore>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ErrorCode> {
-        let _permit = limit.acquire().await;
+        let permit = limit.clone().acquire_owned().await;
         let (sender, result) = oneshot::channel();
-        (self.options.run_blocking)(Box::new(move || drop(sender.send(work()))));
+        (self.options.run_blocking)(Box::new(move || drop((sender.send(work()), permit))));
         // The work is dropped when the node stops.
         result.await.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
@@ -234,6 +237,8 @@ impl Transport for InProcess {
 pub(crate) const DEFAULT_REPLICAS: u32 = 3;
 /// Clients look up the coordinator again, and retry. The call may have taken effect.
 pub(crate) const NO_COORDINATOR: ErrorCode = ErrorCode::NOT_COORDINATOR;
+/// Below the node's limits on waiting calls, and on the queued bytes of a partition.
+pub(crate) const APPEND_PERMITS: usize = 4096;
 const MAX_DECOMPRESSIONS: usize = 4;
 const MAX_FILE_READS: usize = 16;
 const MAX_CONCURRENT_CALLS: usize = 512;

@@ -18,7 +18,7 @@ pub trait Host: Send + Sync {
     /// Whether the client has this right now.
     fn is_permitted(&self, resource: Resource, name: &str, access: Access) -> bool;
 
-    /// The running nodes that have a Kafka listener. `None` for a client of Synod's SDK, which stays with
+    /// The live nodes that have a Kafka listener. `None` for a client of Synod's SDK, which stays with
     /// this node.
     fn addresses(&self) -> BoxFuture<'_, Option<Addresses>>;
 

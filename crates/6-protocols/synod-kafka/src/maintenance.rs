@@ -2,7 +2,7 @@
 //! transactions that their producers have not finished. Each step is safe on any node at any time, and is
 //! tried again in the next round if it fails.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use futures_util::future::join4;
 use synod_base::GroupId;
 use synod_kafka_wire::ErrorCode;
 use synod_kafka_wire::batch::Producer;
-use synod_topic_coordinator::{Call, Markers, Transaction, TxnState};
+use synod_topic_coordinator::{Call, Markers, Transaction, TxnActivity, TxnState};
 use synod_topic_log::{Command, LogReader, Query, Segment};
 use tokio::time::sleep;
 
@@ -37,19 +37,27 @@ impl Broker {
                 }
             }
         };
-        let compact = async {
-            loop {
-                for partition in self.next_cleanup(|policy| policy.compacts).await {
-                    if let Err(code) = self.compact(&partition).await {
-                        tracing::info!(
-                            "compaction of topic {} stopped: {code}",
-                            partition.topic.name
-                        );
-                    }
+        let (compaction, retention) = (self.compact_all(), self.enforce_retention());
+        Box::pin(join4(refresh, compaction, retention, self.finish_txns())).await;
+    }
+
+    async fn compact_all(&self) {
+        let mut paused_until = BTreeMap::new();
+        for round in 0u64.. {
+            paused_until.retain(|_, until| *until > round);
+            for partition in self.next_cleanup(|policy| policy.compacts).await {
+                let Led { topic, group, .. } = &partition;
+                if !paused_until.contains_key(group)
+                    && let Err(code @ (ErrorCode::KAFKA_STORAGE_ERROR | ErrorCode::CORRUPT_MESSAGE)) =
+                        self.compact(&partition).await
+                {
+                    tracing::warn!("cannot compact topic {}: {code}", topic.name);
+                    // The unfinished segment may be what has filled the disk.
+                    let _tried = self.write(topic, *group, Command::StartRewrite).await;
+                    paused_until.insert(*group, round + PAUSE_ROUNDS);
                 }
             }
-        };
-        Box::pin(join4(refresh, compact, self.enforce_retention(), self.finish_txns())).await;
+        }
     }
 
     async fn recent_placement(&self) -> Arc<Placement> {
@@ -130,6 +138,7 @@ impl Broker {
         loop {
             sleep(INTERVAL).await;
             if let Some(group) = self.topics.cached().coordinator
+                && self.options.readers.get::<TxnActivity>(group).is_some_and(|own| !own.is_idle())
                 && self.recent_placement().await.leader(group) == Some(self.options.node)
                 && let Ok(unfinished) = self.coordinate::<Vec<Markers>>(Call::UnfinishedTxns).await
             {
@@ -152,4 +161,6 @@ fn retained_from(segments: &[Segment], policy: &Policy, now_ms: i64) -> Option<i
     expired.last().filter(|_| policy.deletes).map(|segment| segment.end_offset)
 }
 
+/// After a compaction has failed for a lasting reason.
+const PAUSE_ROUNDS: u64 = 24;
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use synod_base::GroupId;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{APIS, ErrorCode, MalformedMessage, Request, RequestHeader};
 use thiserror::Error;
@@ -28,8 +27,10 @@ pub(crate) struct Session<'a> {
 #[derive(Default)]
 pub(crate) struct SessionState {
     pub sasl: Sasl,
-    /// The partitions that were sent a batch with sequence number 0 which has not succeeded.
-    pub awaiting_first_batch: BTreeSet<GroupId>,
+    /// By producer ID, partition and topic: the batches with sequence number 0 that have not succeeded.
+    pub awaiting_first_batch: BTreeSet<(i64, i32, String)>,
+    /// Sent to other nodes, and not answered yet.
+    pub forwarded_batches: usize,
 }
 
 /// Why a connection ends.

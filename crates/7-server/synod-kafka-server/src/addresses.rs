@@ -21,7 +21,8 @@ pub(crate) struct BrokerAddresses {
     advertised: Option<Address>,
     node: NodeHandle,
     peers: Arc<dyn PeerExchange>,
-    others: Mutex<BTreeMap<NodeId, Address>>,
+    /// Each with the time since which it has not responded.
+    others: Mutex<BTreeMap<NodeId, (Address, Option<Instant>)>>,
     asked_at: tokio::sync::Mutex<Option<Instant>>,
 }
 
@@ -54,7 +55,8 @@ impl BrokerAddresses {
         }
         let own =
             || Address { host: reached.ip().to_canonical().to_string(), port: reached.port() };
-        let mut all = self.others().clone();
+        let mut all =
+            BTreeMap::from_iter(self.others().iter().map(|(id, own)| (*id, own.0.clone())));
         all.insert(self.me, self.advertised.clone().unwrap_or_else(own));
         Arc::new(all)
     }
@@ -67,16 +69,21 @@ impl BrokerAddresses {
         join_all(members.iter().map(|member| self.ask(member))).await;
     }
 
-    /// Admin clients wait for every broker that is listed, so one that does not respond is left out.
     async fn ask(&self, member: &Member) {
         let value = timeout(TIMEOUT, self.peers.fetch(Topic::KafkaAddress, member)).await;
-        match value.ok().flatten().and_then(|value| parse(str::from_utf8(&value).ok()?)) {
-            Some(address) => self.others().insert(member.id, address),
-            None => self.others().remove(&member.id),
+        let mut others = self.others();
+        let old = others.remove(&member.id);
+        let new = match value.ok().flatten() {
+            Some(value) => parse(&String::from_utf8_lossy(&value)).map(|address| (address, None)),
+            None => old.and_then(|(address, since)| {
+                let since = since.unwrap_or_else(Instant::now);
+                (since.elapsed() < DEAD_BROKER_GRACE).then_some((address, Some(since)))
+            }),
         };
+        others.extend(new.map(|new| (member.id, new)));
     }
 
-    fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, Address>> {
+    fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Address, Option<Instant>)>> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -87,6 +94,9 @@ fn parse(url: &str) -> Option<Address> {
 }
 
 const CACHE_TTL: Duration = Duration::from_secs(1);
+/// Admin clients wait for every listed broker, so a dead one must go. But librdkafka looks for a new
+/// coordinator only after connections to the old one have failed, which needs its address.
+const DEAD_BROKER_GRACE: Duration = Duration::from_secs(15);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Once addresses are known, a peer that hangs delays a client only this long.
 const REFRESH_WAIT: Duration = Duration::from_millis(100);

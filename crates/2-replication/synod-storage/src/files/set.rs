@@ -80,7 +80,7 @@ impl FileSet {
             self.needed_sync = self.store.append(FileId { owner: self.owner, number }, bytes)?;
             self.buffers.remove(&number);
         }
-        if must_sync || (has_written && self.store.lock().unsynced_bytes > MAX_UNSYNCED_BYTES) {
+        if must_sync || (has_written && self.store.is_sync_behind()) {
             self.store.sync_owner(self.owner)?;
             self.needed_sync = 0;
             self.checkpoints.iter_mut().for_each(|checkpoint| checkpoint.needed_sync = 0);
@@ -134,6 +134,3 @@ impl FileSet {
         }
     }
 }
-
-/// If the background sync falls this far behind, writers sync their own files, which slows them down.
-const MAX_UNSYNCED_BYTES: u64 = 64 * 1024 * 1024;

@@ -41,7 +41,7 @@ pub(super) struct State {
     pub files: BTreeMap<FileId, Contents>,
     /// Each with the number of the sync that will cover it.
     unsynced: BTreeMap<FileId, u64>,
-    pub unsynced_bytes: u64,
+    unsynced_bytes: u64,
     has_directory: bool,
     has_new_names: bool,
     /// No table in the engine lists them, but that may not be durable yet.
@@ -126,6 +126,11 @@ impl FileStore {
         let mut state = self.lock();
         state.syncer = Some(waker.clone());
         state.unsynced_bytes >= SYNC_AT_BYTES
+    }
+
+    /// Whether so much is unsynced that writers must slow down.
+    pub fn is_sync_behind(&self) -> bool {
+        self.lock().unsynced_bytes > 8 * SYNC_AT_BYTES
     }
 
     /// Whether [`FileStore::sync`] has anything to do.
@@ -214,6 +219,11 @@ impl FileStore {
     pub fn retain_owners(&self, is_live: impl Fn(u64) -> bool) {
         let State { files, garbage, .. } = &mut *self.lock();
         garbage.extend(files.extract_if(.., |id, _| !is_live(id.owner)).map(|(id, _)| id));
+    }
+
+    /// Whether an owner has any.
+    pub fn has_files(&self, owner: u64) -> bool {
+        self.lock().files.range(ids_of(owner)).next().is_some()
     }
 
     /// What an owner has written.

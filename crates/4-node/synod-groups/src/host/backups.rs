@@ -52,15 +52,17 @@ impl PartitionHost {
             }
             BackupCall::Read { group, from, to } => self.with_view(backup, group, |view, _| {
                 let chunk = read_chunk(view, (&from, to.as_deref()), target_bytes, |value| value)?;
-                Ok(Ok(Outcome::StateChunk(chunk)))
+                Ok(chunk.map(Outcome::StateChunk))
             })?,
             BackupCall::Checksum { group, from } => {
                 self.with_view(backup, group, |view, kind| {
                     // The keys include the checksums of the files, which each node verifies itself.
                     let keys = (&from[..], Some(&[u8::MAX][..]));
                     let chunk = read_chunk(view, keys, target_bytes, kind.replicated_part)?;
-                    let pairs = crc32c_append(0, &chunk.pairs).to_le_bytes().to_vec().into();
-                    Ok(Ok(Outcome::StateChunk(StateChunk { pairs, ..chunk })))
+                    Ok(chunk.map(|chunk| {
+                        let pairs = crc32c_append(0, &chunk.pairs).to_le_bytes().to_vec().into();
+                        Outcome::StateChunk(StateChunk { pairs, ..chunk })
+                    }))
                 })?
             }
             BackupCall::Export { group, request } => {
@@ -133,13 +135,13 @@ fn read_chunk(
     range: (&[u8], Option<&[u8]>),
     target_bytes: usize,
     part_of: fn(&[u8]) -> &[u8],
-) -> Result<StateChunk, EngineError> {
+) -> Result<Result<StateChunk, CallError>, EngineError> {
     let mut pairs = Encoder::new();
     let next = view.read(range, target_bytes, &mut |key, value| {
         let before = pairs.len();
         pairs.bytes(key).bytes(part_of(value)).len() - before
     })?;
-    Ok(StateChunk { pairs: pairs.into_bytes(), next })
+    Ok(next.map(|next| StateChunk { pairs: pairs.into_bytes(), next }))
 }
 
 const VIEW_TIMEOUT: Duration = Duration::from_secs(60);

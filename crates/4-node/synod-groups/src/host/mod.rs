@@ -51,6 +51,8 @@ pub struct PartitionHost {
     pub is_in_use: bool,
     /// Only the disk's reserve is left.
     pub is_full: bool,
+    /// The free bytes when the disk became full, and whether half of them have been used since.
+    reserve: Option<(u64, bool)>,
     pub full_peers: FullPeers,
     /// The node stores more than its quota, so its leaders reject commands that add data.
     pub is_over_quota: bool,
@@ -104,6 +106,7 @@ impl PartitionHost {
             readers: Readers::default(),
             is_in_use: false,
             is_full: false,
+            reserve: None,
             full_peers: FullPeers::default(),
             is_over_quota: false,
             stored_bytes: 0,
@@ -186,6 +189,12 @@ impl PartitionHost {
                 self.ready.insert(group);
             }
         }
+    }
+
+    /// The executor has measured the free disk space.
+    pub fn on_free_space(&mut self, bytes: u64) {
+        let at_first = self.reserve.map_or(bytes, |(at_first, _)| at_first);
+        self.reserve = self.is_full.then_some((at_first, bytes < at_first / 2));
     }
 
     /// Frames to this peer were dropped.

@@ -87,7 +87,12 @@ impl PartitionHost {
         };
         replica.thrifty.on_message(from);
         let heartbeat = synod_consensus::heartbeat(&body);
-        if replica.is_backlogged() && heartbeat.is_none() && from == replica.core.status().leader {
+        // A majority with space keeps writing. Its records must not use up this node's reserve.
+        let lacks_space = matches!(self.reserve, Some((_, true)))
+            && body.len() > SMALL_MESSAGE_BYTES
+            && self.storage.files.has_files(replica.prefix.0);
+        let must_wait = replica.is_backlogged() || lacks_space;
+        if must_wait && heartbeat.is_none() && from == replica.core.status().leader {
             // Backpressure: the leader sends these entries again.
             return Ok(());
         }
@@ -143,3 +148,6 @@ impl Replica {
 /// A leader quiesces after this many heartbeats without work.
 /// They carry its last commit index to the followers, which need it to quiesce.
 const IDLE_HEARTBEATS: u32 = 3;
+
+/// Enough for an entry that deletes data.
+const SMALL_MESSAGE_BYTES: usize = 256;

@@ -161,6 +161,10 @@ impl PartitionHost {
             // The sender repeats it. A replica that needs a snapshot soon runs out of work.
             return Ok(());
         }
+        if self.storage.files.is_sync_behind() && !chunk.pairs.is_empty() {
+            // The same, so that little is left to sync after the last chunk.
+            return Ok(());
+        }
         let (transfer, key) = (chunk.transfer, (from, chunk.transfer));
         let next = self.store_chunk(now, key, kind, chunk)?;
         if next.is_none()
@@ -234,6 +238,11 @@ impl Outgoing {
             chunk.pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
             key.len() + value.len()
         })?;
+        let Ok(next) = next else {
+            // The next turn ends the transfer.
+            self.attempts = u32::MAX;
+            return Ok(());
+        };
         (chunk.sequence, chunk.is_last) = (chunk.sequence + 1, next.is_none());
         (self.next_key, self.attempts, self.send_at) = (next.unwrap_or_default(), 0, Instant::ZERO);
         Ok(())

@@ -1,16 +1,19 @@
 //! The partition of Kafka's consumer groups and transactions: the leader decides, and the log carries the
 //! records that it has changed.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use synod_base::{Decoder, LogStart, ProposalId, Wire};
 use synod_request::groups::{CallError, PartitionKind};
 use synod_request::rows::Summary;
 use synod_storage::engine::{EngineError, WriteBatch};
-use synod_topic_coordinator::{Change, Coordinator, adapt_restored};
+use synod_topic_coordinator::{Change, Coordinator, TxnActivity, adapt_restored};
 
 use crate::partition::{
     ApplyError, Execution, HeldReply, Kind, LeaderInput, OpenContext, Partition, PartitionStatus,
 };
+use crate::readers::Reader;
 
 pub(super) const KIND: Kind =
     Kind::new::<CoordinatorPartition>(PartitionKind::TOPIC_COORDINATOR).executes_on_leader();
@@ -19,11 +22,12 @@ struct CoordinatorPartition {
     context: OpenContext,
     /// The state ahead of the log, for one term.
     leader: Option<Coordinator>,
+    activity: Arc<TxnActivity>,
 }
 
 impl Partition for CoordinatorPartition {
     fn open(context: OpenContext) -> Result<Self, EngineError> {
-        Ok(CoordinatorPartition { context, leader: None })
+        Ok(CoordinatorPartition { context, leader: None, activity: Arc::default() })
     }
 
     fn check_command(command: &Bytes, _is_disk_full: bool) -> Result<(), CallError> {
@@ -67,13 +71,19 @@ impl Partition for CoordinatorPartition {
             }
         }
         let (entries, replies) = leader.turn();
+        self.activity.update(Some(leader));
         // Its clients call seconds apart, so no batch waits for their next calls.
         let held = |(id, bytes)| HeldReply { id, bytes, client_count: 0 };
         Ok(Execution { entries, replies: replies.into_iter().map(held).collect(), ..execution })
     }
 
     fn step_down(&mut self) -> Vec<ProposalId> {
+        self.activity.update(None);
         self.leader.take().map(Coordinator::end).unwrap_or_default()
+    }
+
+    fn reader(&self) -> Option<Reader> {
+        Some(self.activity.clone())
     }
 
     fn tick(&mut self, wall_clock_ms: u64) -> bool {

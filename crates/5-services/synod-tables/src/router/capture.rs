@@ -302,6 +302,9 @@ fn leaders(catalog: &Catalog, overview: &Overview) -> Result<Vec<CapturedPartiti
 fn failure(group: GroupId, result: Result<Outcome, CallError>) -> TableError {
     match result {
         Err(error @ CallError::OutdatedNode(_)) => TableError::Invalid(error.to_string()),
+        Err(error @ CallError::UnreadableFile) => {
+            TableError::Invalid(format!("group {group}: {error}"))
+        }
         Err(error) => TableError::Unavailable(format!("group {group}: {error}")),
         Ok(_) => TableError::Unavailable(format!("group {group} changed while it was paused")),
     }

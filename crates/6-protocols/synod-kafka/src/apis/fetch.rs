@@ -21,7 +21,7 @@ use crate::session::Session;
 struct Source {
     fetch: Fetch,
     route: Result<Route, ErrorCode>,
-    /// If this node leads it and has the offset. Only the leader may say that an offset is too high.
+    /// The local replica, if it has the offset. Only the leader may say that there are no records yet.
     log: Option<Arc<LogReader>>,
 }
 
@@ -90,9 +90,15 @@ impl Session<'_> {
                 needs_one_batch: false,
                 read_committed: request.read_committed,
             };
-            let local = route.as_ref().ok().filter(|route| route.leader == options.node);
-            let log = local.and_then(|route| options.readers.get::<LogReader>(route.group));
-            Source { fetch, route, log: log.filter(|log| fetch.offset <= log.bounds().end) }
+            let log = route.as_ref().ok().and_then(|route| {
+                let log = options.readers.get::<LogReader>(route.group)?;
+                let is_usable = match route.leader == options.node {
+                    true => fetch.offset <= log.bounds().end,
+                    false => fetch.offset < log.bounds().limit(fetch.read_committed),
+                };
+                is_usable.then_some(log)
+            });
+            Source { fetch, route, log }
         });
         sources.collect()
     }
@@ -110,7 +116,11 @@ impl Session<'_> {
                 (Ok(Route { topic, group, .. }), None) => {
                     broker.query(topic, *group, Query::Fetch(budget.limit(*fetch))).await
                 }
-                (_, Some(log)) if log.is_near_end(fetch.offset) => log.fetch(budget.limit(*fetch)),
+                (_, Some(log))
+                    if results.len() < MAX_INLINE_READS && log.is_near_end(fetch.offset) =>
+                {
+                    log.fetch(budget.limit(*fetch))
+                }
                 (_, Some(_)) => {
                     let (all, from, rest) = (sources.clone(), results.len(), *budget);
                     let read =
@@ -182,4 +192,6 @@ impl Wake for Signal {
 const MAX_RESPONSE_BYTES: usize = 8 * 1024 * 1024;
 /// Rights and leaders are checked again with the next request.
 const MAX_WAIT: Duration = Duration::from_secs(30);
+/// On the connection's thread, which saves waking another.
+const MAX_INLINE_READS: usize = 128;
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

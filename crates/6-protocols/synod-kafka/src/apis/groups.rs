@@ -196,11 +196,14 @@ impl Session<'_> {
         ListGroupsResponse { error, groups, ..Default::default() }
     }
 
-    /// Kafka's clients ask every broker and join the lists, so only the first broker has any.
+    /// Kafka's clients ask every broker and join the lists, so only the first running broker has any.
     pub(super) async fn list<T: Wire>(&self, call: Call) -> Result<Vec<T>, ErrorCode> {
-        let first = self.host.addresses().await.and_then(|all| all.keys().next().copied());
-        if first.is_some_and(|first| first != self.broker.options.node) {
-            return Ok(Vec::new());
+        if let Some(addresses) = self.host.addresses().await {
+            let placement = self.broker.placement.latest().await;
+            let mut earlier = placement.responding.range(..self.broker.options.node);
+            if earlier.any(|node| addresses.contains_key(node)) {
+                return Ok(Vec::new());
+            }
         }
         or_empty(self.broker.coordinate(call).await).map_err(|code| match code {
             NO_COORDINATOR => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use synod_kafka_wire::batch::Producer;
 use synod_kafka_wire::messages::*;
 use synod_kafka_wire::{ErrorCode, RequestHeader};
+use synod_tables::MAX_PARTITIONS;
 use synod_topic_coordinator::{Call, Committer, GroupCall, Offset, Offsets, PartitionId, TxnCall};
 
 use super::respond;
@@ -123,6 +124,8 @@ impl Session<'_> {
     ) -> Result<Vec<ByTopic<FetchedOffset>>, ErrorCode> {
         self.check_group(group_id, Access::Describe)?;
         let topics = latest.ok_or(NO_COORDINATOR)?;
+        let count = asked.as_deref().map_or(0, |asked| ByTopic::flatten(asked).len());
+        ErrorCode::INVALID_REQUEST.unless(count <= MAX_PARTITIONS)?;
         let only = asked.as_deref().map(|asked| {
             let asked = ByTopic::flatten(asked).into_iter();
             asked.filter_map(|(name, index)| topics.partition_id(name, *index).ok()).collect()

@@ -4,22 +4,26 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use synod_base::{Encoder, Wire};
 use synod_kafka_wire::batch::{Batch, BatchError, BatchHeader, Producer};
 use synod_kafka_wire::messages::*;
-use synod_kafka_wire::{Compression, ErrorCode, KafkaError, RequestHeader};
+use synod_kafka_wire::{Compression, ErrorCode, KafkaError, MAX_UNCOMPRESSED_BYTES, RequestHeader};
 use synod_request::groups::CallError;
+use synod_tables::MAX_PARTITIONS;
 use synod_topic_log::{Append, Command, LogReader};
 
 use super::respond;
 use super::routing::Route;
-use crate::broker::decode;
+use super::topics::check_name;
+use crate::broker::{APPEND_PERMITS, decode};
 use crate::config::Policy;
-use crate::host::Access;
+use crate::host::{Access, Resource};
 use crate::session::{CloseReason, Response, Session};
 
 struct ValidBatch {
     route: Route,
+    index: i32,
     header: BatchHeader,
     bytes: Bytes,
 }
@@ -33,17 +37,36 @@ impl Session<'_> {
         let request: ProduceRequest = header.decode_body(body)?;
         let (acks, asked) = (request.acks, ByTopic::map(&request.topics, |_, own| own.index));
         let now_ms = self.broker.now_ms();
-        let batches = match self.validate_request(&request, now_ms).await {
+        self.note_first_batches(&request);
+        let mut batches = match self.validate_request(&request, now_ms).await {
             Ok(batches) => batches,
             Err(code) => ByTopic::flatten(&asked).iter().map(|_| Err(code.into())).collect(),
         };
-        let appends =
-            Vec::from_iter(batches.into_iter().map(|one| one.map(|one| self.append(one, now_ms))));
+        let cost = batches.iter().flatten().map(|one| one.bytes.len().div_ceil(BYTES_PER_PERMIT));
+        let cost = cost.sum::<usize>().min(APPEND_PERMITS) as u32;
+        let permits = self.broker.appends.clone().acquire_many_owned(cost).await;
+        let writes =
+            Vec::from_iter(batches.iter_mut().flatten().map(|one| self.append(one, now_ms)));
+        let me = self.broker.options.node;
+        let forwarded = batches.iter().flatten().filter(|one| one.route.leader != me).count();
+        let may_overtake = self.state().forwarded_batches > 0;
+        self.state().forwarded_batches += forwarded;
+        // A task, so that a client which reads no responses keeps no permits.
+        let answers = tokio::spawn(async move { (join_all(writes).await, permits).0 });
         Ok(Box::pin(async move {
-            let mut results: Vec<Result<_, KafkaError>> = Vec::with_capacity(appends.len());
-            for append in appends {
-                results.push(async { append?.await }.await);
-            }
+            let mut answers = answers.await.unwrap_or_default().into_iter();
+            self.state().forwarded_batches -= forwarded;
+            let results = Vec::from_iter(batches.into_iter().map(|batch| {
+                self.on_appended(&batch?, answers.next().unwrap_or(Err(CallError::Unknown)))
+                    .map_err(|error| match error.code {
+                        // Calls to other nodes can be reordered. After a success for the previous
+                        // batch, this code would tell the producer that records were lost.
+                        ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER if may_overtake => {
+                            ErrorCode::NOT_LEADER_OR_FOLLOWER.into()
+                        }
+                        _ => error,
+                    })
+            }));
             let mut errors = results.iter().filter_map(|result| result.as_ref().err());
             self.broker.counters.failed_batches.fetch_add(errors.clone().count() as u64, Relaxed);
             match errors.next() {
@@ -64,27 +87,45 @@ impl Session<'_> {
         Some(encode(&header, &asked, vec![Err(ErrorCode::MESSAGE_TOO_LARGE.into()); count]))
     }
 
+    /// If a producer's first batch fails for any reason, its next must not take its place.
+    fn note_first_batches(&self, request: &ProduceRequest) {
+        let awaited = &mut self.state().awaiting_first_batch;
+        for (name, ProducePartition { index, records }) in ByTopic::flatten(&request.topics) {
+            if let Ok(BatchHeader { producer, base_sequence: 0, .. }) = BatchHeader::parse(records)
+                && check_name(name).is_ok()
+                && awaited.len() < MAX_PARTITIONS
+            {
+                awaited.insert((producer.id, *index, name.into()));
+            }
+        }
+    }
+
     async fn validate_request(
         &self,
         request: &ProduceRequest,
         now_ms: i64,
     ) -> Result<Vec<Result<ValidBatch, KafkaError>>, ErrorCode> {
         ErrorCode::INVALID_REQUIRED_ACKS.unless((-1..=1).contains(&request.acks))?;
-        if let Some(id) = request.transactional_id.as_ref().filter(|id| !id.is_empty()) {
-            self.check_transactional_id(id, Access::Write)?;
-        }
+        let id = request.transactional_id.as_deref().unwrap_or("");
+        let may_transact = self.host.is_permitted(Resource::TransactionalId, id, Access::Write);
         let partitions = ByTopic::flatten(&request.topics);
         let names = partitions.iter().map(|(name, own)| (*name, own.index)).collect();
         let routes = self.route(names, Access::Write, request.acks != 0).await;
-        let batches = Vec::from_iter(partitions.iter().map(|(_, own)| own.records.clone()));
+        let batches = Vec::from_iter(partitions.iter().map(|(_, own)| (*own).clone()));
         let codec = |bytes| BatchHeader::parse(bytes).and_then(|header| header.compression());
-        let is_quick = batches.iter().all(|bytes| codec(bytes) == Ok(Compression::None))
-            && batches.iter().map(Bytes::len).sum::<usize>() <= MAX_INLINE_BYTES;
+        let is_quick = batches.iter().all(|own| codec(&own.records) == Ok(Compression::None))
+            && batches.iter().map(|own| own.records.len()).sum::<usize>() <= MAX_INLINE_BYTES;
         let validate_all = move || {
-            Vec::from_iter(routes.into_iter().zip(batches).map(|(route, bytes)| {
+            let mut read_bytes = 0;
+            Vec::from_iter(routes.into_iter().zip(batches).map(|(route, own)| {
                 let route = route?;
-                let bytes = validate(bytes, &route.topic.policy, now_ms)?;
-                Ok(ValidBatch { route, header: BatchHeader::parse(&bytes)?, bytes })
+                // The client sends the remaining batches again.
+                ErrorCode::REQUEST_TIMED_OUT.unless(read_bytes < MAX_READ_BYTES)?;
+                let bytes = validate(own.records, &route.topic.policy, now_ms, &mut read_bytes)?;
+                let header = BatchHeader::parse(&bytes)?;
+                ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+                    .unless(may_transact || !header.is_transactional())?;
+                Ok(ValidBatch { route, index: own.index, header, bytes })
             }))
         };
         match is_quick {
@@ -93,43 +134,59 @@ impl Session<'_> {
         }
     }
 
-    /// The batch is on its way when this returns.
+    /// Takes the bytes, which are on their way when this returns.
     fn append(
         &self,
-        ValidBatch { route: Route { topic, group, leader }, header, bytes }: ValidBatch,
+        valid: &mut ValidBatch,
         now_ms: i64,
-    ) -> impl Future<Output = Result<ProducedPartition, KafkaError>> + Send {
-        let (broker, Policy { segment_bytes, segment_ms, .. }) = (self.broker, topic.policy);
-        if header.base_sequence == 0 {
-            self.state().awaiting_first_batch.insert(group);
-        }
-        let follows_first_batch = self.state().awaiting_first_batch.contains(&group);
-        let mut command = Encoder::with_capacity(bytes.len() + size_of::<Append>());
-        let append =
-            Append { now_ms, segment_bytes, segment_ms, follows_first_batch, batch: bytes };
+    ) -> impl Future<Output = Result<Bytes, CallError>> + use<> {
+        let Policy { segment_bytes, segment_ms, .. } = valid.route.topic.policy;
+        let follows_first_batch = self.state().awaiting_first_batch.contains(&valid.key());
+        let batch = std::mem::take(&mut valid.bytes);
+        let mut command = Encoder::with_capacity(batch.len() + size_of::<Append>());
+        let append = Append { now_ms, segment_bytes, segment_ms, follows_first_batch, batch };
         Command::Append(append).put(&mut command);
-        let result = broker.router.begin_write(leader, group, command.into_bytes());
-        async move {
-            let answer = result.await.inspect_err(|_| broker.placement.invalidate());
-            let base_offset = decode(answer.map_err(to_kafka_error)?)?;
-            if follows_first_batch {
-                self.state().awaiting_first_batch.remove(&group);
-            }
-            broker.counters.produced_records.fetch_add(header.record_count as u64, Relaxed);
-            broker.counters.produced_bytes.fetch_add(header.size_bytes as u64, Relaxed);
-            let log = broker.options.readers.get::<LogReader>(group);
-            Ok(ProducedPartition {
-                base_offset,
-                log_append_time_ms: if header.has_log_append_time() { now_ms } else { -1 },
-                log_start_offset: log.map_or(-1, |log| log.bounds().start),
-                ..Default::default()
-            })
-        }
+        self.broker.router.begin_write(valid.route.leader, valid.route.group, command.into_bytes())
+    }
+
+    fn on_appended(
+        &self,
+        batch: &ValidBatch,
+        answer: Result<Bytes, CallError>,
+    ) -> Result<ProducedPartition, KafkaError> {
+        let (broker, header) = (self.broker, batch.header);
+        let answer = answer.inspect_err(|_| broker.placement.invalidate());
+        let base_offset = decode(answer.map_err(to_kafka_error)?)?;
+        self.state().awaiting_first_batch.remove(&batch.key());
+        broker.counters.produced_records.fetch_add(header.record_count as u64, Relaxed);
+        broker.counters.produced_bytes.fetch_add(header.size_bytes as u64, Relaxed);
+        let log = broker.options.readers.get::<LogReader>(batch.route.group);
+        Ok(ProducedPartition {
+            base_offset,
+            log_append_time_ms: if header.has_log_append_time() {
+                header.max_timestamp
+            } else {
+                -1
+            },
+            log_start_offset: log.map_or(-1, |log| log.bounds().start),
+            ..Default::default()
+        })
+    }
+}
+
+impl ValidBatch {
+    fn key(&self) -> (i64, i32, String) {
+        (self.header.producer.id, self.index, self.route.topic.name.clone())
     }
 }
 
 /// Reads every record, because one that consumers cannot decode would stop them. Returns the batch to store.
-fn validate(bytes: Bytes, policy: &Policy, now_ms: i64) -> Result<Bytes, KafkaError> {
+fn validate(
+    bytes: Bytes,
+    policy: &Policy,
+    now_ms: i64,
+    read_bytes: &mut usize,
+) -> Result<Bytes, KafkaError> {
     let (size, limit) = (bytes.len(), policy.max_batch_bytes);
     if size > limit {
         let why = format!("the batch has {size} bytes; the topic's max.message.bytes is {limit}");
@@ -150,7 +207,9 @@ fn validate(bytes: Bytes, policy: &Policy, now_ms: i64) -> Result<Bytes, KafkaEr
     let allowed_times = now_ms.saturating_sub(policy.timestamp_before_max_ms)
         ..=now_ms.saturating_add(policy.timestamp_after_max_ms);
     let (mut count, mut max_timestamp) = (0, -1);
-    for record in header.records(&batch.decompress()?) {
+    let records = batch.decompress();
+    *read_bytes += records.as_ref().map_or(MAX_UNCOMPRESSED_BYTES, |records| records.len());
+    for record in header.records(&records?) {
         let (record, ignores_time) = (record?, policy.uses_log_append_time);
         require(record.offset == count, "its offsets are not consecutive")?;
         require(record.key.is_some() || !policy.compacts, "a compacted topic needs keys")?;
@@ -198,3 +257,6 @@ fn encode(
 
 /// Validating more would hold up the other connections of the thread.
 const MAX_INLINE_BYTES: usize = 4 * 1024 * 1024;
+/// The uncompressed records of one request.
+const MAX_READ_BYTES: usize = 4 * MAX_UNCOMPRESSED_BYTES;
+const BYTES_PER_PERMIT: usize = 4096;

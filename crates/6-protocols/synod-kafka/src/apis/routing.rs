@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use synod_base::{GroupId, NodeId};
 use synod_kafka_wire::ErrorCode;
+use synod_tables::MAX_PARTITIONS;
 
 use crate::host::{Access, Addresses};
 use crate::placement::Placement;
@@ -28,6 +29,9 @@ impl Session<'_> {
         access: Access,
         may_redirect: bool,
     ) -> Vec<Result<Route, ErrorCode>> {
+        if partitions.len() > MAX_PARTITIONS {
+            return vec![Err(ErrorCode::INVALID_REQUEST); partitions.len()];
+        }
         let (broker, me) = (self.broker, self.broker.options.node);
         let route_all = |topics: &Topics, placement: &Placement, addresses: &Option<Addresses>| {
             Vec::from_iter(partitions.iter().map(|&(name, index)| {

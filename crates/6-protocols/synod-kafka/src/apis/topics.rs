@@ -17,7 +17,10 @@ impl Session<'_> {
     pub async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let topics = self.broker.topics.latest().await;
         let nodes = self.broker.placement.latest().await.members.len() as u32;
-        let check = |asked| self.check_new(asked, topics.as_ref().ok_or_else(unavailable)?, nodes);
+        let check = |asked| {
+            ErrorCode::POLICY_VIOLATION.unless(request.topics.len() <= MAX_PARTITIONS)?;
+            self.check_new(asked, topics.as_ref().ok_or_else(unavailable)?, nodes)
+        };
         let mut results = Vec::from_iter(request.topics.iter().map(check));
         if !request.validate_only {
             let valid = Vec::from_iter(results.iter().flatten().cloned());
@@ -173,6 +176,7 @@ pub(super) fn from_catalog_error(error: TableError) -> KafkaError {
         }
         TableError::NoSuchTable(_) => return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into(),
         TableError::Unavailable(_) => ErrorCode::NOT_CONTROLLER,
+        TableError::NoRoom => ErrorCode::KAFKA_STORAGE_ERROR,
         TableError::Unknown(_) => ErrorCode::REQUEST_TIMED_OUT,
         _ => ErrorCode::POLICY_VIOLATION,
     };

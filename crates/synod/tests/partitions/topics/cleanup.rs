@@ -1,0 +1,56 @@
+//! Retention, deletion and compaction, down to the files.
+
+use synod::topics::kafka::Compression;
+
+use super::*;
+
+#[test]
+fn retention_and_deletion_free_the_files_and_keep_the_offsets() {
+    let (mut brokers, mut client) = one_node();
+    client.create("time", "retention.ms=1").unwrap();
+    client.create("size", "segment.bytes=1024 retention.bytes=3000").unwrap();
+    for (offset, topic) in (0..10).flat_map(|offset| [(offset, "time"), (offset, "size")]) {
+        assert_eq!(client.produce(topic, batch(record(offset, 1000))), Ok(offset));
+    }
+    let node = &mut brokers.cluster.nodes[0];
+    wait_for("retention", TIMEOUT, || (segment_files(node).len() == 3).then_some(()));
+    node.kill();
+    node.start();
+    node.wait_ready();
+    let mut client = Connection::open(&brokers.addresses[0]);
+    assert_eq!(["time", "size"].map(|own| client.offset(own, EARLIEST_TIMESTAMP)), [10, 7]);
+    assert_eq!(client.read("size", 6), Err(ErrorCode::OFFSET_OUT_OF_RANGE));
+    assert_eq!(client.read("size", 7).unwrap(), [7, 8, 9].map(|offset| record(offset, 1000)));
+
+    let topics = vec![DeletableTopic { name: Some("size".into()), topic_id: 0 }];
+    client.call(&DeleteTopicsRequest { topics, ..Default::default() });
+    wait_for("the deletion", TIMEOUT, || segment_files(node).is_empty().then_some(()));
+    client.create("size", "").unwrap();
+    assert_eq!(
+        ["time", "size"].map(|own| client.produce(own, batch(record(0, 1)))),
+        [Ok(10), Ok(0)]
+    );
+}
+
+#[test]
+fn compaction_keeps_the_last_record_of_each_key_and_tombstones_for_their_time() {
+    let (_brokers, mut client) = one_node();
+    let keyed =
+        |offset: i64| Record { key: Some(format!("{}", offset % 7).into()), ..record(offset, 99) };
+    let mut records = Vec::from_iter((0..301).map(keyed));
+    records[300].value = None;
+    for (topic, ms) in [("keeps", 600_000), ("drops", 0)] {
+        let configs = "cleanup.policy=compact segment.bytes=2000 max.compaction.lag.ms=1";
+        client.create(topic, &format!("{configs} delete.retention.ms={ms}")).unwrap();
+        assert_eq!(client.produce(topic, batch(record(0, 1))), Err(ErrorCode::INVALID_RECORD));
+        for (some, &compression) in records.chunks(5).zip(Compression::ALL.iter().cycle()) {
+            client
+                .produce(topic, BatchEncoder { compression, ..Default::default() }.encode(some))
+                .unwrap();
+        }
+    }
+    for (topic, kept) in [("drops", &records[294..300]), ("keeps", &records[294..])] {
+        wait_for(topic, TIMEOUT, || client.read(topic, 0).ok().filter(|read| read == kept));
+        assert_eq!(client.produce(topic, batch(keyed(0))), Ok(301));
+    }
+}

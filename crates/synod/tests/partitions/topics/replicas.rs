@@ -1,0 +1,151 @@
+//! Segment files in state transfers, repairs, backups and recoveries.
+
+use std::fs;
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, MetadataExt};
+
+use synod::topics::kafka::batch::Producer;
+use synod_testkit::succeed;
+
+use super::*;
+
+/// Tries the nodes in turn until one succeeds.
+fn on_leader<T>(
+    brokers: &Brokers,
+    call: impl Fn(&mut Connection) -> Result<T, ErrorCode>,
+) -> (usize, T) {
+    wait_for("the leader", TIMEOUT, || {
+        brokers.addresses.iter().enumerate().find_map(|(node, address)| {
+            Some((node, call(&mut Connection(TcpStream::connect(address).ok()?)).ok()?))
+        })
+    })
+}
+
+/// Idempotently, so that a retry is harmless. Returns the leader.
+fn write(brokers: &Brokers, offsets: Range<i64>, length: usize) -> usize {
+    let mut leader = 0;
+    for offset in offsets {
+        let (producer, base_sequence) = (Producer { id: 1, epoch: 0 }, offset as i32);
+        let encoder = BatchEncoder { producer, base_sequence, ..Default::default() };
+        let records = encoder.encode(&[record(offset, length)]);
+        let (node, assigned) = on_leader(brokers, |client| client.produce("t", records.clone()));
+        assert_eq!(assigned, offset);
+        leader = node;
+    }
+    leader
+}
+
+fn assert_has(brokers: &Brokers, count: i64, length: usize) {
+    let read = |client: &mut Connection| {
+        ErrorCode::LEADER_NOT_AVAILABLE.unless(client.read("t", count)?.is_empty())?;
+        client.read("t", 0)
+    };
+    assert!(on_leader(brokers, read).1 == Vec::from_iter((0..count).map(|n| record(n, length))));
+}
+
+fn three_nodes(configs: &str) -> Brokers {
+    let brokers = Brokers::start(3, &[]);
+    on_leader(&brokers, |client| match client.create("t", configs) {
+        Err(ErrorCode::TOPIC_ALREADY_EXISTS) => Ok(()),
+        result => result,
+    });
+    brokers
+}
+
+fn wait_for_equal_files(brokers: &Brokers) {
+    let contents = |node| Vec::from_iter(segment_files(node).iter().map(|own| fs::read(own).ok()));
+    wait_for("equal segments", TIMEOUT, || {
+        let all = Vec::from_iter(brokers.cluster.nodes.iter().map(contents));
+        all.iter().all(|own| *own == all[0]).then_some(())
+    });
+}
+
+#[test]
+fn a_follower_that_missed_records_of_10_mib_keeps_its_segments_and_receives_the_rest() {
+    const LENGTH: usize = 10 << 20;
+    let mut brokers = three_nodes("max.message.bytes=10500000 segment.bytes=35000000");
+    let follower = (write(&brokers, 0..2, LENGTH) + 1) % 3;
+    wait_for_equal_files(&brokers);
+    // This makes the follower store what it has applied.
+    let (folder, endpoint) =
+        (brokers.cluster.folder().join("b"), brokers.cluster.nodes[follower].client());
+    succeed(&["backup", "create", folder.to_str().unwrap(), "--stale", "--endpoints", &endpoint]);
+    brokers.cluster.nodes[follower].kill();
+    let old_path = segment_files(&brokers.cluster.nodes[follower]).remove(0);
+    let old_file = fs::File::open(&old_path).unwrap();
+    // A leader keeps its log for a follower until that has been silent for an election timeout.
+    let killed_at = std::time::Instant::now();
+    wait_for("that timeout", TIMEOUT, || (killed_at.elapsed().as_secs() >= 2).then_some(()));
+    write(&brokers, 2..20, LENGTH);
+    brokers.cluster.nodes[follower].start();
+    brokers.cluster.nodes[follower].wait_ready();
+    wait_for_equal_files(&brokers);
+    let new_path = segment_files(&brokers.cluster.nodes[follower]).remove(0);
+    assert_ne!(new_path, old_path, "it caught up without a snapshot");
+    assert_eq!(new_path.metadata().unwrap().ino(), old_file.metadata().unwrap().ino());
+    assert_has(&brokers, 20, LENGTH);
+}
+
+#[test]
+fn a_flipped_bit_in_a_segment_is_not_served_and_its_node_is_rebuilt() {
+    let brokers = three_nodes("");
+    let leader = &brokers.cluster.nodes[write(&brokers, 0..20, 10_000)];
+    wait_for_equal_files(&brokers);
+    wait_for("the peers' URLs", TIMEOUT, || fs::read(leader.data().join("peer-urls.txt")).ok());
+    let file = fs::File::options().write(true).open(&segment_files(leader)[0]).unwrap();
+    file.write_all_at(&[0xff], 55_000).unwrap();
+    assert_has(&brokers, 20, 10_000);
+    wait_for_equal_files(&brokers);
+}
+
+#[test]
+fn a_corrupt_segment_of_the_only_node_fails_a_backup_and_leaves_other_records_readable() {
+    let (brokers, mut client) = one_node();
+    client.create("t", "").unwrap();
+    write(&brokers, 0..20, 10_000);
+    let file = fs::File::options().write(true).open(&segment_files(&brokers.cluster.nodes[0])[0]);
+    file.unwrap().write_all_at(&[0xff], 55_000).unwrap();
+    let folder = brokers.cluster.folder().join("backups").display().to_string();
+    let create = ["backup", "create", &folder, "--endpoints", &brokers.cluster.endpoints()];
+    assert!(synod_testkit::refused(&create, 1).contains("corrupt"));
+    assert_eq!(client.read("t", 5), Err(ErrorCode::KAFKA_STORAGE_ERROR));
+    assert_eq!(client.read("t", 6).unwrap().len(), 14);
+}
+
+#[test]
+fn a_restore_and_a_recovery_keep_records_configs_offsets_and_producers() {
+    let mut brokers = three_nodes("segment.bytes=500000 max.message.bytes=200000");
+    write(&brokers, 0..20, 100_000);
+    let topics = ByTopic::one("t", OffsetCommitPartition { offset: 7, ..Default::default() });
+    let commit = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
+    on_leader(&brokers, |client| client.call(&commit).topics[0].partitions[0].error.into_result());
+    let folder = brokers.cluster.folder().join("backups").display().to_string();
+    succeed(&["backup", "create", &folder, "--endpoints", &brokers.cluster.endpoints()]);
+    let new_producer = |client: &mut Connection| {
+        let response = client.call(&InitProducerIdRequest::default());
+        response.error.into_result().map(|()| response.producer_id)
+    };
+    let (_, issued_later) = on_leader(&brokers, new_producer);
+    wait_for_equal_files(&brokers);
+    brokers.cluster.nodes.iter_mut().for_each(Node::kill);
+
+    let data = brokers.cluster.nodes[0].data().display().to_string();
+    for command in [&["recover"][..], &["backup", "restore", &folder, "--name", "n1"]] {
+        succeed(&[command, &["--data", &data]].concat());
+        brokers.cluster.nodes[0].start();
+        brokers.cluster.nodes[0].wait_ready();
+        assert_has(&brokers, 20, 100_000);
+        write(&brokers, 19..21, 100_000);
+        assert!(on_leader(&brokers, new_producer).1 > issued_later);
+        let mut client = Connection::open(&brokers.addresses[0]);
+        assert_eq!(
+            client.produce("t", batch(record(0, 200_000))),
+            Err(ErrorCode::MESSAGE_TOO_LARGE)
+        );
+        let groups = vec![OffsetFetchGroup { group_id: "g".into(), ..Default::default() }];
+        let fetched = client.call(&OffsetFetchRequest { groups, ..Default::default() });
+        assert_eq!(fetched.groups[0].topics[0].partitions[0].offset, 7);
+        brokers.cluster.nodes[0].kill();
+        fs::remove_dir_all(&data).unwrap();
+    }
+}
