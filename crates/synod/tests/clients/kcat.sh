@@ -23,7 +23,8 @@ eventually() {
 }
 
 echo 1 | produce in
-"${member[@]}" -q -G reader in >seen &
+# Without a connection to each, restarted brokers still count as down, and kcat exits once all do.
+"${member[@]}" -X enable.sparse.connections=false -q -G reader in >seen &
 reader=$! last=1
 until [ -e "$stop" ]; do
     seq $((last + 1)) $((last + 100)) | produce in -X batch.num.messages=5
