@@ -152,6 +152,7 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Programs => " --programs",
             Kind::Tables => " --tables",
             Kind::Redis => " --redis",
+            Kind::Topics => " --topics",
         };
         let consensus = match args.consensus {
             Consensus::Raft => "",

@@ -36,6 +36,9 @@ struct Arguments {
     /// Workload: Redis clients with registers, counters, a queue, transfers, listings and a lock.
     #[arg(long, group = "workload")]
     redis: bool,
+    /// Workload: Kafka producers, transactions, consumers and groups.
+    #[arg(long, group = "workload")]
+    topics: bool,
     /// The consensus protocol of all groups.
     #[arg(long, value_enum, default_value_t)]
     consensus: Consensus,
@@ -54,6 +57,7 @@ fn main() -> ExitCode {
         Arguments { programs: true, .. } => Kind::Programs,
         Arguments { tables: true, .. } => Kind::Tables,
         Arguments { redis: true, .. } => Kind::Redis,
+        Arguments { topics: true, .. } => Kind::Topics,
         _ => Kind::Keys,
     };
     let Arguments { consensus, seeds, first, verbose, until_failure, .. } = arguments;

@@ -135,6 +135,8 @@ pub enum Kind {
     Tables,
     /// Redis's clients.
     Redis,
+    /// Kafka's clients.
+    Topics,
 }
 
 /// Runs one seed from beginning to end.
@@ -162,7 +164,7 @@ impl Run {
         let mut rng = Rng::with_seed(seed);
         let mut world = World::new(&mut rng, LinkQuality::HEALTHY);
         // Partitions need nodes to move to.
-        let moves = matches!(kind, Kind::Tables | Kind::Redis);
+        let moves = matches!(kind, Kind::Tables | Kind::Redis | Kind::Topics);
         let counts = if moves { [3, 3, 4, 4, 5, 5, 1] } else { [3, 3, 3, 3, 3, 5, 1] };
         let count = counts[rng.usize(..7)];
         let retention = [2_000, 20_000, 1 << 30][rng.usize(..3)];
@@ -178,7 +180,7 @@ impl Run {
             Kind::Keys => 0,
             Kind::Jobs => TASK_RETRY_WINDOW,
             Kind::Programs => programs::COMPLETION_TIMEOUT,
-            Kind::Tables | Kind::Redis => tables::SETTLING,
+            Kind::Tables | Kind::Redis | Kind::Topics => tables::SETTLING,
         };
         Run {
             seed,
@@ -221,7 +223,7 @@ impl Run {
             }
             Kind::Jobs => self.add_jobs(),
             Kind::Programs => self.add_programs(),
-            Kind::Tables | Kind::Redis => self.tables_tick(),
+            Kind::Tables | Kind::Redis | Kind::Topics => self.tables_tick(),
         }
         self.change_protocol();
         let at = self.plan.next_at(0);

@@ -18,8 +18,17 @@ fn seeds_that_broke_a_promise_once_keep_it() {
 }
 
 #[test]
+fn seeds_that_found_bugs_in_topics_pass() {
+    for (consensus, seed) in
+        [(Consensus::Raft, 4), (Consensus::Paxos, 7), (Consensus::Changing, 35)]
+    {
+        assert_eq!(run(Kind::Topics, consensus, seed).violations, [], "{consensus:?} {seed}");
+    }
+}
+
+#[test]
 fn a_seed_run_twice_gives_the_same_trace() {
-    for kind in [Kind::Keys, Kind::Jobs, Kind::Programs, Kind::Tables, Kind::Redis] {
+    for kind in [Kind::Keys, Kind::Jobs, Kind::Programs, Kind::Tables, Kind::Redis, Kind::Topics] {
         let (first, second) = (run(kind, Consensus::Raft, 5), run(kind, Consensus::Raft, 5));
         assert_eq!((first.trace, first.counters), (second.trace, second.counters), "{kind:?}");
         assert_ne!(first.trace, run(kind, Consensus::Raft, 6).trace);

@@ -42,7 +42,7 @@ impl Run {
             Kind::Keys => BTreeMap::new(),
             Kind::Jobs => self.check_jobs(),
             Kind::Programs => self.check_programs(),
-            Kind::Tables | Kind::Redis => self.check_tables(),
+            Kind::Tables | Kind::Redis | Kind::Topics => self.check_tables(),
         };
         let mut violations = std::mem::take(&mut self.world.violations);
         let watches: Vec<WatchLog> =
@@ -85,7 +85,9 @@ impl Run {
         ];
         match self.kind {
             Kind::Keys => counters.extend(keys),
-            Kind::Jobs | Kind::Programs | Kind::Tables | Kind::Redis => counters.extend(users),
+            Kind::Jobs | Kind::Programs | Kind::Tables | Kind::Redis | Kind::Topics => {
+                counters.extend(users)
+            }
         }
         counters.extend([
             ("frames_lost", network.lost),

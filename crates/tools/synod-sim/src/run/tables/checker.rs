@@ -14,6 +14,7 @@ use bytes::Bytes;
 use synod_base::{Wire, wire};
 
 use super::redis::{Observations, Registers};
+use super::topics::Topics;
 use crate::history::Violation;
 
 /// A table, and an account in it.
@@ -56,6 +57,7 @@ pub(super) struct TableChecker {
     /// What Redis's clients have beside accounts.
     pub registers: Registers,
     pub observations: Observations,
+    pub topics: Topics,
     writers: BTreeMap<(Place, u64), u64>,
     numbers: u64,
     violations: Vec<Violation>,
@@ -112,6 +114,7 @@ impl TableChecker {
             let was_refused = self.refused.contains(&writer);
             self.require(!was_refused, "refused-write", || format!("{writer} is in {place:?}"));
         }
+        self.check_topic_history();
         self.violations.extend(self.registers.check());
         std::mem::take(&mut self.violations)
     }

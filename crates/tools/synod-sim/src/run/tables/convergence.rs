@@ -9,19 +9,22 @@ use synod_tables::{Overview, Router, TableError, Tables};
 use super::checker::Shared;
 use super::corruption::unrepaired;
 use super::redis::Endpoint;
+use super::topics;
 use super::work::{TABLES, audit, scan};
 
+/// Whose data the last check reads.
+pub(super) enum Workload {
+    Rows,
+    Redis(Endpoint),
+    Topics,
+}
+
 /// Repeats the check once the clients have stopped.
-pub(super) async fn inspect(
-    node: NodeHandle,
-    router: Router,
-    checker: Shared,
-    endpoint: Option<Endpoint>,
-) {
+pub(super) async fn inspect(node: NodeHandle, router: Router, checker: Shared, workload: Workload) {
     loop {
         tokio::time::sleep(Duration::from_secs(2)).await;
         if checker.open().is_closed {
-            let looked = look(&node, &router, &checker, endpoint.as_ref()).await;
+            let looked = look(&node, &router, &checker, &workload).await;
             let problems = looked.unwrap_or_else(|error| vec![error.to_string()]);
             checker.open().problems = Some(problems);
         }
@@ -32,7 +35,7 @@ async fn look(
     node: &NodeHandle,
     router: &Router,
     checker: &Shared,
-    endpoint: Option<&Endpoint>,
+    workload: &Workload,
 ) -> Result<Vec<String>, TableError> {
     let overview = router.overview().await?;
     let mut problems = convergence_problems(&overview);
@@ -49,8 +52,10 @@ async fn look(
             return Ok(problems);
         }
     }
-    if let Some(endpoint) = endpoint {
-        return Ok(Vec::from_iter(endpoint.inspect().await));
+    match workload {
+        Workload::Rows => {}
+        Workload::Redis(endpoint) => return Ok(Vec::from_iter(endpoint.inspect().await)),
+        Workload::Topics => return Ok(Vec::from_iter(topics::inspect(checker).await)),
     }
     let standings = overview.group_statuses();
     for name in TABLES {

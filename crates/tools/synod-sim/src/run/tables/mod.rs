@@ -2,13 +2,15 @@
 //!
 //! Each host runs the real router and reconciler, and clients (`work.rs`), on a runtime whose clock follows
 //! simulated time. They crash with the host's process. `checker.rs` checks what they observe, and
-//! `convergence.rs` the final state. Redis clients (`redis/`) can replace the row clients.
+//! `convergence.rs` the final state. Redis clients (`redis/`) or Kafka clients (`topics/`) can replace the
+//! row clients.
 
 mod backups;
 mod checker;
 mod convergence;
 mod corruption;
 mod redis;
+mod topics;
 mod work;
 
 use std::collections::BTreeMap;
@@ -26,6 +28,7 @@ use super::{Alarm, Consensus, Kind, Run};
 use crate::faults::MILLIS;
 use crate::history::{TrueTime, Violation};
 use checker::Shared;
+use convergence::Workload;
 use redis::Endpoint;
 
 /// Everything about tables in one run.
@@ -34,6 +37,8 @@ pub(super) struct Tables {
     /// Up to when the runtime's clock has come.
     advanced_to: TrueTime,
     sites: BTreeMap<NodeId, Site>,
+    /// The clients that run outside the hosts.
+    clients: JoinSet<()>,
     checker: Shared,
 }
 
@@ -48,7 +53,13 @@ impl Default for Tables {
     fn default() -> Self {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime without sockets needs nothing");
-        Tables { runtime, advanced_to: 0, sites: BTreeMap::new(), checker: Shared::default() }
+        Tables {
+            runtime,
+            advanced_to: 0,
+            sites: BTreeMap::new(),
+            clients: JoinSet::new(),
+            checker: Shared::default(),
+        }
     }
 }
 
@@ -78,19 +89,35 @@ impl Run {
                 tasks.spawn(reconcile_with(router.clone(), HEALING, move |event| {
                     corruption::on_event(&mut counts.open(), &event);
                 }));
-                let endpoint = (self.kind == Kind::Redis)
-                    .then(|| Endpoint::new(router.clone(), host.id, checker.clone()));
                 let rng = &mut self.rng;
-                if let Some(endpoint) = &endpoint {
+                let workload = if self.kind == Kind::Redis {
+                    let endpoint = Endpoint::new(router.clone(), host.id, checker.clone());
                     endpoint.open(&mut tasks, rng, nodes);
+                    Workload::Redis(endpoint)
+                } else if self.kind == Kind::Topics {
+                    topics::start_broker(
+                        &mut tasks,
+                        host,
+                        self.tables.advanced_to,
+                        router.clone(),
+                        checker,
+                    );
+                    tasks.spawn(topics::move_replicas(
+                        router.clone(),
+                        checker.clone(),
+                        rng.fork(),
+                        nodes,
+                    ));
+                    Workload::Topics
                 } else {
                     tasks.spawn(work::bank(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::write_own_rows(router.clone(), checker.clone(), rng.fork()));
                     tasks.spawn(work::operate(router.clone(), checker.clone(), rng.fork(), nodes));
-                }
+                    Workload::Rows
+                };
                 tasks.spawn(backups::take_backups(router.clone(), checker.clone(), rng.fork()));
                 if host.id == NodeId(1) {
-                    tasks.spawn(convergence::inspect(node, router, checker.clone(), endpoint));
+                    tasks.spawn(convergence::inspect(node, router, checker.clone(), workload));
                 }
                 Site { inbox, waiting: BTreeMap::new(), tasks }
             });
@@ -98,9 +125,25 @@ impl Run {
                 std::panic::resume_unwind(JoinError::into_panic(panic));
             }
         }
-        self.maybe_corrupt_a_replica();
+        if self.kind == Kind::Topics {
+            self.topics_tick();
+        } else {
+            self.maybe_corrupt_a_replica();
+        }
         self.alarm_at(now + TICK, Alarm::Tables);
         self.step_tables();
+    }
+
+    fn topics_tick(&mut self) {
+        let Tables { runtime, clients, checker, .. } = &mut self.tables;
+        if self.world.now == 0 {
+            clients
+                .spawn_on(topics::run_clients(checker.clone(), self.rng.fork()), runtime.handle());
+        }
+        if let Some(Err(panic)) = clients.try_join_next() {
+            std::panic::resume_unwind(panic.into_panic());
+        }
+        self.maybe_sync_files();
     }
 
     /// At most once in a run, and in many runs never.
@@ -127,11 +170,18 @@ impl Run {
     }
 
     pub(super) fn check_tables(&mut self) -> BTreeMap<&'static str, u64> {
+        for id in Vec::from_iter(self.world.hosts.keys().copied()) {
+            self.check_files(id, true);
+        }
         let mut checker = self.tables.checker.open();
         let problems = checker.problems.take().unwrap_or_else(|| vec!["nobody could look".into()]);
         let problems = problems.into_iter().map(|what| Violation::new("tables-settle", what));
         self.world.violations.extend(checker.close().into_iter().chain(problems));
-        let counted = if self.kind == Kind::Redis { redis::COUNTED } else { work::COUNTED };
+        let counted = match self.kind {
+            Kind::Redis => redis::COUNTED,
+            Kind::Topics => topics::COUNTED,
+            _ => work::COUNTED,
+        };
         let mut counts = BTreeMap::from_iter(counted.split(' ').map(|name| (name, 0)));
         counts.extend(&checker.counts);
         counts
