@@ -18,3 +18,4 @@ pub use synod_server as server;
 pub use synod_state::kv;
 pub use synod_tables as tables;
 pub use synod_tasks as tasks;
+pub use synod_topics as topics;

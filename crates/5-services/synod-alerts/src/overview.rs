@@ -36,7 +36,7 @@ pub struct Overview {
 pub struct Alert {
     /// The rule's name.
     pub name: String,
-    /// `node`, or `service` and `instance`; none if it is about the cluster.
+    /// `node`, `service` and `instance`, or `group` and `topic`; none if it is about the cluster.
     pub labels: Labels,
     /// Pending until the condition has been true for the rule's `for` duration.
     pub state: State,

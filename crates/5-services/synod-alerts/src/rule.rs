@@ -26,6 +26,7 @@ pub(crate) enum Condition {
     NoLeader,
     MemberDown,
     InstanceCritical { service: Option<String> },
+    Lag { group: Option<String>, topic: Option<String>, max_records: u64 },
     Node(NodeCondition),
 }
 
@@ -106,6 +107,7 @@ fn condition(words: &[&str]) -> Result<Condition, AlertError> {
             })?;
             Condition::Node(NodeCondition::Over(age, limit))
         }
+        ["lag", scope @ .., "over", bound] => lag(scope, bound)?,
         ["disk", "full"] => Condition::Node(NodeCondition::DiskFull),
         ["disk", "under", amount] => Condition::Node(disk_under(amount)?),
         [first, .., side @ ("over" | "under"), bound] if *first != "disk" => {
@@ -122,6 +124,22 @@ fn condition(words: &[&str]) -> Result<Condition, AlertError> {
         }
         _ => return Err(invalid(format!("invalid rule `{}`; use {FORMS}", words.join(" ")))),
     })
+}
+
+fn lag(scope: &[&str], bound: &str) -> Result<Condition, AlertError> {
+    let (scope, topic) = match scope {
+        [scope @ .., "on", topic] => (scope, Some((*topic).to_owned())),
+        _ => (scope, None),
+    };
+    let group = match scope {
+        [] => None,
+        ["of", group] => Some((*group).to_owned()),
+        _ => return Err(invalid("invalid rule; use `lag [of GROUP] [on TOPIC] over 1000`")),
+    };
+    let max_records = bound.parse().map_err(|_| {
+        invalid(format!("invalid threshold `{bound}`; use a number of records such as 1000"))
+    })?;
+    Ok(Condition::Lag { group, topic, max_records })
 }
 
 /// A finite number without a unit.
@@ -192,8 +210,9 @@ fn is_name_char(c: char) -> bool {
 }
 
 const FORMS: &str = "`no leader`, `member down`, `instance critical`, `instance of SERVICE \
-    critical`, `disk full`, `disk under 10%`, `backup older than 1d`, `p99 over 50ms`, `METRIC \
-    over 5` or `rate of METRIC over 5`, optionally followed by a minimum duration such as `for 1m`";
+    critical`, `disk full`, `disk under 10%`, `backup older than 1d`, `lag over 1000`, `p99 over \
+    50ms`, `METRIC over 5` or `rate of METRIC over 5`, optionally followed by a minimum duration \
+    such as `for 1m`";
 const MAX_RULE_BYTES: usize = 640;
 const MAX_NAME_BYTES: usize = 100;
 const MAX_HOLD_SECONDS: f64 = 30.0 * 86_400.0;

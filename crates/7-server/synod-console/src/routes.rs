@@ -8,7 +8,7 @@ use super::error::PageError;
 use super::fields::Link;
 use super::layout::Page;
 use super::pages::{
-    alerts, instance, jobs, key, keys, locks, nodes, overview, services, tables, tasks,
+    alerts, instance, jobs, key, keys, locks, nodes, overview, services, tables, tasks, topics,
 };
 use super::request::PageRequest;
 
@@ -67,6 +67,10 @@ pub(super) const ROUTES: &[Route] = &[
     route!(Keys, key::DELETE, key::confirm_delete, key::delete, "Key deleted."),
     route!(Tables, "/console/tables", tables::list),
     route!(Tables, tables::VIEW, tables::show),
+    route!(Topics, "/console/topics", topics::list),
+    route!(Topics, topics::VIEW, topics::show),
+    route!(Topics, topics::GROUPS, topics::list_groups),
+    route!(Topics, topics::GROUP, topics::show_group),
     route!(Services, "/console/services", services::list),
     route!(Services, services::VIEW, services::show),
     route!(Services, instance::VIEW, instance::show),

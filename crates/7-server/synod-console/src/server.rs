@@ -38,6 +38,8 @@ pub(super) struct Console {
     pub alerts: Arc<dyn AlertSource>,
     /// May do everything: a page asks first what its visitor may.
     pub tables: synod_tables::Router,
+    /// Has all permissions, too.
+    pub topics: synod_topics::TopicClient,
     /// For the client ports of other nodes.
     pub access: Access,
     /// May do everything; pages get one on behalf of their visitor.
@@ -58,6 +60,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         services: context.services.clone(),
         alerts: context.alerts.clone(),
         tables: context.tables.clone(),
+        topics: context.topics.clone(),
         access: Access { tls: context.tls.clone(), credentials: None },
         node: context.node.clone(),
         client_urls: context.client_urls.clone(),

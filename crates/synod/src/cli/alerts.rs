@@ -74,6 +74,7 @@ enum Rules {
   synod alerts rules add instance of billing critical
   synod alerts rules add disk under 10%              or 5G; or: disk full
   synod alerts rules add p99 over 50ms for 5m
+  synod alerts rules add lag over 1000 for 5m        or: lag of GROUP on TOPIC over 1000
   synod alerts rules add process_resident_memory_bytes over 2G --name memory
   synod alerts rules add 'rate of synod_requests_failed_total{kind=\"put\"} over 5'")]
     Add {

@@ -52,6 +52,7 @@ mod systemd;
 mod table;
 mod tasks;
 mod threads;
+mod topics;
 mod txn;
 mod up;
 mod watch;
@@ -117,6 +118,7 @@ enum Command {
     Xds(xds::Xds),
     Elect(elect::Elect),
     Table(table::TableCommand),
+    Topics(topics::Topics),
     Locate(partitions::Locate),
     Rebalance(partitions::Rebalance),
     Ring(partitions::RingCommand),
@@ -177,6 +179,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Xds(command) => command.run(),
         Command::Elect(command) => command.run(),
         Command::Table(command) => command.run(),
+        Command::Topics(command) => command.run(),
         Command::Locate(command) => command.run(),
         Command::Rebalance(command) => command.run(),
         Command::Ring(command) => command.run(),

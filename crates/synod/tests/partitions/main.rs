@@ -13,4 +13,6 @@ mod redis_topology;
 mod table_api;
 mod tables;
 mod threads;
+mod topic_jobs;
+mod topic_tools;
 mod topics;

@@ -4,12 +4,14 @@
 //! registry may be stale. An unknown alert neither fires nor resolves, and keeps its activation time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use synod_registry::{InstanceRecord, Status};
 
 use super::peers::Peers;
 use super::{Now, Round};
+use crate::lag::ConsumerLag;
 use crate::metric_evaluator::Evaluation;
 use crate::notification_log::{AlertKey, Delivery, Entry, NotificationLog};
 use crate::overview::{Alert, Labels, State};
@@ -18,6 +20,7 @@ use crate::settings::Settings;
 
 #[derive(Debug, Default)]
 pub(super) struct RuleEvaluator {
+    pub lag: Option<Arc<[ConsumerLag]>>,
     /// Keyed by rule name.
     rules: BTreeMap<String, RuleState>,
     /// The settings are up to date, so a rule that is missing from them has been removed.
@@ -45,7 +48,7 @@ impl RuleEvaluator {
         self.is_current = round.is_current;
         let mut before = std::mem::take(&mut self.rules);
         for (name, rule) in settings.rules() {
-            let result = RuleResult::of(rule, round, peers);
+            let result = RuleResult::of(rule, round, peers, self.lag.as_deref());
             let before = before.remove(name).filter(|state| state.rule == rule.text);
             let mut active_at = before.map(|state| state.active_at).unwrap_or_default();
             active_at.retain(|labels, _| result.may_be_active(labels));
@@ -153,7 +156,7 @@ impl RuleState {
 }
 
 impl RuleResult {
-    fn of(rule: &Rule, round: &Round, peers: &Peers) -> RuleResult {
+    fn of(rule: &Rule, round: &Round, peers: &Peers, lag: Option<&[ConsumerLag]>) -> RuleResult {
         let mut result = RuleResult::default();
         match &rule.condition {
             Condition::NoLeader if peers.leader().is_some() => {}
@@ -173,6 +176,17 @@ impl RuleResult {
                 let selected = round.services.iter().filter(|(name, _)| is_selected(name));
                 let instances = selected.flat_map(|(_, service)| service.instances.values());
                 result.active = instances.filter_map(|record| critical(record)).collect();
+            }
+            Condition::Lag { group, topic, max_records } => {
+                let lag = lag.filter(|_| round.is_current);
+                result.is_all_unknown = lag.is_none();
+                for lag in lag.unwrap_or_default() {
+                    if group.as_ref().is_none_or(|group| *group == lag.group)
+                        && topic.as_ref().is_none_or(|topic| *topic == lag.topic)
+                    {
+                        result.record_lag(lag, *max_records);
+                    }
+                }
             }
             Condition::Node(_) => {
                 for member in peers.members() {
@@ -196,6 +210,17 @@ impl RuleResult {
             self.active.insert(label("node", node), summary);
         } else {
             self.unknown.insert(label("node", node));
+        }
+    }
+
+    fn record_lag(&mut self, lag: &ConsumerLag, max_records: u64) {
+        let ConsumerLag { group, topic, records, is_partial } = lag;
+        let labels = || [("group".into(), group.clone()), ("topic".into(), topic.clone())].into();
+        if *records > max_records {
+            let summary = format!("group {group} has a lag of {records} on topic {topic}");
+            self.active.insert(labels(), summary);
+        } else if *is_partial {
+            self.unknown.insert(labels());
         }
     }
 

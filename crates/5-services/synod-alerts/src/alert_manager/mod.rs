@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use synod_base::{Instant, NodeId, Term};
 use synod_registry::Service;
 
+use crate::lag::ConsumerLag;
 use crate::metric_evaluator::Evaluation;
 use crate::notification::Notification;
 use crate::notification_log::NotificationLog;
@@ -107,6 +108,11 @@ impl AlertManager {
             *self =
                 AlertManager::new(self.peers.node(), self.writer, std::mem::take(&mut self.log));
         }
+    }
+
+    /// Sets the lag of all consumer groups for the next round; `None` if it is unknown.
+    pub fn on_lag(&mut self, lag: Option<Arc<[ConsumerLag]>>) {
+        self.evaluator.lag = lag;
     }
 
     /// Merges a log received from a peer.

@@ -67,7 +67,7 @@ fn rates_and_percentiles_are_of_the_last_minute() {
 fn what_is_no_rule_is_refused() {
     let wrong = "|leader|no leader for|no leader for 5|no leader for -1s|no leader for 31d|disk under 5|\
         disk under 101%|disk over 5G|p99 over 50|p100 over 1s|a over NaN|\
-        a{k=~x} over 1|a{k!=x} over 1|\
+        a{k=~x} over 1|a{k!=x} over 1|lag over 5s|lag over -1|lag of over 1|lag of group g over 1|\
         a{k=\"x} over 1|a{k=x,k=y} over 1|rate of over 1|rate(a) over 1|instance of critical|é over 1é";
     for text in wrong.split('|') {
         assert!(text.parse::<Rule>().is_err(), "{text}");

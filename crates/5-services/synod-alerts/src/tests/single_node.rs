@@ -6,7 +6,7 @@ use synod_base::{ClusterId, NodeId, Term};
 use synod_registry::{Check, Instance, InstanceRecord, Probe, Service};
 
 use super::{at, settings};
-use crate::{AlertManager, NotificationLog, Round, Settings};
+use crate::{AlertManager, ConsumerLag, NotificationLog, Round, Settings};
 
 struct SingleNode {
     alert_manager: AlertManager,
@@ -46,6 +46,12 @@ impl SingleNode {
         self
     }
 
+    fn lag(&mut self, records: u64, is_partial: bool) -> &mut SingleNode {
+        let lag = ConsumerLag { group: "g".into(), topic: "t".into(), records, is_partial };
+        self.alert_manager.on_lag(Some([lag].into()));
+        self
+    }
+
     /// Runs for this many seconds, and returns the notifications with their times.
     fn run(&mut self, seconds: u64) -> Vec<String> {
         let mut posted = Vec::new();
@@ -64,6 +70,25 @@ impl SingleNode {
         }
         self.second += seconds;
         posted
+    }
+}
+
+#[test]
+fn a_lag_alert_keeps_its_state_while_the_lag_is_unknown() {
+    let mut node = SingleNode::with(&[("rules/r", "lag over 10 for 5m")]);
+    assert_eq!(node.lag(10, false).run(400), [""; 0]);
+    assert_eq!(node.lag(11, true).run(400), ["700 firing"]);
+    assert_eq!(node.lag(0, true).run(10), [""; 0]);
+    node.alert_manager.on_lag(None);
+    assert_eq!(node.run(10), [""; 0]);
+    assert_eq!(node.lag(10, false).run(10), ["820 resolved"]);
+}
+
+#[test]
+fn a_lag_rule_can_name_a_group_and_a_topic() {
+    for (scope, alerts) in [("of g", 1), ("on t", 1), ("of g on t", 1), ("of t", 0), ("on g", 0)] {
+        let mut node = SingleNode::with(&[("rules/r", &format!("lag {scope} over 0"))]);
+        assert_eq!(node.lag(1, false).run(10).len(), alerts, "{scope}");
     }
 }
 

@@ -12,3 +12,4 @@ pub(super) mod services;
 mod summary;
 pub(super) mod tables;
 pub(super) mod tasks;
+pub(super) mod topics;

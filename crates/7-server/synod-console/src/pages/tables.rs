@@ -40,9 +40,13 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
         let what = format!("Table {}: {partitions} {}", own.name, worst.1);
         Some(Finding { severity: worst.0, what, page: Link::to(VIEW).with("name", &own.name) })
     };
+    let mut detail = several(tables.iter().map(|own| own.partitions.len()).sum(), "partition");
+    if let topics @ 1.. = tables.iter().filter_map(Table::topic_name).count() {
+        detail = format!("{detail}, including those of {}", several(topics, "topic"));
+    }
     Ok(Summary {
-        figure: several(tables.len(), "table"),
-        detail: several(tables.iter().map(|own| own.partitions.len()).sum(), "partition"),
+        figure: several(listed_tables(&overview).len(), "table"),
+        detail,
         findings: tables.iter().filter_map(finding).collect(),
     })
 }
@@ -50,7 +54,8 @@ pub(super) async fn summary(request: &PageRequest) -> Result<Summary, PageError>
 pub(crate) async fn list(request: &PageRequest) -> Result<Page, PageError> {
     let Some(overview) = overview(request).await? else { return Ok(leaderless()) };
     let look = TableStatus::at(&overview);
-    let (tables, next) = request.fields.page_of(&overview.catalog.tables)?;
+    let tables = listed_tables(&overview);
+    let (tables, next) = request.fields.page_of(&tables)?;
     let headings = ["Table", "Partitioning", "Partitions", "Rows", "Size", "State"];
     let none = html!("There are no tables. Create one with <code>synod table create</code>.");
     let mut body = card("", table(headings, tables.iter().map(|own| look.table_row(own)), none));
@@ -117,6 +122,11 @@ async fn overview(request: &PageRequest) -> Result<Option<Overview>, PageError> 
     let range = KeyRange::prefix(CATALOG_PREFIX);
     authorize(&request.node, Permission { access: Access::Read, range }).await?;
     Ok(if request.is_current { Some(request.console.tables.overview().await?) } else { None })
+}
+
+/// Topics have their own pages.
+fn listed_tables(overview: &Overview) -> Vec<&Table> {
+    overview.catalog.tables.iter().filter(|table| !table.belongs_to_topics()).collect()
 }
 
 fn leaderless() -> Page {

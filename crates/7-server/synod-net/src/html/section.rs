@@ -10,6 +10,7 @@ pub enum Section {
     Nodes,
     Keys,
     Tables,
+    Topics,
     Services,
     Locks,
     Tasks,
@@ -25,6 +26,7 @@ impl Section {
             Section::Nodes => ("Nodes", "/console/nodes"),
             Section::Keys => ("Keys", "/console/keys"),
             Section::Tables => ("Tables", "/console/tables"),
+            Section::Topics => ("Topics", "/console/topics"),
             Section::Services => ("Services", "/console/services"),
             Section::Locks => ("Locks", "/console/locks"),
             Section::Tasks => ("Tasks", "/console/tasks"),
@@ -35,8 +37,10 @@ impl Section {
 
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
-        use Section::{Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Tables, Tasks};
-        let all = [Overview, Nodes, Keys, Tables, Services, Locks, Tasks, Jobs, Alerts];
+        use Section::{
+            Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Tables, Tasks, Topics,
+        };
+        let all = [Overview, Nodes, Keys, Tables, Topics, Services, Locks, Tasks, Jobs, Alerts];
         let links = all.map(|section| {
             let (name, path) = section.name_and_path();
             let current = html!(" aria-current='page'").only_if(section == self);

@@ -21,6 +21,7 @@ mod reflection;
 pub(crate) mod released;
 pub(crate) mod services;
 mod tables;
+mod topic_metrics;
 
 use synod_protocol::Protocol;
 

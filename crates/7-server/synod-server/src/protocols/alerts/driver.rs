@@ -157,6 +157,7 @@ impl AlertDriver {
         self.answering = self.members.clone();
         self.answering.retain(|peer| round.reports.contains_key(&NodeId(peer.id)));
         let before = self.alert_manager.notification_log().clone();
+        self.alert_manager.on_lag(self.alert_state.lag.borrow().clone());
         self.alert_manager.on_round(now, &self.settings, &round);
         if *self.alert_manager.notification_log() != before || self.alert_manager.must_wake_others()
         {

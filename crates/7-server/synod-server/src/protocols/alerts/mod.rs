@@ -22,7 +22,7 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use futures_util::future::BoxFuture;
-use synod_alerts::{Overview, Settings, keys};
+use synod_alerts::{ConsumerLag, Overview, Settings, keys};
 use synod_api::etcd::service::Sender;
 use synod_client::mirror::Mirror;
 use synod_client::{Embedded, NodeHandle, RequestError};
@@ -31,6 +31,8 @@ use synod_net::auth::pages::{authorize, refusal};
 use synod_net::response::{JSON, respond};
 use synod_protocol::{AlertSource, Service};
 use synod_state::auth::{Access, AuthRefusal, Permission};
+use synod_state::kv::KeyRange;
+use synod_topics::{group_permission_key, topic_permission_key};
 use tokio::sync::watch;
 
 use super::ServerContext;
@@ -47,6 +49,8 @@ pub(super) fn start(context: &ServerContext<'_>) -> Option<Service> {
 /// rules there is [`synod_alerts::Alerts`].
 #[derive(Clone)]
 pub(crate) struct AlertState {
+    /// Set by `topic_metrics.rs`; `None` while it is unknown.
+    pub(super) lag: watch::Sender<Option<Arc<[ConsumerLag]>>>,
     settings: Mirror<Settings>,
     overview: watch::Sender<Overview>,
     local: Local,
@@ -63,7 +67,8 @@ impl AlertState {
         gossip: Arc<Gossip>,
     ) -> Self {
         let settings = Mirror::start(&Embedded::new(node.clone()), keys::all());
-        AlertState { settings, overview: watch::Sender::default(), local, dialer, gossip }
+        let (lag, overview) = Default::default();
+        AlertState { lag, settings, overview, local, dialer, gossip }
     }
 
     /// All alerts and rules, for where no users are asked for.
@@ -77,17 +82,22 @@ impl AlertState {
     }
 
     /// What the one may see on whose behalf `node` is asked: nothing without the right to read the rules, and
-    /// of services only those that it may read.
+    /// of services, topics and consumer groups only those that it may read.
     pub(crate) async fn overview_for(&self, node: &NodeHandle) -> Result<Overview, RequestError> {
         let read = |range| authorize(node, Permission { access: Access::Read, range });
         read(keys::rules()).await?;
         let mut overview = self.overview();
-        let services = overview.alerts.iter().filter_map(|alert| alert.labels.get("service"));
-        let services: BTreeSet<String> = services.cloned().collect();
-        for service in services {
-            match read(synod_registry::keys::of_service(&service)).await {
+        let labels = BTreeSet::from_iter(overview.alerts.iter().flat_map(|one| one.labels.clone()));
+        for (label, value) in labels {
+            let range = match label.as_str() {
+                "service" => synod_registry::keys::of_service(&value),
+                "topic" => KeyRange::one(topic_permission_key(&value)),
+                "group" => KeyRange::one(group_permission_key(&value)),
+                _ => continue,
+            };
+            match read(range).await {
                 Err(RequestError::Forbidden(AuthRefusal::PermissionDenied)) => {
-                    overview.alerts.retain(|alert| alert.labels.get("service") != Some(&service));
+                    overview.alerts.retain(|alert| alert.labels.get(&label) != Some(&value));
                 }
                 other => other?,
             }

@@ -1,0 +1,91 @@
+//! `synod topics create` and `delete`.
+
+use std::io::Write;
+
+use clap::{Args, value_parser};
+use synod::topics::{ErrorCode, TopicClient, TopicError, TopicSettings};
+
+use crate::cli::connect::Cluster;
+use crate::cli::failure::Failure;
+use crate::cli::partitions::counted;
+use crate::cli::{Outcome, parse};
+
+/// Create a topic
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  synod topics create orders --partitions 8 --retention 30d
+  synod topics create prices --config cleanup.policy=compact")]
+pub struct Create {
+    /// Topic name
+    topic: String,
+    /// Number of partitions
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(i32).range(1..))]
+    partitions: i32,
+    /// Number of replicas per partition [default: 3, limited by the number of nodes]
+    #[arg(long, value_name = "N", value_parser = value_parser!(i16).range(1..))]
+    replicas: Option<i16>,
+    /// Keep records for this long, or `forever` [default: 7d]
+    #[arg(long, value_name = "DURATION", value_parser = retention)]
+    retention: Option<(String, String)>,
+    /// A Kafka topic config; can be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = config)]
+    config: Vec<(String, String)>,
+    /// Succeed if the topic exists, whatever its settings
+    #[arg(long)]
+    if_not_exists: bool,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+/// Delete a topic and all its records
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  synod topics delete orders")]
+pub struct Delete {
+    /// Topic name
+    topic: String,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl Create {
+    pub async fn run(self) -> Outcome {
+        let (partitions, replicas) = (Some(self.partitions), self.replicas);
+        let mut settings = TopicSettings { partitions, replicas, ..TopicSettings::default() };
+        for (name, value) in self.config.into_iter().chain(self.retention) {
+            if settings.configs.insert(name.clone(), value).is_some() {
+                return Err(Failure::WrongUse(format!("the config {name} is set twice")));
+            }
+        }
+        let client = TopicClient::new(self.cluster.connect()?);
+        let result = match client.create_topic(&self.topic, settings).await {
+            Ok(()) => format!("created with {}", counted(self.partitions as usize, "partition")),
+            Err(TopicError::Kafka(error))
+                if self.if_not_exists && error.code == ErrorCode::TOPIC_ALREADY_EXISTS =>
+            {
+                "already exists".to_owned()
+            }
+            Err(error) => return Err(error.into()),
+        };
+        Ok(writeln!(std::io::stdout(), "topic {} {result}", self.topic)?)
+    }
+}
+
+impl Delete {
+    pub async fn run(self) -> Outcome {
+        TopicClient::new(self.cluster.connect()?).delete_topic(&self.topic).await?;
+        Ok(writeln!(std::io::stdout(), "topic {} deleted", self.topic)?)
+    }
+}
+
+fn retention(text: &str) -> Result<(String, String), String> {
+    let value = match text {
+        "forever" => "-1".to_owned(),
+        _ => parse::duration(text)?.as_millis().to_string(),
+    };
+    Ok(("retention.ms".to_owned(), value))
+}
+
+fn config(text: &str) -> Result<(String, String), &'static str> {
+    let pair = text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+    pair.ok_or("expected NAME=VALUE, such as cleanup.policy=compact")
+}
