@@ -299,7 +299,7 @@ impl FileStore {
                 }
                 match self.read_checked(id, &mut seen, expected, VERIFY_BYTES) {
                     Ok(_) => {}
-                    Err(_) if self.lock().files.get(&id).is_none() => break,
+                    Err(_) if !self.lock().files.contains_key(&id) => break,
                     Err(error) => return Err(self.note_error(error)),
                 }
             }

@@ -145,7 +145,7 @@ impl Folder {
         let mut retired = 0;
         for (segment, bytes) in segments {
             let path = self.path(&segment_name(*segment));
-            let result = if *bytes == self.segment_bytes && self.spares.len() < self.max_spares {
+            let result = if self.spares.len() < self.max_spares && self.pad(&path, *bytes) {
                 let spare = self.unused_spare();
                 self.disk.rename(&path, &self.path(&spare_name(spare))).map(|()| {
                     self.spares.push(spare);
@@ -163,6 +163,19 @@ impl Folder {
             self.sync_dir()?;
         }
         Ok(retired)
+    }
+
+    /// Returns whether an unused segment has the size of a spare afterwards. Under heavy load, segments grow
+    /// with their frames and end a little short. Without this, none would ever be reused.
+    fn pad(&self, path: &str, bytes: u64) -> bool {
+        match self.segment_bytes.checked_sub(bytes) {
+            Some(0) => true,
+            Some(missing) if missing <= self.segment_bytes / 4 => {
+                let file = self.disk.open(path, OpenMode::Existing);
+                file.and_then(|mut file| fill(&mut *file, bytes, missing)).is_ok()
+            }
+            _ => false,
+        }
     }
 
     /// Fills the next spare file by at most `max_bytes`, durably; whether a spare is ready.

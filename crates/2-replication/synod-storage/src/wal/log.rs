@@ -26,7 +26,7 @@ pub struct WalLimits {
 
 impl Default for WalLimits {
     fn default() -> Self {
-        WalLimits { segment_bytes: 16 * 1024 * 1024, max_spares: 2 }
+        WalLimits { segment_bytes: 16 * 1024 * 1024, max_spares: 3 }
     }
 }
 

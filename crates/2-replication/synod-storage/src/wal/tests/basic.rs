@@ -115,6 +115,17 @@ fn segments_that_no_group_needs_are_given_up_and_their_files_reused() {
 }
 
 #[test]
+fn a_segment_that_grew_without_preallocation_is_reused() {
+    let disk = VirtualDisk::new(1);
+    let (mut wal, _) = open(&disk, SMALL).unwrap();
+    (1..=20).for_each(|index| append_synced(&mut wal, &[big(G, index, 900)]));
+    append_synced(&mut wal, &[start(G, 19, 1)]);
+    assert_eq!(disk.read("wal/spare-0").unwrap().len() as u64, SMALL.segment_bytes);
+    (21..=40).for_each(|index| append_synced(&mut wal, &[big(G, index, 900)]));
+    assert_eq!(indexes(&reopen(&disk, SMALL).1, G), Vec::from_iter(20..=40));
+}
+
+#[test]
 fn records_of_a_reused_file_never_come_back() {
     let disk = VirtualDisk::new(1);
     let (mut wal, _) = open(&disk, SMALL).unwrap();
