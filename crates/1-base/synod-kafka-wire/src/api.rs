@@ -34,7 +34,7 @@ pub trait Request: Field + Send + Sync + 'static {
 }
 
 macro_rules! apis {
-    ($($key:literal, $min:literal..=$max:literal, $flexible:expr, $request:ty => $response:ty;)*) => {
+    ($($key:expr, $min:literal..=$max:literal, $flexible:expr, $request:ty => $response:ty;)*) => {
         /// All of them.
         pub const APIS: &[Api] = &[$(<$request>::API),*];
 

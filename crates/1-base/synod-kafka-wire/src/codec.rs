@@ -12,7 +12,8 @@ use thiserror::Error;
 /// Declares structs. A field may name the versions that have it, and a default: `id: i32, [5..] = -1;`.
 macro_rules! messages {
     ($($(#[$doc:meta])* $name:ident {
-        $($(#[$field_doc:meta])* $field:ident: $type:ty $(, [$versions:expr])? $(= $default:expr)?;)*
+        $($(#[$field_doc:meta])*
+        $field:ident: $type:ty $(, [$versions:expr])? $(= $default:expr)?;)*
     })*) => {$(
         $(#[$doc])*
         #[derive(Clone, PartialEq, Debug)]

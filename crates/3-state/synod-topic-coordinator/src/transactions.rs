@@ -43,7 +43,9 @@ pub enum TxnState {
 wire!(struct Transaction {
     id, producer, previous, timeout_ms, state, number, started_ms, updated_ms, partitions, offsets,
 });
-wire!(enum TxnState { 0 => Empty, 1 => Ongoing, 2 => Prepared { commit }, 3 => Complete { commit } });
+wire!(enum TxnState {
+    0 => Empty, 1 => Ongoing, 2 => Prepared { commit }, 3 => Complete { commit },
+});
 
 impl TxnState {
     /// Kafka's names of the states.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use synod_base::{GroupId, NodeId, Wire};
 use synod_groups::Readers;
-use synod_kafka_wire::{ErrorCode, MalformedMessage};
+use synod_kafka_wire::ErrorCode;
 use synod_request::groups::LeaderCall;
 use synod_tables::{COORDINATOR_TABLE, NewTopic, Router, TableError};
 use synod_topic_coordinator::{Call, GroupCall};
@@ -227,7 +227,13 @@ struct InProcess(Arc<Broker>);
 impl Transport for InProcess {
     fn send(&self, request: Bytes, _: bool) -> BoxFuture<'_, Result<Bytes, TopicError>> {
         Box::pin(async move {
-            let refused = |_| MalformedMessage("the broker cannot decode the request").into();
+            let refused = |reason: CloseReason| {
+                let code = match reason {
+                    CloseReason::Unavailable => ErrorCode::LEADER_NOT_AVAILABLE,
+                    _ => ErrorCode::INVALID_REQUEST,
+                };
+                code.because(reason.to_string()).into()
+            };
             self.0.call(&Unrestricted, request).await.map_err(refused)
         })
     }

@@ -48,8 +48,8 @@ impl Broker {
             for partition in self.next_cleanup(|policy| policy.compacts).await {
                 let Led { topic, group, .. } = &partition;
                 if !paused_until.contains_key(group)
-                    && let Err(code @ (ErrorCode::KAFKA_STORAGE_ERROR | ErrorCode::CORRUPT_MESSAGE)) =
-                        self.compact(&partition).await
+                    && let Err(code) = self.compact(&partition).await
+                    && [ErrorCode::KAFKA_STORAGE_ERROR, ErrorCode::CORRUPT_MESSAGE].contains(&code)
                 {
                     tracing::warn!("cannot compact topic {}: {code}", topic.name);
                     // The unfinished segment may be what has filled the disk.

@@ -98,7 +98,8 @@ impl<'a> Session<'a> {
             ($($request:ident => $handler:ident $(($header:ident))?,)*) => {
                 match header.api_key {
                     $($request::KEY => Ok(Box::pin(async move {
-                        let response = self.$handler(header.decode_body(body)? $(, &$header)?).await;
+                        let request = header.decode_body(body)?;
+                        let response = self.$handler(request $(, &$header)?).await;
                         Ok(header.encode_response::<$request>(&response))
                     })),)*
                     MetadataRequest::KEY => Ok(Box::pin(self.metadata(header, body))),

@@ -10,6 +10,7 @@ use synod_net::auth::{AuthSnapshot, User};
 use synod_node::{Identity, RequestError};
 use synod_state::auth::Access::{Read, ReadWrite, Write};
 use synod_state::auth::{AuthRefusal, ROOT};
+use synod_topics::{group_permission_key, topic_permission_key};
 
 use crate::server::KafkaServer;
 
@@ -65,8 +66,8 @@ impl Host for Client<'_> {
         let known = self.server.users.borrow();
         let Some(user) = self.user(&known).filter(|_| known.enabled) else { return !known.enabled };
         let key = match resource {
-            Resource::Topic => format!("synod/topics/{name}"),
-            Resource::Group => format!("synod/topic-groups/{name}"),
+            Resource::Topic => topic_permission_key(name),
+            Resource::Group => group_permission_key(name),
             Resource::TransactionalId => format!("synod/topic-transactions/{name}"),
         };
         let has = |right| {

@@ -31,7 +31,7 @@ use crate::{
     cargo xtask bench services                       10,000 instances, and who waits for them\n  \
     cargo xtask bench partitions                     tables: moves, rest, puts and splits\n  \
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
-    cargo xtask bench kafka                          topics beside Apache Kafka, about 5 minutes\n  \
+    cargo xtask bench kafka                          topics beside Apache Kafka\n  \
     cargo xtask bench kafka --parts idle,large       10,000 partitions, and one of 10 GB\n  \
     cargo xtask bench isolation                      coordination during slow Redis commands\n  \
     cargo xtask bench threads                        puts with one and two partition threads\n  \

@@ -66,7 +66,8 @@ impl Session<'_> {
             };
             Box::pin(self.broker.finish_txn(&markers)).await?;
             // A producer that is fenced meanwhile must still learn that it has committed.
-            if matches!(call, TxnCall::End { txn, commit } if (txn, commit) == (markers.txn, markers.commit))
+            if let TxnCall::End { txn, commit } = call
+                && (txn, commit) == (markers.txn, markers.commit)
             {
                 return Ok((producer, markers.txn));
             }
