@@ -55,7 +55,12 @@ func pipeline() {
 			ok(session.Begin())
 			ok(send(session.Client(), "out", 3, values(fetches.Records())...))
 			// An abort rewinds the consumer to its committed offsets.
-			if must(session.End(ctx, attempts%4 != 1)) {
+			hasCommitted, err := session.End(ctx, attempts%4 != 1)
+			// franz-go aborts if it dials the dead node twice while it looks for the coordinator.
+			if err != nil && strings.Contains(err.Error(), "transaction offsets: unable to dial") {
+				continue
+			}
+			if must(hasCommitted, err) {
 				copied += fetches.NumRecords()
 			}
 		}

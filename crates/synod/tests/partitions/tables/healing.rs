@@ -98,8 +98,12 @@ fn a_node_that_reads_a_flipped_bit_or_starts_with_a_corrupt_log_is_rebuilt() {
     flip(&file, 5_000_000);
     op.cluster.nodes[0].start();
     let read = ["table", "export", "t", "--stale", "--endpoints", &op.cluster.nodes[0].client()];
-    let output = synod(&read).output().unwrap();
-    assert!(String::from_utf8(output.stdout).unwrap().lines().all(|row| rows.contains(row)));
+    // A node that is still starting refuses the export without reading the file.
+    wait_for("a read of the corrupt block", TIMEOUT, || {
+        let output = synod(&read).output().unwrap();
+        assert!(String::from_utf8(output.stdout).unwrap().lines().all(|row| rows.contains(row)));
+        op.cluster.nodes[0].process().stderr().contains("will be rebuilt").then_some(())
+    });
     wait_until_rebuilt(&mut op, 0, &ids[0], &rows);
 }
 
