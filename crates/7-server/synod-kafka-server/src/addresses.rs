@@ -1,4 +1,4 @@
-//! The Kafka addresses of the running nodes. Peers are asked on demand, so nothing is stored.
+//! The Kafka addresses of the running nodes. Peers are asked for them, so nothing is stored.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -61,6 +61,14 @@ impl BrokerAddresses {
         Arc::new(all)
     }
 
+    /// Runs forever, so that a peer's address is known before it dies, even if no client has asked.
+    pub async fn keep_current(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            self.clone().ask_all().await;
+        }
+    }
+
     async fn ask_all(self: Arc<Self>) {
         let listed = self.node.request(Request::MemberList { linearizable: false }).await;
         let Ok((_, Response::Members { mut members, .. })) = listed else { return };
@@ -93,6 +101,7 @@ fn parse(url: &str) -> Option<Address> {
     Some(Address { host: host.trim_matches(['[', ']']).into(), port: port.parse().ok()? })
 }
 
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const CACHE_TTL: Duration = Duration::from_secs(1);
 /// Admin clients wait for every listed broker, so a dead one must go. But librdkafka looks for a new
 /// coordinator only after connections to the old one have failed, which needs its address.

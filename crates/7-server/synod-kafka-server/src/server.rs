@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::post;
+use futures_util::future::OptionFuture;
 use synod_api::etcd::common_name::CommonName;
-use synod_kafka::{Broker, CloseReason};
+use synod_kafka::{Broker, CloseReason, Host};
 use synod_net::accept::{AcceptError, accept_on};
 use synod_net::auth::AuthSnapshot;
 use synod_net::auth::logins::Logins;
@@ -62,9 +63,11 @@ pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Serv
     context.metrics.with(|registry| metrics::register(registry, &server));
     let routes = Router::new().route(CALL_PATH, post(grpc::answer)).with_state(server.clone());
     let (broker, stop) = (context.broker.clone(), context.stop.clone());
+    let polling = server.addresses.clone().map(BrokerAddresses::keep_current);
     let service = Service::new(routes).with_task(async move {
         tokio::select! {
             () = broker.maintain() => {}
+            Some(()) = OptionFuture::from(polling) => {}
             _ = wait_until_true(&stop) => {}
         }
     });
@@ -118,6 +121,8 @@ impl KafkaServer {
             |CommonName(name)| Identity::User { name, proved_at: AuthRevision(u64::MAX) };
         let client = Client::new(self, name.map_or(Identity::Nobody, certified), Some(ends));
         if self.wait_until_ready().await {
+            // The first poll may not have run yet.
+            client.addresses().await;
             match self.broker.serve(stream, &client).await {
                 Ok(()) | Err(CloseReason::Disconnected | CloseReason::Timeout) => {}
                 Err(reason) => self.warn(&format!("disconnected {}: {reason}", ends.remote)),

@@ -113,6 +113,18 @@ fn a_corrupt_segment_of_the_only_node_fails_a_backup_and_leaves_other_records_re
 }
 
 #[test]
+fn a_dead_broker_stays_listed_by_a_node_that_had_served_no_metadata() {
+    let mut brokers = Brokers::start(3, &[]);
+    let mut client = Connection::open(&brokers.addresses[0]);
+    client.call(&ApiVersionsRequest::default());
+    brokers.cluster.nodes[1].kill();
+    let metadata = wait_for("metadata", TIMEOUT, || {
+        Connection::open(&brokers.addresses[0]).try_call(&MetadataRequest::default())
+    });
+    assert_eq!(metadata.brokers.len(), 3);
+}
+
+#[test]
 fn a_restore_and_a_recovery_keep_records_configs_offsets_and_producers() {
     let mut brokers = three_nodes("segment.bytes=500000 max.message.bytes=200000");
     write(&brokers, 0..20, 100_000);
