@@ -19,6 +19,9 @@ use crate::protocol::LISTENER;
 pub(crate) struct BrokerAddresses {
     me: NodeId,
     advertised: Option<Address>,
+    /// The first line of what it publishes. Further lines have the ID and address of a peer.
+    own_line: String,
+    started_at: Instant,
     node: NodeHandle,
     peers: Arc<dyn PeerExchange>,
     /// Each with the time since which it has not responded.
@@ -39,10 +42,20 @@ impl BrokerAddresses {
             let host = hosts.find(|host| !host.parse().is_ok_and(is_local));
             Address { host: host.unwrap_or_else(|| "localhost".into()), port: listening.port() }
         });
-        context.peers.publish(Topic::KafkaAddress, format!("{host}:{port}").into());
+        let (own_line, started_at) = (format!("{host}:{port}"), Instant::now());
+        context.peers.publish(Topic::KafkaAddress, own_line.clone().into());
         let (me, node, peers) = (context.node_id, context.node.clone(), context.peers.clone());
         let (others, asked_at) = Default::default();
-        Arc::new(BrokerAddresses { me, advertised, node, peers, others, asked_at })
+        Arc::new(BrokerAddresses {
+            me,
+            advertised,
+            own_line,
+            started_at,
+            node,
+            peers,
+            others,
+            asked_at,
+        })
     }
 
     /// For a client that has reached this node at `reached`.
@@ -64,7 +77,8 @@ impl BrokerAddresses {
     /// Runs forever, so that a peer's address is known before it dies, even if no client has asked.
     pub async fn keep_current(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep((self.started_at.elapsed() / 4).clamp(REFRESH_WAIT, POLL_INTERVAL))
+                .await;
             self.clone().ask_all().await;
         }
     }
@@ -75,14 +89,26 @@ impl BrokerAddresses {
         members.retain(|member| member.id != self.me);
         self.others().retain(|id, _| members.iter().any(|member| member.id == *id));
         join_all(members.iter().map(|member| self.ask(member))).await;
+        let mut lines = vec![self.own_line.clone()];
+        for (NodeId(id), (Address { host, port }, _)) in self.others().iter() {
+            lines.push(format!("{id} {host}:{port}"));
+        }
+        self.peers.publish(Topic::KafkaAddress, lines.join("\n").into());
     }
 
     async fn ask(&self, member: &Member) {
         let value = timeout(TIMEOUT, self.peers.fetch(Topic::KafkaAddress, member)).await;
+        let text = value.ok().flatten().map(|value| String::from_utf8_lossy(&value).into_owned());
         let mut others = self.others();
+        // A peer may have died just before this node started. All brokers must still list it.
+        if self.started_at.elapsed() < DEAD_BROKER_GRACE {
+            for (id, address) in text.iter().flat_map(|text| text.lines()).filter_map(parse_peer) {
+                others.entry(id).or_insert((address, None));
+            }
+        }
         let old = others.remove(&member.id);
-        let new = match value.ok().flatten() {
-            Some(value) => parse(&String::from_utf8_lossy(&value)).map(|address| (address, None)),
+        let new = match text {
+            Some(text) => text.lines().next().and_then(parse).map(|address| (address, None)),
             None => old.and_then(|(address, since)| {
                 let since = since.unwrap_or_else(Instant::now);
                 (since.elapsed() < DEAD_BROKER_GRACE).then_some((address, Some(since)))
@@ -94,6 +120,11 @@ impl BrokerAddresses {
     fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, (Address, Option<Instant>)>> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn parse_peer(line: &str) -> Option<(NodeId, Address)> {
+    let (id, address) = line.split_once(' ')?;
+    Some((NodeId(id.parse().ok()?), parse(address)?))
 }
 
 fn parse(url: &str) -> Option<Address> {

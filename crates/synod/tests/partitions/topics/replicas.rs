@@ -113,13 +113,14 @@ fn a_corrupt_segment_of_the_only_node_fails_a_backup_and_leaves_other_records_re
 }
 
 #[test]
-fn a_dead_broker_stays_listed_by_a_node_that_had_served_no_metadata() {
+fn a_dead_broker_stays_listed_by_a_node_that_starts_afterwards() {
     let mut brokers = Brokers::start(3, &[]);
     let mut client = Connection::open(&brokers.addresses[0]);
     client.call(&ApiVersionsRequest::default());
-    brokers.cluster.nodes[1].kill();
+    brokers.cluster.nodes[1..].iter_mut().for_each(Node::kill);
+    brokers.cluster.nodes[2].start();
     let metadata = wait_for("metadata", TIMEOUT, || {
-        Connection::open(&brokers.addresses[0]).try_call(&MetadataRequest::default())
+        Connection::open(&brokers.addresses[2]).try_call(&MetadataRequest::default())
     });
     assert_eq!(metadata.brokers.len(), 3);
 }
