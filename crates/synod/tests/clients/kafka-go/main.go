@@ -44,8 +44,8 @@ func pipeline() {
 	create("in", 3)
 	create("out", 3)
 	source := client(kgo.ProducerBatchMaxBytes(512))
-	session := must(kgo.NewGroupTransactSession(options(
-		kgo.TransactionalID("copy"), kgo.ConsumerGroup("copy"), kgo.ConsumeTopics("in"))...))
+	settings := options(kgo.TransactionalID("copy"), kgo.ConsumerGroup("copy"), kgo.ConsumeTopics("in"))
+	session := must(kgo.NewGroupTransactSession(settings...))
 	sent, copied, attempts := 0, 0, 0
 	for _, err := os.Stat(os.Args[2]); err != nil; _, err = os.Stat(os.Args[2]) {
 		ok(send(source, "in", 3, span(sent, sent+30)...))
@@ -53,7 +53,14 @@ func pipeline() {
 			fetches := session.PollFetches(ctx)
 			ok(fetches.Err())
 			ok(session.Begin())
-			ok(send(session.Client(), "out", 3, values(fetches.Records())...))
+			err := send(session.Client(), "out", 3, values(fetches.Records())...)
+			// franz-go can retry a dead coordinator until it is unlisted, which is fatal to the client.
+			if err != nil && strings.Contains(err.Error(), "unknown broker") {
+				session.Close()
+				session = must(kgo.NewGroupTransactSession(settings...))
+				continue
+			}
+			ok(err)
 			// An abort rewinds the consumer to its committed offsets.
 			hasCommitted, err := session.End(ctx, attempts%4 != 1)
 			// franz-go aborts if it dials the dead node twice while it looks for the coordinator.
