@@ -135,8 +135,11 @@ async fn a_connection_is_pinged_while_a_watch_is_open_and_not_while_it_rests() {
     let wire = Proxy::to(&node.address).await;
     let kv = client(&[&wire.address]);
     kv.get("k").await.unwrap();
+    // A request that takes longer than the interval is pinged too. Let such pings arrive first.
     let_pings_pass().await;
-    assert_eq!(wire.pings(), 0);
+    let during_the_request = wire.pings();
+    let_pings_pass().await;
+    assert_eq!(wire.pings(), during_the_request);
     kv.get("k").await.unwrap();
     assert_eq!(wire.connections(), 1);
 }
