@@ -468,7 +468,7 @@ pub trait Core {
 
     /// From now on the commit index travels only with entries and heartbeats, which suits groups whose
     /// followers serve no clients. Committed membership changes are still announced immediately.
-    fn tell_commits_lazily(&mut self) {}
+    fn send_commits_lazily(&mut self) {}
 
     /// Bytes of entry payloads held in memory after the start.
     fn log_bytes(&self) -> usize;

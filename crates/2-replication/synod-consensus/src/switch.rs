@@ -148,7 +148,7 @@ impl SwitchingCore {
         self.active = start_protocol(start, epoch).ok()?;
         (self.epoch, self.write_offset) = (epoch, self.last_write);
         if self.has_lazy_commits {
-            self.active.tell_commits_lazily();
+            self.active.send_commits_lazily();
         }
         match status.role {
             Role::Leader | Role::Follower => self.active.resume(status.leader),
@@ -243,9 +243,9 @@ impl Core for SwitchingCore {
         Some(output)
     }
 
-    fn tell_commits_lazily(&mut self) {
+    fn send_commits_lazily(&mut self) {
         self.has_lazy_commits = true;
-        self.active.tell_commits_lazily();
+        self.active.send_commits_lazily();
     }
 
     fn check(&self) {

@@ -81,7 +81,9 @@ fn a_crashed_leader_loses_the_value_in_flight_and_gets_it_from_the_next_leader()
         assert_eq!(after.memory, before.disk);
         assert!(!after.memory.log.contains(proposed(proposal)));
         assert!(trace.final_nodes().iter().all(|node| node.disk.log.contains(proposed(proposal))));
-        assert!(says(&trace, "which was not durable") && says(&trace, "Everything before it"));
+        assert!(
+            mentions(&trace, "which was not durable") && mentions(&trace, "Everything before it")
+        );
     }
 }
 
@@ -89,8 +91,8 @@ fn a_crashed_leader_loses_the_value_in_flight_and_gets_it_from_the_next_leader()
 fn with_the_default_seed_a_node_without_the_value_is_refused_in_raft_and_fetches_it_in_paxos() {
     let [raft, paxos] =
         ConsensusProtocol::ALL.map(|one| run(&scenario(one, DEFAULT_SEED, Some(Fault::Crash))));
-    assert!(says(&raft, "refuses, because its own log is more up to date"));
-    assert!(says(&paxos, "sends Fetch("));
+    assert!(mentions(&raft, "refuses, because its own log is more up to date"));
+    assert!(mentions(&paxos, "sends Fetch("));
 }
 
 #[test]
@@ -112,8 +114,8 @@ fn the_value_of_a_leader_that_is_cut_off_is_durable_but_never_chosen_and_is_over
             let is_harmless = node.id == old_leader && node.commit_index < entry.index;
             assert!(is_harmless || !node.memory.log.contains(entry), "{:?}", trace.scenario);
         }
-        assert!(says(&trace, "discards entry 3 (\"goodbye\""));
-        assert!(says(&trace, &format!("it was durable only on n{old_leader}.")));
+        assert!(mentions(&trace, "discards entry 3 (\"goodbye\""));
+        assert!(mentions(&trace, &format!("it was durable only on n{old_leader}.")));
     }
 }
 
@@ -129,7 +131,7 @@ fn in_a_duel_two_nodes_campaign_in_one_term_and_only_one_leads() {
         for step in &trace.steps {
             assert!(step.nodes.iter().filter(|node| node.role == Some(Role::Leader)).count() < 2);
         }
-        assert!(says(&trace, "refuses, because it has given its"));
+        assert!(mentions(&trace, "refuses, because it has given its"));
     }
 }
 
@@ -154,7 +156,7 @@ fn a_heartbeat_is_shown_only_if_it_has_an_effect_and_the_output_says_so() {
         heartbeats.retain(|(_, text)| text.contains("receives Heartbeat"));
         assert!(!heartbeats.is_empty() && trace.omitted_message_count() > 0);
         assert!(heartbeats.iter().all(|(_, text)| !text.contains("has nothing new to do")));
-        assert!(says(&trace, "are left out unless they have an effect"));
+        assert!(mentions(&trace, "are left out unless they have an effect"));
     }
 }
 
@@ -202,7 +204,7 @@ fn proposed(proposal: &Step) -> &Entry {
     proposal.state_of(proposal.node).memory.log.last().unwrap()
 }
 
-fn says(trace: &Trace, phrase: &str) -> bool {
+fn mentions(trace: &Trace, phrase: &str) -> bool {
     Vec::from_iter(to_text(trace).split_whitespace()).join(" ").contains(phrase)
 }
 

@@ -286,7 +286,7 @@ impl Core for PaxosCore {
         })
     }
 
-    fn tell_commits_lazily(&mut self) {
+    fn send_commits_lazily(&mut self) {
         self.has_lazy_commits = true;
     }
 

@@ -395,7 +395,7 @@ impl Core for RaftCore {
         Some(self.node.store().entries.start())
     }
 
-    fn tell_commits_lazily(&mut self) {
+    fn send_commits_lazily(&mut self) {
         self.node.skip_bcast_commit(true);
     }
 

@@ -56,7 +56,7 @@ fn paxos_sends_no_more_messages_than_raft() {
     let count = |protocol, is_lazy| {
         let mut cluster = Cluster::led_by(protocol, 1, &[1, 2, 3], 1);
         if is_lazy {
-            cluster.host(1).core.tell_commits_lazily();
+            cluster.host(1).core.send_commits_lazily();
         }
         cluster.message_count = 0;
         for round in 0..60 {

@@ -20,7 +20,7 @@ impl Redis {
     /// `None`, and a word on stderr, without a Redis 7.0: others answer otherwise.
     pub fn start() -> Option<Redis> {
         let version = Command::new("redis-server").arg("--version").output();
-        if !version.is_ok_and(|told| String::from_utf8_lossy(&told.stdout).contains("v=7.0.")) {
+        if !version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("v=7.0.")) {
             let missing = "there is no redis-server 7.0";
             let is_required = std::env::var("SYNOD_TEST_REQUIRE_CLIENTS").is_ok_and(|v| v == "1");
             assert!(!is_required, "{missing}");

@@ -66,7 +66,7 @@ impl Replica {
             self.step_down(status.leader, out);
         }
         if is_leader && self.kind.executes_on_leader && self.leader.is_none() {
-            self.core.tell_commits_lazily();
+            self.core.send_commits_lazily();
             self.leader = Some(LeaderState::new(status.term));
         }
         is_leader

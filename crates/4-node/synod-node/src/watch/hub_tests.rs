@@ -349,8 +349,8 @@ fn a_quiet_watch_that_wants_it_hears_how_far_it_is() {
     fixture.create(from(0, of("a")));
     fixture.turn();
     fixture.now = fixture.now + PROGRESS_INTERVAL + PROGRESS_CHECK_INTERVAL;
-    let told: Vec<_> = fixture.turn().into_iter().map(|d| (d.watch_id, d.kind)).collect();
-    assert_eq!(told, [(0, WatchKind::Progress)]);
+    let delivered: Vec<_> = fixture.turn().into_iter().map(|d| (d.watch_id, d.kind)).collect();
+    assert_eq!(delivered, [(0, WatchKind::Progress)]);
 }
 
 #[test]

@@ -263,15 +263,15 @@ impl Router {
 
     /// Keeps the views for another minute.
     pub async fn renew(&self, capture: &Capture) {
-        self.tell_nodes(capture, BackupCall::Renew).await;
+        self.broadcast(capture, BackupCall::Renew).await;
     }
 
     /// Drops the views. A node that misses this drops them when they expire.
     pub async fn release(&self, capture: &Capture) {
-        self.tell_nodes(capture, BackupCall::Release).await;
+        self.broadcast(capture, BackupCall::Release).await;
     }
 
-    async fn tell_nodes(&self, capture: &Capture, call: BackupCall) {
+    async fn broadcast(&self, capture: &Capture, call: BackupCall) {
         let call = Call::Backup { backup: capture.id, call };
         let calls = capture.nodes().into_iter().map(|node| self.call(node, call.clone()));
         join_all(Vec::from_iter(calls)).await;

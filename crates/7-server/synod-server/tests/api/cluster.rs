@@ -285,9 +285,9 @@ async fn a_member_that_lost_its_folder_is_refused_until_it_is_added_anew() {
         cluster.options[1].initial_state = state;
         let refused = Server::start(cluster.options[1].clone());
         let why = refused.expect_err("it has run before").to_string();
-        let told =
+        let expected =
             ["has run before", "member remove", "member add", "--initial-cluster-state existing"];
-        assert!(told.iter().all(|part| why.contains(part)), "{state:?}: {why}");
+        assert!(expected.iter().all(|part| why.contains(part)), "{state:?}: {why}");
     }
 
     let mut members = cluster.members(0).await;

@@ -70,8 +70,8 @@ async fn every_name_that_etcds_dashboards_and_alerts_read_is_there() {
     };
     for (name, kind, labels) in READ_BY_DASHBOARDS_AND_ALERTS {
         let suffix = if kind == "counter" { "_total" } else { "" };
-        let told = format!("# TYPE {name}{suffix} {kind}\n");
-        assert!(text.contains(&told), "{told} is not in\n{text}");
+        let type_line = format!("# TYPE {name}{suffix} {kind}\n");
+        assert!(text.contains(&type_line), "{type_line} is not in\n{text}");
         let samples: Vec<&str> = text.lines().filter(|line| line.starts_with(name)).collect();
         for label in labels {
             let is_there = samples.iter().any(|line| line.contains(&format!("{label}=\"")));

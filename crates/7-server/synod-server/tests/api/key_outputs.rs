@@ -359,14 +359,14 @@ fn every_step_of_an_output_on_a_cluster_may_be_repeated_by_another_coordinator()
     let range = KeyRange::one("out/k00150");
     let delete = DeleteRangeRequest { range, prev_kv: false };
     bench.runtime.block_on(bench.kv.delete(delete)).unwrap();
-    let told_to_end = Progress::new();
-    told_to_end.cancel();
+    let cancelled = Progress::new();
+    cancelled.cancel();
     // Before that a wish to cancel is heard, afterwards it comes too late.
     step(&|output| {
-        let error = output.commit(&winners, &account, &told_to_end).unwrap_err();
+        let error = output.commit(&winners, &account, &cancelled).unwrap_err();
         assert!(matches!(error, JobError::Cancelled), "{error}");
     });
-    for progress in [Progress::new(), told_to_end] {
+    for progress in [Progress::new(), cancelled] {
         step(&|output| {
             let manifest = output.commit(&winners, &account, &progress).unwrap();
             assert_eq!(manifest.parts.len(), 2);

@@ -199,12 +199,12 @@ async fn a_client_that_has_greeted_may_ask_later_and_hears_when_the_server_goes(
     assert_eq!(answer.await.unwrap().status(), 200);
 
     server.stop().unwrap();
-    let mut told = Vec::new();
-    timeout(PATIENCE, waiting.read_to_end(&mut told)).await.unwrap().unwrap();
+    let mut received = Vec::new();
+    timeout(PATIENCE, waiting.read_to_end(&mut received)).await.unwrap().unwrap();
     let mut kinds = Vec::new();
-    while let [a, b, c, kind, ..] = told[..] {
+    while let [a, b, c, kind, ..] = received[..] {
         kinds.push(kind);
-        told.drain(..9 + u32::from_be_bytes([0, a, b, c]) as usize);
+        received.drain(..9 + u32::from_be_bytes([0, a, b, c]) as usize);
     }
     assert!(kinds.contains(&GOAWAY), "{kinds:?}");
 }

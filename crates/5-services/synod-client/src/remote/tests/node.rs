@@ -63,7 +63,7 @@ impl Node {
     }
 
     /// Scripts the next watch, which stays open unless the script ends it.
-    pub fn say(&self, messages: Vec<Result<pb::WatchResponse, Status>>) -> &Self {
+    pub fn queue_responses(&self, messages: Vec<Result<pb::WatchResponse, Status>>) -> &Self {
         self.script.lock().unwrap().watches.push_back(messages);
         self
     }

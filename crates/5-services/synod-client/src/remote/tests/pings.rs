@@ -159,7 +159,7 @@ async fn a_real_etcd_keeps_a_connection_that_rests() {
 #[tokio::test]
 async fn a_dead_connection_is_found_by_a_watch_and_by_the_first_request_after_a_rest() {
     let (first, second) = (Node::start().await, Node::start().await);
-    second.say(vec![events(&[2])]);
+    second.queue_responses(vec![events(&[2])]);
     let wires = [Proxy::to(&first.address).await, Proxy::to(&first.address).await];
     let watching = client(&[&wires[0].address, &second.address]);
     let resting = client(&[&wires[1].address, &second.address]);

@@ -39,8 +39,8 @@ async fn a_watch_whose_node_loses_its_leader_goes_on_elsewhere_with_the_next_eve
     // The second is what some versions of etcd say when they mean the first.
     for end in [no_leader(), Status::cancelled("etcdserver: watch canceled")] {
         let (first, second) = (Node::start().await, Node::start().await);
-        first.say(vec![events(&[2]), events(&[3, 4]), Err(end)]);
-        second.say(vec![events(&[5, 6])]);
+        first.queue_responses(vec![events(&[2]), events(&[3, 4]), Err(end)]);
+        second.queue_responses(vec![events(&[5, 6])]);
         let kv = client(&[&first, &second]);
         let mut watcher = kv.watch(spec()).await.unwrap();
         assert_eq!(revisions(&mut watcher, 5).await, [2, 3, 4, 5, 6]);
@@ -52,8 +52,8 @@ async fn a_watch_whose_node_loses_its_leader_goes_on_elsewhere_with_the_next_eve
 #[tokio::test]
 async fn a_watch_that_has_seen_nothing_yet_misses_nothing_when_it_moves() {
     let (first, second) = (Node::start().await, Node::start().await);
-    first.say(vec![Err(no_leader())]);
-    second.refuse(&no_leader(), 2).say(vec![events(&[2])]);
+    first.queue_responses(vec![Err(no_leader())]);
+    second.refuse(&no_leader(), 2).queue_responses(vec![events(&[2])]);
     let kv = client(&[&first, &second]);
     let mut watcher = kv.watch(spec()).await.unwrap();
     first.refuse(&no_leader(), 100);
@@ -83,8 +83,8 @@ async fn a_learner_is_passed_over_by_watches_and_keep_alives() {
 #[tokio::test]
 async fn a_reader_that_never_waits_long_keeps_no_watch_from_opening_again() {
     let (first, second) = (Node::start().await, Node::start().await);
-    first.say(vec![Err(no_leader())]);
-    second.say(vec![events(&[2])]);
+    first.queue_responses(vec![Err(no_leader())]);
+    second.queue_responses(vec![events(&[2])]);
     let mut watcher = client(&[&first, &second]).watch(spec()).await.unwrap();
     let impatient = async {
         loop {
