@@ -8,7 +8,7 @@ use super::error::PageError;
 use super::fields::Link;
 use super::layout::Page;
 use super::pages::{
-    alerts, instance, jobs, key, keys, locks, nodes, overview, services, tables, tasks, topics,
+    alerts, instance, jobs, key, keys, locks, nodes, overview, services, sql, tables, tasks, topics,
 };
 use super::request::PageRequest;
 
@@ -71,6 +71,7 @@ pub(super) const ROUTES: &[Route] = &[
     route!(Topics, topics::VIEW, topics::show),
     route!(Topics, topics::GROUPS, topics::list_groups),
     route!(Topics, topics::GROUP, topics::show_group),
+    route!(Sql, "/console/sql", sql::show),
     route!(Services, "/console/services", services::list),
     route!(Services, services::VIEW, services::show),
     route!(Services, instance::VIEW, instance::show),

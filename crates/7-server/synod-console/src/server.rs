@@ -1,7 +1,7 @@
 //! Serves console requests: authentication, the concurrency limit, timeouts, and a thread per page.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -18,6 +18,7 @@ use synod_client::{Access, NodeHandle};
 use synod_net::auth::logins::{Logins, basic};
 use synod_net::response::{not_found, respond, text};
 use synod_node::{Identity, RequestError};
+use synod_protocol::sql::SqlSource;
 use synod_protocol::{AlertSource, Context, Protocol, Service, Sockets};
 use synod_registry::View;
 use tokio::sync::{Semaphore, oneshot};
@@ -40,6 +41,7 @@ pub(super) struct Console {
     pub tables: synod_tables::Router,
     /// Has all permissions, too.
     pub topics: synod_topics::TopicClient,
+    pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,
     /// For the client ports of other nodes.
     pub access: Access,
     /// May do everything; pages get one on behalf of their visitor.
@@ -61,6 +63,7 @@ fn start(context: &Context, _: &mut Sockets) -> io::Result<Service> {
         alerts: context.alerts.clone(),
         tables: context.tables.clone(),
         topics: context.topics.clone(),
+        sql: context.sql.clone(),
         access: Access { tls: context.tls.clone(), credentials: None },
         node: context.node.clone(),
         client_urls: context.client_urls.clone(),

@@ -8,8 +8,8 @@ use synod_kafka::{Access, Addresses, Host, Resource};
 use synod_kafka_wire::{ErrorCode, KafkaError};
 use synod_net::auth::{AuthSnapshot, User};
 use synod_node::{Identity, RequestError};
-use synod_state::auth::Access::{Read, ReadWrite, Write};
-use synod_state::auth::{AuthRefusal, ROOT};
+use synod_state::auth::Access::{Read, Write};
+use synod_state::auth::AuthRefusal;
 use synod_topics::{group_permission_key, topic_permission_key};
 
 use crate::server::KafkaServer;
@@ -34,9 +34,7 @@ impl<'a> Client<'a> {
 
     /// A user that was deleted, or whose password has changed, must authenticate again.
     fn user<'s>(&self, known: &'s AuthSnapshot) -> Option<&'s User> {
-        let who = self.who.lock().unwrap_or_else(PoisonError::into_inner);
-        let Identity::User { name, proved_at } = &*who else { return None };
-        known.users.get(&**name).filter(|user| user.since <= *proved_at)
+        known.user(&self.who.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -70,19 +68,13 @@ impl Host for Client<'_> {
             Resource::Group => group_permission_key(name),
             Resource::TransactionalId => format!("synod/topic-transactions/{name}"),
         };
-        let has = |right| {
-            let mut granted = user.roles.iter().filter_map(|role| known.roles.get(role)).flatten();
-            granted.any(|own| {
-                [right, ReadWrite].contains(&own.access) && own.range.contains(key.as_bytes())
-            })
-        };
-        user.roles.contains(ROOT)
-            || match access {
-                Access::Describe => has(Read) || has(Write),
-                Access::Read => has(Read),
-                Access::Write => has(Write),
-                Access::Manage => has(Read) && has(Write),
-            }
+        let has = |right| known.permits(user, right, &key);
+        match access {
+            Access::Describe => has(Read) || has(Write),
+            Access::Read => has(Read),
+            Access::Write => has(Write),
+            Access::Manage => has(Read) && has(Write),
+        }
     }
 
     fn addresses(&self) -> BoxFuture<'_, Option<Addresses>> {

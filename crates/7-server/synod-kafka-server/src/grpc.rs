@@ -41,7 +41,7 @@ async fn call(server: &KafkaServer, mut request: Request) -> Result<Bytes, Statu
     let message = read_message(request.into_body(), MAX_CALL_BYTES).await.ok_or_else(|| {
         Status::invalid_argument(format!("the request is malformed or over {MAX_CALL_BYTES} bytes"))
     })?;
-    if !server.wait_until_ready().await {
+    if !server.port.wait_until_ready().await {
         return Err(rejected(RequestError::NoLeader));
     }
     let result = server.broker.call(&Client::new(server, who, None), message).await;

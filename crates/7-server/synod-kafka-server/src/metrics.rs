@@ -25,7 +25,7 @@ impl Collector for KafkaCollector {
             let name = format!("synod_kafka_{name}");
             metric.encode(encoder.encode_descriptor(&name, help, None, metric.metric_type())?)
         };
-        let (open, counters) = (server.connection_count() as i64, &server.broker.counters);
+        let (open, counters) = (server.port.connection_count() as i64, &server.broker.counters);
         encode("connections", "Open Kafka client connections.", &ConstGauge::new(open))?;
         for (name, help, total) in [
             ("requests", "Kafka requests, including those of the SDK.", &counters.requests),

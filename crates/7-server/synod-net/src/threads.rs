@@ -67,6 +67,11 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
+    /// 0 if connections stay on the thread that accepts them.
+    pub fn thread_count(&self) -> usize {
+        self.runtimes.len()
+    }
+
     /// Registers the socket with the runtime that is to serve it.
     pub(crate) fn assign(&self, stream: TcpStream) -> io::Result<(TcpStream, Handle)> {
         if self.runtimes.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use axum::Router;
 use bytes::Bytes;
@@ -21,6 +21,7 @@ use synod_registry::View;
 use tokio::sync::watch;
 
 use crate::objects::Objects;
+use crate::sql::SqlSource;
 use crate::{Service, Settings};
 
 /// The node, its limits, and the state that all protocols share. A protocol clones what it needs.
@@ -40,6 +41,8 @@ pub struct Context {
     /// A client of `broker` with all permissions.
     pub topics: synod_topics::TopicClient,
     pub alerts: Arc<dyn AlertSource>,
+    /// Set when the MySQL protocol starts.
+    pub sql: Arc<OnceLock<Arc<dyn SqlSource>>>,
     pub objects: Objects,
     pub peers: Arc<dyn PeerExchange>,
     pub metrics: MetricRegistry,

@@ -10,9 +10,12 @@ pub mod objects;
 mod protocol;
 mod settings;
 mod sockets;
+pub mod sql;
+mod tcp_port;
 
 pub use context::{AlertSource, Context, MetricRegistry, PeerExchange, Topic};
 pub use listener::{DefaultPort, Listener, Security, Transport};
 pub use protocol::{Protocol, Service};
 pub use settings::{Setting, SettingError, SettingKind, Settings};
 pub use sockets::Sockets;
+pub use tcp_port::TcpPort;

@@ -335,6 +335,7 @@ impl Startup<'_> {
             topics: broker.client(),
             broker,
             alerts: Arc::new(alerts),
+            sql: Arc::default(),
             objects: Objects::new(handle),
             peers: Arc::new(node.peers.clone()),
             metrics: metrics.registry.clone(),

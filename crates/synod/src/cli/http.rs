@@ -1,6 +1,7 @@
 //! Plain HTTP, as far as commands need it: one GET, an answer of a bounded size.
 
 use bytes::Bytes;
+use hyper::http::request::Builder;
 use hyper::{Request, StatusCode};
 use synod::client::{Access, Credentials};
 use synod_base::address::host_and_port;
@@ -26,14 +27,17 @@ pub async fn ask(
     user: Option<&Credentials>,
     max_bytes: usize,
 ) -> Result<(StatusCode, Bytes), String> {
-    let mut get = Request::get(path).header("host", host_and_port(endpoint));
-    if let Some(Credentials { user, password }) = user {
-        let written = base64(format!("{user}:{password}").as_bytes());
-        get = get.header("authorization", format!("Basic {written}"));
-    }
-    let get = get.body(Bytes::new()).map_err(text)?;
+    let get = request(endpoint, path, user).body(Bytes::new()).map_err(text)?;
     let response = HttpClient::new(access).fetch(endpoint, get, max_bytes).await.map_err(text)?;
     Ok((response.status(), response.into_body()))
+}
+
+/// Begins a GET request, as this user if there is one.
+pub fn request(endpoint: &str, path: &str, user: Option<&Credentials>) -> Builder {
+    let request = Request::get(path).header("host", host_and_port(endpoint));
+    let Some(Credentials { user, password }) = user else { return request };
+    let encoded = base64(format!("{user}:{password}").as_bytes());
+    request.header("authorization", format!("Basic {encoded}"))
 }
 
 fn text(error: impl ToString) -> String {

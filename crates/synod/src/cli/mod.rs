@@ -43,6 +43,7 @@ mod server;
 mod services;
 mod signals;
 mod snapshot;
+mod sql;
 mod status;
 mod stdin;
 mod store_flags;
@@ -119,6 +120,7 @@ enum Command {
     Elect(elect::Elect),
     Table(table::TableCommand),
     Topics(topics::Topics),
+    Sql(sql::Sql),
     Locate(partitions::Locate),
     Rebalance(partitions::Rebalance),
     Ring(partitions::RingCommand),
@@ -180,6 +182,7 @@ pub fn main(arguments: Vec<OsString>) -> ExitCode {
         Command::Elect(command) => command.run(),
         Command::Table(command) => command.run(),
         Command::Topics(command) => command.run(),
+        Command::Sql(command) => command.run(),
         Command::Locate(command) => command.run(),
         Command::Rebalance(command) => command.run(),
         Command::Ring(command) => command.run(),

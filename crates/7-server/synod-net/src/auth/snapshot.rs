@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_state::auth::{Auth, AuthRevision, PasswordHash, Permission, TokenKey};
+use synod_node::Identity;
+use synod_state::auth::{Access, Auth, AuthRevision, PasswordHash, Permission, ROOT, TokenKey};
 
 /// A copy, made anew at each change.
 #[derive(Clone, Debug, Default)]
@@ -37,5 +38,21 @@ impl AuthSnapshot {
             revision: auth.revision(),
             token_key: auth.token_key().clone(),
         }
+    }
+
+    /// `None` if the user was deleted or got a new password after authenticating.
+    pub fn user(&self, who: &Identity) -> Option<&User> {
+        let Identity::User { name, proved_at } = who else { return None };
+        self.users.get(&**name).filter(|user| user.since <= *proved_at)
+    }
+
+    /// Whether one of the user's roles is root, or grants this access to the key.
+    pub fn permits(&self, user: &User, access: Access, key: &str) -> bool {
+        let mut granted = user.roles.iter().filter_map(|role| self.roles.get(role)).flatten();
+        user.roles.contains(ROOT)
+            || granted.any(|own| {
+                [access, Access::ReadWrite].contains(&own.access)
+                    && own.range.contains(key.as_bytes())
+            })
     }
 }

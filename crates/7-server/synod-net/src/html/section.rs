@@ -11,6 +11,7 @@ pub enum Section {
     Keys,
     Tables,
     Topics,
+    Sql,
     Services,
     Locks,
     Tasks,
@@ -27,6 +28,7 @@ impl Section {
             Section::Keys => ("Keys", "/console/keys"),
             Section::Tables => ("Tables", "/console/tables"),
             Section::Topics => ("Topics", "/console/topics"),
+            Section::Sql => ("SQL", "/console/sql"),
             Section::Services => ("Services", "/console/services"),
             Section::Locks => ("Locks", "/console/locks"),
             Section::Tasks => ("Tasks", "/console/tasks"),
@@ -38,9 +40,10 @@ impl Section {
     /// The menu of a page that is in this part.
     pub fn menu(self) -> Html {
         use Section::{
-            Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Tables, Tasks, Topics,
+            Alerts, Jobs, Keys, Locks, Nodes, Overview, Services, Sql, Tables, Tasks, Topics,
         };
-        let all = [Overview, Nodes, Keys, Tables, Topics, Services, Locks, Tasks, Jobs, Alerts];
+        let all =
+            [Overview, Nodes, Keys, Tables, Topics, Sql, Services, Locks, Tasks, Jobs, Alerts];
         let links = all.map(|section| {
             let (name, path) = section.name_and_path();
             let current = html!(" aria-current='page'").only_if(section == self);

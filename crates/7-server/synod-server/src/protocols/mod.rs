@@ -32,6 +32,7 @@ pub(crate) use peer_exchange::PeerPort;
 pub const PROTOCOLS: &[Protocol] = &[
     synod_redis_server::PROTOCOL,
     synod_kafka_server::PROTOCOL,
+    synod_mysql_server::PROTOCOL,
     consul::PROTOCOL,
     dns::PROTOCOL,
     coordination::PROTOCOL,

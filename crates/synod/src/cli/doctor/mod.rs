@@ -1,7 +1,8 @@
-//! `synod doctor`: queries the nodes (`nodes.rs`), the store (`work.rs`) and the partitions (`tables.rs`),
-//! and prints the findings, most of which `synod-alerts` derives. It writes nothing.
+//! `synod doctor`: queries the nodes (`nodes.rs`), the store (`work.rs`), the partitions (`tables.rs`) and
+//! MySQL shards (`sql.rs`), and prints the findings, most of which `synod-alerts` derives. It writes nothing.
 
 mod nodes;
+mod sql;
 mod tables;
 mod work;
 
@@ -37,14 +38,15 @@ pub struct Doctor {
 
 impl Doctor {
     pub fn run(self) -> Outcome {
-        let (examination, of_tables) = block_on(async {
+        let (examination, of_tables, of_sql) = block_on(async {
             let mut examination = nodes::examine(&self.cluster).await?;
             Box::pin(work::examine(&self.cluster, &mut examination)).await?;
             let of_tables = Box::pin(tables::examine(&self.cluster, &mut examination)).await?;
-            Ok((examination, of_tables))
+            let of_sql = Box::pin(sql::examine(&self.cluster, &mut examination)).await?;
+            Ok((examination, of_tables, of_sql))
         })?;
         let mut findings = examination.findings();
-        findings.extend(of_tables);
+        findings.extend(of_tables.into_iter().chain(of_sql));
         findings.sort_by_key(|finding| !finding.is_problem);
         let printed = self.print(&examination, &findings);
         // Also if nobody has read to the end.

@@ -149,6 +149,7 @@ mod tests {
         assert_eq!(places, want);
         assert_eq!(plan[2].data, PathBuf::from("d/n3"));
         let flags = crate::cli::server::protocol_flags::arguments(&plan[2].settings);
-        assert_eq!(flags, ["--listen-redis", "127.0.0.1:6399", "--listen-kafka", "127.0.0.1:9112"]);
+        let expected = "--listen-redis 127.0.0.1:6399 --listen-kafka 127.0.0.1:9112 --listen-mysql 127.0.0.1:6053";
+        assert_eq!(flags.join(" "), expected);
     }
 }

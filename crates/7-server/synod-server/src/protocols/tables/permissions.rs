@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use synod_api::etcd::service::Sender;
 use synod_client::NodeHandle;
+use synod_mysql_server::SECRETS_TABLE;
 use synod_node::{Identity, Request, RequestError};
 use synod_state::auth::{Access, AuthQuestion, AuthRefusal, Permission};
 use synod_state::kv::KeyRange;
@@ -45,6 +46,9 @@ pub(crate) async fn check(
 }
 
 fn on_rows(table: &str, access: Access) -> AuthQuestion {
+    if table == SECRETS_TABLE {
+        return AuthQuestion::IsRoot;
+    }
     let range = KeyRange { key: format!("synod/rows/{table}").into(), range_end: Bytes::new() };
     AuthQuestion::IsPermitted(Permission { access, range })
 }

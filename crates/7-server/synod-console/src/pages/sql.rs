@@ -1,0 +1,87 @@
+//! MySQL sharding: the shards and their health, the distributed tables, and the recent jobs.
+
+use axum::http::StatusCode;
+use synod_base::readable::count;
+use synod_net::auth::pages::authorize;
+use synod_net::html;
+use synod_net::html::{Html, Section};
+use synod_protocol::sql::{ACCESS_KEY, JobReport, JobState, ShardReport, TableReport};
+use synod_state::auth::{Access, Permission};
+use synod_state::kv::KeyRange;
+
+use crate::error::PageError;
+use crate::layout::Page;
+use crate::request::PageRequest;
+use crate::widgets::{ROWS, Severity, aside, card, code, cut, facts, next_page, table, text};
+
+pub(crate) async fn show(request: &PageRequest) -> Result<Page, PageError> {
+    let needs = Permission { access: Access::Read, range: KeyRange::one(ACCESS_KEY) };
+    authorize(&request.node, needs).await?;
+    let notice =
+        |words: Html| Ok(Page::new("SQL", card("", html!("<p class='empty'>{}</p>", words))));
+    let Some(source) = request.console.sql.get() else {
+        return notice(text("This node runs without MySQL's protocol."));
+    };
+    if !request.is_current {
+        return notice(text("Shards cannot be shown while this node has no leader."));
+    }
+    let status = source.status().await.map_err(|error| {
+        PageError::new(StatusCode::SERVICE_UNAVAILABLE, format!("Node error: {}.", error.reason))
+    })?;
+    if status.shards.is_empty() {
+        return notice(html!(
+            "There are no shards. Add MySQL or MariaDB servers with <code>synod sql add-shard</code>."
+        ));
+    }
+    let about = [("Database", code(&status.database)), ("Version", text(&status.server_version))];
+    let mut body = card("", facts(about));
+    let headings = ["Shard", "Address", "Database", "Health, from this node"];
+    body += card("Shards", table(headings, status.shards.iter().map(shard_row), ""));
+    let (tables, next) = request.fields.page_of(&status.tables)?;
+    let none =
+        html!("All tables are on the first shard. Split one with <code>synod sql shard</code>.");
+    let headings = ["Table", "Rule", "Shards", "State"];
+    body += card("Tables", table(headings, tables.iter().map(table_row), none));
+    body += next_page(Section::Sql.into(), next);
+    let jobs = status.jobs.iter().rev().take(ROWS).map(job_row);
+    body += card("Jobs", table(["Job", "What", "State", "Rows", "Pause"], jobs, "No jobs."));
+    Ok(Page::new("SQL", body))
+}
+
+fn shard_row(shard: &ShardReport) -> [Html; 4] {
+    let health = match &shard.error {
+        None => Severity::Good.chip("up"),
+        Some(error) => html!("{}{}", Severity::Bad.chip("down"), aside(cut(error, MAX_CHARS))),
+    };
+    [text(&shard.name), text(&shard.address), text(&shard.database), health]
+}
+
+fn table_row(table: &TableReport) -> [Html; 4] {
+    let severity = if table.exists && !table.is_paused { Severity::Good } else { Severity::Warn };
+    [
+        text(&table.name),
+        code(&table.rule),
+        text(table.shards.join(", ")),
+        severity.chip(table.state()),
+    ]
+}
+
+fn job_row(job: &JobReport) -> [Html; 5] {
+    let severity = match job.state {
+        JobState::Done => Severity::Good,
+        JobState::Failed => Severity::Bad,
+        JobState::Running if job.error.is_some() => Severity::Warn,
+        JobState::Running | JobState::Aborted => Severity::Plain,
+    };
+    let error = job.error.as_ref().map(|error| aside(cut(error, MAX_CHARS)));
+    let total = html!(" of about {}", count(job.rows_total));
+    [
+        text(job.id),
+        code(cut(&job.description, MAX_CHARS)),
+        html!("{}{}", severity.chip(job.stage()), error.unwrap_or_default()),
+        html!("{}{}", count(job.rows_done), total.only_if(job.state == JobState::Running)),
+        text(job.pause_ms.map_or("–".into(), |pause_ms| format!("{pause_ms} ms"))),
+    ]
+}
+
+const MAX_CHARS: usize = 300;

@@ -1,0 +1,145 @@
+//! The changes that an operator makes to shards, tables and jobs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use synod_mysql_jobs::{JobState, abort_job, list_jobs, start_reshard};
+use synod_mysql_shards::Cluster;
+use synod_mysql_wire::{SqlError, code};
+use synod_sql::{Catalog, Distribution, ShardId};
+
+/// A request of the administration API. It is not `Debug`, because URLs contain passwords.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Change {
+    AddShard {
+        url: String,
+        name: Option<String>,
+    },
+    SetUrl {
+        name: String,
+        url: String,
+    },
+    RemoveShard {
+        name: String,
+    },
+    /// `on` names the shards, and is empty for all. The tables in `with` get the same map.
+    Shard {
+        table: String,
+        by: String,
+        with: Vec<KeyColumn>,
+        on: Vec<String>,
+    },
+    Copy {
+        table: String,
+        on: Vec<String>,
+    },
+    Unshard {
+        table: String,
+    },
+    Abort {
+        job: u64,
+    },
+}
+
+/// A table and its shard key.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KeyColumn {
+    pub table: String,
+    pub column: String,
+}
+
+/// What a change has created.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Changed {
+    pub shard: Option<String>,
+    pub job: Option<u64>,
+}
+
+impl Change {
+    pub(crate) async fn apply(self, cluster: &Arc<Cluster>) -> Result<Changed, SqlError> {
+        let (catalog, mut changed) = (cluster.store.catalog(), Changed::default());
+        let reshard = |tables: Vec<(String, Distribution)>| {
+            let tables =
+                tables.into_iter().map(|(name, rule)| (unqualified(&catalog, &name), rule));
+            start_reshard(cluster, tables.collect())
+        };
+        match self {
+            Change::AddShard { url, name } => {
+                changed.shard = Some(cluster.add_shard(name.as_deref(), &url).await?.name);
+            }
+            Change::SetUrl { name, url } => drop(cluster.set_url(&name, &url).await?),
+            Change::RemoveShard { name } => {
+                let jobs = list_jobs(cluster).await?;
+                if let Some(job) = jobs.iter().find(|job| job.state == JobState::Running) {
+                    return Err(invalid(format!(
+                        "job {} may need the shard: wait until it ends",
+                        job.id
+                    )));
+                }
+                cluster.remove_shard(&name).await?;
+            }
+            Change::Shard { table, by, with, on } => {
+                let rule = Distribution::parse(&by, &shard_ids(&catalog, &on)?)?;
+                let mut tables = vec![(table, rule.clone())];
+                if let Distribution::Sharded { map, .. } = rule {
+                    let (used, named) = (map.shards.len(), on.len());
+                    if used < named {
+                        return Err(invalid(format!(
+                            "'{by}' uses {used} shards, but --on names {named}"
+                        )));
+                    }
+                    for KeyColumn { table, column } in with {
+                        tables.push((table, Distribution::Sharded { column, map: map.clone() }));
+                    }
+                }
+                changed.job = Some(reshard(tables).await?);
+            }
+            Change::Copy { table, on } => {
+                let mut shards = BTreeSet::from_iter(shard_ids(&catalog, &on)?);
+                shards.insert(ShardId::PRIMARY);
+                let rule = Distribution::Copied(Vec::from_iter(shards));
+                changed.job = Some(reshard(vec![(table, rule)]).await?);
+            }
+            Change::Unshard { table } => {
+                let name = unqualified(&catalog, &table).to_lowercase();
+                if !catalog.tables.keys().any(|known| known.to_lowercase() == name) {
+                    return Err(invalid(format!("{table} has no rule: see `synod sql status`")));
+                }
+                let tables = vec![(table, Distribution::Unsharded)];
+                changed.job = Some(reshard(tables).await?);
+            }
+            Change::Abort { job } => abort_job(cluster, job).await?,
+        }
+        Ok(changed)
+    }
+}
+
+pub(crate) fn check_has_shards(catalog: &Catalog) -> Result<(), SqlError> {
+    match catalog.shards.is_empty() {
+        true => Err(invalid("there are no shards: add them with `synod sql add-shard`".into())),
+        false => Ok(()),
+    }
+}
+
+/// `users` for `shop.users`.
+fn unqualified(catalog: &Catalog, table: &str) -> String {
+    table.strip_prefix(&format!("{}.", catalog.database())).unwrap_or(table).to_owned()
+}
+
+fn shard_ids(catalog: &Catalog, names: &[String]) -> Result<Vec<ShardId>, SqlError> {
+    check_has_shards(catalog)?;
+    if names.is_empty() {
+        return Ok(catalog.shards.keys().copied().collect());
+    }
+    let find = |name: &String| {
+        let id = catalog.shards.iter().find_map(|(id, shard)| (shard.name == *name).then_some(*id));
+        id.ok_or_else(|| invalid(format!("there is no shard {name}: see `synod sql status`")))
+    };
+    names.iter().map(find).collect()
+}
+
+fn invalid(message: String) -> SqlError {
+    SqlError::new(code::UNKNOWN, message)
+}

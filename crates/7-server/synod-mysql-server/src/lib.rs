@@ -1,0 +1,15 @@
+//! Connects the MySQL router (`synod-mysql`) to a server: its port, users, administration API and metrics.
+
+mod api;
+mod change;
+mod client;
+mod metrics;
+mod protocol;
+mod secrets;
+mod server;
+mod status;
+
+pub use api::{API_PATH, EXPLAIN_PATH, Explanation};
+pub use change::{Change, Changed, KeyColumn};
+pub use protocol::{LISTENER, PROTOCOL};
+pub use secrets::SECRETS_TABLE;

@@ -1,0 +1,141 @@
+//! Accepts MySQL connections, and runs the background work. Nodes without a listener run that too.
+
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_client::{Embedded, NodeHandle};
+use synod_mysql::Router;
+use synod_mysql_jobs::run_jobs;
+use synod_mysql_shards::Cluster;
+use synod_mysql_wire::{SqlError, code};
+use synod_net::auth::AuthSnapshot;
+use synod_net::auth::logins::Logins;
+use synod_net::listen::Bound;
+use synod_net::threads::NetworkThreads;
+use synod_net::tls::Acceptor;
+use synod_protocol::{Context, Service, Sockets, TcpPort};
+use synod_sql_store::Store;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::{OnceCell, oneshot, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::client::Client;
+use crate::protocol::LISTENER;
+use crate::secrets::SecretsTable;
+use crate::{api, metrics};
+
+/// What the clients and the administration API share.
+pub(crate) struct SqlServer {
+    pub cluster: Arc<Cluster>,
+    pub router: Arc<Router>,
+    pub node: NodeHandle,
+    pub logins: Logins,
+    pub users: watch::Receiver<AuthSnapshot>,
+    pub port: TcpPort,
+    job_runtime: OnceCell<Handle>,
+}
+
+pub(crate) fn start(context: &Context, sockets: &mut Sockets) -> io::Result<Service> {
+    // `RandomState` is seeded by the operating system.
+    let router_id = RandomState::new().hash_one(context.node_id);
+    let store = Store::start(Embedded::new(context.node.clone()), router_id);
+    let cluster = Cluster::new(store, Arc::new(SecretsTable(context.tables.clone())));
+    let server = Arc::new(SqlServer {
+        router: Router::new(cluster.clone()),
+        cluster,
+        node: context.node.clone(),
+        logins: Logins::new(context.passwords.clone()),
+        users: context.users.clone(),
+        port: TcpPort::new("MySQL", context),
+        job_runtime: OnceCell::new(),
+    });
+    context.metrics.with(|registry| metrics::register(registry, &server));
+    context.sql.get_or_init(|| server.clone());
+    let service = Service::new(api::routes(server.clone())).with_task(server.clone().maintain());
+    let thread_count = context.port_options.dispatcher.thread_count().max(1);
+    let listen = |socket| server.clone().listen(socket, thread_count);
+    Ok(sockets.take_tcp(&LISTENER).into_iter().map(listen).fold(service, Service::with_task))
+}
+
+impl SqlServer {
+    /// Sessions have their own threads, so that parsing a large statement delays neither consensus nor other
+    /// ports.
+    async fn listen(self: Arc<Self>, bound: Bound, thread_count: usize) {
+        let serve = |socket, acceptor| self.clone().serve(socket, acceptor);
+        match NetworkThreads::start(thread_count, new_runtime).await {
+            Ok(threads) => self.port.listen(bound, threads.dispatcher(), serve).await,
+            Err(error) => tracing::error!("MySQL port: cannot start its threads: {error}"),
+        }
+    }
+
+    async fn serve(self: Arc<Self>, mut socket: TcpStream, acceptor: Option<Acceptor>) {
+        if self.port.wait_until_ready().await {
+            return self.router.serve(socket, acceptor.as_ref(), &Client::new(&self)).await;
+        }
+        let why = "this Synod node has not caught up with its cluster yet";
+        let payload = SqlError::new(code::UNKNOWN, why).encode();
+        // It replaces the greeting, so the header's last byte, the sequence number, is 0.
+        let header = (payload.len() as u32).to_le_bytes();
+        drop(socket.write_all(&[&header[..], &payload].concat()).await);
+    }
+
+    async fn maintain(self: Arc<Self>) {
+        tokio::select! {
+            biased;
+            () = self.port.stopped() => {}
+            () = self.cluster.run() => {}
+            () = self.supervise_jobs() => {}
+        }
+        // If the node stops first, the registration expires with its lease.
+        let _ = timeout(CLOSE_TIMEOUT, self.cluster.store.close()).await;
+    }
+
+    async fn supervise_jobs(self: &Arc<Self>) {
+        loop {
+            let catalog = self.cluster.store.catalog();
+            if catalog.shards.is_empty() {
+                self.cluster.store.wait_for_newer(catalog.version).await;
+            } else if let Err(error) = self.on_job_thread(run_jobs(self.cluster.clone())).await {
+                tracing::error!("SQL jobs have stopped on this node, and will restart: {error}");
+                sleep(RESTART_DELAY).await;
+            }
+        }
+    }
+
+    /// Resharding takes too much processor time for the event loop. `work` and the tasks that it spawns
+    /// continue if the caller is dropped, until the server stops.
+    pub async fn on_job_thread<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> io::Result<T> {
+        let runtime = self.job_runtime.get_or_try_init(|| self.clone().start_job_thread()).await?;
+        Ok(runtime.spawn(work).await?)
+    }
+
+    async fn start_job_thread(self: Arc<Self>) -> io::Result<Handle> {
+        let (started, handle) = oneshot::channel();
+        let run = move || match new_runtime() {
+            Ok(runtime) => {
+                if started.send(Ok(runtime.handle().clone())).is_ok() {
+                    runtime.block_on(self.port.stopped());
+                }
+            }
+            Err(error) => drop(started.send(Err(error))),
+        };
+        std::thread::Builder::new().name("sql-jobs".into()).stack_size(STACK_BYTES).spawn(run)?;
+        handle.await.map_err(io::Error::other)?
+    }
+}
+
+fn new_runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
+}
+
+/// As for sessions, which run the same code for DDL.
+const STACK_BYTES: usize = 8 * 1024 * 1024;
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+const RESTART_DELAY: Duration = Duration::from_secs(10);

@@ -1,0 +1,67 @@
+//! Collects the status from the catalog, the health probes and the job records.
+
+use futures_util::future::BoxFuture;
+use synod_mysql_jobs::{JobStatus, list_jobs};
+use synod_mysql_shards::ShardStatus;
+use synod_protocol::objects::ObjectError;
+use synod_protocol::sql::{JobReport, JobState, ShardReport, SqlSource, SqlStatus, TableReport};
+use synod_sql::{Catalog, Distribution, Table};
+
+use crate::api::unavailable;
+use crate::server::SqlServer;
+
+impl SqlSource for SqlServer {
+    fn status(&self) -> BoxFuture<'_, Result<SqlStatus, ObjectError>> {
+        Box::pin(async {
+            // Jobs first, so that the catalog includes the effects of those that are done.
+            let mut jobs = list_jobs(&self.cluster).await.map_err(unavailable)?;
+            jobs.sort_by_key(|job| job.id);
+            let catalog = self.cluster.store.refresh().await.map_err(unavailable)?;
+            // The catalog keeps an entry for a table that is no longer distributed.
+            let is_listed =
+                |table: &Table| table.is_paused || table.distribution != Distribution::Unsharded;
+            let tables = catalog.tables.iter().filter(|(_, table)| is_listed(table));
+            let tables = tables.map(|(name, table)| table_report(&catalog, name, table));
+            Ok(SqlStatus {
+                database: catalog.database().to_owned(),
+                // MariaDB's greeting has this prefix for the sake of old clients.
+                server_version: catalog.server_version.trim_start_matches("5.5.5-").to_owned(),
+                shards: self.cluster.shard_status().into_iter().map(shard_report).collect(),
+                tables: tables.collect(),
+                jobs: jobs.into_iter().map(job_report).collect(),
+            })
+        })
+    }
+}
+
+fn shard_report(ShardStatus { name, address, database, error, .. }: ShardStatus) -> ShardReport {
+    ShardReport { name, address, database, error }
+}
+
+fn table_report(catalog: &Catalog, name: &str, table: &Table) -> TableReport {
+    let ids = match &table.distribution {
+        Distribution::Sharded { map, .. } => map.shards.clone(),
+        other => other.shards(),
+    };
+    TableReport {
+        name: name.to_owned(),
+        rule: table.distribution.to_string(),
+        shards: ids.iter().filter_map(|id| Some(catalog.shards.get(id)?.name.clone())).collect(),
+        exists: table.schema.is_some(),
+        is_paused: table.is_paused,
+    }
+}
+
+fn job_report(job: JobStatus) -> JobReport {
+    use synod_mysql_jobs::JobState::{Aborted, Done, Failed, Running};
+    let JobStatus {
+        id, description, tables, phase, rows_done, rows_total, pause_ms, error, ..
+    } = job;
+    let state = match job.state {
+        Running => JobState::Running,
+        Done => JobState::Done,
+        Failed => JobState::Failed,
+        Aborted => JobState::Aborted,
+    };
+    JobReport { id, description, tables, phase, state, rows_done, rows_total, pause_ms, error }
+}

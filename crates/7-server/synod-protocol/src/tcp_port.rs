@@ -1,0 +1,103 @@
+//! The accept loops of a protocol that runs directly over TCP, and their connection limit.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use synod_net::accept::{AcceptError, accept_on};
+use synod_net::listen::Bound;
+use synod_net::log_limit::LogLimit;
+use synod_net::threads::Dispatcher;
+use synod_net::tls::Acceptor;
+use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{sleep, timeout};
+
+use crate::Context;
+
+/// What the sockets of one listener share.
+pub struct TcpPort {
+    name: &'static str,
+    acceptor: Option<Acceptor>,
+    max_connections: usize,
+    slots: Arc<Semaphore>,
+    is_ready: watch::Receiver<bool>,
+    stop: watch::Receiver<bool>,
+    log_limit: Mutex<LogLimit>,
+}
+
+impl TcpPort {
+    /// Takes the client port's limit and certificate. `name` is the protocol's, for the log.
+    pub fn new(name: &'static str, context: &Context) -> Self {
+        let max_connections = context.port_options.max_connections.min(Semaphore::MAX_PERMITS);
+        TcpPort {
+            name,
+            acceptor: context.acceptor.clone(),
+            max_connections,
+            slots: Arc::new(Semaphore::new(max_connections)),
+            is_ready: context.is_ready.clone(),
+            stop: context.stop.clone(),
+            log_limit: Mutex::new(LogLimit::new()),
+        }
+    }
+
+    /// Serves connections until the server stops. `serve` gets an acceptor if the socket requires TLS.
+    pub async fn listen<F>(
+        &self,
+        bound: Bound,
+        threads: Dispatcher,
+        serve: impl Fn(TcpStream, Option<Acceptor>) -> F,
+    ) where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let Bound { socket, is_tls } = match bound.into_tokio() {
+            Ok(bound) => bound,
+            Err(error) => return tracing::error!("{} port: cannot listen: {error}", self.name),
+        };
+        let on_refused = |refused| match refused {
+            AcceptError::CannotAccept(error) => self.warn(&format!("cannot accept: {error}")),
+            AcceptError::TooMany => self.warn("too many connections"),
+        };
+        let serve = move |socket| serve(socket, self.acceptor.clone().filter(|_| is_tls));
+        let shutdown = async {
+            self.stopped().await;
+            sleep(CLOSE_TIMEOUT).await;
+        };
+        let (slots, stopped) = (self.slots.clone(), self.stopped());
+        tokio::select! {
+            () = shutdown => {}
+            () = accept_on(&threads, socket, slots, stopped, on_refused, serve) => {}
+        }
+    }
+
+    /// False if the node does not catch up soon. Until then it may not know that clients must authenticate.
+    pub async fn wait_until_ready(&self) -> bool {
+        timeout(READY_TIMEOUT, wait_until_true(&self.is_ready)).await == Ok(true)
+    }
+
+    /// Returns when the server begins to stop.
+    pub async fn stopped(&self) {
+        wait_until_true(&self.stop).await;
+    }
+
+    /// The open connections of all sockets.
+    pub fn connection_count(&self) -> usize {
+        self.max_connections - self.slots.available_permits()
+    }
+
+    /// Logs a warning, at a limited rate.
+    pub fn warn(&self, what: &str) {
+        let passed = self.log_limit.lock().unwrap_or_else(PoisonError::into_inner).pass();
+        if let Some(suppressed) = passed {
+            tracing::warn!(suppressed, "{} port: {what}", self.name);
+        }
+    }
+}
+
+/// False if it never will be.
+async fn wait_until_true(flag: &watch::Receiver<bool>) -> bool {
+    flag.clone().wait_for(|flag| *flag).await.is_ok()
+}
+
+const READY_TIMEOUT: Duration = Duration::from_secs(3);
+/// For the last responses when the server stops.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);

@@ -1,0 +1,118 @@
+//! `synod sql add-shard`, `set-url` and `remove-shard`. No message repeats a URL, which may have a password.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use synod_mysql_server::Change;
+
+use super::Api;
+use crate::cli::connect::Cluster;
+use crate::cli::failure::Failure;
+use crate::cli::output::plain;
+use crate::cli::{Outcome, stdin};
+
+/// Add databases as shards; the first one holds your existing tables
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  synod sql add-shard mysql://app:secret@db1/shop mysql://app:secret@db2:3307/shop
+  synod sql add-shard mysql://app@db3/shop --name east --shard-password-stdin < password.txt")]
+pub struct AddShard {
+    /// mysql://USER[:PASSWORD]@HOST[:PORT]/DATABASE, as every node can reach it
+    #[arg(value_name = "URL", required = true)]
+    urls: Vec<String>,
+    /// Name of the shard [default: shard0, shard1, ..]
+    #[arg(long)]
+    name: Option<String>,
+    #[command(flatten)]
+    password: PasswordSource,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl AddShard {
+    pub async fn run(self) -> Outcome {
+        if self.name.is_some() && self.urls.len() > 1 {
+            return Err(Failure::WrongUse(
+                "--name applies to one URL; add the shards one by one".into(),
+            ));
+        }
+        let (api, password) = (Api::new(&self.cluster)?, self.password.read()?);
+        for url in self.urls {
+            let url = with_password(url, password.as_deref());
+            let added = api.change(Change::AddShard { url, name: self.name.clone() }).await?;
+            // A closed pipe must not keep the other shards from being added.
+            drop(writeln!(io::stdout(), "added {}", plain(&added.shard.unwrap_or_default())));
+        }
+        Ok(())
+    }
+}
+
+/// Change a shard's address or password, for example after a failover; no rows move
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  synod sql set-url shard1 mysql://app:secret@db2-replica/shop")]
+pub struct SetUrl {
+    /// Name of the shard
+    name: String,
+    /// mysql://USER[:PASSWORD]@HOST[:PORT]/DATABASE
+    url: String,
+    #[command(flatten)]
+    password: PasswordSource,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl SetUrl {
+    pub async fn run(self) -> Outcome {
+        let url = with_password(self.url, self.password.read()?.as_deref());
+        Api::new(&self.cluster)?.change(Change::SetUrl { name: self.name.clone(), url }).await?;
+        Ok(writeln!(io::stdout(), "changed the URL of {}", self.name)?)
+    }
+}
+
+/// Remove a shard that no table uses; its database is not dropped
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  synod sql remove-shard shard2")]
+pub struct RemoveShard {
+    /// Name of the shard
+    name: String,
+    #[command(flatten)]
+    cluster: Cluster,
+}
+
+impl RemoveShard {
+    pub async fn run(self) -> Outcome {
+        Api::new(&self.cluster)?.change(Change::RemoveShard { name: self.name.clone() }).await?;
+        Ok(writeln!(io::stdout(), "removed {}", self.name)?)
+    }
+}
+
+#[derive(Args, Debug)]
+struct PasswordSource {
+    /// For a URL without a password, read it from standard input [default: $SYNOD_SHARD_PASSWORD]
+    #[arg(long)]
+    shard_password_stdin: bool,
+}
+
+impl PasswordSource {
+    fn read(&self) -> Result<Option<String>, Failure> {
+        if !self.shard_password_stdin {
+            return Ok(std::env::var("SYNOD_SHARD_PASSWORD").ok());
+        }
+        let bytes = stdin::read("the password", MAX_PASSWORD_BYTES)?;
+        Ok(Some(stdin::text(&bytes)?.trim_end_matches(['\r', '\n']).to_owned()))
+    }
+}
+
+/// A password in the URL takes precedence.
+fn with_password(url: String, password: Option<&str>) -> String {
+    match url.rsplit_once('@').zip(password) {
+        // The only colon is that of the scheme.
+        Some(((account, rest), password)) if account.matches(':').count() == 1 => {
+            format!("{account}:{}@{rest}", utf8_percent_encode(password, NON_ALPHANUMERIC))
+        }
+        _ => url,
+    }
+}
+
+const MAX_PASSWORD_BYTES: usize = 4096;

@@ -1,0 +1,20 @@
+//! Operating MySQL sharding: `synod sql`, the demo, users, TLS, the console and metrics.
+
+mod access;
+mod commands;
+mod demo;
+
+use crate::sql_support::Routers;
+
+#[track_caller]
+fn assert_contains(text: &str, part: &str) {
+    let words = Vec::from_iter(text.split_whitespace()).join(" ");
+    assert!(words.contains(part), "no {part:?} in:\n{text}");
+}
+
+#[track_caller]
+fn assert_fails(routers: &Routers, line: &str, reason: &str) {
+    let error = routers.try_sql(&Vec::from_iter(line.split(' '))).expect_err(line);
+    assert_contains(&error, reason);
+    assert!(error.lines().count() == 1 && !error.contains("secret"), "{error}");
+}
