@@ -1,0 +1,132 @@
+//! Takes the primary keys out of row events.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use mysql_common::Value;
+use mysql_common::binlog::BinlogCtx;
+use mysql_common::binlog::consts::BinlogVersion;
+use mysql_common::binlog::events::{FormatDescriptionEvent, TableMapEvent};
+use mysql_common::binlog::value::BinlogValue;
+use mysql_common::constants::ColumnType;
+use mysql_common::io::ParseBuf;
+use synod_mysql_wire::Reader;
+
+use super::RowKey;
+use super::decoder::TABLE_MAP;
+use crate::error::{JobError, Result};
+use crate::reshard::{Key, KeyColumn, KeyType, Layout, hex};
+
+/// How the rows of a table are encoded, according to a table map event.
+pub struct RowFormat {
+    table: usize,
+    layout: Arc<Layout>,
+    /// The type and its metadata, such as a maximum length.
+    columns: Vec<(ColumnType, Vec<u8>)>,
+}
+
+impl RowFormat {
+    pub fn new(table: usize, layout: Arc<Layout>, event: &[u8]) -> Result<Self> {
+        let description = FormatDescriptionEvent::new(BinlogVersion::Version4);
+        let context = BinlogCtx::new(event.len(), &description, TABLE_MAP);
+        let map: TableMapEvent<'_> = ParseBuf(event).parse(context).map_err(unreadable)?;
+        let column = |index| {
+            Some((map.get_column_type(index).ok()??, map.get_column_metadata(index)?.to_vec()))
+        };
+        let columns: Option<_> = (0..map.columns_count() as usize).map(column).collect();
+        Ok(RowFormat { table, layout, columns: columns.ok_or_else(|| unreadable("unknown type"))? })
+    }
+
+    /// The keys before and after each change. `body` starts at the number of columns.
+    pub fn keys(&self, mut body: Reader<'_>, is_update: bool) -> Result<Vec<RowKey>> {
+        let count = body.integer()? as usize;
+        let mut images = Vec::new();
+        for _ in 0..=usize::from(is_update) {
+            let bitmap = body.take(count.div_ceil(8))?;
+            let present: Vec<usize> = (0..count).filter(|index| is_set(bitmap, *index)).collect();
+            let has_key = self.layout.key.0.iter().all(|part| present.contains(&part.ordinal));
+            if !has_key || count != self.columns.len() {
+                return Err(unreadable("binlog_row_image must be FULL in all sessions"));
+            }
+            images.push(present);
+        }
+        let mut keys = Vec::new();
+        while !body.0.is_empty() {
+            for present in &images {
+                keys.push((self.table, self.key(&mut body, present)?));
+            }
+        }
+        keys.dedup();
+        Ok(keys)
+    }
+
+    fn key(&self, body: &mut Reader<'_>, present: &[usize]) -> Result<Key> {
+        let parts = &self.layout.key.0;
+        let nulls = body.take(present.len().div_ceil(8))?;
+        let mut key = vec![String::new(); parts.len()];
+        for (_, ordinal) in present.iter().enumerate().filter(|(bit, _)| !is_set(nulls, *bit)) {
+            let (kind, metadata) = &self.columns[*ordinal];
+            let value = read_value(body, *kind, metadata)?;
+            if let Some(index) = parts.iter().position(|part| part.ordinal == *ordinal) {
+                let literal = value.and_then(|value| literal(&parts[index], value));
+                key[index] = literal.ok_or_else(|| unreadable("a key of an unexpected type"))?;
+            }
+        }
+        Ok(key)
+    }
+}
+
+/// Integers are read as unsigned. `None` for the types that are only skipped.
+fn read_value(body: &mut Reader<'_>, kind: ColumnType, metadata: &[u8]) -> Result<Option<Value>> {
+    let skipped_bytes = match (kind, metadata) {
+        (ColumnType::MYSQL_TYPE_JSON, _) => body.fixed(4)?,
+        (ColumnType::MYSQL_TYPE_TIME2, [digits]) => 3 + u64::from(digits.div_ceil(2)),
+        _ => {
+            let mut buffer = ParseBuf(body.0);
+            let value: BinlogValue<'_> =
+                buffer.parse((kind, metadata, true, false)).map_err(unreadable)?;
+            body.take(body.0.len() - buffer.len())?;
+            return Ok(value.try_into().ok());
+        }
+    };
+    body.take(skipped_bytes as usize)?;
+    Ok(None)
+}
+
+fn literal(column: &KeyColumn, value: Value) -> Option<String> {
+    let integer = |bits: u64| match column.kind {
+        KeyType::Signed { unused_bits } => {
+            ((bits << unused_bits) as i64 >> unused_bits).to_string()
+        }
+        _ => bits.to_string(),
+    };
+    Some(match (&column.kind, value) {
+        (KeyType::Signed { .. } | KeyType::Number, Value::Int(bits)) => integer(bits as u64),
+        (KeyType::Signed { .. } | KeyType::Number, Value::UInt(bits)) => integer(bits),
+        (KeyType::Year, Value::Bytes(year)) if year == b"1900" => "0".to_owned(),
+        (KeyType::Number | KeyType::Year | KeyType::Text { .. }, Value::Bytes(bytes)) => {
+            column.literal(&bytes)
+        }
+        // The binlog leaves out trailing zeros.
+        (KeyType::Binary { size } | KeyType::Printed { size }, Value::Bytes(mut bytes)) => {
+            bytes.resize(bytes.len().max(*size), 0);
+            hex(&bytes)
+        }
+        (KeyType::Date, Value::Date(year, month, day, hour, minute, second, micros)) => {
+            format!("'{year:04}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02}.{micros:06}'")
+        }
+        (KeyType::Date, Value::Bytes(seconds)) if seconds == b"0" => "'0000-00-00'".to_owned(),
+        (KeyType::Date, Value::Bytes(seconds)) if !seconds.starts_with(b"-") => {
+            format!("FROM_UNIXTIME({})", seconds.escape_ascii())
+        }
+        _ => return None,
+    })
+}
+
+fn is_set(bitmap: &[u8], bit: usize) -> bool {
+    bitmap[bit / 8] >> (bit % 8) & 1 == 1
+}
+
+fn unreadable(cause: impl Display) -> JobError {
+    JobError::permanent(format_args!("cannot read a row in the binlog: {cause}"))
+}

@@ -1,0 +1,10 @@
+//! Schema changes of distributed tables.
+
+mod attempt;
+mod record;
+mod request;
+mod trial;
+
+pub use attempt::attempt;
+pub use record::SchemaChange;
+pub use request::run_ddl;

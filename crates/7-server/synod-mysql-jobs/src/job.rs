@@ -1,0 +1,148 @@
+//! The stored record of a job, and its summary for users.
+
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+use synod_mysql_wire::{SqlError, code};
+
+use crate::ddl::SchemaChange;
+use crate::reshard::Reshard;
+
+/// Everything that another node needs to resume a job.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Job {
+    pub id: u64,
+    /// Names its locks and databases on the servers, which other Synod clusters may share.
+    pub token: u64,
+    pub description: String,
+    /// No other running job has one of these.
+    pub tables: Vec<String>,
+    pub state: JobState,
+    /// `Failed` or `Aborted`: the state that it takes once it has cleaned up.
+    pub cancelled: Option<JobState>,
+    /// Why it failed, or what it is waiting for.
+    pub error: Option<StoredError>,
+    pub work: Work,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Work {
+    Ddl(SchemaChange),
+    Reshard(Reshard),
+}
+
+impl Job {
+    /// A job that has no ID and no token yet.
+    pub fn new(description: String, tables: Vec<String>, work: Work) -> Job {
+        let state = JobState::Running;
+        Job { id: 0, token: 0, description, tables, state, cancelled: None, error: None, work }
+    }
+
+    /// Has no effect once the job must run to its end.
+    pub fn cancel(&mut self, ending: JobState) {
+        let is_decided = match &self.work {
+            Work::Ddl(change) => change.is_applied(),
+            Work::Reshard(reshard) => reshard.phase.is_decided(),
+        };
+        if self.is_running() && !is_decided && self.cancelled.is_none() {
+            self.cancelled = Some(ending);
+            self.error = None;
+        }
+    }
+
+    /// Replaces the error, unless that is the reason for which the job is failing.
+    pub fn report(&mut self, error: Option<SqlError>) {
+        if self.cancelled != Some(JobState::Failed) || self.error.is_none() {
+            self.error = error.map(StoredError::from);
+        }
+    }
+
+    /// Appends to the error's message.
+    pub fn add_note(&mut self, note: &str) {
+        match &mut self.error {
+            Some(error) => error.message = format!("{}; {note}", error.message),
+            None => self.error = Some(SqlError::new(code::UNKNOWN, note).into()),
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.state == JobState::Running
+    }
+
+    pub fn status(&self) -> JobStatus {
+        let (phase, rows_done, rows_total, pause_ms) = match &self.work {
+            Work::Ddl(change) => (change.phase(), 0, 0, None),
+            Work::Reshard(Reshard { phase, rows_done, rows_total, pause_ms, .. }) => {
+                (phase.name().to_owned(), *rows_done, *rows_total.max(rows_done), *pause_ms)
+            }
+        };
+        JobStatus {
+            id: self.id,
+            description: self.description.clone(),
+            tables: self.tables.clone(),
+            phase: match self.state {
+                JobState::Done => "done".to_owned(),
+                JobState::Running if self.cancelled.is_some() => "stopping".to_owned(),
+                _ => phase,
+            },
+            state: self.state,
+            rows_done,
+            rows_total,
+            pause_ms,
+            error: self.error.as_ref().map(|error| error.message.clone()),
+        }
+    }
+}
+
+/// The progress of a schema change or of a resharding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobStatus {
+    pub id: u64,
+    pub description: String,
+    pub tables: Vec<String>,
+    pub phase: String,
+    pub state: JobState,
+    /// Rows copied, and then rows verified.
+    pub rows_done: u64,
+    /// The servers' estimate, until the copy is complete.
+    pub rows_total: u64,
+    /// The longest time for which statements were held.
+    pub pause_ms: Option<u64>,
+    /// Why it failed, or what it is waiting for.
+    pub error: Option<String>,
+}
+
+/// Whether a job has ended, and how.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobState {
+    Running,
+    Done,
+    Failed,
+    Aborted,
+}
+
+/// Keeps the code and the SQLSTATE, by which clients recognize an error.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StoredError {
+    code: u16,
+    state: [u8; 5],
+    message: String,
+}
+
+impl From<SqlError> for StoredError {
+    fn from(SqlError { code, state, message }: SqlError) -> Self {
+        StoredError { code, state, message }
+    }
+}
+
+impl From<StoredError> for SqlError {
+    fn from(StoredError { code, state, message }: StoredError) -> Self {
+        SqlError { code, state, message }
+    }
+}
+
+pub fn wall_clock_ms() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
+}

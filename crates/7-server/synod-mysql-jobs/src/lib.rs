@@ -1,0 +1,21 @@
+//! Schema changes and resharding of MySQL tables, as jobs that any node can resume.
+//!
+//! `docs/sql-resharding.md` describes the method and the stored record.
+
+mod binlog;
+mod ddl;
+mod definition;
+mod error;
+mod job;
+mod jobs;
+mod limits;
+mod link;
+mod mention;
+mod reshard;
+mod runner;
+
+pub use ddl::run_ddl;
+pub use job::{JobState, JobStatus};
+pub use jobs::{abort_job, list_jobs};
+pub use reshard::start_reshard;
+pub use runner::run_jobs;

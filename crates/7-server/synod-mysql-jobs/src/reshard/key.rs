@@ -1,0 +1,166 @@
+//! Primary keys as SQL literals and conditions. Only the servers compare keys: they know the collations.
+
+use serde::{Deserialize, Serialize};
+use synod_sql::{ColumnSchema, Schema, quote_name};
+
+/// A literal for each column of the primary key. One row's key may have several spellings.
+pub type Key = Vec<String>;
+
+/// A place in the order of the primary key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cursor {
+    Start,
+    After(Key),
+    End,
+}
+
+pub struct PrimaryKey(pub Vec<KeyColumn>);
+
+impl PrimaryKey {
+    /// The error says why the table cannot be read in chunks.
+    pub fn of(schema: &Schema) -> Result<PrimaryKey, String> {
+        let key = schema.unique_keys.iter().find(|key| key.name == "PRIMARY");
+        let key = key.ok_or("it has no primary key")?;
+        if key.is_partial {
+            return Err("its primary key has a prefix of a column".to_owned());
+        }
+        let part = |index: usize, name: &String| {
+            let ordinal = schema.columns.iter().position(|column| column.name == *name)?;
+            let column = &schema.columns[ordinal];
+            // The servers use no index for a range of ENUM values.
+            let is_usable = !column.is_generated() && (index > 0 || column.data_type != "enum");
+            let kind = KeyType::of(column).filter(|_| is_usable)?;
+            Some(KeyColumn { name: quote_name(name), ordinal, kind })
+        };
+        let parts = key.columns.iter().enumerate().map(|(index, name)| {
+            let reason = || format!("the type of `{name}` is not supported in its primary key");
+            part(index, name).ok_or_else(reason)
+        });
+        parts.collect::<Result<_, _>>().map(PrimaryKey)
+    }
+
+    /// The key of a row that starts with the key's columns.
+    pub fn of_row<'a>(&self, cells: impl Iterator<Item = Option<&'a [u8]>>) -> Key {
+        self.0
+            .iter()
+            .zip(cells)
+            .map(|(part, cell)| part.literal(cell.unwrap_or_default()))
+            .collect()
+    }
+
+    pub fn names(&self) -> String {
+        self.0.iter().map(|part| &*part.name).collect::<Vec<_>>().join(", ")
+    }
+
+    pub fn is_between(&self, start: &Cursor, end: &Cursor) -> String {
+        match (start, end) {
+            (Cursor::End, _) | (_, Cursor::Start) => "FALSE".to_owned(),
+            (Cursor::Start, Cursor::End) => "TRUE".to_owned(),
+            (Cursor::After(start), Cursor::End) => self.compare(start, ">", ">"),
+            (Cursor::Start, Cursor::After(end)) => self.compare(end, "<", "<="),
+            (Cursor::After(start), Cursor::After(end)) => {
+                format!("{} AND {}", self.compare(start, ">", ">"), self.compare(end, "<", "<="))
+            }
+        }
+    }
+
+    pub fn is_one_of<'a>(&self, keys: impl Iterator<Item = &'a Key>) -> String {
+        if let [only] = &self.0[..] {
+            let values: Vec<&str> = keys.map(|key| &*key[0]).collect();
+            return format!("{} IN ({})", only.name, values.join(","));
+        }
+        let equals = |key: &Key| {
+            let parts =
+                self.0.iter().zip(key).map(|(part, value)| format!("{}={value}", part.name));
+            parts.collect::<Vec<_>>().join(" AND ")
+        };
+        format!("({})", keys.map(equals).collect::<Vec<_>>().join(" OR "))
+    }
+
+    /// Spelled out, because the servers use no index for `(a, b) > (1, 2)`.
+    fn compare(&self, key: &Key, strict: &str, last: &str) -> String {
+        self.0.iter().zip(key).rfold(String::new(), |rest, (KeyColumn { name, .. }, value)| {
+            match &*rest {
+                "" => format!("{name} {last} {value}"),
+                _ => format!("({name} {strict} {value} OR {name} = {value} AND {rest})"),
+            }
+        })
+    }
+}
+
+pub struct KeyColumn {
+    /// Quoted.
+    name: String,
+    /// Its position in the table, from 0.
+    pub ordinal: usize,
+    pub kind: KeyType,
+}
+
+impl KeyColumn {
+    /// `value` is as the text protocol gives it, in the column's character set.
+    pub fn literal(&self, value: &[u8]) -> String {
+        match &self.kind {
+            KeyType::Text { character_set } => format!("_{character_set} {}", hex(value)),
+            KeyType::Binary { .. } => hex(value),
+            KeyType::Date | KeyType::Printed { .. } => format!("'{}'", value.escape_ascii()),
+            _ => value.escape_ascii().to_string(),
+        }
+    }
+}
+
+pub enum KeyType {
+    /// An integer that is this many bits shorter than 64.
+    Signed {
+        unused_bits: u32,
+    },
+    Number,
+    Year,
+    Date,
+    Text {
+        character_set: String,
+    },
+    /// Padded with zeros to this many bytes.
+    Binary {
+        size: usize,
+    },
+    /// Binary in the binlog, and text in results.
+    Printed {
+        size: usize,
+    },
+}
+
+impl KeyType {
+    fn of(column: &ColumnSchema) -> Option<KeyType> {
+        let integer = |bits: u32| match column.column_type.contains("unsigned") {
+            true => KeyType::Number,
+            false => KeyType::Signed { unused_bits: 64 - bits },
+        };
+        Some(match &*column.data_type {
+            "tinyint" => integer(8),
+            "smallint" => integer(16),
+            "mediumint" => integer(24),
+            "int" => integer(32),
+            "bigint" => integer(64),
+            "decimal" | "enum" => KeyType::Number,
+            "year" => KeyType::Year,
+            "date" | "datetime" | "timestamp" => KeyType::Date,
+            "char" | "varchar" => {
+                let (character_set, _) = column.collation.as_ref()?.split_once('_')?;
+                KeyType::Text { character_set: character_set.to_owned() }
+            }
+            "varbinary" => KeyType::Binary { size: 0 },
+            "binary" => {
+                KeyType::Binary { size: column.column_type.split(['(', ')']).nth(1)?.parse().ok()? }
+            }
+            "uuid" | "inet6" => KeyType::Printed { size: 16 },
+            _ => return None,
+        })
+    }
+}
+
+pub fn hex(bytes: &[u8]) -> String {
+    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    let digits: String = halves.filter_map(|half| char::from_digit(half.into(), 16)).collect();
+    format!("X'{digits}'")
+}

@@ -1,0 +1,166 @@
+//! How a table's rows are selected, written as SQL and summed up, so that every value stays exact.
+
+use synod_mysql_wire::{Cell, SqlError};
+use synod_sql::{ColumnSchema, Distribution, Schema, ShardId, quote_name};
+
+use super::key::PrimaryKey;
+use super::record::Move;
+use crate::error::{JobError, Result};
+
+pub struct Layout {
+    pub name: String,
+    pub key: PrimaryKey,
+    pub sources: Vec<ShardId>,
+    pub targets: Vec<ShardId>,
+    pub to: Distribution,
+    /// An expression for the checksum of a row.
+    pub checksum: String,
+    /// Those of the primary key, and then all others that are not generated.
+    columns: Vec<(ColumnSchema, Encoding)>,
+    /// The position of the new shard key in `columns`.
+    shard_key: Option<usize>,
+}
+
+impl Layout {
+    pub fn new(table: &Move, schema: &Schema) -> Result<Layout> {
+        table.to.check(schema)?;
+        let key = PrimaryKey::of(schema).map_err(JobError::permanent)?;
+        let first: Vec<usize> = key.0.iter().map(|part| part.ordinal).collect();
+        let others = (0..schema.columns.len()).filter(|ordinal| !first.contains(ordinal));
+        let (mut columns, mut sums) = (Vec::new(), Vec::new());
+        for column in first.iter().copied().chain(others).map(|ordinal| &schema.columns[ordinal]) {
+            let ColumnSchema { name, column_type, .. } = column;
+            let encoding = Encoding::of(column).ok_or_else(|| {
+                JobError::permanent(format!(
+                    "the type of `{name}`, {column_type}, is not supported"
+                ))
+            })?;
+            if !column.extra.contains("virtual generated") {
+                sums.push(encoding.checksum(column));
+            }
+            if !column.is_generated() {
+                columns.push((column.clone(), encoding));
+            }
+        }
+        let shard_key = match &table.to {
+            Distribution::Sharded { column: name, .. } => {
+                columns.iter().position(|(column, _)| Some(column) == schema.column(name))
+            }
+            _ => None,
+        };
+        Ok(Layout {
+            name: table.name.clone(),
+            key,
+            sources: table.sources(),
+            targets: table.to.shards(),
+            to: table.to.clone(),
+            checksum: format!("CRC32(CONCAT_WS(',', {}))", sums.join(", ")),
+            columns,
+            shard_key,
+        })
+    }
+
+    pub fn select_list(&self) -> String {
+        self.selected().collect::<Vec<_>>().join(", ")
+    }
+
+    pub fn key_select_list(&self) -> String {
+        self.selected().take(self.key.0.len()).collect::<Vec<_>>().join(", ")
+    }
+
+    pub fn insert_list(&self) -> String {
+        let names = self.columns.iter().map(|(column, _)| quote_name(&column.name));
+        names.collect::<Vec<_>>().join(", ")
+    }
+
+    /// `None` if the row belongs on every target.
+    pub fn owner(&self, row: &[Cell<'_>]) -> Result<Option<ShardId>, SqlError> {
+        let (Distribution::Sharded { map, .. }, Some(index)) = (&self.to, self.shard_key) else {
+            return Ok(None);
+        };
+        match row[index] {
+            Some(value) => map.shard_of(&self.columns[index].0, value).map(Some),
+            None => Ok(Some(map.shard_of_null())),
+        }
+    }
+
+    /// Appends the row's values, in parentheses.
+    pub fn write_row(&self, row: &[Cell<'_>], sql: &mut Vec<u8>) {
+        for (index, (cell, (_, encoding))) in row.iter().zip(&self.columns).enumerate() {
+            sql.push(if index == 0 { b'(' } else { b',' });
+            match (cell, encoding) {
+                (None, _) => sql.extend_from_slice(b"NULL"),
+                (Some(value), Encoding::Number | Encoding::Bits) => sql.extend_from_slice(value),
+                (Some(value), Encoding::Float | Encoding::Text) => write_string(value, sql),
+                (Some(value), Encoding::Bytes) => {
+                    sql.extend_from_slice(b"_binary");
+                    write_string(value, sql);
+                }
+            }
+        }
+        sql.push(b')');
+    }
+
+    fn selected(&self) -> impl Iterator<Item = String> {
+        self.columns.iter().map(|(column, encoding)| encoding.select(column))
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Encoding {
+    Number,
+    /// Read as a DOUBLE, because a FLOAT is printed with only six digits.
+    Float,
+    /// Read as a number, because labels can be ambiguous.
+    Bits,
+    /// Printed and parsed by the servers.
+    Text,
+    /// As stored, without a conversion between character sets.
+    Bytes,
+}
+
+impl Encoding {
+    fn of(column: &ColumnSchema) -> Option<Encoding> {
+        Some(match &*column.data_type {
+            "bit" | "enum" | "set" => Encoding::Bits,
+            // MariaDB's compressed columns and its temporal types from before 10.1 differ in the binlog.
+            _ if column.column_type.contains("/*") => return None,
+            "tinyint" | "smallint" | "mediumint" | "int" | "bigint" | "decimal" | "year" => {
+                Encoding::Number
+            }
+            "float" | "double" => Encoding::Float,
+            "date" | "time" | "datetime" | "timestamp" | "json" | "uuid" | "inet4" | "inet6" => {
+                Encoding::Text
+            }
+            _ => Encoding::Bytes,
+        })
+    }
+
+    fn select(self, column: &ColumnSchema) -> String {
+        let name = quote_name(&column.name);
+        match self {
+            Encoding::Float => format!("{name} * 1e0"),
+            Encoding::Bits => format!("CAST({name} AS UNSIGNED)"),
+            _ => name,
+        }
+    }
+
+    fn checksum(self, column: &ColumnSchema) -> String {
+        let value = match self {
+            Encoding::Number | Encoding::Float => self.select(column),
+            _ => format!("CRC32({})", quote_name(&column.name)),
+        };
+        if column.is_nullable { format!("IFNULL({value}, 'N')") } else { value }
+    }
+}
+
+fn write_string(mut value: &[u8], sql: &mut Vec<u8>) {
+    sql.push(b'\'');
+    while let Some(index) = memchr::memchr2(b'\'', b'\\', value) {
+        sql.extend_from_slice(&value[..index]);
+        sql.extend_from_slice(&[b'\\', value[index]]);
+        value = &value[index + 1..];
+    }
+    sql.extend_from_slice(value);
+    sql.push(b'\'');
+}

@@ -1,0 +1,19 @@
+//! Moves tables to another distribution while they are in use. Start reading at `step`.
+
+mod attempt;
+mod chunk;
+mod key;
+mod layout;
+mod mover;
+mod preflight;
+mod record;
+mod request;
+mod step;
+mod tables;
+mod transfer;
+
+pub use attempt::attempt;
+pub use key::{Key, KeyColumn, KeyType, hex};
+pub use layout::Layout;
+pub use record::{Reshard, enter, release};
+pub use request::start_reshard;

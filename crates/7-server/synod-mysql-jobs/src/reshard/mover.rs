@@ -1,0 +1,248 @@
+//! Fills the shadow tables, keeps them up to date and verifies them.
+//!
+//! Invariant: a row up to the copy's cursor is equal in the shadow table, unless its key is in the unread
+//! binlog, pending in a follower, or deferred. Such a key is refreshed: deleted from every target and read
+//! again from every source. That is idempotent, needs no order among the sources, and locks no source row.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::sync::Arc;
+
+use synod_mysql_wire::SqlError;
+use synod_sql::ShardId;
+use tokio::time::{Instant, sleep};
+
+use super::chunk::{self, Scan};
+use super::key::Cursor;
+use super::transfer::Transfer;
+use super::{Layout, Reshard};
+use crate::binlog::{Follower, RowKey};
+use crate::error::{JobError, Result};
+use crate::limits::{BATCH_KEYS, DUPLICATE_TIMEOUT, ROUND_KEYS, SHORT_DELAY, WORK_SLICE};
+use crate::link::{Area, Links, Role, qualified};
+use crate::runner::Runner;
+
+pub struct Mover {
+    tables: Vec<MovingTable>,
+    readers: Links,
+    followers: BTreeMap<ShardId, Follower>,
+    /// Rows that are missing because of a duplicate key, and since when.
+    deferred: BTreeMap<RowKey, (Instant, SqlError)>,
+    /// Whether the source tables are in `Area::Old`.
+    is_hidden: bool,
+}
+
+struct MovingTable {
+    layout: Arc<Layout>,
+    copy: Scan,
+    /// Not stored: a server that has crashed may have lost rows that were verified.
+    verification: Scan,
+}
+
+impl Mover {
+    pub async fn open(runner: &Runner, record: &Reshard, writers: &mut Links) -> Result<Mover> {
+        let mut readers = Links::default();
+        readers.open(runner, &record.sources(), Role::Reader).await?;
+        let mut tables = Vec::new();
+        for table in &record.moves {
+            let Some(schema) = &table.schema else { continue };
+            let layout = Arc::new(Layout::new(table, schema)?);
+            // An earlier attempt may have copied more than it stored.
+            delete(&layout, &layout.key.is_between(&table.copied, &Cursor::End), writers).await?;
+            let copy = Scan::new(table.copied.clone());
+            tables.push(MovingTable { layout, copy, verification: Scan::new(Cursor::Start) });
+        }
+        let mut followers = BTreeMap::new();
+        for (shard, checkpoint) in &record.checkpoints {
+            let layouts = tables.iter().map(|table| table.layout.clone()).enumerate();
+            let layouts = layouts.filter(|(_, layout)| layout.sources.contains(shard)).collect();
+            let follower = Follower::open(runner, writers.get(*shard), layouts, checkpoint).await?;
+            followers.insert(*shard, follower);
+        }
+        Ok(Mover { tables, readers, followers, deferred: BTreeMap::new(), is_hidden: false })
+    }
+
+    /// Applies one round of changes, and notes the progress in `record`. Returns the number of keys.
+    pub async fn follow(&mut self, record: &mut Reshard, writers: &mut Links) -> Result<usize> {
+        let is_at_end = self.read_binlogs(writers).await?;
+        let mut keys = BTreeSet::new();
+        for (shard, follower) in &mut self.followers {
+            keys.extend(follower.take_visible(writers.get(*shard)).await?);
+        }
+        let count = keys.len() + self.deferred.len();
+        self.refresh(keys, writers).await?;
+        match self.deferred.values().min_by_key(|(since, _)| *since) {
+            Some((since, error)) if is_at_end && since.elapsed() > DUPLICATE_TIMEOUT => {
+                return Err(duplicate(error));
+            }
+            Some(_) => sleep(SHORT_DELAY).await,
+            None => self.note_progress(record),
+        }
+        Ok(if is_at_end { count } else { count.max(ROUND_KEYS) })
+    }
+
+    /// Copies for a while. Returns whether `record` says that everything has been copied.
+    pub async fn copy(&mut self, record: &mut Reshard, writers: &mut Links) -> Result<bool> {
+        if self.follow(record, writers).await? >= ROUND_KEYS {
+            return Ok(false);
+        }
+        let deadline = Instant::now() + WORK_SLICE;
+        while Instant::now() < deadline
+            && let Some(index) = self.tables.iter().position(|table| !table.copy.is_done())
+        {
+            let (started, MovingTable { layout, copy, .. }) = (Instant::now(), &self.tables[index]);
+            let end = copy.next_end(layout, &mut self.readers).await?;
+            let range = layout.key.is_between(&copy.cursor, &end);
+            let row_count = self.transfer(index, &range, writers).await?;
+            self.tables[index].copy.advance(end, row_count, started.elapsed());
+        }
+        if self.deferred.is_empty() {
+            self.note_progress(record);
+        }
+        Ok(record.existing().all(|table| table.copied == Cursor::End))
+    }
+
+    /// Verifies for a while. The shadow tables are first brought to the exact state of a snapshot of the
+    /// sources, so that even rows that change all the time are compared.
+    pub async fn verify(&mut self, record: &mut Reshard, writers: &mut Links) -> Result<()> {
+        if self.follow(record, writers).await? >= ROUND_KEYS || self.is_verified() {
+            return Ok(());
+        }
+        let (sources, begin) = (record.sources(), "START TRANSACTION WITH CONSISTENT SNAPSHOT");
+        self.readers.each(&sources, |link| link.execute(begin)).await?;
+        if self.refresh_pending(writers).await? && self.deferred.is_empty() {
+            let deadline = Instant::now() + WORK_SLICE;
+            for MovingTable { layout, verification, .. } in &mut self.tables {
+                while Instant::now() < deadline && !verification.is_done() {
+                    let started = Instant::now();
+                    let end = verification.next_end(layout, &mut self.readers).await?;
+                    let range = layout.key.is_between(&verification.cursor, &end);
+                    let count = chunk::compare(layout, &range, &mut self.readers, writers).await?;
+                    verification.advance(end, count, started.elapsed());
+                }
+            }
+        }
+        self.readers.each(&sources, |link| link.execute("COMMIT")).await?;
+        record.rows_done = self.tables.iter().map(|table| table.verification.row_count).sum();
+        Ok(())
+    }
+
+    /// Applies the last changes from the hidden tables. Returns whether the shadow tables are complete.
+    pub async fn drain(&mut self, writers: &mut Links) -> Result<bool> {
+        if !self.read_binlogs(writers).await? {
+            return Ok(false);
+        }
+        for (shard, follower) in &self.followers {
+            if follower.is_waiting(writers.get(*shard)).await? {
+                return Ok(false);
+            }
+        }
+        self.is_hidden = true;
+        let is_at_end = self.refresh_pending(writers).await?;
+        self.is_hidden = false;
+        match self.deferred.values().next() {
+            Some((_, error)) if is_at_end => Err(duplicate(error)),
+            _ => Ok(is_at_end && self.is_verified()),
+        }
+    }
+
+    pub fn is_verified(&self) -> bool {
+        self.tables.iter().all(|table| table.verification.is_done())
+    }
+
+    /// Returns whether all were read to their ends.
+    async fn read_binlogs(&mut self, writers: &mut Links) -> Result<bool> {
+        let mut is_at_end = true;
+        for (shard, follower) in &mut self.followers {
+            is_at_end &= follower.read(writers.get(*shard)).await?;
+            if take(&mut follower.changes.has_gap) {
+                for table in &mut self.tables {
+                    table.verification = Scan::new(Cursor::Start);
+                }
+            }
+        }
+        Ok(is_at_end)
+    }
+
+    /// Refreshes every row that may differ, unless there are too many. The keys stay pending.
+    async fn refresh_pending(&mut self, writers: &mut Links) -> Result<bool> {
+        if !self.read_binlogs(writers).await? {
+            return Ok(false);
+        }
+        let pending = self.followers.values().flat_map(|follower| follower.changes.pending());
+        let keys = pending.cloned().collect();
+        self.refresh(keys, writers).await?;
+        Ok(true)
+    }
+
+    async fn refresh(&mut self, mut keys: BTreeSet<RowKey>, writers: &mut Links) -> Result<()> {
+        let earlier = self.deferred.clone();
+        // The first pass removes all outdated rows, so that the second can insert those that they blocked.
+        for _ in 0..2 {
+            keys.extend(take(&mut self.deferred).into_keys());
+            let keys = Vec::from_iter(take(&mut keys));
+            let by_table = keys.chunk_by(|left, right| left.0 == right.0);
+            let batches: Vec<_> = by_table.flat_map(|keys| keys.chunks(BATCH_KEYS)).collect();
+            for batch in batches {
+                let index = batch[0].0;
+                let MovingTable { layout, copy, .. } = &self.tables[index];
+                let is_changed = layout.key.is_one_of(batch.iter().map(|(_, key)| key));
+                delete(layout, &is_changed, writers).await?;
+                // IS TRUE keeps the server from choosing to scan the range.
+                let is_copied = layout.key.is_between(&Cursor::Start, &copy.cursor);
+                let condition = format!("{is_changed} AND ({is_copied}) IS TRUE");
+                self.transfer(index, &condition, writers).await?;
+            }
+        }
+        for (key, (since, _)) in earlier {
+            self.deferred.entry(key).and_modify(|entry| entry.0 = since);
+        }
+        Ok(())
+    }
+
+    async fn transfer(
+        &mut self,
+        index: usize,
+        condition: &str,
+        writers: &mut Links,
+    ) -> Result<u64> {
+        let layout = &self.tables[index].layout;
+        let mut transfer = Transfer::new(layout, writers);
+        for source in &layout.sources {
+            let link = self.readers.get(*source);
+            let database =
+                if self.is_hidden { link.area(Area::Old) } else { link.database.clone() };
+            transfer.read(link, &database, condition).await?;
+        }
+        transfer.finish().await?;
+        for (key, error) in transfer.rejected {
+            self.deferred.insert((index, key), (Instant::now(), error));
+        }
+        Ok(transfer.row_count)
+    }
+
+    /// Deferred keys are not stored, so there must be none.
+    fn note_progress(&mut self, record: &mut Reshard) {
+        for (shard, follower) in &self.followers {
+            record.checkpoints.insert(*shard, follower.changes.checkpoint());
+        }
+        let existing = record.moves.iter_mut().filter(|table| table.schema.is_some());
+        for (stored, table) in existing.zip(&mut self.tables) {
+            stored.copied.clone_from(&table.copy.cursor);
+            record.rows_done += take(&mut table.copy.row_count);
+        }
+    }
+}
+
+async fn delete(layout: &Layout, condition: &str, writers: &mut Links) -> Result<()> {
+    let deleting = writers.each(&layout.targets, |link| {
+        let table = qualified(&link.area(Area::New), &layout.name);
+        link.execute(format!("DELETE FROM {table} WHERE {condition}"))
+    });
+    deleting.await?;
+    Ok(())
+}
+
+fn duplicate(error: &SqlError) -> JobError {
+    JobError::permanent(format!("rows from different shards have the same key: {}", error.message))
+}

@@ -1,0 +1,185 @@
+//! Checks that tables can be moved, and says why not.
+
+use synod_mysql_shards::Cluster;
+use synod_sql::{ColumnSchema, Distribution, ShardId, quote_name, quote_text};
+
+use super::record::Move;
+use super::{Layout, Reshard};
+use crate::binlog::binlog_status;
+use crate::definition::{is_table, read_schema};
+use crate::error::{JobError, Result};
+use crate::link::{Link, Role, qualified};
+use crate::mention::SqlText;
+
+/// Fills in what the tables are like now, leaves out those that need not move, and checks the others.
+pub async fn plan(cluster: &Cluster, record: &mut Reshard) -> Result<()> {
+    let catalog = cluster.store.catalog();
+    let mut primary = Link::open(cluster, ShardId::PRIMARY, Role::Reader).await?;
+    for table in &mut record.moves {
+        let entry = catalog.tables.get(&table.name);
+        table.from = entry.map_or(Distribution::Unsharded, |entry| entry.distribution.clone());
+        table.schema = read_schema(&mut primary, &table.name).await?;
+    }
+    record.moves.retain(|table| table.from != table.to);
+    record.rows_total = 0;
+    for shard in record.shards() {
+        let mut link = Link::open(cluster, shard, Role::Reader).await?;
+        record.rows_total += check(&mut link, record).await?;
+    }
+    Ok(())
+}
+
+/// Checks one shard. Returns an estimate of the rows that will be read from it.
+pub async fn check(link: &mut Link, record: &Reshard) -> Result<u64> {
+    let mut row_count = 0;
+    for table in &record.moves {
+        if table.shards().contains(&link.shard) {
+            row_count += check_table(link, table).await.map_err(|error| match error {
+                JobError::Temporary(_) => error,
+                _ => JobError::permanent(format!("cannot move `{}`: {error}", table.name)),
+            })?;
+        }
+    }
+    Ok(row_count)
+}
+
+async fn check_table(link: &mut Link, table: &Move) -> Result<u64> {
+    let shard = link.name.clone();
+    let expected = table.schema.as_ref().filter(|_| table.old_holders().contains(&link.shard));
+    let found = read_schema(link, &table.name).await?;
+    let Some(schema) = expected else {
+        require(found.is_none(), format!("{shard} already has another table of this name"))?;
+        return check_programs(link, &table.name).await.map(|()| 0);
+    };
+    require(found.as_ref() == expected, format!("its definition on {shard} is different"))?;
+
+    let this = is_table(&link.database, &table.name);
+    let options = format!(
+        "SELECT TABLE_ROWS FROM information_schema.TABLES \
+         WHERE {this} AND TABLE_TYPE = 'BASE TABLE' AND ENGINE = 'InnoDB'"
+    );
+    let Some(estimate) = link.query(options).await?.pop() else {
+        return Err(JobError::permanent("it must be an InnoDB table without system versioning"));
+    };
+    Layout::new(table, schema)?;
+    let directions = format!(
+        "SELECT COUNT(DISTINCT COLLATION) FROM information_schema.STATISTICS \
+         WHERE {this} AND INDEX_NAME = 'PRIMARY'"
+    );
+    require(link.number(directions).await? <= 1, "its primary key mixes ASC and DESC")?;
+    for column in &schema.columns {
+        check_printable(link, &table.name, column).await?;
+    }
+    check_foreign_keys(link, &table.name).await?;
+    check_programs(link, &table.name).await?;
+    if !table.from.shards().contains(&link.shard) {
+        let any_row = format!("SELECT 1 FROM {} LIMIT 1", quote_name(&table.name));
+        let is_empty = link.number(any_row).await? == 0;
+        require(is_empty, format!("{shard} has rows that were not written through Synod"))?;
+    }
+    if !table.sources().contains(&link.shard) {
+        return Ok(0);
+    }
+    check_binlog(link).await?;
+    Ok(estimate.number(0).unwrap_or(0))
+}
+
+/// Shadow tables are made from `SHOW CREATE TABLE`, which prints `?` for characters above U+FFFF.
+async fn check_printable(link: &mut Link, table: &str, column: &ColumnSchema) -> Result<()> {
+    let is_suspect = column.column_type.contains('?')
+        || link.is_mariadb() && column.default.as_ref().is_some_and(|text| text.contains('?'));
+    if !is_suspect || column.collation.is_none() {
+        return Ok(());
+    }
+    let (name, table) = (quote_name(&column.name), quote_name(table));
+    let create = format!("CREATE TEMPORARY TABLE _synod_probe SELECT {name} FROM {table} LIMIT 0");
+    link.execute(create).await?;
+    // The default, all members of a SET, and each label of an ENUM.
+    let labels = (1..=column.column_type.split(',').count()).map(|label| format!(", ({label})"));
+    let values = format!("(DEFAULT), (~0){}", String::from_iter(labels));
+    link.execute(format!("INSERT IGNORE INTO _synod_probe VALUES {values}")).await?;
+    let rows =
+        link.query(format!("SELECT CONVERT({name} USING utf8mb4) FROM _synod_probe")).await?;
+    let is_printable = rows.iter().all(|row| row.text(0).chars().all(|sign| sign <= '\u{ffff}'));
+    link.execute("DROP TEMPORARY TABLE _synod_probe").await?;
+    require(is_printable, format!("a label or the default of {name} has a character above U+FFFF"))
+}
+
+async fn check_foreign_keys(link: &mut Link, table: &str) -> Result<()> {
+    let (database, table) = (quote_text(&link.database), quote_text(table));
+    let select = format!(
+        "SELECT CONSTRAINT_NAME, TABLE_NAME FROM information_schema.REFERENTIAL_CONSTRAINTS \
+         WHERE CONSTRAINT_SCHEMA = {database} AND TABLE_NAME = {table} \
+         OR UNIQUE_CONSTRAINT_SCHEMA = {database} AND REFERENCED_TABLE_NAME = {table}"
+    );
+    let Some(row) = link.query(select).await?.pop() else { return Ok(()) };
+    Err(JobError::permanent(format_args!(
+        "the foreign key `{}` of `{}` cannot be enforced across shards; drop it first",
+        row.text(0),
+        row.text(1)
+    )))
+}
+
+async fn check_programs(link: &mut Link, table: &str) -> Result<()> {
+    for (kind, source, prefix, body) in PROGRAMS {
+        let select = format!(
+            "SELECT {prefix}_SCHEMA, {prefix}_NAME, {body} FROM information_schema.{source} \
+             WHERE {prefix}_SCHEMA NOT IN ('sys', 'mysql')"
+        );
+        for row in link.query(select).await? {
+            // The servers store a view with qualified table names.
+            let database = if kind == "view" { String::new() } else { row.text(0) };
+            if SqlText::new(&row.text(2), &database).mentions(&link.database, table) {
+                return Err(JobError::permanent(format_args!(
+                    "the {kind} {} uses it and would see only one shard; drop it first",
+                    qualified(&row.text(0), &row.text(1))
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn check_binlog(link: &mut Link) -> Result<()> {
+    let shard = link.name.clone();
+    let names = BINLOG_SETTINGS.map(|(name, _)| quote_text(name)).join(", ");
+    let show = format!("SHOW GLOBAL VARIABLES WHERE Variable_name IN ({names})");
+    let rows = link.query(show).await?;
+    for (name, needed) in BINLOG_SETTINGS {
+        if let Some(value) = rows.iter().find(|row| row.text(0) == name).map(|row| row.text(1)) {
+            require(value == needed, format!("{shard} needs {name}={needed}, not {value}"))?;
+        }
+    }
+    let status = binlog_status(link).await?;
+    let is_ignored = status.text(3).split(',').any(|name| name == link.database);
+    let reason = format!("{shard} filters its binlog with binlog_do_db or binlog_ignore_db");
+    require(status.text(2).is_empty() && !is_ignored, reason)
+}
+
+fn require(condition: bool, reason: impl std::fmt::Display) -> Result<()> {
+    if condition { Ok(()) } else { Err(JobError::permanent(reason)) }
+}
+
+/// The kind, its table in `information_schema`, the prefix of that table's columns, and its SQL.
+const PROGRAMS: [(&str, &str, &str, &str); 4] = [
+    ("view", "VIEWS", "TABLE", "VIEW_DEFINITION"),
+    (
+        "trigger",
+        "TRIGGERS",
+        "TRIGGER",
+        "CONCAT_WS(' ', 'ON', EVENT_OBJECT_TABLE, ACTION_STATEMENT)",
+    ),
+    ("routine", "ROUTINES", "ROUTINE", "ROUTINE_DEFINITION"),
+    ("event", "EVENTS", "EVENT", "EVENT_DEFINITION"),
+];
+
+/// Each applies to the servers that have the variable.
+const BINLOG_SETTINGS: [(&str, &str); 7] = [
+    ("log_bin", "ON"),
+    ("binlog_format", "ROW"),
+    ("binlog_row_image", "FULL"),
+    ("binlog_order_commits", "ON"),
+    ("binlog_row_value_options", ""),
+    ("binlog_transaction_compression", "OFF"),
+    ("log_bin_compress", "OFF"),
+];

@@ -1,0 +1,114 @@
+//! The stored progress of a resharding, and the part that each shard has in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use synod_sql::{Catalog, Distribution, Schema, ShardId, Table};
+
+use super::key::Cursor;
+use super::step::Phase;
+use crate::binlog::Checkpoint;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Reshard {
+    pub phase: Phase,
+    pub moves: Vec<Move>,
+    /// For each source. Valid together with the cursors in `moves`.
+    pub checkpoints: BTreeMap<ShardId, Checkpoint>,
+    pub rows_done: u64,
+    pub rows_total: u64,
+    /// The wall clock at the start of the current pause.
+    pub paused_at_ms: Option<u64>,
+    pub pause_ms: Option<u64>,
+}
+
+impl Reshard {
+    /// The moves of the tables that exist.
+    pub fn existing(&self) -> impl Iterator<Item = &Move> {
+        self.moves.iter().filter(|table| table.schema.is_some())
+    }
+
+    /// Every shard that has or gets one of the tables.
+    pub fn shards(&self) -> Vec<ShardId> {
+        distinct(self.moves.iter().flat_map(Move::shards))
+    }
+
+    pub fn sources(&self) -> Vec<ShardId> {
+        distinct(self.existing().flat_map(Move::sources))
+    }
+
+    pub fn old_holders(&self) -> Vec<ShardId> {
+        distinct(self.existing().flat_map(Move::old_holders))
+    }
+
+    pub fn new_holders(&self) -> Vec<ShardId> {
+        distinct(self.existing().flat_map(Move::new_holders))
+    }
+
+    pub fn end_pause(&mut self, now_ms: u64) {
+        let length_ms = self.paused_at_ms.take().map(|start_ms| now_ms.saturating_sub(start_ms));
+        self.pause_ms = self.pause_ms.max(length_ms);
+    }
+}
+
+/// One table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Move {
+    pub name: String,
+    /// Known once the job is prepared, like `schema`.
+    pub from: Distribution,
+    pub to: Distribution,
+    /// `None` if the table does not exist.
+    pub schema: Option<Schema>,
+    pub copied: Cursor,
+}
+
+impl Move {
+    pub fn new(name: String, to: Distribution) -> Move {
+        Move { name, from: Distribution::Unsharded, to, schema: None, copied: Cursor::Start }
+    }
+
+    /// The shards that together have each row once.
+    pub fn sources(&self) -> Vec<ShardId> {
+        let mut shards = self.from.shards();
+        if matches!(self.from, Distribution::Copied(_)) {
+            shards.truncate(1);
+        }
+        shards
+    }
+
+    /// The shards that have the table now. The primary has it even if it has none of its rows.
+    pub fn old_holders(&self) -> Vec<ShardId> {
+        distinct(self.from.shards().into_iter().chain([ShardId::PRIMARY]))
+    }
+
+    pub fn new_holders(&self) -> Vec<ShardId> {
+        distinct(self.to.shards().into_iter().chain([ShardId::PRIMARY]))
+    }
+
+    pub fn shards(&self) -> Vec<ShardId> {
+        distinct(self.old_holders().into_iter().chain(self.to.shards()))
+    }
+}
+
+/// The table's entry, which is added if necessary: routers track and pause only tables that have one.
+pub fn enter<'a>(catalog: &'a mut Catalog, name: &str) -> &'a mut Table {
+    let distribution = Distribution::Unsharded;
+    let table = Table { distribution, schema: None, moved_at: 0, is_paused: false };
+    catalog.tables.entry(name.to_owned()).or_insert(table)
+}
+
+/// Ends the tables' pause, and removes the entries that only `enter` needed.
+pub fn release(catalog: &mut Catalog, names: &[String]) {
+    for name in names {
+        let table = enter(catalog, name);
+        table.is_paused = false;
+        if table.distribution == Distribution::Unsharded && table.moved_at == 0 {
+            catalog.tables.remove(name);
+        }
+    }
+}
+
+fn distinct(shards: impl Iterator<Item = ShardId>) -> Vec<ShardId> {
+    Vec::from_iter(BTreeSet::from_iter(shards))
+}

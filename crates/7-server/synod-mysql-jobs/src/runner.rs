@@ -1,0 +1,177 @@
+//! The ownership of a job.
+//!
+//! A runner holds the job's runner key with a lease. Each of its writes to the store is conditional on that
+//! lease and on the record's version; `link` fences it on the shards. Every failure is handled like a crash:
+//! the attempt is dropped with its connections, and the next one starts from the stored record.
+
+use std::sync::Arc;
+
+use synod_base::{LeaseId, Revision};
+use synod_client::{Consistency, Kv, Session};
+use synod_mysql_shards::Cluster;
+use synod_request::kv::{
+    Change, Compare, CompareResult, CompareTarget, KeyRange, TxnOp, TxnRequest,
+};
+use synod_sql::Catalog;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::error::{JobError, Result};
+use crate::job::{Job, JobState, Work};
+use crate::limits::{POLL_INTERVAL, RETRY_DELAY, RUNNER_TTL_SECONDS, SHORT_DELAY};
+use crate::{ddl, jobs, reshard};
+
+/// Resumes the jobs that have no runner. Never returns.
+pub async fn run_jobs(cluster: Arc<Cluster>) {
+    let mut tasks = JoinSet::new();
+    loop {
+        sleep(POLL_INTERVAL).await;
+        while tasks.try_join_next().is_some() {}
+        if cluster.store.catalog().shards.is_empty() {
+            continue;
+        }
+        let Ok(jobs) = jobs::read_all(&cluster, Consistency::Serializable).await else { continue };
+        for job in jobs.iter().filter(|job| job.is_running()) {
+            if let Ok((_, None)) = cluster.store.kv().get(jobs::runner_key(job.id)).await {
+                tasks.spawn(run(cluster.clone(), job.id));
+            }
+        }
+    }
+}
+
+/// Runs a job to its end, unless another node has it or takes it over.
+pub async fn run(cluster: Arc<Cluster>, id: u64) {
+    let Ok(session) = Session::open(cluster.store.kv(), RUNNER_TTL_SECONDS).await else { return };
+    let (key, router) = (jobs::runner_key(id), format!("{:x}", cluster.store.router_id()));
+    let vacant = Change::new().if_created_at(key.clone(), Revision(0));
+    if let Ok(true) = jobs::commit(&cluster, vacant.put_leased(key, router, session.lease())).await
+    {
+        tracing::info!("running SQL job {id}");
+        tokio::select! {
+            () = session.lost() => tracing::warn!("lost the lease of SQL job {id}"),
+            result = retry(&cluster, id, session.lease()) => if let Err(error) = result {
+                tracing::warn!("released SQL job {id}: {error}");
+            },
+        }
+    }
+    // The lease expires if this fails.
+    let _ = session.close().await;
+}
+
+async fn retry(cluster: &Arc<Cluster>, id: u64, lease: LeaseId) -> Result<()> {
+    loop {
+        let mut runner = Runner::load(cluster, id, lease).await?;
+        let was_cancelled = runner.job.cancelled.is_some();
+        let result = tokio::select! {
+            result = runner.attempt() => result,
+            () = wait_for_abort(cluster, id), if !was_cancelled => continue,
+        };
+        let Err(error) = result else { return Ok(()) };
+        let mut runner = Runner::load(cluster, id, lease).await?;
+        if !runner.job.is_running() || runner.job.cancelled.is_some() != was_cancelled {
+            continue;
+        }
+        tracing::info!("SQL job {id}: {error}");
+        if matches!(error, JobError::Permanent(_)) {
+            runner.job.cancel(JobState::Failed);
+        }
+        runner.job.report(Some(error.into()));
+        // This also keeps a write of the failed attempt from taking effect later.
+        runner.save().await?;
+        match &runner.job.work {
+            _ if runner.job.cancelled.is_some() != was_cancelled => {}
+            Work::Reshard(reshard) if reshard.paused_at_ms.is_some() => sleep(SHORT_DELAY).await,
+            _ => sleep(RETRY_DELAY).await,
+        }
+    }
+}
+
+async fn wait_for_abort(cluster: &Cluster, id: u64) {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if jobs::read(cluster, id).await.is_ok_and(|(job, _)| job.cancelled.is_some()) {
+            return;
+        }
+    }
+}
+
+/// One attempt to run a job.
+pub struct Runner {
+    pub cluster: Arc<Cluster>,
+    pub job: Job,
+    /// The version of the record's key.
+    version: i64,
+    lease: LeaseId,
+}
+
+impl Runner {
+    async fn load(cluster: &Arc<Cluster>, id: u64, lease: LeaseId) -> Result<Runner> {
+        let (job, stored) = jobs::read(cluster, id).await?;
+        cluster.store.refresh().await.map_err(JobError::Temporary)?;
+        Ok(Runner { cluster: cluster.clone(), job, version: stored.version, lease })
+    }
+
+    async fn attempt(&mut self) -> Result<()> {
+        self.job.report(None);
+        match self.job.work.clone() {
+            _ if !self.job.is_running() => Ok(()),
+            Work::Ddl(change) => Box::pin(ddl::attempt(self, change)).await,
+            Work::Reshard(record) => Box::pin(reshard::attempt(self, record)).await,
+        }
+    }
+
+    /// Fails if this runner has been deposed, or the job has been aborted since it was loaded.
+    pub async fn confirm(&self) -> Result<()> {
+        self.commit(Vec::new()).await
+    }
+
+    pub async fn save(&mut self) -> Result<()> {
+        self.commit(self.writes()).await?;
+        self.version += 1;
+        Ok(())
+    }
+
+    /// Saves the record, `writes` and a change of the catalog atomically. Returns the catalog's version.
+    pub async fn save_with(
+        &mut self,
+        mut writes: Vec<TxnOp>,
+        change: impl Fn(&mut Catalog) + Send + Sync,
+    ) -> Result<u64> {
+        writes.extend(self.writes());
+        let update = self.cluster.store.update_if(self.conditions(), writes, |catalog| {
+            change(catalog);
+            Ok(())
+        });
+        let catalog = update.await.map_err(JobError::Temporary)?;
+        self.version += 1;
+        Ok(catalog.version)
+    }
+
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.cluster.store.catalog()
+    }
+
+    async fn commit(&self, success: Vec<TxnOp>) -> Result<()> {
+        let request = TxnRequest { compare: self.conditions(), success, failure: Vec::new() };
+        if !self.cluster.store.kv().txn(request).await?.1.succeeded {
+            return Err(JobError::temporary("the job was aborted or taken over"));
+        }
+        Ok(())
+    }
+
+    fn writes(&self) -> Vec<TxnOp> {
+        jobs::put(Change::new(), &self.job).into_txn().success
+    }
+
+    fn conditions(&self) -> Vec<Compare> {
+        let equal = |key, target| Compare {
+            range: KeyRange::one(key),
+            result: CompareResult::Equal,
+            target,
+        };
+        vec![
+            equal(jobs::record_key(self.job.id), CompareTarget::Version(self.version)),
+            equal(jobs::runner_key(self.job.id), CompareTarget::Lease(self.lease)),
+        ]
+    }
+}

@@ -1,0 +1,7 @@
+//! Tables move between real servers while they are in use.
+
+mod faults;
+pub mod jobs;
+mod load;
+mod refusals;
+mod types;

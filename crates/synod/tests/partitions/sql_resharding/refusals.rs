@@ -1,0 +1,70 @@
+//! A table that cannot be moved correctly stays where it is.
+
+use super::jobs::{assert_cleaned_up, fill, hold, start, wait_for_blocked, wait_for_job};
+use crate::sql_support::Deployment;
+
+#[test]
+fn a_table_that_cannot_move_is_refused_with_the_reason() {
+    let Some(deployment) = Deployment::start(1, 1, 2) else { return };
+    let mut direct = deployment.shard(0);
+    let cases = [
+        ("ALTER TABLE $ DROP PRIMARY KEY", "no primary key"),
+        ("ALTER TABLE $ ADD f FLOAT, DROP PRIMARY KEY, ADD PRIMARY KEY (f, id)", "type of `f`"),
+        ("ALTER TABLE $ ADD e ENUM('a', '😀', 'b')", "U+FFFF"),
+        ("ALTER TABLE $ ENGINE = MyISAM", "InnoDB"),
+        ("ALTER TABLE $ CHANGE id other INT", "no column `id`"),
+        ("CREATE TRIGGER g BEFORE INSERT ON $ FOR EACH ROW SET @a = 1", "trigger `app`.`g`"),
+        ("CREATE VIEW v AS SELECT id FROM $", "view `app`.`v`"),
+        ("CREATE PROCEDURE p() DELETE FROM $", "routine `app`.`p`"),
+        ("CREATE TABLE c (p INT, CONSTRAINT f FOREIGN KEY (p) REFERENCES $ (id))", "key `f`"),
+        ("CREATE TABLE app1.$ (id INT)", "shard1 already has another table"),
+        ("SET GLOBAL binlog_format = MIXED", "binlog_format=ROW"),
+    ];
+    for (number, (sql, reason)) in cases.into_iter().enumerate() {
+        let table = format!("t{number}");
+        direct.execute(&format!("CREATE TABLE {table} (id INT PRIMARY KEY)"));
+        direct.execute(&sql.replace('$', &table));
+        let error = deployment.routers.try_sql(&["shard", &table, "--by", "id % 2"]).unwrap_err();
+        assert!(error.contains(reason), "{sql}: {error}");
+    }
+    assert_eq!(deployment.routers.status()["jobs"].to_string(), "[]");
+}
+
+#[test]
+fn an_abort_or_a_change_that_cannot_be_followed_leaves_the_table_as_it_was() {
+    let Some(mut deployment) = Deployment::start(1, 2, 2) else { return };
+    let mut client = deployment.connect();
+    client.execute("CREATE TABLE t (id INT PRIMARY KEY, n INT)");
+    fill(&mut deployment.shard(0), "t", "n, 0", 100);
+    let _held = hold(&deployment, 0, "t");
+    let increment = |deployment: &Deployment, setting: &str| {
+        wait_for_job(deployment, "error", "tried again");
+        let mut direct = deployment.shard(0);
+        direct.execute(setting);
+        direct.execute("UPDATE t SET n = n + 1 WHERE id = 1");
+    };
+
+    start(&deployment, "t", "id % 2");
+    increment(&deployment, "SET binlog_format = STATEMENT");
+    assert!(wait_for_job(&deployment, "state", "failed").to_string().contains("logged as rows"));
+
+    // The job verifies again after it has lost a connection.
+    start(&deployment, "t", "id % 2");
+    increment(&deployment, "SET sql_log_bin = 0");
+    deployment.servers[1].kill();
+    deployment.servers[1].restart();
+    assert!(wait_for_job(&deployment, "state", "failed").to_string().contains("checksums"));
+    assert_cleaned_up(&deployment);
+
+    // Aborted within the pause, and with a target that does not come back.
+    let job = start(&deployment, "t", "id % 2");
+    wait_for_job(&deployment, "error", "tried again");
+    assert!(client.error("ALTER TABLE t ADD c INT").message.contains("is using the table"));
+    wait_for_blocked(&deployment, 0, "%RENAME%");
+    deployment.servers[1].kill();
+    deployment.sql(&["abort", &job]);
+    wait_for_job(&deployment, "state", "aborted");
+    assert!(deployment.routers.try_sql(&["abort", &job]).unwrap_err().contains("has ended"));
+    assert_eq!(client.text("SELECT COUNT(*), SUM(n) FROM t"), "100,2");
+    assert_eq!(deployment.routers.status()["tables"].to_string(), "[]");
+}
