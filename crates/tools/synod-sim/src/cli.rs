@@ -153,6 +153,7 @@ fn show(args: &SimArgs, report: &Report) {
             Kind::Tables => " --tables",
             Kind::Redis => " --redis",
             Kind::Topics => " --topics",
+            Kind::Sql => " --sql",
         };
         let consensus = match args.consensus {
             Consensus::Raft => "",

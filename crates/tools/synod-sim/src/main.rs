@@ -39,6 +39,9 @@ struct Arguments {
     /// Workload: Kafka producers, transactions, consumers and groups.
     #[arg(long, group = "workload")]
     topics: bool,
+    /// Workload: SQL routers that commit across shards, take IDs and pause tables.
+    #[arg(long, group = "workload")]
+    sql: bool,
     /// The consensus protocol of all groups.
     #[arg(long, value_enum, default_value_t)]
     consensus: Consensus,
@@ -58,6 +61,7 @@ fn main() -> ExitCode {
         Arguments { tables: true, .. } => Kind::Tables,
         Arguments { redis: true, .. } => Kind::Redis,
         Arguments { topics: true, .. } => Kind::Topics,
+        Arguments { sql: true, .. } => Kind::Sql,
         _ => Kind::Keys,
     };
     let Arguments { consensus, seeds, first, verbose, until_failure, .. } = arguments;

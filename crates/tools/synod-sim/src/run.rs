@@ -137,6 +137,8 @@ pub enum Kind {
     Redis,
     /// Kafka's clients.
     Topics,
+    /// SQL routers and their shards.
+    Sql,
 }
 
 /// Runs one seed from beginning to end.
@@ -179,7 +181,7 @@ impl Run {
         let left = match kind {
             Kind::Keys => 0,
             Kind::Jobs => TASK_RETRY_WINDOW,
-            Kind::Programs => programs::COMPLETION_TIMEOUT,
+            Kind::Programs | Kind::Sql => programs::COMPLETION_TIMEOUT,
             Kind::Tables | Kind::Redis | Kind::Topics => tables::SETTLING,
         };
         Run {
@@ -222,7 +224,7 @@ impl Run {
                 self.add_operator();
             }
             Kind::Jobs => self.add_jobs(),
-            Kind::Programs => self.add_programs(),
+            Kind::Programs | Kind::Sql => self.add_programs(),
             Kind::Tables | Kind::Redis | Kind::Topics => self.tables_tick(),
         }
         self.change_protocol();

@@ -42,6 +42,7 @@ impl Run {
             Kind::Keys => BTreeMap::new(),
             Kind::Jobs => self.check_jobs(),
             Kind::Programs => self.check_programs(),
+            Kind::Sql => self.check_sql(),
             Kind::Tables | Kind::Redis | Kind::Topics => self.check_tables(),
         };
         let mut violations = std::mem::take(&mut self.world.violations);
@@ -85,9 +86,7 @@ impl Run {
         ];
         match self.kind {
             Kind::Keys => counters.extend(keys),
-            Kind::Jobs | Kind::Programs | Kind::Tables | Kind::Redis | Kind::Topics => {
-                counters.extend(users)
-            }
+            _ => counters.extend(users),
         }
         counters.extend([
             ("frames_lost", network.lost),

@@ -2,10 +2,12 @@
 //! node, network, disk and clock faults. Some programs crash.
 //!
 //! They run the real SDK on a tokio runtime whose paused clock follows simulated time. Requests go through
-//! the simulated client port (`wire.rs`), and `checker.rs` checks what the programs observed.
+//! the simulated client port (`wire.rs`), and `checker.rs` checks what the programs observed. The SQL
+//! workload (`sql/`) is another set of programs.
 
 mod checker;
 mod services;
+mod sql;
 mod tasks;
 mod wire;
 mod work;
@@ -18,7 +20,7 @@ use synod_node::{RequestToken, StreamId};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
-use super::{Alarm, Run};
+use super::{Alarm, Kind, Run};
 use crate::faults::MILLIS;
 use crate::history::TrueTime;
 
@@ -71,7 +73,8 @@ impl Default for Programs {
 
 impl Run {
     pub(super) fn add_programs(&mut self) {
-        for work in Work::ALL {
+        let all: &[Work] = if self.kind == Kind::Sql { &sql::PROGRAMS } else { &Work::ALL };
+        for &work in all {
             self.start_program(work);
         }
         self.alarm_at(TICK, Alarm::Programs(ProgramAlarm::Tick));
@@ -92,6 +95,7 @@ impl Run {
     pub(super) fn on_program_alarm(&mut self, alarm: ProgramAlarm) {
         match alarm {
             ProgramAlarm::Tick => {
+                self.programs.observations().is_healed = self.world.now >= self.heal_at;
                 self.programs.observations().stop =
                     self.world.now + COMPLETION_TIMEOUT >= self.stop_at;
                 if self.world.now >= self.stop_at {

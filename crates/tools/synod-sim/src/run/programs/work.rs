@@ -15,7 +15,7 @@ use synod_client::{ClientError, Embedded, Happened, Kv, OwnershipError, Session,
 use synod_state::kv::PutRequest;
 use tokio::time::sleep;
 
-use super::{services, tasks};
+use super::{services, sql, tasks};
 use crate::history::{TrueTime, Violation};
 
 /// What a program does.
@@ -41,12 +41,15 @@ pub(super) enum Work {
     Serve,
     /// Calls them, and probes them.
     Route,
+    SqlRouter,
+    SqlOperator,
 }
 
 /// What all programs of a run have seen.
 #[derive(Debug, Default)]
 pub(super) struct Observations {
     pub(super) now: TrueTime,
+    pub(super) is_healed: bool,
     pub(super) stop: bool,
     /// No node hears them any more.
     pub(super) is_over: bool,
@@ -65,6 +68,7 @@ pub(super) struct Observations {
     pub(super) ids: BTreeSet<i64>,
     pub(super) tasks: tasks::Observed,
     pub(super) services: services::Observed,
+    pub(super) sql: sql::Observed,
 }
 
 /// The outcomes of all increments of one number.
@@ -112,9 +116,9 @@ impl Work {
     ];
 
     /// Receivers and barrier parties must not crash: a taken message would be lost, and the other parties
-    /// would wait forever.
+    /// would wait forever. Nor must the SQL operator, whose pause nobody else would end.
     pub(super) fn may_die(self) -> bool {
-        !matches!(self, Work::Receive | Work::Meet)
+        !matches!(self, Work::Receive | Work::Meet | Work::SqlOperator)
     }
 
     pub(super) async fn run(
@@ -135,6 +139,8 @@ impl Work {
             Work::Submit => tasks::submit(&kv, &observations, &mut random, number).await,
             Work::Serve => services::serve(&kv, &observations, &mut random, number).await,
             Work::Route => services::route(&kv, &observations, &mut random, number).await,
+            Work::SqlRouter => sql::route(kv, observations, random, number).await,
+            Work::SqlOperator => sql::operate(kv, observations, random, number).await,
             Work::DoTasks => tasks::work(&kv, &observations, random).await,
         }
     }
