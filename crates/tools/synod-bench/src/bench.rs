@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 use crate::partitions::{backup, threads};
 use crate::{
     apart, consensus, coordination, isolation, kafka, kills, kv, mapreduce, partitions, redis,
-    services, work_dir,
+    services, sql, work_dir,
 };
 
 /// What to compare, and how.
@@ -33,6 +33,8 @@ use crate::{
     cargo xtask bench redis                          beside a Redis that syncs every write\n  \
     cargo xtask bench kafka                          topics beside Apache Kafka\n  \
     cargo xtask bench kafka --parts idle,large       10,000 partitions, and one of 10 GB\n  \
+    cargo xtask bench sql                            MySQL sharding beside HAProxy\n  \
+    cargo xtask bench sql --parts resharding --rows 1000000,10000000\n  \
     cargo xtask bench isolation                      coordination during slow Redis commands\n  \
     cargo xtask bench threads                        puts with one and two partition threads\n  \
     cargo xtask bench consensus                      Raft beside Paxos, about 8 minutes\n  \
@@ -76,6 +78,8 @@ enum Part {
     Redis(redis::RedisOptions),
     /// Topics beside Apache Kafka, idle partitions, and a large partition.
     Kafka(kafka::KafkaOptions),
+    /// MySQL sharding beside HAProxy, and resharding under load.
+    Sql(sql::SqlOptions),
     /// Latency of etcd puts and lease renewals, and leader changes, during slow Redis commands.
     Isolation(isolation::IsolationOptions),
     /// Table puts with one and with two partition threads, and their CPU time by thread.
@@ -99,6 +103,10 @@ impl Part {
             Some(why) => println!("bench: topics are not measured: {why}"),
             None => parts.push(Part::Kafka(topics)),
         }
+        match sql::missing_prerequisite() {
+            Some(why) => println!("bench: MySQL sharding is not measured: {why}"),
+            None => parts.push(Part::Sql(Parser::parse_from(["sql"]))),
+        }
         parts.push(Part::Isolation(Parser::parse_from(["isolation"])));
         parts.push(Part::Threads(Parser::parse_from(["threads"])));
         parts.push(Part::Consensus(Parser::parse_from(["consensus"])));
@@ -114,6 +122,7 @@ impl Part {
                 None => ("redis", redis::run(options, synod, work)?),
             },
             Part::Kafka(options) => ("kafka", kafka::run(options, synod, work)?),
+            Part::Sql(options) => ("sql", sql::run(options, synod, work)?),
             Part::Isolation(options) => ("isolation", isolation::run(options, synod, work)?),
             Part::Threads(options) => ("threads", threads::run(options, synod, work)?),
             Part::Backup(options) => ("backup", backup::run(options, synod, work)?),

@@ -49,6 +49,15 @@ pub const LARGE_TOPIC_RESTART_SECONDS: Target = Target::AtMost(1.0);
 /// The produce rate while a consumer reads a large partition from the start, over the rate without it.
 pub const PRODUCE_BESIDE_READER: Target = Target::AtLeast(0.8);
 
+/// sysbench's transactions per second over those through HAProxy, if each uses one shard.
+pub const OVER_HAPROXY: Target = Target::AtLeast(0.85);
+
+/// The same for transactions across two shards.
+pub const OVER_HAPROXY_ACROSS_SHARDS: Target = Target::AtLeast(0.5);
+
+/// The longest that a write waits while its table is resharded.
+pub const RESHARDING_WAIT_SECONDS: Target = Target::Below(1.0);
+
 /// Paxos's puts per second over Raft's, with three nodes.
 pub const PAXOS_PUTS: Target = Target::AtLeast(0.95);
 

@@ -91,7 +91,12 @@ pub fn root() -> PathBuf {
 /// The standard output of a program that must succeed.
 pub fn output(command: &mut Command) -> Result<Vec<u8>> {
     let output = command.output().with_context(|| format!("cannot run {command:?}"))?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?} failed: {}", stderr.trim());
+    // sysbench prints its errors on the standard output.
+    let reason = if output.stderr.is_empty() { &output.stdout } else { &output.stderr };
+    ensure!(
+        output.status.success(),
+        "{command:?} failed: {}",
+        String::from_utf8_lossy(reason).trim()
+    );
     Ok(output.stdout)
 }
