@@ -1,0 +1,49 @@
+//! Database servers, and Synod with their databases added as shards.
+
+use super::{Client, DATABASE, Routers, Server};
+
+/// Shard `n` is named `shard<n>` and is on server `n % servers`. The databases are `app`, `app1`, `app2`, ...
+pub struct Deployment {
+    pub routers: Routers,
+    pub servers: Vec<Server>,
+}
+
+impl Deployment {
+    /// `None` if the test must be skipped.
+    pub fn start(nodes: u16, servers: usize, shards: usize) -> Option<Deployment> {
+        let servers: Vec<Server> = (0..servers).map(|_| Server::start()).collect::<Option<_>>()?;
+        let deployment = Deployment { routers: Routers::start(nodes, &[]), servers };
+        (0..shards).for_each(|shard| deployment.add_shard(shard));
+        Some(deployment)
+    }
+
+    /// Creates the database of the next shard and adds it.
+    pub fn add_shard(&self, shard: usize) {
+        let url = self.server_of(shard).create_database(&database_of(shard));
+        self.sql(&["add-shard", &url]);
+    }
+
+    /// Connects through the first node.
+    pub fn connect(&self) -> Client {
+        self.routers.connect(0)
+    }
+
+    /// Connects directly to a shard's database.
+    pub fn shard(&self, shard: usize) -> Client {
+        self.server_of(shard).connect(&database_of(shard))
+    }
+
+    /// Runs `synod sql`, which must succeed; returns its standard output.
+    #[track_caller]
+    pub fn sql(&self, arguments: &[&str]) -> String {
+        self.routers.sql(arguments)
+    }
+
+    fn server_of(&self, shard: usize) -> &Server {
+        &self.servers[shard % self.servers.len()]
+    }
+}
+
+fn database_of(shard: usize) -> String {
+    if shard == 0 { DATABASE.to_owned() } else { format!("{DATABASE}{shard}") }
+}
