@@ -1,0 +1,77 @@
+//! Describes a statement's plan for `synod sql explain`.
+
+use synod_mysql_wire::SqlError;
+
+use crate::{Catalog, Context, Kind, Plan, Query, ShardId, Statement};
+
+/// Says which shards get which statement, and what the router does with their results.
+pub fn explain(sql: &[u8], catalog: &Catalog) -> Result<String, SqlError> {
+    let mut context = Context::new(catalog);
+    let (statement, rest) = Statement::parse(sql, catalog, context.mode)?;
+    if !rest.is_empty() || statement.parameter_count() > 0 {
+        return Err(SqlError::refused("explain takes one statement, with values in place of '?'"));
+    }
+    if !matches!(
+        statement.kind(),
+        Kind::Read | Kind::Write | Kind::Set(_) | Kind::LockTables | Kind::ImplicitCommit
+    ) {
+        return Ok("Handled by the router's session.\n".into());
+    }
+    let line = |id: ShardId, sql: &[u8]| {
+        let name = catalog.shards.get(&id).map_or("primary", |shard| &shard.name);
+        format!("  {name}: {}\n", String::from_utf8_lossy(sql).trim())
+    };
+    let lines = |queries: &[Query<'_>]| -> String {
+        queries.iter().map(|query| line(query.shard, &query.sql)).collect()
+    };
+    let mut text = String::new();
+    loop {
+        text += &match statement.plan(&context)? {
+            Plan::NeedsIds { table, count, above } => {
+                let first = *context.first_id.insert(above.saturating_add(1));
+                if count > 0 {
+                    text += &format!(
+                        "Takes IDs from the counter of {table}. If the next is {first}:\n"
+                    );
+                }
+                continue;
+            }
+            Plan::Single(query) => format!("Runs on one shard:\n{}", lines(&[query])),
+            Plan::AnyOf(queries) => {
+                format!("Runs on the first available shard:\n{}", lines(&queries))
+            }
+            Plan::Broadcast(queries) => format!("Runs on each shard in turn:\n{}", lines(&queries)),
+            Plan::Scatter(queries, merge) => {
+                format!(
+                    "Runs on {} shards:\n{}The router {merge}.\n",
+                    queries.len(),
+                    lines(&queries)
+                )
+            }
+            Plan::Write(write) => {
+                let head = match write.queries.len() {
+                    1 => "Writes to one shard:\n".into(),
+                    count => format!("Writes to {count} shards atomically:\n"),
+                };
+                let guard = write.guard.map_or(String::new(), |guard| {
+                    format!(
+                        "Fails if one of these finds a row that would move:\n{}",
+                        lines(&guard.queries)
+                    )
+                });
+                write.unique_checks.iter().fold(
+                    guard + &head + &lines(&write.queries),
+                    |text, check| {
+                        let name = &check.key_name;
+                        format!("{text}Checks the unique key {name}:\n{}", lines(&check.queries))
+                    },
+                )
+            }
+            Plan::Ddl(ddl) => {
+                let lines: String = ddl.statements.iter().map(|(id, sql)| line(*id, sql)).collect();
+                format!("Changes the schema in a job that resumes after a crash:\n{lines}")
+            }
+        };
+        return Ok(text);
+    }
+}

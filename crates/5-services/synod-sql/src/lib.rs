@@ -1,0 +1,26 @@
+//! Parses SQL statements, routes them to shards, and merges their results.
+//!
+//! [`Statement::parse`] reads a statement, [`Statement::plan`] decides what each shard runs, and a [`Merger`]
+//! combines their rows. What cannot be proven to give the result of one server is refused. There is no IO.
+
+mod catalog;
+mod distribution;
+mod explain;
+mod key;
+mod limits;
+mod lookup;
+mod merge;
+mod plan;
+mod quote;
+mod route;
+mod statement;
+mod syntax;
+#[cfg(test)]
+mod tests;
+
+pub use catalog::*;
+pub use explain::explain;
+pub use merge::{Merge, Merger, Step};
+pub use plan::*;
+pub use quote::{quote_name, quote_text};
+pub use statement::Statement;

@@ -1,0 +1,216 @@
+//! What the planner gets from a session, and what it tells the session to do.
+
+use std::borrow::Cow;
+
+use synod_mysql_wire::{Parameter, SqlError};
+
+use crate::{Catalog, Merge, ShardId};
+
+/// The parts of `sql_mode` that change how a statement is read or routed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SqlMode {
+    pub ansi_quotes: bool,
+    pub no_backslash_escapes: bool,
+    pub no_auto_value_on_zero: bool,
+    pub pipes_as_concat: bool,
+    pub is_strict: bool,
+}
+
+impl SqlMode {
+    /// Reads the value of `@@sql_mode`. Refuses modes under which the router would misread statements.
+    pub fn parse(modes: &str) -> Result<SqlMode, SqlError> {
+        let mut mode = SqlMode::default();
+        for name in modes.to_ascii_uppercase().split(',') {
+            match name.trim() {
+                "ANSI" => (mode.ansi_quotes, mode.pipes_as_concat) = (true, true),
+                "ANSI_QUOTES" => mode.ansi_quotes = true,
+                "NO_BACKSLASH_ESCAPES" => mode.no_backslash_escapes = true,
+                "NO_AUTO_VALUE_ON_ZERO" => mode.no_auto_value_on_zero = true,
+                "PIPES_AS_CONCAT" => mode.pipes_as_concat = true,
+                "STRICT_TRANS_TABLES" | "STRICT_ALL_TABLES" | "TRADITIONAL" => {
+                    mode.is_strict = true
+                }
+                "ORACLE"
+                | "MSSQL"
+                | "HIGH_NOT_PRECEDENCE"
+                | "EMPTY_STRING_IS_NULL"
+                | "PAD_CHAR_TO_FULL_LENGTH" => {
+                    return Err(SqlError::refused(format_args!(
+                        "the router cannot read statements in the SQL mode {name}; remove it from sql_mode"
+                    )));
+                }
+                _ => {}
+            }
+        }
+        Ok(mode)
+    }
+}
+
+/// The state in which a statement runs.
+#[derive(Clone, Copy, Debug)]
+pub struct Context<'a> {
+    pub catalog: &'a Catalog,
+    pub mode: SqlMode,
+    /// One for each `?`.
+    pub parameters: &'a [Parameter<'a>],
+    pub connection_id: u32,
+    pub last_insert_id: u64,
+    pub row_count: i64,
+    pub found_rows: u64,
+    /// `sql_select_limit`, unless it is unlimited.
+    pub select_limit: Option<u64>,
+    /// The answer to [`Plan::NeedsIds`]: the first of the consecutive IDs.
+    pub first_id: Option<u64>,
+}
+
+impl<'a> Context<'a> {
+    /// That of a new session in strict mode.
+    pub fn new(catalog: &'a Catalog) -> Self {
+        Context {
+            catalog,
+            mode: SqlMode { is_strict: true, ..SqlMode::default() },
+            parameters: &[],
+            connection_id: 0,
+            last_insert_id: 0,
+            row_count: -1,
+            found_rows: 0,
+            select_limit: None,
+            first_id: None,
+        }
+    }
+}
+
+/// What a statement is, whatever the catalog says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Begin {
+        read_only: Option<bool>,
+        with_snapshot: bool,
+    },
+    Commit {
+        chain: bool,
+    },
+    Rollback {
+        chain: bool,
+    },
+    Savepoint(String),
+    RollbackTo(String),
+    ReleaseSavepoint(String),
+    /// `SET TRANSACTION` without a scope, which applies to the next transaction only.
+    SetNextTransaction,
+    /// The session's system variables that it assigns: lower case, only letters, digits and `_`.
+    /// `NAMES`, `CHARACTER SET` and `SESSION TRANSACTION` are expanded to the server's variables.
+    Set(Vec<String>),
+    Use(String),
+    Kill {
+        connection_id: u64,
+        query_only: bool,
+    },
+    ShowWarnings {
+        errors_only: bool,
+    },
+    LockTables,
+    UnlockTables,
+    /// DDL, and the other statements that commit the open transaction.
+    ImplicitCommit,
+    /// `SELECT`, `SHOW`, `DESCRIBE` or `EXPLAIN`.
+    Read,
+    /// Anything else.
+    Write,
+}
+
+/// What a statement needs from its session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SessionUse {
+    /// User variables, temporary tables, named locks, `CALL`, `HANDLER`: state that lives in the
+    /// connection to the primary shard, which the session then keeps.
+    pub pins_connection: bool,
+    /// `LAST_INSERT_ID`, `@@last_insert_id` or `@@identity`. The session sets the value on each shard
+    /// before the statement, and reads it back if only one shard ran it.
+    pub last_insert_id: bool,
+    /// `SQL_CALC_FOUND_ROWS`. The session adds up `FOUND_ROWS()` of the shards.
+    pub calculates_found_rows: bool,
+    /// Whether it reads or writes a table, and so starts a transaction if `autocommit` is off.
+    pub has_tables: bool,
+}
+
+/// How to run a statement.
+#[derive(Debug)]
+pub enum Plan<'a> {
+    /// Run it on one shard, and relay the response.
+    Single(Query<'a>),
+    /// As `Single`, on the first of these that is available. They give the same result.
+    AnyOf(Vec<Query<'a>>),
+    /// Run all, and merge their rows.
+    Scatter(Vec<Query<'a>>, Merge),
+    /// Change a distributed table, atomically.
+    Write(Write<'a>),
+    /// Run all, one after another: `LOCK TABLES`, `ANALYZE TABLE`, `DISABLE KEYS`. Rows are concatenated.
+    Broadcast(Vec<Query<'a>>),
+    Ddl(Ddl),
+    /// Raise the table's counter above `above`, take `count` IDs (possibly none), and plan again.
+    NeedsIds {
+        table: String,
+        count: u64,
+        above: u64,
+    },
+}
+
+/// A statement for one shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Query<'a> {
+    pub shard: ShardId,
+    pub sql: Cow<'a, [u8]>,
+    /// For each `?`, its position among the client's parameters. `None` if all are used in order.
+    pub parameters: Option<Vec<usize>>,
+}
+
+/// An `INSERT`, `REPLACE`, `UPDATE` or `DELETE`.
+#[derive(Debug)]
+pub struct Write<'a> {
+    /// At most one per shard, in ascending order of shards.
+    pub queries: Vec<Query<'a>>,
+    /// The shards hold copies: they get the same `timestamp`, and the first one's result counts.
+    pub is_copied: bool,
+    /// The first ID that the router put into the statement.
+    pub generated_id: Option<u64>,
+    /// For `INSERT ... RETURNING`: the position in `queries` of each row. If empty, rows are concatenated.
+    pub row_order: Vec<usize>,
+    /// Run after the queries, in their transaction, unless no row was affected.
+    pub unique_checks: Vec<UniqueCheck<'a>>,
+    /// Run before the queries, in their transaction.
+    pub guard: Option<Guard<'a>>,
+}
+
+/// Locking reads that must find nothing: they look for rows that an `UPDATE` would have to move.
+#[derive(Debug)]
+pub struct Guard<'a> {
+    /// At most one per shard, and none on the shard that is written.
+    pub queries: Vec<Query<'a>>,
+    /// The statement's result if one of them returns a row.
+    pub error: SqlError,
+}
+
+/// Enforces a unique key that does not contain the shard key.
+#[derive(Debug)]
+pub struct UniqueCheck<'a> {
+    pub key_name: String,
+    /// Locking reads, at most one per shard. Each returns one string column that names every candidate
+    /// value that the shard has, in the same way on all shards. A name from two shards is a duplicate.
+    pub queries: Vec<Query<'a>>,
+}
+
+/// A schema change of distributed tables.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Ddl {
+    /// The distributed tables that it creates, changes or drops.
+    pub tables: Vec<String>,
+    /// The primary shard first.
+    pub statements: Vec<(ShardId, Vec<u8>)>,
+    /// `TRUNCATE`, which also resets `AUTO_INCREMENT`.
+    pub is_truncate: bool,
+    /// The old and new names of distributed tables.
+    pub renames: Vec<(String, String)>,
+    /// A `CREATE`, `ALTER` or `DROP INDEX` without the database's name, to try on an empty copy of the table.
+    pub trial: Option<Vec<u8>>,
+}

@@ -1,0 +1,131 @@
+//! The values that are known before a statement runs, and what a column makes of them.
+
+use std::borrow::Cow;
+
+use synod_mysql_wire::{ColumnType, Parameter};
+
+use super::Planner;
+use super::planner::Result;
+use crate::key::{KeyType, parse_integer};
+use crate::syntax::{Expr, Op, Operator, TokenKind};
+use crate::{ColumnSchema, ShardId, ShardMap};
+
+/// From here on, several integers are equal to one double.
+const EXACT_DOUBLE_END: i128 = 1 << 53;
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Constant<'v> {
+    Null,
+    Integer(i128),
+    Double(f64),
+    Text(Cow<'v, [u8]>),
+    /// A hexadecimal literal, which is a number or a string depending on its place and the server.
+    Hex(Vec<u8>),
+}
+
+impl Constant<'_> {
+    /// What an integer column of unlimited size stores, if no rounding is involved.
+    pub fn integer(&self) -> Option<i128> {
+        match self {
+            Constant::Integer(value) => Some(*value),
+            Constant::Double(value) => (value.fract() == 0.0
+                && value.abs() < EXACT_DOUBLE_END as f64)
+                .then_some(*value as i128),
+            Constant::Text(text) => parse_integer(text),
+            Constant::Null | Constant::Hex(_) => None,
+        }
+    }
+
+    /// The only integer that is equal to it. Strings may be compared as doubles.
+    pub fn compared_integer(&self) -> Option<i128> {
+        let is_exact = matches!(self, Constant::Integer(_));
+        self.integer().filter(|value| is_exact || value.abs() < EXACT_DOUBLE_END)
+    }
+
+    pub fn is_large_integer(&self) -> bool {
+        matches!(self, Constant::Integer(value) if value.abs() >= EXACT_DOUBLE_END)
+    }
+
+    pub fn bytes(&self) -> Option<&[u8]> {
+        match self {
+            Constant::Text(bytes) => Some(bytes),
+            Constant::Hex(bytes) => Some(bytes),
+            _ => None,
+        }
+    }
+
+    /// The shard of a row that gets it as its key, unless the column would convert it.
+    pub fn stored_on(&self, map: &ShardMap, column: &ColumnSchema) -> Result<Option<ShardId>> {
+        match self {
+            Constant::Null => Ok(Some(map.shard_of_null())),
+            _ if column.is_integer() => Ok(self.integer().map(|key| map.shard_of_integer(key))),
+            _ => self.bytes().map(|key| map.shard_of(column, key)).transpose(),
+        }
+    }
+
+    /// Whether the column stores it without clamping or truncating. Strict mode makes those errors.
+    pub fn fits(&self, column: &ColumnSchema) -> bool {
+        match (self, KeyType::of(column)) {
+            (Constant::Null, _) => column.is_nullable,
+            (_, Some(KeyType::Integer { bits, is_unsigned })) => {
+                let start = if is_unsigned { 0 } else { -1 << (bits - 1) };
+                self.integer().is_some_and(|value| (start..start + (1 << bits)).contains(&value))
+            }
+            (_, Some(KeyType::Uuid)) => true,
+            _ => self.bytes().is_some_and(|bytes| {
+                let size = column.size().parse().unwrap_or(usize::from(u8::MAX));
+                let counts_characters = column.data_type.ends_with("char");
+                let text = str::from_utf8(bytes).ok().filter(|_| counts_characters);
+                text.map_or(bytes.len(), |text| text.chars().count()) <= size
+            }),
+        }
+    }
+}
+
+impl<'a: 'c, 'c> Planner<'a, 'c> {
+    pub(super) fn constant(self, expr: &Expr) -> Option<Constant<'c>> {
+        Some(match expr.op {
+            Op::Null => Constant::Null,
+            Op::Boolean(value) => Constant::Integer(value.into()),
+            Op::Literal(TokenKind::Number, span) => {
+                Constant::Integer(whole_number(span.of(self.sql))?)
+            }
+            Op::Literal(TokenKind::Text, span) => {
+                Constant::Text(span.unquote(self.sql, !self.statement.mode.no_backslash_escapes))
+            }
+            Op::Literal(TokenKind::Hex, span) => {
+                let digits = &span.of(self.sql)[2..];
+                let pairs = digits.strip_suffix(b"'").unwrap_or(digits).rchunks(2).rev();
+                let bytes =
+                    pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
+                Constant::Hex(bytes.collect::<Option<_>>()?)
+            }
+            Op::Parameter(position) => parameter(self.context.parameters.get(position as usize)?)?,
+            Op::LastInsertId if !self.statement.features.is_sequential => {
+                Constant::Integer(self.context.last_insert_id.into())
+            }
+            Op::Scalar(Operator::Negate) => match self.constant(&expr.args[0])? {
+                Constant::Integer(value) => Constant::Integer(-value),
+                _ => return None,
+            },
+            _ => return None,
+        })
+    }
+}
+
+fn parameter<'v>(Parameter { declared, value }: &Parameter<'v>) -> Option<Constant<'v>> {
+    let Some(value) = *value else { return Some(Constant::Null) };
+    Some(match declared.kind {
+        ColumnType::DOUBLE => Constant::Double(f64::from_le_bytes(value.try_into().ok()?)),
+        ColumnType::DECIMAL | ColumnType::NEWDECIMAL => Constant::Integer(whole_number(value)?),
+        kind if crate::merge::is_string(kind) => Constant::Text(value.into()),
+        kind => Constant::Integer(kind.binary_integer(value, declared.is_unsigned)?),
+    })
+}
+
+/// `3` or `3.00`.
+fn whole_number(text: &[u8]) -> Option<i128> {
+    let mut parts = text.splitn(2, |byte| *byte == b'.');
+    let value = parse_integer(parts.next()?)?;
+    parts.flatten().all(|digit| *digit == b'0').then_some(value)
+}

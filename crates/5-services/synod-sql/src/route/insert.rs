@@ -1,0 +1,314 @@
+//! Splits an `INSERT` or `REPLACE` by shard, and fills in `AUTO_INCREMENT` values.
+
+use std::collections::BTreeMap;
+
+use synod_mysql_wire::SqlError;
+
+use super::Planner;
+use super::constant::Constant;
+use super::placement::Placement;
+use super::planner::{Distributed, Result, refuse};
+use super::rewrite::Fragment;
+use super::unique::Candidates;
+use crate::syntax::{Expr, Insert, Op, Span};
+use crate::{ColumnSchema, Distribution, Plan, ShardId, UniqueCheck, Write, quote_name};
+
+const UNKNOWN_COLUMN: (u16, [u8; 5]) = (1054, *b"42S22");
+const WRONG_VALUE_COUNT: (u16, [u8; 5]) = (1136, *b"21S01");
+
+struct Rows<'a, 'c> {
+    planner: Planner<'a, 'c>,
+    insert: &'a Insert,
+    table: Distributed<'c>,
+    /// The columns that have values in the statement.
+    columns: Vec<&'c ColumnSchema>,
+    automatic: Option<&'c ColumnSchema>,
+    /// For each row that needs an ID, the number of such rows before it.
+    id_offsets: Vec<Option<u32>>,
+    is_strict: bool,
+}
+
+impl<'a: 'c, 'c> Planner<'a, 'c> {
+    pub(super) fn insert(self, insert: &'a Insert) -> Result<Plan<'a>> {
+        let exprs = (insert.values.iter())
+            .chain(insert.updates.iter().map(|(_, value)| value))
+            .chain(insert.returning.iter().map(|item| &item.expr));
+        let placement = Placement::of_parts(self, insert.select.as_ref(), exprs)?;
+        let table = match self.distributed(insert.table)? {
+            None if placement.suffices(ShardId::PRIMARY) => return Ok(self.on_primary()),
+            Some(table) if insert.select.is_none() => table,
+            _ => {
+                return refuse(
+                    "INSERT ... SELECT could move rows between shards; select them, then insert the values",
+                );
+            }
+        };
+        let mut rows = Rows::new(self, insert, table)?;
+        rows.check_updates()?;
+        let (count, above) = rows.count_ids()?;
+        if self.context.first_id.is_none() && (count, above) != (0, 0) {
+            return Ok(Plan::NeedsIds { table: table.name.into(), count, above });
+        }
+        let is_copied = matches!(table.distribution, Distribution::Copied(_));
+        let mut parts = BTreeMap::<ShardId, Vec<usize>>::new();
+        if is_copied {
+            let values = insert.values.iter().chain(insert.updates.iter().map(|(_, value)| value));
+            self.check_copies(table, &placement, values, |column| rows.position(column).is_none())?;
+            let all = |shard| (shard, (0..insert.row_count).collect());
+            parts.extend(table.distribution.shards().into_iter().map(all));
+        } else {
+            rows.split(&mut parts)?;
+        }
+        if !parts.keys().all(|shard| placement.suffices(*shard)) {
+            return refuse(
+                "a subquery reads rows of another shard; run it first and pass its result",
+            );
+        }
+        if parts.len() > 1 && (self.statement.features.is_sequential || placement.is_indeterminate)
+        {
+            return refuse("a value depends on the order of rows; insert one row at a time");
+        }
+        let is_reordered = !insert.returning.is_empty() && !is_copied && parts.len() > 1;
+        if is_reordered && insert.ignores {
+            return refuse("INSERT IGNORE ... RETURNING needs one shard; insert one row at a time");
+        }
+        let mut row_order = vec![0; if is_reordered { insert.row_count } else { 0 }];
+        for (position, part) in parts.values().enumerate().filter(|_| is_reordered) {
+            part.iter().for_each(|row| row_order[*row] = position);
+        }
+        let is_unchanged =
+            count == 0 && !insert.columns.is_empty() && (is_copied || parts.len() == 1);
+        let queries = parts.iter().map(|(shard, part)| match is_unchanged {
+            true => self.whole(*shard),
+            false => self.render(&rows.statement(part), *shard),
+        });
+        Ok(Plan::Write(Write {
+            unique_checks: rows.unique_checks()?,
+            queries: queries.collect(),
+            is_copied,
+            generated_id: self.context.first_id.filter(|_| count > 0),
+            row_order,
+            guard: None,
+        }))
+    }
+
+    pub(super) fn column_of(self, table: Distributed<'c>, name: Span) -> Result<&'c ColumnSchema> {
+        let column = table.schema.columns.iter().find(|column| self.is_named(name, &column.name));
+        column.ok_or_else(|| {
+            error(
+                UNKNOWN_COLUMN,
+                format!("Unknown column '{}' in 'field list'", name.string(self.sql)),
+            )
+        })
+    }
+}
+
+impl<'a: 'c, 'c> Rows<'a, 'c> {
+    fn new(planner: Planner<'a, 'c>, insert: &'a Insert, table: Distributed<'c>) -> Result<Self> {
+        let columns: Vec<_> = if insert.columns.is_empty() && !insert.values.is_empty() {
+            table.schema.visible_columns().collect()
+        } else {
+            insert
+                .columns
+                .iter()
+                .map(|name| planner.column_of(table, *name))
+                .collect::<Result<_>>()?
+        };
+        if columns.len() * insert.row_count != insert.values.len() {
+            return Err(error(
+                WRONG_VALUE_COUNT,
+                "Column count doesn't match value count at row 1".into(),
+            ));
+        }
+        let automatic = table.schema.columns.iter().find(|column| column.is_auto_increment());
+        let is_strict = planner.context.mode.is_strict && !insert.ignores;
+        Ok(Rows { planner, insert, table, columns, automatic, id_offsets: Vec::new(), is_strict })
+    }
+
+    fn position(&self, column: &ColumnSchema) -> Option<usize> {
+        self.columns.iter().position(|given| std::ptr::eq(*given, column))
+    }
+
+    fn row(&self, row: usize) -> &'a [Expr] {
+        &self.insert.values[row * self.columns.len()..][..self.columns.len()]
+    }
+
+    /// `None` for the column's default.
+    fn value(&self, row: usize, column: &ColumnSchema) -> Option<&'a Expr> {
+        Some(&self.row(row)[self.position(column)?])
+            .filter(|value| !matches!(value.op, Op::Default))
+    }
+
+    fn generated_id(&self, row: usize, column: &ColumnSchema) -> Option<i128> {
+        let offset = (*self.id_offsets.get(row)?)?;
+        let id = i128::from(self.planner.context.first_id?) + i128::from(offset);
+        std::ptr::eq(self.automatic?, column).then_some(id)
+    }
+
+    /// The number of IDs to generate, and the highest explicit one.
+    fn count_ids(&mut self) -> Result<(u64, u64)> {
+        let Some(column) = self.automatic else { return Ok((0, 0)) };
+        let (mut count, mut above) = (0, 0);
+        for row in 0..self.insert.row_count {
+            let explicit = match self.value(row, column) {
+                Some(value) => self.planner.explicit_id(value, column)?,
+                None => None,
+            };
+            let keeps_zero = self.planner.context.mode.no_auto_value_on_zero;
+            let explicit = explicit.filter(|id| *id != 0 || keeps_zero);
+            self.id_offsets.push(explicit.is_none().then_some(count));
+            count += u32::from(explicit.is_none());
+            above = above.max(counter_floor(explicit, column));
+        }
+        let last =
+            self.planner.context.first_id.map(|first| i128::from(first) + i128::from(count) - 1);
+        if count > 0 && last.is_some_and(|last| !Constant::Integer(last).fits(column)) {
+            return refuse(format_args!(
+                "`{}` has run out of IDs; change it to BIGINT",
+                column.name
+            ));
+        }
+        Ok((count.into(), above))
+    }
+
+    fn split(&self, parts: &mut BTreeMap<ShardId, Vec<usize>>) -> Result<()> {
+        let Distribution::Sharded { column: name, map } = self.table.distribution else {
+            return Ok(());
+        };
+        let Some(column) = self.table.schema.column(name) else {
+            return refuse(format_args!(
+                "the table has lost its shard key `{name}`; restore the column"
+            ));
+        };
+        for row in 0..self.insert.row_count {
+            let key =
+                match (self.generated_id(row, column), self.value(row, column), &column.default) {
+                    (Some(id), ..) => Some(Constant::Integer(id)),
+                    (_, Some(value), _) => self.planner.constant(value),
+                    (_, _, None) => Some(Constant::Null),
+                    (_, _, Some(default)) => {
+                        column.is_integer().then(|| Constant::Text(default.as_bytes().into()))
+                    }
+                };
+            let key = key.filter(|key| self.is_strict || key.fits(column));
+            let shard = key.map(|key| key.stored_on(map, column)).transpose()?.flatten();
+            let Some(shard) = shard else {
+                return refuse(format_args!(
+                    "the shard of row {} is unknown; give the shard key `{name}` as a literal or parameter \
+                     that {} stores unchanged",
+                    row + 1,
+                    column.column_type
+                ));
+            };
+            parts.entry(shard).or_default().push(row);
+        }
+        Ok(())
+    }
+
+    /// `ON DUPLICATE KEY UPDATE` must neither move a row nor create a duplicate on another shard.
+    fn check_updates(&self) -> Result<()> {
+        let planner = self.planner;
+        for (name, value) in &self.insert.updates {
+            let column = planner.column_of(self.table, name.name)?;
+            let (function, source) = match (&value.op, &value.args[..]) {
+                (Op::Call(function) | Op::Volatile(function), [only]) => (Some(*function), only),
+                _ => (None, value),
+            };
+            let source =
+                source.column().filter(|source| planner.same_column(source.name, name.name));
+            let calls = |name| function.is_some_and(|function| planner.is_named(function, name));
+            let alias = source.and_then(|source| source.table).zip(self.insert.row_alias);
+            let is_plain = function.is_none() || calls("last_insert_id");
+            let is_new = calls("values")
+                || calls("value")
+                || is_plain
+                    && alias.is_some_and(|(table, alias)| planner.same_column(table.name, alias));
+            let is_unique = self.table.global_keys().any(|key| self.table.affects(column, key));
+            let is_safe = match source {
+                Some(_) if is_new => !is_unique,
+                Some(_) if is_plain => true,
+                _ => !is_unique && !self.table.is_shard_key(column) && !column.is_auto_increment(),
+            };
+            if !is_safe {
+                return refuse(format_args!(
+                    "ON DUPLICATE KEY UPDATE changes `{}`, which is a shard key or must be unique across \
+                     shards; leave it out, or use UPDATE",
+                    column.name
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn unique_checks(&self) -> Result<Vec<UniqueCheck<'a>>> {
+        let mut checks = Vec::new();
+        for key in self.table.global_keys() {
+            let mut candidates = Candidates::new(self.planner, self.table, key, self.is_strict)?;
+            for row in 0..self.insert.row_count {
+                if candidates.columns.iter().all(|column| self.generated_id(row, column).is_none())
+                {
+                    candidates.add(|column| Ok(self.value(row, column)))?;
+                }
+            }
+            let Insert { ignores, replaces, updates, .. } = self.insert;
+            checks.extend(candidates.check(*ignores || *replaces || !updates.is_empty())?);
+        }
+        Ok(checks)
+    }
+
+    /// The statement for some of the rows. It names its columns, in case the schema has changed.
+    fn statement(&self, rows: &[usize]) -> Fragment {
+        let position = self.automatic.and_then(|column| self.position(column));
+        let added = self.automatic.filter(|_| position.is_none());
+        let quoted = |column: &ColumnSchema| Fragment::new(quote_name(&column.name));
+        let names = self.columns.iter().enumerate().map(|(at, column)| {
+            self.insert.columns.get(at).map_or_else(|| quoted(column), |name| Fragment::of(*name))
+        });
+        let mut out = Fragment::of(Span::new(0, self.insert.content.start));
+        out.append(&Fragment::join(names.chain(added.map(quoted)), ", ").within(" ($) VALUES ("));
+        for (count, &row) in rows.iter().enumerate() {
+            let id = self.automatic.and_then(|column| self.generated_id(row, column));
+            if count > 0 {
+                out.text("),(");
+            }
+            let values = self.row(row);
+            // A single row may come from `SET a = 1, b = 2`, whose values are not adjacent.
+            if let (None, [first, .., last], 2..) = (id, values, self.insert.row_count) {
+                out.expr(Span::new(first.span.start, last.span.end));
+                continue;
+            }
+            let mut cells: Vec<_> = values.iter().map(|value| Fragment::of(value.span)).collect();
+            match (id.map(|id| Fragment::new(id.to_string())), position) {
+                (Some(id), Some(position)) => cells[position] = id,
+                (id, _) => cells.extend(id),
+            }
+            out.append(&Fragment::join(cells, ","));
+        }
+        out.text(")").clauses(self.insert.content.end, self.planner.sql.len() as u32);
+        out
+    }
+}
+
+impl Planner<'_, '_> {
+    /// The value for an `AUTO_INCREMENT` column; `None` for NULL.
+    fn explicit_id(self, value: &Expr, column: &ColumnSchema) -> Result<Option<i128>> {
+        match self.constant(value).map(|value| (value.integer(), value)) {
+            Some((id @ Some(_), _) | (id, Constant::Null)) => Ok(id),
+            _ => refuse(format_args!(
+                "the router must know the values of the AUTO_INCREMENT column `{}`; give an integer as a \
+                 literal or parameter",
+                column.name
+            )),
+        }
+    }
+}
+
+/// What the counter must exceed after this ID. One that the column rejects must not exhaust it.
+fn counter_floor(id: Option<i128>, column: &ColumnSchema) -> u64 {
+    let stored = id.filter(|id| Constant::Integer(*id).fits(column));
+    stored.and_then(|id| id.try_into().ok()).unwrap_or(0)
+}
+
+fn error((code, state): (u16, [u8; 5]), message: String) -> SqlError {
+    SqlError { code, state, message }
+}

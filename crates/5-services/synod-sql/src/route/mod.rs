@@ -1,0 +1,18 @@
+//! Turns a statement into a plan.
+
+mod change;
+mod constant;
+mod ddl;
+mod definition;
+mod grouping;
+mod insert;
+mod placement;
+mod planner;
+mod projection;
+mod restriction;
+mod rewrite;
+mod scatter;
+mod scope;
+mod unique;
+
+pub use planner::{Distributed, Planner};

@@ -1,0 +1,163 @@
+//! Chooses the kind of plan, and routes what runs on one shard.
+
+use std::fmt::Display;
+
+use synod_mysql_wire::{SqlError, code};
+
+use super::placement::Placement;
+use crate::catalog::same_name;
+use crate::syntax::{Body, Select, Span, TableName};
+use crate::{Catalog, Context, Distribution, Kind, Plan, Query, Schema, ShardId, Statement};
+
+pub type Result<T> = std::result::Result<T, SqlError>;
+
+pub fn refuse<T>(reason: impl Display) -> Result<T> {
+    Err(SqlError::refused(reason))
+}
+
+/// A statement with its context. Plans borrow only from the statement.
+#[derive(Clone, Copy)]
+pub struct Planner<'a, 'c> {
+    pub(super) statement: &'a Statement,
+    pub(super) sql: &'a [u8],
+    pub(super) context: &'c Context<'c>,
+    pub(super) catalog: &'c Catalog,
+}
+
+/// A sharded or copied table that exists.
+#[derive(Clone, Copy)]
+pub struct Distributed<'c> {
+    pub name: &'c str,
+    pub distribution: &'c Distribution,
+    pub schema: &'c Schema,
+}
+
+impl<'a, 'c> Planner<'a, 'c> {
+    pub fn new(statement: &'a Statement, context: &'c Context<'c>) -> Self {
+        Planner { statement, sql: &statement.sql, context, catalog: context.catalog }
+    }
+
+    pub fn plan(self) -> Result<Plan<'a>> {
+        let temporary = self.statement.features.temporary;
+        if let Some((name, _)) = temporary.and_then(|name| self.catalog.find(self.sql, name)) {
+            return refuse(format_args!(
+                "a temporary table cannot hide `{name}`, which is or was distributed; choose another name"
+            ));
+        }
+        self.check_mentions()?;
+        let Statement { body, tables, features, .. } = self.statement;
+        let mut known = tables.iter().filter_map(|name| self.catalog.find(self.sql, *name));
+        let distributed = known.find(|(_, table)| table.is_distributed());
+        match (body, distributed) {
+            (Body::Undistributed(reason), _)
+                if self.catalog.tables.values().any(|table| table.is_distributed()) =>
+            {
+                refuse(reason)
+            }
+            (_, Some((name, _))) if features.session.pins_connection => refuse(format_args!(
+                "user variables, named locks and sequences exist only on the primary shard, and `{name}` \
+                 is distributed; pass their values from the client"
+            )),
+            (Body::Definition(definition), _) => self.definition(definition),
+            (Body::TableList(list), _) => self.table_list(list),
+            (Body::Select(select), Some(_)) => self.select(select),
+            (Body::Insert(insert), Some(_)) => self.insert(insert),
+            (Body::Change(change), Some(_)) => self.change(change),
+            (Body::Select(_), None) if tables.is_empty() && !features.session.pins_connection => {
+                Ok(self.any_of(&self.catalog.shards.keys().copied().collect::<Vec<_>>()))
+            }
+            _ => Ok(self.on_primary()),
+        }
+    }
+
+    pub fn prepare_on(self) -> Vec<Query<'a>> {
+        let Statement { body, tables, .. } = self.statement;
+        let is_routed = matches!(body, Body::Select(_) | Body::Insert(_) | Body::Change(_));
+        let others = self.catalog.shards.keys().copied().filter(|shard| {
+            is_routed
+                && *shard != ShardId::PRIMARY
+                && tables.iter().all(|name| self.exists_on(*name, *shard))
+        });
+        [ShardId::PRIMARY].into_iter().chain(others).map(|shard| self.whole(shard)).collect()
+    }
+
+    fn check_mentions(self) -> Result<()> {
+        let names = self.statement.mentions.iter();
+        let mut tables = names.filter_map(|name| self.catalog.entry(&name.name(self.sql)));
+        let Some((name, _)) = tables.find(|(_, table)| table.is_distributed()) else {
+            return Ok(());
+        };
+        match (&self.statement.body, &self.statement.kind) {
+            (Body::Unparsed(near), Kind::Read | Kind::Write) => refuse(format_args!(
+                "it names the distributed table `{name}`, and its syntax near '{:.40}' is invalid, too \
+                 deeply nested or unsupported for such tables; use plain SELECT, INSERT, UPDATE or DELETE",
+                String::from_utf8_lossy(&self.sql[near.start as usize..])
+            )),
+            _ => refuse(format_args!(
+                "`{name}` is distributed, so foreign keys, views, triggers, routines, CREATE ... SELECT and \
+                 other DDL for one server would see only a part of it; do without, or \
+                 `synod sql unshard {name}`"
+            )),
+        }
+    }
+
+    fn select(self, select: &'a Select) -> Result<Plan<'a>> {
+        let (placement, scope) = Placement::of(self, select)?;
+        match &placement.sufficient_shards()[..] {
+            [] if self.statement.kind == Kind::Read => self.scatter(select, &placement, &scope),
+            [] => refuse("the subqueries of SET and DO must need only one shard; use SELECT"),
+            shards => Ok(self.any_of(shards)),
+        }
+    }
+
+    fn any_of(self, shards: &[ShardId]) -> Plan<'a> {
+        match shards {
+            [] => self.on_primary(),
+            [_, _, ..] if !self.statement.features.needs_first_shard => {
+                Plan::AnyOf(self.on_each(shards))
+            }
+            [first, ..] => Plan::Single(self.whole(*first)),
+        }
+    }
+
+    pub(super) fn on_primary(self) -> Plan<'a> {
+        Plan::Single(self.whole(ShardId::PRIMARY))
+    }
+
+    pub(super) fn on_each(self, shards: &[ShardId]) -> Vec<Query<'a>> {
+        shards.iter().map(|shard| self.whole(*shard)).collect()
+    }
+
+    pub(super) fn exists_on(self, name: TableName, shard: ShardId) -> bool {
+        let table = self.catalog.find(self.sql, name);
+        shard == ShardId::PRIMARY
+            || table.is_some_and(|(_, table)| table.distribution.shards().contains(&shard))
+    }
+
+    pub(super) fn distributed(self, name: TableName) -> Result<Option<Distributed<'c>>> {
+        let found = self.catalog.find(self.sql, name).filter(|(_, table)| table.is_distributed());
+        let Some((name, table)) = found else { return Ok(None) };
+        let Some(schema) = &table.schema else {
+            let message = format!("Table '{}.{name}' doesn't exist", self.catalog.database());
+            return Err(SqlError::new(code::NO_SUCH_TABLE, message));
+        };
+        Ok(Some(Distributed { name, distribution: &table.distribution, schema }))
+    }
+
+    pub(super) fn is_named(self, span: Span, name: &str) -> bool {
+        same_name(&span.name(self.sql), name.as_bytes())
+    }
+
+    pub(super) fn same_column(self, a: Span, b: Span) -> bool {
+        same_name(&a.name(self.sql), &b.name(self.sql))
+    }
+
+    pub(super) fn same_table(self, a: Span, b: Span) -> bool {
+        self.catalog.same_table(&a.name(self.sql), &b.name(self.sql))
+    }
+
+    /// The start of a piece of the statement, for messages.
+    pub(super) fn excerpt(self, span: Span) -> String {
+        format!("{:.60}", String::from_utf8_lossy(span.of(self.sql)))
+    }
+}

@@ -1,0 +1,90 @@
+//! A parsed statement, which can be planned many times and under any catalog.
+
+use synod_mysql_wire::{SqlError, code};
+
+use crate::limits::STATEMENT_BYTES_MAX;
+use crate::route::Planner;
+use crate::syntax::{Body, Features, Mark, Parser, Span, TableName, tokenize};
+use crate::{Catalog, Context, Kind, Plan, Query, SessionUse, SqlMode};
+
+/// One SQL statement.
+#[derive(Debug)]
+pub struct Statement {
+    pub(crate) sql: Box<[u8]>,
+    /// The mode in which it was parsed.
+    pub(crate) mode: SqlMode,
+    pub(crate) kind: Kind,
+    pub(crate) body: Body,
+    /// In ascending order.
+    pub(crate) marks: Vec<(Span, Mark)>,
+    pub(crate) tables: Vec<TableName>,
+    /// Names in places where a distributed table is not supported.
+    pub(crate) mentions: Vec<Span>,
+    pub(crate) features: Features,
+    pub(crate) parameter_count: usize,
+}
+
+impl Statement {
+    /// Reads the first statement. Also returns the rest, which is empty if it has only blanks and comments.
+    pub fn parse<'s>(
+        sql: &'s [u8],
+        catalog: &Catalog,
+        mode: SqlMode,
+    ) -> Result<(Statement, &'s [u8]), SqlError> {
+        if sql.len() > STATEMENT_BYTES_MAX {
+            return Err(SqlError::new(
+                code::PACKET_TOO_LARGE,
+                "The statement is larger than 1 GiB",
+            ));
+        }
+        let (tokens, rest) = tokenize(sql, catalog, mode)?;
+        Ok((Parser::new(tokens, catalog, mode).statement()?, rest))
+    }
+
+    /// Its text, without the semicolon.
+    pub fn sql(&self) -> &[u8] {
+        &self.sql
+    }
+
+    /// How the session must treat it.
+    pub fn kind(&self) -> &Kind {
+        &self.kind
+    }
+
+    /// The session state that it uses.
+    pub fn session_use(&self) -> SessionUse {
+        self.features.session
+    }
+
+    /// The number of `?` in it.
+    pub fn parameter_count(&self) -> usize {
+        self.parameter_count
+    }
+
+    /// The keys of `catalog.tables` that it may touch.
+    pub fn tables<'c>(&self, catalog: &'c Catalog) -> Vec<&'c str> {
+        let named = self.tables.iter().filter_map(|name| catalog.find(&self.sql, *name));
+        let mentioned =
+            self.mentions.iter().filter_map(|name| catalog.entry(&name.name(&self.sql)));
+        let mut tables: Vec<_> = named.chain(mentioned).map(|(name, _)| name).collect();
+        tables.sort_unstable();
+        tables.dedup();
+        tables
+    }
+
+    /// Decides where it runs, or refuses it.
+    pub fn plan<'a>(&'a self, context: &Context<'_>) -> Result<Plan<'a>, SqlError> {
+        if context.parameters.len() != self.parameter_count {
+            let message =
+                "You have an error in your SQL syntax: '?' outside of a prepared statement";
+            return Err(SqlError::new(code::PARSE, message));
+        }
+        let select_limit = self.features.select_limit.or(context.select_limit);
+        Planner::new(self, &Context { select_limit, ..*context }).plan()
+    }
+
+    /// The shards that can describe its parameters and columns, the primary first.
+    pub fn prepare_on(&self, catalog: &Catalog) -> Vec<Query<'_>> {
+        Planner::new(self, &Context::new(catalog)).prepare_on()
+    }
+}

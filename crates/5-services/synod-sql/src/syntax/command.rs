@@ -1,0 +1,265 @@
+//! Tells statements apart, and reads those that control the session.
+
+use synod_mysql_wire::{SqlError, code};
+
+use super::parser::DIAGNOSTICS;
+use super::{Body, Item, Parser, Select, TableName, TokenKind};
+use crate::Kind;
+
+impl Parser<'_> {
+    /// Refuses the statements that are wrong on any shard.
+    pub(super) fn check_command(&self) -> Result<(), SqlError> {
+        let replaces = usize::from(self.is_next("or")) * 2;
+        let [first, second, third] = [0, 1 + replaces, 2].map(|at| self.ahead(at).word(self.sql));
+        Err(SqlError::refused(match (&*first, &*second, &*third) {
+            (b"xa", ..) => "the router uses XA itself; use BEGIN and COMMIT",
+            (b"get", ..)
+            | (b"show", b"count", _)
+            | (b"show", b"warnings" | b"errors", b"limit") => DIAGNOSTICS,
+            (b"set", b"statement", _) => {
+                "SET STATEMENT supports only max_statement_time and sql_select_limit; use SET"
+            }
+            (b"grant" | b"revoke", ..)
+            | (b"create" | b"alter" | b"drop" | b"rename", b"user" | b"role", _)
+            | (b"set", b"password" | b"default", _)
+            | (b"show", b"grants", _)
+            | (b"show", b"create", b"user") => {
+                "the shards' accounts are not those of the router's clients; manage Synod's users instead"
+            }
+            _ => return Ok(()),
+        }))
+    }
+
+    pub(super) fn command(&mut self) -> Option<(Kind, Body)> {
+        let first = self.word();
+        if matches!(&*first, b"select" | b"with" | b"(") {
+            return Some((Kind::Read, Body::Select(self.select()?)));
+        }
+        self.advance();
+        Some(match &*first {
+            b"insert" | b"replace" => (Kind::Write, self.insert(&*first == b"replace")?),
+            b"update" => (Kind::Write, self.update()?),
+            b"delete" => (Kind::Write, self.delete()?),
+            b"do" => {
+                (Kind::Write, expressions(self.list(|parser| parser.expr().map(Item::unnamed))?))
+            }
+            b"set" => self.set()?,
+            b"show"
+                if self.ahead(1).kind == TokenKind::End
+                    && (self.is("warnings") || self.is("errors")) =>
+            {
+                let errors_only = self.advance().is(self.sql, "errors");
+                (Kind::ShowWarnings { errors_only }, Body::Primary)
+            }
+            b"show" | b"describe" | b"desc" | b"explain" | b"help" if !self.is("analyze") => {
+                // Any name may be a table, for which the statement must wait while its rows move.
+                let names = self.tokens[self.at..].iter().filter(|token| token.is_name());
+                self.tables
+                    .extend(names.map(|token| TableName { database: None, name: token.span }));
+                self.skip_rest();
+                (Kind::Read, Body::Primary)
+            }
+            b"prepare" | b"execute" | b"deallocate" => {
+                self.skip_rest();
+                self.features.session.pins_connection = true;
+                self.features.session.has_tables = true;
+                let reason =
+                    "PREPARE and EXECUTE hide their tables; use the driver's prepared statements";
+                (Kind::Write, Body::Undistributed(reason))
+            }
+            b"flush" | b"backup"
+                if &*first == b"backup" || self.has("lock") || self.has("export") =>
+            {
+                self.skip_rest();
+                self.features.session.pins_connection = true;
+                (
+                    Kind::ImplicitCommit,
+                    Body::Undistributed("it would lock only one shard; use LOCK TABLES"),
+                )
+            }
+            b"lock" => (Kind::LockTables, self.lock_tables()?),
+            b"create" | b"alter" | b"drop" | b"truncate" | b"rename" | b"analyze" | b"optimize"
+            | b"check" | b"repair" => (Kind::ImplicitCommit, self.ddl(&first)?),
+            _ => (self.control(&first)?, Body::Primary),
+        })
+    }
+
+    fn control(&mut self, first: &[u8]) -> Option<Kind> {
+        if matches!(first, b"begin" | b"commit" | b"rollback") {
+            self.eat("work");
+        }
+        Some(match first {
+            b"begin" => Kind::Begin { read_only: None, with_snapshot: false },
+            b"start" if self.eat("transaction") => {
+                let (mut read_only, mut with_snapshot) = (None, false);
+                self.list(|parser| {
+                    with_snapshot |= parser.eat_all(&["with", "consistent", "snapshot"]);
+                    read_only = parser.access_mode().or(read_only);
+                    Some(())
+                })?;
+                Kind::Begin { read_only, with_snapshot }
+            }
+            b"rollback" if self.eat("to") => {
+                self.eat("savepoint");
+                Kind::RollbackTo(self.name()?.string(self.sql))
+            }
+            b"commit" | b"rollback" => {
+                let chain =
+                    !self.eat_all(&["and", "no", "chain"]) && self.eat_all(&["and", "chain"]);
+                self.eat_all(&["no", "release"]);
+                if first == b"commit" { Kind::Commit { chain } } else { Kind::Rollback { chain } }
+            }
+            b"savepoint" => Kind::Savepoint(self.name()?.string(self.sql)),
+            b"release" if self.eat("savepoint") => {
+                Kind::ReleaseSavepoint(self.name()?.string(self.sql))
+            }
+            b"use" => Kind::Use(self.name()?.string(self.sql)),
+            b"unlock" if self.eat_any(&["tables", "table"]) => Kind::UnlockTables,
+            b"kill" => {
+                let query_only = !self.eat("connection") && self.eat("query");
+                let connection_id = self.advance().span.string(self.sql).parse().ok()?;
+                Kind::Kill { connection_id, query_only }
+            }
+            _ => return None,
+        })
+    }
+
+    /// `Some(true)` for `READ ONLY`.
+    fn access_mode(&mut self) -> Option<bool> {
+        let is_read_only = self.eat_all(&["read", "only"]);
+        (is_read_only || self.eat_all(&["read", "write"])).then_some(is_read_only)
+    }
+
+    fn set(&mut self) -> Option<(Kind, Body)> {
+        if self.eat("transaction") {
+            return self.characteristics().map(|_| (Kind::SetNextTransaction, Body::Primary));
+        }
+
+        let (mut names, mut values, mut is_global) = (Vec::new(), Vec::new(), false);
+        self.list(|parser| {
+            // A scope keyword also applies to the assignments after it. That of `@@scope.name` does not.
+            is_global = parser.scope().unwrap_or(is_global);
+            let is_global = match parser.eat("@@") {
+                // On MySQL these apply to the next transaction, which may use another connection.
+                true if !parser.catalog.is_mariadb()
+                    && (parser.is("transaction_isolation")
+                        || parser.is("transaction_read_only")) =>
+                {
+                    return None;
+                }
+                true => parser.scope().filter(|_| parser.eat(".")).unwrap_or(false),
+                false => is_global && !parser.is_character_set(),
+            };
+            let assigned = parser.setting(&mut values)?;
+            parser.features.needs_first_shard |= is_global;
+            names.extend(assigned.into_iter().filter(|_| !is_global));
+            Some(())
+        })?;
+        let sets_ids = |name: &String| name == "insert_id" || name.starts_with("auto_increment_");
+        let body = match names.iter().any(sets_ids) {
+            true => Body::Undistributed(
+                "the router generates IDs, in steps of one; insert explicit IDs",
+            ),
+            false => expressions(values),
+        };
+        Some((Kind::Set(names), body))
+    }
+
+    /// `Some(true)` for the scopes beyond the session.
+    fn scope(&mut self) -> Option<bool> {
+        let is_global = self.eat_any(&["global", "persist", "persist_only"]);
+        (is_global || self.eat_any(&["session", "local"])).then_some(is_global)
+    }
+
+    fn is_character_set(&self) -> bool {
+        matches!(&*self.word(), b"names" | b"charset" | b"character" | b"char")
+    }
+
+    /// Returns the system variables that one assignment changes.
+    fn setting(&mut self, values: &mut Vec<Item>) -> Option<Vec<String>> {
+        if self.eat("transaction") {
+            return self.characteristics();
+        }
+        if self.is_character_set() {
+            self.advance();
+            self.eat("set");
+            self.advance();
+            if self.eat("collate") {
+                self.advance();
+            }
+            let names = ["character_set_client", "character_set_results", "collation_connection"];
+            return Some(names.map(String::from).into());
+        }
+        let mut names = Vec::new();
+        if self.eat("@") {
+            self.variable();
+        } else {
+            let name = self.name()?.string(self.sql).to_ascii_lowercase();
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_').then_some(())?;
+            // Each of the two sets the other, and the collation determines both.
+            let is_implied = name == "character_set_connection";
+            names.push(if is_implied { "collation_connection".into() } else { name });
+        }
+        self.eat_any(&["=", ":="]).then_some(())?;
+        if self.peek().is_name() && (self.is_next(",") || self.ahead(1).kind == TokenKind::End) {
+            self.advance();
+        } else {
+            values.push(Item::unnamed(self.expr()?));
+        }
+        Some(names)
+    }
+
+    fn characteristics(&mut self) -> Option<Vec<String>> {
+        let prefix = if self.catalog.is_mariadb() { "tx" } else { "transaction" };
+        self.list(|parser| {
+            if parser.access_mode().is_some() {
+                return Some(format!("{prefix}_read_only"));
+            }
+            let levels = [["repeatable", "read"], ["read", "committed"], ["read", "uncommitted"]];
+            let is_valid = parser.eat_all(&["isolation", "level"])
+                && (parser.eat("serializable") || levels.iter().any(|level| parser.eat_all(level)));
+            is_valid.then(|| format!("{prefix}_isolation"))
+        })
+    }
+
+    /// Classifies a statement that was not understood. It fails for those that would change the state of a
+    /// shard's connection without the session's knowledge.
+    pub(super) fn unparsed_kind(&mut self, first: usize) -> Result<Kind, SqlError> {
+        let word = |at: usize| self.tokens[(first + at).min(self.tokens.len() - 1)].word(self.sql);
+        let has = |word| self.has(word);
+        let (kind, pins) = match (&*word(0), &*word(1)) {
+            (b"with", _) if has("update") || has("delete") => (Kind::Write, false),
+            (b"select" | b"with" | b"(" | b"table" | b"values" | b"checksum", _) => {
+                (Kind::Read, has("next") || has("previous"))
+            }
+            (b"create" | b"drop", second)
+                if second == b"temporary" || &*word(3) == b"temporary" =>
+            {
+                (Kind::Write, true)
+            }
+            (
+                b"call" | b"handler" | b"if" | b"case" | b"loop" | b"while" | b"repeat" | b"for",
+                _,
+            )
+            | (b"begin", b"not")
+            | (b"set", b"role") => (Kind::Write, true),
+            (b"create" | b"alter" | b"drop" | b"truncate" | b"rename", _)
+            | (b"flush" | b"reset" | b"install" | b"uninstall" | b"optimize" | b"repair", _) => {
+                (Kind::ImplicitCommit, false)
+            }
+            (b"begin" | b"start" | b"commit" | b"rollback" | b"savepoint" | b"release", _)
+            | (b"set" | b"use" | b"kill" | b"lock" | b"unlock", _) => {
+                let near = self.peek().span.string(self.sql);
+                let message = format!("Invalid or unsupported SQL syntax near '{near:.40}'");
+                return Err(SqlError::new(code::PARSE, message));
+            }
+            _ => (Kind::Write, false),
+        };
+        self.features.session.pins_connection |= pins;
+        Ok(kind)
+    }
+}
+
+fn expressions(items: Vec<Item>) -> Body {
+    Body::Select(Box::new(Select { items, ..Select::default() }))
+}

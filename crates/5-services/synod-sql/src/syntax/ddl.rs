@@ -1,0 +1,106 @@
+//! Finds the tables of DDL and maintenance statements. Column definitions stay tokens.
+
+use super::{Action, Body, Definition, ListEntry, Parser, TableList, TableName, TokenKind};
+
+impl Parser<'_> {
+    pub(super) fn ddl(&mut self, first: &[u8]) -> Option<Body> {
+        if first == b"truncate" {
+            self.eat("table");
+            return self.definition(Action::Truncate);
+        }
+        let replaces = self.eat_all(&["or", "replace"]);
+        self.eat_any(&["online", "no_write_to_binlog", "local", "fulltext", "spatial"]);
+        let is_unique = self.eat("unique");
+        let is_temporary = self.eat("temporary");
+        let object = self.advance().word(self.sql);
+        let _ = self.eat_all(&["if", "exists"]) || self.eat_all(&["if", "not", "exists"]);
+        match (first, &*object) {
+            _ if is_temporary => {
+                self.features.temporary = self.qualified_name().filter(|_| first == b"create");
+                None
+            }
+            (_, b"database" | b"schema") => {
+                let name = self.peek().span.string(self.sql);
+                let mut shards = self.catalog.shards.values();
+                let is_ours = name.eq_ignore_ascii_case("_synod")
+                    || shards.any(|shard| shard.database.eq_ignore_ascii_case(&name));
+                self.skip_rest();
+                Some(match first {
+                    b"create" if !replaces => Body::Primary,
+                    b"create" | b"drop" if !is_ours => Body::Primary,
+                    _ => Body::Undistributed(
+                        "it would change the database of only one shard; `synod sql unshard` the tables first",
+                    ),
+                })
+            }
+            (b"create", b"table") => self.definition(Action::Create),
+            (b"alter", b"table") => self.definition(Action::Alter),
+            (b"create" | b"drop", b"index") => {
+                self.name()?;
+                if self.eat("using") {
+                    self.advance();
+                }
+                self.require("on")?;
+                self.definition(Action::Index { is_unique })
+            }
+            (b"rename", b"table" | b"tables") => self.table_list(true, |parser| {
+                parser.require("to")?;
+                parser.table_name().map(Some)
+            }),
+            (_, b"table" | b"tables") => {
+                let list = self.table_list(first == b"drop", |_| Some(None));
+                self.skip_rest();
+                list
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn lock_tables(&mut self) -> Option<Body> {
+        self.eat_any(&["tables", "table"]).then_some(())?;
+        self.table_list(false, |parser| {
+            while parser.peek().is_name() {
+                parser.advance();
+            }
+            Some(None)
+        })
+    }
+
+    /// `after` reads what follows each table, and returns its new name if it gets one.
+    fn table_list(
+        &mut self,
+        is_ddl: bool,
+        after: fn(&mut Self) -> Option<Option<TableName>>,
+    ) -> Option<Body> {
+        let start = self.start();
+        let entries = self.list(|parser| {
+            let (start, table, new_name) = (parser.start(), parser.table_name()?, after(parser)?);
+            Some(ListEntry { span: parser.since(start), table, new_name })
+        })?;
+        Some(Body::TableList(TableList { is_ddl, span: self.since(start), entries }))
+    }
+
+    fn definition(&mut self, action: Action) -> Option<Body> {
+        let (table, mut new_name) = (self.table_name()?, None);
+        let tokens = self.tokens[self.at..self.tokens.len() - 1].to_vec();
+        while self.peek().kind != TokenKind::End {
+            match &*self.advance().word(self.sql) {
+                b"references" => {
+                    let parent = self.qualified_name()?;
+                    self.mentions.extend([table.name, parent.name]);
+                }
+                b"select" | b"table" | b"union" => {
+                    self.mentions.push(table.name);
+                    self.mention_from(self.at);
+                    self.skip_rest();
+                }
+                b"rename" if !self.eat_any(&["column", "index", "key"]) => {
+                    self.eat_any(&["to", "as", "="]);
+                    new_name.replace(self.table_name()?).is_none().then_some(())?;
+                }
+                _ => {}
+            }
+        }
+        Some(Body::Definition(Definition { action, table, new_name, tokens }))
+    }
+}

@@ -1,0 +1,200 @@
+//! The grammar of queries and joins.
+
+use super::{
+    Expr, Item, Join, JoinKind, Mark, Op, Ordered, Parser, Relation, Select, Span, TokenKind,
+};
+use crate::limits::TABLES_MAX;
+
+/// The longest name that a derived table's column may have.
+const NAME_BYTES_MAX: u32 = 64;
+
+impl Parser<'_> {
+    pub(super) fn select(&mut self) -> Option<Box<Select>> {
+        self.nested(Self::query)
+    }
+
+    fn query(&mut self) -> Option<Box<Select>> {
+        let start = self.start();
+        let has_with = self.eat("with");
+        let is_recursive = has_with && self.eat("recursive");
+        let with = if has_with { self.column_list(Self::common_table)? } else { Vec::new() };
+        let mut select = self.block()?;
+        while self.eat_any(&["union", "except", "intersect"]) {
+            self.eat_any(&["all", "distinct"]);
+            if select.arms.is_empty() {
+                select = Box::new(Select { arms: vec![*select], ..Select::default() });
+            }
+            select.arms.push(*self.block()?);
+        }
+        (select.with, select.is_recursive, select.head.start) = (with, is_recursive, start);
+        self.order_and_limit(&mut select)?;
+        let start = self.end();
+        if self.eat_all(&["lock", "in", "share", "mode"])
+            || self.eat_all(&["for", "update"])
+            || self.eat_all(&["for", "share"])
+        {
+            self.features.needs_first_shard = true;
+            if self.eat("of") {
+                self.list(Self::qualified_name)?;
+            }
+            if !self.eat("nowait") && self.eat_any(&["wait", "skip"]) {
+                self.advance();
+            }
+        }
+        select.locking = self.since(start);
+        self.destination().map(|()| select)
+    }
+
+    fn common_table(&mut self) -> Option<(Span, Select)> {
+        let name = self.name()?;
+        if self.eat("(") {
+            self.close()?;
+        }
+        self.eat_all(&["as", "("]).then_some(())?;
+        let select = self.select()?;
+        self.require(")").map(|()| (name, *select))
+    }
+
+    fn block(&mut self) -> Option<Box<Select>> {
+        let mut select = Box::<Select>::default();
+        if self.eat("(") {
+            select.arms.push(*self.select()?);
+            return self.require(")").map(|()| select);
+        }
+        self.require("select")?;
+        loop {
+            match &*self.word() {
+                b"distinct" | b"distinctrow" | b"unique" => select.is_distinct = true,
+                b"all" | b"high_priority" | b"straight_join" | b"sql_cache" | b"sql_no_cache" => {}
+                b"sql_small_result" | b"sql_big_result" | b"sql_buffer_result" => {}
+                b"sql_calc_found_rows" => {}
+                _ => break,
+            }
+            self.advance();
+        }
+        select.items = self.column_list(Self::item)?;
+        select.head.end = self.end();
+        self.destination()?;
+        if self.eat("from") && !self.eat("dual") {
+            select.from = Some(self.relations()?);
+        }
+        select.filter = self.clause("where")?;
+        if self.eat_all(&["group", "by"]) {
+            select.group = self.column_list(Self::ordered)?;
+            select.has_rollup = self.eat_all(&["with", "rollup"]);
+        }
+        select.group_end = self.end();
+        select.having = self.clause("having")?;
+        select.having_end = self.end();
+        Some(select)
+    }
+
+    /// `INTO` user variables.
+    fn destination(&mut self) -> Option<()> {
+        if self.eat("into") {
+            self.list(|parser| parser.require("@").map(|()| parser.variable()))?;
+        }
+        Some(())
+    }
+
+    pub(super) fn clause(&mut self, keyword: &str) -> Option<Option<Expr>> {
+        if self.eat(keyword) { self.expr().map(Some) } else { Some(None) }
+    }
+
+    pub(super) fn order_and_limit(&mut self, select: &mut Select) -> Option<()> {
+        if self.eat_all(&["order", "by"]) {
+            select.order = self.column_list(Self::ordered)?;
+        }
+        if self.eat("limit") {
+            select.limit = Some(self.row_count()?);
+            if self.eat(",") {
+                select.offset = select.limit.replace(self.row_count()?);
+            } else if self.eat("offset") {
+                select.offset = Some(self.row_count()?);
+            }
+        }
+        Some(())
+    }
+
+    fn row_count(&mut self) -> Option<Expr> {
+        let is_count = |op: &Op| matches!(op, Op::Literal(TokenKind::Number, _) | Op::Parameter(_));
+        self.operand().filter(|count| is_count(&count.op))
+    }
+
+    fn ordered(&mut self) -> Option<Ordered> {
+        Some(Ordered { expr: self.expr()?, is_descending: !self.eat("asc") && self.eat("desc") })
+    }
+
+    pub(super) fn item(&mut self) -> Option<Item> {
+        let mark_count = self.marks.len();
+        let expr = self.expr()?;
+        let has_as = self.eat("as");
+        let is_text = self.peek().kind == TokenKind::Text;
+        let alias = if has_as || is_text { Some(self.advance().span) } else { self.name() };
+        let (span, item) = (expr.span, Item { expr, alias });
+        let can_be_named = self.depth <= 1 || span.end - span.start <= NAME_BYTES_MAX;
+        if self.marks.len() > mark_count && item.name().is_none() && !item.is_star() && can_be_named
+        {
+            self.marks.push((Span::new(span.end, span.end), Mark::Alias(span)));
+        }
+        Some(item)
+    }
+
+    pub(super) fn relations(&mut self) -> Option<Relation> {
+        let mut left = self.joins()?;
+        while self.eat(",") {
+            let (right, kind) = (self.joins()?, JoinKind::Inner);
+            left =
+                Relation::Join(Box::new(Join { left, right, kind, on: None, using: Vec::new() }));
+        }
+        Some(left)
+    }
+
+    fn joins(&mut self) -> Option<Relation> {
+        let (mut left, mut has_cross_join) = (self.relation()?, false);
+        loop {
+            let kind = match &*self.word() {
+                b"join" | b"inner" | b"cross" | b"straight_join" => JoinKind::Inner,
+                b"left" => JoinKind::Left,
+                // Servers differ in how they associate it after a join without a condition.
+                b"right" if !has_cross_join => JoinKind::Right,
+                _ => return Some(left),
+            };
+            while self.eat_any(&["inner", "cross", "left", "right", "outer"]) {}
+            self.eat_any(&["join", "straight_join"]).then_some(())?;
+            let (right, on, mut using) = (self.relation()?, self.clause("on")?, Vec::new());
+            if on.is_none() && self.eat_all(&["using", "("]) {
+                using = self.column_list(Self::name)?;
+                self.require(")")?;
+            }
+            has_cross_join |= on.is_none() && using.is_empty();
+            left = Relation::Join(Box::new(Join { left, right, kind, on, using }));
+        }
+    }
+
+    fn relation(&mut self) -> Option<Relation> {
+        self.relation_count += 1;
+        (self.relation_count <= TABLES_MAX).then_some(())?;
+        if self.eat("(") {
+            if !(self.is("select") || self.is("with") || self.is("(") && self.is_next("select")) {
+                let joined = self.nested(Self::relations)?;
+                return self.require(")").map(|()| joined);
+            }
+            let select = self.select()?;
+            self.require(")")?;
+            self.eat("as");
+            return Some(Relation::Derived { select, alias: self.name()? });
+        }
+        let name = self.table_name()?;
+        if self.eat("partition") {
+            self.skip_parentheses()?;
+        }
+        self.eat("as");
+        let alias = self.name().unwrap_or(name.name);
+        while self.eat_any(&["use", "force", "ignore"]) {
+            while self.eat_any(&["index", "key", "for", "join", "order", "group", "by"]) {}
+            self.skip_parentheses()?;
+        }
+        Some(Relation::Table { name, alias })
+    }
+}

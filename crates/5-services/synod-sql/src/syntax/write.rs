@@ -1,0 +1,111 @@
+//! The grammar of `INSERT`, `REPLACE`, `UPDATE` and `DELETE`, after their first word.
+
+use super::{Body, Change, ColumnName, Expr, Insert, Item, Parser, Span};
+
+impl Parser<'_> {
+    pub(super) fn insert(&mut self, replaces: bool) -> Option<Body> {
+        let ignores = self.modifiers();
+        self.eat("into");
+        let table = self.table_name()?;
+        let start = self.end();
+        let (mut columns, mut values, mut row_count, mut select) =
+            (Vec::new(), Vec::new(), 0, None);
+        if !self.is_next("select") && self.eat("(") && !self.eat(")") {
+            columns = self.column_list(|parser| Some(parser.column_name()?.name))?;
+            self.require(")")?;
+        }
+        if self.eat_any(&["values", "value"]) {
+            row_count = self.rows(&mut values)?;
+        } else if self.eat("set") {
+            let assignments = self.column_list(Self::assignment)?.into_iter();
+            (columns, values) = assignments.map(|(column, value)| (column.name, value)).unzip();
+            row_count = 1;
+        } else {
+            select = Some(*self.select()?);
+        }
+        let content = self.since(start);
+        let row_alias = if self.eat("as") { self.name() } else { None };
+        let is_upsert = self.eat_all(&["on", "duplicate", "key", "update"]);
+        let updates = if is_upsert { self.column_list(Self::assignment)? } else { Vec::new() };
+        let returning = self.returning()?;
+        Some(Body::Insert(Box::new(Insert {
+            table,
+            ignores,
+            replaces,
+            columns,
+            values,
+            row_count,
+            select,
+            row_alias,
+            updates,
+            returning,
+            content,
+        })))
+    }
+
+    /// Returns the number of rows, which all have the same width.
+    fn rows(&mut self, values: &mut Vec<Expr>) -> Option<usize> {
+        let mut width = None;
+        let rows = self.list(|parser| {
+            let before = values.len();
+            parser.require("(")?;
+            if !parser.is(")") {
+                parser.list(|parser| parser.expr().map(|value| values.push(value)))?;
+            }
+            let count = values.len() - before;
+            (*width.get_or_insert(count) == count && parser.eat(")")).then_some(())
+        });
+        rows.map(|rows| rows.len())
+    }
+
+    pub(super) fn update(&mut self) -> Option<Body> {
+        let mut change = Box::new(Change { ignores: self.modifiers(), ..Change::default() });
+        change.rows.from = Some(self.relations()?);
+        self.require("set")?;
+        let assignments = self.column_list(Self::assignment)?.into_iter();
+        (change.assigned, change.rows.items) =
+            assignments.map(|(column, value)| (column, Item::unnamed(value))).unzip();
+        change.rows.filter = self.clause("where")?;
+        self.order_and_limit(&mut change.rows)?;
+        Some(Body::Change(change))
+    }
+
+    pub(super) fn delete(&mut self) -> Option<Body> {
+        let mut change = Box::new(Change { ignores: self.modifiers(), ..Change::default() });
+        let separator = if self.eat("from") { "using" } else { "from" };
+        let (at, mark_count) = (self.at, self.marks.len());
+        change.deleted = self.column_list(Self::deleted_table)?;
+        if !self.eat(separator) {
+            self.at = at;
+            self.marks.truncate(mark_count);
+            change.deleted.clear();
+        }
+        change.rows.from = Some(self.relations()?);
+        change.rows.filter = self.clause("where")?;
+        self.order_and_limit(&mut change.rows)?;
+        change.rows.items = self.returning()?;
+        Some(Body::Change(change))
+    }
+
+    fn deleted_table(&mut self) -> Option<Span> {
+        let table = self.qualified_name()?;
+        self.eat_all(&[".", "*"]);
+        Some(table.name)
+    }
+
+    /// Returns whether `IGNORE` is among them.
+    fn modifiers(&mut self) -> bool {
+        while self.eat_any(&["low_priority", "high_priority", "delayed"]) {}
+        self.eat("ignore")
+    }
+
+    fn assignment(&mut self) -> Option<(ColumnName, Expr)> {
+        let column = self.column_name()?;
+        self.eat_any(&["=", ":="]).then_some(())?;
+        Some((column, self.expr()?))
+    }
+
+    fn returning(&mut self) -> Option<Vec<Item>> {
+        if self.eat("returning") { self.column_list(Self::item) } else { Some(Vec::new()) }
+    }
+}

@@ -1,0 +1,6 @@
+//! Tests without servers. `crates/synod/tests/partitions/sql_differential` compares results with real ones.
+
+mod fixture;
+mod merging;
+mod parsing;
+mod routing;
