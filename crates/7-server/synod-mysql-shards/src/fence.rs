@@ -1,0 +1,113 @@
+//! Keeps a router with an outdated catalog from reading or writing a shard, at no cost per statement.
+//!
+//! A pooled connection first takes named locks that identify it, and then reads the shard's minimum
+//! catalog version. Fencing first raises that minimum, and then kills connections by their locks. Every
+//! connection of a fenced router is therefore either killed or knows the new minimum.
+
+use std::time::{Duration, Instant};
+
+use ring::digest::{SHA256, digest};
+use synod_mysql_wire::{SqlError, code};
+use synod_sql::ShardId;
+use tokio::time::sleep;
+
+use crate::{Cluster, Connection};
+
+/// Identifies a database in lock names and XA IDs, which are short and shared by the whole server.
+pub(crate) fn tag(database: &str) -> String {
+    digest(&SHA256, database.as_bytes()).as_ref()[..8]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
+/// Creates the shard's fence, or resets it for a new catalog.
+pub(crate) async fn create(
+    connection: &mut Connection,
+    tag: &str,
+    version: u64,
+) -> Result<(), SqlError> {
+    let columns = "shard CHAR(16) PRIMARY KEY, min_catalog_version BIGINT UNSIGNED NOT NULL";
+    connection.execute("CREATE DATABASE IF NOT EXISTS _synod").await?;
+    connection
+        .execute(format!("CREATE TABLE IF NOT EXISTS _synod.fence ({columns}) ENGINE = InnoDB"))
+        .await?;
+    connection.execute(format!("REPLACE INTO _synod.fence VALUES ('{tag}', {version})")).await?;
+    connection.execute("COMMIT").await.map(drop)
+}
+
+/// Marks a new pooled connection, and returns the minimum catalog version.
+pub(crate) async fn register(
+    connection: &mut Connection,
+    tag: &str,
+    router_id: u64,
+) -> Result<u64, SqlError> {
+    // The router's lock comes first, or a router that is kept could look like an unknown one.
+    let [own, any] =
+        [Some(router_id), None].map(|router| lock_name(tag, router, "CONNECTION_ID()"));
+    let locked =
+        connection.query_row(format!("SELECT GET_LOCK({own}, 0) AND GET_LOCK({any}, 0)")).await?;
+    if locked.number(0) != Some(1) {
+        return Err(SqlError::new(code::UNKNOWN, "a new connection cannot take its named locks"));
+    }
+    connection.execute("SET autocommit = 1").await?;
+    let sql = format!("SELECT min_catalog_version FROM _synod.fence WHERE shard = '{tag}'");
+    let version = connection.query(sql).await?.pop().and_then(|row| row.number(0));
+    let advice = "a shard's row in _synod.fence is missing; `synod sql set-url` creates it";
+    version.ok_or_else(|| SqlError::new(code::UNKNOWN, advice))
+}
+
+/// A query for the IDs of the pooled connections of one router, or of all.
+pub(crate) fn list_connections(tag: &str, router_id: Option<u64>) -> String {
+    format!("{LIST} WHERE IS_USED_LOCK({})", lock_name(tag, router_id, "ID"))
+}
+
+fn lock_name(tag: &str, router_id: Option<u64>, connection_id: &str) -> String {
+    let router = router_id.map_or(String::new(), |id| format!("{id:x}-"));
+    format!("CONCAT('synod-{tag}-{router}', {connection_id})")
+}
+
+impl Cluster {
+    /// When this returns, no router but those in `keep` can use the shard with a catalog before `version`.
+    /// `connection` is one to that shard, outside a transaction.
+    pub async fn fence(
+        &self,
+        connection: &mut Connection,
+        shard: ShardId,
+        version: u64,
+        keep: &[u64],
+    ) -> Result<(), SqlError> {
+        let tag = self.pool(&self.store.catalog(), shard)?.tag.clone();
+        let raise = format!("min_catalog_version = GREATEST(min_catalog_version, {version})");
+        connection
+            .execute(format!("UPDATE _synod.fence SET {raise} WHERE shard = '{tag}'"))
+            .await?;
+        connection.execute("COMMIT").await?;
+        let not_kept =
+            |id: &u64| format!(" AND IS_FREE_LOCK({})", lock_name(&tag, Some(*id), "ID"));
+        let stale = list_connections(&tag, None) + &String::from_iter(keep.iter().map(not_kept));
+        let ids = Vec::from_iter(connection.query(stale).await?.iter().map(|row| row.text(0)));
+        for id in &ids {
+            ignore_closed(connection.execute(format!("KILL {id}")).await)?;
+        }
+        let deadline = Instant::now() + KILL_TIMEOUT;
+        let remaining = format!("{LIST} WHERE ID IN ({})", ids.join(","));
+        while !ids.is_empty() && !connection.query(&remaining).await?.is_empty() {
+            if Instant::now() > deadline {
+                let reason = "the connections of a stale router are still rolling back";
+                return Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, reason));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
+
+/// For the result of `KILL`.
+pub(crate) fn ignore_closed<T>(result: Result<T, SqlError>) -> Result<(), SqlError> {
+    result.err().filter(|error| error.code != code::NO_SUCH_THREAD).map_or(Ok(()), Err)
+}
+
+const LIST: &str = "SELECT ID FROM information_schema.PROCESSLIST";
+const KILL_TIMEOUT: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);

@@ -1,0 +1,252 @@
+//! The idle connections to one shard.
+//!
+//! The only limit is the server's `max_connections`: at that limit, sessions wait for a connection.
+
+use std::ops::{Deref, DerefMut};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use synod_mysql_wire::{SqlError, code, status};
+use synod_sql::Shard;
+use tokio::runtime::{Handle, Id};
+use tokio::sync::{Notify, OnceCell};
+use tokio::time::timeout;
+
+use crate::connection::unavailable;
+use crate::{Connection, Secrets, ShardUrl, fence};
+
+pub(crate) struct Pool {
+    pub shard: Shard,
+    pub tag: String,
+    router_id: u64,
+    secrets: Arc<dyn Secrets>,
+    url: OnceCell<ShardUrl>,
+    /// The most recently used last.
+    #[allow(clippy::vec_box, reason = "entries move in and out for every statement")]
+    idle: Mutex<Vec<Box<Entry>>>,
+    released: Notify,
+    /// Held by the one session that retries at the server's connection limit.
+    retrying: tokio::sync::Mutex<()>,
+    /// For health checks and recovery. It stays open, so that they work at the connection limit too.
+    control: Mutex<Option<Connection>>,
+    /// Why the last health check failed.
+    pub error: Mutex<Option<String>>,
+    pub in_use: AtomicU64,
+    pub statements: AtomicU64,
+    pub failures: AtomicU64,
+}
+
+struct Entry {
+    connection: Connection,
+    capabilities: u32,
+    /// The runtime that polls its socket.
+    runtime: Id,
+    min_catalog_version: u64,
+    /// The number of health checks since it was used.
+    idle_checks: u32,
+}
+
+/// A connection that returns to its pool when it is dropped, if it is fit for another session.
+pub struct Pooled {
+    entry: Option<Box<Entry>>,
+    pool: Arc<Pool>,
+    /// The connection has state of its session, and is closed instead of returned.
+    pub is_private: bool,
+}
+
+impl Pool {
+    pub fn new(shard: Shard, router_id: u64, secrets: Arc<dyn Secrets>) -> Arc<Pool> {
+        Arc::new(Pool {
+            tag: fence::tag(&shard.database),
+            shard,
+            router_id,
+            secrets,
+            url: OnceCell::new(),
+            idle: Mutex::default(),
+            released: Notify::new(),
+            retrying: tokio::sync::Mutex::default(),
+            control: Mutex::default(),
+            error: Mutex::default(),
+            in_use: AtomicU64::new(0),
+            statements: AtomicU64::new(0),
+            failures: AtomicU64::new(0),
+        })
+    }
+
+    pub async fn acquire(self: Arc<Self>, capabilities: u32) -> Result<Pooled, SqlError> {
+        let entry = match self.take_idle(capabilities) {
+            Some(entry) => entry,
+            None => Box::pin(self.open_or_wait(capabilities)).await.map_err(|error| {
+                self.failures.fetch_add(1, Relaxed);
+                SqlError::new(code::SHARD_UNAVAILABLE, error.message)
+            })?,
+        };
+        self.in_use.fetch_add(1, Relaxed);
+        Ok(Pooled { entry: Some(entry), pool: self, is_private: false })
+    }
+
+    fn take_idle(&self, capabilities: u32) -> Option<Box<Entry>> {
+        let (mut idle, runtime) = (lock(&self.idle), Handle::current().id());
+        let fits = |entry: &Entry| entry.capabilities == capabilities;
+        loop {
+            let local = idle.iter().rposition(|entry| fits(entry) && entry.runtime == runtime);
+            let position = local.or_else(|| idle.iter().rposition(|entry| fits(entry)))?;
+            let mut entry = idle.remove(position);
+            if entry.connection.is_usable() {
+                return Some(entry);
+            }
+        }
+    }
+
+    async fn open_or_wait(&self, capabilities: u32) -> Result<Box<Entry>, SqlError> {
+        let deadline = Instant::now() + MAX_WAIT;
+        let is_at_limit =
+            |error: &SqlError| AT_LIMIT.contains(&error.code) && Instant::now() < deadline;
+        let is_first = self.retrying.try_lock().is_ok();
+        if is_first {
+            let opened = self.open(capabilities).await;
+            if !opened.as_ref().is_err_and(is_at_limit) {
+                return opened;
+            }
+        }
+        let _turn = self.retrying.lock().await;
+        loop {
+            if let Some(entry) = self.take_idle(capabilities) {
+                return Ok(entry);
+            }
+            match self.open(capabilities).await {
+                Err(error) if is_at_limit(&error) => {}
+                opened => return opened,
+            }
+            lock(&self.idle).retain(|entry| entry.capabilities == capabilities);
+            drop(timeout(RETRY_DELAY, self.released.notified()).await);
+        }
+    }
+
+    async fn open(&self, capabilities: u32) -> Result<Box<Entry>, SqlError> {
+        let mut connection = self.connect(capabilities).await?;
+        let min_catalog_version =
+            fence::register(&mut connection, &self.tag, self.router_id).await?;
+        let runtime = Handle::current().id();
+        Ok(Box::new(Entry {
+            connection,
+            capabilities,
+            runtime,
+            min_catalog_version,
+            idle_checks: 0,
+        }))
+    }
+
+    pub async fn connect(&self, capabilities: u32) -> Result<Connection, SqlError> {
+        let url = self.url.get_or_try_init(|| async {
+            let missing =
+                || unavailable(&self.name(), "its URL is missing; use `synod sql set-url`");
+            ShardUrl::parse(&self.secrets.get(&self.shard.secret).await?.ok_or_else(missing)?)
+        });
+        Connection::open_with(url.await?, self.name(), capabilities).await
+    }
+
+    /// Runs a statement on the control connection, within a timeout.
+    pub async fn control(&self, sql: &str) -> Result<Vec<crate::Row>, SqlError> {
+        let run = async {
+            let kept = lock(&self.control).take_if(Connection::is_usable);
+            let mut connection = match kept {
+                Some(connection) => connection,
+                None => {
+                    let mut connection = self.connect(0).await?;
+                    connection.execute("SET autocommit = 1").await?;
+                    connection
+                }
+            };
+            let rows = connection.query(sql).await;
+            *lock(&self.control) = Some(connection);
+            rows
+        };
+        let silent = |_| unavailable(&self.name(), "it does not respond");
+        timeout(CONTROL_TIMEOUT, run).await.map_err(silent)?
+    }
+
+    /// Also closes the connections that have been idle for long.
+    pub async fn check_health(&self) {
+        let error = self.control("DO 0").await.err().map(|error| error.message);
+        lock(&self.idle).retain_mut(|entry| {
+            entry.idle_checks += 1;
+            error.is_none() && entry.idle_checks <= MAX_IDLE_CHECKS
+        });
+        match (std::mem::replace(&mut *lock(&self.error), error.clone()), error) {
+            (None, Some(error)) => tracing::warn!("{error}"),
+            (Some(_), None) => tracing::info!("{} is available again", self.name()),
+            _ => {}
+        }
+    }
+
+    pub fn idle_count(&self) -> u64 {
+        lock(&self.idle).len() as u64
+    }
+
+    fn name(&self) -> String {
+        format!("shard {} ({})", self.shard.name, self.shard.address)
+    }
+}
+
+impl Pooled {
+    /// Statements that were planned with an older catalog must not run on this connection.
+    pub fn min_catalog_version(&self) -> u64 {
+        self.entry.as_ref().expect(PRESENT).min_catalog_version
+    }
+
+    /// The ID of a transaction's branch on this shard, as XA statements take it.
+    pub fn xid(&self, transaction_id: &str) -> String {
+        format!("'{transaction_id}','{}'", self.pool.tag)
+    }
+
+    /// Counts a client's statement in the shard's metrics.
+    pub fn count_statement(&self) {
+        self.pool.statements.fetch_add(1, Relaxed);
+    }
+}
+
+impl Deref for Pooled {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.entry.as_ref().expect(PRESENT).connection
+    }
+}
+
+impl DerefMut for Pooled {
+    fn deref_mut(&mut self) -> &mut Connection {
+        &mut self.entry.as_mut().expect(PRESENT).connection
+    }
+}
+
+impl Drop for Pooled {
+    fn drop(&mut self) {
+        self.pool.in_use.fetch_sub(1, Relaxed);
+        if !self.is_usable() {
+            self.pool.failures.fetch_add(1, Relaxed);
+        } else if !self.is_private
+            && self.last_ok().status & status::IN_TRANSACTION == 0
+            && let Some(mut entry) = self.entry.take()
+        {
+            entry.idle_checks = 0;
+            lock(&self.pool.idle).push(entry);
+            self.pool.released.notify_one();
+        }
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const PRESENT: &str = "the entry is taken only when it is dropped";
+/// Too many connections in all, or of this user.
+const AT_LIMIT: [u16; 3] = [code::TOO_MANY_CONNECTIONS, 1203, 1226];
+/// Longer than connections stay idle, so that other routers give theirs up in time.
+const MAX_WAIT: Duration = Duration::from_secs(15);
+const MAX_IDLE_CHECKS: u32 = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(5);

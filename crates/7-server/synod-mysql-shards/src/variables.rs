@@ -1,0 +1,69 @@
+//! Gives a connection the system variables of the session that uses it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use synod_mysql_wire::SqlError;
+
+use crate::Connection;
+
+/// Session variables by name, each with its value as an SQL literal.
+pub type Variables = BTreeMap<String, String>;
+
+impl Connection {
+    /// Sets these variables, and resets those of earlier calls. Costs nothing if they are the same.
+    pub async fn set_variables(&mut self, wanted: &Arc<Variables>) -> Result<(), SqlError> {
+        if self.variables != *wanted {
+            let sql = set_statement(&self.variables, wanted);
+            Box::pin(self.execute(sql)).await?;
+            self.assume_variables(wanted.clone());
+        }
+        Ok(())
+    }
+
+    /// Sets `LAST_INSERT_ID()`. Costs nothing if it stays 0.
+    pub async fn set_last_insert_id(&mut self, id: u64) -> Result<(), SqlError> {
+        if self.has_insert_id || id != 0 {
+            Box::pin(self.execute(format!("SET last_insert_id = {id}"))).await?;
+            self.has_insert_id = id != 0;
+        }
+        Ok(())
+    }
+
+    /// Records that a statement may change `LAST_INSERT_ID()`.
+    pub fn forget_last_insert_id(&mut self) {
+        self.has_insert_id = true;
+    }
+
+    /// Reads `LAST_INSERT_ID()`, and sets it to 0.
+    pub async fn take_last_insert_id(&mut self) -> Result<u64, SqlError> {
+        let row = self.query_row("SELECT LAST_INSERT_ID(), LAST_INSERT_ID(0) LIMIT 1").await?;
+        self.has_insert_id = false;
+        row.number(0).ok_or_else(SqlError::malformed)
+    }
+
+    /// Records the effect of a `SET` statement that has run.
+    pub fn assume_variables(&mut self, variables: Arc<Variables>) {
+        if READ_AT_PREPARE.iter().any(|name| self.variables.get(*name) != variables.get(*name)) {
+            self.close_statements(|_, _| true);
+        }
+        self.variables = variables;
+    }
+}
+
+fn set_statement(current: &Variables, wanted: &Variables) -> String {
+    let reset = current.keys().filter(|name| !wanted.contains_key(*name));
+    let changed = wanted.iter().filter(|(name, value)| current.get(*name) != Some(value));
+    let reset = reset.map(|name| format!("{name} = DEFAULT"));
+    let changed = changed.map(|(name, value)| format!("{name} = {value}"));
+    format!("SET SESSION {}", Vec::from_iter(reset.chain(changed)).join(", "))
+}
+
+/// A prepared statement keeps the values that these had when it was prepared.
+const READ_AT_PREPARE: [&str; 5] = [
+    "sql_mode",
+    "character_set_client",
+    "collation_connection",
+    "time_zone",
+    "div_precision_increment",
+];

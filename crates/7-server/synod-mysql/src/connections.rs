@@ -1,0 +1,172 @@
+//! The connections that a session holds: for a statement, for a transaction, or for its own state.
+
+use std::sync::Arc;
+
+use synod_mysql_shards::{Pooled, Variables};
+use synod_mysql_wire::{SqlError, code};
+use synod_sql::{Catalog, Query, ShardId};
+use synod_sql_store::Usage;
+
+use crate::Router;
+use crate::transaction::{Branch, Transaction};
+
+pub(crate) struct Connections<'a> {
+    pub router: &'a Router,
+    capabilities: u32,
+    /// At most one per shard.
+    pub held: Vec<Held>,
+    pub transaction: Option<Transaction>,
+    /// The `SET TRANSACTION` statements for the next transaction.
+    pub next_characteristics: Vec<Vec<u8>>,
+    pub has_table_locks: bool,
+    /// Keeps the tables in use from being moved.
+    pub usage: Option<Usage>,
+}
+
+/// Dropping it closes the connection, so a cancelled session leaves no state in a pool.
+pub(crate) struct Held {
+    pub shard: ShardId,
+    pub connection: Pooled,
+    pub branch: Option<Branch>,
+    /// It has user variables, temporary tables or named locks.
+    pub is_pinned: bool,
+    /// Its state is unknown, so it must be closed.
+    pub is_invalid: bool,
+}
+
+impl Held {
+    pub fn is_lost(&mut self) -> bool {
+        self.is_invalid || !self.connection.is_usable()
+    }
+}
+
+impl<'a> Connections<'a> {
+    pub fn new(router: &'a Router, capabilities: u32) -> Self {
+        Connections {
+            router,
+            capabilities,
+            held: Vec::new(),
+            transaction: None,
+            next_characteristics: Vec::new(),
+            has_table_locks: false,
+            usage: None,
+        }
+    }
+
+    /// The session's connection to the shard, with the session's variables.
+    pub async fn acquire(
+        &mut self,
+        catalog: &Catalog,
+        shard: ShardId,
+        variables: &Arc<Variables>,
+    ) -> Result<&mut Pooled, SqlError> {
+        if !self.holds(shard) {
+            let mut connection =
+                self.router.cluster.acquire(catalog, shard, self.capabilities).await?;
+            connection.is_private = true;
+            self.held.push(Held {
+                shard,
+                connection,
+                branch: None,
+                is_pinned: false,
+                is_invalid: false,
+            });
+        }
+        let connection = self.get(shard);
+        connection.set_variables(variables).await?;
+        Ok(connection)
+    }
+
+    /// Picks a query whose shard is available, preferably one that the session already uses.
+    pub async fn acquire_any<'q>(
+        &mut self,
+        catalog: &Catalog,
+        mut queries: Vec<Query<'q>>,
+        variables: &Arc<Variables>,
+    ) -> Result<Query<'q>, SqlError> {
+        let (cluster, mut failure) = (&self.router.cluster, None);
+        queries.sort_by_cached_key(|query| {
+            (!self.holds(query.shard), !cluster.is_healthy(catalog, query.shard))
+        });
+        for query in queries {
+            match self.acquire(catalog, query.shard, variables).await {
+                Ok(_) => return Ok(query),
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        Err(failure.unwrap_or_else(no_shard))
+    }
+
+    fn holds(&self, shard: ShardId) -> bool {
+        self.held.iter().any(|held| held.shard == shard)
+    }
+
+    pub fn held(&mut self, shard: ShardId) -> &mut Held {
+        let held = self.held.iter_mut().find(|held| held.shard == shard);
+        held.expect("a statement acquires its connections before it runs")
+    }
+
+    pub fn get(&mut self, shard: ShardId) -> &mut Pooled {
+        &mut self.held(shard).connection
+    }
+
+    /// Runs a statement on the selected connections at the same time.
+    pub async fn execute_on(
+        &mut self,
+        select: impl Fn(&Held) -> bool,
+        sql: &str,
+    ) -> Result<(), SqlError> {
+        let (mut result, mut sent) = (Ok(()), Vec::new());
+        for held in &mut self.held {
+            if select(held) {
+                match held.connection.send_query(sql).await {
+                    Ok(()) => sent.push(held),
+                    Err(error) => result = Err(error),
+                }
+            }
+        }
+        for held in sent {
+            result = result.and(held.connection.read_ok().await.map(drop));
+        }
+        result
+    }
+
+    pub async fn unlock_tables(&mut self) -> Result<(), SqlError> {
+        if self.has_table_locks {
+            self.commit().await?;
+        }
+        self.execute_on(|held| held.branch.is_none(), "UNLOCK TABLES").await?;
+        self.has_table_locks = false;
+        Ok(())
+    }
+
+    pub fn has_lost_session_state(&mut self) -> bool {
+        self.held.iter_mut().any(|held| (held.is_pinned || self.has_table_locks) && held.is_lost())
+    }
+
+    /// Returns the connections that have no state of this session to their pools.
+    pub fn release(&mut self) {
+        if self.has_table_locks {
+            return;
+        }
+        self.held.retain_mut(|held| {
+            let is_needed = held.is_pinned || held.branch.is_some();
+            held.connection.is_private = is_needed || held.is_invalid;
+            is_needed
+        });
+        if self.held.iter().all(|held| held.branch.is_none()) {
+            self.usage = None;
+        }
+    }
+
+    /// Rolls back, and gives up all connections.
+    pub async fn close(&mut self) {
+        self.rollback().await;
+        self.release();
+        *self = Connections::new(self.router, self.capabilities);
+    }
+}
+
+pub(crate) fn no_shard() -> SqlError {
+    SqlError::new(code::SHARD_UNAVAILABLE, "all shards have been removed")
+}

@@ -1,0 +1,82 @@
+//! Read-only cursors. As on a server, the result is stored when the statement runs, and fetched in parts.
+//! So a cursor holds no connection to a shard.
+
+use std::io::{self, BufReader, BufWriter, Read, Seek, Write};
+
+use synod_mysql_wire::{OkPacket, SqlError, code, status};
+use tempfile::SpooledTempFile;
+
+use crate::client::{Client, Outcome};
+
+/// Takes a result in place of the client.
+pub(crate) struct CursorWriter {
+    /// The column count, the definitions and their EOF packet.
+    pub head: Vec<Vec<u8>>,
+    rows: BufWriter<SpooledTempFile>,
+}
+
+pub(crate) struct Cursor {
+    rows: BufReader<SpooledTempFile>,
+    remaining_rows: u64,
+}
+
+impl CursorWriter {
+    pub fn new() -> Self {
+        CursorWriter { head: Vec::new(), rows: BufWriter::new(SpooledTempFile::new(MEMORY_BYTES)) }
+    }
+
+    pub fn write_row(&mut self, payload: &[u8]) -> Result<(), SqlError> {
+        self.rows.write_all(&payload.len().to_le_bytes()).map_err(failed)?;
+        self.rows.write_all(payload).map_err(failed)
+    }
+
+    /// Sends the columns of a result set, so that `outcome` becomes their EOF packet.
+    pub fn open(
+        self,
+        client: &mut Client,
+        outcome: &mut Outcome,
+    ) -> Result<Option<Cursor>, SqlError> {
+        let Some(remaining_rows) = outcome.rows else { return Ok(None) };
+        let mut file = self.rows.into_inner().map_err(|error| failed(error.into_error()))?;
+        file.rewind().map_err(failed)?;
+        write_columns(self.head, client);
+        outcome.ok.status |= status::CURSOR_EXISTS;
+        Ok(Some(Cursor { rows: BufReader::new(file), remaining_rows }))
+    }
+
+    /// Servers send the columns before an interruption. Without them, Connector/J does not report a timeout.
+    pub fn abandon(self, client: &mut Client, error: &SqlError) {
+        if error.code == QUERY_INTERRUPTED {
+            write_columns(self.head, client);
+        }
+    }
+}
+
+fn write_columns(mut head: Vec<Vec<u8>>, client: &mut Client) {
+    head.pop();
+    head.iter().for_each(|payload| client.packets.write(payload));
+}
+
+impl Cursor {
+    pub async fn fetch(&mut self, client: &mut Client, max_rows: u64) -> Result<Outcome, SqlError> {
+        let (count, mut size, mut row) = (max_rows.min(self.remaining_rows), [0; _], Vec::new());
+        for _ in 0..count {
+            self.rows.read_exact(&mut size).map_err(failed)?;
+            row.resize(usize::from_le_bytes(size), 0);
+            self.rows.read_exact(&mut row).map_err(failed)?;
+            client.write_row(&row).await?;
+        }
+        self.remaining_rows -= count;
+        // A server notices the end only when a fetch comes up short, and clients rely on that.
+        let status = if count < max_rows { status::LAST_ROW_SENT } else { status::CURSOR_EXISTS };
+        Ok(Outcome { ok: OkPacket { status, ..OkPacket::default() }, rows: Some(count) })
+    }
+}
+
+fn failed(cause: io::Error) -> SqlError {
+    SqlError::new(code::UNKNOWN, format!("the temporary file of a cursor failed: {cause}"))
+}
+
+const QUERY_INTERRUPTED: u16 = 1317;
+/// A larger result goes to a temporary file.
+const MEMORY_BYTES: usize = 64 * 1024;

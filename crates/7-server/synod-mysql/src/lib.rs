@@ -1,0 +1,22 @@
+//! MySQL client sessions: login, statements and transactions over shards.
+//!
+//! A request passes through `commands`, `statement` and `routing`, and runs in `read` or `write`.
+//! `synod-sql` decides where it runs.
+
+mod client;
+mod commands;
+mod connections;
+mod cursor;
+mod login;
+mod prepared;
+mod read;
+mod router;
+mod routing;
+mod session;
+mod settings;
+mod statement;
+mod transaction;
+mod write;
+
+pub use login::Host;
+pub use router::{Counters, Router};

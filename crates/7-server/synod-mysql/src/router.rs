@@ -1,0 +1,138 @@
+//! What the sessions of a node share.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use synod_mysql_shards::Cluster;
+use synod_mysql_wire::{SqlError, code};
+use synod_net::tls::Acceptor;
+use synod_sql::ShardId;
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, OnceCell};
+use tokio::time::timeout;
+
+use crate::login::{Host, KeyPair, accept};
+use crate::session::Session;
+use crate::settings::Defaults;
+
+/// Serves MySQL clients.
+pub struct Router {
+    pub counters: Counters,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) defaults: Defaults,
+    /// Generated for the first password that arrives without TLS.
+    pub(crate) key_pair: OnceCell<Arc<KeyPair>>,
+    pub(crate) started: Instant,
+    pub(crate) sessions: Mutex<BTreeMap<u32, Arc<SessionHandle>>>,
+}
+
+/// Totals since the node started.
+#[derive(Debug, Default)]
+pub struct Counters {
+    pub statements: AtomicU64,
+    pub single_shard: AtomicU64,
+    pub multi_shard: AtomicU64,
+    pub refused: AtomicU64,
+    /// Including refusals.
+    pub errors: AtomicU64,
+    /// Two-phase commits.
+    pub xa_commits: AtomicU64,
+}
+
+/// A session as `KILL` sees it.
+#[derive(Default)]
+pub(crate) struct SessionHandle {
+    pub id: u32,
+    pub activity: Mutex<Activity>,
+    /// Locked during a `KILL`.
+    pub killing: tokio::sync::Mutex<()>,
+    closed: Notify,
+}
+
+#[derive(Default)]
+pub(crate) struct Activity {
+    pub user: String,
+    /// The shards' IDs for the connections that run the current statement.
+    pub running: Vec<(ShardId, u32)>,
+}
+
+struct Registration<'a> {
+    router: &'a Router,
+    handle: Arc<SessionHandle>,
+}
+
+impl Router {
+    /// A router without sessions.
+    pub fn new(cluster: Arc<Cluster>) -> Arc<Self> {
+        Arc::new(Router {
+            counters: Counters::default(),
+            cluster,
+            defaults: Defaults::default(),
+            key_pair: OnceCell::new(),
+            started: Instant::now(),
+            sessions: Mutex::default(),
+        })
+    }
+
+    /// Serves a client until it leaves. With an `acceptor`, the client must use TLS.
+    pub async fn serve(&self, socket: TcpStream, acceptor: Option<&Acceptor>, host: &dyn Host) {
+        let Registration { handle, .. } = &self.register();
+        let login = Box::pin(accept(self, socket, acceptor, host, handle.id));
+        let Ok(Some((client, settings))) = timeout(LOGIN_TIMEOUT, login).await else { return };
+        let mut session = Session::new(self, handle, client, settings);
+        tokio::select! {
+            biased;
+            () = Box::pin(session.run(host)) => {}
+            () = handle.closed.notified() => {}
+        }
+    }
+
+    /// IDs are random, so that a `KILL` that reaches the wrong node finds no session.
+    fn register(&self) -> Registration<'_> {
+        let mut sessions = lock(&self.sessions);
+        let mut ids = std::iter::repeat_with(|| fastrand::u32(1 << 30..1 << 31));
+        let id = ids.find(|id| !sessions.contains_key(id)).expect("the sequence is endless");
+        let handle = Arc::new(SessionHandle { id, ..SessionHandle::default() });
+        sessions.insert(id, handle.clone());
+        Registration { router: self, handle }
+    }
+
+    /// Root may kill any session, and other users their own.
+    pub(crate) async fn kill(&self, user: &str, id: u64, query_only: bool) -> Result<(), SqlError> {
+        let target = id.try_into().ok().and_then(|id: u32| lock(&self.sessions).get(&id).cloned());
+        let target = target.filter(|target| user == "root" || lock(&target.activity).user == user);
+        let unknown = || SqlError::new(code::NO_SUCH_THREAD, format!("Unknown thread id: {id}"));
+        let target = target.ok_or_else(unknown)?;
+        let _killing = target.killing.lock().await;
+        let running = lock(&target.activity).running.clone();
+        for (shard, connection_id) in running {
+            self.cluster.kill_query(shard, connection_id).await?;
+        }
+        if !query_only {
+            target.closed.notify_one();
+        }
+        Ok(())
+    }
+}
+
+impl SessionHandle {
+    /// Afterwards no `KILL` is on its way to the statement's connections, so they can be reused.
+    pub async fn end_statement(&self) {
+        lock(&self.activity).running.clear();
+        drop(self.killing.lock().await);
+    }
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        lock(&self.router.sessions).remove(&self.handle.id);
+    }
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);

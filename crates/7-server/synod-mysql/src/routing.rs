@@ -1,0 +1,174 @@
+//! Plans a statement with a catalog that is current, and gets all its connections before any of it runs.
+
+use std::slice;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use synod_mysql_jobs::run_ddl;
+use synod_mysql_wire::{SqlError, code};
+use synod_sql::{Catalog, Context, Ddl, Kind, Plan, Query, Statement};
+use tokio::time::{Instant, timeout_at};
+
+use crate::client::Outcome;
+use crate::session::Session;
+use crate::statement::Request;
+use crate::transaction::rolled_back;
+
+impl Session<'_> {
+    pub async fn route(&mut self, request: Request<'_>) -> Result<Outcome, SqlError> {
+        let (store, mut first_id) = (&self.router.cluster.store, None);
+        for _ in 0..MAX_PLANS {
+            let (catalog, version) = self.wait_for_tables(request.statement).await?;
+            let context = Context {
+                catalog: &catalog,
+                mode: self.settings.mode,
+                parameters: request.parameters,
+                connection_id: self.handle.id,
+                last_insert_id: self.diagnostics.last_insert_id,
+                row_count: self.diagnostics.row_count,
+                found_rows: self.diagnostics.found_rows,
+                select_limit: self.settings.select_limit,
+                first_id: first_id.take(),
+            };
+            let query = match request.statement.plan(&context)? {
+                Plan::NeedsIds { table, count, above } => {
+                    first_id = Some(Box::pin(store.allocate_ids(&table, count, above)).await?);
+                    continue;
+                }
+                Plan::Ddl(ddl) => return Box::pin(self.change_schema(ddl, catalog.version)).await,
+                Plan::Single(query) => query,
+                Plan::AnyOf(queries) => {
+                    Box::pin(self.shards.acquire_any(&catalog, queries, &self.settings.variables))
+                        .await?
+                }
+                Plan::Scatter(queries, merge)
+                    if self.connect(&catalog, version, &[&queries]).await? =>
+                {
+                    self.begin_if_needed(request, queries.len());
+                    return Box::pin(self.scatter(request, &catalog, &queries, merge)).await;
+                }
+                Plan::Broadcast(queries)
+                    if self.connect(&catalog, version, &[&queries]).await? =>
+                {
+                    self.begin_if_needed(request, queries.len());
+                    return Box::pin(self.broadcast(request, &queries)).await;
+                }
+                Plan::Write(write) => {
+                    let checks = write.unique_checks.iter().map(|check| &check.queries[..]);
+                    let checks = checks.chain(write.guard.iter().map(|guard| &guard.queries[..]));
+                    let all = Vec::from_iter([&write.queries[..]].into_iter().chain(checks));
+                    if !self.connect(&catalog, version, &all).await? {
+                        continue;
+                    }
+                    self.begin_if_needed(request, all.iter().map(|queries| queries.len()).sum());
+                    return Box::pin(self.write(request, &catalog, &write)).await;
+                }
+                Plan::Scatter(..) | Plan::Broadcast(_) => continue,
+            };
+            if self.connect(&catalog, version, &[slice::from_ref(&query)]).await? {
+                self.begin_if_needed(request, 1);
+                return self.run_single(request, &catalog, &query).await;
+            }
+        }
+        Err(rolled_back("a shard is fenced against this node's shard map"))
+    }
+
+    /// Waits while a table of the statement is paused. Returns the catalog to plan with, and the version
+    /// that must pass the shards' fences.
+    pub async fn wait_for_tables(
+        &mut self,
+        statement: &Statement,
+    ) -> Result<(Arc<Catalog>, u64), SqlError> {
+        let (store, mut deadline) = (&self.router.cluster.store, None);
+        loop {
+            let has_snapshot = self.shards.has_snapshot(self.settings.repeats_reads);
+            let usage = self.shards.usage.get_or_insert_with(|| store.enter());
+            let (catalog, entered_at) = (store.catalog(), usage.catalog().version);
+            let names = statement.tables(&catalog);
+            // Rows may have moved between reading the catalog and recording the use.
+            if names.iter().all(|name| usage.touch(name))
+                && store.catalog().version == catalog.version
+            {
+                let mut version = catalog.version;
+                for (name, table) in
+                    names.iter().filter_map(|name| catalog.tables.get_key_value(*name))
+                {
+                    if has_snapshot && table.moved_at > entered_at {
+                        return Err(rolled_back(format!("{name} was resharded meanwhile")));
+                    }
+                    if table.is_paused {
+                        version = entered_at;
+                    }
+                }
+                return Ok((catalog, version));
+            }
+            self.shards.release();
+            let deadline = *deadline.get_or_insert_with(|| Instant::now() + MAX_PAUSE);
+            if Box::pin(timeout_at(deadline, store.wait_for_newer(catalog.version))).await.is_err()
+            {
+                let message = "the table is paused by a job; see `synod sql status`";
+                return Err(SqlError::new(code::LOCK_WAIT_TIMEOUT, message));
+            }
+        }
+    }
+
+    /// False if a shard is fenced against `version`. The catalog has then been read again.
+    async fn connect(
+        &mut self,
+        catalog: &Catalog,
+        version: u64,
+        queries: &[&[Query<'_>]],
+    ) -> Result<bool, SqlError> {
+        for group in queries {
+            for query in *group {
+                let connection =
+                    self.shards.acquire(catalog, query.shard, &self.settings.variables).await?;
+                if connection.min_catalog_version() > version {
+                    self.shards.release();
+                    Box::pin(self.router.cluster.store.refresh()).await?;
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    /// Counts the statement, and starts the transaction that it implies without `autocommit`.
+    fn begin_if_needed(&mut self, request: Request<'_>, query_count: usize) {
+        let counters = &self.router.counters;
+        let counter = if query_count > 1 { &counters.multi_shard } else { &counters.single_shard };
+        counter.fetch_add(1, Relaxed);
+        let (kind, has_tables) =
+            (request.statement.kind(), request.statement.session_use().has_tables);
+        let is_transactional = match kind {
+            Kind::ImplicitCommit => false,
+            Kind::Set(names) if names.iter().any(|name| name == "autocommit") => false,
+            Kind::Set(_) => has_tables || request.statement.session_use().pins_connection,
+            // Even without a table, it may call a function that writes.
+            _ => true,
+        };
+        if is_transactional && !self.settings.autocommit {
+            self.shards.begin().is_started |= has_tables || *kind == Kind::Write;
+        } else if has_tables {
+            self.shards.next_characteristics.clear();
+        }
+    }
+
+    async fn change_schema(&mut self, ddl: Ddl, planned_at: u64) -> Result<Outcome, SqlError> {
+        if self.shards.has_table_locks {
+            return Err(SqlError::refused(
+                "a distributed table cannot be altered under LOCK TABLES",
+            ));
+        }
+        // The job may pause the table, and would wait for this session.
+        self.shards.release();
+        let variables = (*self.settings.variables).clone();
+        let ok = run_ddl(&self.router.cluster, ddl, planned_at, variables).await?;
+        Ok(Outcome { ok, rows: None })
+    }
+}
+
+/// A statement is planned again for its IDs, and after each fence that it meets.
+const MAX_PLANS: usize = 6;
+const MAX_PAUSE: Duration = Duration::from_secs(30);

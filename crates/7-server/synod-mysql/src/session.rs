@@ -1,0 +1,107 @@
+//! The state of one client's session.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+
+use synod_mysql_shards::Row;
+use synod_mysql_wire::{SqlError, capability, code, status};
+
+use crate::Router;
+use crate::client::{Client, Outcome};
+use crate::connections::Connections;
+use crate::prepared::PreparedStatement;
+use crate::router::{SessionHandle, lock};
+use crate::settings::Settings;
+
+pub(crate) struct Session<'a> {
+    pub router: &'a Router,
+    pub handle: &'a SessionHandle,
+    pub client: Client,
+    pub settings: Settings,
+    pub shards: Connections<'a>,
+    pub statements: BTreeMap<u32, PreparedStatement>,
+    pub last_statement_id: u32,
+    pub diagnostics: Diagnostics,
+    /// The session ends after the current response.
+    pub is_closing: bool,
+}
+
+/// What a client can ask about its earlier statements, whose connections others may be using by then.
+#[derive(Default)]
+pub(crate) struct Diagnostics {
+    pub last_insert_id: u64,
+    pub row_count: i64,
+    pub found_rows: u64,
+    /// The rows of `SHOW WARNINGS`.
+    pub warnings: Vec<Row>,
+}
+
+impl<'a> Session<'a> {
+    pub fn new(
+        router: &'a Router,
+        handle: &'a SessionHandle,
+        mut client: Client,
+        settings: Settings,
+    ) -> Self {
+        lock(&handle.activity).user.clone_from(&client.login.user);
+        client.packets.max_payload_bytes = settings.max_allowed_packet;
+        Session {
+            router,
+            handle,
+            shards: Connections::new(router, client.login.capabilities & capability::FOUND_ROWS),
+            client,
+            settings,
+            statements: BTreeMap::new(),
+            last_statement_id: 0,
+            diagnostics: Diagnostics::default(),
+            is_closing: false,
+        }
+    }
+
+    /// Returns to the state after a login.
+    pub async fn reset(&mut self, settings: Settings) {
+        lock(&self.handle.activity).user.clone_from(&self.client.login.user);
+        self.shards.close().await;
+        self.statements.clear();
+        (self.settings, self.diagnostics) = (settings, Diagnostics::default());
+    }
+
+    pub fn status(&self) -> u16 {
+        self.settings.status()
+            | self.shards.transaction.as_ref().map_or(0, |_| status::IN_TRANSACTION)
+    }
+
+    /// Writes the last packet of a result, and gives up the connections that are no longer needed.
+    pub async fn respond(&mut self, result: Result<Outcome, SqlError>, has_more_results: bool) {
+        self.handle.end_statement().await;
+        match result {
+            Ok(mut outcome) => {
+                let own =
+                    status::IN_TRANSACTION | status::AUTOCOMMIT | status::NO_BACKSLASH_ESCAPES;
+                let more = if has_more_results { status::MORE_RESULTS } else { 0 };
+                outcome.ok.status = outcome.ok.status & !own | self.status() | more;
+                self.client.write_end(&outcome);
+            }
+            Err(error) => Box::pin(self.respond_with_error(error)).await,
+        }
+        self.shards.release();
+    }
+
+    async fn respond_with_error(&mut self, mut error: SqlError) {
+        let counters = &self.router.counters;
+        counters.errors.fetch_add(1, Relaxed);
+        counters.refused.fetch_add((error.code == code::NOT_SUPPORTED).into(), Relaxed);
+        // A client expects to lose its locks and variables only with its connection.
+        self.is_closing |= self.shards.has_lost_session_state();
+        if self.shards.has_lost_branch() {
+            error = crate::transaction::rolled_back(error.message);
+        }
+        if error.code == code::DEADLOCK {
+            self.shards.rollback().await;
+        }
+        let cells = ["Error".into(), error.code.to_string(), error.message.clone()];
+        self.diagnostics.warnings = vec![Row(cells.map(|cell| Some(cell.into_bytes())).into())];
+        self.diagnostics.row_count = -1;
+        self.client.packets.write(&error.encode());
+    }
+}

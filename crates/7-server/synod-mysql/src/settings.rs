@@ -1,0 +1,216 @@
+//! A session's system variables.
+//!
+//! A `SET` runs on one shard, and the values are read back as literals. Those, not the statement, are
+//! applied to other connections, so an expression is evaluated once and the state does not grow.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use synod_mysql_shards::{Cluster, Connection, Variables};
+use synod_mysql_wire::{ColumnType, Login, SqlError, capability, status};
+use synod_sql::{Catalog, SqlMode, quote_text};
+
+use crate::connections::no_shard;
+use crate::router::lock;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Settings {
+    pub variables: Arc<Variables>,
+    pub mode: SqlMode,
+    pub autocommit: bool,
+    pub select_limit: Option<u64>,
+    /// Whether a transaction keeps its first snapshot.
+    pub repeats_reads: bool,
+    pub max_allowed_packet: usize,
+}
+
+/// The settings of new sessions, by the collation in their login.
+#[derive(Default)]
+pub(crate) struct Defaults(Mutex<BTreeMap<u8, (Instant, Settings)>>);
+
+impl Settings {
+    /// The status flags that depend on variables.
+    pub fn status(&self) -> u16 {
+        let flag = |is_on, flag| if is_on { flag } else { 0 };
+        flag(self.autocommit, status::AUTOCOMMIT)
+            | flag(self.mode.no_backslash_escapes, status::NO_BACKSLASH_ESCAPES)
+    }
+
+    /// Refuses variables that cannot be repeated on other connections, or that the router depends on.
+    pub fn check_names(names: &[String]) -> Result<(), SqlError> {
+        match names.iter().find(|name| FIXED.contains(&name.as_str())) {
+            Some(name) => Err(SqlError::refused(format!("a session cannot change {name}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// These settings after a `SET` of `names` has run on the connection.
+    pub async fn after_set(
+        &self,
+        connection: &mut Connection,
+        names: &[String],
+    ) -> Result<Self, SqlError> {
+        let names = Vec::from_iter(names.iter().filter_map(|name| match name.as_str() {
+            "last_insert_id" | "identity" => None,
+            // The collation implies its character set.
+            "character_set_connection" => Some("collation_connection"),
+            name => Some(name),
+        }));
+        // If a value is refused, the next statement on this connection sets the variables again.
+        let mut unknown = (*self.variables).clone();
+        unknown.extend(names.iter().map(|name| ((*name).to_owned(), String::new())));
+        connection.assume_variables(Arc::new(unknown));
+        let mut settings = self.clone();
+        settings.read(connection, "SESSION", &names).await?;
+        if names.contains(&"timestamp") {
+            // After `SET timestamp = DEFAULT` it follows the clock.
+            let first = settings.variables.clone();
+            settings.read(connection, "SESSION", &["timestamp"]).await?;
+            if settings.variables != first {
+                Arc::make_mut(&mut settings.variables).remove("timestamp");
+            }
+        }
+        connection.assume_variables(settings.variables.clone());
+        Ok(settings)
+    }
+
+    async fn read(
+        &mut self,
+        from: &mut Connection,
+        scope: &str,
+        names: &[&str],
+    ) -> Result<(), SqlError> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let list = Vec::from_iter(names.iter().map(|name| format!("@@{scope}.{name}"))).join(", ");
+        let (columns, rows) = from.query_with_columns(format!("SELECT {list} LIMIT 1")).await?;
+        let row = rows.first().ok_or_else(SqlError::malformed)?;
+        for (index, (name, column)) in names.iter().zip(columns).enumerate() {
+            let is_number =
+                column.kind.fixed_size().is_some() || column.kind == ColumnType::NEWDECIMAL;
+            match row.bytes(index) {
+                None => self.insert(name, "NULL", false)?,
+                Some(_) => self.insert(name, &row.text(index), !is_number)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, name: &str, value: &str, is_text: bool) -> Result<(), SqlError> {
+        match name {
+            _ if value.contains('\0') => {
+                return Err(SqlError::refused("results cannot be in UCS-2, UTF-16 or UTF-32"));
+            }
+            "character_set_client" if AMBIGUOUS_CHARACTER_SETS.contains(&value) => {
+                return Err(SqlError::refused(format!(
+                    "statements cannot be in {value}; use utf8mb4"
+                )));
+            }
+            "sql_mode" => self.mode = SqlMode::parse(value)?,
+            "autocommit" => self.autocommit = value != "0",
+            "sql_select_limit" => {
+                self.select_limit = value.parse().ok().filter(|rows| *rows != u64::MAX)
+            }
+            "tx_isolation" | "transaction_isolation" => {
+                self.repeats_reads = !value.starts_with("READ")
+            }
+            _ => {}
+        }
+        let literal = if is_text { quote_text(value) } else { value.to_owned() };
+        Arc::make_mut(&mut self.variables).insert(name.to_owned(), literal);
+        Ok(())
+    }
+
+    /// A session has these on all shards, even if their global values differ.
+    async fn initial(
+        from: &mut Connection,
+        catalog: &Catalog,
+        collation: u8,
+    ) -> Result<Self, SqlError> {
+        let mut settings = Settings::default();
+        let isolation = if catalog.is_mariadb() { "tx_isolation" } else { "transaction_isolation" };
+        let names = [
+            "autocommit",
+            "sql_mode",
+            "time_zone",
+            "div_precision_increment",
+            "sql_select_limit",
+            isolation,
+        ];
+        settings.read(from, "GLOBAL", &names).await?;
+        // MariaDB does not know 255, the default collation of MySQL's clients.
+        let fallback =
+            if collation == 255 { "'utf8mb4_general_ci'" } else { "@@GLOBAL.collation_server" };
+        let sql = format!(
+            "SELECT COALESCE(MAX(COLLATION_NAME), {fallback}), @@GLOBAL.max_allowed_packet \
+             FROM information_schema.COLLATIONS WHERE ID = {collation} LIMIT 1"
+        );
+        let row = from.query_row(sql).await?;
+        let collation = row.text(0);
+        let character_set = collation.split('_').next().unwrap_or_default();
+        settings.max_allowed_packet = row.number(1).ok_or_else(SqlError::malformed)? as usize;
+        settings.insert("character_set_client", character_set, true)?;
+        settings.insert("character_set_results", character_set, true)?;
+        settings.insert("collation_connection", &collation, true)?;
+        // No server sees a deadlock across shards, so only this timeout ends one.
+        settings.insert("innodb_lock_wait_timeout", "5", false)?;
+        // A merge may leave one shard's rows unread for long.
+        settings.insert("net_write_timeout", "86400", false)?;
+        if !catalog.is_mariadb() {
+            // Otherwise no transaction could use a temporary table.
+            settings.insert("xa_detach_on_prepare", "0", false)?;
+        }
+        Ok(settings)
+    }
+}
+
+impl Defaults {
+    /// From the first shard that is available.
+    pub async fn get(&self, cluster: &Cluster, login: &Login) -> Result<Settings, SqlError> {
+        if let Some((read_at, settings)) = lock(&self.0).get(&login.collation)
+            && read_at.elapsed() < DEFAULTS_TTL
+        {
+            return Ok(settings.clone());
+        }
+        let (catalog, mut failure) = (cluster.store.catalog(), None);
+        let mut shards = Vec::from_iter(catalog.shards.keys().copied());
+        shards.sort_by_cached_key(|shard| !cluster.is_healthy(&catalog, *shard));
+        for shard in shards {
+            let read = async {
+                let capabilities = login.capabilities & capability::FOUND_ROWS;
+                let mut connection = cluster.acquire(&catalog, shard, capabilities).await?;
+                Settings::initial(&mut connection, &catalog, login.collation).await
+            };
+            match read.await {
+                Ok(settings) => {
+                    lock(&self.0).insert(login.collation, (Instant::now(), settings.clone()));
+                    return Ok(settings);
+                }
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        Err(failure.unwrap_or_else(no_shard))
+    }
+}
+
+const DEFAULTS_TTL: Duration = Duration::from_secs(1);
+/// In these, the byte of a backslash or a backtick can belong to another character.
+const AMBIGUOUS_CHARACTER_SETS: [&str; 6] = ["big5", "cp932", "gb18030", "gbk", "sjis", "swe7"];
+const FIXED: [&str; 14] = [
+    "auto_increment_increment",
+    "auto_increment_offset",
+    "binlog_format",
+    "binlog_row_image",
+    "completion_type",
+    "gtid_next",
+    "gtid_seq_no",
+    "insert_id",
+    "pseudo_thread_id",
+    "rand_seed1",
+    "rand_seed2",
+    "resultset_metadata",
+    "sql_log_bin",
+    "xa_detach_on_prepare",
+];

@@ -1,0 +1,261 @@
+//! A session's transaction, with a branch on each shard that it has used.
+//!
+//! A plain transaction cannot become an XA branch later, so all branches start as XA. If only one has
+//! written, it commits in one phase. Otherwise `synod-sql-store` runs the two-phase commit. Servers refuse
+//! XA under `LOCK TABLES`, where branches are plain transactions that commit separately.
+
+use std::fmt::Display;
+use std::mem::take;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures_util::future::join_all;
+use synod_mysql_shards::Variables;
+use synod_mysql_wire::{SqlError, code, command, status};
+use synod_sql::{Catalog, ShardId, quote_name};
+use synod_sql_store::Branch as _;
+
+use crate::connections::{Connections, Held};
+
+pub(crate) struct Transaction {
+    global: synod_sql_store::Transaction,
+    /// `SET TRANSACTION` statements, which precede every branch.
+    pub characteristics: Vec<Vec<u8>>,
+    /// The oldest first. A new branch starts with all of them.
+    savepoints: Vec<String>,
+    /// False while a server would not count it yet: it is implicit, and has used no table.
+    pub is_started: bool,
+}
+
+pub(crate) struct Branch {
+    /// `None` under `LOCK TABLES`.
+    xid: Option<String>,
+    pub has_written: bool,
+    /// `XA END` has been sent.
+    is_ended: bool,
+}
+
+impl Connections<'_> {
+    /// The open transaction, or a new one.
+    pub fn begin(&mut self) -> &mut Transaction {
+        self.transaction.get_or_insert_with(|| Transaction {
+            global: self.router.cluster.store.begin(),
+            characteristics: take(&mut self.next_characteristics),
+            savepoints: Vec::new(),
+            is_started: false,
+        })
+    }
+
+    pub fn set_next_transaction(&mut self, sql: Vec<u8>) {
+        self.next_characteristics.retain(|earlier| *earlier != sql);
+        self.next_characteristics.push(sql);
+    }
+
+    /// Starts the open transaction's branch on an acquired shard, unless there is one.
+    pub async fn join(&mut self, shard: ShardId) -> Result<(), SqlError> {
+        let held = self.held.iter_mut().find(|held| held.shard == shard && held.branch.is_none());
+        let (Some(transaction), Some(held)) = (&self.transaction, held) else { return Ok(()) };
+        let connection = &mut held.connection;
+        let xid = (!self.has_table_locks).then(|| connection.xid(transaction.global.id()));
+        held.is_invalid = true;
+        for sql in &transaction.characteristics {
+            connection.execute(sql).await?;
+        }
+        if let Some(xid) = &xid {
+            connection.execute(format!("XA START {xid}")).await?;
+        }
+        for name in &transaction.savepoints {
+            connection.execute(format!("SAVEPOINT {}", quote_name(name))).await?;
+        }
+        held.is_invalid = false;
+        held.branch = Some(Branch { xid, has_written: false, is_ended: false });
+        Ok(())
+    }
+
+    /// `WITH CONSISTENT SNAPSHOT`. InnoDB takes a branch's snapshot at its first read.
+    pub async fn take_snapshots(
+        &mut self,
+        catalog: &Catalog,
+        variables: &Arc<Variables>,
+    ) -> Result<(), SqlError> {
+        self.usage = Some(self.router.cluster.store.enter());
+        let taken = async {
+            for shard in catalog.shards.keys() {
+                self.acquire(catalog, *shard, variables).await?;
+                self.join(*shard).await?;
+            }
+            self.execute_on(has_branch, "SELECT * FROM _synod.fence LIMIT 1").await
+        };
+        taken.await.map_err(|error| rolled_back(error.message))
+    }
+
+    /// Whether the next read may come from an earlier snapshot.
+    pub fn has_snapshot(&self, session_repeats_reads: bool) -> bool {
+        let may_repeat =
+            |open: &Transaction| session_repeats_reads || !open.characteristics.is_empty();
+        self.transaction.as_ref().is_some_and(may_repeat) && self.held.iter().any(has_branch)
+    }
+
+    pub fn has_lost_branch(&mut self) -> bool {
+        self.held.iter_mut().any(|held| has_branch(held) && held.is_lost())
+    }
+
+    pub async fn set_savepoint(&mut self, name: &str) -> Result<(), SqlError> {
+        self.execute_on_branches(&format!("SAVEPOINT {}", quote_name(name))).await?;
+        let transaction = self.begin();
+        transaction.savepoints.retain(|earlier| !earlier.eq_ignore_ascii_case(name));
+        transaction.savepoints.push(name.to_owned());
+        Ok(())
+    }
+
+    /// Rolls back to a savepoint, or releases it. Either deletes the later ones.
+    pub async fn end_savepoint(&mut self, name: &str, roll_back: bool) -> Result<(), SqlError> {
+        let missing =
+            || SqlError::new(code::DOES_NOT_EXIST, format!("SAVEPOINT {name} does not exist"));
+        let savepoints = &mut self.transaction.as_mut().ok_or_else(missing)?.savepoints;
+        let position = savepoints.iter().rposition(|set| set.eq_ignore_ascii_case(name));
+        savepoints.truncate(position.ok_or_else(missing)? + usize::from(roll_back));
+        let verb = if roll_back { "ROLLBACK TO" } else { "RELEASE" };
+        self.execute_on_branches(&format!("{verb} SAVEPOINT {}", quote_name(name))).await
+    }
+
+    /// After a failure the branches would disagree, so it aborts the transaction.
+    pub async fn execute_on_branches(&mut self, sql: &str) -> Result<(), SqlError> {
+        self.execute_on(has_branch, sql).await.map_err(|error| rolled_back(error.message))
+    }
+
+    pub async fn end_unless_started(&mut self) -> Result<(), SqlError> {
+        match &mut self.transaction {
+            Some(open) if !open.is_started && open.savepoints.is_empty() => {
+                self.next_characteristics = take(&mut open.characteristics);
+                self.commit().await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub async fn commit(&mut self) -> Result<(), SqlError> {
+        if self.has_lost_branch() {
+            self.rollback().await;
+            return Err(rolled_back("the connection to a shard was lost"));
+        }
+        let Some(transaction) = self.transaction.take() else { return Ok(()) };
+        let has_written =
+            |held: &Held| held.branch.as_ref().is_some_and(|branch| branch.has_written);
+        self.held.sort_by_key(|held| !has_written(held));
+        let writer_count = self.held.partition_point(has_written);
+        let (writers, readers) = self.held.split_at_mut(writer_count);
+        let mut result = if writers.len() > 1 && !self.has_table_locks {
+            let result =
+                Box::pin(self.router.cluster.store.commit(transaction.global, writers)).await;
+            self.router.counters.xa_commits.fetch_add(result.is_ok().into(), Relaxed);
+            result
+        } else {
+            commit_separately(writers).await
+        };
+        match result {
+            // A `SELECT` may have written through a stored function, so these commit too.
+            Ok(()) if writers.is_empty() => result = commit_separately(readers).await,
+            Ok(()) => drop(commit_separately(readers).await),
+            Err(_) => drop(join_all(readers.iter_mut().map(Held::rollback)).await),
+        }
+        self.invalidate_unfinished();
+        result
+    }
+
+    pub async fn rollback(&mut self) {
+        join_all(self.held.iter_mut().map(Held::rollback)).await;
+        self.invalidate_unfinished();
+        self.transaction = None;
+    }
+
+    /// Closing a connection rolls its branch back or, if it is prepared, leaves it to recovery.
+    fn invalidate_unfinished(&mut self) {
+        for held in self.held.iter_mut().filter(|held| has_branch(held)) {
+            (held.branch, held.is_invalid) = (None, true);
+            held.connection.close();
+        }
+    }
+}
+
+async fn commit_separately(held: &mut [Held]) -> Result<(), SqlError> {
+    let results = join_all(held.iter_mut().map(|held| held.finish("COMMIT", " ONE PHASE"))).await;
+    results.into_iter().collect::<Result<(), _>>().map_err(|error| {
+        SqlError::new(code::DURING_COMMIT, format!("the outcome of the commit is unknown: {error}"))
+    })
+}
+
+impl Held {
+    /// Undoes what a procedure may leave behind, and the session could not know of: an open transaction, or
+    /// another `autocommit`. Later writes would otherwise never be committed.
+    pub async fn check_after_procedure(&mut self, autocommit: bool) -> Result<(), SqlError> {
+        let flags = self.connection.execute("DO 0").await?.status;
+        let is_open = flags & status::IN_TRANSACTION != 0 && self.branch.is_none();
+        if !is_open && (flags & status::AUTOCOMMIT != 0) == autocommit {
+            return Ok(());
+        }
+        self.is_invalid = true;
+        self.connection.execute("ROLLBACK").await?;
+        self.connection.execute(format!("SET autocommit = {autocommit}")).await?;
+        self.is_invalid = false;
+        let message =
+            "the procedure changed autocommit or left a transaction open, which was rolled back";
+        Err(SqlError::new(code::UNKNOWN, message))
+    }
+
+    async fn finish(&mut self, verb: &str, option: &str) -> Result<(), SqlError> {
+        self.run_xa(verb, option).await?;
+        self.branch = None;
+        Ok(())
+    }
+
+    async fn run_xa(&mut self, verb: &str, option: &str) -> Result<(), SqlError> {
+        let (Some(branch), connection) = (&mut self.branch, &mut self.connection) else {
+            return Ok(());
+        };
+        if !connection.is_usable() {
+            return Err(SqlError::new(
+                code::SHARD_UNAVAILABLE,
+                "the connection to a shard was lost",
+            ));
+        }
+        let Some(xid) = &branch.xid else { return connection.execute(verb).await.map(drop) };
+        let needs_end = !std::mem::replace(&mut branch.is_ended, true);
+        if needs_end {
+            connection.queue(&[&[command::QUERY][..], b"XA END ", xid.as_bytes()].concat());
+        }
+        connection.send_query(format!("XA {verb} {xid}{option}")).await?;
+        if needs_end {
+            // If it fails, so does every command but a rollback.
+            drop(connection.read_ok().await);
+        }
+        connection.read_ok().await.map(drop)
+    }
+}
+
+impl synod_sql_store::Branch for Held {
+    fn shard(&self) -> ShardId {
+        self.shard
+    }
+
+    async fn prepare(&mut self) -> Result<(), SqlError> {
+        self.run_xa("PREPARE", "").await
+    }
+
+    async fn commit(&mut self) -> Result<(), SqlError> {
+        self.finish("COMMIT", "").await
+    }
+
+    async fn rollback(&mut self) -> Result<(), SqlError> {
+        self.finish("ROLLBACK", "").await
+    }
+}
+
+fn has_branch(held: &Held) -> bool {
+    held.branch.is_some()
+}
+
+/// Has the code of a deadlock, after which clients know that the whole transaction must be repeated.
+pub(crate) fn rolled_back(cause: impl Display) -> SqlError {
+    SqlError::new(code::DEADLOCK, format!("{cause}; try restarting transaction"))
+}
