@@ -16,6 +16,7 @@ use synod_node::{
 use synod_storage::engine::MemoryEngine;
 use synod_storage::wal::{Wal, WalError, WalLimits};
 
+use crate::check::votes::DurableVotes;
 use crate::etcd::server::Front;
 use crate::history::TrueTime;
 
@@ -77,6 +78,7 @@ pub struct Process {
     pub syncing: VecDeque<LogBatch>,
     /// Not appended yet, because the disk was full.
     pub refused: VecDeque<LogBatch>,
+    pub votes: DurableVotes,
 }
 
 /// One virtual machine.
@@ -160,7 +162,8 @@ impl Host {
         let (syncing, refused) = (VecDeque::new(), VecDeque::new());
         let front = Front::default();
         let own_requests = BTreeSet::new();
-        self.process = Some(Process { node, front, own_requests, wal, syncing, refused });
+        let votes = DurableVotes::new(node.status().term);
+        self.process = Some(Process { node, front, own_requests, wal, syncing, refused, votes });
         self.wake_at = None;
         self.sync_ends = now;
         Ok(())

@@ -330,6 +330,9 @@ impl World {
 
     fn send(&mut self, from: NodeId, frames: Vec<(NodeId, Bytes)>) {
         for (to, frame) in frames {
+            if let Some(process) = self.hosts.get(&from).and_then(|host| host.process.as_ref()) {
+                self.violations.extend(process.votes.check(from, to, &frame));
+            }
             for at in self.network.arrivals(self.now, from, to) {
                 self.schedule(at, SimEvent::Frame { from, to, frame: frame.clone() });
             }

@@ -1,4 +1,4 @@
-//! The checkers, one file per property. Each takes the recorded history and returns all violations.
+//! The checkers, one file per property. Each but `votes` takes the recorded history and returns violations.
 //!
 //! [`model`] is the naive store that `writes` and `order` judge by; `linear` deliberately does
 //! without it and without revisions, so that a mistake in one is caught by the other.
@@ -8,6 +8,7 @@ pub mod leases;
 pub mod linear;
 pub mod model;
 pub mod order;
+pub mod votes;
 pub mod watches;
 pub mod writes;
 

@@ -41,6 +41,7 @@ impl World {
             }
             for batch in process.syncing.drain(..) {
                 process.node.on_log_durable(batch.number);
+                process.votes.on_synced(&batch.records);
                 frames.extend(batch.send_after);
             }
             if let Err(error) = process.wal.prepare_spare(16 * 1024)
