@@ -37,6 +37,18 @@ pub struct GroupMember {
     pub client_host: String,
 }
 
+/// The two group protocols describe a member with the same fields, in different types.
+macro_rules! group_member {
+    ($member:ident) => {
+        GroupMember {
+            id: $member.member_id,
+            instance_id: $member.instance_id,
+            client_id: $member.client_id,
+            client_host: $member.client_host,
+        }
+    };
+}
+
 /// A group's progress in one partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
@@ -169,12 +181,7 @@ impl TopicClient {
             for topic in assignment.unwrap_or_default().topics {
                 group.assign(&member.member_id, &topic.name, &topic.partitions);
             }
-            group.members.push(GroupMember {
-                id: member.member_id,
-                instance_id: member.instance_id,
-                client_id: member.client_id,
-                client_host: member.client_host,
-            });
+            group.members.push(group_member!(member));
         }
         Ok(())
     }
@@ -190,12 +197,7 @@ impl TopicClient {
             for topic in member.assignment.topics {
                 group.assign(&member.member_id, &topic.name, &topic.partitions);
             }
-            group.members.push(GroupMember {
-                id: member.member_id,
-                instance_id: member.instance_id,
-                client_id: member.client_id,
-                client_host: member.client_host,
-            });
+            group.members.push(group_member!(member));
         }
         Ok(())
     }
