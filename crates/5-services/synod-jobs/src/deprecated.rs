@@ -209,6 +209,20 @@ pub(crate) mod input_pattern {
     }
 }
 
+pub(crate) mod size {
+    /// Like `bytes`, with the error as text.
+    #[deprecated(note = "use `bytes`, which returns a typed error")]
+    pub fn parse(text: &str) -> Result<u64, String> {
+        crate::size::bytes(text).map_err(|error| error.to_string())
+    }
+
+    /// Like `memory_bytes`, with the error as text.
+    #[deprecated(note = "use `memory_bytes`, which returns a typed error")]
+    pub fn parse_memory(text: &str) -> Result<u64, String> {
+        crate::size::memory_bytes(text).map_err(|error| error.to_string())
+    }
+}
+
 pub(crate) mod root {
     pub use super::forecast::*;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use clap::{Args, ValueEnum};
 use synod::jobs::input::codec::Codec;
-use synod::jobs::size::parse_memory;
+use synod::jobs::size::memory_bytes;
 use synod::jobs::{Framing, InputFormat, JobSpec, LongRecords, Priority};
 
 /// How a job reads and writes.
@@ -34,7 +34,7 @@ pub struct RunFlags {
     keep_compressed: bool,
     /// Memory limit for the job, for example 512M or 4G, minimum 1M; data that does not fit is spilled to
     /// disk
-    #[arg(long, value_name = "SIZE", value_parser = parse_memory, conflicts_with = "memory_mib")]
+    #[arg(long, value_name = "SIZE", value_parser = memory_bytes, conflicts_with = "memory_mib")]
     memory: Option<u64>,
     /// Compress the output files: gz, zst or bz2
     #[arg(long, value_name = "CODEC", value_parser = codec)]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use synod::jobs::size::parse_memory;
+use synod::jobs::size::memory_bytes;
 use synod::server::{JobsOptions, WorkerOptions, WorkerReady, run_worker};
 
 use super::access::AccessFlags;
@@ -55,7 +55,7 @@ pub struct Worker {
     slots: Option<u32>,
     /// Total memory limit for this worker's tasks, regardless of what jobs request [default: half of the
     /// machine's memory, or half of this process's memory limit]
-    #[arg(long, value_name = "SIZE", value_parser = parse_memory)]
+    #[arg(long, value_name = "SIZE", value_parser = memory_bytes)]
     job_memory: Option<u64>,
     /// Allow jobs to run commands with this worker's permissions [default: only if it listens on loopback]
     #[arg(long, value_name = "BOOL")]

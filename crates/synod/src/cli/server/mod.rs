@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use synod::ConsensusProtocol;
-use synod::jobs::size::parse_memory;
+use synod::jobs::size::memory_bytes;
 use synod::server::{
     ExtraOptions, InitialState, KeepHistory, MAX_PARTITION_THREADS, ReadyInfo, ServerOptions,
     is_repair_pending,
@@ -137,7 +137,7 @@ pub struct Flags {
     job_slots: Option<u32>,
     /// Total memory limit for job tasks on this node, regardless of what jobs request [default:
     /// half of the machine's memory, or half of this process's memory limit]
-    #[arg(long, value_name = "SIZE", value_parser = parse_memory)]
+    #[arg(long, value_name = "SIZE", value_parser = memory_bytes)]
     job_memory: Option<u64>,
     /// Whether jobs may run external commands with the node's permissions [default: only if the
     /// node listens exclusively on loopback]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use synod::ConsensusProtocol;
-use synod::jobs::size::parse_memory;
+use synod::jobs::size::{InvalidMemory, memory_bytes};
 use synod::server::protocol::{self, SettingKind};
 use toml::de::{DeTable, ValueDeserializer};
 
@@ -86,10 +86,10 @@ impl TryFrom<String> for Time {
 pub struct JobMemory(pub u64);
 
 impl TryFrom<String> for JobMemory {
-    type Error = String;
+    type Error = InvalidMemory;
 
-    fn try_from(text: String) -> Result<JobMemory, String> {
-        parse_memory(&text).map(JobMemory)
+    fn try_from(text: String) -> Result<JobMemory, InvalidMemory> {
+        memory_bytes(&text).map(JobMemory)
     }
 }
 

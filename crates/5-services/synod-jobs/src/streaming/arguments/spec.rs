@@ -6,7 +6,7 @@ use crate::framing::{Framing, InputFormat, LongRecords};
 use crate::input::codec::Codec;
 use crate::named_job::NamedJob;
 use crate::priority::Priority;
-use crate::size::parse_memory;
+use crate::size::memory_bytes;
 use crate::spec::{JobSpec, LARGEST_MAX_RECORD_BYTES};
 use crate::split_size::SplitBounds;
 use crate::streaming::classes::{InputClass, OutputClass};
@@ -92,7 +92,7 @@ fn memory(arguments: &Arguments) -> Result<Option<u64>, JobError> {
         (Some(_), Some(_)) => {
             bad("--memory and --memory-mib set the same limit: specify only one".to_owned())
         }
-        (Some(size), None) => match parse_memory(size) {
+        (Some(size), None) => match memory_bytes(size) {
             Ok(bytes) => Ok(Some(bytes)),
             Err(why) => bad(format!("--memory: {why}")),
         },
