@@ -21,7 +21,7 @@ fn a_declared_table_is_created_altered_truncated_renamed_and_dropped_on_all_shar
     assert!(client.error(CREATE).message.contains("InnoDB"));
     client.execute("SET default_storage_engine = InnoDB");
     assert_eq!(on_shards(&deployment, "SHOW TABLES"), [""; 3]);
-    client.execute(&format!("{CREATE} AUTO_INCREMENT = 50"));
+    client.execute(format!("{CREATE} AUTO_INCREMENT = 50"));
     assert_eq!(client.error(CREATE).code, 1050);
     assert_eq!(client.execute("INSERT INTO t (n) VALUES (1), (2), (3)").insert_id, 50);
 
@@ -45,7 +45,7 @@ fn a_declared_table_is_created_altered_truncated_renamed_and_dropped_on_all_shar
     deployment.shard(2).execute("ALTER DATABASE COLLATE latin1_bin");
     let create = "CREATE TABLE u (id INT PRIMARY KEY, name TEXT)";
     assert!(client.error(create).message.contains("default collations"));
-    client.execute(&format!("{create} COLLATE utf8mb4_bin"));
+    client.execute(format!("{create} COLLATE utf8mb4_bin"));
     assert_eq!(on_shards(&deployment, "SHOW TABLES"), ["u"; 3]);
     assert_cleaned_up(&deployment);
 }

@@ -20,7 +20,7 @@ fn a_job_resumes_after_its_runner_is_killed_in_the_copy_and_in_the_switch() {
         "SELECT TABLE_SCHEMA FROM information_schema.TABLES WHERE TABLE_SCHEMA LIKE '%1_new'";
     wait_for("the first copied row", TIMEOUT, || {
         let database = direct.text(shadow);
-        direct.try_rows(&format!("SELECT 1 FROM `{database}`.t LIMIT 1")).ok()?.pop()
+        direct.try_rows(format!("SELECT 1 FROM `{database}`.t LIMIT 1")).ok()?.pop()
     });
     crash(&mut deployment, || {
         direct.execute("UPDATE t SET n = 1 WHERE id % 4 = 1");
@@ -108,10 +108,10 @@ fn prepared_branches_delay_the_start_and_the_switch_and_count_only_if_they_commi
 
 fn prepare(deployment: &Deployment, name: &str, id: u32) -> Client {
     let mut client = deployment.shard(0);
-    client.execute(&format!("XA START '{name}'"));
-    client.execute(&format!("UPDATE t SET n = 1 WHERE id = {id}"));
-    client.execute(&format!("XA END '{name}'"));
-    client.execute(&format!("XA PREPARE '{name}'"));
+    client.execute(format!("XA START '{name}'"));
+    client.execute(format!("UPDATE t SET n = 1 WHERE id = {id}"));
+    client.execute(format!("XA END '{name}'"));
+    client.execute(format!("XA PREPARE '{name}'"));
     client
 }
 

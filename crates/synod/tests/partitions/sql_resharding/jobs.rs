@@ -32,7 +32,7 @@ pub fn wait_for_job(deployment: &Deployment, field: &str, text: &str) -> Value {
 pub fn hold(deployment: &Deployment, shard: usize, table: &str) -> Client {
     let mut client = deployment.shard(shard);
     client.execute("BEGIN");
-    client.rows(&format!("SELECT 1 FROM {table} LIMIT 1"));
+    client.rows(format!("SELECT 1 FROM {table} LIMIT 1"));
     client
 }
 
@@ -48,7 +48,7 @@ pub fn wait_for_blocked(deployment: &Deployment, shard: usize, pattern: &str) {
 
 /// Inserts a row of `values` for each `n` from 1 to `count`, which is at most 250,000.
 pub fn fill(client: &mut Client, table: &str, values: &str, count: usize) {
-    client.execute(&format!(
+    client.execute(format!(
         "INSERT INTO {table} WITH RECURSIVE d (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM d WHERE i < 499) \
          SELECT {values} FROM (SELECT a.i * 500 + b.i + 1 AS n FROM d a, d b) s WHERE n <= {count} ORDER BY n"
     ));

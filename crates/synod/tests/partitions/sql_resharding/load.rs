@@ -73,7 +73,7 @@ fn add_shards_with_the_documented_privileges(deployment: &Deployment) {
         server.create_database(database);
         let mut admin = server.connect(database);
         admin.execute("CREATE USER IF NOT EXISTS limited IDENTIFIED BY 'secret'");
-        admin.execute(&format!("GRANT ALL ON {database}.* TO limited"));
+        admin.execute(format!("GRANT ALL ON {database}.* TO limited"));
         admin.execute(r"GRANT ALL ON `\_synod%`.* TO limited");
         admin.execute("GRANT REPLICATION CLIENT, REPLICATION SLAVE ON *.* TO limited");
         if is_mysql() {
@@ -108,9 +108,9 @@ fn move_tables(deployment: &Deployment, transfers: &AtomicUsize) {
 /// Returns the ID of the log entry.
 fn transfer(client: &mut Client, payer: usize, payee: usize) -> Result<usize, SqlError> {
     client.try_execute("BEGIN")?;
-    client.try_execute(&format!("UPDATE accounts SET balance = balance - 1 WHERE id = {payer}"))?;
-    client.try_execute(&format!("UPDATE accounts SET balance = balance + 1 WHERE id = {payee}"))?;
-    let entry = client.try_execute(&format!("INSERT INTO log VALUES (NULL, {payer}, {payee})"))?;
+    client.try_execute(format!("UPDATE accounts SET balance = balance - 1 WHERE id = {payer}"))?;
+    client.try_execute(format!("UPDATE accounts SET balance = balance + 1 WHERE id = {payee}"))?;
+    let entry = client.try_execute(format!("INSERT INTO log VALUES (NULL, {payer}, {payee})"))?;
     client.try_execute("COMMIT")?;
     Ok(entry.insert_id as usize)
 }

@@ -22,8 +22,8 @@ fn a_table_that_cannot_move_is_refused_with_the_reason() {
     ];
     for (number, (sql, reason)) in cases.into_iter().enumerate() {
         let table = format!("t{number}");
-        direct.execute(&format!("CREATE TABLE {table} (id INT PRIMARY KEY)"));
-        direct.execute(&sql.replace('$', &table));
+        direct.execute(format!("CREATE TABLE {table} (id INT PRIMARY KEY)"));
+        direct.execute(sql.replace('$', &table));
         let error = deployment.routers.try_sql(&["shard", &table, "--by", "id % 2"]).unwrap_err();
         assert!(error.contains(reason), "{sql}: {error}");
     }

@@ -52,7 +52,7 @@ fn values_and_keys_of_all_types_survive_a_move() {
     let mut source = deployment.shard(0);
     source.execute("SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'");
     let columns = list(|index, [kind, ..]| format!("c{index} {kind}"));
-    source.execute(&format!(
+    source.execute(format!(
         "CREATE TABLE wide ({columns}, v INT AS (c1 + 1), s INT AS (c1 + 2) STORED, \
          id INT AUTO_INCREMENT PRIMARY KEY, CONSTRAINT named CHECK (c1 < 9), CHECK (c1 < 8))"
     ));
@@ -60,7 +60,7 @@ fn values_and_keys_of_all_types_survive_a_move() {
     let mut keyed = Vec::new();
     for [kind, value] in KEYS.iter().filter(|[kind, _]| *kind != "UUID" || !is_mysql()) {
         let table = format!("keyed{}", keyed.len());
-        source.execute(&format!(
+        source.execute(format!(
             "CREATE TABLE {table} (id INT, e ENUM('z', 'a'), k {kind}, u INT UNIQUE, PRIMARY KEY (k, e, id))"
         ));
         fill(&mut source, &table, &format!("n, n % 2 + 1, {value}, n"), 600);
@@ -77,8 +77,8 @@ fn values_and_keys_of_all_types_survive_a_move() {
     insert_values(&mut source, 3);
     source.execute("FLUSH BINARY LOGS");
     for table in &keyed {
-        source.execute(&format!("DELETE FROM {table} WHERE id % 11 = 0"));
-        source.execute(&format!("UPDATE {table} SET id = id + 1001 WHERE id % 13 = 0"));
+        source.execute(format!("DELETE FROM {table} WHERE id % 11 = 0"));
+        source.execute(format!("UPDATE {table} SET id = id + 1001 WHERE id % 13 = 0"));
     }
     // Each row takes the unique value of another.
     source.execute("UPDATE keyed0 SET u = u + 2 ORDER BY u DESC");
@@ -95,7 +95,7 @@ fn insert_values(client: &mut Client, id: usize) {
     let names = list(|index, _| format!("c{index}"));
     for row in 0..3 {
         let values = list(|_, column| column.get(row + 1).unwrap_or(&"NULL").to_string());
-        client.execute(&format!("INSERT INTO wide (id, {names}) VALUES ({}, {values})", id + row));
+        client.execute(format!("INSERT INTO wide (id, {names}) VALUES ({}, {values})", id + row));
     }
 }
 
@@ -107,9 +107,9 @@ fn contents(deployment: &Deployment, shards: usize, keyed: &[String]) -> Vec<Vec
     let mut rows = Vec::new();
     for mut shard in (0..shards).map(|shard| deployment.shard(shard)) {
         shard.execute("SET time_zone = '+00:00'");
-        rows.extend(shard.rows(&format!("SELECT id, v, s, {exact} FROM wide")));
+        rows.extend(shard.rows(format!("SELECT id, v, s, {exact} FROM wide")));
         for table in keyed {
-            rows.extend(shard.rows(&format!("SELECT '{table}', id, e, MD5(k), u FROM {table}")));
+            rows.extend(shard.rows(format!("SELECT '{table}', id, e, MD5(k), u FROM {table}")));
         }
     }
     rows.sort();
