@@ -198,7 +198,7 @@ fn line_matches(pattern: &str, line: &str) -> bool {
 /// Read-only commands whose output takes a moment to settle. A reader types slowly enough; the test
 /// repeats them.
 const POLLED: [&str; 8] = [
-    "head -4 cluster.log",
+    "cluster.log | head -4",
     "grep ready: restarted.log",
     "synod status",
     "synod doctor",
